@@ -3,9 +3,9 @@
 use super::copy::UnitSource;
 use super::identity::{Identity, Translation, same_network, url_address};
 use super::template::Template;
-use super::tls::Sources;
+use super::tls::{Sources, shared_certificate_warning};
 use super::{JoinPlan, JoinRequest, NewMember};
-use crate::certificates::TlsFiles;
+use crate::certificates::{KeyPairFiles, TlsFiles};
 use crate::context::Planner;
 use crate::error::PlanError;
 use crate::membership::hosts::release_if_removed;
@@ -71,7 +71,34 @@ pub(crate) async fn inspect_hosts(
     }
     joining.checks.extend(checks);
     joining.warnings = joining.release.warnings.clone();
+    for shared in Box::pin(shared_certificates(context, &template)).await {
+        for new in &joining.new_members {
+            joining.warnings.extend(shared_certificate_warning(&shared, &new.translation, &new.config));
+        }
+    }
     Ok(joining)
+}
+
+/// The certificates that several members have. A member that the console added has its own, so not all need to match.
+async fn shared_certificates(context: &PlanningContext, template: &Template) -> Vec<KeyPairFiles> {
+    if template.tls.pairs.is_empty() {
+        return Vec::new();
+    }
+    let mut reads = Vec::new();
+    for member in &context.members {
+        if let (Some(host), Ok(config)) = (&member.connection, &member.config) {
+            reads.push(TlsFiles::read(host, config));
+        }
+    }
+    let members: Vec<TlsFiles> = join_all(reads).await.into_iter().flatten().collect();
+    let mut shared: Vec<KeyPairFiles> = Vec::new();
+    for pair in members.iter().flat_map(|files| &files.pairs) {
+        let is_same = |other: &KeyPairFiles| other.info.fingerprint == pair.info.fingerprint;
+        if members.iter().filter(|files| files.pairs.iter().any(is_same)).count() > 1 && !shared.iter().any(is_same) {
+            shared.push(pair.clone());
+        }
+    }
+    shared
 }
 
 /// Fills in the members' names. This must precede the host survey, because a member's paths depend on its name.

@@ -1,6 +1,6 @@
 use super::identity::Identity;
 use super::inspect::{assume_removed, check_names_are_free, default_source, template_checks};
-use super::tls::Sources;
+use super::tls::{Sources, shared_certificate_warning};
 use super::*;
 use crate::certificates::{KeyPairFiles, Side, TlsFiles, TrustFile};
 use crate::effect::{Effect, PkiWork};
@@ -223,4 +223,21 @@ fn etcdctl_paths_are_adapted_or_left_out() {
     assert!(new.files.iter().all(|file| !file.text.contains("admin-")), "{:?}", new.files);
     let checks = template_checks(&template(&context));
     assert!(checks.iter().any(|check| check.message.ends_with("ETCDCTL_CERT, ETCDCTL_KEY")), "{checks:?}");
+}
+
+#[test]
+fn warning_lists_the_names_that_a_shared_certificate_lacks() {
+    let ca = Authority::generate("ca", NOW).expect("a CA");
+    let new = join_plan(&sample::context(1, &[]), &[4], &[]).new_members.remove(0);
+    let warning = |names: &[&str]| {
+        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+        let info = inspect(&ca.issue_member("etcd", &names, NOW).expect("issued").certificate).expect("valid");
+        let (sides, ownership) = (vec![Side::Client, Side::Peer], Ownership::new("root", "root", 0o644));
+        let pair =
+            KeyPairFiles { sides, certificate: "/tls/all.pem".into(), key: "/tls/all.key".into(), ownership, info };
+        shared_certificate_warning(&pair, &new.translation, &new.config)
+    };
+    let text = warning(&["10.77.0.11", "10.77.0.12", "lab1", "lab2"]).expect("a warning");
+    assert!(text.ends_with("certificate: 10.77.0.14, lab4."), "{text}");
+    assert_eq!(warning(&["10.77.0.11", "10.77.0.14"]), None);
 }

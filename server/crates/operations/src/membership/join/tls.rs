@@ -89,6 +89,26 @@ impl Template {
     }
 }
 
+/// Returns a warning if the tool that deploys `shared` to all members must add names to it for the new member.
+pub(super) fn shared_certificate_warning(
+    shared: &KeyPairFiles,
+    translation: &Translation,
+    config: &MemberConfig,
+) -> Option<String> {
+    let member = translation.to.name.as_str();
+    let mut names = CertificateRequirements::new(config, shared, member).all_names(translation, config, &shared.info);
+    names.retain(|name| !shared.info.names.contains(name) && !is_loopback(name));
+    (!names.is_empty()).then(|| {
+        format!(
+            "The members share the certificate {}, which is not valid for {member}. If a playbook copies it to every \
+             host, clients and peers will reject {member}. Before the playbook runs again, add these names to its \
+             certificate: {}.",
+            shared.certificate,
+            names.join(", ")
+        )
+    })
+}
+
 struct CertificateRequirements<'a> {
     member: &'a str,
     /// The subject alternative names that the certificate must have.
