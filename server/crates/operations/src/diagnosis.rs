@@ -17,7 +17,7 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::monitoring::diagnosis::{
-    Cause, CauseKind, Diagnosis, Expected, MemberDiagnosis, MemberInspection, Remedy, causes,
+    Cause, CauseKind, Data, Diagnosis, Expected, MemberDiagnosis, MemberInspection, Remedy, causes,
 };
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::EtcdError;
@@ -76,7 +76,11 @@ impl Planner {
         let peers = record.members.iter().zip(&hosts).filter(|(_, host)| running(host).is_some());
         let peers: Vec<&ClusterMemberRecord> = peers.map(|(member, _)| member).collect();
         let pki = self.secrets.pki(&record.id).await.unwrap_or_default();
-        let cluster = ClusterFacts { record, symptoms, version, peers, can_renew: self.can_renew(&pki) };
+        let cluster_id = match &symptoms.cluster_id {
+            Some(id) => Some(id.clone()),
+            None => self.most_common_cluster_id(record, &hosts).await,
+        };
+        let cluster = ClusterFacts { record, symptoms, cluster_id, version, peers, can_renew: self.can_renew(&pki) };
         join_all(record.members.iter().zip(hosts).map(|(member, host)| self.diagnose_member(&cluster, member, host)))
             .await
     }
@@ -122,20 +126,20 @@ impl Planner {
         };
         let running = inspection.running.is_some();
         let down = cluster.symptoms.down.contains(&member.name);
-        let (cluster_id, mut answers_as) = (cluster.symptoms.cluster_id.as_deref(), None);
+        let (cluster_id, mut answers_as) = (cluster.cluster_id.as_deref(), None);
         if let Some(connection) = host.connection.as_ref().filter(|_| running && down) {
             let others: Vec<_> = cluster.peers.iter().copied().filter(|peer| peer.name != member.name).collect();
             let (peers, id) =
                 tokio::join!(probe::unreachable_peers(connection, &others), self.cluster_id_at(cluster.record, member));
             inspection.unreachable_peers = peers;
-            answers_as = id.filter(|id| cluster_id.is_some_and(|expected| expected != id));
+            answers_as = id.filter(|(id, _)| cluster_id.is_some_and(|expected| expected != id));
         }
         let expected = Expected {
             member,
             healthy: running && !down,
             version: cluster.version,
             cluster_id,
-            answers_as: answers_as.as_deref(),
+            answers_as: answers_as.as_ref().map(|(id, has_leader)| (id.as_str(), *has_leader)),
             can_renew: cluster.can_renew,
             now: self.environment.now(),
         };
@@ -143,11 +147,28 @@ impl Planner {
         result(MemberDiagnosis { running, causes, ..MemberDiagnosis::default() }, Some(host))
     }
 
-    /// The ID of the cluster that answers at a member's endpoint.
-    async fn cluster_id_at(&self, record: &ClusterRecord, member: &ClusterMemberRecord) -> Option<String> {
+    /// The ID of the cluster that answers at a member's endpoint, and whether it has a leader.
+    async fn cluster_id_at(&self, record: &ClusterRecord, member: &ClusterMemberRecord) -> Option<(String, bool)> {
         let client = self.client(&ClusterTarget::from(record), &MemberTarget::from(member)).await.ok()?;
-        let id = client.status_without_quorum(REQUEST_TIMEOUT).await.ok()?.cluster_id;
-        (id != 0).then(|| format!("{id:x}"))
+        let reply = client.status_without_quorum(REQUEST_TIMEOUT).await.ok()?;
+        (reply.cluster_id != 0).then(|| (format!("{:x}", reply.cluster_id), reply.status.leader.is_some()))
+    }
+
+    /// The cluster ID that most members have, if a stopped member's data must be compared with it.
+    async fn most_common_cluster_id(&self, record: &ClusterRecord, hosts: &[HostResult]) -> Option<String> {
+        let stored_id = |host: &HostResult| match &host.as_ref().ok()?.1.data {
+            Some(Data::Present(id)) => Some(id.clone()),
+            _ => None,
+        };
+        let mut ids: Vec<String> = hosts.iter().filter_map(stored_id).collect();
+        if ids.is_empty() {
+            return None;
+        }
+        let is_running = |host: &HostResult| host.as_ref().is_ok_and(|(_, inspection)| inspection.running.is_some());
+        let running = record.members.iter().zip(hosts).filter(|(_, host)| is_running(host));
+        let answers = join_all(running.map(|(member, _)| self.cluster_id_at(record, member))).await;
+        ids.extend(answers.into_iter().flatten().map(|(id, _)| id));
+        ids.iter().find(|id| 2 * ids.iter().filter(|other| other == id).count() > ids.len()).cloned()
     }
 
     fn can_renew(&self, pki: &ClusterPki) -> bool {
@@ -185,6 +206,7 @@ fn is_login_error(error: &EtcdError) -> bool {
 struct ClusterFacts<'a> {
     record: &'a ClusterRecord,
     symptoms: &'a Symptoms,
+    cluster_id: Option<String>,
     version: Version,
     /// The members whose etcd is running.
     peers: Vec<&'a ClusterMemberRecord>,

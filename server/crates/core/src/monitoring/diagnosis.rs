@@ -4,7 +4,8 @@ use super::Monitoring;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use futures::{StreamExt, stream};
-use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberView};
+use quorate_domain::etcd::version::Version;
 use quorate_domain::monitoring::diagnosis::Diagnosis;
 use quorate_domain::{ClusterId, MemberId, OperationId};
 use std::collections::HashMap;
@@ -111,9 +112,23 @@ impl Monitoring {
 
     pub(super) async fn diagnose_cluster(&self, view: Arc<ClusterView>) -> Result<Option<Arc<Diagnosis>>, CoreError> {
         let Some(record) = self.store.cluster(&view.id).await? else { return Ok(None) };
+        self.record_version(&view, &record).await?;
         let diagnosis = Arc::new(Box::pin(self.operations.engine()?.planner().diagnose(&record, &view)).await);
         self.diagnoses().record(&view, diagnosis.clone());
         Ok(Some(diagnosis))
+    }
+
+    /// Follows an upgrade by another tool. When all members are down, a repair installs the recorded version.
+    async fn record_version(&self, view: &ClusterView, record: &ClusterRecord) -> Result<(), CoreError> {
+        let version =
+            |member: &MemberView| member.status.as_ref().filter(|_| member.is_healthy())?.version.parse().ok();
+        let oldest: Option<Version> = view.members.iter().map(version).min().flatten();
+        let Some(version) = oldest.filter(|version| *version != record.version && view.operation.is_none()) else {
+            return Ok(());
+        };
+        let mut tx = self.store.begin().await?;
+        tx.set_cluster_version(&record.id, version).await?;
+        Ok(tx.commit().await?)
     }
 
     /// Inspects the hosts of the permit's cluster now. The findings reflect the result when this returns.

@@ -73,8 +73,8 @@ pub enum Repair {
     /// Gives one file to etcd's user.
     FileOwner(String),
     Binary(Version),
-    /// Unmasks and enables the unit.
     Enable,
+    Unmask,
 }
 
 /// What removes a cause.
@@ -164,7 +164,9 @@ impl MemberDiagnosis {
 
     /// Whether the member was inspected, and could start once its repairs are done.
     pub fn starts_after_repair(&self) -> bool {
-        self.problem.is_empty() && self.blockers().all(|cause| matches!(cause.remedy, Remedy::Repair(_)))
+        // A masked unit hides its configuration, so other causes are unknown until it is unmasked.
+        let is_repaired = |cause: &Cause| matches!(&cause.remedy, Remedy::Repair(repair) if *repair != Repair::Unmask);
+        self.problem.is_empty() && self.blockers().all(is_repaired)
     }
 
     /// Whether the member runs with this cluster's data.

@@ -96,7 +96,13 @@ pub(super) async fn read(
     };
     let arguments = arguments(member, config.as_ref().ok(), &status);
     let command = Command::script(SCRIPT, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
-    let read_tls = async { TlsFiles::read(host, config.as_ref().ok()?).await.ok() };
+    let read_tls = async {
+        let config = config
+            .as_ref()
+            .ok()
+            .filter(|config| uses_tls(config, "listen-client-urls") || uses_tls(config, "listen-peer-urls"))?;
+        Some(TlsFiles::read(host, config).await)
+    };
     let (output, tls) = tokio::join!(host.run_ok(command.root().deadline(DEADLINE)), read_tls);
     let records = output?.text().split('\0').filter_map(|record| record.split_once('=')).map(owned).collect();
     let records = Records(records);
@@ -109,7 +115,16 @@ pub(super) async fn read(
     let started = age.zip(records.number("now")).map(|(age, now)| now.saturating_sub(age));
     let last_event = started.or(log.last().map(|entry| entry.micros / 1_000_000)).unwrap_or(u64::MAX);
     let changed = records.all("modified").filter_map(|time| time.parse::<u64>().ok()).any(|time| time >= last_event);
-    let next = config.as_ref().map(|config| next_start(config, &records, &tls.unwrap_or_default(), changed, now));
+    let (tls, tls_error) = match tls {
+        Some(Err(CallError::Message(error))) => (TlsFiles::default(), Some(error)),
+        tls => (tls.transpose()?.unwrap_or_default(), None),
+    };
+    let next = config.as_ref().map(|config| {
+        let next = next_start(config, &records, &tls, changed, now);
+        // A missing file is a cause of its own.
+        let tls_error = tls_error.filter(|_| next.unreadable_files.is_empty());
+        NextStart { tls_problem: tls_error.or(next.tls_problem), ..next }
+    });
     let mut inspection = MemberInspection {
         unit: member.layout.unit.clone(),
         state: status.presence,
@@ -151,6 +166,10 @@ fn owned((first, second): (&str, &str)) -> (String, String) {
     (first.to_owned(), second.to_owned())
 }
 
+fn uses_tls(config: &MemberConfig, urls: &str) -> bool {
+    config.get(urls).is_some_and(|urls| urls.contains("https:"))
+}
+
 fn arguments(member: &ClusterMemberRecord, config: Option<&MemberConfig>, status: &ServiceStatus) -> Vec<String> {
     let pid = status.pid.to_string();
     let Some(config) = config else {
@@ -166,7 +185,7 @@ fn arguments(member: &ClusterMemberRecord, config: Option<&MemberConfig>, status
     for setting in TLS_SETTINGS {
         // etcd does not open the files of a port without TLS.
         let urls = if setting.starts_with("peer-") { "listen-peer-urls" } else { "listen-client-urls" };
-        let path = config.path(setting).filter(|_| config.get(urls).is_some_and(|urls| urls.contains("https:")));
+        let path = config.path(setting).filter(|_| uses_tls(config, urls));
         let entry = path.map(|path| format!("{}:{path}", if setting.ends_with("key-file") { "key" } else { "file" }));
         arguments.extend(entry);
     }
@@ -206,16 +225,17 @@ fn logged_settings(log: &str) -> Settings {
 }
 
 fn next_start(config: &MemberConfig, records: &Records, tls: &TlsFiles, changed: bool, now: Timestamp) -> NextStart {
-    let accesses = [
-        ("missing", FileAccess::Missing),
-        ("denied", FileAccess::Denied),
-        ("directory_denied", FileAccess::DirectoryDenied),
-    ];
+    let accesses =
+        [("missing", FileAccess::Missing), ("denied", FileAccess::Denied), ("restricted", FileAccess::Restricted)];
     let unreadable =
         accesses.into_iter().flat_map(|(key, access)| records.all(key).map(move |path| (path.to_owned(), access)));
     let mut unreadable_files: Vec<(String, FileAccess)> = unreadable.collect();
     unreadable_files.sort_by(|a, b| a.0.cmp(&b.0));
     unreadable_files.dedup();
+    // Without a process, the probe does not know the groups that the unit adds.
+    if records.get("pid").is_empty() && config.files().iter().any(|file| file.text.contains("SupplementaryGroups=")) {
+        unreadable_files.retain(|(_, access)| *access == FileAccess::Missing);
+    }
     // Such a unit corrects the owner itself.
     let sets_owner = config.files().iter().any(|file| file.text.contains("chown"));
     let inaccessible = records.get("inaccessible").split_once(' ').filter(|_| !sets_owner);
@@ -239,7 +259,7 @@ fn next_start(config: &MemberConfig, records: &Records, tls: &TlsFiles, changed:
         mismatched_keys: records.all("mismatch").filter_map(|paths| paths.split_once('\n')).map(owned).collect(),
         certificates: tls.pairs.iter().map(|pair| (pair.certificate.clone(), pair.info.clone())).collect(),
         authorities: tls.trust.iter().filter_map(newest_ca).collect(),
-        untrusting_ca: untrusting.map(|(ca, _)| ca.path.clone()),
+        tls_problem: untrusting.map(|(ca, _)| format!("its peer certificate is not signed by a CA in {}", ca.path)),
     }
 }
 
@@ -266,10 +286,14 @@ async fn data(host: &Host, member: &ClusterMemberRecord, config: &MemberConfig) 
     let state = survivor::inspect_data_dir(host, &data_dir, wal_dir.as_deref()).await.ok()?;
     // A start with the wrong data-dir can leave an incomplete member directory there.
     let is_usable = matches!(&state, DataDirState::Present(data) if data.last.is_some());
-    if !is_usable && !member.data_dir.is_empty() && member.data_dir != data_dir {
+    let is_mounted = !matches!(state, DataDirState::Unmounted { .. });
+    if !is_usable && is_mounted && !member.data_dir.is_empty() && member.data_dir != data_dir {
         let recorded = survivor::inspect_data_dir(host, &member.data_dir, wal_dir.as_deref()).await;
         if matches!(recorded, Ok(DataDirState::Present(data)) if data.last.is_some()) {
-            return Some(Data::Elsewhere(member.data_dir.clone()));
+            let find =
+                Command::new(["find", &format!("{}/member/", member.data_dir), "-mtime", "-1", "-print", "-quit"]);
+            let recent = !host.run(find.root().deadline(DEADLINE)).await.ok()?.stdout.is_empty();
+            return Some(Data::Elsewhere { directory: member.data_dir.clone(), recent });
         }
     }
     Some(match state {

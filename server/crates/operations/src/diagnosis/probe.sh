@@ -55,18 +55,20 @@ say now "$(date +%s)"
 for entry; do
   path=${entry#*:}
   say modified "$(stat -Lc %Y -- "$path" 2>/dev/null)"
-  if [ ! -e "$path" ]; then
+  if [ "${entry%%:*}" = unit ]; then
+    continue
+  elif [ ! -s "$path" ]; then
     say missing "$path"
-  elif [ "${entry%%:*}" = unit ] || as_user test -r "$path"; then
+  elif as_user test -r "$path"; then
     if [ "${entry%%:*}" = key ] && public=$(openssl x509 -in "${previous:-}" -noout -pubkey 2>/dev/null) &&
       private=$(openssl pkey -in "$path" -passin pass: -pubout 2>/dev/null) && [ "$public" != "$private" ]; then
       say mismatch "$previous
 $path"
     fi
-  elif as_user test -e "$path"; then
+  elif as_user test -e "$path" && [ "$(stat -Lc %u -- "$path")" = 0 ]; then
     say denied "$path"
   else
-    say directory_denied "$path"
+    say restricted "$path"
   fi
   previous=$path
 done

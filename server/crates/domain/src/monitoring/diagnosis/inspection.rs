@@ -80,18 +80,18 @@ pub struct NextStart {
     pub certificates: Vec<(String, CertificateInfo)>,
     /// The CA files, each with its last expiring CA.
     pub authorities: Vec<(String, CertificateInfo)>,
-    /// The peer CA file, if it does not trust the member's own peer certificate.
-    pub untrusting_ca: Option<String>,
+    /// A certificate cannot be parsed, or the peer CA file does not trust the member's own peer certificate.
+    pub tls_problem: Option<String>,
 }
 
 /// Why a file cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileAccess {
     Missing,
-    /// The file's owner or mode denies access.
+    /// The file belongs to root.
     Denied,
-    /// A directory above the file denies access.
-    DirectoryDenied,
+    /// The file belongs to another user, who may need it, or a directory above it denies access.
+    Restricted,
 }
 
 /// The file system of the data directory.
@@ -110,8 +110,11 @@ pub enum Data {
     /// Usable data with this cluster ID in hex, which is empty if it is unknown.
     Present(String),
     Damaged(String),
-    /// The configured directory is empty, but this one has the member's data.
-    Elsewhere(String),
+    /// The configured directory is empty, but the recorded one has data. Data that is not `recent` may be an old copy.
+    Elsewhere {
+        directory: String,
+        recent: bool,
+    },
     Missing,
     /// This mount point is not mounted.
     Unmounted(String),

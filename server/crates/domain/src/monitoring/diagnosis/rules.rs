@@ -27,6 +27,10 @@ const CHECKED_ERRORS: [&str; 7] = [
     "Failed at step EXEC",
 ];
 
+/// A member without a working cluster may be the last one with the original data.
+const WHICH_CLUSTER_ADVICE: &str = "Check which side has your keys. If the other members do, replace this member. \
+                                    Otherwise, stop them and recover the cluster from this member";
+
 /// What the console knows about the member and its cluster.
 #[derive(Clone, Copy)]
 pub struct Expected<'a> {
@@ -37,8 +41,8 @@ pub struct Expected<'a> {
     pub version: Version,
     /// etcd's cluster ID in hex, if it is known.
     pub cluster_id: Option<&'a str>,
-    /// The ID of another cluster that answers at the member's endpoint.
-    pub answers_as: Option<&'a str>,
+    /// The ID of another cluster that answers at the member's endpoint, and whether that cluster has a leader.
+    pub answers_as: Option<(&'a str, bool)>,
     /// Whether the console can issue certificates that the members trust.
     pub can_renew: bool,
     pub now: Timestamp,
@@ -46,9 +50,12 @@ pub struct Expected<'a> {
 
 /// The causes of one member, worst first.
 pub fn causes(host: &MemberInspection, expected: &Expected<'_>) -> Vec<Cause> {
-    let mut causes = Vec::from_iter(expected.answers_as.map(|id| {
-        let evidence = format!("its endpoint serves another cluster (ID {id}), so clients can write to the wrong one");
-        Cause::new(Kind::OtherCluster, evidence, Remedy::Replace)
+    let mut causes = Vec::from_iter(expected.answers_as.map(|(id, has_leader)| {
+        let evidence = format!("its endpoint serves another cluster (ID {id}), so clients can reach the wrong data");
+        match has_leader {
+            true => Cause::new(Kind::OtherCluster, evidence, Remedy::Replace),
+            false => Cause::manual(Kind::OtherCluster, evidence, WHICH_CLUSTER_ADVICE),
+        }
     }));
     causes.extend(unit(host));
     match &host.next {
@@ -87,7 +94,7 @@ fn unit(host: &MemberInspection) -> Option<Cause> {
         let advice = "Finish that operation. If it has ended and the member's data is current, remove the file";
         Some(Cause::manual(Kind::Unit, format!("an operation has blocked {unit} with {file}"), advice))
     } else if host.masked {
-        Some(repair(Kind::Unit, format!("{unit} is masked"), Repair::Enable))
+        Some(repair(Kind::Unit, format!("{unit} is masked"), Repair::Unmask))
     } else {
         let evidence = format!("{unit} is disabled and will not start at boot");
         host.disabled.then(|| repair(Kind::Unit, evidence, Repair::Enable).with_severity(Severity::Warning))
@@ -168,12 +175,17 @@ fn data(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>) -> O
         Data::Present(id) if id.is_empty() || expected.cluster_id.is_none_or(|expected| expected == id) => return None,
         Data::Present(id) => {
             let evidence = format!("the data in {configured} belongs to another cluster (ID {id})");
-            Cause::new(Kind::OtherCluster, evidence, Remedy::Replace)
+            Cause::manual(Kind::OtherCluster, evidence, WHICH_CLUSTER_ADVICE)
         }
         Data::Damaged(problem) => {
             Cause::new(Kind::DataDamaged, format!("the data in {configured} is damaged: {problem}"), Remedy::Replace)
         }
-        Data::Elsewhere(actual) => elsewhere(actual),
+        Data::Elsewhere { directory, recent: true } => elsewhere(directory),
+        Data::Elsewhere { directory, recent: false } => Cause::manual(
+            Kind::DataDirectory,
+            format!("{configured} has no member data, and the data in {directory} is more than a day old"),
+            "Mount the data disk, or set data-dir to the directory with the current data",
+        ),
         Data::Missing => Cause::new(Kind::DataLost, format!("{configured} has no member data"), Remedy::Replace),
         Data::Unmounted(path) => {
             Cause::manual(Kind::Disk, format!("the data disk {path} is not mounted"), format!("Mount {path}"))
@@ -184,14 +196,16 @@ fn data(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>) -> O
 fn permissions(host: &MemberInspection, next: &NextStart) -> Vec<Cause> {
     let user = &next.user;
     let file = |(path, access): &(String, FileAccess)| match access {
-        FileAccess::Missing => Cause::manual(Kind::Certificate, format!("{path} does not exist"), "Restore the file"),
+        FileAccess::Missing => {
+            Cause::manual(Kind::Certificate, format!("{path} is missing or empty"), "Restore the file")
+        }
         FileAccess::Denied => {
             repair(Kind::Permissions, format!("the user {user} cannot read {path}"), Repair::FileOwner(path.clone()))
         }
-        FileAccess::DirectoryDenied => Cause::manual(
+        FileAccess::Restricted => Cause::manual(
             Kind::Permissions,
-            format!("the user {user} cannot enter a directory above {path}"),
-            format!("Correct the directory's permissions; namei -l {path} lists them"),
+            format!("the user {user} cannot read {path}"),
+            format!("Correct the permissions; namei -l {path} lists them"),
         ),
     };
     let data = |(path, owner): &(String, String)| {
@@ -222,9 +236,8 @@ fn certificates(next: &NextStart, expected: &Expected<'_>) -> Option<Cause> {
             false => Cause::manual(Kind::Certificate, evidence, "Install a matching certificate and key"),
         });
     }
-    // A working member with unchanged files proves that its peers trust it by other means.
-    let path = next.untrusting_ca.as_ref().filter(|_| next.changed || !expected.healthy)?;
-    let evidence = format!("its peer certificate is not signed by a CA in {path}");
+    // A working member with unchanged files proves that etcd accepts them.
+    let evidence = next.tls_problem.as_ref().filter(|_| next.changed || !expected.healthy)?;
     Some(Cause::manual(Kind::Certificate, evidence, "Restore the CA file or the certificate from before the change"))
 }
 
@@ -243,8 +256,8 @@ fn listeners(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>)
             Some(current) => {
                 causes.push(repair(Kind::Listener, evidence, Repair::Setting(setting, Some(current.clone()))))
             }
-            // NAT or a proxy can explain the difference, so it is a cause only if the member is down.
-            None if !expected.healthy && !list.is_empty() => {
+            // NAT or a proxy can explain the difference, so it is a cause only if etcd runs and is not reached.
+            None if !expected.healthy && host.running.is_some() && !list.is_empty() => {
                 causes.push(Cause::manual(Kind::Listener, evidence, "Correct the setting, then restart the member"));
             }
             None => {}

@@ -119,9 +119,13 @@ fn failure_is_explained_by_the_last_fatal_line() {
 fn member_without_its_own_data_is_never_started() {
     for (data, remedy) in [
         (Data::Missing, Remedy::Replace),
-        (Data::Present("other".into()), Remedy::Replace),
+        (Data::Present("other".into()), Remedy::Manual),
         (Data::Unmounted("/var/lib/etcd".into()), Remedy::Manual),
-        (Data::Elsewhere("/data".into()), Remedy::Repair(Repair::Setting("data-dir", Some("/data".into())))),
+        (Data::Elsewhere { directory: "/data".into(), recent: false }, Remedy::Manual),
+        (
+            Data::Elsewhere { directory: "/data".into(), recent: true },
+            Remedy::Repair(Repair::Setting("data-dir", Some("/data".into()))),
+        ),
     ] {
         let causes = diagnose(&MemberInspection { data: Some(data), ..failed_host(&[]) });
         assert!(matches!(&causes[..], [cause] if cause.remedy == remedy && cause.prevents_start()), "{causes:?}");

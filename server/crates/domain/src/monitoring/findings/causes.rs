@@ -3,7 +3,7 @@
 use super::rules::{ClusterObservation, member_name};
 use super::{Finding, FindingCode as Code, Severity};
 use crate::clusters::{ClusterView, MemberRole, MemberView};
-use crate::monitoring::diagnosis::{Cause, CauseKind, Diagnosis, MemberDiagnosis, Remedy};
+use crate::monitoring::diagnosis::{Cause, CauseKind, Diagnosis, MemberDiagnosis, Remedy, Repair};
 use crate::names::split_url;
 use crate::operations::OperationKind as Kind;
 use serde_json::json;
@@ -102,14 +102,18 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
         voters.iter().filter(|voter| counts(voter)).count() >= view.tolerance.quorum
     };
     let has_data = |voter: &MemberDiagnosis| {
-        voter.problem.is_empty() && !voter.causes.iter().any(|cause| cause.remedy == Remedy::Replace)
+        voter.problem.is_empty()
+            && !voter
+                .causes
+                .iter()
+                .any(|cause| cause.remedy == Remedy::Replace || cause.kind == CauseKind::OtherCluster)
     };
     let startable = |voter: &MemberDiagnosis| voter.problem.is_empty() && voter.blockers().next().is_none();
     if diagnosis.console.as_ref().is_some_and(|cause| cause.remedy == Remedy::Manual) {
         finding
     } else if !is_quorum(&|voter| has_data(voter) && !voter.has(CauseKind::Address)) {
         // Without quorum, only a recovery can change the members' URLs.
-        recovery(finding, &voters)
+        recovery(finding, view, &voters)
     } else if let Some(kind) = certificate_fix(&causes).filter(|_| !is_quorum(&startable) || all_up) {
         finding.fixed_by(kind)
     } else if is_quorum(&MemberDiagnosis::is_up) {
@@ -117,16 +121,19 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
     } else if is_quorum(&|voter| voter.is_up() || startable(voter)) {
         let stopped = voters.iter().filter(|voter| !voter.running && startable(voter)).map(|voter| &voter.member);
         finding.fixed_with(Kind::StartMembers, json!({"members": stopped.collect::<Vec<_>>()}))
-    } else if is_quorum(&|voter| voter.is_up() || voter.starts_after_repair()) {
+    } else if is_quorum(&|voter| {
+        voter.is_up() || voter.starts_after_repair() || voter.repairs().any(|repair| *repair == Repair::Unmask)
+    }) {
         finding.fixed_by(Kind::RepairDrift)
     } else {
         finding
     }
 }
 
-fn recovery(mut finding: Finding, voters: &[&MemberDiagnosis]) -> Finding {
-    // Unmanaged members may still form a quorum that the console cannot see.
-    if voters.iter().any(|voter| !voter.problem.is_empty() && !voter.host_unreachable) {
+fn recovery(mut finding: Finding, view: &ClusterView, voters: &[&MemberDiagnosis]) -> Finding {
+    // The console cannot stop a member that it cannot inspect, so only a silent host can be taken for powered off.
+    let responds = |name: &String| view.members.iter().any(|member| member.name == *name && !member.poll_failed());
+    if voters.iter().any(|voter| !voter.problem.is_empty() && (!voter.host_unreachable || responds(&voter.member))) {
         return finding.fixed_by_form(Kind::RescueCluster);
     }
     let lost = voters.iter().filter(|voter| voter.host_unreachable);

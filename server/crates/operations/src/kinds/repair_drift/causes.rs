@@ -35,9 +35,9 @@ pub(super) async fn actions(
             Repair::DataOwner => give_data(config()?),
             Repair::FileOwner(path) => run(&["chown", &config()?.user, path]).then(run(&["chmod", "u+r", path])),
             Repair::Binary(version) => reinstall(host, config()?, *version, download_url, token).await?,
-            Repair::Enable => {
-                let service = service::of(&member.record.layout);
-                ReversibleActions { actions: vec![service.unmask()], undo: Vec::new() }.then(service.enable())
+            Repair::Enable => service::of(&member.record.layout).enable(),
+            Repair::Unmask => {
+                ReversibleActions { actions: vec![service::of(&member.record.layout).unmask()], undo: Vec::new() }
             }
         };
         work = work.then(step);
