@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-const WASM: &str = "wasm32-unknown-unknown";
+const WASM_TARGET: &str = "wasm32-unknown-unknown";
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
@@ -38,9 +38,9 @@ fn build_site(repo_root: &Path) -> Result<PathBuf, String> {
     for input in ["app", "public", "style", "server/crates/domain", "Cargo.lock"] {
         println!("cargo::rerun-if-changed={}", repo_root.join(input).display());
     }
-    let library = Command::new(env_var("RUSTC")).args(["--print", "target-libdir", "--target", WASM]).output();
+    let library = Command::new(env_var("RUSTC")).args(["--print", "target-libdir", "--target", WASM_TARGET]).output();
     if !library.is_ok_and(|output| Path::new(String::from_utf8_lossy(&output.stdout).trim()).exists()) {
-        return Err(format!("The Rust target {WASM} is not installed. Run `rustup target add {WASM}`."));
+        return Err(format!("The Rust target {WASM_TARGET} is not installed. Run `rustup target add {WASM_TARGET}`."));
     }
     let out = PathBuf::from(env_var("OUT_DIR"));
     let (target, site) = (out.join("target"), out.join("site"));
@@ -55,8 +55,8 @@ fn build_site(repo_root: &Path) -> Result<PathBuf, String> {
         command
     };
     let profile = "wasm-dev";
-    run(&mut cargo(&["build", "--package", "quorate-frontend", "--target", WASM, "--profile", profile]))?;
-    let wasm = target.join(WASM).join(profile).join("quorate_frontend.wasm");
+    run(&mut cargo(&["build", "--package", "quorate-frontend", "--target", WASM_TARGET, "--profile", profile]))?;
+    let wasm = target.join(WASM_TARGET).join(profile).join("quorate_frontend.wasm");
     run(cargo(&["run", "--package", "quorate-bundle", "--"]).arg("--wasm").arg(wasm).arg("--site").arg(&site))?;
     Ok(site)
 }

@@ -47,13 +47,13 @@ pub fn duration(millis: u64) -> String {
     match millis {
         0..=9999 => format!("{}.{} s", millis / 1000, millis % 1000 / 100),
         10_000..=59_999 => format!("{} s", millis / 1000),
-        60_000..=3_599_999 => two_units((millis / 60_000, "min"), (millis / 1000 % 60, "s")),
-        _ => two_units((millis / 3_600_000, "h"), (millis / 60_000 % 60, "min")),
+        60_000..=3_599_999 => format_two_units((millis / 60_000, "min"), (millis / 1000 % 60, "s")),
+        _ => format_two_units((millis / 3_600_000, "h"), (millis / 60_000 % 60, "min")),
     }
 }
 
 /// Formats two units, such as `4 min 10 s`. The smaller unit is omitted if it is zero.
-fn two_units((major, major_unit): (u64, &str), (minor, minor_unit): (u64, &str)) -> String {
+fn format_two_units((major, major_unit): (u64, &str), (minor, minor_unit): (u64, &str)) -> String {
     if minor == 0 { format!("{major} {major_unit}") } else { format!("{major} {major_unit} {minor} {minor_unit}") }
 }
 

@@ -21,7 +21,7 @@ pub(crate) fn parse(text: &str) -> Option<Value> {
 
 /// Returns `None` if `value` does not match `T`.
 pub(crate) fn from_value<T: DeserializeOwned>(value: Value) -> Option<T> {
-    T::deserialize(Reader(&value)).ok()
+    T::deserialize(ValueReader(&value)).ok()
 }
 
 /// Decodes server function errors with this module's reader. Leptos' `JsonEncoding` would add a second serde_json
@@ -96,12 +96,12 @@ impl Error for DecodeError {
 ///
 /// The `Value` is borrowed, because an owned `Value` would need drop code on every early return.
 #[derive(Clone, Copy)]
-struct Reader<'a>(&'a Value);
+struct ValueReader<'a>(&'a Value);
 
 /// The content of a unit variant.
 static NULL: Value = Value::Null;
 
-impl<'de> Deserializer<'de> for Reader<'_> {
+impl<'de> Deserializer<'de> for ValueReader<'_> {
     type Error = DecodeError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
@@ -233,7 +233,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
     }
 }
 
-impl Reader<'_> {
+impl ValueReader<'_> {
     fn number<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         match (self.0.as_u64(), self.0.as_i64()) {
             (Some(value), _) => visitor.visit_u64(value),
@@ -249,7 +249,7 @@ impl<'de> SeqAccess<'de> for ArrayReader<'_> {
     type Error = DecodeError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, DecodeError> {
-        self.0.next().map(|item| seed.deserialize(Reader(item))).transpose()
+        self.0.next().map(|item| seed.deserialize(ValueReader(item))).transpose()
     }
 }
 
@@ -274,7 +274,7 @@ impl<'de> MapAccess<'de> for ObjectReader<'_> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, DecodeError> {
-        seed.deserialize(Reader(self.value))
+        seed.deserialize(ValueReader(self.value))
     }
 }
 
@@ -285,14 +285,14 @@ struct EnumReader<'a> {
 
 impl<'a, 'de> EnumAccess<'de> for EnumReader<'a> {
     type Error = DecodeError;
-    type Variant = Reader<'a>;
+    type Variant = ValueReader<'a>;
 
-    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Reader<'a>), DecodeError> {
-        Ok((seed.deserialize(StrDeserializer::<DecodeError>::new(self.name))?, Reader(self.content)))
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, ValueReader<'a>), DecodeError> {
+        Ok((seed.deserialize(StrDeserializer::<DecodeError>::new(self.name))?, ValueReader(self.content)))
     }
 }
 
-impl<'de> VariantAccess<'de> for Reader<'_> {
+impl<'de> VariantAccess<'de> for ValueReader<'_> {
     type Error = DecodeError;
 
     fn unit_variant(self) -> Result<(), DecodeError> {

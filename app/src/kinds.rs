@@ -13,7 +13,7 @@ pub(crate) enum EntryPoint {
     MemberForm(&'static str),
     /// A form for the entire cluster. The function returns the form's path.
     ClusterForm(fn(&ClusterId) -> String),
-    /// A page whose path needs more than a cluster ID.
+    /// The operation starts on a page whose path needs more than a cluster ID.
     Elsewhere,
 }
 

@@ -23,10 +23,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The number of missed polls after which a cluster view is stale.
-const MISSED_TICKS: u64 = 3;
+const MAX_MISSED_POLLS: u64 = 3;
 /// The minimum poll interval used to detect a stale view. With a 250 ms interval, a brief network delay would already
 /// count as three missed polls.
-const MIN_TICK_MILLIS: u64 = 1000;
+const MIN_POLL_INTERVAL_MILLIS: u64 = 1000;
 
 /// Cluster views are applied in batches at this interval, because rendering each update of hundreds of clusters is
 /// wasted work. The first view after an idle period is applied immediately.
@@ -64,9 +64,9 @@ pub(crate) enum StreamState {
 
 /// Returns the time since which a view has been stale, or `None` if it is fresh.
 pub(crate) fn stale_since(taken_at: Timestamp, now: Timestamp, tick_millis: u32) -> Option<Timestamp> {
-    let tick = u64::from(tick_millis).max(MIN_TICK_MILLIS);
+    let tick = u64::from(tick_millis).max(MIN_POLL_INTERVAL_MILLIS);
     // Allow an extra half poll interval for network latency.
-    (now.since(taken_at) > MISSED_TICKS * tick + tick / 2).then_some(taken_at)
+    (now.since(taken_at) > MAX_MISSED_POLLS * tick + tick / 2).then_some(taken_at)
 }
 
 /// Whether `new` replaces `old`. Compares timestamps, because `seq` resets when the console restarts.
@@ -78,7 +78,7 @@ pub(crate) type ClusterSignal = ArcRwSignal<ClusterView>;
 /// A listener's ID and the callback that receives every message.
 type Listener = (u32, Callback<LiveMessage>);
 
-/// The bounds that a closure needs to be stored in a `Callback`.
+/// The trait bounds that a closure needs to be stored in a `Callback`.
 pub(crate) trait Handler: Send + Sync + 'static {}
 impl<T: Send + Sync + 'static> Handler for T {}
 
@@ -192,11 +192,11 @@ impl Live {
             }
         }
         for view in views {
-            self.upsert(view);
+            self.upsert_view(view);
         }
     }
 
-    fn upsert(self, view: ClusterView) {
+    fn upsert_view(self, view: ClusterView) {
         match self.clusters.with_untracked(|clusters| clusters.get(&view.id).cloned()) {
             Some(signal) => {
                 if signal.with_untracked(|old| supersedes(&view, old)) {
@@ -210,7 +210,7 @@ impl Live {
     }
 
     /// Applies a view now, or queues it if a batch timer is running.
-    fn upsert_batched(self, view: ClusterView) {
+    fn upsert_view_batched(self, view: ClusterView) {
         let immediate = self.pending_views.try_update_value(|pending| match pending {
             Some(pending) => {
                 pending.retain(|existing| existing.id != view.id);
@@ -223,12 +223,12 @@ impl Live {
             }
         });
         if let Some(view) = immediate.flatten() {
-            self.upsert(view);
-            set_timeout(move || self.flush_pending(), BATCH_INTERVAL);
+            self.upsert_view(view);
+            set_timeout(move || self.flush_pending_views(), BATCH_INTERVAL);
         }
     }
 
-    fn flush_pending(self) {
+    fn flush_pending_views(self) {
         let pending = self.pending_views.try_update_value(|pending| {
             let views = pending.take().unwrap_or_default();
             // Keep batching if this batch was not empty.
@@ -237,8 +237,8 @@ impl Live {
         });
         let pending = pending.unwrap_or_default();
         if !pending.is_empty() {
-            pending.into_iter().for_each(|view| self.upsert(view));
-            set_timeout(move || self.flush_pending(), BATCH_INTERVAL);
+            pending.into_iter().for_each(|view| self.upsert_view(view));
+            set_timeout(move || self.flush_pending_views(), BATCH_INTERVAL);
         }
     }
 
@@ -249,7 +249,7 @@ impl Live {
     pub(crate) fn keep_current(self, reload: impl Fn() + Handler, apply: impl Fn(LiveMessage) + Handler) {
         let reload = Callback::new(move |()| reload());
         self.subscribe(move || _ = reload.try_run(()), apply);
-        self.once_connected(reload);
+        self.run_once_connected(reload);
     }
 
     /// Like [`Live::keep_current`], for data that exists only in the stream. `reconnected` runs after each
@@ -273,14 +273,14 @@ impl Live {
         });
     }
 
-    fn once_connected(self, run: Callback<()>) {
+    fn run_once_connected(self, run: Callback<()>) {
         Effect::new(move |done: Option<bool>| {
             done == Some(true) || (self.state() == StreamState::Live && untrack(|| run.try_run(())).is_some())
         });
     }
 
-    /// For handlers of `Hello`: whether the stream was down (a hidden tab or a console restart), rather than briefly
-    /// reopened by [`Live::watch`].
+    /// Whether the stream was down (a hidden tab or a console restart), rather than briefly reopened by
+    /// [`Live::watch`]. Meant for handlers of `LiveMessage::Hello`.
     pub(crate) fn was_interrupted(self) -> bool {
         self.interrupted.get_value()
     }
@@ -304,13 +304,13 @@ impl Live {
             // Always false on the server, which opens no stream.
             let started = self.state.try_get_untracked().is_some_and(|state| state != StreamState::Off);
             if started && matches!(topic, Subscription::Journals(_)) {
-                set_timeout(move || self.release_journals(), JOURNAL_RELEASE_DELAY);
+                set_timeout(move || self.release_journal_subscription(), JOURNAL_RELEASE_DELAY);
             }
         });
     }
 
     /// Reopens the stream without an unused journal subscription, which would poll every member's host each second.
-    fn release_journals(self) {
+    fn release_journal_subscription(self) {
         let journals = self.active_subscription.with_value(|active| matches!(active, Some(Subscription::Journals(_))));
         if journals && !self.is_offline() && self.subscription.with_value(Option::is_none) {
             stream::open(self);
@@ -325,7 +325,7 @@ impl Live {
             }
             LiveMessage::Cluster { view } => {
                 self.clock.sync(view.taken_at);
-                self.upsert_batched((**view).clone());
+                self.upsert_view_batched((**view).clone());
             }
             LiveMessage::ClusterGone { cluster } => {
                 self.pending_views.update_value(|pending| {
@@ -337,7 +337,7 @@ impl Live {
                 operations.retain(|existing| existing.id != summary.id);
                 operations.push(summary.clone());
             }),
-            // The server also sends this when the user's permissions change. The session is then still valid, so
+            // The server also sends `Goodbye` when the user's permissions change. The session is then still valid, so
             // reconnect.
             LiveMessage::Goodbye { .. } => {
                 self.interrupted.set_value(true);
@@ -357,8 +357,8 @@ impl Live {
             | LiveMessage::Findings
             | LiveMessage::ConsoleBackups => {}
         }
-        // Messages missed during a disconnection are not replayed, so pages reload their data on `Hello`. Skip that for
-        // the first stream, because the page has just been loaded.
+        // Messages missed during a disconnection are not replayed, so pages reload their data on `Hello`. Skip the
+        // reload for the first stream, because the page has just been loaded.
         if matches!(message, LiveMessage::Hello { .. }) && !self.connected_before.get_value() {
             self.connected_before.set_value(true);
             self.interrupted.set_value(false);

@@ -43,7 +43,7 @@ impl NavigationGuard {
     /// Handles Back and Forward, after the browser has already changed its URL. If navigation is blocked, the page's
     /// own URL is pushed onto the history again.
     fn on_popstate(self, event: &ev::Event) {
-        let Some((current_url, path)) = self.unsaved_url().zip(browser_url()) else { return };
+        let Some((current_url, path)) = self.unsaved_page_url().zip(browser_url()) else { return };
         if self.intercept(&path) {
             event.stop_immediate_propagation();
             if let Ok(history) = window().history() {
@@ -53,14 +53,14 @@ impl NavigationGuard {
     }
 
     /// Returns the guarded page's URL if it has unsaved changes.
-    fn unsaved_url(self) -> Option<String> {
+    fn unsaved_page_url(self) -> Option<String> {
         let page = self.0.get_value()?;
         if page.unsaved.try_get_untracked() == Some(true) { page.current_url.try_run(()) } else { None }
     }
 
     /// Returns true, and notifies the page, if navigation to `path` needs confirmation.
     fn intercept(self, path: &str) -> bool {
-        self.unsaved_url().is_some_and(|current_url| leaves_page(&current_url, path))
+        self.unsaved_page_url().is_some_and(|current_url| leaves_page(&current_url, path))
             && self.0.get_value().is_some_and(|page| page.on_blocked.try_run(path.to_owned()).is_some())
     }
 }

@@ -62,7 +62,7 @@ pub(crate) fn opened_snapshot() -> OpenedSnapshot {
     }
 }
 
-/// An encrypted local vault without a stored age identity.
+/// Encrypted local backup storage without a stored age identity.
 pub(crate) fn vault() -> Vault {
     Vault {
         id: VaultId::from_random([5; 10]),

@@ -165,7 +165,8 @@ fn load_cluster() -> PageData<ClusterView> {
 fn plan_signal() -> RwSignal<Option<PlanView>> {
     let (plan, path) = (RwSignal::new(None), use_params_map());
     Effect::new(move |previous_run: Option<()>| {
-        // Read the memo rather than only tracking it, because an unread memo does not notify.
+        // Read the memo rather than only tracking it, because a memo that was never read does not notify its
+        // subscribers.
         path.with(|_| ());
         if previous_run.is_some() {
             plan.set(None);

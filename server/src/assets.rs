@@ -19,8 +19,8 @@ pub fn is_asset(path: &str) -> bool {
 }
 
 fn asset_key(path: &str) -> Option<&str> {
-    // Leptos requests this file name if it was compiled without `LEPTOS_OUTPUT_NAME`, which is the case with `cargo
-    // install --git`.
+    // Leptos requests this file name if the app was compiled without `LEPTOS_OUTPUT_NAME`, as it is by `cargo install
+    // --git`.
     if path == "/pkg/quorate_bg.wasm" {
         return Some("pkg/quorate.wasm");
     }
@@ -84,7 +84,7 @@ pub fn part_files(part: &str) -> Vec<String> {
 fn select_encoding(key: &str, uncompressed: EmbeddedFile, headers: &HeaderMap) -> (EmbeddedFile, Option<&'static str>) {
     let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok()).unwrap_or_default();
     for (encoding, suffix) in [("br", "br"), ("gzip", "gz")] {
-        if accepts(accepted, encoding)
+        if accepts_encoding(accepted, encoding)
             && let Some(file) = EmbeddedSite::get(&format!("{key}.{suffix}"))
         {
             return (file, Some(encoding));
@@ -94,7 +94,7 @@ fn select_encoding(key: &str, uncompressed: EmbeddedFile, headers: &HeaderMap) -
 }
 
 /// Whether `Accept-Encoding` names `encoding` and does not refuse it with `q=0`.
-fn accepts(header: &str, encoding: &str) -> bool {
+fn accepts_encoding(header: &str, encoding: &str) -> bool {
     header.split(',').any(|part| {
         let (name, weight) = part.split_once(';').map_or((part, ""), |(name, weight)| (name, weight));
         let refused = weight.trim().strip_prefix("q=").and_then(|q| q.parse::<f32>().ok()).is_some_and(|q| q <= 0.0);
@@ -113,8 +113,8 @@ mod tests {
 
     #[test]
     fn encodings_are_chosen_by_name_and_weight() {
-        assert!(accepts("gzip, deflate, br", "br") && accepts("br;q=0.5", "br"));
-        assert!(!accepts("gzip, deflate", "br") && !accepts("br;q=0, gzip", "br") && !accepts("", "gzip"));
+        assert!(accepts_encoding("gzip, deflate, br", "br") && accepts_encoding("br;q=0.5", "br"));
+        assert!(!accepts_encoding("gzip, deflate", "br") && !accepts_encoding("br;q=0, gzip", "br") && !accepts_encoding("", "gzip"));
     }
 
     #[test]

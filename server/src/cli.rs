@@ -190,7 +190,7 @@ pub fn command() -> clap::Command {
 /// Parses the process arguments and runs the command.
 pub fn run() -> ExitCode {
     let cli = Cli::parse();
-    match start(cli) {
+    match run_command(cli) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("quorate: {}", serve::error_message(&error));
@@ -199,7 +199,7 @@ pub fn run() -> ExitCode {
     }
 }
 
-fn start(cli: Cli) -> Result<ExitCode, StartError> {
+fn run_command(cli: Cli) -> Result<ExitCode, StartError> {
     let Cli { common, command } = cli;
     let GlobalArgs { data_dir, config, log, master_key } = common;
     let mut overrides = Overrides { data_dir, log, master_key, ..Overrides::default() };

@@ -36,8 +36,8 @@ use tokio_util::sync::CancellationToken;
 /// How often a stream checks that its session or token is still valid.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval of keep-alive comments, which stop proxies from closing an idle stream.
-const HEARTBEAT: Duration = Duration::from_secs(15);
-/// After each write, a stream batches events for this long, up to `MAX_BATCH_SIZE` events.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
+/// How long a stream collects further events after each write, up to `MAX_BATCH_SIZE` events.
 const BATCH_DELAY: Duration = Duration::from_millis(20);
 const MAX_BATCH_SIZE: usize = 64;
 
@@ -136,7 +136,7 @@ pub async fn operation_stream(
     event_stream.topic = StreamTopic::Operation(operation.clone());
     let current_state = LiveMessage::Operation { summary: detail.summary, steps: detail.steps, entry: None };
     if ended {
-        event_stream.backlog = replay(console, &permit, &operation, after).await?;
+        event_stream.backlog = read_stored_output(console, &permit, &operation, after).await?;
     }
     event_stream.backlog.push_back(current_state);
     Ok(into_response(event_stream))
@@ -168,12 +168,12 @@ fn token_check(console: &Console, actor: &Actor, headers: &HeaderMap) -> AccessC
     Arc::new(move || {
         let (console, token, original_actor) =
             (console.clone(), token.clone().unwrap_or_default(), original_actor.clone());
-        Box::pin(async move { console.auth.token_changed(&token, &original_actor).await.unwrap_or_default() })
+        Box::pin(async move { console.auth.recheck_token(&token, &original_actor).await.unwrap_or_default() })
     })
 }
 
 /// Reads the output of a finished operation after line `after`.
-async fn replay(
+async fn read_stored_output(
     console: &Console,
     permit: &Permit<act::ViewOperations>,
     operation: &OperationId,
@@ -268,7 +268,7 @@ impl EventStream {
     async fn next(&mut self) -> Option<Arc<SerializedMessage>> {
         while !self.finished {
             if let Some(message) = self.backlog.pop_front() {
-                self.finished = self.is_last(&message);
+                self.finished = self.is_last_message(&message);
                 return Some(SerializedMessage::new(message));
             }
             tokio::select! {
@@ -286,7 +286,7 @@ impl EventStream {
                     None => return None,
                     Some(_) if self.is_expired() => return self.goodbye().await,
                     Some(shared) if self.should_send(shared.message()) => {
-                        self.finished = self.is_last(shared.message());
+                        self.finished = self.is_last_message(shared.message());
                         return Some(shared);
                     }
                     Some(_) => {}
@@ -308,7 +308,7 @@ impl EventStream {
         allowed && on_topic
     }
 
-    fn is_last(&self, message: &LiveMessage) -> bool {
+    fn is_last_message(&self, message: &LiveMessage) -> bool {
         match message {
             LiveMessage::Goodbye { .. } => true,
             LiveMessage::Operation { summary, .. } => {
@@ -373,12 +373,12 @@ fn into_response(event_stream: EventStream) -> Response {
         let event = event_stream.delta(&shared).unwrap_or_else(|| sse_event(&shared));
         Some((Ok::<_, Infallible>(event), (event_stream, gauge_guard)))
     });
-    sse(batched(events))
+    sse(batch_events(events))
 }
 
 /// Batches events into fewer writes. With hundreds of clusters, one write per view and tab would dominate the console's
 /// load. The first event after an idle period is sent immediately.
-fn batched<T: Send + 'static>(events: impl Stream<Item = T> + Send + 'static) -> impl Stream<Item = T> {
+fn batch_events<T: Send + 'static>(events: impl Stream<Item = T> + Send + 'static) -> impl Stream<Item = T> {
     let (sender, mut receiver) = mpsc::channel(MAX_BATCH_SIZE);
     // Poll the source in its own task, which blocks only between events. Otherwise a stalled client could suspend the
     // source in the middle of a database read.
@@ -394,7 +394,7 @@ fn batched<T: Send + 'static>(events: impl Stream<Item = T> + Send + 'static) ->
 }
 
 fn sse(events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static) -> Response {
-    let keep_alive = KeepAlive::new().interval(HEARTBEAT).text("keep-alive");
+    let keep_alive = KeepAlive::new().interval(KEEP_ALIVE_INTERVAL).text("keep-alive");
     let mut response = Sse::new(events).keep_alive(keep_alive).into_response();
     // Without this header, nginx holds events back until its buffer is full.
     response.headers_mut().insert("x-accel-buffering", http::HeaderValue::from_static("no"));
@@ -432,9 +432,9 @@ mod tests {
     #[tokio::test]
     async fn batching_keeps_order_and_stops_when_the_reader_is_dropped() {
         let all: Vec<usize> = (0..MAX_BATCH_SIZE * 3).collect();
-        assert_eq!(batched(stream::iter(all.clone())).collect::<Vec<_>>().await, all);
+        assert_eq!(batch_events(stream::iter(all.clone())).collect::<Vec<_>>().await, all);
         let (mut source, pending) = tokio::sync::oneshot::channel::<()>();
-        drop(batched(stream::once(pending)));
+        drop(batch_events(stream::once(pending)));
         source.closed().await;
         assert!(source.send(()).is_err());
     }

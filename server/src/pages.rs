@@ -38,7 +38,7 @@ pub fn router(state: &AppState) -> Router {
         .leptos_routes_with_context(&options, routes(), context, page)
         .fallback(move |request: Request| {
             let rendered = render_fallback(request);
-            async move { not_found(rendered.await) }
+            async move { with_not_found_status(rendered.await) }
         })
         .with_state(options)
 }
@@ -50,7 +50,7 @@ fn routes() -> Vec<AxumRouteListing> {
     ROUTES.get_or_init(|| generate_route_list(App)).clone()
 }
 
-fn not_found(mut response: Response) -> Response {
+fn with_not_found_status(mut response: Response) -> Response {
     if response.status() == StatusCode::OK {
         *response.status_mut() = StatusCode::NOT_FOUND;
     }

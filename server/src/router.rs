@@ -60,7 +60,7 @@ pub fn build(state: &AppState) -> Router {
         .layer(session::layer(state.console.clone(), &state.peer_policy.public_url))
         .layer(middleware::from_fn_with_state(state.peer_policy.public_url.clone(), session::jar::apply_cookies))
         .layer(middleware::from_fn(csrf::check))
-        .layer(middleware::from_fn(static_files));
+        .layer(middleware::from_fn(serve_static_files));
     let cookieless = Router::new()
         .route("/healthz", routing::get(health::healthz))
         .route("/readyz", routing::get(health::readyz))
@@ -73,25 +73,25 @@ pub fn build(state: &AppState) -> Router {
         .fallback_service(browser)
         .layer(DefaultBodyLimit::disable())
         .layer(middleware::from_fn(limit_body))
-        .layer(middleware::from_fn(api_problems))
+        .layer(middleware::from_fn(convert_api_rejections))
         .layer(middleware::from_fn_with_state(state.peer_policy.clone(), peer::check))
         .layer(middleware::from_fn_with_state(https, headers::add))
         .layer(middleware::from_fn(crate::metrics::count_request))
         .layer(middleware::from_fn(log_request))
 }
 
-fn writes_a_value(path: &str) -> bool {
+fn is_value_write_path(path: &str) -> bool {
     path == "/rpc/put_key" || (path.starts_with("/api/v1/clusters/") && path.ends_with("/keys/value"))
 }
 
-fn merges_values(path: &str) -> bool {
+fn is_value_merge_path(path: &str) -> bool {
     path == "/rpc/merge_values" || (path.starts_with("/api/v1/clusters/") && path.ends_with("/keys/merge"))
 }
 
 fn body_limit(path: &str) -> usize {
     match path {
-        path if merges_values(path) => MERGE_BODY_LIMIT,
-        path if writes_a_value(path) => VALUE_BODY_LIMIT,
+        path if is_value_merge_path(path) => MERGE_BODY_LIMIT,
+        path if is_value_write_path(path) => VALUE_BODY_LIMIT,
         path if transfers::files::is_key_file_upload(path) => FILE_BODY_LIMIT,
         // Snapshot uploads are limited by the backup storage's size limit and free space instead.
         path if transfers::snapshots::is_snapshot_upload(path) => usize::MAX,
@@ -126,7 +126,7 @@ async fn limit_body(request: Request, next: Next) -> Response {
     next.run(request.map(|body| Body::new(Limited::new(body, limit)))).await
 }
 
-async fn api_problems(request: Request, next: Next) -> Response {
+async fn convert_api_rejections(request: Request, next: Next) -> Response {
     if request.uri().path().starts_with("/api/") {
         api::problem::convert_rejections(request, next).await
     } else {
@@ -138,7 +138,7 @@ async fn api_not_found() -> api::problem::ApiProblem {
     Problem::new(ProblemKind::NotFound, "API route not found; see /api/v1/openapi.json").into()
 }
 
-async fn static_files(request: Request, next: Next) -> Response {
+async fn serve_static_files(request: Request, next: Next) -> Response {
     match assets::serve(request.method(), request.uri().path(), request.headers()) {
         Some(response) => response,
         None => next.run(request).await,
@@ -185,7 +185,7 @@ async fn login_redirect(
         CODE_PAGE | ENROL_PAGE => {
             (pending_page != Some(path)).then(|| if logged_in { "/" } else { "/login" }.to_owned())
         }
-        "/invite" | sign_on::START | sign_on::CALLBACK => None,
+        "/invite" | sign_on::LOGIN_START_PATH | sign_on::CALLBACK => None,
         _ if logged_in => None,
         "/" => Some("/login".to_owned()),
         _ => Some(format!("/login?next={}", percent_encoded(uri.path_and_query().map_or(path, |pq| pq.as_str())))),

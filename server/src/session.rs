@@ -51,10 +51,10 @@ const PENDING_LOGIN_KEY: &str = "halfway";
 const MAX_ERROR_CHARS: usize = 500;
 
 /// The cookie's name over HTTPS. The `__Host-` prefix makes browsers accept it only from this exact host, over TLS.
-pub const SECURE_COOKIE: &str = "__Host-quorate";
+pub const SECURE_COOKIE_NAME: &str = "__Host-quorate";
 /// The prefix of the cookie's name over plain HTTP. The port is appended because browsers share cookies between ports,
 /// so two consoles on one host would log each other out.
-pub const PLAIN_COOKIE: &str = "quorate-";
+pub const PLAIN_COOKIE_PREFIX: &str = "quorate-";
 
 /// The data of an authenticated session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,7 +119,7 @@ pub fn layer(console: Console, url: &PublicUrl) -> SessionManagerLayer<DbSession
 }
 
 fn cookie_name(url: &PublicUrl) -> String {
-    if url.is_https() { SECURE_COOKIE.to_owned() } else { format!("{PLAIN_COOKIE}{}", url.port()) }
+    if url.is_https() { SECURE_COOKIE_NAME.to_owned() } else { format!("{PLAIN_COOKIE_PREFIX}{}", url.port()) }
 }
 
 /// Middleware that resolves the cookie to an actor and records the session's activity.

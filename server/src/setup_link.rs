@@ -35,7 +35,7 @@ pub async fn publish_until_set_up(console: Console, url: PublicUrl, data_dir: Pa
             }
             Ok(SetupStep::Wait) => {}
             Ok(SetupStep::Show(code)) => {
-                show(&url, &code, &path);
+                publish_link(&url, &code, &path);
                 current = Some(code);
             }
             Err(error) => {
@@ -65,7 +65,7 @@ async fn next_step(console: &Console, needs_code: bool) -> Result<SetupStep, Cor
     Ok(console.auth.issue_setup_code().await?.map_or(SetupStep::Done, SetupStep::Show))
 }
 
-fn show(url: &PublicUrl, code: &OneTimeCode, path: &Path) {
+fn publish_link(url: &PublicUrl, code: &OneTimeCode, path: &Path) {
     let link = format!("{url}/setup#{}", code.code);
     let mut out = std::io::stdout();
     if out.is_terminal() {
@@ -76,7 +76,7 @@ fn show(url: &PublicUrl, code: &OneTimeCode, path: &Path) {
         let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
         return;
     }
-    match write_private(path, &link) {
+    match write_private_file(path, &link) {
         Ok(()) => {
             tracing::info!(file = %path.display(), "the console has no users yet; the setup link is in this file")
         }
@@ -87,7 +87,7 @@ fn show(url: &PublicUrl, code: &OneTimeCode, path: &Path) {
 }
 
 /// Writes through a new file, so that a process that already has the old file open cannot read the code.
-fn write_private(path: &Path, link: &str) -> std::io::Result<()> {
+fn write_private_file(path: &Path, link: &str) -> std::io::Result<()> {
     let temp_path = path.with_extension("new");
     let _ = fs::remove_file(&temp_path);
     let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp_path)?;
@@ -107,7 +107,7 @@ mod tests {
         let path = link_file(dir.path());
         fs::write(&path, "old").expect("write");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).expect("mode");
-        write_private(&path, "http://x/setup#code").expect("write");
+        write_private_file(&path, "http://x/setup#code").expect("write");
         assert_eq!(fs::metadata(&path).expect("stat").permissions().mode() & 0o777, 0o600);
         assert_eq!(fs::read_to_string(&path).expect("read"), "http://x/setup#code\n");
     }

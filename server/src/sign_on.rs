@@ -19,14 +19,14 @@ use quorate_domain::Problem;
 use serde::Deserialize;
 
 /// The path that starts a single sign-on login.
-pub const START: &str = "/login/oidc";
+pub const LOGIN_START_PATH: &str = "/login/oidc";
 /// The path that starts reauthentication for a logged-in user. `http::csrf` blocks cross-site requests to this path.
 pub const REAUTH: &str = "/login/oidc/again";
 /// The redirect URI that the provider returns to.
 pub const CALLBACK: &str = quorate_core::auth::oidc::CALLBACK_PATH;
 
 /// The page that shows the result of a reauthentication.
-const REAUTH_RESULT: &str = "/login/again";
+const REAUTH_RESULT_PATH: &str = "/login/again";
 
 #[derive(Default, Deserialize)]
 struct StartQuery {
@@ -40,7 +40,7 @@ struct StartQuery {
 
 pub fn router(state: &AppState) -> Router {
     Router::new()
-        .route(START, routing::get(start))
+        .route(LOGIN_START_PATH, routing::get(start))
         .route(REAUTH, routing::get(reauthenticate))
         .route(CALLBACK, routing::get(callback))
         .with_state(state.clone())
@@ -55,18 +55,18 @@ async fn start(State(state): State<AppState>, Query(query): Query<StartQuery>, p
     let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let url = &state.peer_policy.public_url;
     if !query.redirected && !url.is_host(host) {
-        return Redirect::to(&format!("{url}{START}?moved=true&next={}", percent_encoded(next))).into_response();
+        return Redirect::to(&format!("{url}{LOGIN_START_PATH}?moved=true&next={}", percent_encoded(next))).into_response();
     }
     redirect_to_provider(&state, &parts, None, next).await
 }
 
 async fn reauthenticate(State(state): State<AppState>, parts: Parts) -> Response {
     let actor = actor(&parts);
-    redirect_to_provider(&state, &parts, actor.as_ref(), REAUTH_RESULT).await
+    redirect_to_provider(&state, &parts, actor.as_ref(), REAUTH_RESULT_PATH).await
 }
 
 async fn redirect_to_provider(state: &AppState, parts: &Parts, reauth_actor: Option<&Actor>, next: &str) -> Response {
-    let Some(session) = SessionHandle::from_parts(parts, state.console.clone()) else { return no_session() };
+    let Some(session) = SessionHandle::from_parts(parts, state.console.clone()) else { return missing_session_response() };
     let login = async {
         let login = state.console.auth.start_oidc(reauth_actor, next, &client_address(&parts.extensions)).await?;
         session.store_attempt(&login.attempt).await?;
@@ -79,7 +79,7 @@ async fn redirect_to_provider(state: &AppState, parts: &Parts, reauth_actor: Opt
 }
 
 async fn callback(State(state): State<AppState>, Query(response): Query<OidcCallback>, parts: Parts) -> Response {
-    let Some(session) = SessionHandle::from_parts(&parts, state.console.clone()) else { return no_session() };
+    let Some(session) = SessionHandle::from_parts(&parts, state.console.clone()) else { return missing_session_response() };
     let attempt = match session.take_attempt(&response.state).await {
         Ok(attempt) => attempt,
         Err(problem) => return redirect_with_error(&session, &problem, false, "").await,
@@ -117,7 +117,7 @@ async fn redirect_with_error(session: &SessionHandle, problem: &Problem, is_reau
         return crate::api::problem::ApiProblem(problem).into_response();
     }
     let page = if is_reauth {
-        format!("{REAUTH_RESULT}?refused=1")
+        format!("{REAUTH_RESULT_PATH}?refused=1")
     } else {
         format!("/login?refused=1&next={}", percent_encoded(next))
     };
@@ -128,6 +128,6 @@ fn actor(parts: &Parts) -> Option<Actor> {
     parts.extensions.get::<SessionActor>().and_then(|actor| actor.0.clone())
 }
 
-fn no_session() -> Response {
+fn missing_session_response() -> Response {
     StatusCode::INTERNAL_SERVER_ERROR.into_response()
 }

@@ -49,7 +49,7 @@ pub enum TlsError {
     #[error("{} {problem}", path.display())]
     Content {
         path: PathBuf,
-        /// A predicate that follows the path in the message, such as "contains no certificate (PEM)".
+        /// The part of the error message that follows the path, such as "contains no certificate (PEM)".
         problem: String,
     },
     /// The certificate and key are each valid, but they do not match or use an unsupported algorithm.

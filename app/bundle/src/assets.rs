@@ -114,7 +114,7 @@ impl SiteDir {
             let size = |extension: &str| {
                 fs::metadata(self.root.join(format!("{path}{extension}"))).map(|meta| meta.len()).ok()
             };
-            println!("{path:<24} {:>9} raw {:>9} br", kib(size("")), kib(size(".br")));
+            println!("{path:<24} {:>9} raw {:>9} br", format_kib(size("")), format_kib(size(".br")));
         }
         println!("site in {} made in {:.1} s", self.root.display(), started.elapsed().as_secs_f32());
         Ok(())
@@ -136,7 +136,7 @@ pub fn read_folder(folder: &Path) -> Result<Vec<Asset>> {
 
 fn brotli(bytes: &[u8], quick: bool) -> Result<Vec<u8>> {
     let mut compressed = Vec::new();
-    // Tuned on the wasm: smaller blocks and font mode save 2 KB out of 300 KB.
+    // These settings were tuned on the wasm file: smaller blocks and font mode save 2 KB out of 300 KB.
     let params = BrotliEncoderParams {
         quality: if quick { 2 } else { 11 },
         lgwin: 22,
@@ -155,7 +155,7 @@ fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
     Ok(encoder.finish()?)
 }
 
-fn kib(size: Option<u64>) -> String {
+fn format_kib(size: Option<u64>) -> String {
     match size {
         Some(bytes) => format!("{}.{} KiB", bytes / 1024, bytes % 1024 * 10 / 1024),
         None => "-".to_owned(),

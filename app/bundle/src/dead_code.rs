@@ -176,7 +176,7 @@ mod tests {
 
     /// Builds a module with three functions. `main` and `hydrate_async` both call `leaf`. With `calls_dead`, `main`
     /// also calls `hydrate_async`.
-    fn module(calls_dead: bool) -> Vec<u8> {
+    fn sample_module(calls_dead: bool) -> Vec<u8> {
         let mut types = TypeSection::new();
         types.ty().function([], []);
         let mut functions = FunctionSection::new();
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn empties_dead_functions_without_moving_code() {
-        let before = module(false);
+        let before = sample_module(false);
         assert_eq!(reloc_offsets(&before), [4, 9, 11]);
         let after = strip_dead_code(&before, Path::new("x.wasm")).expect("emptied");
         assert_eq!(after.len(), before.len() - 6, "only two 3-byte relocations are removed");
@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn keeps_a_function_that_live_code_calls() {
-        let error = strip_dead_code(&module(true), Path::new("x.wasm")).expect_err("nothing to empty").to_string();
+        let error = strip_dead_code(&sample_module(true), Path::new("x.wasm")).expect_err("nothing to empty").to_string();
         assert!(error.contains("was it stripped"), "{error}");
     }
 }

@@ -35,7 +35,7 @@ fn main() -> Result<()> {
     let mut site = assets::SiteDir::open(&options.site, options.quick)?;
 
     site.build_part("browser", &[&options.wasm], || browser::bindings(&options.wasm))?;
-    site.build_part("style", &[parent(&options.style)], || style::compile(&options.style))?;
+    site.build_part("style", &[parent_dir(&options.style)], || style::compile(&options.style))?;
     site.build_part("public", &[&options.public], || assets::read_folder(&options.public))?;
 
     site.finish(started)
@@ -67,6 +67,6 @@ fn parse_args(mut args: impl Iterator<Item = String>) -> Result<BundleOptions> {
     Ok(options)
 }
 
-fn parent(file: &std::path::Path) -> &std::path::Path {
+fn parent_dir(file: &std::path::Path) -> &std::path::Path {
     file.parent().unwrap_or(file)
 }

@@ -38,7 +38,7 @@ pub fn split(wasm: &[u8]) -> Result<SplitWasm> {
     let mut script = fs::read_to_string(temp_dir.path().join(&loader)).context("reading the parts' script")?;
     for file in output.split_modules {
         let stem = file.file_stem().and_then(|stem| stem.to_str()).context("a part without a name")?.to_owned();
-        let bytes = shrink(&fs::read(&file)?).with_context(|| format!("reading the part {stem}"))?;
+        let bytes = shrink_wasm(&fs::read(&file)?).with_context(|| format!("reading the part {stem}"))?;
         let (old_reference, name) = (format!("\"./{stem}.wasm\""), format!("{stem}.{}.wasm", short_hash(&bytes)));
         // The loader does not refer to empty parts.
         if script.contains(&old_reference) {
@@ -57,7 +57,7 @@ pub fn split(wasm: &[u8]) -> Result<SplitWasm> {
 }
 
 /// Strips names and re-encodes the integers that the linker padded for relocation.
-fn shrink(wasm: &[u8]) -> Result<Vec<u8>> {
+fn shrink_wasm(wasm: &[u8]) -> Result<Vec<u8>> {
     let mut module: Module =
         ModuleConfig::new().generate_name_section(false).generate_producers_section(false).parse(wasm)?;
     gc::run(&mut module);

@@ -6,7 +6,7 @@ use leptos::prelude::*;
 use std::sync::Arc;
 
 /// A key and the function that renders its item.
-type Item = (String, Arc<dyn Fn() -> AnyView + Send + Sync>);
+type KeyedItem = (String, Arc<dyn Fn() -> AnyView + Send + Sync>);
 
 /// Renders each item with `view`. Only items with new keys are rendered on an update.
 pub(crate) fn keyed<T: Send + Sync + 'static>(
@@ -15,8 +15,8 @@ pub(crate) fn keyed<T: Send + Sync + 'static>(
     view: impl Fn(&T) -> AnyView + Send + Sync + 'static,
 ) -> AnyView {
     let view = Arc::new(view);
-    list(Arc::new(move || {
-        let item = |item: T| -> Item {
+    keyed_list(Arc::new(move || {
+        let item = |item: T| -> KeyedItem {
             let view = Arc::clone(&view);
             (key(&item), Arc::new(move || view(&item)))
         };
@@ -24,6 +24,6 @@ pub(crate) fn keyed<T: Send + Sync + 'static>(
     }))
 }
 
-fn list(items: Arc<dyn Fn() -> Vec<Item> + Send + Sync>) -> AnyView {
+fn keyed_list(items: Arc<dyn Fn() -> Vec<KeyedItem> + Send + Sync>) -> AnyView {
     view! { <For each=move || items() key=|(key, _)| key.clone() children=|(_, render)| render()/> }.into_any()
 }

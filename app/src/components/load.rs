@@ -15,10 +15,10 @@ pub(crate) fn load<T>(data: PageData<T>, content: impl Fn(T) -> AnyView + Send +
 where
     T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
 {
-    boundary(data.view(content))
+    suspense_boundary(data.view(content))
 }
 
-fn boundary(load_view: ViewLoader) -> AnyView {
+fn suspense_boundary(load_view: ViewLoader) -> AnyView {
     let content = move || {
         let content = load_view();
         Suspend::new(async move { content.await.unwrap_or_else(|AppError(problem)| problem_page(&problem)) })

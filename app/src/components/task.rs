@@ -119,7 +119,7 @@ impl Task {
         Signal::derive(move || self.problem.with(|p| p.as_ref().and_then(|p| p.message_for(name).map(str::to_owned))))
     }
 
-    /// The error, unless it belongs to specific fields.
+    /// Returns the request's error, or `None` if that error is shown at specific form fields.
     pub(crate) fn general_error(self) -> Signal<Option<Problem>> {
         Signal::derive(move || self.problem.get().filter(|p| p.fields.is_empty()))
     }

@@ -95,7 +95,7 @@ mod tests {
         KeyWatchEvents { prefix: Key::raw("/a/"), changes: vec![change], revision: mod_revision, missed, problem }
     }
 
-    fn every_message() -> Vec<LiveMessage> {
+    fn sample_messages() -> Vec<LiveMessage> {
         let (cluster, operation) = (ClusterId::from_random([1; 10]), OperationId::from_random([2; 10]));
         let entry = LogEntry { seq: 1, at: Timestamp(5), step: 0, kind: LogKind::Started, detail: String::new() };
         let event = |cluster| ClusterEvent {
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn stream_listens_for_every_message_type() {
-        for message in every_message() {
+        for message in sample_messages() {
             let value = serde_json::to_value(&message).expect("json");
             let name = value["type"].as_str().expect("a name");
             assert!(crate::live::stream::EVENTS.contains(&name), "{name}");
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn decodes_every_message_like_serde() {
-        for message in every_message() {
+        for message in sample_messages() {
             let text = serde_json::to_string(&message).expect("json");
             assert_eq!(parse(&text).as_ref(), Some(&message), "{text}");
             assert_eq!(serde_json::from_str::<LiveMessage>(&text).expect("serde"), message);

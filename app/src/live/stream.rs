@@ -116,7 +116,7 @@ pub(super) fn open(live: Live) {
 }
 
 /// Reconnects after a delay, unless the session has ended. The session is checked twice, because the `Ended` state is
-/// final and a false result would never be corrected.
+/// final and a false positive would never be corrected.
 pub(super) fn retry(live: Live) {
     set_timeout(
         move || {

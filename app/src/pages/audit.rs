@@ -160,7 +160,7 @@ fn filter_form(query: Memo<String>) -> AnyView {
 }
 
 fn audit_log(page: AuditPage, params: &AuditUrlQuery) -> AnyView {
-    let shipping = page.shipping.iter().map(shipping).collect_view();
+    let shipping = page.shipping.iter().map(forwarding_status).collect_view();
     view! {
         {shipping}
         {event_table(&page, params)}
@@ -200,7 +200,7 @@ fn pagination(next: Option<i64>, params: &AuditUrlQuery) -> AnyView {
 }
 
 /// Shows the forwarding status of one target, as a warning if forwarding fails.
-fn shipping(ship: &AuditShipping) -> AnyView {
+fn forwarding_status(ship: &AuditShipping) -> AnyView {
     let pending = ship.waiting.unsigned_abs();
     let pending = format!("{} pending", format::plural_grouped(pending, "event"));
     if ship.problem.is_empty() {

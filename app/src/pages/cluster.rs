@@ -179,8 +179,8 @@ fn overview(page: ClusterPage) -> AnyView {
             </section>
             <section class="panel" aria-label="About">
                 <h2>"About"</h2>
-                {about(view)}
-                {move || is_plain_http.get().then(http_note)}
+                {about_panel(view)}
+                {move || is_plain_http.get().then(plain_http_note)}
             </section>
         </div>
     }
@@ -206,7 +206,7 @@ fn load_missed_events(events: RwSignal<Vec<ClusterEvent>>, id: ClusterId) {
     });
 }
 
-fn http_note() -> AnyView {
+fn plain_http_note() -> AnyView {
     text_note(
         Tone::Risk,
         "TLS is not enabled. Anyone who can reach the client or peer ports has full control of this \
@@ -219,7 +219,7 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
     let live = Live::get();
     let clock = Clock::get();
     let id = view.with_untracked(|v| v.id.clone());
-    leave_when_removed(id.clone());
+    redirect_on_cluster_removal(id.clone());
     let menu = actions::header_menu(view.clone());
     let title = view.clone();
     let name = view.clone();
@@ -285,7 +285,7 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
 }
 
 /// Returns to the cluster list when this cluster is removed from the console.
-fn leave_when_removed(id: ClusterId) {
+fn redirect_on_cluster_removal(id: ClusterId) {
     let (navigator, toasts) = (Navigator::get(), Toasts::get());
     Live::get().subscribe(
         || {},
@@ -325,7 +325,7 @@ fn header_facts(view: &ClusterView) -> String {
     facts.join(" · ")
 }
 
-fn about(view: ClusterSignal) -> AnyView {
+fn about_panel(view: ClusterSignal) -> AnyView {
     let facts = memo(move || {
         view.with(|v| {
             vec![

@@ -31,7 +31,7 @@ const IDLE_RELOAD_TICKS: u32 = 10;
 
 /// The clusters on the current page, and the pagination counts.
 #[derive(Clone, Debug, PartialEq)]
-struct Listing {
+struct ClusterListing {
     ids: Vec<ClusterId>,
     page: usize,
     matching: usize,
@@ -71,17 +71,17 @@ fn page_number(text: Option<&str>) -> usize {
 }
 
 /// Seeds the live store with the page's clusters.
-fn seed_listing(live: Live, page: FleetPage) -> Listing {
+fn seed_listing(live: Live, page: FleetPage) -> ClusterListing {
     let ids: Vec<ClusterId> = page.views.iter().map(|view| view.id.clone()).collect();
     live.seed(page.views, ids.len() == page.total);
     live.backups().seed(page.backups);
-    Listing { ids, page: page.page, matching: page.matching, total: page.total }
+    ClusterListing { ids, page: page.page, matching: page.matching, total: page.total }
 }
 
 fn list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
     let (live, clock, filter_text) = (Live::get(), Clock::get(), query_param_signal("q"));
     let (listing, sort) = (RwSignal::new(seed_listing(live, page)), RwSignal::new(None));
-    keep_current(listing, filter_text, sort);
+    keep_listing_current(listing, filter_text, sort);
     let rows = memo(move || {
         let (now, stream_off) = (clock.now(), live.state() == StreamState::Off);
         let row = |id: &ClusterId| {
@@ -94,14 +94,14 @@ fn list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
         listing.with(|listing| listing.ids.iter().filter_map(row).collect::<Vec<_>>())
     });
     let is_empty = memo(move || listing.with(|listing| listing.total == 0));
-    let status = memo(move || listing.with(Listing::status));
-    let link = move |label: &'static str, target_page: fn(&Listing) -> Option<usize>| {
+    let status = memo(move || listing.with(ClusterListing::status));
+    let link = move |label: &'static str, target_page: fn(&ClusterListing) -> Option<usize>| {
         let href = memo(move || Some(filter::page_url(filter_text.get().trim(), listing.with(target_page)?)));
         view! { {move || href.get().map(|href| link_button(ButtonVariant::Plain, href, label))} }.into_any()
     };
     view! {
         {move || if is_empty.get() {
-            no_clusters()
+            no_clusters_view()
         } else {
             view! {
                 {filter::bar(filter_text, filters.clone())}
@@ -118,7 +118,7 @@ fn list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
 }
 
 /// Reloads the listing when the filter, sort order or page changes, and when clusters may have changed position.
-fn keep_current(listing: RwSignal<Listing>, filter_text: RwSignal<String>, sort: RwSignal<Sort>) {
+fn keep_listing_current(listing: RwSignal<ClusterListing>, filter_text: RwSignal<String>, sort: RwSignal<Sort>) {
     let (live, query) = (Live::get(), use_query_map());
     // Show the first page while the typed filter differs from the filter in the URL.
     let page = memo(move || {
@@ -164,7 +164,7 @@ fn keep_current(listing: RwSignal<Listing>, filter_text: RwSignal<String>, sort:
     });
 }
 
-impl Listing {
+impl ClusterListing {
     fn status(&self) -> String {
         let mut parts = Vec::new();
         if self.matching > PAGE_SIZE {
@@ -178,7 +178,7 @@ impl Listing {
     }
 }
 
-fn no_clusters() -> AnyView {
+fn no_clusters_view() -> AnyView {
     let session = Session::get();
     let action = if session.can(Action::ManageHosts) {
         view! {
@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn status_counts_other_pages_and_hidden_clusters() {
         let status = |page, matching, total| {
-            Listing { ids: vec![ClusterId::from_random([1; 10]); 2], page, matching, total }.status()
+            ClusterListing { ids: vec![ClusterId::from_random([1; 10]); 2], page, matching, total }.status()
         };
         assert_eq!(status(1, 2, 2), "");
         assert_eq!(status(2, 52, 53), "Clusters 51 to 52 of 52. 1 cluster hidden by the filter.");

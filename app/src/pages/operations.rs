@@ -69,7 +69,7 @@ fn started_by(operation: &OperationSummary) -> String {
 }
 
 /// Sorts unfinished operations first, then the newest.
-fn sort(operations: &mut Vec<OperationSummary>) {
+fn sort_operations(operations: &mut Vec<OperationSummary>) {
     crate::sorting::sort_by_key(operations, |o| (!o.state.is_unfinished(), std::cmp::Reverse(o.started_at)));
 }
 
@@ -82,7 +82,7 @@ fn upsert(operations: &mut Vec<OperationSummary>, updated: &OperationSummary) ->
         Some(_) => return false,
         None => operations.push(updated.clone()),
     }
-    sort(operations);
+    sort_operations(operations);
     true
 }
 
@@ -108,7 +108,7 @@ fn belongs_in_list(operations: &[OperationSummary], updated: &OperationSummary, 
 
 /// A live table of the operations of one cluster, or of all clusters.
 pub(crate) fn operation_rows(mut operations: Vec<OperationSummary>, cluster: Option<ClusterId>) -> AnyView {
-    sort(&mut operations);
+    sort_operations(&mut operations);
     let list = RwSignal::new(operations);
     let cluster_filter = cluster.clone();
     let reload = move || {
@@ -156,7 +156,7 @@ mod tests {
             operation(2, OperationState::Stuck, 100),
             operation(3, OperationState::Running, 200),
         ];
-        sort(&mut operations);
+        sort_operations(&mut operations);
         assert_eq!(operations.iter().map(|o| o.started_at.0).collect::<Vec<_>>(), [200, 100, 300]);
     }
 

@@ -19,7 +19,7 @@ pub(crate) struct ConsoleBackupsPage {
     pub(crate) vaults: Vec<snapshots::Vault>,
 }
 
-/// Returns the console backups and the available vaults.
+/// Returns the console backups and the available backup storage locations.
 #[server(prefix = "/rpc", endpoint = "console_backups", protocol = Wire)]
 pub(crate) async fn console_backups() -> Result<ConsoleBackupsPage, AppError> {
     let (console, permit) = permitted::<act::ViewSnapshots>().await?;

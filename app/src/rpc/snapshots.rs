@@ -66,7 +66,7 @@ pub(crate) async fn snapshot_bundle(id: SnapshotId) -> Result<snapshots::Snapsho
     Ok(console.backups.snapshot_bundle(&permit, &id).await?)
 }
 
-/// Starts a snapshot. `vault` defaults to the oldest vault.
+/// Starts a snapshot. `vault` defaults to the oldest backup storage location.
 #[server(prefix = "/rpc", endpoint = "take_snapshot", protocol = Wire)]
 pub(crate) async fn take_snapshot(cluster: ClusterId, vault: Option<VaultId>) -> Result<snapshots::Snapshot, AppError> {
     let (console, permit) = permitted_in::<act::TakeSnapshots>(Scope::Cluster(cluster)).await?;

@@ -1,4 +1,4 @@
-//! Vaults, the backup storage for snapshots. Their secrets are write-only.
+//! Backup storage locations for snapshots. Their secrets are write-only.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
@@ -10,14 +10,14 @@ use leptos::prelude::*;
 use quorate_domain::VaultId;
 use quorate_domain::backups::snapshots;
 
-/// All vaults, oldest first.
+/// Lists all backup storage locations, oldest first.
 #[server(prefix = "/rpc", endpoint = "vaults", protocol = Wire)]
 pub(crate) async fn vaults() -> Result<Vec<snapshots::Vault>, AppError> {
     let (console, permit) = permitted::<act::ViewSnapshots>().await?;
     Ok(console.backups.vaults(&permit).await?)
 }
 
-/// Tests the storage location and creates a vault.
+/// Tests a backup storage location and adds it to the console.
 #[server(prefix = "/rpc", endpoint = "create_vault", protocol = Wire)]
 pub(crate) async fn create_vault(
     vault: snapshots::NewVault,
@@ -32,7 +32,7 @@ pub(crate) async fn create_vault(
     Ok(console.backups.create_vault(&permit, vault, secrets).await?)
 }
 
-/// Tests the storage location and updates a vault. Secrets that are `None` are unchanged.
+/// Tests a backup storage location and updates its settings. Secrets that are `None` are unchanged.
 #[server(prefix = "/rpc", endpoint = "edit_vault", protocol = Wire)]
 pub(crate) async fn edit_vault(
     id: VaultId,
@@ -48,7 +48,7 @@ pub(crate) async fn edit_vault(
     Ok(console.backups.edit_vault(&permit, &id, vault, secrets).await?)
 }
 
-/// Removes a vault from the console without deleting its files.
+/// Removes a backup storage location from the console without deleting its files.
 #[server(prefix = "/rpc", endpoint = "delete_vault", protocol = Wire)]
 pub(crate) async fn delete_vault(id: VaultId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;
@@ -56,7 +56,7 @@ pub(crate) async fn delete_vault(id: VaultId) -> Result<(), AppError> {
     Ok(())
 }
 
-/// Writes, reads and deletes a test object. A failure is reported in the vault's `problem` field.
+/// Writes, reads and deletes a test object. A failure is reported in the `problem` field of the response.
 #[server(prefix = "/rpc", endpoint = "try_vault", protocol = Wire)]
 pub(crate) async fn test_vault(id: VaultId) -> Result<snapshots::Vault, AppError> {
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;

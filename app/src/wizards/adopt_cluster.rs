@@ -138,7 +138,7 @@ fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanV
         task.problem.with(|p| p.as_ref().is_some_and(|p| secrets.iter().any(|field| p.message_for(field).is_some())))
     });
     let no_host = Signal::derive(move || form.host.with(String::is_empty));
-    // A checkbox has no place for an error.
+    // Show these fields' errors at the host selector, because a checkbox cannot display an error.
     let host_errors = ["host", "credentials_from_host", "import_ca_key"].map(|field| task.field_error(field));
     let host_error = Signal::derive(move || host_errors.iter().find_map(|error| error.get()));
     let fields = view! {

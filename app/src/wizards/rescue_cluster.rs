@@ -30,10 +30,10 @@ use quorate_domain::{ClusterId, HostId, SnapshotId, Timestamp};
 use sources::{OptionsUpdate, source_value};
 use std::time::Duration;
 
-/// The minimum pause between inspections. The pause is also at least `INTERVAL_FACTOR` times the duration of the last
-/// inspection, because an inspection reads the end of every WAL.
+/// The minimum pause between inspections. The pause is also at least `INSPECTION_INTERVAL_FACTOR` times the duration of
+/// the last inspection, because an inspection reads the end of every WAL.
 const MIN_INSPECTION_INTERVAL: Duration = Duration::from_secs(5);
-const INTERVAL_FACTOR: u32 = 3;
+const INSPECTION_INTERVAL_FACTOR: u32 = 3;
 
 #[component]
 pub(crate) fn RescueCluster() -> AnyView {
@@ -108,7 +108,7 @@ impl RecoveryWizard {
                 let _ = self.inspect_task.problem.try_set(problem);
             }
             let elapsed = Duration::from_millis(u64::try_from(browser_now() - started_at).unwrap_or_default());
-            sleep(MIN_INSPECTION_INTERVAL.max(elapsed * INTERVAL_FACTOR)).await;
+            sleep(MIN_INSPECTION_INTERVAL.max(elapsed * INSPECTION_INTERVAL_FACTOR)).await;
             while document().hidden() {
                 sleep(MIN_INSPECTION_INTERVAL).await;
             }
@@ -123,7 +123,7 @@ impl RecoveryWizard {
     /// Inspects the members and updates the page. An outdated response is discarded, because it could change the
     /// selected source.
     async fn inspect(self) -> Result<(), AppError> {
-        let own_generation = self.generation.try_update_value(|generation| {
+        let request_generation = self.generation.try_update_value(|generation| {
             *generation += 1;
             *generation
         });
@@ -134,7 +134,7 @@ impl RecoveryWizard {
                 return Ok(());
             };
             let report = rpc::clusters::survivors(cluster, requested.clone()).await;
-            if self.generation.try_get_value() != own_generation {
+            if self.generation.try_get_value() != request_generation {
                 return Ok(());
             }
             // Repeat the inspection if another snapshot was requested in the meantime.

@@ -19,7 +19,7 @@ use quorate_domain::operations::plan::{PlanRequest, PlanView};
 use quorate_domain::operations::upgrade::UpgradeParams;
 use quorate_domain::problem::FieldError;
 
-const OTHER: &str = "other";
+const OTHER_VERSION: &str = "other";
 
 #[component]
 pub(crate) fn UpgradeCluster() -> AnyView {
@@ -75,7 +75,7 @@ impl UpgradeForm {
         };
         Self {
             kind,
-            selected: RwSignal::new(selected.map_or_else(|| OTHER.into(), |version| version.to_string())),
+            selected: RwSignal::new(selected.map_or_else(|| OTHER_VERSION.into(), |version| version.to_string())),
             custom_version: RwSignal::new(linked.to_owned()),
             source: SourceFields::for_new_members(),
             ignore_client_checks: RwSignal::new(false),
@@ -85,7 +85,7 @@ impl UpgradeForm {
 
     fn version(self) -> Result<Version, String> {
         let selected = self.selected.get();
-        if selected == OTHER { self.custom_version.with(|text| text.trim().parse()) } else { selected.parse() }
+        if selected == OTHER_VERSION { self.custom_version.with(|text| text.trim().parse()) } else { selected.parse() }
     }
 
     fn request(self, cluster: ClusterId) -> Result<PlanRequest, Vec<FieldError>> {
@@ -108,8 +108,8 @@ impl UpgradeForm {
         };
         let known_versions =
             targets(self.kind, &running).into_iter().map(|version| (version.to_string(), version.to_string()));
-        let versions: Vec<_> = known_versions.chain([option(OTHER, "Other…")]).collect();
-        let is_other = memo(move || self.selected.with(|selected| selected == OTHER));
+        let versions: Vec<_> = known_versions.chain([option(OTHER_VERSION, "Other…")]).collect();
+        let is_other = memo(move || self.selected.with(|selected| selected == OTHER_VERSION));
         let other = move || {
             view! { <Field label="Other version" name="other_version" value=self.custom_version placeholder="3.6.14"/> }
                 .boxed()

@@ -59,7 +59,7 @@ pub async fn put_etcd_user(
     path: Ids<ClusterId, String>,
     Body(PutEtcdUser { password, roles }): Body<PutEtcdUser>,
 ) -> Result<StatusCode, ApiProblem> {
-    apply_change(&state, &caller, path, EtcdChange::PutUser { password, roles }).await
+    apply_auth_change(&state, &caller, path, EtcdChange::PutUser { password, roles }).await
 }
 
 /// Delete an etcd user
@@ -72,7 +72,7 @@ pub async fn delete_etcd_user(
     caller: Caller,
     path: Ids<ClusterId, String>,
 ) -> Result<StatusCode, ApiProblem> {
-    apply_change(&state, &caller, path, EtcdChange::DeleteUser).await
+    apply_auth_change(&state, &caller, path, EtcdChange::DeleteUser).await
 }
 
 /// Create or change an etcd role
@@ -84,7 +84,7 @@ pub async fn put_etcd_role(
     path: Ids<ClusterId, String>,
     Body(role): Body<PutEtcdRole>,
 ) -> Result<StatusCode, ApiProblem> {
-    apply_change(&state, &caller, path, EtcdChange::PutRole(role.permissions)).await
+    apply_auth_change(&state, &caller, path, EtcdChange::PutRole(role.permissions)).await
 }
 
 /// Delete an etcd role
@@ -95,10 +95,10 @@ pub async fn delete_etcd_role(
     caller: Caller,
     path: Ids<ClusterId, String>,
 ) -> Result<StatusCode, ApiProblem> {
-    apply_change(&state, &caller, path, EtcdChange::DeleteRole).await
+    apply_auth_change(&state, &caller, path, EtcdChange::DeleteRole).await
 }
 
-async fn apply_change(
+async fn apply_auth_change(
     state: &AppState,
     caller: &Caller,
     Ids(id, name): Ids<ClusterId, String>,

@@ -14,21 +14,21 @@ const MAX_KEYS: usize = 1000;
 
 /// The state of one idempotency key.
 #[derive(Debug, Default)]
-pub struct Slot {
+pub struct IdempotencySlot {
     /// The hash of the request and the operation that it started.
     pub started: Option<(String, OperationId)>,
 }
 
-type Slots = HashMap<(String, String), (Timestamp, Arc<AsyncMutex<Slot>>)>;
+type SlotsByKey = HashMap<(String, String), (Timestamp, Arc<AsyncMutex<IdempotencySlot>>)>;
 
 /// The idempotency keys of all callers.
 #[derive(Clone, Debug, Default)]
-pub struct IdempotencyCache(Arc<Mutex<Slots>>);
+pub struct IdempotencyCache(Arc<Mutex<SlotsByKey>>);
 
 impl IdempotencyCache {
     /// Locks the slot for `actor`'s `key` until the guard is dropped. Rejects a key that is empty or longer than 200
     /// characters.
-    pub async fn lock(&self, actor: &str, key: &str, now: Timestamp) -> Result<OwnedMutexGuard<Slot>, Problem> {
+    pub async fn lock(&self, actor: &str, key: &str, now: Timestamp) -> Result<OwnedMutexGuard<IdempotencySlot>, Problem> {
         if key.is_empty() || key.len() > 200 {
             return Err(Problem::new(ProblemKind::Invalid, "Idempotency-Key must be 1 to 200 characters long"));
         }

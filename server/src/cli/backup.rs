@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The path that means standard input or output.
-const STDIO: &str = "-";
+const STDIO_PATH: &str = "-";
 
 /// The destination of a backup.
 #[derive(Args)]
@@ -56,13 +56,13 @@ impl BackupArgs {
         let database = settings.data_dir.join(DATABASE_FILE);
         // Opening a missing database would create an empty database, whose backup would look valid.
         if !database.exists() {
-            return Err(refusal(format!(
+            return Err(refused_error(format!(
                 "database {} not found; specify the console's --data-dir",
                 database.display()
             )));
         }
-        if self.to.as_deref() == Some(Path::new(STDIO)) && io::stdout().is_terminal() {
-            return Err(refusal(
+        if self.to.as_deref() == Some(Path::new(STDIO_PATH)) && io::stdout().is_terminal() {
+            return Err(refused_error(
                 "cannot write a binary backup to a terminal; redirect standard output or use --to FILE",
             ));
         }
@@ -71,7 +71,7 @@ impl BackupArgs {
         if let Some(target) = &self.to {
             let copy = console.backups.copy_database().await?;
             write_backup(&copy, target)?;
-            report_written(&copy, target);
+            report_file_backup(&copy, target);
             // A read-only database can still be backed up, so this failure is only a warning.
             if let Err(error) = console.backups.record_cli_backup(&copy, &display_name(target)).await {
                 eprintln!(
@@ -82,13 +82,13 @@ impl BackupArgs {
         }
         if let Some(vault) = &self.vault {
             let backup = console.backups.back_up_console_by_cli(vault).await?;
-            report_stored(&backup, vault)?;
+            report_storage_backup(&backup, vault)?;
         }
         Ok(())
     }
 }
 
-fn report_written(copy: &DatabaseBackup, target: &Path) {
+fn report_file_backup(copy: &DatabaseBackup, target: &Path) {
     let (bytes, sha256, schema) = (copy.bytes, &copy.sha256, copy.schema);
     eprintln!("Backup written to {}: {bytes} bytes, SHA-256 {sha256}, schema {schema}.", display_name(target));
     eprintln!(
@@ -97,9 +97,9 @@ fn report_written(copy: &DatabaseBackup, target: &Path) {
     );
 }
 
-fn report_stored(backup: &ConsoleBackup, vault: &str) -> Result<(), StartError> {
+fn report_storage_backup(backup: &ConsoleBackup, vault: &str) -> Result<(), StartError> {
     if backup.state != SnapshotState::Good {
-        return Err(refusal(format!("backup to storage {vault} failed: {}", backup.problem)));
+        return Err(refused_error(format!("backup to storage {vault} failed: {}", backup.problem)));
     }
     let ConsoleBackup { name, bytes, sha256, .. } = backup;
     eprintln!("Backup written to {name} in backup storage {vault}: {bytes} bytes, SHA-256 {sha256}.");
@@ -113,14 +113,14 @@ fn report_stored(backup: &ConsoleBackup, vault: &str) -> Result<(), StartError> 
 }
 
 fn display_name(target: &Path) -> String {
-    if target == Path::new(STDIO) { "standard output".to_owned() } else { target.display().to_string() }
+    if target == Path::new(STDIO_PATH) { "standard output".to_owned() } else { target.display().to_string() }
 }
 
 /// Writes the backup to `target`. A file gets its final name only after it is complete and synced to disk.
 fn write_backup(copy: &DatabaseBackup, target: &Path) -> Result<(), StartError> {
     let write_error = |source| StartError::File { action: "writing", path: target.to_owned(), source };
     let mut from = File::open(copy.path()).map_err(write_error)?;
-    if target == Path::new(STDIO) {
+    if target == Path::new(STDIO_PATH) {
         let mut out = io::stdout().lock();
         return io::copy(&mut from, &mut out).and_then(|_| out.flush()).map_err(write_error);
     }
@@ -134,7 +134,7 @@ fn write_backup(copy: &DatabaseBackup, target: &Path) -> Result<(), StartError> 
     let _ = fs::remove_file(&temp_path);
     match written {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            Err(refusal(format!("{} already exists; choose another file name", target.display())))
+            Err(refused_error(format!("{} already exists; choose another file name", target.display())))
         }
         written => written.and_then(|()| sync_parent_dir(target)).map_err(write_error),
     }
@@ -162,7 +162,7 @@ impl RestoreArgs {
             None => MasterKey::load(&data_dir, external_key.as_deref()),
         };
         if self.key.is_none() && external_key.is_none() && !data_dir.join(KEY_FILE).exists() {
-            return Err(refusal("the backup's secrets are encrypted; pass your copy of master.key with --key FILE"));
+            return Err(refused_error("the backup's secrets are encrypted; pass your copy of master.key with --key FILE"));
         }
         // Load the key first, so that a bad key fails before the backup is read.
         let master_key = load_key()?;
@@ -172,7 +172,7 @@ impl RestoreArgs {
         let outcome = console.prepare_restored_database().await;
         store.close().await;
         let outcome =
-            outcome?.ok_or_else(|| refusal("the file is not marked as a console backup; use another backup"))?;
+            outcome?.ok_or_else(|| refused_error("the file is not marked as a console backup; use another backup"))?;
         let (bytes, sha256) = (staged.bytes, staged.sha256.clone());
         let key_to_install = load_key()?;
         let replaced = staged.install(self.key.is_some().then_some(&key_to_install), self.replace, now)?;
@@ -188,7 +188,7 @@ impl RestoreArgs {
         let (data_dir, from) = (data_dir.to_owned(), self.from.clone());
         let (unproven, replace) = (self.unproven, self.replace);
         let staged = tokio::task::spawn_blocking(move || {
-            let source: Box<dyn Read> = if from == Path::new(STDIO) {
+            let source: Box<dyn Read> = if from == Path::new(STDIO_PATH) {
                 Box::new(io::stdin().lock())
             } else {
                 let file = File::open(&from);
@@ -223,6 +223,6 @@ fn print_next_steps(outcome: &AfterRestore, data_dir: &Path) {
     println!("Make sure that the old console is stopped, then run: quorate serve --data-dir {}", data_dir.display());
 }
 
-fn refusal(reason: impl Into<String>) -> StartError {
+fn refused_error(reason: impl Into<String>) -> StartError {
     StartError::Refused(reason.into())
 }

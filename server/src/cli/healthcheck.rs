@@ -36,14 +36,14 @@ impl Healthcheck {
         }
         match tokio::time::timeout(Duration::from_secs(5), readiness_status(address)).await {
             Ok(Ok(200)) => ExitCode::SUCCESS,
-            Ok(Ok(status)) => not_ready(&format!("{address} returned HTTP {status}")),
-            Ok(Err(error)) => not_ready(&format!("{address}: {error}")),
-            Err(_) => not_ready(&format!("{address} timed out after 5 seconds")),
+            Ok(Ok(status)) => report_not_ready(&format!("{address} returned HTTP {status}")),
+            Ok(Err(error)) => report_not_ready(&format!("{address}: {error}")),
+            Err(_) => report_not_ready(&format!("{address} timed out after 5 seconds")),
         }
     }
 }
 
-fn not_ready(reason: &str) -> ExitCode {
+fn report_not_ready(reason: &str) -> ExitCode {
     eprintln!("quorate: not ready: {reason}");
     ExitCode::FAILURE
 }
@@ -56,7 +56,7 @@ async fn readiness_status(address: SocketAddr) -> std::io::Result<u16> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
     let config = config.map_err(std::io::Error::other)?.dangerous();
-    let config = config.with_custom_certificate_verifier(Arc::new(AnyCertificate(provider))).with_no_client_auth();
+    let config = config.with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider))).with_no_client_auth();
     let stream = TcpStream::connect(address).await?;
     request_status(TlsConnector::from(Arc::new(config)).connect(ServerName::from(address.ip()), stream).await?, address)
         .await
@@ -80,9 +80,9 @@ async fn request_status(mut stream: impl AsyncRead + AsyncWrite + Unpin, address
 
 /// Accepts any certificate, but still verifies that the server has its private key.
 #[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
+struct AcceptAnyCertificate(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for AnyCertificate {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,

@@ -64,7 +64,7 @@ pub(super) async fn run(command: TokenCommand, settings: &Settings) -> Result<()
             }
             println!("{}", token.expose_secret());
         }
-        TokenCommand::List => list(&console).await?,
+        TokenCommand::List => list_tokens(&console).await?,
         TokenCommand::Revoke { id } => {
             let permit = console.auth.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await?;
             console.auth.revoke_token(&permit, &id).await?;
@@ -73,7 +73,7 @@ pub(super) async fn run(command: TokenCommand, settings: &Settings) -> Result<()
     Ok(())
 }
 
-async fn list(console: &Console) -> Result<(), StartError> {
+async fn list_tokens(console: &Console) -> Result<(), StartError> {
     let permit = console.auth.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await?;
     let now = console.now();
     for token in console.auth.tokens(&permit).await? {

@@ -167,7 +167,7 @@ pub async fn apply_cookies(State(url): State<PublicUrl>, mut request: Request, n
     let jar = Jar::new(&url, request.headers());
     request.extensions_mut().insert(jar.clone());
     let mut response = next.run(request).await;
-    drop_removals(response.headers_mut());
+    drop_cookie_removals(response.headers_mut());
     let outgoing = std::mem::take(&mut *jar.outgoing.lock().unwrap_or_else(PoisonError::into_inner));
     for (name, value) in &outgoing {
         response.headers_mut().append(name, value.clone());
@@ -180,7 +180,7 @@ pub async fn apply_cookies(State(url): State<PublicUrl>, mut request: Request, n
 /// During an ID rotation, a request with the old ID may still be in flight. If its response arrived last, it would
 /// delete the new cookie. A stale ID in the browser is harmless, and logout deletes the cookie through
 /// [`Jar::end_session`].
-fn drop_removals(headers: &mut HeaderMap) {
+fn drop_cookie_removals(headers: &mut HeaderMap) {
     let is_removal = |cookie: &HeaderValue| cookie.to_str().is_ok_and(|text| text.contains("; Max-Age=0"));
     let cookies: Vec<HeaderValue> = headers.get_all(header::SET_COOKIE).iter().cloned().collect();
     headers.remove(header::SET_COOKIE);

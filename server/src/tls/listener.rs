@@ -51,7 +51,7 @@ impl Listener {
         let address = tcp.local_addr()?;
         let (sender, ready) = mpsc::channel(READY_QUEUE_SIZE);
         let acceptor = TlsAcceptor::from(Arc::new(config));
-        let accept_task = tokio::spawn(accept_all(tcp, acceptor, sender, url.into())).abort_handle();
+        let accept_task = tokio::spawn(accept_tls_connections(tcp, acceptor, sender, url.into())).abort_handle();
         Ok(Self { address, transport: Transport::Tls { ready, accept_task } })
     }
 }
@@ -106,7 +106,7 @@ async fn accept(tcp: &mut TcpListener) -> (TcpStream, SocketAddr) {
     (stream, peer)
 }
 
-async fn accept_all(
+async fn accept_tls_connections(
     mut tcp: TcpListener,
     acceptor: TlsAcceptor,
     sender: mpsc::Sender<(TlsStream<TcpStream>, SocketAddr)>,

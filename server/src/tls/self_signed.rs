@@ -18,7 +18,7 @@ use time::{Duration, OffsetDateTime};
 use zeroize::Zeroizing;
 
 /// The name of the certificate and key file in the data directory.
-const FILE: &str = "self-signed.pem";
+const PEM_FILE_NAME: &str = "self-signed.pem";
 /// The certificate's validity period: the longest that all browsers accept.
 const VALIDITY_DAYS: i64 = 825;
 /// The certificate is renewed this many days before it expires.
@@ -28,7 +28,7 @@ const KEY_PEM_HEADER: &str = "-----BEGIN PRIVATE KEY-----";
 /// Returns the path of the certificate file. First creates or renews the certificate if it is not valid for `url` at
 /// `now`.
 pub(super) fn ensure(data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<PathBuf, TlsError> {
-    let path = data_dir.join(FILE);
+    let path = data_dir.join(PEM_FILE_NAME);
     let mut key = None;
     if path.exists() {
         // Keep an unreadable file. The caller reports the error when it loads the file.

@@ -161,7 +161,7 @@ fn has_etag(headers: &HeaderMap, name: header::HeaderName, tag: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn evaluate(range: &str, if_range: Option<&str>) -> RangeRequest {
+    fn evaluate_range(range: &str, if_range: Option<&str>) -> RangeRequest {
         let mut headers = HeaderMap::new();
         headers.insert(header::RANGE, range.parse().expect("a header"));
         if let Some(tag) = if_range {
@@ -172,23 +172,23 @@ mod tests {
 
     #[test]
     fn serves_a_single_range_of_an_unchanged_file() {
-        assert_eq!(evaluate("bytes=0-9", None), RangeRequest::Partial(0..10));
-        assert_eq!(evaluate("bytes=40-", Some("\"abc\"")), RangeRequest::Partial(40..100));
-        assert_eq!(evaluate("bytes=-32", None), RangeRequest::Partial(68..100));
-        assert_eq!(evaluate("bytes=90-1000", None), RangeRequest::Partial(90..100));
+        assert_eq!(evaluate_range("bytes=0-9", None), RangeRequest::Partial(0..10));
+        assert_eq!(evaluate_range("bytes=40-", Some("\"abc\"")), RangeRequest::Partial(40..100));
+        assert_eq!(evaluate_range("bytes=-32", None), RangeRequest::Partial(68..100));
+        assert_eq!(evaluate_range("bytes=90-1000", None), RangeRequest::Partial(90..100));
     }
 
     #[test]
     fn serves_the_full_file_for_stale_multiple_or_invalid_ranges() {
-        assert_eq!(evaluate("bytes=40-", Some("\"other\"")), RangeRequest::Full);
-        assert_eq!(evaluate("bytes=0-1,5-6", None), RangeRequest::Full);
-        assert_eq!(evaluate("lines=1-2", None), RangeRequest::Full);
+        assert_eq!(evaluate_range("bytes=40-", Some("\"other\"")), RangeRequest::Full);
+        assert_eq!(evaluate_range("bytes=0-1,5-6", None), RangeRequest::Full);
+        assert_eq!(evaluate_range("lines=1-2", None), RangeRequest::Full);
         assert_eq!(requested_range(&HeaderMap::new(), "\"abc\"", 100), RangeRequest::Full);
     }
 
     #[test]
     fn rejects_a_range_beyond_the_end() {
-        assert_eq!(evaluate("bytes=100-", None), RangeRequest::Unsatisfiable);
+        assert_eq!(evaluate_range("bytes=100-", None), RangeRequest::Unsatisfiable);
     }
 
     #[test]

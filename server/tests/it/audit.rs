@@ -48,20 +48,20 @@ async fn open_without_triggers(app: &App) -> SqliteConnection {
 }
 
 impl Api {
-    async fn fetch(&self, path: &str) -> Response {
+    async fn fetch_response(&self, path: &str) -> Response {
         self.request(Method::GET, path).send().await.expect(path)
     }
 
     async fn audit_page(&self, query: &str) -> AuditPage {
-        self.fetch(&format!("/audit?{query}")).await.json().await.expect("page")
+        self.fetch_response(&format!("/audit?{query}")).await.json().await.expect("page")
     }
 
     async fn audit_verdict(&self, query: &str) -> AuditVerdict {
-        self.fetch(&format!("/audit/verify?{query}")).await.json().await.expect("verdict")
+        self.fetch_response(&format!("/audit/verify?{query}")).await.json().await.expect("verdict")
     }
 
     async fn audit_export(&self, query: &str) -> Vec<AuditEvent> {
-        let text = self.fetch(&format!("/audit/export?{query}")).await.text().await.expect("file");
+        let text = self.fetch_response(&format!("/audit/export?{query}")).await.text().await.expect("file");
         text.lines().map(|line| serde_json::from_str(line).expect("row")).collect()
     }
 }

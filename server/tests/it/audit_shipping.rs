@@ -32,7 +32,7 @@ async fn page(app: &App) -> AuditPage {
 }
 
 /// Waits until the first sink's delivery error contains all of `parts`.
-async fn wait_for_problem(app: &App, parts: &[&str]) {
+async fn wait_for_delivery_error(app: &App, parts: &[&str]) {
     let matches = |page: AuditPage| parts.iter().all(|part| page.shipping[0].problem.contains(part));
     until(TIMEOUT, parts[0], async || matches(page(app).await)).await;
 }
@@ -129,7 +129,7 @@ async fn syslog_over_tls_verifies_the_server_certificate() {
     };
     let wrong_ca_app = start_app(&Pki::new("others")).await;
     wrong_ca_app.add_user("admin", Role::Admin).await;
-    wait_for_problem(&wrong_ca_app, &["TLS failed"]).await;
+    wait_for_delivery_error(&wrong_ca_app, &["TLS failed"]).await;
     assert!(received.lock().expect("lock").is_empty());
     let app = start_app(&pki).await;
     app.add_user("admin", Role::Admin).await;
@@ -168,7 +168,7 @@ async fn webhook_receives_signed_batches_and_rejected_batches_are_retried() {
     let receiver = WebhookReceiver::start().await;
     receiver.respond_with(StatusCode::SERVICE_UNAVAILABLE);
     let (app, _dir) = app_with_webhook(&receiver).await;
-    wait_for_problem(&app, &["returned HTTP 503"]).await;
+    wait_for_delivery_error(&app, &["returned HTTP 503"]).await;
     let failing_page = page(&app).await;
     assert_eq!(failing_page.shipping[0].target, format!("http://{}", receiver.address), "the path may hold a secret");
     assert!(failing_page.shipping[0].waiting > 0 && failing_page.shipping[0].shipped == 0);
@@ -196,7 +196,7 @@ async fn webhook_redirect_is_not_followed() {
     let (receiver, redirect_target) = (WebhookReceiver::start().await, WebhookReceiver::start().await);
     receiver.redirect_to(&redirect_target.url);
     let (app, _dir) = app_with_webhook(&receiver).await;
-    wait_for_problem(&app, &["307", "not followed"]).await;
+    wait_for_delivery_error(&app, &["307", "not followed"]).await;
     assert!(receiver.count() > 0);
     assert_eq!(redirect_target.count(), 0);
     let connection = TcpStream::connect(redirect_target.address).await;

@@ -7,10 +7,10 @@ use quorate_testkit::json::{ReplyExt, start_body};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-const HOUR: i64 = 3_600_000;
+const HOUR_MILLIS: i64 = 3_600_000;
 
 impl ClusterFixture {
-    async fn count_matching(&self, filter: &str) -> usize {
+    async fn count_matching_clusters(&self, filter: &str) -> usize {
         let request = self.request(Role::Viewer, Method::GET, "/clusters").query(&[("filter", filter)]);
         let (status, clusters) = send_json(request).await;
         assert_eq!(status, StatusCode::OK, "{filter}: {clusters}");
@@ -72,7 +72,7 @@ async fn cluster_labels_are_stored_shown_and_filterable() {
     for (filter, expected_count) in
         [("env=prod", 1), ("-env=prod", 0), ("env=test", 0), ("orders healthy", 1), ("team= m0", 1), ("x", 0)]
     {
-        assert_eq!(fixture.count_matching(filter).await, expected_count, "{filter}");
+        assert_eq!(fixture.count_matching_clusters(filter).await, expected_count, "{filter}");
     }
     fixture.set_labels(json!(["env"])).await.assert_invalid("labels");
     let row = fixture.app.audit_log().await.into_iter().find(|row| row.starts_with("cluster.labels|ok|"));
@@ -101,7 +101,7 @@ async fn saved_filters_are_private_to_each_user() {
 #[tokio::test(flavor = "multi_thread")]
 async fn maintenance_window_blocks_other_users_until_it_ends() {
     let fixture = ClusterFixture::new(1).await;
-    let window = json!({"until": fixture.now() + HOUR, "reason": "new disks"});
+    let window = json!({"until": fixture.now() + HOUR_MILLIS, "reason": "new disks"});
     fixture.set_maintenance(Role::Operator, window.clone()).await.assert_status(StatusCode::OK);
     let problem = fixture.try_operation().await.assert_status(StatusCode::CONFLICT);
     let title = problem["title"].as_str().unwrap_or_default();
@@ -118,7 +118,7 @@ async fn maintenance_window_blocks_other_users_until_it_ends() {
     assert_eq!(fixture.set_maintenance(Role::Admin, window.clone()).await.0, StatusCode::OK);
     let started = fixture.try_operation().await.assert_status(StatusCode::ACCEPTED);
     fixture.wait_until_done(&started).await;
-    fixture.app.clock.advance(HOUR);
+    fixture.app.clock.advance(HOUR_MILLIS);
     until("the window has expired", async || fixture.get("", &[]).await["notes"]["maintenance"].is_null()).await;
     let rows: Vec<String> =
         fixture.app.audit_log().await.into_iter().filter(|row| row.starts_with("maintenance.")).rev().collect();
@@ -131,11 +131,11 @@ async fn maintenance_window_blocks_other_users_until_it_ends() {
 #[tokio::test(flavor = "multi_thread")]
 async fn scheduled_maintenance_window_starts_on_time() {
     let fixture = ClusterFixture::new(1).await;
-    let planned = json!({"from": fixture.now() + HOUR, "until": fixture.now() + 2 * HOUR, "reason": "kernel"});
+    let planned = json!({"from": fixture.now() + HOUR_MILLIS, "until": fixture.now() + 2 * HOUR_MILLIS, "reason": "kernel"});
     assert_eq!(fixture.set_maintenance(Role::Operator, planned).await.0, StatusCode::OK);
     assert_eq!(fixture.try_operation().await.0, StatusCode::ACCEPTED);
     until("the operation has ended", async || fixture.get("", &[]).await["operation"].is_null()).await;
-    fixture.app.clock.advance(HOUR);
+    fixture.app.clock.advance(HOUR_MILLIS);
     assert_eq!(fixture.try_operation().await.0, StatusCode::CONFLICT);
     let invalid = json!({"until": fixture.now(), "reason": ""});
     assert_eq!(fixture.end_maintenance(Role::Operator).await, StatusCode::NO_CONTENT);
@@ -164,7 +164,7 @@ async fn metrics_endpoint_exports_cluster_state() {
         wait_for_metric(line).await;
     }
     assert!(fixture.metrics().await.contains("quorate_http_requests_total"), "console metrics are missing");
-    let window = json!({"until": fixture.now() + HOUR, "reason": "new disks"});
+    let window = json!({"until": fixture.now() + HOUR_MILLIS, "reason": "new disks"});
     assert_eq!(fixture.set_maintenance(Role::Operator, window).await.0, StatusCode::OK);
     wait_for_metric("quorate_cluster_maintenance{cluster=\"orders\"} 1").await;
 }

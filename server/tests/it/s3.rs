@@ -9,7 +9,7 @@ use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, Requirements, SECRET_ACCESS_KEY
 use reqwest::Method;
 use serde_json::{Value, json};
 
-async fn with_allowed_buckets(buckets: &[String]) -> (App, Api) {
+async fn app_with_allowed_buckets(buckets: &[String]) -> (App, Api) {
     let app = App::with_settings(|settings| settings.aws_credential_buckets = buckets.to_vec()).await;
     app.add_user("admin", Role::Admin).await;
     let api = app.api_as(Role::Admin, true).await;
@@ -41,7 +41,7 @@ fn storage_body(scheme: &str, server: &Server) -> Value {
 async fn a_session_token_is_stored_with_its_key_and_never_returned() {
     const TOKEN: &str = "temporary-token";
     let server = Server::requiring(Requirements { session_token: Some(TOKEN), ..Requirements::default() }).await;
-    let ((app, api), mut body) = (with_allowed_buckets(&[]).await, storage_body("http", &server));
+    let ((app, api), mut body) = (app_with_allowed_buckets(&[]).await, storage_body("http", &server));
     assert!(api.storage_error(&body, "session_token").await.contains("InvalidToken"));
     body["session_token"] = json!("two\u{1}parts");
     assert!(api.storage_error(&body, "session_token").await.contains("invalid character"));
@@ -62,7 +62,7 @@ async fn an_endpoint_with_a_private_ca_is_trusted_only_with_its_certificate() {
     let (pki, other_ca) = (Pki::new("storage CA"), Pki::new("other CA").ca_pem());
     let tls = Some(pki.member(&["127.0.0.1"]));
     let server = Server::requiring(Requirements { tls, ..Requirements::default() }).await;
-    let ((_app, api), mut body) = (with_allowed_buckets(&[]).await, storage_body("https", &server));
+    let ((_app, api), mut body) = (app_with_allowed_buckets(&[]).await, storage_body("https", &server));
     for (pem, expected) in [
         ("", "unknown CA"),
         (&other_ca, "unknown CA"),
@@ -82,7 +82,7 @@ async fn an_endpoint_with_a_private_ca_is_trusted_only_with_its_certificate() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_with_object_lock_accepts_uploads_with_checksums() {
     let server = Server::requiring(Requirements { object_lock: true, ..Requirements::default() }).await;
-    let ((_app, api), mut body) = (with_allowed_buckets(&[]).await, storage_body("http", &server));
+    let ((_app, api), mut body) = (app_with_allowed_buckets(&[]).await, storage_body("http", &server));
     assert!(api.storage_error(&body, "checksums").await.contains("requires upload checksums"));
     body["place"]["checksums"] = json!(true);
     api.create_storage(&body).await;
@@ -94,11 +94,11 @@ async fn aws_credential_chain_requires_an_allowed_bucket_and_deletes_the_stored_
     let (endpoint, with_key) = (format!("http://{}", server.address), storage_body("http", &server));
     let location = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "credentials": "aws_chain"});
     let (body, entry) = (json!({"name": "remote", "place": location}), format!("{endpoint}/{BUCKET}"));
-    let (_app, api) = with_allowed_buckets(&[]).await;
+    let (_app, api) = app_with_allowed_buckets(&[]).await;
     let message = api.storage_error(&body, "credentials").await;
     assert!(message.contains(&format!("Add \"{entry}\" to aws_credential_buckets")), "{message}");
 
-    let (app, api) = with_allowed_buckets(&[entry]).await;
+    let (app, api) = app_with_allowed_buckets(&[entry]).await;
     let path = api.create_storage(&with_key).await;
     assert_eq!(api.call_ok(Method::PUT, &path, body).await["place"]["credentials"], "aws_chain");
     assert!(app.audit_log().await.iter().any(|row| row.contains("with the AWS credential chain")));

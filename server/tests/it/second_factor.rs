@@ -8,13 +8,13 @@ use reqwest::StatusCode;
 use serde_json::{Value, json};
 use totp_rs::{Algorithm, Secret, TOTP};
 
-const STEP_MILLIS: i64 = 30_000;
+const TOTP_STEP_MILLIS: i64 = 30_000;
 
 /// Returns the code that an authenticator app with `key` shows `steps` time steps from now.
 pub fn totp_code(app: &App, key: &str, steps: i64) -> String {
     let secret = Secret::Encoded(key.replace(' ', "")).to_bytes().expect("base32");
     let totp = TOTP::new(Algorithm::SHA1, 6, 0, 30, secret).expect("key");
-    let seconds = (app.console.now().0 + steps * STEP_MILLIS) / 1000;
+    let seconds = (app.console.now().0 + steps * TOTP_STEP_MILLIS) / 1000;
     totp.generate(u64::try_from(seconds).expect("after 1970"))
 }
 
@@ -79,7 +79,7 @@ async fn password_alone_grants_nothing_and_totp_codes_are_single_use() {
     assert_eq!(browser.call("begin_enrolment", json!({})).await, StatusCode::UNAUTHORIZED, "already enrolled");
 
     assert_eq!(enter_code(&browser, &key, 0).await, StatusCode::UNPROCESSABLE_ENTITY, "used for enrollment");
-    app.clock.advance(STEP_MILLIS);
+    app.clock.advance(TOTP_STEP_MILLIS);
     let current_code = totp_code(&app, &key, 0);
     assert_eq!(finish_login(&browser, &current_code).await, StatusCode::OK);
     assert_eq!(browser.user_name().await.as_deref(), Some("operator"));
@@ -88,7 +88,7 @@ async fn password_alone_grants_nothing_and_totp_codes_are_single_use() {
     assert_eq!(enter_code(&other, &key, -1).await, StatusCode::UNPROCESSABLE_ENTITY, "older than the last code");
     assert_eq!(enter_code(&other, &key, 2).await, StatusCode::UNPROCESSABLE_ENTITY, "two steps off");
     assert_eq!(enter_code(&other, &key, 1).await, StatusCode::OK, "one step ahead");
-    app.clock.advance(10 * STEP_MILLIS);
+    app.clock.advance(10 * TOTP_STEP_MILLIS);
     let slow = pending_login(&app, "operator", "code").await;
     assert_eq!(enter_code(&slow, &key, -2).await, StatusCode::UNPROCESSABLE_ENTITY);
     assert_eq!(enter_code(&slow, &key, -1).await, StatusCode::OK, "one step behind");
@@ -116,7 +116,7 @@ async fn recovery_codes_are_single_use_and_renewal_invalidates_old_codes() {
     assert_eq!(renewed.len(), 10);
     assert_eq!(finish_login(&other, &recovery[1]).await, StatusCode::UNPROCESSABLE_ENTITY, "an old recovery code");
     assert_eq!(finish_login(&other, &renewed[1]).await, StatusCode::OK);
-    app.clock.advance(STEP_MILLIS);
+    app.clock.advance(TOTP_STEP_MILLIS);
     let totp_login = pending_login(&app, "operator", "code").await;
     assert_eq!(enter_code(&totp_login, &key, 0).await, StatusCode::OK, "TOTP still works");
     assert_eq!(enrolled_browser.call("remove_second_factor", json!({})).await, StatusCode::OK);
@@ -127,7 +127,7 @@ async fn recovery_codes_are_single_use_and_renewal_invalidates_old_codes() {
 async fn code_guessing_is_throttled_even_after_a_new_password_login() {
     let app = App::with_users().await;
     let (key, _, _enrolled_browser) = enrol(&app, "operator").await;
-    app.clock.advance(STEP_MILLIS);
+    app.clock.advance(TOTP_STEP_MILLIS);
     let browser = pending_login(&app, "operator", "code").await;
     for _ in 0..5 {
         assert_eq!(finish_login(&browser, "000000").await, StatusCode::UNPROCESSABLE_ENTITY);
@@ -160,7 +160,7 @@ async fn pending_login_ends_on_timeout_revocation_or_a_disabled_account() {
 async fn each_login_step_rotates_the_session_id() {
     let app = App::with_users().await;
     let (key, _, _enrolled_browser) = enrol(&app, "operator").await;
-    app.clock.advance(STEP_MILLIS);
+    app.clock.advance(TOTP_STEP_MILLIS);
 
     let browser = app.browser();
     let pending_cookie = cookie_pair(&browser.log_in("operator", PASSWORD).await);
@@ -197,7 +197,7 @@ async fn required_second_factor_must_be_enrolled_at_the_next_login() {
     assert_eq!(recovery_codes(&finished.json().await.expect("json")).len(), 10);
     assert_eq!(browser.user_name().await.as_deref(), Some("operator"));
     assert_eq!(browser.call("reauthenticate", json!({"password": PASSWORD})).await, StatusCode::UNPROCESSABLE_ENTITY);
-    app.clock.advance(STEP_MILLIS);
+    app.clock.advance(TOTP_STEP_MILLIS);
     let credentials = json!({"password": PASSWORD, "code": totp_code(&app, key, 0)});
     assert_eq!(browser.call("reauthenticate", credentials.clone()).await, StatusCode::OK);
     assert_eq!(browser.call("reauthenticate", credentials).await, StatusCode::UNPROCESSABLE_ENTITY, "replayed");
@@ -208,7 +208,7 @@ async fn required_second_factor_must_be_enrolled_at_the_next_login() {
 async fn admin_can_reset_a_second_factor_but_an_invitation_cannot_bypass_it() {
     let app = App::with_users().await;
     let (key, _, enrolled_browser) = enrol(&app, "operator").await;
-    app.clock.advance(STEP_MILLIS);
+    app.clock.advance(TOTP_STEP_MILLIS);
     let admin = app.logged_in("admin").await;
     let user = app.user_id("operator").await;
     let reset = async || admin.rpc("reset_password", json!({"user": user})).await;
@@ -260,7 +260,7 @@ async fn token_works_without_a_code_but_cannot_change_the_second_factor() {
 async fn password_change_needs_a_code_and_does_not_bypass_the_policy() {
     let app = App::with_users().await;
     let (key, _, browser) = enrol(&app, "operator").await;
-    app.clock.advance(STEP_MILLIS);
+    app.clock.advance(TOTP_STEP_MILLIS);
     let new_password = "river glass mint oak";
     let without_code = browser.rpc("change_password", json!({"current": PASSWORD, "new": new_password})).await;
     assert_eq!(without_code.status(), StatusCode::UNPROCESSABLE_ENTITY, "a code is required");

@@ -1,4 +1,4 @@
-//! Single sign-on with a real OpenID Connect provider: who is admitted, with which role, and who is rejected.
+//! Single sign-on with a real OpenID Connect provider: accepted logins, role mapping and rejected logins.
 
 use crate::second_factor::require_second_factor;
 use crate::support::{App, Browser, PASSWORD, assert_contains_all, cookie_pair};

@@ -11,7 +11,7 @@ pub(crate) async fn read_until(stream: &mut Response, expected: &str) -> bool {
     read_stream(stream, expected, 5).await.contains(expected)
 }
 
-async fn assert_ends(mut response: Response) {
+async fn assert_stream_ends(mut response: Response) {
     let read = async { while let Ok(Some(_)) = response.chunk().await {} };
     assert!(tokio::time::timeout(Duration::from_secs(5), read).await.is_ok(), "the stream is still open");
 }
@@ -73,7 +73,7 @@ async fn stream_ends_whenever_its_session_ends() {
         assert!(read_until(&mut stream, "event: hello").await, "{end:?}");
         end_session(&app, end, &name, &browser).await;
         assert!(read_until(&mut stream, "event: goodbye").await, "{end:?}");
-        assert_ends(stream).await;
+        assert_stream_ends(stream).await;
         assert!(browser.user_name().await.is_none(), "{end:?}");
     }
 }
@@ -86,8 +86,8 @@ async fn the_console_stops_with_streams_open() {
     assert!(read_until(&mut first, "event: hello").await);
     app.stop.cancel();
     let stopped = tokio::time::timeout(Duration::from_secs(5), async {
-        assert_ends(first).await;
-        assert_ends(second).await;
+        assert_stream_ends(first).await;
+        assert_stream_ends(second).await;
         until("the server ended", || async { app.server_task.is_finished() }).await;
     });
     assert!(stopped.await.is_ok(), "shutdown took over five seconds");

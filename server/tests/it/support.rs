@@ -310,7 +310,7 @@ impl Browser<'_> {
     /// Calls a server function with a JSON argument.
     pub async fn rpc(&self, name: &str, body: Value) -> Response {
         let request = self.client.post(self.app.url(&format!("/rpc/{name}"))).json(&body);
-        self.same_site(request).send().await.expect(name)
+        self.with_same_origin_headers(request).send().await.expect(name)
     }
 
     /// Calls a server function and returns its JSON response.
@@ -332,7 +332,7 @@ impl Browser<'_> {
         let body: Vec<String> = fields.iter().map(|(k, v)| format!("{k}={}", v.replace(' ', "+"))).collect();
         let request = self.client.post(self.app.url(&format!("/rpc/{name}")));
         let request = request.header("content-type", "application/x-www-form-urlencoded").body(body.join("&"));
-        self.same_site(request).send().await.expect(name)
+        self.with_same_origin_headers(request).send().await.expect(name)
     }
 
     pub async fn log_in(&self, name: &str, password: &str) -> Response {
@@ -344,7 +344,7 @@ impl Browser<'_> {
         self.rpc_json("session", json!({})).await["name"].as_str().map(str::to_owned)
     }
 
-    fn same_site(&self, request: RequestBuilder) -> RequestBuilder {
+    fn with_same_origin_headers(&self, request: RequestBuilder) -> RequestBuilder {
         request
             .header("accept", "application/json")
             .header("sec-fetch-site", "same-origin")

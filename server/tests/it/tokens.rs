@@ -18,7 +18,7 @@ async fn get_status(app: &App, token: &str, path: &str) -> StatusCode {
     app.api(token, Method::GET, path, Value::Null).await.0
 }
 
-const DAY: i64 = 86_400_000;
+const DAY_MILLIS: i64 = 86_400_000;
 
 fn destructive_token(name: &str) -> CreateToken {
     CreateToken { destructive: true, ..CreateToken::new(name, Role::Admin) }
@@ -139,9 +139,9 @@ async fn expired_token_is_rejected_and_its_use_is_audited_once() {
     let (summary, token) = app.console.auth.create_token_for(Some("viewer"), new_token).await.expect("token");
     let token = token.expose_secret();
     let expires_at = summary.expires_at.expect("expiry");
-    assert_eq!(expires_at, app.console.now().plus_millis(30 * DAY));
+    assert_eq!(expires_at, app.console.now().plus_millis(30 * DAY_MILLIS));
     assert_eq!(summary.created_by, "cli");
-    app.clock.advance(30 * DAY - 1);
+    app.clock.advance(30 * DAY_MILLIS - 1);
     assert_eq!(status_and_title(&app, token).await.0, StatusCode::OK);
     app.clock.advance(1);
     let expired = format!("The token ci expired on {}; create a new token", expires_at.to_utc_text());
@@ -200,7 +200,7 @@ async fn invalid_token_expiry_is_reported_on_its_field() {
         create(expires.clone()).await.assert_invalid(field);
     }
     let response = create(json!({"days": 30})).await.assert_status(StatusCode::CREATED);
-    assert_eq!(response["summary"]["expires_at"], json!(now.plus_millis(30 * DAY)));
+    assert_eq!(response["summary"]["expires_at"], json!(now.plus_millis(30 * DAY_MILLIS)));
     let created = app.audit_log().await.into_iter().find(|row| row.starts_with("token.create|ok|token:")).expect("row");
     assert!(created.contains("viewer for admin, until "), "{created}");
 }
@@ -315,7 +315,7 @@ async fn stream_ends_when_its_token_is_revoked_or_expires() {
     app.console.auth.revoke_token(&permit, &summary.id).await.expect("revoked");
     assert!(read_until(&mut stream, "The token revoked was revoked; create a new token").await);
     let (_, stream) = open("over").await;
-    app.clock.advance(DAY);
+    app.clock.advance(DAY_MILLIS);
     // Events after the expiry are not delivered, however soon they happen.
     fixture.create_key("/too-late", "x").await;
     let text = collect_stream(stream).await.expect("stream");

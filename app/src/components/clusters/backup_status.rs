@@ -84,13 +84,13 @@ mod tests {
     const HOUR: i64 = 3_600_000;
     const NOW: Timestamp = Timestamp(100 * HOUR);
 
-    fn healthy() -> BackupHealth {
+    fn healthy_status() -> BackupHealth {
         BackupHealth { last_good: Some(Timestamp(98 * HOUR)), scheduled: true, ..BackupHealth::default() }
     }
 
     #[test]
     fn healthy_backups_raise_no_alarm() {
-        let health = healthy();
+        let health = healthy_status();
         assert_eq!(alarms(&health, NOW), []);
         assert_eq!(summary(&health, NOW), "backup 2 h ago");
         assert_eq!(cell(Some(&health), NOW), Cell::Ago(Timestamp(98 * HOUR)));
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn overdue_alarm_shows_the_due_time_and_last_good_snapshot() {
-        let health = BackupHealth { overdue_since: Some(Timestamp(99 * HOUR)), ..healthy() };
+        let health = BackupHealth { overdue_since: Some(Timestamp(99 * HOUR)), ..healthy_status() };
         assert_eq!(
             alarms(&health, NOW),
             [(Tone::Bad, "Snapshot overdue: due 1 h ago, last good snapshot 2 h ago".to_owned())]
@@ -123,7 +123,7 @@ mod tests {
             problem: "the disk is full".into(),
             drill_problem: "The restored database has 1 key; expected 2".into(),
             scheduled: false,
-            ..healthy()
+            ..healthy_status()
         };
         let messages: Vec<String> = status_messages(&health, NOW).into_iter().map(|(_, text)| text).collect();
         assert_eq!(messages[0], "The latest snapshot failed: the disk is full");

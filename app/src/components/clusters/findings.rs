@@ -75,15 +75,15 @@ pub(crate) fn fleet_panel(initial: FleetFindings) -> AnyView {
         // Silenced findings sort last, so the count of omitted findings belongs to the last non-empty section.
         let (more_urgent, more_silenced) = if silenced.is_empty() { (more, 0) } else { (0, more) };
         view! {
-            {section("attention", "Needs attention", &urgent, more_urgent)}
-            {section("attention attention-quiet", "Silenced by a maintenance window", &silenced, more_silenced)}
+            {findings_section("attention", "Needs attention", &urgent, more_urgent)}
+            {findings_section("attention attention-quiet", "Silenced by a maintenance window", &silenced, more_silenced)}
         }
         .into_any()
     };
     view! { {move || sections()} }.into_any()
 }
 
-fn section(class: &'static str, heading: &'static str, findings: &[FindingStatus], more: usize) -> AnyView {
+fn findings_section(class: &'static str, heading: &'static str, findings: &[FindingStatus], more: usize) -> AnyView {
     if findings.is_empty() {
         return ().into_any();
     }

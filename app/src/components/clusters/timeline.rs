@@ -33,14 +33,14 @@ pub(crate) fn Timeline(#[prop(into)] events: Signal<Vec<ClusterEvent>>) -> AnyVi
     let empty_note = move || events.with(Vec::is_empty).then_some("No events since monitoring started.");
     view! {
         <ol class="timeline" tabindex="0" aria-label="Events, newest first">
-            {keyed(move || events.get(), |event| event.seq.to_string(), entry)}
+            {keyed(move || events.get(), |event| event.seq.to_string(), event_item)}
         </ol>
         <p class="muted">{move || empty_note()}</p>
     }
     .boxed()
 }
 
-fn entry(event: &ClusterEvent) -> AnyView {
+fn event_item(event: &ClusterEvent) -> AnyView {
     timeline_item(tone(event.kind), event.text.clone().into_any(), event.at)
 }
 

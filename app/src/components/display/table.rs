@@ -33,7 +33,7 @@ impl Column {
         Self { title, class: "cell-number", sortable: true }
     }
 
-    /// A column of two long numbers, which wrap onto two lines when space is short.
+    /// A column whose cells hold two long numbers, which wrap onto two lines when space is short.
     pub(crate) const fn pair(title: &'static str) -> Self {
         Self { title, class: "cell-number cell-pair", sortable: true }
     }

@@ -8,7 +8,7 @@ pub(crate) struct RadioOption {
     pub(crate) value: String,
     pub(crate) label: AnyView,
     pub(crate) note: AnyView,
-    /// If true, `note` must give the reason.
+    /// Whether the option cannot be selected. If true, `note` must give the reason.
     pub(crate) disabled: bool,
 }
 

@@ -45,7 +45,7 @@ impl Upload {
 
     /// Returns the selected file's name and size, or `None` if there is no file or the page was unmounted.
     pub(crate) fn selected_file(self) -> Option<(String, u64)> {
-        self.file.try_with_untracked(|file| file.as_ref().map(|file| (file.name(), bytes(file.size()))))?
+        self.file.try_with_untracked(|file| file.as_ref().map(|file| (file.name(), size_to_bytes(file.size()))))?
     }
 
     /// Aborts the upload. The console discards the partial file.
@@ -68,7 +68,7 @@ impl Upload {
     async fn send_raw(self, path: &str) -> Result<Option<(bool, String)>, AppError> {
         let Some(Some(file)) = self.file.try_get_untracked() else { return Ok(None) };
         let _ = self.cancelled.try_set_value(false);
-        let _ = self.progress.try_set(Some((0, bytes(file.size()))));
+        let _ = self.progress.try_set(Some((0, size_to_bytes(file.size()))));
         let response = self.post(path, &file).await;
         let _ = self.progress.try_set(None);
         let _ = self.request.try_set_value(None);
@@ -84,7 +84,7 @@ impl Upload {
         let request = XmlHttpRequest::new()?;
         request.open("POST", path)?;
         let on_progress = Closure::<dyn FnMut(ProgressEvent)>::new(move |event: ProgressEvent| {
-            let _ = self.progress.try_set(Some((bytes(event.loaded()), bytes(event.total()))));
+            let _ = self.progress.try_set(Some((size_to_bytes(event.loaded()), size_to_bytes(event.total()))));
         });
         request.upload()?.set_onprogress(Some(on_progress.as_ref().unchecked_ref()));
         // `loadend` fires after a response, an error or an abort.
@@ -157,7 +157,7 @@ impl Upload {
 
 /// Converts a JavaScript size to bytes. JavaScript reports sizes as floats, which are exact for any realistic file
 /// size.
-fn bytes(number: f64) -> u64 {
+fn size_to_bytes(number: f64) -> u64 {
     number as u64
 }
 

@@ -50,7 +50,7 @@ impl HostPicker {
         }
     }
 
-    /// Leaves member names empty, so that they continue the names in an existing cluster.
+    /// Leaves member names empty, so that the planner follows the naming pattern of the existing cluster.
     pub(crate) fn with_automatic_names(self) -> Self {
         Self { prefill_names: false, ..self }
     }

@@ -15,7 +15,7 @@ use leptos::prelude::*;
 use quorate_domain::Action;
 use quorate_domain::hosts::task::HostTask;
 
-fn title(task: &HostTask) -> String {
+fn task_title(task: &HostTask) -> String {
     if task.fences_member {
         return format!(
             "Not fenced: until the console can reach {}, the old etcd there will serve stale data if it starts",
@@ -78,7 +78,7 @@ fn task_note(task: &HostTask, can_retry: bool, discard: Option<Callback<HostTask
     };
     let (removal, when) = (format!("{} {removal_text} {} ", task.member, task.cluster_name), ago(task.created_at));
     view! {
-        <Note tone=tone title=title(task)>
+        <Note tone=tone title=task_title(task)>
             <p>{removal}{when}"; its host was unreachable at the time."</p>
             {problem}
             <div class="form-actions">{retry}{attempt}{discard}</div>
@@ -94,10 +94,10 @@ mod tests {
 
     #[test]
     fn title_names_the_host_and_the_pending_action() {
-        let title = title(&sample::host_task());
+        let title = task_title(&sample::host_task());
         let mut fence = sample::host_task();
         fence.fences_member = true;
-        assert!(super::title(&fence).starts_with("Not fenced: until the console can reach lab3, the old etcd"));
+        assert!(task_title(&fence).starts_with("Not fenced: until the console can reach lab3, the old etcd"));
         assert_eq!(
             title,
             "Cleanup pending: when lab3 is reachable, the console will stop and disable etcd and move its data aside"

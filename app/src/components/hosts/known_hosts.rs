@@ -29,7 +29,7 @@ impl KnownHostsInput {
 
     /// Renders the text area, and an opt-in checkbox if the entries include a certificate authority.
     pub(crate) fn fields(self, task: Task, rows: u32, hint: &'static str) -> AnyView {
-        let show_ca_option = memo(move || self.text.with(|text| has_authorities(text)));
+        let show_ca_option = memo(move || self.text.with(|text| has_cert_authority(text)));
         view! {
             <TextArea label="known_hosts entries" name="known_hosts" value=self.text error=task.field_error("known_hosts") rows=rows hint=hint/>
             {move || show_ca_option.get().then(|| view! {
@@ -41,7 +41,7 @@ impl KnownHostsInput {
     }
 }
 
-fn has_authorities(text: &str) -> bool {
+fn has_cert_authority(text: &str) -> bool {
     text.lines().any(|line| line.trim_start().starts_with("@cert-authority"))
 }
 
@@ -93,8 +93,8 @@ mod tests {
 
     #[test]
     fn detects_cert_authority_lines() {
-        assert!(has_authorities("db1 ssh-ed25519 AAAA\n @cert-authority *.corp ssh-ed25519 AAAA"));
-        assert!(!has_authorities("db1 ssh-ed25519 AAAA @cert-authority\n@revoked * ssh-ed25519 AAAA"));
+        assert!(has_cert_authority("db1 ssh-ed25519 AAAA\n @cert-authority *.corp ssh-ed25519 AAAA"));
+        assert!(!has_cert_authority("db1 ssh-ed25519 AAAA @cert-authority\n@revoked * ssh-ed25519 AAAA"));
     }
 
     #[test]

@@ -107,8 +107,8 @@ fn verification_card(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey]
                         "Compare the fingerprint with the one on the host before you trust it."
                     }}
                 </p>
-                <ul class="fingerprints">{offered.iter().map(|k| fingerprint("offered", k)).collect_view()}</ul>
-                {changed.then(|| view! { <ul class="fingerprints">{pinned.iter().map(|k| fingerprint("trusted", k)).collect_view()}</ul> })}
+                <ul class="fingerprints">{offered.iter().map(|k| fingerprint_row("offered", k)).collect_view()}</ul>
+                {changed.then(|| view! { <ul class="fingerprints">{pinned.iter().map(|k| fingerprint_row("trusted", k)).collect_view()}</ul> })}
                 <p class="muted">"On the host: "<code>"ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub"</code></p>
                 {Session::get().can(Action::ManageHosts).then(|| view! {
                     <div class="form-actions">
@@ -123,7 +123,7 @@ fn verification_card(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey]
     .boxed()
 }
 
-fn fingerprint(label: &'static str, key: &HostKey) -> AnyView {
+fn fingerprint_row(label: &'static str, key: &HostKey) -> AnyView {
     view! { <li><span class="muted">{label}" "{key.algorithm.clone()}</span>" "<code>{key.fingerprint.clone()}</code></li> }
         .boxed()
 }

@@ -119,7 +119,7 @@ pub(crate) async fn open_and_wait(
         }
         match current.phase {
             OpeningPhase::Open => return Ok(Some(current)),
-            OpeningPhase::Failed => return Err(open_failure(&current).into()),
+            OpeningPhase::Failed => return Err(open_error(&current).into()),
             OpeningPhase::Fetching | OpeningPhase::Restoring => {}
         }
         sleep(PROGRESS_POLL_INTERVAL).await;
@@ -127,7 +127,7 @@ pub(crate) async fn open_and_wait(
     }
 }
 
-fn open_failure(status: &OpenedSnapshot) -> Problem {
+fn open_error(status: &OpenedSnapshot) -> Problem {
     Problem::new(ProblemKind::Conflict, format!("Cannot open snapshot {}", status.name))
         .with_detail(status.problem.clone())
 }
@@ -164,7 +164,7 @@ mod tests {
         status.phase = OpeningPhase::Restoring;
         assert!(phase_message(&Some(status.clone())).contains("temporary etcd"));
         (status.phase, status.problem) = (OpeningPhase::Failed, "the disk is full".into());
-        let problem = open_failure(&status);
+        let problem = open_error(&status);
         assert!(problem.title.contains(&status.name) && problem.detail == "the disk is full");
     }
 }

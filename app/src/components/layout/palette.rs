@@ -15,7 +15,7 @@ use quorate_domain::operations::OperationKind;
 use quorate_domain::{Action, ClusterId, Rights, Scope};
 
 /// The `kind` of entries that start an action.
-const ACTION: &str = "Action";
+const ACTION_KIND: &str = "Action";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PaletteEntry {
@@ -91,9 +91,9 @@ fn page_entries(rights: &Rights) -> Vec<PaletteEntry> {
         page("Backups", routes::BACKUPS),
     ];
     let gated = [
-        (Action::RunDangerous, "Install a cluster", ACTION, routes::INSTALL),
-        (Action::RunDangerous, "Adopt a cluster", ACTION, routes::ADOPT),
-        (Action::ManageHosts, "Add hosts", ACTION, routes::ADD_HOSTS),
+        (Action::RunDangerous, "Install a cluster", ACTION_KIND, routes::INSTALL),
+        (Action::RunDangerous, "Adopt a cluster", ACTION_KIND, routes::ADOPT),
+        (Action::ManageHosts, "Add hosts", ACTION_KIND, routes::ADD_HOSTS),
         (Action::ViewAudit, "Audit log", "Page", routes::AUDIT),
     ];
     let is_allowed = |action: Action| rights.allows(action, &Scope::Global);
@@ -118,7 +118,7 @@ fn cluster_entries(rights: &Rights, id: &ClusterId, name: &str) -> Vec<PaletteEn
         (Action::ViewOperations, "operations", "Page", routes::cluster_operations(id)),
     ];
     let actions = OperationKind::ALL.iter().filter_map(|&kind| {
-        Some((kinds::permission(kind), kinds::entry_point(kind).1?, ACTION, kinds::path(id, kind, None)))
+        Some((kinds::permission(kind), kinds::entry_point(kind).1?, ACTION_KIND, kinds::path(id, kind, None)))
     });
     let allowed = subpages.into_iter().chain(actions).filter(|(action, ..)| rights.allows(*action, &scope));
     allowed.map(|(_, label, kind, href)| palette_entry(format!("{name}: {label}"), kind, href)).collect()

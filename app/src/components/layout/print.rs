@@ -16,8 +16,8 @@ const EXPANDED_SELECTOR: &str = "main details[data-printed]";
 /// Expands all `<details>` elements before printing and collapses them again afterwards.
 pub(crate) fn expand_details_on_print() {
     Effect::new(move |_| {
-        let before = window_event_listener_untyped("beforeprint", |_| expand_all());
-        let after = window_event_listener_untyped("afterprint", |_| collapse_again());
+        let before = window_event_listener_untyped("beforeprint", |_| expand_all_details());
+        let after = window_event_listener_untyped("afterprint", |_| collapse_printed_details());
         on_cleanup(move || {
             before.remove();
             after.remove();
@@ -25,7 +25,7 @@ pub(crate) fn expand_details_on_print() {
     });
 }
 
-fn expand_all() {
+fn expand_all_details() {
     // An opened element no longer matches the selector, so the loop terminates.
     while let Ok(Some(details)) = document().query_selector(COLLAPSED_SELECTOR) {
         let _ = details.set_attribute("data-printed", "");
@@ -35,7 +35,7 @@ fn expand_all() {
     }
 }
 
-fn collapse_again() {
+fn collapse_printed_details() {
     while let Ok(Some(details)) = document().query_selector(EXPANDED_SELECTOR) {
         let _ = details.remove_attribute("open");
         if details.remove_attribute("data-printed").is_err() {

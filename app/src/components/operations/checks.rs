@@ -6,7 +6,7 @@ use leptos::prelude::*;
 use quorate_domain::operations::plan::{Check, Verdict};
 
 /// Sorts by descending severity. The sort is stable.
-pub(crate) fn worst_first(checks: &[Check]) -> Vec<Check> {
+pub(crate) fn sort_by_severity(checks: &[Check]) -> Vec<Check> {
     let mut sorted = checks.to_vec();
     crate::sorting::sort_by_key(&mut sorted, |check| std::cmp::Reverse(check.verdict));
     sorted
@@ -32,7 +32,7 @@ const MAX_EXPANDED_PASSES: usize = 3;
 /// Renders warnings and failures, followed by a collapsible list of passed checks.
 pub(crate) fn check_list(checks: &[Check], with_subject: bool) -> AnyView {
     let (passed, problems): (Vec<Check>, Vec<Check>) =
-        worst_first(checks).into_iter().partition(|c| c.verdict == Verdict::Pass);
+        sort_by_severity(checks).into_iter().partition(|c| c.verdict == Verdict::Pass);
     let count = passed.len();
     let expanded = count <= MAX_EXPANDED_PASSES;
     view! {
@@ -87,7 +87,7 @@ mod tests {
             check("c", Verdict::Fail),
             check("d", Verdict::Fail),
         ];
-        let names: Vec<String> = worst_first(&checks).into_iter().map(|c| c.name).collect();
+        let names: Vec<String> = sort_by_severity(&checks).into_iter().map(|c| c.name).collect();
         assert_eq!(names, ["c", "d", "b", "a"]);
         assert_eq!(tally(&checks), "2 failed · 1 warning · 1 passed");
         assert_eq!((worst_verdict(&checks), worst_verdict(&[])), (Verdict::Fail, Verdict::Pass));

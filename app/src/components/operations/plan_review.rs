@@ -50,7 +50,7 @@ fn is_safe_removal(plan: &PlanView, view: &ClusterView) -> bool {
 
 /// The name that the user must type before `plan` starts. `None` if no confirmation is needed, as for a safe member
 /// removal.
-fn name_to_type(plan: &PlanView, live: Live) -> Option<String> {
+fn confirmation_name(plan: &PlanView, live: Live) -> Option<String> {
     let name = plan.confirm.clone()?;
     let id = plan.params.get("cluster").and_then(|value| value.as_str()).and_then(|id| id.parse::<ClusterId>().ok());
     let cluster = id.and_then(|id| live.cluster(&id));
@@ -76,7 +76,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
     let changed = RwSignal::new(false);
     let (confirmation, reason) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
     let live = Live::get();
-    let required = memo(move || plan.with(|p| name_to_type(p, live)));
+    let required = memo(move || plan.with(|p| confirmation_name(p, live)));
     let task = Task::new();
     let navigator = Navigator::get();
     let on_started = Callback::new(move |id: OperationId| {
@@ -126,7 +126,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
     let runbook = Callback::new(move |()| copy_text(plan.with_untracked(|p| p.runbook.clone()), toasts, "Runbook"));
     view! {
         <section class="review" aria-label="Plan">
-            <div role="status">{move || changed.get().then(changed_note)}</div>
+            <div role="status">{move || changed.get().then(plan_changed_note)}</div>
             {move || plan.with(review_body)}
             <div class="review-run">
                 {move || confirm()}
@@ -147,7 +147,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
     .boxed()
 }
 
-fn changed_note() -> AnyView {
+fn plan_changed_note() -> AnyView {
     text_note(Tone::Risk, "The operation did not start because the plan has changed. Review the updated plan.")
 }
 

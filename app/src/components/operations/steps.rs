@@ -54,22 +54,22 @@ impl LiveOperation {
         true
     }
 
-    /// Whether this copy has a later log entry than `other`, a copy of the same operation.
+    /// Whether `self` has a later log entry than `other`. Both must describe the same operation.
     pub(crate) fn is_ahead_of(&self, other: &Self) -> bool {
         let newest = |run: &Self| run.detail.log.last().map_or(0, |entry| entry.seq);
         newest(self) > newest(other)
     }
 
-    /// Whether log entries are missing before this message's entry. Entries are missed if they are sent while the page
-    /// is loading.
+    /// Whether log entries are missing before the log entry in `message`. Entries are missed if they are sent while the
+    /// page is loading.
     pub(crate) fn has_gap_before(&self, message: &LiveMessage) -> bool {
         let LiveMessage::Operation { summary, entry: Some(entry), .. } = message else { return false };
         let next = self.detail.log.last().map_or(1, |last| last.seq + 1);
         summary.id == self.detail.summary.id && entry.seq > next
     }
 
-    /// Whether this message reports that the operation is no longer active. The detail must then be reloaded, because
-    /// it now includes a script of the remaining steps.
+    /// Whether `message` reports that the operation is no longer active. The `OperationDetail` must then be reloaded,
+    /// because it now includes a script of the remaining steps.
     pub(crate) fn becomes_inactive(&self, message: &LiveMessage) -> bool {
         let LiveMessage::Operation { summary, .. } = message else { return false };
         summary.id == self.detail.summary.id && self.detail.summary.state.is_active() && !summary.state.is_active()

@@ -18,7 +18,7 @@ use leptos::prelude::*;
 use quorate_domain::auth::tokens::{TokenStatus, TokenSummary};
 use quorate_domain::{Action, ClusterId, Timestamp};
 
-const OWN_COLUMNS: [Column; 7] = [
+const OWN_TOKEN_COLUMNS: [Column; 7] = [
     Column::text("Name"),
     Column::text("Role"),
     Column::text("Clusters"),
@@ -94,7 +94,7 @@ pub(crate) fn Tokens() -> AnyView {
         {load(data, move |page: TokensPage| {
             let choices = create::TokenFormOptions { clusters: page.clusters.clone(), service_users: page.service_users.clone() };
             view! {
-                {list(page, reload)}
+                {token_list(page, reload)}
                 {create::panel(choices, reload)}
             }.into_any()
         })}
@@ -102,7 +102,7 @@ pub(crate) fn Tokens() -> AnyView {
     .boxed()
 }
 
-fn list(page: TokensPage, reload: Callback<()>) -> AnyView {
+fn token_list(page: TokensPage, reload: Callback<()>) -> AnyView {
     let TokensPage { tokens, clusters, .. } = page;
     if tokens.is_empty() {
         return empty_state(
@@ -113,7 +113,7 @@ fn list(page: TokensPage, reload: Callback<()>) -> AnyView {
     let shows_all_users = Session::get().can(Action::ManageUsers);
     let now = untrack(|| Clock::get().now());
     let rows: Vec<Row> = tokens.iter().map(|token| row(token, shows_all_users, &clusters, now)).collect();
-    let columns: &'static [Column] = if shows_all_users { &ALL_USERS_COLUMNS } else { &OWN_COLUMNS };
+    let columns: &'static [Column] = if shows_all_users { &ALL_USERS_COLUMNS } else { &OWN_TOKEN_COLUMNS };
     let (selected, open) = (RwSignal::new(None::<TokenSummary>), RwSignal::new(false));
     let confirm_revoke = Callback::new(move |(key, _): (String, &'static str)| {
         selected.set(tokens.iter().find(|token| token.id.as_str() == key).cloned());
@@ -190,6 +190,6 @@ mod tests {
         let used = cell_texts(used);
         assert_eq!(used[3], format!("orders, {unknown_id}"));
         assert!(used[5].ends_with("from 10.0.0.7") && used[6].ends_with("by anna"), "{used:?}");
-        assert_eq!(row(&token(), false, &[], NOW).cells.len(), OWN_COLUMNS.len());
+        assert_eq!(row(&token(), false, &[], NOW).cells.len(), OWN_TOKEN_COLUMNS.len());
     }
 }

@@ -94,12 +94,12 @@ pub(crate) fn Users() -> AnyView {
             {policy::panel(page.policy)}
         }.into_any())}
         {narrow_panel("Invite a user", view! { <InviteForm reload=reload invite_link=invite_link/> })}
-        <CodeDialog invite_link=invite_link/>
+        <InviteLinkDialog invite_link=invite_link/>
     }
     .boxed()
 }
 
-fn show_link(invite_link: RwSignal<Option<InviteLink>>, code: OneTimeCode) {
+fn show_invite_link(invite_link: RwSignal<Option<InviteLink>>, code: OneTimeCode) {
     let origin = window().location().origin().unwrap_or_default();
     let link = format!("{origin}{}#{}", routes::INVITE, code.code);
     invite_link.set(Some(InviteLink { link, expires_at: code.expires_at }));
@@ -142,7 +142,7 @@ fn InviteForm(reload: Callback<()>, invite_link: RwSignal<Option<InviteLink>>) -
         let code = rpc::users::invite_user(name.get_untracked(), selected_role).await?;
         name.set(String::new());
         reload.try_run(());
-        show_link(invite_link, code);
+        show_invite_link(invite_link, code);
         Ok(())
     });
     let fields = view! {
@@ -153,7 +153,7 @@ fn InviteForm(reload: Callback<()>, invite_link: RwSignal<Option<InviteLink>>) -
 }
 
 #[component]
-fn CodeDialog(invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
+fn InviteLinkDialog(invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
     let open = RwSignal::new(false);
     Effect::new(move |_| {
         if invite_link.with(Option::is_some) {

@@ -31,7 +31,7 @@ enum SnapshotAction {
     Unavailable,
 }
 
-/// One line of the dialog.
+/// One action in the snapshot actions dialog.
 #[derive(Clone, Debug, PartialEq)]
 struct ActionItem {
     label: &'static str,
@@ -40,7 +40,7 @@ struct ActionItem {
     permission: Action,
 }
 
-/// Whether the console can read the snapshot: it is unencrypted, or its vault has the age identity.
+/// Whether the console can read the snapshot: it is unencrypted, or its backup storage has the age identity.
 fn is_readable(snapshot: &Snapshot, vault: Option<&Vault>) -> bool {
     !snapshot.encrypted || vault.is_some_and(|vault| vault.has_identity)
 }
@@ -50,7 +50,7 @@ fn action_items(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<ActionItem> {
     let mut add = |label, description: String, action, permission| {
         items.push(ActionItem { label, description, action, permission })
     };
-    let if_readable = |action| if is_readable(snapshot, vault) { action } else { SnapshotAction::Unavailable };
+    let action_if_readable = |action| if is_readable(snapshot, vault) { action } else { SnapshotAction::Unavailable };
     let or_encrypted_hint = |description: String| {
         if is_readable(snapshot, vault) {
             description
@@ -73,27 +73,27 @@ fn action_items(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<ActionItem> {
         add(
             "Open",
             description,
-            if_readable(SnapshotAction::Navigate(routes::snapshot_keys(&snapshot.id))),
+            action_if_readable(SnapshotAction::Navigate(routes::snapshot_keys(&snapshot.id))),
             Action::ReadSnapshots,
         );
         let description =
             or_encrypted_hint("Restore into a temporary etcd and verify the key count and checksum".into());
-        add("Run restore drill", description, if_readable(SnapshotAction::Drill), Action::TakeSnapshots);
+        add("Run restore drill", description, action_if_readable(SnapshotAction::Drill), Action::TakeSnapshots);
         if let Some(cluster) = &snapshot.cluster {
             let description =
                 or_encrypted_hint(format!("Replace all data in {}. This causes an outage", snapshot.cluster_name));
             let navigate = SnapshotAction::Navigate(routes::restore_in_place(cluster, &snapshot.id));
-            add("Restore…", description, if_readable(navigate), Action::RunDangerous);
+            add("Restore…", description, action_if_readable(navigate), Action::RunDangerous);
         }
         let description = or_encrypted_hint("Create a cluster of any size from this snapshot on other hosts".into());
         let navigate = SnapshotAction::Navigate(routes::restore_new(&snapshot.id));
-        add("Restore to new cluster…", description, if_readable(navigate), Action::RunDangerous);
+        add("Restore to new cluster…", description, action_if_readable(navigate), Action::RunDangerous);
     }
     if snapshot.state == SnapshotState::Failed {
         let description = or_encrypted_hint(
             "Read the file from backup storage again, and mark the snapshot as good if it is intact".into(),
         );
-        add("Verify again", description, if_readable(SnapshotAction::Verify), Action::ManageSnapshots);
+        add("Verify again", description, action_if_readable(SnapshotAction::Verify), Action::ManageSnapshots);
     }
     if snapshot.state != SnapshotState::Taking {
         if snapshot.protected {

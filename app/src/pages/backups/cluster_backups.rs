@@ -144,7 +144,7 @@ fn progress(snapshot: &Snapshot, in_progress: Memo<Vec<Snapshot>>, cancel_task: 
     .boxed()
 }
 
-/// The button that takes a snapshot. If there are several vaults, it asks which to use.
+/// The button that takes a snapshot. If there are several backup storage locations, a dialog asks which to use.
 fn take_snapshot_button(cluster: StoredValue<ClusterId>, list: SnapshotList, vaults: RwSignal<Vec<Vault>>) -> AnyView {
     let (dialog_open, task, toasts) = (RwSignal::new(false), Task::new(), Toasts::get());
     let vault = RwSignal::new(String::new());

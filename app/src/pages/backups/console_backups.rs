@@ -34,8 +34,8 @@ const COLUMNS: [Column; 6] = [
     Column::number("Size"),
     Column::text("Created by"),
 ];
-/// The default number of backups to keep.
-const DEFAULT_KEEP: &str = "14";
+/// The default number of console backups to keep.
+const DEFAULT_BACKUPS_TO_KEEP: &str = "14";
 
 /// The console backups, updated from the event stream while the page is open.
 #[derive(Clone, Copy)]
@@ -186,7 +186,7 @@ impl ConsoleScheduleForm {
             vault: text(spec.as_ref().map_or(default_vault, |spec| spec.vault.to_string())),
             cron: text(spec.as_ref().map_or("0 2 * * *".to_owned(), |spec| spec.cron.clone())),
             time_zone: text(spec.as_ref().map_or("UTC".to_owned(), |spec| spec.time_zone.clone())),
-            keep: text(spec.as_ref().map_or(DEFAULT_KEEP.to_owned(), |spec| spec.keep.to_string())),
+            keep: text(spec.as_ref().map_or(DEFAULT_BACKUPS_TO_KEEP.to_owned(), |spec| spec.keep.to_string())),
             enabled: RwSignal::new(spec.as_ref().is_some_and(|spec| spec.enabled)),
             task: Task::new(),
             toasts: Toasts::get(),

@@ -18,22 +18,22 @@ pub(super) const DRILL_PRESETS: [(&str, &str); 4] = [
     ("0 4 1 * *", "On the first of the month at 04:00"),
 ];
 
-const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
+const WEEKDAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
 /// Describes a cron expression, such as `Every day at 02:30`. Returns the expression itself if it has no short
 /// description.
 pub(crate) fn describe(expression: &str) -> String {
-    describe_simple(expression).unwrap_or_else(|| expression.trim().to_owned())
+    describe_simple_cron(expression).unwrap_or_else(|| expression.trim().to_owned())
 }
 
-fn every(number: &str, unit: &str) -> Option<String> {
+fn describe_interval(number: &str, unit: &str) -> Option<String> {
     match number.parse::<u8>().ok()? {
         1 => Some(format!("Every {unit}")),
         count => Some(format!("Every {count} {unit}s")),
     }
 }
 
-fn describe_simple(expression: &str) -> Option<String> {
+fn describe_simple_cron(expression: &str) -> Option<String> {
     let parts: Vec<&str> = expression.split_whitespace().collect();
     let &[minute, hour, day, "*", weekday] = parts.as_slice() else { return None };
     let time = || {
@@ -43,16 +43,16 @@ fn describe_simple(expression: &str) -> Option<String> {
     match (minute, hour, day, weekday) {
         ("*", "*", "*", "*") => Some("Every minute".into()),
         (minute, "*", "*", "*") => match (minute.strip_prefix("*/"), minute.parse::<u8>()) {
-            (Some(number), _) => every(number, "minute"),
+            (Some(number), _) => describe_interval(number, "minute"),
             (None, Ok(0)) => Some("Every hour".into()),
             (None, Ok(minute_of_hour)) => Some(format!("Every hour at minute {minute_of_hour}")),
             (None, Err(_)) => None,
         },
-        ("0", hour, "*", "*") if hour.starts_with("*/") => every(hour.strip_prefix("*/")?, "hour"),
+        ("0", hour, "*", "*") if hour.starts_with("*/") => describe_interval(hour.strip_prefix("*/")?, "hour"),
         (_, _, "*", "*") => Some(format!("Every day at {}", time()?)),
         (_, _, "*", "1-5") => Some(format!("Monday to Friday at {}", time()?)),
         (_, _, "*", weekday) => {
-            let name = DAYS.get(weekday.parse::<usize>().ok()? % 7)?;
+            let name = WEEKDAYS.get(weekday.parse::<usize>().ok()? % 7)?;
             Some(format!("Every {name} at {}", time()?))
         }
         (_, _, "1", "*") => Some(format!("On the first of the month at {}", time()?)),

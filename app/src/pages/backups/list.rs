@@ -139,7 +139,7 @@ impl SnapshotFilter {
 
 /// Inserts, updates or removes a snapshot in the sorted list. Unless the list is `fully_loaded`, a snapshot that is
 /// older than all loaded snapshots is skipped, because it belongs to a later page.
-fn merge(snapshots: &mut Vec<Snapshot>, snapshot: Snapshot, filter: &SnapshotFilter, fully_loaded: bool) {
+fn merge_snapshot(snapshots: &mut Vec<Snapshot>, snapshot: Snapshot, filter: &SnapshotFilter, fully_loaded: bool) {
     let existing = snapshots.iter().position(|existing| existing.id == snapshot.id);
     let is_finished =
         |index: usize| snapshots.get(index).is_some_and(|existing| existing.state != SnapshotState::Taking);
@@ -208,7 +208,7 @@ impl SnapshotList {
 
     pub(super) fn upsert(self, snapshot: Snapshot) {
         let (filter, has_more) = (self.filter(), self.has_more.try_get_untracked() == Some(true));
-        let _ = self.snapshots.try_update(|snapshots| merge(snapshots, snapshot, &filter, !has_more));
+        let _ = self.snapshots.try_update(|snapshots| merge_snapshot(snapshots, snapshot, &filter, !has_more));
     }
 
     /// Reloads the first page.
@@ -239,7 +239,7 @@ impl SnapshotList {
                         if after.is_none() {
                             snapshots.retain(|existing| !before.contains(existing));
                         }
-                        page.into_iter().for_each(|snapshot| merge(snapshots, snapshot, &filter, true));
+                        page.into_iter().for_each(|snapshot| merge_snapshot(snapshots, snapshot, &filter, true));
                     });
                     return Ok(());
                 }
@@ -350,13 +350,13 @@ mod tests {
     fn merge_keeps_time_order_and_updates_in_place() {
         let no_filter = SnapshotFilter::default();
         let mut snapshots = vec![snapshot_at(3, 30), snapshot_at(1, 10)];
-        merge(&mut snapshots, snapshot_at(2, 20), &no_filter, true);
-        merge(&mut snapshots, snapshot_at(4, 40), &no_filter, true);
+        merge_snapshot(&mut snapshots, snapshot_at(2, 20), &no_filter, true);
+        merge_snapshot(&mut snapshots, snapshot_at(4, 40), &no_filter, true);
         let times = |snapshots: &[Snapshot]| snapshots.iter().map(|s| s.at.0).collect::<Vec<_>>();
         assert_eq!(times(&snapshots), [40, 30, 20, 10]);
-        merge(&mut snapshots, Snapshot { protected: false, ..snapshot_at(2, 20) }, &no_filter, true);
+        merge_snapshot(&mut snapshots, Snapshot { protected: false, ..snapshot_at(2, 20) }, &no_filter, true);
         assert_eq!((times(&snapshots), snapshots[2].protected), (vec![40, 30, 20, 10], false));
-        merge(&mut snapshots, snapshot_at(5, 5), &no_filter, false);
+        merge_snapshot(&mut snapshots, snapshot_at(5, 5), &no_filter, false);
         assert_eq!(times(&snapshots).len(), 4, "a snapshot beyond the loaded range is skipped");
     }
 
@@ -364,8 +364,8 @@ mod tests {
     fn merge_drops_snapshots_that_do_not_match_the_filter() {
         let mut snapshots = vec![snapshot_at(1, 10)];
         let failed = SnapshotFilter { state: "failed".into(), ..SnapshotFilter::default() };
-        merge(&mut snapshots, snapshot_at(2, 20), &failed, true);
-        merge(&mut snapshots, snapshot_at(1, 10), &failed, true);
+        merge_snapshot(&mut snapshots, snapshot_at(2, 20), &failed, true);
+        merge_snapshot(&mut snapshots, snapshot_at(1, 10), &failed, true);
         assert!(snapshots.is_empty());
         let other_cluster = SnapshotFilter { cluster: "c-other".into(), ..SnapshotFilter::default() };
         assert!(!other_cluster.matches(&snapshot_at(1, 10)));

@@ -24,7 +24,7 @@ use std::time::Duration;
 pub(super) struct EditedSchedule(pub(super) Option<Schedule>);
 
 /// How long to wait after the last keystroke before requesting the next runs.
-const DEBOUNCE: Duration = Duration::from_millis(300);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(300);
 /// The select value for a custom cron expression.
 const CUSTOM_CRON: &str = "own";
 
@@ -213,7 +213,7 @@ impl ScheduleForm {
     }
 }
 
-/// Warns that drills will not run if the console cannot decrypt the selected vault.
+/// Warns that drills will not run if the console cannot decrypt snapshots in the selected backup storage.
 fn undecryptable_warning(vault: RwSignal<String>, drill_cron: RwSignal<String>, undecryptable: Vec<String>) -> AnyView {
     let drills_blocked = memo(move || {
         vault.with(|vault| undecryptable.contains(vault)) && drill_cron.with(|expression| !expression.trim().is_empty())
@@ -250,7 +250,7 @@ pub(super) fn next_runs(cron: RwSignal<String>, time_zone: RwSignal<String>) -> 
                 }
             });
         };
-        set_timeout(fetch, DEBOUNCE);
+        set_timeout(fetch, DEBOUNCE_DELAY);
     });
     let text = memo(move || {
         run_times.with(|run_times| match run_times.as_deref() {

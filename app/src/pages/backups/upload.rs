@@ -56,7 +56,7 @@ fn content(
     });
     let on_file_selected = task.callback(move || async move {
         let snapshot_name = if name.with_untracked(|name| name.trim().is_empty()) {
-            upload.selected_file().map(|(file, _)| stem(&file).to_owned()).unwrap_or_default()
+            upload.selected_file().map(|(file, _)| file_stem(&file).to_owned()).unwrap_or_default()
         } else {
             name.get_untracked()
         };
@@ -102,7 +102,7 @@ fn content(
 }
 
 /// Returns the file name up to its first dot.
-fn stem(file: &str) -> &str {
+fn file_stem(file: &str) -> &str {
     file.split('.').next().filter(|stem| !stem.is_empty()).unwrap_or(file)
 }
 
@@ -112,6 +112,6 @@ mod tests {
 
     #[test]
     fn stem_strips_file_extensions() {
-        assert_eq!((stem("orders.db"), stem("orders"), stem(".db")), ("orders", "orders", ".db"));
+        assert_eq!((file_stem("orders.db"), file_stem("orders"), file_stem(".db")), ("orders", "orders", ".db"));
     }
 }

@@ -1,7 +1,7 @@
-//! The dialog that creates or edits a backup storage location (vault).
+//! The dialog that creates or edits a backup storage location.
 //!
 //! Secrets are write-only: an empty secret field keeps the stored value. The server tests the storage before it saves
-//! the vault.
+//! the settings.
 
 use crate::components::Task;
 use crate::components::display::ProblemBox;
@@ -23,7 +23,7 @@ const GIB: u64 = 1 << 30;
 const ACCESS_KEY: &str = "access_key";
 const AWS_CHAIN: &str = "aws_chain";
 
-/// The vault being edited, or `None` for a new vault.
+/// The backup storage being edited, or `None` when adding backup storage.
 #[derive(Clone, PartialEq)]
 pub(super) struct EditedVault(pub(super) Option<Vault>);
 

@@ -1,6 +1,6 @@
-//! The table of backup storage locations (vaults), with their usage and availability. The editor is in `vault_form`.
+//! The table of backup storage locations, with their usage and availability. The editor is in `vault_form`.
 //!
-//! The panel warns that a vault holds all secrets of the clusters whose snapshots it stores.
+//! The panel warns that backup storage holds all secrets of the clusters whose snapshots it stores.
 
 use super::vault_form::{self, EditedVault};
 use crate::components::Task;
@@ -27,7 +27,7 @@ const COLUMNS: [Column; 7] = [
     Column::actions(),
 ];
 
-/// Formats a vault's location as a directory, or as a bucket and endpoint.
+/// Formats a backup storage location as a directory, or as a bucket and endpoint.
 pub(crate) fn location_text(vault_location: &VaultLocation) -> String {
     match vault_location {
         VaultLocation::Local { directory } => directory.clone(),
@@ -39,7 +39,7 @@ pub(crate) fn location_text(vault_location: &VaultLocation) -> String {
     }
 }
 
-fn used_cell(vault: &Vault) -> Cell {
+fn usage_cell(vault: &Vault) -> Cell {
     let used = vault.used.0;
     match vault.budget {
         Some(budget) => {
@@ -80,7 +80,7 @@ fn row(vault: &Vault, can_manage: bool) -> Row {
             Cell::Mono(location_text(&vault.location)),
             state,
             Cell::count(vault.snapshots.into()),
-            used_cell(vault),
+            usage_cell(vault),
             encryption_cell(vault),
             buttons,
         ],
@@ -91,7 +91,7 @@ fn reload(vaults: RwSignal<Vec<Vault>>) {
     refresh_signal(vaults, rpc::vaults::vaults(), identity);
 }
 
-/// Reloads the vaults when a snapshot finishes or is deleted, to keep their usage current.
+/// Reloads the backup storage locations when a snapshot finishes or is deleted, to keep their usage current.
 pub(super) fn reload_on_snapshot_change(vaults: RwSignal<Vec<Vault>>) {
     let apply = move |message| match message {
         LiveMessage::Snapshot { snapshot } if snapshot.state != SnapshotState::Taking => reload(vaults),

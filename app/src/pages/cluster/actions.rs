@@ -129,12 +129,12 @@ pub(super) fn ready_hosts(view: ClusterSignal) -> AnyView {
     });
     let row = move || {
         let offered = offers.get();
-        (possible.get() && !offered.is_empty()).then(|| offer_row(offered))
+        (possible.get() && !offered.is_empty()).then(|| ready_host_links(offered))
     };
     view! { {move || row()} }.into_any()
 }
 
-fn offer_row(offers: Vec<(String, String)>) -> AnyView {
+fn ready_host_links(offers: Vec<(String, String)>) -> AnyView {
     let link =
         |(href, label): (String, String)| view! { <a class=ButtonVariant::Plain.class() href=href>{label}</a> }.boxed();
     let links = offers.into_iter().map(link).collect_view();

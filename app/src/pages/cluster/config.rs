@@ -45,7 +45,7 @@ fn configurations(view: ClusterSignal) -> AnyView {
         None => link_button(ButtonVariant::Plain, settings.clone(), "Change settings…"),
     };
     let has_repairable_drift =
-        move || configs.with(|f| f.as_ref().is_some_and(|members| members.iter().any(repairable)));
+        move || configs.with(|f| f.as_ref().is_some_and(|members| members.iter().any(is_repairable)));
     view! {
         <section class="panel" aria-label="Configuration">
             <div class="panel-head">
@@ -66,12 +66,12 @@ fn configurations(view: ClusterSignal) -> AnyView {
     .boxed()
 }
 
-fn repairable(config: &MemberConfig) -> bool {
+fn is_repairable(config: &MemberConfig) -> bool {
     config.drift.iter().any(|d| d.repairable)
 }
 
 /// Returns `no drift`, the number of differences, or the error that prevented reading the configuration.
-fn verdict(config: &MemberConfig) -> (Tone, String) {
+fn drift_status(config: &MemberConfig) -> (Tone, String) {
     match (config.problem.is_empty(), config.drift.len() + config.ignored_settings.len()) {
         (false, _) => (Tone::Bad, config.problem.clone()),
         (true, 0) => (Tone::Ok, "no drift".into()),
@@ -80,7 +80,7 @@ fn verdict(config: &MemberConfig) -> (Tone, String) {
 }
 
 fn member_panel(config: &MemberConfig) -> AnyView {
-    let (tone, text) = verdict(config);
+    let (tone, text) = drift_status(config);
     let drift = config.drift.iter().map(drift_line).collect_view();
     let ignored = config.ignored_settings.iter().map(|setting| {
         view! { <li><code>{setting.clone()}</code>" is set in the systemd unit but ignored, because etcd starts with a configuration file"</li> }.boxed()
@@ -139,10 +139,10 @@ mod tests {
             ignored_settings: Vec::new(),
             drift: Vec::new(),
         };
-        assert_eq!(verdict(&config), (Tone::Ok, "no drift".into()));
+        assert_eq!(drift_status(&config), (Tone::Ok, "no drift".into()));
         config.ignored_settings.push("ETCD_NAME=x".into());
-        assert_eq!(verdict(&config), (Tone::Risk, "1 difference".into()));
+        assert_eq!(drift_status(&config), (Tone::Risk, "1 difference".into()));
         config.problem = "no route to the host".into();
-        assert_eq!(verdict(&config), (Tone::Bad, "no route to the host".into()));
+        assert_eq!(drift_status(&config), (Tone::Bad, "no route to the host".into()));
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let content = move || {
         let (id, connection_mode, members) = view.with_untracked(|v| (v.id.clone(), v.reach, v.members.clone()));
         let id = StoredValue::new(id);
-        view! { {member_hosts(id, members, capabilities)}{settings(id, connection_mode, open)} }.boxed()
+        view! { {member_hosts(id, members, capabilities)}{connection_form(id, connection_mode, open)} }.boxed()
     };
     view! { <Dialog open=open title="Connection">{content()}</Dialog> }.boxed()
 }
@@ -73,7 +73,7 @@ fn member_host(
     .boxed()
 }
 
-fn settings(id: StoredValue<ClusterId>, connection_mode: ConnectionMode, open: RwSignal<bool>) -> AnyView {
+fn connection_form(id: StoredValue<ClusterId>, connection_mode: ConnectionMode, open: RwSignal<bool>) -> AnyView {
     let (task, toasts) = (Task::new(), Toasts::get());
     let mode = RwSignal::new(if connection_mode == ConnectionMode::Ssh { "ssh" } else { "direct" }.to_owned());
     let [ca, certificate, key, user, password] = [(); 5].map(|()| RwSignal::new(String::new()));

@@ -41,7 +41,7 @@ impl Findings {
 }
 
 /// A list key that includes every displayed field, so that only changed findings are rendered again.
-fn key(status: &FindingStatus) -> String {
+fn render_key(status: &FindingStatus) -> String {
     format!("{}{}{}{:?}", status.finding.title(), status.finding.evidence, status_label(status).1, status.finding.fix)
 }
 
@@ -71,7 +71,7 @@ pub(super) fn notices(id: &ClusterId, path: Memo<String>) -> AnyView {
         let text = format!("{}. {}", title(&status.finding), status.finding.evidence);
         view! { <a class=class href=target(status)>{tone.icon().view()}<span>{text}</span></a> }.boxed()
     };
-    view! { <div role="status">{keyed(shown, key, notice)}</div> }.boxed()
+    view! { <div role="status">{keyed(shown, render_key, notice)}</div> }.boxed()
 }
 
 /// The context that a finding's buttons need.
@@ -130,7 +130,7 @@ pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyV
             </div>
             <ProblemBox problem=dismissal.problem/>
             <ProblemBox problem=diagnosis.problem/>
-            <ul aria-live="polite">{keyed(shown, key, move |status| row(status, actions))}</ul>
+            <ul aria-live="polite">{keyed(shown, render_key, move |status| row(status, actions))}</ul>
         </section>
         <Dialog open=editing title="Thresholds">{thresholds::editor(id, editing)}</Dialog>
     }
@@ -141,7 +141,7 @@ fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
     let finding = status.finding.clone();
     let (tone, state) = status_label(status);
     let is_explained = finding.cause.is_some() && finding.fix.as_deref() != Some(OperationKind::RescueCluster.name());
-    let hint = hint(finding.code).filter(|_| !is_explained).map(|hint| view! { <p class="muted">{hint}</p> }.boxed());
+    let hint = troubleshooting_hint(finding.code).filter(|_| !is_explained).map(|hint| view! { <p class="muted">{hint}</p> }.boxed());
     let visible = finding.code != FindingCode::Drift || actions.may(Action::CheckHosts);
     let details =
         details(status).filter(|_| visible).map(|(href, label)| link_button(ButtonVariant::Bare, href, label));
@@ -162,7 +162,7 @@ fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
 }
 
 /// Returns troubleshooting advice for a finding, to try before running any operation that fixes it.
-fn hint(code: FindingCode) -> Option<&'static str> {
+fn troubleshooting_hint(code: FindingCode) -> Option<&'static str> {
     use FindingCode as C;
     Some(match code {
         C::NoQuorum => {
@@ -198,7 +198,8 @@ impl FindingActions {
             };
             self.tasks.with(|tasks| tasks.iter().find_map(path))?
         } else if let Some(params) = finding.fix_params.as_ref().filter(|_| kind != OperationKind::RescueCluster) {
-            // Recovery is left to its form, which asks the user to confirm which hosts are off.
+            // Quorum recovery links to its wizard instead of the plan review, because the wizard asks the user to
+            // confirm which hosts are off.
             kinds::review_path(&self.id.get_value(), kind, params)
         } else {
             // The finding's subject is a member's name, or the member's ID if the member has never started.

@@ -36,7 +36,7 @@ struct LogEntry {
 /// The lines and errors received so far.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct LogBuffer {
-    /// Newest first.
+    /// The buffered lines, newest first.
     lines: Vec<LogEntry>,
     /// Members whose journal cannot be read, with the reason.
     problems: BTreeMap<String, String>,

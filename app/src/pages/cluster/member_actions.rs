@@ -140,7 +140,7 @@ mod tests {
     use super::*;
     use crate::sample;
 
-    fn kinds(view: &ClusterView, i: usize) -> Vec<(OperationKind, bool)> {
+    fn action_kinds(view: &ClusterView, i: usize) -> Vec<(OperationKind, bool)> {
         available_actions(view, &view.members[i]).into_iter().map(|o| (o.kind, o.possible)).collect()
     }
 
@@ -153,11 +153,11 @@ mod tests {
             [role_specific, &common].concat()
         };
         // With one of three members down, quorum needs both remaining members.
-        assert_eq!(kinds(&view, 0), expected(&[], false));
-        assert_eq!(kinds(&view, 1), expected(&[(OperationKind::MoveLeader, true)], false));
-        assert_eq!(kinds(&view, 2), expected(&[(OperationKind::ReplaceMember, true)], true));
+        assert_eq!(action_kinds(&view, 0), expected(&[], false));
+        assert_eq!(action_kinds(&view, 1), expected(&[(OperationKind::MoveLeader, true)], false));
+        assert_eq!(action_kinds(&view, 2), expected(&[(OperationKind::ReplaceMember, true)], true));
         let healthy = sample::view("demo", 3, 3);
-        assert_eq!(kinds(&healthy, 0), expected(&[], true));
+        assert_eq!(action_kinds(&healthy, 0), expected(&[], true));
         let verdict = healthy.roster().evaluate(&MembershipChange::Remove(healthy.members[0].id));
         assert_eq!(available_actions(&healthy, &healthy.members[0])[2].description, verdict.summary());
     }
@@ -171,7 +171,7 @@ mod tests {
             .flat_map(|member| &mut member.status)
             .for_each(|status| status.errors.push(alarm.clone()));
         assert_eq!(
-            (kinds(&view, 2)[0], kinds(&view, 1)[0]),
+            (action_kinds(&view, 2)[0], action_kinds(&view, 1)[0]),
             ((OperationKind::ReplaceMember, true), (OperationKind::MoveLeader, true))
         );
     }
@@ -180,6 +180,6 @@ mod tests {
     fn learner_can_be_promoted() {
         let mut view = sample::view("demo", 3, 3);
         view.members[2].role = MemberRole::Learner;
-        assert_eq!(kinds(&view, 2)[0], (OperationKind::PromoteMember, true));
+        assert_eq!(action_kinds(&view, 2)[0], (OperationKind::PromoteMember, true));
     }
 }

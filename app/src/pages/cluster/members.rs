@@ -22,7 +22,7 @@ pub(super) const COLUMNS: [Column; 13] = [
     Column::number("Last seen"),
 ];
 
-/// `COLUMNS` plus a column of action buttons.
+/// The table's columns: `COLUMNS` plus a column of action buttons.
 pub(super) const COLUMNS_WITH_ACTIONS: [Column; 14] = {
     let mut columns = [Column::actions(); 14];
     let mut i = 0;
@@ -56,7 +56,7 @@ pub(super) fn rows(view: &ClusterView, may_change: bool, may_remove: bool) -> Ve
 fn row(view: &ClusterView, member: &MemberView) -> Row {
     let status = member.status.as_ref();
     let number = |value: Option<u64>| value.map_or(Cell::Empty, Cell::count);
-    // Two related numbers share a column, sorted by the first, so that the table fits on a laptop screen.
+    // Two related numbers share a column, sorted by the first number, so that the table fits on a laptop screen.
     let pair = |first: u64, text: String| Cell::Number { value: first, text };
     // A non-breaking space keeps a size on the same line as its unit.
     let size = |bytes: u64| format::bytes(bytes).replace(' ', "\u{a0}");

@@ -52,7 +52,7 @@ fn content(id: ClusterId, range: MetricRange, charts: Charts) -> AnyView {
     let (charts, live) = (RwSignal::new(charts), Live::get());
     Effect::new(move |_| {
         load_script();
-        spawn_local(refresh(id.clone(), range, live, charts));
+        spawn_local(poll_charts(id.clone(), range, live, charts));
     });
     let json = move || charts.with(|charts| charts.json.clone());
     let marks = move || charts.with(|charts| charts.marks.clone());
@@ -67,7 +67,7 @@ fn content(id: ClusterId, range: MetricRange, charts: Charts) -> AnyView {
         <section class="panel" aria-label="Elections and operations">
             <h2>"Elections and operations"</h2>
             <ol class="timeline" tabindex="0" aria-label="Events, newest first">
-                {keyed(marks, |mark| format!("{} {}", mark.at.0, mark.text), mark)}
+                {keyed(marks, |mark| format!("{} {}", mark.at.0, mark.text), annotation_item)}
             </ol>
             <p class="muted">{move || empty_message()}</p>
         </section>
@@ -75,7 +75,7 @@ fn content(id: ClusterId, range: MetricRange, charts: Charts) -> AnyView {
     .boxed()
 }
 
-fn mark(mark: &MetricMark) -> AnyView {
+fn annotation_item(mark: &MetricMark) -> AnyView {
     let text = match &mark.operation {
         Some(id) => view! { <a href=routes::operation(id)>{mark.text.clone()}</a> }.boxed(),
         None => mark.text.clone().into_any(),
@@ -92,7 +92,7 @@ fn load_script() {
     script.remove();
 }
 
-async fn refresh(id: ClusterId, range: MetricRange, live: Live, charts: RwSignal<Charts>) {
+async fn poll_charts(id: ClusterId, range: MetricRange, live: Live, charts: RwSignal<Charts>) {
     loop {
         sleep(REFRESH_INTERVAL).await;
         if charts.try_with_untracked(|_| ()).is_none() {

@@ -32,7 +32,7 @@ fn page_url(query: &str, group_by: &str) -> String {
 }
 
 /// Removes the `check=` terms from a filter.
-fn without_checks(query: &str) -> String {
+fn strip_check_terms(query: &str) -> String {
     query.split_whitespace().filter(|word| !word.starts_with("check=")).collect::<Vec<_>>().join(" ")
 }
 
@@ -123,7 +123,7 @@ impl HostListParams {
         });
         let keys = memo(move || all_hosts.with(|hosts| label_keys(hosts)));
         let failed_checks = memo(move || {
-            let filter = self.query.with(|query| Filter::parse(&without_checks(query)));
+            let filter = self.query.with(|query| Filter::parse(&strip_check_terms(query)));
             evaluated.with(|hosts| {
                 count_failed_checks(
                     hosts.iter().filter(|evaluated| host_matches(&filter, &evaluated.host, &evaluated.failed_checks)),
@@ -152,7 +152,7 @@ impl HostListParams {
 
     fn failed_check_links(self, failed_checks: &[(String, usize)]) -> Option<AnyView> {
         let (group_by, query) = (self.group_by.get(), self.query.get());
-        let base = without_checks(&query);
+        let base = strip_check_terms(&query);
         let link = |(name, count): &(String, usize)| {
             let check = format!("check={name}");
             let is_active = query.split_whitespace().any(|word| word == check);
@@ -196,7 +196,7 @@ mod tests {
     fn page_url_encodes_the_filter_and_grouping() {
         assert_eq!(page_url(" ", ""), "/hosts");
         assert_eq!(page_url("env=prod free", "rack"), "/hosts?q=env%3Dprod%20free&by=rack");
-        assert_eq!(without_checks("rack=4a check=clock  x"), "rack=4a x");
+        assert_eq!(strip_check_terms("rack=4a check=clock  x"), "rack=4a x");
     }
 
     #[test]

@@ -86,9 +86,9 @@ fn schedule_reload(host_list: RwSignal<Vec<HostSummary>>, stale: StoredValue<Opt
             return;
         };
         if due.all {
-            load_all(host_list).await;
+            load_all_hosts(host_list).await;
         } else {
-            load_by_id(host_list, due.hosts).await;
+            load_hosts_by_id(host_list, due.hosts).await;
         }
         stale.try_update_value(|pending| {
             if pending.take_if(|pending| *pending == StaleHosts::default()).is_none() {
@@ -99,7 +99,7 @@ fn schedule_reload(host_list: RwSignal<Vec<HostSummary>>, stale: StoredValue<Opt
     set_timeout(move || spawn_local(reload), BATCH_DELAY);
 }
 
-async fn load_all(host_list: RwSignal<Vec<HostSummary>>) {
+async fn load_all_hosts(host_list: RwSignal<Vec<HostSummary>>) {
     if let Ok(hosts) = rpc::hosts::hosts().await
         && host_list.try_with_untracked(|host_list| *host_list != hosts) == Some(true)
     {
@@ -107,19 +107,19 @@ async fn load_all(host_list: RwSignal<Vec<HostSummary>>) {
     }
 }
 
-async fn load_by_id(host_list: RwSignal<Vec<HostSummary>>, ids: Vec<HostId>) {
+async fn load_hosts_by_id(host_list: RwSignal<Vec<HostSummary>>, ids: Vec<HostId>) {
     if let Ok(loaded) = rpc::bulk_hosts::hosts_by_id(ids.clone()).await {
-        let _ = host_list.try_update(|host_list| replace(host_list, &ids, loaded));
+        let _ = host_list.try_update(|host_list| replace_hosts(host_list, &ids, loaded));
     }
 }
 
 /// Reloads these hosts immediately. Hosts that no longer exist are removed from the list.
 pub(crate) fn reload_hosts(host_list: RwSignal<Vec<HostSummary>>, ids: Vec<HostId>) {
-    spawn_local(load_by_id(host_list, ids));
+    spawn_local(load_hosts_by_id(host_list, ids));
 }
 
 /// Replaces the hosts in `ids` with `loaded`, and keeps the list sorted by name.
-fn replace(host_list: &mut Vec<HostSummary>, ids: &[HostId], loaded: Vec<HostSummary>) {
+fn replace_hosts(host_list: &mut Vec<HostSummary>, ids: &[HostId], loaded: Vec<HostSummary>) {
     host_list.retain(|host| !ids.contains(&host.id));
     host_list.extend(loaded);
     crate::sorting::sort_by_key(host_list, |host| host.name.to_lowercase());
@@ -158,7 +158,7 @@ mod tests {
         let mut host_list = vec![sample::host(1), sample::host(2), sample::host(3)];
         let ids = [sample::host(1).id, sample::host(2).id, sample::host(4).id];
         let renamed = HostSummary { name: "LAB9".into(), ..sample::host(1) };
-        replace(&mut host_list, &ids, vec![renamed, sample::host(4)]);
+        replace_hosts(&mut host_list, &ids, vec![renamed, sample::host(4)]);
         assert_eq!(host_list.iter().map(|host| host.name.as_str()).collect::<Vec<_>>(), ["lab3", "lab4", "LAB9"]);
     }
 }

@@ -20,10 +20,10 @@ pub(super) const COLUMNS: [Column; 7] = [
 
 /// Returns the tone and text of a host's most severe condition.
 pub(crate) fn host_state(host: &HostSummary) -> (Tone, String) {
-    state(host, &host.checks())
+    state_from_checks(host, &host.checks())
 }
 
-fn state(host: &HostSummary, checks: &[Check]) -> (Tone, String) {
+fn state_from_checks(host: &HostSummary, checks: &[Check]) -> (Tone, String) {
     match (&host.trust, &host.contact) {
         (Trust::Changed { .. }, _) => (Tone::Bad, "Host key changed".into()),
         (Trust::Waiting { offered }, Contact::Failed { reason, .. }) if offered.is_empty() => {
@@ -67,7 +67,7 @@ pub(super) struct EvaluatedHost {
 pub(super) fn evaluate(hosts: &[HostSummary]) -> Vec<EvaluatedHost> {
     let evaluate_host = |host: &HostSummary| {
         let checks = host.checks();
-        let (tone, text) = state(host, &checks);
+        let (tone, text) = state_from_checks(host, &checks);
         EvaluatedHost { host: host.clone(), tone, text, failed_checks: host_problems(host, &checks) }
     };
     let mut evaluated: Vec<EvaluatedHost> = hosts.iter().map(evaluate_host).collect();
@@ -76,7 +76,7 @@ pub(super) fn evaluate(hosts: &[HostSummary]) -> Vec<EvaluatedHost> {
 }
 
 /// The SSH target, with the jump host if there is one.
-fn target_of(host: &HostSummary, all_hosts: &[HostSummary]) -> String {
+fn ssh_target_text(host: &HostSummary, all_hosts: &[HostSummary]) -> String {
     match host.jump.as_ref().and_then(|jump| all_hosts.iter().find(|other| other.id == *jump)) {
         None => host.target(),
         Some(jump) => format!("{} via {}", host.target(), jump.name),
@@ -98,7 +98,7 @@ pub(super) fn row(evaluated: &EvaluatedHost, all_hosts: &[HostSummary], clusters
     let name = Cell::AnnotatedLink {
         href: routes::host(&host.id),
         text: host.name.clone(),
-        note: target_of(host, all_hosts),
+        note: ssh_target_text(host, all_hosts),
         state: None,
         labels: host.labels.clone(),
     };
@@ -158,8 +158,8 @@ mod tests {
     fn target_names_the_jump_host() {
         let mut hosts = vec![sample::host(1), sample::host(2)];
         hosts[1].jump = Some(hosts[0].id.clone());
-        assert_eq!(target_of(&hosts[0], &hosts), hosts[0].target());
-        assert_eq!(target_of(&hosts[1], &hosts), format!("{} via lab1", hosts[1].target()));
+        assert_eq!(ssh_target_text(&hosts[0], &hosts), hosts[0].target());
+        assert_eq!(ssh_target_text(&hosts[1], &hosts), format!("{} via lab1", hosts[1].target()));
     }
 
     #[test]

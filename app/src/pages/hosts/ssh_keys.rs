@@ -1,5 +1,5 @@
-//! The SSH keys page: the console's key, imported keys and SSH agents. Private keys and passphrases are sent once and
-//! never returned.
+//! The SSH keys page: the console's key, imported keys and SSH agents. Private keys and passphrases are sent to the
+//! server once and never returned.
 
 use crate::components::display::{CopyBox, narrow_panel, titled_panel};
 use crate::components::forms::{

@@ -18,7 +18,7 @@ use std::time::Duration;
 /// The number of entries per request.
 const PAGE_SIZE: u32 = 500;
 /// The number of entries to reload around a changed key, if more than one page has been loaded.
-const RELOAD_WINDOW: u32 = 20;
+const RELOAD_WINDOW_ENTRIES: u32 = 20;
 /// The poll interval for a key index that is up to date, in seconds. Polling also tells the server that the index is in
 /// use.
 const INDEX_POLL_SECONDS: u32 = 10;
@@ -316,7 +316,7 @@ impl KeyBrowser {
             LoadRange::First => query(prefix.clone(), location, None),
             LoadRange::More(after) => query(prefix.clone(), location, Some(after.clone())),
             LoadRange::After(after) => {
-                KeyQuery { after: after.clone(), limit: RELOAD_WINDOW, ..query(prefix.clone(), location, None) }
+                KeyQuery { after: after.clone(), limit: RELOAD_WINDOW_ENTRIES, ..query(prefix.clone(), location, None) }
             }
         });
         let (cluster, descending) = (self.cluster(), query.descending);

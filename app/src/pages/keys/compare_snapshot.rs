@@ -20,12 +20,12 @@ pub(crate) fn CompareSnapshot() -> AnyView {
         Ok((snapshot, clusters, others))
     });
     load_page("Compare keys", data, move |(snapshot, clusters, others)| {
-        page(&snapshot, prefix, choices(&snapshot, clusters, &others))
+        page(&snapshot, prefix, target_options(&snapshot, clusters, &others))
     })
 }
 
 /// The comparison targets: the snapshot's own cluster, then other clusters, then other snapshots, newest first.
-fn choices(source: &Snapshot, clusters: Vec<(ClusterId, String)>, snapshots: &[Snapshot]) -> Vec<(String, String)> {
+fn target_options(source: &Snapshot, clusters: Vec<(ClusterId, String)>, snapshots: &[Snapshot]) -> Vec<(String, String)> {
     let (own, rest): (Vec<_>, Vec<_>) = clusters.into_iter().partition(|(id, _)| Some(id) == source.cluster.as_ref());
     let own = own.into_iter().map(|(id, name)| (id.to_string(), format!("{name} (live)")));
     let rest = rest.into_iter().map(|(id, name)| (id.to_string(), name));
@@ -66,7 +66,7 @@ mod tests {
             (ClusterId::from_random([9; 10]), "other".to_owned()),
             (ClusterId::from_random([1; 10]), "demo".to_owned()),
         ];
-        let targets = choices(&source, clusters, &[source.clone(), good, failed]);
+        let targets = target_options(&source, clusters, &[source.clone(), good, failed]);
         let labels: Vec<&str> = targets.iter().map(|(_, labels)| labels.as_str()).collect();
         assert_eq!(labels, ["demo (live)", "other", "older.db"]);
     }

@@ -56,7 +56,7 @@ pub(super) fn detail(browser: KeyBrowser, key: Key) -> AnyView {
     });
     let tab = selected.tab;
     let body = move || match tab.get() {
-        _ if !readable => no_read_permission(selected),
+        _ if !readable => no_read_permission_note(selected),
         KeyTab::Value => value_tab(selected),
         KeyTab::History => history::tab(selected),
         KeyTab::Watch => key_watch::tab(selected),
@@ -76,7 +76,7 @@ pub(super) fn detail(browser: KeyBrowser, key: Key) -> AnyView {
     .boxed()
 }
 
-fn no_read_permission(selected: SelectedKey) -> AnyView {
+fn no_read_permission_note(selected: SelectedKey) -> AnyView {
     let permissions = selected.browser.permissions;
     let explanation = if permissions.has_key_rules() {
         format!("{}. Ask an admin for access to this key.", permissions.denial_message(Action::ReadValues))

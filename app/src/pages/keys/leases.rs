@@ -69,7 +69,7 @@ fn panel(cluster: ClusterId, first_page: Result<LeasePage, Problem>) -> AnyView 
             <ProblemBox problem=state.task.problem/>
             <div class="lease-tools">
                 {can_write.then(|| grant_form(state))}
-                {move || has_several_pages.get().then(|| find_form(state))}
+                {move || has_several_pages.get().then(|| find_lease_form(state))}
             </div>
             {move || empty_note()}
             <ul class="leases">
@@ -130,7 +130,7 @@ fn grant_form(state: LeasesPageState) -> AnyView {
 }
 
 /// The form that finds a lease by ID.
-fn find_form(state: LeasesPageState) -> AnyView {
+fn find_lease_form(state: LeasesPageState) -> AnyView {
     let id = RwSignal::new(String::new());
     let task = Task::new();
     let submit = prevent_default(move || match parse_lease_id(&id.get_untracked()) {
@@ -160,7 +160,7 @@ fn parse_ttl(text: &str) -> Result<i64, Problem> {
 }
 
 /// Formats the remaining TTL, such as `27 s left of 30 s`.
-fn remaining_text(timed_lease: &TimedLease, now: Timestamp) -> String {
+fn remaining_ttl_text(timed_lease: &TimedLease, now: Timestamp) -> String {
     let elapsed = i64::try_from(now.since(timed_lease.read_at) / 1000).unwrap_or(i64::MAX);
     match timed_lease.lease.ttl.saturating_sub(elapsed) {
         remaining if remaining > 0 => {
@@ -173,9 +173,9 @@ fn remaining_text(timed_lease: &TimedLease, now: Timestamp) -> String {
 
 fn lease_view(state: LeasesPageState, timed_lease: &TimedLease, can_write: bool, can_delete: bool) -> AnyView {
     let id = timed_lease.lease.id;
-    let timed_copy = timed_lease.clone();
+    let lease_copy = timed_lease.clone();
     let clock = state.clock;
-    let remaining = memo(move || remaining_text(&timed_copy, clock.now()));
+    let remaining = memo(move || remaining_ttl_text(&lease_copy, clock.now()));
     let task = Task::new();
     let renew = task.callback(move || async move {
         let lease = rpc::keys::keep_lease_alive(state.cluster.get_value(), id).await?;
@@ -236,10 +236,10 @@ mod tests {
     fn remaining_ttl_counts_down_to_expiry() {
         let lease = Lease { id: LeaseId(7), ttl: 27, granted: 90, keys: Vec::new(), key_count: Some(0) };
         let mut timed_lease = TimedLease { lease, read_at: Timestamp(10_000) };
-        assert_eq!(remaining_text(&timed_lease, Timestamp(12_500)), "25 s left of 1 min 30 s");
-        assert_eq!(remaining_text(&timed_lease, Timestamp(99_000)), "expires now unless renewed");
+        assert_eq!(remaining_ttl_text(&timed_lease, Timestamp(12_500)), "25 s left of 1 min 30 s");
+        assert_eq!(remaining_ttl_text(&timed_lease, Timestamp(99_000)), "expires now unless renewed");
         timed_lease.lease.ttl = -1;
-        assert_eq!(remaining_text(&timed_lease, Timestamp(10_000)), "expired");
+        assert_eq!(remaining_ttl_text(&timed_lease, Timestamp(10_000)), "expired");
     }
 
     #[test]

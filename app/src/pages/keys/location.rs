@@ -105,18 +105,18 @@ pub(crate) fn store(path: &str, location: &BrowserLocation) {
         let state = history.state().unwrap_or_default();
         let _ = history.replace_state_with_url(&state, "", Some(&url(path, location)));
     }
-    if let Some(storage) = storage() {
+    if let Some(storage) = tab_session_storage() {
         let _ = storage.set_item(&storage_key(path), &location.query());
     }
 }
 
 /// The location that this browser tab last stored for the page at `path`.
 pub(crate) fn load_stored(path: &str) -> Option<BrowserLocation> {
-    let query = storage()?.get_item(&storage_key(path)).ok()??;
+    let query = tab_session_storage()?.get_item(&storage_key(path)).ok()??;
     (!query.is_empty()).then(|| BrowserLocation::parse(&query))
 }
 
-fn storage() -> Option<web_sys::Storage> {
+fn tab_session_storage() -> Option<web_sys::Storage> {
     window().session_storage().ok()?
 }
 

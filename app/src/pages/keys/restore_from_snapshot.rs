@@ -70,7 +70,7 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
     });
     let target_select = move || match targets.get() {
         None => load_task.busy.get().then(|| view! { <p class="muted" aria-busy="true">"Loading…"</p> }.boxed()),
-        Some(clusters) if clusters.is_empty() => Some(no_writable_clusters()),
+        Some(clusters) if clusters.is_empty() => Some(no_writable_clusters_note()),
         Some(clusters) => {
             let options = clusters.into_iter().map(|(id, name)| (id.to_string(), name)).collect::<Vec<_>>();
             Some(view! { <Select label="Cluster" name="cluster" value=target options=options error=task.field_error("cluster") hint="Clusters where you have permission to write keys."/> }.into_any())
@@ -90,7 +90,7 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
     .into_any()
 }
 
-fn no_writable_clusters() -> AnyView {
+fn no_writable_clusters_note() -> AnyView {
     view! {
         <p>"You do not have permission to write keys in any cluster."</p>
         {link_button(ButtonVariant::Plain, routes::FLEET, "View clusters")}

@@ -19,7 +19,7 @@ use std::sync::Arc;
 const ROW_HEIGHT: usize = 28;
 /// The number of extra rows rendered above and below the visible ones.
 const OVERSCAN_ROWS: usize = 16;
-/// The rendered range moves in steps of this many rows, so that small scroll movements render nothing.
+/// The number of rows by which the rendered range moves at a time, so that small scroll movements cause no rendering.
 const WINDOW_STEP: usize = 8;
 /// The viewport height to assume until the browser has measured it.
 const DEFAULT_HEIGHT: usize = 640;
@@ -35,7 +35,7 @@ fn rendered_range(scroll: usize, height: usize, count: usize) -> Range<usize> {
 }
 
 /// The scroll offset that makes row `index` fully visible, or `None` if it already is.
-fn scroll_to(index: usize, scroll: usize, height: usize) -> Option<usize> {
+fn scroll_offset_for_row(index: usize, scroll: usize, height: usize) -> Option<usize> {
     let top = index * ROW_HEIGHT;
     if top < scroll {
         Some(top)
@@ -55,7 +55,7 @@ fn split_name(label: &str) -> (String, String) {
     (label.chars().take(count - TAIL_CHARS).collect(), label.chars().skip(count - TAIL_CHARS).collect())
 }
 
-/// The data behind the list.
+/// The rows and the selection that the virtualized list displays.
 #[derive(Clone)]
 pub(super) struct RowSource {
     pub(super) count: Signal<usize>,
@@ -93,10 +93,10 @@ pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usiz
         let range = rendered_range(scroll.get(), height.get(), count.get());
         (range.start, range.end)
     });
-    let rows_in = Arc::clone(&source.rows);
+    let rows_in_range = Arc::clone(&source.rows);
     let visible = memo(move || {
         let (start, end) = window.get();
-        rows_in(start..end)
+        rows_in_range(start..end)
     });
     Effect::new(move |_| {
         element.track();
@@ -107,7 +107,7 @@ pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usiz
     });
     Effect::new(move |previous_run: Option<()>| {
         let index = active.get();
-        let target = scroll_to(index, scroll.get_untracked(), height.get_untracked());
+        let target = scroll_offset_for_row(index, scroll.get_untracked(), height.get_untracked());
         if let (Some(_), Some(top), Some(element)) = (previous_run, target, element.get_untracked()) {
             element.set_scroll_top(i32::try_from(top).unwrap_or(i32::MAX));
         }
@@ -271,9 +271,9 @@ mod tests {
 
     #[test]
     fn scrolls_the_active_row_into_view() {
-        assert_eq!(scroll_to(3, 0, 280), None);
-        assert_eq!(scroll_to(10, 0, 280), Some(28));
-        assert_eq!(scroll_to(10, 28 * 50, 280), Some(280));
+        assert_eq!(scroll_offset_for_row(3, 0, 280), None);
+        assert_eq!(scroll_offset_for_row(10, 0, 280), Some(28));
+        assert_eq!(scroll_offset_for_row(10, 28 * 50, 280), Some(280));
     }
 
     #[test]

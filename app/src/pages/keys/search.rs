@@ -27,12 +27,12 @@ use results::SearchResults;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The search pauses after this many new hits, until the user continues it.
+/// The number of new hits after which the search pauses until the user continues it.
 const PAUSE_AFTER_HITS: usize = 5000;
-/// The number of trailing characters that a shortened folder label keeps, minus one.
+/// The index, counted from the end, of the first character that a shortened folder label keeps.
 const LABEL_CHARS: usize = 39;
 /// The delay after the last keystroke before an index-only search starts automatically.
-const DEBOUNCE: Duration = Duration::from_millis(250);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy)]
 pub(super) struct SearchState {
@@ -197,7 +197,7 @@ impl SearchState {
                         self.start();
                     }
                 },
-                DEBOUNCE,
+                DEBOUNCE_DELAY,
             );
         }
     }
@@ -228,14 +228,14 @@ impl SearchState {
         Effect::new(move |_| {
             let current_folder = self.browser.current_folder();
             let is_pinned = self.in_folder.get() || self.is_active();
-            if self.folder.with_untracked(|folder| should_follow(folder, &current_folder, is_pinned)) {
+            if self.folder.with_untracked(|folder| should_follow_folder(folder, &current_folder, is_pinned)) {
                 self.folder.set(current_folder);
             }
         });
         // Create the checkbox once and update only its label, so that it keeps the focus when unchecking it changes the
         // folder.
         let has_folder = memo(move || self.folder.with(|folder| !folder.is_empty()));
-        let label = Signal::derive(move || self.folder.with(|folder| format!("Only in {}", shorten(folder))));
+        let label = Signal::derive(move || self.folder.with(|folder| format!("Only in {}", shorten_folder_name(folder))));
         let folder_checkbox =
             move || has_folder.get().then(|| view! { <CheckBox label=label name="inside" value=self.in_folder/> });
         let pattern_error = self.task.field_error("pattern");
@@ -302,7 +302,7 @@ impl SearchState {
 
     pub(super) fn results_view(self) -> AnyView {
         let results = self.results;
-        let rows_in =
+        let rows_in_range =
             move |range| results.with(|results| results.as_ref().map_or_else(Vec::new, |results| results.rows(range)));
         let count = memo(move || results.with(|results| results.as_ref().map_or(0, |results| results.hits.len())));
         let status =
@@ -312,7 +312,7 @@ impl SearchState {
             memo(move || results.with(|results| results.as_ref().is_some_and(|results| results.next.is_some())));
         let source = rows::RowSource {
             count: count.into(),
-            rows: Arc::new(rows_in),
+            rows: Arc::new(rows_in_range),
             selected_key: self.browser.selected_key.into(),
         };
         let select = move |index: usize| {
@@ -373,14 +373,14 @@ impl SearchState {
     }
 }
 
-/// Whether the search folder should change to the current folder. At the root it stays unchanged, so that the checkbox
-/// does not disappear.
-fn should_follow(folder: &Key, current_folder: &Key, is_pinned: bool) -> bool {
+/// Whether the search folder should change to the current folder. At the root, the search folder stays unchanged, so
+/// that the checkbox does not disappear.
+fn should_follow_folder(folder: &Key, current_folder: &Key, is_pinned: bool) -> bool {
     !is_pinned && !current_folder.is_empty() && folder != current_folder
 }
 
 /// Shortens a long folder name to its end, for use in a label.
-fn shorten(folder: &Key) -> String {
+fn shorten_folder_name(folder: &Key) -> String {
     let name = folder.to_string();
     match name.char_indices().rev().nth(LABEL_CHARS) {
         Some((offset, _)) => format!("…{}", name.get(offset..).unwrap_or_default()),
@@ -395,15 +395,15 @@ mod tests {
     #[test]
     fn search_folder_tracks_the_current_folder_until_checked() {
         let (a, b) = (Key::raw("/a/"), Key::raw("/b/"));
-        assert!(should_follow(&a, &b, false) && should_follow(&Key::default(), &a, false));
-        assert!(!should_follow(&a, &b, true), "a checked folder stays selected");
-        assert!(!should_follow(&a, &Key::default(), false) && !should_follow(&a, &a, false));
+        assert!(should_follow_folder(&a, &b, false) && should_follow_folder(&Key::default(), &a, false));
+        assert!(!should_follow_folder(&a, &b, true), "a checked folder stays selected");
+        assert!(!should_follow_folder(&a, &Key::default(), false) && !should_follow_folder(&a, &a, false));
     }
 
     #[test]
     fn label_keeps_the_end_of_a_long_name() {
-        assert_eq!(shorten(&Key::raw("/app/")), "/app/");
-        let long = shorten(&Key::raw(&format!("{}/ключ/", "x".repeat(100))));
+        assert_eq!(shorten_folder_name(&Key::raw("/app/")), "/app/");
+        let long = shorten_folder_name(&Key::raw(&format!("{}/ключ/", "x".repeat(100))));
         assert!(
             long.starts_with("…x") && long.ends_with("/ключ/") && long.chars().count() == LABEL_CHARS + 2,
             "{long}"

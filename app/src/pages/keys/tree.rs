@@ -33,7 +33,7 @@ struct Level {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RowRef {
     level: usize,
-    /// `None` for a placeholder row, such as "More…".
+    /// The entry's index in its level. `None` for a placeholder row, such as "More…".
     entry: Option<usize>,
     depth: usize,
 }
@@ -63,7 +63,7 @@ pub(crate) struct Row {
     pub(crate) name: Key,
     /// The name relative to the parent folder.
     pub(crate) label: String,
-    /// The root level has depth 1.
+    /// The nesting depth. The root level has depth 1.
     pub(crate) depth: usize,
     /// The number of keys in a folder.
     pub(crate) keys: Option<u64>,
@@ -71,7 +71,7 @@ pub(crate) struct Row {
     pub(crate) size: Option<u64>,
     /// Text shown next to the name.
     pub(crate) note: String,
-    /// The 1-based position among its siblings, and their count if known.
+    /// The 1-based position of the row among its siblings, and the number of siblings if known.
     pub(crate) position: (usize, Option<usize>),
 }
 

@@ -7,7 +7,7 @@ fn labels(tree: &Tree) -> Vec<(usize, String)> {
     tree.rows(0..tree.len()).into_iter().map(|row| (row.depth, row.label)).collect()
 }
 
-fn sample() -> Tree {
+fn sample_tree() -> Tree {
     let mut tree = Tree::from_root_page(page(vec![folder("/service/", 3), key("/service"), key("/x")], None));
     assert!(tree.open(&Key::raw("/service/")), "a newly opened folder must be loaded");
     tree.add_page(&Key::raw("/service/"), page(vec![key("/service/a"), folder("/service/b/", 2)], None), false);
@@ -16,7 +16,7 @@ fn sample() -> Tree {
 
 #[test]
 fn open_folder_lists_its_keys_by_relative_name() {
-    let mut tree = sample();
+    let mut tree = sample_tree();
     let rows = [(1, "/service/"), (2, "a"), (2, "b/"), (1, "/service"), (1, "/x")];
     assert_eq!(labels(&tree), rows.map(|(depth, label)| (depth, label.to_owned())));
     tree.close(&Key::raw("/service/"));
@@ -49,7 +49,7 @@ fn failed_level_shows_the_error_and_can_be_retried() {
 
 #[test]
 fn arrow_keys_move_open_close_and_select() {
-    let tree = sample();
+    let tree = sample_tree();
     let service = Key::raw("/service/");
     assert_eq!(tree.navigate(0, NavKey::Up), NavAction::Focus(0));
     assert_eq!(tree.navigate(0, NavKey::Right), NavAction::Focus(1));

@@ -231,7 +231,7 @@ fn changes_keys(kind: &str) -> bool {
 
 /// Returns the button label, confirmation question and explanation of an action. An empty question means no
 /// confirmation.
-fn choice_texts(choice: OperationAction) -> (&'static str, &'static str, &'static str) {
+fn action_texts(choice: OperationAction) -> (&'static str, &'static str, &'static str) {
     match choice {
         OperationAction::Proceed => ("Continue", "Continue?", "The next step starts."),
         OperationAction::Retry => ("Retry", "", "Runs the failed or interrupted step again."),
@@ -278,7 +278,7 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
     });
     let on_press_for = move |choice: OperationAction| {
         Callback::new(move |()| {
-            if choice_texts(choice).1.is_empty() {
+            if action_texts(choice).1.is_empty() {
                 apply_action.try_run(choice);
             } else {
                 confirming.set(Some(choice));
@@ -290,7 +290,7 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
     let label = move |choice: OperationAction| {
         let question_label = || run.with(|r| r.pending_confirmation().map(|question| question.label.clone()));
         let custom = if choice == OperationAction::Proceed { question_label() } else { None };
-        custom.unwrap_or_else(|| choice_texts(choice).0.to_owned())
+        custom.unwrap_or_else(|| action_texts(choice).0.to_owned())
     };
     let button = move |choice: OperationAction| {
         let button_variant = if matches!(choice, OperationAction::Retry | OperationAction::Proceed) {
@@ -303,13 +303,13 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
     };
     let title = Signal::derive(move || match confirming.get() {
         Some(OperationAction::Proceed) => format!("{}?", label(OperationAction::Proceed)),
-        other => other.map_or("", |choice| choice_texts(choice).1).to_owned(),
+        other => other.map_or("", |choice| action_texts(choice).1).to_owned(),
     });
     let explanation = move || match confirming.get() {
         Some(OperationAction::Proceed) => {
             run.with(|r| r.pending_confirmation().map(|q| q.prompt.clone())).unwrap_or_default()
         }
-        other => other.map_or("", |choice| choice_texts(choice).2).to_owned(),
+        other => other.map_or("", |choice| action_texts(choice).2).to_owned(),
     };
     let confirm_label = Signal::derive(move || confirming.get().map_or_else(String::new, label));
     let on_confirm = Callback::new(move |()| {

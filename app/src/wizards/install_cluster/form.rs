@@ -110,11 +110,11 @@ pub(in crate::wizards) fn view(form: InstallForm, header: AnyView, submit: Callb
                 {form.source.view(task)}
                 {version_picker(form)}
             </section>
-            {security(form)}
-            {backups(form)}
+            {security_fields(form)}
+            {backup_fields(form)}
             <details class="panel" open=move || has_advanced_error.get()>
                 <summary><h2>"Advanced"</h2><span class="muted">"ports, data directory and tuning"</span></summary>
-                {advanced(form)}
+                {advanced_section(form)}
             </details>
             <ProblemBox problem=task.general_error()/>
             <p class="field-error" role="status">
@@ -126,7 +126,7 @@ pub(in crate::wizards) fn view(form: InstallForm, header: AnyView, submit: Callb
     .boxed()
 }
 
-fn security(form: InstallForm) -> AnyView {
+fn security_fields(form: InstallForm) -> AnyView {
     view! {
         <section class="panel" aria-label="Security">
             <h2>"Security"</h2>
@@ -137,7 +137,7 @@ fn security(form: InstallForm) -> AnyView {
     .boxed()
 }
 
-fn backups(form: InstallForm) -> AnyView {
+fn backup_fields(form: InstallForm) -> AnyView {
     view! {
         <section class="panel" aria-label="Backups">
             <h2>"Backups"</h2>
@@ -161,7 +161,7 @@ const ADVANCED_FIELDS: [&str; 9] = [
     "snapshot_count",
 ];
 
-fn advanced(form: InstallForm) -> AnyView {
+fn advanced_section(form: InstallForm) -> AnyView {
     let task = form.task;
     let connection_modes = connection_options();
     view! {

@@ -15,7 +15,7 @@ use quorate_domain::operations::install::{BinarySource, check_download_url};
 use std::time::Duration;
 
 /// The delay between the last edit of the download URL and the query for available versions.
-const DEBOUNCE: Duration = Duration::from_millis(600);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(600);
 
 #[derive(Clone, Copy)]
 pub(super) struct VersionOffer {
@@ -43,7 +43,7 @@ impl VersionOffer {
             match offer.packaged.get() {
                 Some(releases) => {
                     offer.next_generation();
-                    offer.set_available(Some(releases), version);
+                    offer.set_available_versions(Some(releases), version);
                 }
                 None => offer.query_source(url, version),
             }
@@ -73,7 +73,7 @@ impl VersionOffer {
         })
     }
 
-    fn set_available(self, available: Option<Vec<Version>>, version: RwSignal<String>) {
+    fn set_available_versions(self, available: Option<Vec<Version>>, version: RwSignal<String>) {
         if let Some(best) = available.as_deref().and_then(suggested_version) {
             let previous = self.recommended.get_untracked();
             if version.get_untracked() == previous {
@@ -85,8 +85,8 @@ impl VersionOffer {
     }
 
     fn query_source(self, url: String, version: RwSignal<String>) {
-        let own_generation = self.next_generation();
-        let is_current = move || own_generation.is_some() && self.generation.try_get_value() == own_generation;
+        let request_generation = self.next_generation();
+        let is_current = move || request_generation.is_some() && self.generation.try_get_value() == request_generation;
         if !url.is_empty() && check_download_url(&url).is_err() {
             self.available.set(None);
             return;
@@ -94,7 +94,7 @@ impl VersionOffer {
         let query = async move {
             let available = rpc::releases::available_versions(url).await.ok().filter(|available| !available.is_empty());
             if is_current() {
-                self.set_available(available, version);
+                self.set_available_versions(available, version);
             }
         };
         set_timeout(
@@ -103,7 +103,7 @@ impl VersionOffer {
                     spawn_local(query);
                 }
             },
-            DEBOUNCE,
+            DEBOUNCE_DELAY,
         );
     }
 }

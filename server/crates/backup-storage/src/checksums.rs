@@ -7,8 +7,8 @@ use quorate_domain::etcd::version::Version;
 use sha2::{Digest, Sha256};
 
 const CHECKSUM_BYTES: usize = 32;
-/// A bbolt file's size is a multiple of this many bytes. Like etcd, this module detects a trailing checksum from the
-/// remainder.
+/// The block size. A bbolt file's size is a multiple of it. Like etcd, this module detects a trailing checksum from the
+/// remainder of the file size divided by the block size.
 const BLOCK_BYTES: u64 = 512;
 
 /// The kind of content that a file must have to be accepted.

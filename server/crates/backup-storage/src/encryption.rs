@@ -1,5 +1,5 @@
-//! age encryption of vault files. Only X25519 recipients and identities are supported, so that any age tool can decrypt
-//! a file with a one-line key. Identities are never printed.
+//! Encrypts files in backup storage with age. Only X25519 recipients and identities are supported, so that any age tool
+//! can decrypt a file with a one-line key. Identities are never printed.
 
 use crate::error::VaultError;
 use crate::sink::Sink;
@@ -15,10 +15,10 @@ use std::io::{self, ErrorKind, Write};
 use tokio_util::compat::FuturesAsyncReadCompatExt;
 use tokio_util::io::ReaderStream;
 
-const MAGIC: &[u8] = b"age-encryption.org/v1\n";
+const AGE_MAGIC: &[u8] = b"age-encryption.org/v1\n";
 /// The size of age's encryption chunks.
 const CHUNK_BYTES: usize = 64 * 1024;
-const TRUNCATED: &str = "the file is truncated and cannot be decrypted";
+const TRUNCATED_MESSAGE: &str = "the file is truncated and cannot be decrypted";
 
 pub(crate) fn parse_recipient(text: &str) -> Result<Recipient, VaultError> {
     text.trim().parse().map_err(|_| VaultError::Setting {
@@ -98,20 +98,20 @@ pub(crate) async fn decrypt(name: &str, identity: &Identity, bytes: ByteStream) 
 /// Checks the magic bytes first, because age would search a file of another format for a line ending without limit.
 async fn check_magic(name: &str, mut bytes: ByteStream) -> Result<ByteStream, VaultError> {
     let mut head = Vec::new();
-    while head.len() < MAGIC.len() {
+    while head.len() < AGE_MAGIC.len() {
         let Some(chunk) = bytes.try_next().await? else { break };
         head.extend_from_slice(&chunk);
     }
-    if head.starts_with(MAGIC) {
+    if head.starts_with(AGE_MAGIC) {
         return Ok(stream::once(ready(Ok(Bytes::from(head)))).chain(bytes).boxed());
     }
-    let message = if MAGIC.starts_with(&head) { TRUNCATED } else { "the file has no valid age header" };
+    let message = if AGE_MAGIC.starts_with(&head) { TRUNCATED_MESSAGE } else { "the file has no valid age header" };
     Err(VaultError::Corrupt { name: name.to_owned(), reason: message.into() })
 }
 
 fn corruption_reason(error: &io::Error) -> &'static str {
     match error.kind() {
-        ErrorKind::UnexpectedEof => TRUNCATED,
+        ErrorKind::UnexpectedEof => TRUNCATED_MESSAGE,
         _ => "the file was modified or truncated after encryption",
     }
 }

@@ -1,4 +1,5 @@
-//! Reads files back from a vault and verifies them. A fetched file gets its final name only if its checksum matches.
+//! Reads files back from backup storage and verifies them. A fetched file gets its final name only if its checksum
+//! matches.
 
 use crate::checksums::{ContentKind, StreamVerifier};
 use crate::error::VaultError;

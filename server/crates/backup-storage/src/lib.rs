@@ -1,7 +1,7 @@
-//! Vaults (backup storage): a local directory or an S3 bucket, with optional encryption.
+//! Backup storage: a local directory or an S3 bucket, with optional encryption.
 //!
 //! A file gets its final name only after it is complete, durable and verified. A whole database is never held in
-//! memory. Only the console's user can read a local vault. `core` handles retention and permissions.
+//! memory. Only the console's user can read local backup storage. `core` handles retention and permissions.
 
 mod checksums;
 mod encryption;

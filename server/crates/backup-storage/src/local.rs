@@ -1,5 +1,5 @@
-//! A vault in a local directory. The directory has mode 0700 and its files 0600, because a snapshot contains all of its
-//! cluster's secrets. A file is synced and then renamed into place, and the directory is synced afterwards.
+//! Backup storage in a local directory. The directory has mode 0700 and its files 0600, because a snapshot contains all
+//! of its cluster's secrets. A file is synced and then renamed into place, and the directory is synced afterwards.
 //!
 //! `object_store`'s local store is not used, because it neither syncs nor sets modes.
 
@@ -18,7 +18,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use tokio::task::spawn_blocking;
 
-/// A background flush starts after this many bytes, so that the final sync is short.
+/// The number of written bytes after which a background flush starts, so that the final sync is short.
 const FLUSH_BYTES: u64 = 32 * 1024 * 1024;
 /// The size of each read. Two chunks are read ahead.
 const READ_CHUNK_BYTES: u64 = 512 * 1024;
@@ -32,7 +32,7 @@ pub struct DiskSpace {
     pub total: u64,
 }
 
-/// A local vault's directory. All methods block.
+/// The directory of local backup storage. All methods block.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalDir(pub(crate) Arc<Path>);
 
@@ -48,10 +48,10 @@ impl LocalDir {
             .mode(0o700)
             .create(&self.0)
             .map_err(|error| VaultError::from_io(&self.0, "create the directory", &error))?;
-        self.check_private()
+        self.check_private_permissions()
     }
 
-    fn check_private(&self) -> Result<(), VaultError> {
+    fn check_private_permissions(&self) -> Result<(), VaultError> {
         let meta =
             fs::metadata(&self.0).map_err(|error| VaultError::from_io(&self.0, "access the directory", &error))?;
         let path = self.0.display();
@@ -79,7 +79,7 @@ impl LocalDir {
     }
 
     pub(crate) fn create(&self, name: &str, expected: Option<u64>) -> Result<Box<dyn Sink>, VaultError> {
-        self.check_private()?;
+        self.check_private_permissions()?;
         if let Some(expected) = expected {
             let free = self.disk_space()?.free;
             if free < expected.saturating_add(RESERVED_BYTES) {
@@ -97,12 +97,12 @@ impl LocalDir {
         let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else {
             return Err(VaultError::Local { path: path.display().to_string(), message: "not a file path".into() });
         };
-        Ok(Box::new(PartialFile::replacing(&Self(dir.into()), &name.to_string_lossy())?))
+        Ok(Box::new(PartialFile::new_replacing_stale(&Self(dir.into()), &name.to_string_lossy())?))
     }
 
     /// Atomically writes a small file, replacing any existing one.
     pub(crate) fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), VaultError> {
-        let mut sink = PartialFile::replacing(self, name)?;
+        let mut sink = PartialFile::new_replacing_stale(self, name)?;
         sink.write_all(bytes).map_err(|error| wrapped_vault_error(&error).unwrap_or_else(|| sink.error(&error)))?;
         Box::new(sink).commit().map(drop)
     }
@@ -240,7 +240,7 @@ impl PartialFile {
     }
 
     /// Like `new`, but first removes a `.part` file left by a crash. Use it only for files with a single writer.
-    fn replacing(dir: &LocalDir, name: &str) -> Result<Self, VaultError> {
+    fn new_replacing_stale(dir: &LocalDir, name: &str) -> Result<Self, VaultError> {
         remove_if_exists(&dir.path_of(&format!("{name}{PART_SUFFIX}")))?;
         Self::new(dir, name)
     }

@@ -1,7 +1,8 @@
-//! The marker file that identifies a directory or bucket as a specific vault.
+//! The marker file that identifies a directory or bucket as a specific backup storage location.
 //!
 //! If the marker is present, a missing file is really lost. Without the marker, the disk may be unmounted or the bucket
-//! may be wrong. Each vault's marker has its own name, so that two consoles can share a location.
+//! may be wrong. The marker's name contains the backup storage ID, so that two consoles can share a directory or
+//! bucket.
 
 use crate::error::VaultError;
 use crate::names::MARKER_PREFIX;
@@ -24,7 +25,7 @@ impl Vault {
         }
     }
 
-    /// Whether the marker for this vault ID exists. A missing directory is an error.
+    /// Whether the marker for this backup storage ID exists. A missing directory is an error.
     pub async fn has_marker(&self, vault: &VaultId) -> Result<bool, VaultError> {
         let name = marker_name(vault);
         let size = match &self.backend {

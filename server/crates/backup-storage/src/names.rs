@@ -1,10 +1,10 @@
-//! File names in a vault. Every generated name is safe in a path, a URL, a shell and an HTTP header. A name ends in
-//! `.age` exactly if the file is encrypted.
+//! File names in backup storage. Every generated name is safe in a path, a URL, a shell and an HTTP header. A name ends
+//! in `.age` exactly if the file is encrypted.
 
 use quorate_domain::Timestamp;
 
 pub(crate) const PART_SUFFIX: &str = ".part";
-/// The prefix of the test files that `probe` writes. Only these and the marker start with a dot.
+/// The prefix of the test files that `probe` writes. Only the names of test files and the marker file start with a dot.
 pub(crate) const PROBE_PREFIX: &str = ".quorate-probe-";
 pub(crate) const MARKER_PREFIX: &str = ".quorate-vault-";
 pub(crate) const AGE_SUFFIX: &str = ".age";

@@ -1,5 +1,5 @@
-//! Tests a vault before its settings are saved. The test uses exactly the operations that snapshots need, removes its
-//! file again, and reports the first failure.
+//! Tests backup storage before its settings are saved. The test uses exactly the operations that snapshots need,
+//! removes its file again, and reports the first failure.
 
 use crate::error::VaultError;
 use crate::names::PROBE_PREFIX;
@@ -8,8 +8,8 @@ use futures::TryStreamExt;
 use rand::RngCore;
 
 impl Vault {
-    /// Creates a local vault's directory if needed, then writes, reads, lists and deletes a test file. An unresponsive
-    /// object store fails within a few seconds.
+    /// Creates the directory of local backup storage if needed, then writes, reads, lists and deletes a test file. An
+    /// unresponsive object store fails within a few seconds.
     pub async fn probe(&self) -> Result<(), VaultError> {
         let mut content = vec![0; 4096];
         rand::rng().fill_bytes(&mut content);

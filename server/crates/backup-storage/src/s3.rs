@@ -1,5 +1,6 @@
-//! A vault in an S3 bucket. A snapshot is a multipart upload: it is invisible until it completes, and is aborted on any
-//! other exit. The SHA-256 in each part's signature verifies the transfer. Every request has timeouts.
+//! Backup storage in an S3 bucket. A snapshot is a multipart upload: the object is invisible until the upload
+//! completes, and an upload that fails or is dropped is aborted. The SHA-256 in each part's signature verifies the
+//! transfer. Every request has timeouts.
 
 mod chain;
 mod classify;
@@ -173,7 +174,7 @@ pub(crate) fn access_key(id: &str, secrets: &VaultSecrets) -> Result<AwsCredenti
     let secret_key = secrets.secret_access_key.as_ref().ok_or_else(missing)?.expose_secret().to_owned();
     let token = secrets.session_token.as_ref().map(|token| token.expose_secret().to_owned());
     for (field, value) in [("access_key_id", id), ("session_token", token.as_deref().unwrap_or_default())] {
-        if !fits_header(value) {
+        if !is_valid_header_value(value) {
             let message = "The value contains a line break or another invalid character. Paste it again.".into();
             return Err(VaultError::Setting { field, message });
         }
@@ -182,7 +183,7 @@ pub(crate) fn access_key(id: &str, secrets: &VaultSecrets) -> Result<AwsCredenti
 }
 
 /// Whether `value` is valid in an HTTP header. Otherwise the client cannot sign requests with this key ID or token.
-fn fits_header(value: &str) -> bool {
+fn is_valid_header_value(value: &str) -> bool {
     value.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic())
 }
 

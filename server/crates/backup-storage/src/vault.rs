@@ -1,5 +1,5 @@
-//! The handle of a vault. Unsafe names are rejected before they reach a disk or an object store. A file is encrypted
-//! exactly if its name ends in `.age`.
+//! The handle of a backup storage location. Unsafe names are rejected before they reach a disk or an object store. A
+//! file is encrypted exactly if its name ends in `.age`.
 
 use crate::checksums::ContentKind;
 use crate::error::VaultError;
@@ -112,7 +112,7 @@ impl Vault {
         self.identity.is_some()
     }
 
-    /// The disk space of a local vault, or `None` for a bucket.
+    /// The disk space of local backup storage, or `None` for a bucket.
     pub async fn disk_space(&self) -> Result<Option<DiskSpace>, VaultError> {
         match &self.backend {
             Backend::Local(dir) => self.run_blocking(dir, |dir| dir.disk_space().map(Some)).await,
@@ -120,7 +120,8 @@ impl Vault {
         }
     }
 
-    /// Starts a new file of about `expected` bytes. `name` must end in `.age` exactly if the vault encrypts.
+    /// Starts a new file of about `expected` bytes. `name` must end in `.age` exactly if the backup storage is
+    /// encrypted.
     pub async fn writer(&self, name: &str, kind: ContentKind, expected: Option<u64>) -> Result<Writer, VaultError> {
         check_name(name)?;
         if names::is_encrypted(name) != self.encrypts() {
@@ -269,7 +270,7 @@ impl Vault {
         Ok(entries)
     }
 
-    /// Deletes a file if it exists. In a local vault, open readers can still finish.
+    /// Deletes a file if it exists. In local backup storage, open readers can still finish.
     pub async fn delete(&self, name: &str) -> Result<(), VaultError> {
         check_name(name)?;
         let owned_name = name.to_owned();

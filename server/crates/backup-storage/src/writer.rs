@@ -1,5 +1,6 @@
-//! Writes a file to a vault. The file gets its final name only after all checksums are verified, and only a few batches
-//! are in memory. Receiving, hashing and writing overlap on three threads, whereas etcdctl does them in sequence.
+//! Writes a file to backup storage. The file gets its final name only after all checksums are verified, and only a few
+//! batches are in memory. Receiving, hashing and writing overlap on three threads, whereas etcdctl does them in
+//! sequence.
 
 use crate::checksums::{ContentKind, StreamSummary, StreamVerifier};
 use crate::encryption::EncryptingWriter;
@@ -13,7 +14,8 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-/// Chunks are collected into batches of this size, so that the threads do not wake for each of etcd's 32 KiB chunks.
+/// The size of the batches into which chunks are collected, so that the threads do not wake for each of etcd's 32 KiB
+/// chunks.
 const BATCH_BYTES: usize = 1024 * 1024;
 const QUEUE_DEPTH: usize = 4;
 
@@ -39,7 +41,7 @@ pub struct FileSummary {
     pub storage_version: Option<Version>,
     /// The alarms that the database records. `None` if they could not be read.
     pub alarms: Option<Vec<String>>,
-    /// The size in the vault, which exceeds `bytes` for an encrypted file.
+    /// The size in backup storage, which exceeds `bytes` for an encrypted file.
     pub stored_bytes: u64,
 }
 
@@ -50,7 +52,8 @@ impl FileSummary {
     }
 }
 
-/// Writes one file to a vault. If it is dropped before `finish`, the file is discarded in the background.
+/// Writes one file to backup storage. If the writer is dropped before `finish`, the file is discarded in the
+/// background.
 pub struct Writer {
     name: String,
     batch: Vec<Bytes>,
@@ -107,8 +110,8 @@ impl Writer {
         self.bytes
     }
 
-    /// Writes a chunk of any length, waiting while the vault is slower than the source. The chunk is accepted even if
-    /// this future is dropped. After an error, no file remains.
+    /// Writes a chunk of any length, waiting while the backup storage is slower than the source. The chunk is accepted
+    /// even if this future is dropped. After an error, no file remains.
     pub async fn write(&mut self, chunk: impl Into<Bytes>) -> Result<(), VaultError> {
         let chunk = chunk.into();
         self.bytes += chunk.len() as u64;

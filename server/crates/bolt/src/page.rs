@@ -20,7 +20,7 @@ const VERSION_KEYS: [&[u8]; 2] = [b"clusterVersion", b"storageVersion"];
 /// The cluster version until the members have exchanged their versions.
 const INITIAL_CLUSTER_VERSION: MajorMinor = (3, 0);
 /// Keys in `meta` with the finished and the scheduled compaction revision. If the newest keys were deleted and
-/// compacted, these give the current revision. etcd uses them in the same way when it opens a database.
+/// compacted, these keys give the current revision. etcd uses them in the same way when it opens a database.
 pub(crate) const COMPACTION_KEYS: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 
 pub(crate) fn u16_at(bytes: &[u8], offset: usize) -> Option<u16> {

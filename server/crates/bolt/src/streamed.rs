@@ -22,7 +22,7 @@ const MAX_OVERFLOW_PAGES: usize = (32 << 20) / 4096;
 const MAX_KEY_OFFSET: u64 = 32 << 20;
 /// The number of bytes that are read from a key: the main revision and an underscore.
 const KEY_PREFIX_BYTES: usize = 9;
-/// A page of the `meta` or `cluster` bucket is recognized by starting with one of these keys. Freed pages match too.
+/// The keys that identify a page of the `meta` or `cluster` bucket when they are its first key. Freed pages match too.
 const METADATA_FIRST_KEYS: [&[u8]; 3] = [b"confState", b"consistent_index", b"clusterVersion"];
 
 /// The metadata of a streamed database.

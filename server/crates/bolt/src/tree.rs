@@ -60,12 +60,12 @@ pub async fn members(file: &impl ReadAt) -> Result<Vec<Vec<u8>>, String> {
         let page = Page(&bytes);
         for i in 0..page.count().min(MAX_MEMBER_PAGES) {
             match page.flags() {
-                BRANCH => pages.push(tree.page(page.branch(i).ok_or(DAMAGED)?.1).await?),
-                _ => values.push(page.leaf(i).ok_or(DAMAGED)?.2.to_vec()),
+                BRANCH => pages.push(tree.page(page.branch(i).ok_or(CORRUPT_MESSAGE)?.1).await?),
+                _ => values.push(page.leaf(i).ok_or(CORRUPT_MESSAGE)?.2.to_vec()),
             }
         }
     }
-    Err(DAMAGED.into())
+    Err(CORRUPT_MESSAGE.into())
 }
 
 struct Tree<'a, P> {
@@ -75,7 +75,7 @@ struct Tree<'a, P> {
     page_count: u64,
 }
 
-const DAMAGED: &str = "the database is corrupt";
+const CORRUPT_MESSAGE: &str = "the database is corrupt";
 
 impl<'a, P: ReadAt> Tree<'a, P> {
     async fn open(file: &'a P) -> Result<Self, String> {
@@ -96,19 +96,19 @@ impl<'a, P: ReadAt> Tree<'a, P> {
         }
         let Meta { page_size, root, page_count: pages, .. } = newest.ok_or("the database has no valid meta page")?;
         if !PAGE_SIZES.contains(&page_size) {
-            return Err(DAMAGED.into());
+            return Err(CORRUPT_MESSAGE.into());
         }
         Ok(Self { file, page_size, root, page_count: pages })
     }
 
     async fn page(&self, id: u64) -> Result<Vec<u8>, String> {
         if id < 2 || id >= self.page_count {
-            return Err(DAMAGED.into());
+            return Err(CORRUPT_MESSAGE.into());
         }
         let page_size = usize::try_from(self.page_size).unwrap_or_default();
         let bytes = self.file.read_at(id * self.page_size, page_size).await?;
         if bytes.len() < page_size || Page(&bytes).id() != Some(id) {
-            return Err(DAMAGED.into());
+            return Err(CORRUPT_MESSAGE.into());
         }
         let total_bytes = Page(&bytes).overflow().saturating_add(1).saturating_mul(page_size);
         if total_bytes > MAX_PAGE_BYTES {
@@ -131,12 +131,12 @@ impl<'a, P: ReadAt> Tree<'a, P> {
                         Some(key) => branches.partition_point(|(first, _)| *first <= key).saturating_sub(1),
                         None => branches.len().saturating_sub(1),
                     };
-                    id = branches.get(index).ok_or(DAMAGED)?.1;
+                    id = branches.get(index).ok_or(CORRUPT_MESSAGE)?.1;
                 }
-                _ => return Err(DAMAGED.into()),
+                _ => return Err(CORRUPT_MESSAGE.into()),
             }
         }
-        Err(DAMAGED.into())
+        Err(CORRUPT_MESSAGE.into())
     }
 
     /// Returns the bucket's leaf that would contain `key`, or its last leaf. Returns `None` if the bucket does not
@@ -145,9 +145,9 @@ impl<'a, P: ReadAt> Tree<'a, P> {
         let leaf = self.leaf(self.root, Some(name)).await?;
         let Some(value) = Page(&leaf).get(name) else { return Ok(None) };
         if value.flags & IS_BUCKET == 0 {
-            return Err(DAMAGED.into());
+            return Err(CORRUPT_MESSAGE.into());
         }
-        match Bucket::from_value(&value).ok_or(DAMAGED)? {
+        match Bucket::from_value(&value).ok_or(CORRUPT_MESSAGE)? {
             Bucket::Root(root) => Ok(Some(self.leaf(root, key).await?)),
             Bucket::Inline(bytes) => Ok(Some(bytes.to_vec())),
         }

@@ -35,7 +35,7 @@ area! {
 
 impl Clusters {
     /// Returns the latest polled view of a cluster.
-    pub(crate) fn view_of(&self, cluster: &ClusterId) -> Result<Arc<ClusterView>, CoreError> {
+    pub(crate) fn latest_view(&self, cluster: &ClusterId) -> Result<Arc<ClusterView>, CoreError> {
         self.live()?.view(cluster).ok_or_else(|| CoreError::not_found("cluster", cluster))
     }
 

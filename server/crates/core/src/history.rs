@@ -28,7 +28,7 @@ impl History {
         permit: &Permit<act::ViewClusters>,
         range: MetricRange,
     ) -> Result<MetricHistory, CoreError> {
-        let cluster = self.clusters.view_of(permit.cluster()?)?.id.clone();
+        let cluster = self.clusters.latest_view(permit.cluster()?)?.id.clone();
         // Stored history remains readable when the disk is full.
         if let Err(error) = self.save(&cluster).await {
             tracing::warn!(%cluster, error = chain(&error), "cannot save metric history");

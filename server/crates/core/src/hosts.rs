@@ -97,7 +97,7 @@ impl Hosts {
                 .take_if(|operation| hidden_claims.iter().any(|(_, claimed_by)| claimed_by == operation))
                 .is_some();
             if let Some(facts) = host.facts.as_mut().filter(|_| has_hidden_member || has_hidden_operation) {
-                // These facts include etcd.conf, which has the names and addresses of all members.
+                // The etcd facts include etcd.conf, which has the names and addresses of all members.
                 facts.etcd = EtcdFacts::default();
                 facts.ports_in_use.clear();
             }

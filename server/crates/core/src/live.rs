@@ -262,7 +262,7 @@ impl Live {
         self.inner.hub.sampler(cluster).map(|sampler| std::mem::take(&mut sampler.lock().unsaved)).unwrap_or_default()
     }
 
-    /// The cluster of each unfinished operation.
+    /// Returns the cluster ID, if any, of each unfinished operation.
     pub fn unfinished_operations(&self) -> Vec<Option<ClusterId>> {
         self.inner.hub.unfinished()
     }

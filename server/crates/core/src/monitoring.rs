@@ -47,14 +47,15 @@ area! {
 impl Monitoring {
     pub(crate) fn start_jobs(&self) {
         self.jobs.every("backup_status", BACKUP_STATUS_INTERVAL, self, |service| async move {
-            // Query before and after, because a snapshot can start or end in between.
+            // Query the snapshots in progress before and after reading the backup status, because a snapshot can start
+            // or end in between.
             let mut taking = service.store.snapshots_in_progress().await?;
             let healths = service.backups.all_backup_healths().await?;
             taking.extend(service.store.snapshots_in_progress().await?);
             service.taking_snapshots.send_replace(taking.into_iter().filter_map(|snapshot| snapshot.cluster).collect());
             Ok(service.backup_status.send_replace(Arc::new(healths.into_iter().collect())))
         });
-        // Wait for the first poll, which determines whether drift can be read.
+        // Delay the first inspection until after the first poll, because drift is read only from clusters with quorum.
         self.jobs.every_after("inspection", INSPECT_INTERVAL, INSPECT_INTERVAL, self, |service| async move {
             service.inspect_due().await
         });
@@ -101,9 +102,9 @@ impl Monitoring {
 
     /// The findings of the permit's cluster, worst first.
     pub fn cluster_findings(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<FindingStatus>, CoreError> {
-        let view = self.clusters.view_of(permit.cluster()?)?;
-        self.inspections().viewed(&view.id);
-        self.diagnoses().viewed(&view.id);
+        let view = self.clusters.latest_view(permit.cluster()?)?;
+        self.inspections().mark_viewed(&view.id);
+        self.diagnoses().mark_viewed(&view.id);
         Ok(self.all_findings().iter().filter(|status| status.cluster.as_ref() == Some(&view.id)).cloned().collect())
     }
 
@@ -122,7 +123,7 @@ impl Monitoring {
 
     /// The thresholds and dismissed findings of the permit's cluster.
     pub async fn settings(&self, permit: &Permit<act::ViewClusters>) -> Result<FindingSettings, CoreError> {
-        let view = self.clusters.view_of(permit.cluster()?)?;
+        let view = self.clusters.latest_view(permit.cluster()?)?;
         Ok(self.evaluator().await?.settings.get(&view.id).cloned().unwrap_or_default())
     }
 

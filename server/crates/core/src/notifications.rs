@@ -24,7 +24,7 @@ area! {
 }
 
 impl Notifications {
-    /// All channels, by name.
+    /// Lists all notification channels, sorted by name.
     pub async fn channels(&self, _permit: &Permit<act::ManageNotifications>) -> Result<Vec<Channel>, CoreError> {
         Ok(self.store.channels().await?)
     }

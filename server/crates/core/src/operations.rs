@@ -155,7 +155,7 @@ impl Operations {
         permit: &Permit<act::ViewOperations>,
         id: &OperationId,
     ) -> Result<OperationDetail, CoreError> {
-        let row = self.operation_for(permit, id).await?;
+        let row = self.load_permitted_operation(permit, id).await?;
         let mut plan: PlanView = parse_stored_plan(&row.view_json)?;
         let with_log = self.store.operation_with_log(id).await?;
         let (summary, log) = with_log.ok_or_else(|| CoreError::not_found("operation", id))?;
@@ -185,7 +185,7 @@ impl Operations {
         id: &OperationId,
         after: i64,
     ) -> Result<Vec<OutputLine>, CoreError> {
-        self.operation_for(permit, id).await?;
+        self.load_permitted_operation(permit, id).await?;
         Ok(self.store.output(id, after, MAX_OUTPUT_LINES).await?)
     }
 
@@ -201,10 +201,10 @@ impl Operations {
     ) -> Result<OperationSummary, CoreError> {
         let row = match required_permission(choice) {
             quorate_domain::Action::ControlOperations => {
-                self.operation_for(&self.auth.permit_operation::<act::ControlOperations>(actor, id).await?, id).await?
+                self.load_permitted_operation(&self.auth.permit_operation::<act::ControlOperations>(actor, id).await?, id).await?
             }
             _ => {
-                self.operation_for(&self.auth.permit_operation::<act::OverrideOperations>(actor, id).await?, id).await?
+                self.load_permitted_operation(&self.auth.permit_operation::<act::OverrideOperations>(actor, id).await?, id).await?
             }
         };
         if matches!(choice, OperationAction::Undo | OperationAction::Proceed) {
@@ -248,7 +248,7 @@ impl Operations {
     }
 
     /// Loads an operation. Returns `NotFound` if the permit does not cover it.
-    async fn operation_for<A: Act>(&self, permit: &Permit<A>, id: &OperationId) -> Result<OperationRow, CoreError> {
+    async fn load_permitted_operation<A: Act>(&self, permit: &Permit<A>, id: &OperationId) -> Result<OperationRow, CoreError> {
         let row = self.operation_row(id).await?;
         permit.ensure_covers(row.cluster.as_ref(), || CoreError::not_found("operation", id))?;
         Ok(row)

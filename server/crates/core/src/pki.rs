@@ -66,7 +66,7 @@ impl Pki {
         let (record, audit) = self.authorize(permit, "ca.import").await?;
         let authority = Authority::import(&ca.certificate, &ca.key, self.now())?;
         let (pair, info) = (authority.pair(), inspect(&authority.pair().certificate)?);
-        let mut tx = self.begin_when_idle(&record).await?;
+        let mut tx = self.begin_tx_if_idle(&record).await?;
         let pki = self.stored(&record.id).await?;
         let slot = match (record.scheme, ca.rotation) {
             (Scheme::Http, true) => {
@@ -113,7 +113,7 @@ impl Pki {
         let trust = Some(trust.as_str()).filter(|trust| !trust.is_empty());
         let pair = KeyPair::of_member(&supplied.certificate, &supplied.key, trust, self.now())?;
         let detail = format!("{member}, SHA-256 {}", inspect(&pair.certificate)?.fingerprint);
-        let mut tx = self.begin_when_idle(&record).await?;
+        let mut tx = self.begin_tx_if_idle(&record).await?;
         tx.put_certificate(&record.id, &CertificateName::Member(member.into()), &pair.certificate, &pair.key).await?;
         self.commit(tx, audit.detail(&detail), &record).await
     }
@@ -125,11 +125,11 @@ impl Pki {
         member: &str,
     ) -> Result<ClusterPki, CoreError> {
         let record = self.clusters.record_of(permit.cluster()?).await?;
-        let mut tx = self.begin_when_idle(&record).await?;
+        let mut tx = self.begin_tx_if_idle(&record).await?;
         if !tx.delete_certificate(&record.id, &CertificateName::Member(member.into())).await? {
             return Err(CoreError::not_found("uploaded certificate of", member));
         }
-        self.commit(tx, draft(permit.actor(), "member_certificate.delete", &record).detail(member), &record).await
+        self.commit(tx, audit_draft(permit.actor(), "member_certificate.delete", &record).detail(member), &record).await
     }
 
     pub async fn set_auto_renew(
@@ -140,7 +140,7 @@ impl Pki {
         let record = self.clusters.record_of(permit.cluster()?).await?;
         let mut tx = self.store.begin().await?;
         tx.set_auto_renew(&record.id, enabled).await?;
-        let audit = draft(permit.actor(), "cluster.auto_renew", &record).detail(if enabled { "on" } else { "off" });
+        let audit = audit_draft(permit.actor(), "cluster.auto_renew", &record).detail(if enabled { "on" } else { "off" });
         self.commit(tx, audit, &record).await
     }
 
@@ -179,7 +179,7 @@ impl Pki {
 
     async fn authority(&self, cluster: &ClusterId, slot: CaSlot) -> Result<Authority, CoreError> {
         let stored = self.store.certificate_with_key(cluster, &CertificateName::Ca(slot)).await?;
-        let (certificate, key) = stored.ok_or_else(|| no_ca(slot))?;
+        let (certificate, key) = stored.ok_or_else(|| missing_ca_error(slot))?;
         Authority::import(&certificate, key.expose_secret(), self.now())
             .map_err(|error| CoreError::conflict(format!("The CA cannot issue certificates: {error}. Rotate the CA")))
     }
@@ -192,13 +192,13 @@ impl Pki {
     ) -> Result<(ClusterRecord, AuditDraft), CoreError> {
         let record = self.clusters.record_of(permit.cluster()?).await?;
         self.auth.require_reauthentication(permit.actor(), action, &record.name).await?;
-        let audit = draft(permit.actor(), action, &record);
+        let audit = audit_draft(permit.actor(), action, &record);
         Ok((record, audit))
     }
 
     /// Begins a transaction, or fails if the cluster has an unfinished operation. A plan refers to a CA by its slot, so
     /// the slots must not change between the steps of an operation.
-    async fn begin_when_idle(&self, record: &ClusterRecord) -> Result<Tx, CoreError> {
+    async fn begin_tx_if_idle(&self, record: &ClusterRecord) -> Result<Tx, CoreError> {
         let mut tx = self.store.begin().await?;
         match tx.unfinished_operation_on(&record.id).await?.map(|operation| operation.id) {
             Some(id) => {
@@ -215,11 +215,11 @@ impl Pki {
     }
 }
 
-fn draft(actor: &Actor, action: &str, record: &ClusterRecord) -> AuditDraft {
+fn audit_draft(actor: &Actor, action: &str, record: &ClusterRecord) -> AuditDraft {
     AuditDraft::by(actor, action, &record.name)
 }
 
-fn no_ca(slot: CaSlot) -> CoreError {
+fn missing_ca_error(slot: CaSlot) -> CoreError {
     CoreError::conflict(match slot {
         CaSlot::Current => "The console has no CA key for this cluster. Import the CA, or enable TLS first",
         CaSlot::Next => "The console has no next CA for this cluster",

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// A certificate is reported as expiring this many days before it expires.
-pub const WARNING_DAYS: i64 = 30;
+pub const EXPIRY_WARNING_DAYS: i64 = 30;
 const DAY_MILLIS: i64 = 86_400_000;
 
 /// One of the two CAs that a cluster can have.
@@ -20,7 +20,7 @@ pub enum CaSlot {
 }
 
 impl CaSlot {
-    /// `current` or `next`.
+    /// Returns the slot name: `current` or `next`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Current => "current",
@@ -74,7 +74,7 @@ impl CertificateInfo {
             Validity::Expired
         } else if now < self.not_before {
             Validity::NotYetValid
-        } else if now.plus_millis(WARNING_DAYS * DAY_MILLIS) >= self.not_after {
+        } else if now.plus_millis(EXPIRY_WARNING_DAYS * DAY_MILLIS) >= self.not_after {
             Validity::Expiring
         } else {
             Validity::Valid

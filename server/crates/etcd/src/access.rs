@@ -100,12 +100,12 @@ impl RawCredentials {
             .map_err(|e| invalid("ca", e.to_string()))?
             .with_root_certificates(roots);
         // A resumed session skips certificate validation, and would hide an expired certificate.
-        let full_handshakes = |mut config: ClientConfig| {
+        let disable_resumption = |mut config: ClientConfig| {
             config.resumption = rustls::client::Resumption::disabled();
             Some(config)
         };
         if certificate.is_empty() {
-            return Ok(full_handshakes(config.with_no_client_auth()));
+            return Ok(disable_resumption(config.with_no_client_auth()));
         }
         let chain = certificates("certificate", certificate)?;
         let invalid_key_message =
@@ -119,7 +119,7 @@ impl RawCredentials {
             return Err(invalid("key", "The private key does not match the certificate"));
         }
         let resolver = SingleCertAndKey::from(CertifiedKey::new(chain.clone(), key));
-        Ok(full_handshakes(config.with_client_cert_resolver(Arc::new(resolver))))
+        Ok(disable_resumption(config.with_client_cert_resolver(Arc::new(resolver))))
     }
 }
 

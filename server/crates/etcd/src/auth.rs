@@ -44,7 +44,7 @@ impl MemberClient {
                     let granted = auth.role_get(name).await?.permissions();
                     roles.push(EtcdRole {
                         name: name.clone(),
-                        permissions: granted.iter().map(read_permission).collect(),
+                        permissions: granted.iter().map(permission_from_wire).collect(),
                     });
                 }
                 Ok((users, roles))
@@ -115,16 +115,16 @@ impl MemberClient {
         self.call(DEADLINE, async |etcd| {
             let mut auth = etcd.auth_client();
             let before = auth.role_get(role).await?.permissions();
-            let current: Vec<EtcdPermission> = before.iter().map(read_permission).collect();
+            let current: Vec<EtcdPermission> = before.iter().map(permission_from_wire).collect();
             for permission in desired {
                 if !current.contains(permission) {
-                    auth.role_grant_permission(role, write_permission(permission)).await?;
+                    auth.role_grant_permission(role, permission_to_wire(permission)).await?;
                 }
             }
             for old in before {
                 // A grant for the same range has replaced the old access already.
                 let range = (old.key().to_vec(), old.range_end().to_vec());
-                let keep = desired.contains(&read_permission(&old)) || desired.iter().any(|new| new.range() == range);
+                let keep = desired.contains(&permission_from_wire(&old)) || desired.iter().any(|new| new.range() == range);
                 if !keep {
                     let end = RoleRevokePermissionOptions::new().with_range_end(range.1);
                     auth.role_revoke_permission(role, range.0, Some(end)).await?;
@@ -155,7 +155,7 @@ fn ignore_noop<T>(result: Result<T, EtcdError>, noop_error: &str) -> Result<bool
     }
 }
 
-fn read_permission(permission: &Permission) -> EtcdPermission {
+fn permission_from_wire(permission: &Permission) -> EtcdPermission {
     let access = match PermissionType::try_from(permission.get_type()).unwrap_or(PermissionType::Read) {
         PermissionType::Read => EtcdAccess::Read,
         PermissionType::Write => EtcdAccess::Write,
@@ -164,7 +164,7 @@ fn read_permission(permission: &Permission) -> EtcdPermission {
     EtcdPermission::from_range(permission.key(), permission.range_end(), access)
 }
 
-fn write_permission(permission: &EtcdPermission) -> Permission {
+fn permission_to_wire(permission: &EtcdPermission) -> Permission {
     let kind = match permission.access {
         EtcdAccess::Read => PermissionType::Read,
         EtcdAccess::Write => PermissionType::Write,

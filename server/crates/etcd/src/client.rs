@@ -25,16 +25,16 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A client for one member. Cheap to clone; clones share the connection.
 #[derive(Clone)]
 pub struct MemberClient {
-    shared: Arc<Shared>,
+    shared: Arc<ClientInner>,
 }
 
-struct Shared {
+struct ClientInner {
     endpoint: MemberEndpoint,
     transport: Endpoint,
-    state: Mutex<State>,
+    state: Mutex<ConnectionState>,
 }
 
-struct State {
+struct ConnectionState {
     generation: u64,
     channel: Channel,
     /// The token of the last login. Members expire a token that is unused for five minutes (`--auth-token-ttl`).
@@ -46,8 +46,8 @@ impl MemberClient {
     /// [`EtcdError::BadUrl`].
     pub fn connect(endpoint: &MemberEndpoint) -> Result<Self, EtcdError> {
         let transport = endpoint.transport()?;
-        let state = Mutex::new(State { generation: 0, channel: endpoint.channel(&transport), token: None });
-        Ok(Self { shared: Arc::new(Shared { endpoint: endpoint.clone(), transport, state }) })
+        let state = Mutex::new(ConnectionState { generation: 0, channel: endpoint.channel(&transport), token: None });
+        Ok(Self { shared: Arc::new(ClientInner { endpoint: endpoint.clone(), transport, state }) })
     }
 
     pub fn endpoint(&self) -> &MemberEndpoint {
@@ -224,7 +224,7 @@ impl MemberClient {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ConnectionState> {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

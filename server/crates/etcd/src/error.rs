@@ -45,7 +45,7 @@ impl EtcdError {
     /// Whether the request may have been applied although its response was lost.
     pub fn may_have_happened(&self) -> bool {
         match self {
-            Self::Unreachable { reason, .. } => !NEVER_SENT.contains(&reason.as_str()),
+            Self::Unreachable { reason, .. } => !NEVER_SENT_REASONS.contains(&reason.as_str()),
             Self::Deadline { .. } | Self::NoMajority { .. } | Self::Malformed(_) => true,
             Self::BadUrl { .. } | Self::NoLeader | Self::Refused { .. } => false,
         }
@@ -100,7 +100,7 @@ impl EtcdError {
 
     /// Whether the request exceeds the member's `--max-request-bytes`.
     pub fn is_too_large(&self) -> bool {
-        // Beyond 512 KiB over the limit, gRPC rejects the message before etcd sees it.
+        // If a request exceeds the limit by more than 512 KiB, gRPC rejects it before it reaches etcd.
         self.is_refused_with("request is too large") || self.is_refused_with("message larger than max")
     }
 
@@ -196,24 +196,24 @@ fn root_cause_message(error: &(dyn Error + 'static)) -> String {
         cause = e.source();
     }
     match last.as_str() {
-        "deadline has elapsed" => NO_CONNECTION.to_owned(),
+        "deadline has elapsed" => CONNECT_TIMED_OUT.to_owned(),
         _ => last,
     }
 }
 
 /// Reasons of [`EtcdError::Unreachable`] that mean that the request was never sent.
-const NEVER_SENT: [&str; 4] = [REFUSED, NO_ROUTE, NO_CONNECTION, NO_TUNNEL];
-const REFUSED: &str = "connection refused";
+const NEVER_SENT_REASONS: [&str; 4] = [CONNECTION_REFUSED, NO_ROUTE, CONNECT_TIMED_OUT, TUNNEL_CLOSED];
+const CONNECTION_REFUSED: &str = "connection refused";
 const NO_ROUTE: &str = "no route to host";
-const NO_CONNECTION: &str = "connection timed out";
-const NO_TUNNEL: &str = "the SSH tunnel is closed";
+const CONNECT_TIMED_OUT: &str = "connection timed out";
+const TUNNEL_CLOSED: &str = "the SSH tunnel is closed";
 
 fn io_error_message(kind: io::ErrorKind) -> Option<&'static str> {
     Some(match kind {
-        io::ErrorKind::ConnectionRefused => REFUSED,
+        io::ErrorKind::ConnectionRefused => CONNECTION_REFUSED,
         io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable => NO_ROUTE,
-        io::ErrorKind::TimedOut => NO_CONNECTION,
-        io::ErrorKind::NotFound => NO_TUNNEL,
+        io::ErrorKind::TimedOut => CONNECT_TIMED_OUT,
+        io::ErrorKind::NotFound => TUNNEL_CLOSED,
         io::ErrorKind::ConnectionReset
         | io::ErrorKind::ConnectionAborted
         | io::ErrorKind::BrokenPipe

@@ -51,7 +51,7 @@ pub(crate) async fn get(endpoint: &MemberEndpoint, path: &str) -> Result<String,
         Ok(String::from_utf8_lossy(&body).into_owned())
     };
     // The connection must be polled for the response to arrive. It is dropped afterwards.
-    let drive = async {
+    let drive_connection = async {
         match connection.await {
             Ok(()) => std::future::pending().await,
             Err(e) => to_error(e),
@@ -60,7 +60,7 @@ pub(crate) async fn get(endpoint: &MemberEndpoint, path: &str) -> Result<String,
     tokio::select! {
         biased;
         result = exchange => result,
-        error = drive => Err(error),
+        error = drive_connection => Err(error),
     }
 }
 

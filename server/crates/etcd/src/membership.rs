@@ -9,9 +9,9 @@ use std::time::Duration;
 
 /// The error text with which etcd rejects membership changes until every voter has been connected for five seconds
 /// (`--strict-reconfig-check`).
-const UNHEALTHY: &str = "unhealthy cluster";
+const UNHEALTHY_CLUSTER_ERROR: &str = "unhealthy cluster";
 /// etcd's error for a learner that has less than 90% of the leader's log.
-const NOT_IN_SYNC: &str = "in sync with leader";
+const LEARNER_NOT_IN_SYNC_ERROR: &str = "in sync with leader";
 
 impl MemberClient {
     /// Adds a learner through this voter. After a lost response, the learner may still have been added.
@@ -69,7 +69,7 @@ impl EtcdError {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Refused { message, .. } => {
-                [UNHEALTHY, NOT_IN_SYNC, "not leader", "leader changed", "too many requests"]
+                [UNHEALTHY_CLUSTER_ERROR, LEARNER_NOT_IN_SYNC_ERROR, "not leader", "leader changed", "too many requests"]
                     .iter()
                     .any(|pattern| message.contains(pattern))
             }

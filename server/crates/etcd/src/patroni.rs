@@ -19,13 +19,13 @@ const MAX_NODES: i64 = 100;
 /// Patroni's dynamic configuration, with its defaults for missing settings.
 #[derive(Deserialize)]
 #[serde(default)]
-struct Config {
+struct PatroniConfig {
     ttl: u32,
     retry_timeout: u32,
     failsafe_mode: bool,
 }
 
-impl Default for Config {
+impl Default for PatroniConfig {
     fn default() -> Self {
         Self { ttl: 30, retry_timeout: 10, failsafe_mode: false }
     }
@@ -52,7 +52,7 @@ impl MemberClient {
                 self.range(&range, deadline).await.map(|mut reply| reply.pairs.pop().map(|pair| pair.value))
             };
             let config = value("config").await?.unwrap_or_default();
-            let Config { ttl, retry_timeout, failsafe_mode } = serde_json::from_slice(&config).unwrap_or_default();
+            let PatroniConfig { ttl, retry_timeout, failsafe_mode } = serde_json::from_slice(&config).unwrap_or_default();
             let leader = value("leader").await?.map(|name| String::from_utf8_lossy(&name).into_owned());
             let (namespace, scope) = (namespace.to_owned(), scope.to_owned());
             scopes.push(PatroniScope {
@@ -72,7 +72,7 @@ impl MemberClient {
         Ok(scopes)
     }
 
-    /// Each scope of [`Self::patroni_scopes`] with its running nodes.
+    /// Returns each scope from [`Self::patroni_scopes`] with its running nodes.
     pub async fn patroni_clusters(
         &self,
         namespaces: &[String],
@@ -150,11 +150,11 @@ fn split_scope_directory<'a>(
     let plain = (parent, name, None);
     let grouped = name.parse().ok().zip(split(parent.trim_end_matches('/')));
     let grouped = grouped.map(|(group, (namespace, scope))| (namespace, scope, Some(group)));
-    let in_known = [Some(plain), grouped]
+    let known_namespace_match = [Some(plain), grouped]
         .into_iter()
         .flatten()
         .find(|(namespace, ..)| known_prefixes.iter().any(|k| k == namespace));
-    in_known.or_else(|| initialized.then(|| grouped.filter(|(namespace, ..)| *namespace != "/").unwrap_or(plain)))
+    known_namespace_match.or_else(|| initialized.then(|| grouped.filter(|(namespace, ..)| *namespace != "/").unwrap_or(plain)))
 }
 
 #[cfg(test)]
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn missing_settings_use_patroni_defaults() {
-        let read = |text: &str| serde_json::from_str::<Config>(text).unwrap_or_default();
+        let read = |text: &str| serde_json::from_str::<PatroniConfig>(text).unwrap_or_default();
         assert_eq!((read("{\"ttl\": 20, \"loop_wait\": 5}").ttl, read("{\"ttl\": 20}").retry_timeout), (20, 10));
         assert_eq!(read("not json").ttl, 30);
     }

@@ -31,13 +31,13 @@ impl StatusReply {
             is_learner: reply.is_learner(),
             status: MemberStatus {
                 version: reply.version().to_owned(),
-                db_size: unsigned(reply.db_size()),
-                db_size_in_use: unsigned(reply.raft_used_db_size()),
+                db_size: to_json_u64(reply.db_size()),
+                db_size_in_use: to_json_u64(reply.raft_used_db_size()),
                 leader: (reply.leader() != 0).then(|| MemberId(reply.leader())),
                 raft_term: JsonU64(reply.raft_term()),
                 raft_index: JsonU64(reply.raft_index()),
                 raft_applied: JsonU64(reply.raft_applied_index()),
-                revision: unsigned(header.revision()),
+                revision: to_json_u64(header.revision()),
                 errors: reply.errors().iter().map(|e| e.trim().to_owned()).collect(),
                 answer_micros: u32::try_from(latency.as_micros()).unwrap_or(u32::MAX),
             },
@@ -46,7 +46,7 @@ impl StatusReply {
     }
 }
 
-fn unsigned(value: i64) -> JsonU64 {
+fn to_json_u64(value: i64) -> JsonU64 {
     JsonU64(u64::try_from(value).unwrap_or(0))
 }
 

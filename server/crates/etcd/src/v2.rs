@@ -15,19 +15,19 @@ pub struct V2Store {
 }
 
 #[derive(Deserialize)]
-struct Listing {
-    node: Node,
+struct V2Listing {
+    node: V2Node,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Node {
+struct V2Node {
     key: String,
     dir: bool,
-    nodes: Vec<Node>,
+    nodes: Vec<V2Node>,
 }
 
-impl Node {
+impl V2Node {
     fn into_keys(self) -> Vec<String> {
         if self.dir { self.nodes.into_iter().flat_map(Self::into_keys).collect() } else { vec![self.key] }
     }
@@ -37,7 +37,7 @@ impl MemberClient {
     /// The v2 store, or `None` if the v2 API is disabled, requires a login, or returns too much data.
     pub async fn v2_store(&self, deadline: Duration) -> Option<V2Store> {
         let request = http::get(self.endpoint(), "/v2/keys?recursive=true&sorted=true");
-        let Listing { node } = serde_json::from_str(&timeout(deadline, request).await.ok()?.ok()?).ok()?;
+        let V2Listing { node } = serde_json::from_str(&timeout(deadline, request).await.ok()?.ok()?).ok()?;
         Some(V2Store { used: !node.nodes.is_empty(), keys: node.into_keys() })
     }
 }

@@ -12,7 +12,7 @@ use quorate_domain::keys::Key;
 const LARGE_RANGE_KEYS: u64 = 20_000;
 /// The number of consecutive empty windows after which the window widens faster. Otherwise a gap between long keys
 /// could take hundreds of requests.
-const LONG_GAP: u32 = 16;
+const LONG_GAP_WINDOWS: u32 = 16;
 
 /// A window starts at a key and ends where the first `bits` bits of that key change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ impl Window {
     pub const ALL: Self = Self { bits: 0, empty_streak: 0 };
 
     /// The narrowest window that contains the keys from `first` to `last`.
-    fn around(first: &[u8], last: &[u8]) -> Self {
+    fn spanning_keys(first: &[u8], last: &[u8]) -> Self {
         let common_bytes = first.iter().zip(last).take_while(|(a, b)| a == b).count();
         let differing_bits =
             |index: usize| first.get(index).copied().unwrap_or_default() ^ last.get(index).copied().unwrap_or_default();
@@ -35,7 +35,7 @@ impl Window {
     /// A window for the next page, assuming that its keys are as dense as `pairs`. Covers all keys if `pairs` is empty.
     fn from_page(pairs: &[Pair]) -> Self {
         let ends = pairs.first().zip(pairs.last());
-        ends.map_or(Self::ALL, |(first, last)| Self::around(&first.key, &last.key))
+        ends.map_or(Self::ALL, |(first, last)| Self::spanning_keys(&first.key, &last.key))
     }
 
     /// Returns the exclusive end of the window that begins at `from`.
@@ -78,7 +78,7 @@ impl Window {
     /// Widens the window byte by byte: the rest of `/a/19`, then the rest of `/a/1`, then only `/a/2`. A larger step
     /// would include `/a/2` to `/a/9`, which may be most of the keyspace.
     fn widen_after_empty_page(&mut self) {
-        if self.empty_streak >= LONG_GAP {
+        if self.empty_streak >= LONG_GAP_WINDOWS {
             self.bits /= 2;
         } else if self.empty_streak.is_multiple_of(2) {
             self.bits = self.bits.saturating_sub(1) / 8 * 8;
@@ -118,8 +118,8 @@ mod tests {
 
     #[test]
     fn window_width_adapts_to_key_density() {
-        assert_eq!(Window::around(b"/a/0001", b"/a/0899").bits, 3 * 8 + 8 + 4);
-        assert_eq!(Window::around(b"/a", b"/a/b").bits, 2 * 8 + 2);
+        assert_eq!(Window::spanning_keys(b"/a/0001", b"/a/0899").bits, 3 * 8 + 8 + 4);
+        assert_eq!(Window::spanning_keys(b"/a", b"/a/b").bits, 2 * 8 + 2);
         let mut window = Window { bits: 40, empty_streak: 0 };
         let mut bits_after = |count| {
             window.adapt(&RangeReply { count, ..RangeReply::default() }, 1000);
@@ -138,7 +138,7 @@ mod tests {
             if let RangeEnd::Before(end) = window_end(bits, &from) {
                 prop_assert!(end > from);
                 // The end differs from `from` within the first `bits` bits.
-                let common_bits = Window::around(&from, &end).bits;
+                let common_bits = Window::spanning_keys(&from, &end).bits;
                 prop_assert!(common_bits < bits);
             }
         }

@@ -18,7 +18,7 @@ fn put(key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Write {
 }
 
 /// Writes keys under widely separated prefixes, including binary keys and large values.
-async fn fill(client: &MemberClient) {
+async fn write_test_keys(client: &MemberClient) {
     for batch in 0..12_u8 {
         let writes = (0..50_u8).map(|n| match batch {
             0..8 => put(format!("/a/folder-{batch}/key-{n:03}"), format!("value {n}")),
@@ -38,7 +38,7 @@ async fn content_digest_ignores_page_size_and_detects_every_change() {
     let client = etcd.client(0);
     let empty = content(&client, None).await.expect("an empty cluster");
     assert_eq!((empty.content.keys, empty.content.digest), (JsonU64(0), hex::encode(Sha256::digest(b""))));
-    fill(&client).await;
+    write_test_keys(&client).await;
     let baseline = content(&client, None).await.expect("content");
     let all = Range { end: RangeEnd::Last, ..Range::default() };
     let pairs = client.range(&all, CALL_TIMEOUT).await.expect("all keys");
@@ -83,7 +83,7 @@ async fn content_digest_ignores_page_size_and_detects_every_change() {
 async fn restored_cluster_has_the_snapshot_content_at_its_first_revision() {
     for (bump, version) in [(None, "3.5.16"), (Some(1000), "3.5.16"), (Some(1000), "3.5.30")] {
         let mut etcd = EtcdCluster::start_version(version, 1).await;
-        fill(&etcd.client(0)).await;
+        write_test_keys(&etcd.client(0)).await;
         let lease = etcd.client(0).grant_lease(2, CALL_TIMEOUT).await.expect("a lease");
         let session = Write::Put { key: b"/session".into(), value: b"here".into(), lease: PutLease::Id(lease) };
         let revision = apply(&etcd.client(0), vec![session]).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// More data than the connection buffers hold while the client does not read.
 const LARGE_SNAPSHOT_MIB: usize = 48;
 
-async fn fill(client: &MemberClient, megabytes: usize) {
+async fn write_test_data(client: &MemberClient, megabytes: usize) {
     let value = vec![7; 1 << 20];
     for n in 0..megabytes {
         client.canary_put(format!("/blob/{n}").as_bytes(), &value, SETTLE_TIMEOUT).await.expect("put");
@@ -30,7 +30,7 @@ async fn drain(stream: &mut SnapshotStream, deadline: Duration) -> (u64, Result<
 async fn snapshot_stream_is_complete_and_reports_the_remaining_bytes() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
-    fill(&client, 3).await;
+    write_test_data(&client, 3).await;
     let mut stream = client.snapshot(CALL_TIMEOUT).await.expect("a snapshot stream");
     let first = stream.next(SETTLE_TIMEOUT).await.expect("a chunk").expect("not the end");
     let total = first.bytes.len() as u64 + first.remaining;
@@ -48,7 +48,7 @@ async fn snapshot_stream_is_complete_and_reports_the_remaining_bytes() {
 async fn snapshot_stream_fails_if_the_member_dies_or_hangs() {
     let mut etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
-    fill(&client, LARGE_SNAPSHOT_MIB).await;
+    write_test_data(&client, LARGE_SNAPSHOT_MIB).await;
     let mut stream = client.snapshot(CALL_TIMEOUT).await.expect("a snapshot stream");
     let first = stream.next(SETTLE_TIMEOUT).await.expect("a chunk").expect("not the end");
     etcd.member(0).pause();

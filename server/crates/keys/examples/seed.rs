@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// The number of keys per transaction. etcd allows 128 operations per transaction by default (`--max-txn-ops`).
-const BATCH: usize = 100;
+const BATCH_KEYS: usize = 100;
 /// The number of concurrent transactions. etcd commits many of them with one fsync.
 const WRITERS: usize = 16;
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -19,12 +19,12 @@ const KEY_BYTES: usize = 40;
 const VALUE_BYTES: usize = 100;
 
 /// Hashes a number to 64 bits, so that keys and values do not compress unrealistically well.
-fn scramble(number: usize) -> u64 {
+fn hash_number(number: usize) -> u64 {
     (number as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 fn key(number: usize) -> Vec<u8> {
-    let mut key = format!("/bench/{:04}/{number:08}-{:016x}", number / 1000, scramble(number)).into_bytes();
+    let mut key = format!("/bench/{:04}/{number:08}-{:016x}", number / 1000, hash_number(number)).into_bytes();
     key.resize(KEY_BYTES, b'.');
     key
 }
@@ -32,7 +32,7 @@ fn key(number: usize) -> Vec<u8> {
 fn value(number: usize) -> Vec<u8> {
     let mut value = Vec::with_capacity(VALUE_BYTES + 16);
     while value.len() < VALUE_BYTES {
-        value.extend_from_slice(format!("{:016x}", scramble(number ^ (value.len() << 32))).as_bytes());
+        value.extend_from_slice(format!("{:016x}", hash_number(number ^ (value.len() << 32))).as_bytes());
     }
     value.truncate(VALUE_BYTES);
     value
@@ -40,12 +40,12 @@ fn value(number: usize) -> Vec<u8> {
 
 async fn write(client: MemberClient, next: Arc<AtomicUsize>, count: usize) -> Result<(), quorate_etcd::EtcdError> {
     loop {
-        let first = next.fetch_add(BATCH, Ordering::Relaxed);
+        let first = next.fetch_add(BATCH_KEYS, Ordering::Relaxed);
         if first >= count {
             return Ok(());
         }
         let put = |number| Write::Put { key: key(number), value: value(number), lease: PutLease::None };
-        let writes = (first..count.min(first + BATCH)).map(put).collect();
+        let writes = (first..count.min(first + BATCH_KEYS)).map(put).collect();
         client.guarded_txn(&GuardedTxn { guards: Vec::new(), writes }, DEADLINE).await?;
     }
 }

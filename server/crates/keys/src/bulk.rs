@@ -125,8 +125,8 @@ pub async fn read_existing(
 /// `revision` is not overwritten.
 pub fn decide(mode: ImportMode, record: &KeyRecord, existing: Option<&Pair>, revision: Option<u64>) -> ImportAction {
     let Some(existing) = existing else {
-        let deleted_since = mode == ImportMode::OnlyIfUnchanged && record.mod_revision.is_some();
-        return if deleted_since { ImportAction::Skip } else { ImportAction::Add };
+        let deleted_since_export = mode == ImportMode::OnlyIfUnchanged && record.mod_revision.is_some();
+        return if deleted_since_export { ImportAction::Skip } else { ImportAction::Add };
     };
     if existing.value == record.value {
         return ImportAction::Same;

@@ -35,12 +35,12 @@ pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
     };
     same_json &= !same;
     let (lines, truncated) = bounded_diff(&old_text, &new_text);
-    ValueDiff { lines, same, same_json, truncated: truncated || decompression_truncated, yaml: as_yaml(from, to) }
+    ValueDiff { lines, same, same_json, truncated: truncated || decompression_truncated, yaml: yaml_diff(from, to) }
 }
 
 /// Diffs the values as YAML if each is a Kubernetes object or empty. Returns `None` if different values have identical
 /// YAML.
-fn as_yaml(from: &[u8], to: &[u8]) -> Option<YamlDiff> {
+fn yaml_diff(from: &[u8], to: &[u8]) -> Option<YamlDiff> {
     let side = |value: &[u8]| if value.is_empty() { Some(String::new()) } else { kubernetes::yaml(value) };
     let (old, new) = (side(from)?, side(to)?);
     if old == new && (from != to || old.is_empty()) {

@@ -68,7 +68,7 @@ struct JsonMeta {
 /// to read its kind.
 pub fn object(value: &[u8]) -> Option<KubernetesObject> {
     if let Some(envelope) = value.strip_prefix(PROTOBUF_PREFIX) {
-        return protobuf(envelope);
+        return protobuf_object(envelope);
     }
     if value.starts_with(ENCRYPTED_PREFIX) {
         return Some(sanitized_object("encrypted", &[], &[], &[], &[]));
@@ -87,7 +87,7 @@ pub fn object(value: &[u8]) -> Option<KubernetesObject> {
     })
 }
 
-fn protobuf(envelope: &[u8]) -> Option<KubernetesObject> {
+fn protobuf_object(envelope: &[u8]) -> Option<KubernetesObject> {
     let unknown = Unknown::decode(envelope).ok()?;
     let type_meta = unknown.type_meta.filter(|type_meta| !type_meta.kind.is_empty())?;
     let meta = Object::decode(unknown.raw.as_slice()).ok().and_then(|object| object.metadata).unwrap_or_default();

@@ -61,7 +61,7 @@ impl Matcher {
                 }
                 // The generated regex already includes the case-insensitivity flag.
                 MatchStrategy::Pattern(
-                    size_limited_builder(glob.regex()).dot_matches_new_line(true).build().map_err(too_large)?,
+                    size_limited_builder(glob.regex()).dot_matches_new_line(true).build().map_err(pattern_too_large)?,
                 )
             }
         };
@@ -100,7 +100,7 @@ fn regex(pattern: &str, ignore_case: bool) -> Result<Regex, FieldError> {
             let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
             pattern_error(format!("Invalid regular expression: {reason}."))
         }
-        other => too_large(other),
+        other => pattern_too_large(other),
     })
 }
 
@@ -110,7 +110,7 @@ fn size_limited_builder(pattern: &str) -> RegexBuilder {
     builder
 }
 
-fn too_large(_: regex::Error) -> FieldError {
+fn pattern_too_large(_: regex::Error) -> FieldError {
     pattern_error("The compiled pattern is too large. Use smaller repetition counts.")
 }
 

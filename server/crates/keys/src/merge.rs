@@ -22,7 +22,7 @@ pub fn merge(base: &str, mine: &str, theirs: &str) -> (String, usize) {
         return (format!("<<<<<<< mine\n{mine}{after_mine}=======\n{theirs}{after_theirs}>>>>>>> theirs\n"), 1);
     }
     // Use markers that are longer than any similar line in the texts, and shorten them afterwards.
-    let length = 8 + [base, mine, theirs].iter().map(|text| longest_run(text)).max().unwrap_or(0);
+    let length = 8 + [base, mine, theirs].iter().map(|text| longest_marker_run(text)).max().unwrap_or(0);
     let merged = MergeOptions::new()
         .set_conflict_style(ConflictStyle::Merge)
         .set_incomplete_hunk_style(IncompleteHunkStyle::Git)
@@ -54,7 +54,7 @@ fn shorten_markers(text: &str, length: usize) -> (String, usize) {
     (merged, conflicts)
 }
 
-fn longest_run(text: &str) -> usize {
+fn longest_marker_run(text: &str) -> usize {
     let (mut longest, mut run, mut last) = (0, 0, 0);
     for byte in text.bytes() {
         run = if byte == last { run + 1 } else { 1 };

@@ -8,10 +8,10 @@ use quorate_etcd::{EtcdError, MemberClient, Pair};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const TOP_COUNT: usize = 10;
+const TOP_PREFIX_COUNT: usize = 10;
 /// The number of folder levels in a prefix. With one level, all Kubernetes keys would count toward `/registry/`, and
 /// all Patroni keys toward `/service/`.
-const LEVELS: usize = 2;
+const PREFIX_LEVELS: usize = 2;
 const PAGE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Reads the visible keys with their values, until all are read or `time_limit` has passed.
@@ -20,7 +20,7 @@ pub async fn prefix_usage(
     visible: &VisibleKeys,
     time_limit: Duration,
 ) -> Result<KeyUsage, EtcdError> {
-    let (mut reader, mut tally) = (RangeReader::new(visible.ranges_under(b""), None, false), Tally::default());
+    let (mut reader, mut tally) = (RangeReader::new(visible.ranges_under(b""), None, false), UsageAccumulator::default());
     let deadline = Instant::now() + time_limit;
     while !reader.is_done() && Instant::now() < deadline {
         let page = reader.fetch_page(client, PAGE_DEADLINE).await?;
@@ -33,16 +33,16 @@ pub async fn prefix_usage(
 }
 
 #[derive(Default)]
-struct Tally {
+struct UsageAccumulator {
     keys: u64,
     bytes: u64,
-    /// The prefixes that later keys can still belong to, outermost first.
+    /// The prefixes that can still match later keys in the scan, shortest first.
     open: Vec<PrefixUsage>,
     largest: Vec<PrefixUsage>,
     most_written: Vec<PrefixUsage>,
 }
 
-impl Tally {
+impl UsageAccumulator {
     fn add(&mut self, pair: &Pair) {
         while let Some(done) = self.open.pop_if(|open| !open.prefix.is_prefix_of(&pair.key)) {
             self.rank(&done);
@@ -62,7 +62,7 @@ impl Tally {
     fn rank(&mut self, usage: &PrefixUsage) {
         let insert = |top: &mut Vec<PrefixUsage>, metric: fn(&PrefixUsage) -> u64| {
             top.insert(top.partition_point(|other| metric(other) >= metric(usage)), usage.clone());
-            top.truncate(TOP_COUNT);
+            top.truncate(TOP_PREFIX_COUNT);
         };
         insert(&mut self.largest, |usage| usage.bytes.0);
         insert(&mut self.most_written, |usage| usage.writes.0);
@@ -78,7 +78,7 @@ impl Tally {
 }
 
 fn prefix_of(key: &[u8]) -> &[u8] {
-    (0..LEVELS).fold(&key[..0], |prefix, _| match child(key, prefix, b"/") {
+    (0..PREFIX_LEVELS).fold(&key[..0], |prefix, _| match child(key, prefix, b"/") {
         Child::Folder(folder) => folder,
         Child::Key => prefix,
     })
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     fn usage(pairs: impl IntoIterator<Item = (String, usize, i64)>) -> KeyUsage {
-        let mut tally = Tally::default();
+        let mut tally = UsageAccumulator::default();
         for (key, size, version) in pairs {
             tally.add(&Pair { key: key.into_bytes(), value: vec![0; size], version, ..Pair::default() });
         }
@@ -112,6 +112,6 @@ mod tests {
     #[test]
     fn only_the_top_prefixes_are_kept() {
         let result = usage((100..200).map(|n| (format!("/{n}/key"), n, 1)));
-        assert_eq!((result.largest.len(), &result.largest[0].prefix), (TOP_COUNT, &Key::raw("/199/")));
+        assert_eq!((result.largest.len(), &result.largest[0].prefix), (TOP_PREFIX_COUNT, &Key::raw("/199/")));
     }
 }

@@ -14,7 +14,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for hashing, which reads the whole database.
 const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 /// The maximum number of attempts. A compaction during the check makes hashes incomparable, so the check starts again.
-const ATTEMPTS: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 struct HashFailure {
     message: String,
@@ -59,7 +59,7 @@ impl Planner {
             // cached hash unless they have restarted.
             let hash_revision = (!clients.iter().flatten().any(|(_, compacted)| *compacted)).then_some(revision);
             let hashes = join_all(clients.into_iter().map(|client| hash(client, hash_revision))).await;
-            if attempt == ATTEMPTS || comparable(&hashes) {
+            if attempt == MAX_ATTEMPTS || hashes_are_comparable(&hashes) {
                 return Ok(ConsistencyReport::compare(
                     revision,
                     voters.into_iter().zip(hashes).map(member_hash).collect(),
@@ -96,7 +96,7 @@ async fn hash(
 }
 
 /// Whether all hashes cover the same revisions.
-fn comparable(hashes: &[Result<KvHash, HashFailure>]) -> bool {
+fn hashes_are_comparable(hashes: &[Result<KvHash, HashFailure>]) -> bool {
     let ranges: Vec<_> = hashes.iter().flatten().map(|hash| (hash.compact_revision, hash.revision)).collect();
     let compacted = hashes.iter().any(|hash| hash.as_ref().is_err_and(|failure| failure.compacted));
     !compacted && ranges.windows(2).all(|pair| pair[0] == pair[1])

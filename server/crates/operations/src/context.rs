@@ -72,12 +72,12 @@ pub trait ClusterStore: Send + Sync {
     /// Waits until the status that the console shows for a cluster reflects all changes so far.
     async fn refresh_status(&self, _id: &ClusterId) {}
 
-    /// The other tool that manages a cluster's hosts; empty for none.
+    /// The name of the external tool that manages a cluster's hosts, such as Ansible; empty for none.
     async fn managed_by(&self, _id: &ClusterId) -> Result<String, StoreError> {
         Ok(String::new())
     }
 
-    /// The recorded revisions of a cluster, oldest first.
+    /// The revision samples of a cluster, oldest first.
     async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError>;
 }
 
@@ -113,11 +113,12 @@ pub trait SnapshotStore: Send + Sync {
     /// unknown.
     async fn usable_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError>;
 
-    /// Downloads a snapshot from its vault to a local file, decrypts it and verifies its digest. Idempotent. The caller
-    /// removes the file.
+    /// Downloads a snapshot from backup storage to a local file, decrypts it and verifies its digest. Idempotent. The
+    /// caller removes the file.
     async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), CallError>;
 
-    /// Saves a snapshot of one member to a vault. A repeated call by the same operation returns the first snapshot.
+    /// Saves a snapshot of one member to backup storage. A repeated call by the same operation returns the first
+    /// snapshot.
     async fn save_snapshot(
         &self,
         operation: &OperationId,

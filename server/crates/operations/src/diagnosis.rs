@@ -28,17 +28,18 @@ use tokio::time::timeout;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Read to test the console's login; never written.
+/// The key that is read to test the console's login. It is never written.
 const PROBE_KEY: &[u8] = b"quorate/canary/login";
 
-/// What etcd's API shows of a cluster. A plan needs none of it: it treats every running member as healthy.
+/// The cluster state that etcd's API reports. Planning does not need it, because a plan treats every running member as
+/// healthy.
 #[derive(Default)]
 pub(crate) struct Symptoms {
     down: Vec<String>,
     cluster_id: Option<String>,
 }
 
-/// The diagnosis of a member, with what a plan needs to change its host.
+/// The diagnosis of a member, with the host details that a repair plan needs.
 pub(crate) struct InspectedMember {
     pub record: ClusterMemberRecord,
     pub diagnosis: MemberDiagnosis,
@@ -53,18 +54,18 @@ pub(crate) struct InspectedHost {
     pub facts: RepairFacts,
 }
 
-/// The error is the diagnosis of a member whose host cannot be inspected.
+/// The result of a host inspection. If the host cannot be inspected, the error is the member's diagnosis.
 type HostResult = Result<(InspectedHost, MemberInspection), MemberDiagnosis>;
 
 impl Planner {
-    /// Finds the causes of the symptoms in `view`, and the members that would not come back from a restart.
+    /// Finds the causes of the symptoms in `view`, and the members that would fail to restart.
     pub async fn diagnose(&self, record: &ClusterRecord, view: &ClusterView) -> Diagnosis {
         let taken_at = self.environment.now();
         let is_healthy = |name: &String| view.members.iter().any(|member| member.name == *name && member.is_healthy());
         let down = record.members.iter().map(|member| member.name.clone()).filter(|name| !is_healthy(name)).collect();
         let symptoms = Symptoms { down, cluster_id: view.cluster_id_hex.clone() };
         let (members, console) =
-            tokio::join!(self.inspect_members(record, &symptoms), self.check_console(record, view));
+            tokio::join!(self.inspect_members(record, &symptoms), self.check_console_login(record, view));
         Diagnosis { taken_at, members: members.into_iter().map(|member| member.diagnosis).collect(), console }
     }
 
@@ -97,7 +98,7 @@ impl Planner {
         if connection.sudo_rejected_password() {
             return Err(failed("sudo rejected the stored password".into()));
         }
-        // A connection outlives its host by some seconds, and a command would wait for its full deadline.
+        // An SSH connection appears open for some seconds after its host goes down, so test it with a short deadline.
         let ping = connection.run(quorate_remote::Command::new(["true"]).deadline(CONNECT_TIMEOUT)).await;
         ping.map_err(|error| unreachable(error.to_string()))?;
         let read = probe::read(&connection, member, down, self.environment.now()).await;
@@ -154,8 +155,8 @@ impl Planner {
         pki.current.as_ref().is_some_and(|ca| ca.is_valid_at(self.environment.now()))
     }
 
-    /// Why etcd rejects the console, if it does.
-    async fn check_console(&self, record: &ClusterRecord, view: &ClusterView) -> Option<Cause> {
+    /// Returns the cause if etcd rejects the console's credentials.
+    async fn check_console_login(&self, record: &ClusterRecord, view: &ClusterView) -> Option<Cause> {
         let pki = self.secrets.pki(&record.id).await.ok()?;
         if let Some(certificate) = pki.console.as_ref().filter(|info| info.not_after < self.environment.now()) {
             let evidence = format!("its client certificate expired on {}", &certificate.not_after.to_utc_text()[..10]);
@@ -181,7 +182,7 @@ fn is_login_error(error: &EtcdError) -> bool {
     error.is_wrong_password() || error.to_string().contains("user name is empty")
 }
 
-/// What the diagnosis of one member needs to know about the others.
+/// The cluster-wide facts that are needed to diagnose one member.
 struct ClusterFacts<'a> {
     record: &'a ClusterRecord,
     symptoms: &'a Symptoms,

@@ -20,11 +20,11 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 /// Paths that indicate another management tool, each with the tool's name.
 const TOOL_PATHS: [(&str, &str); 8] = [
-    (HOST_DIR, QUORATE),
+    (HOST_DIR, QUORATE_TOOL_NAME),
     // Written by release 0.1.0. `/var/lib/quorate` alone is not a marker, because it can be a console's own data
     // directory.
-    ("/var/lib/quorate/undo", QUORATE),
-    (DROP_IN_PATH, QUORATE),
+    ("/var/lib/quorate/undo", QUORATE_TOOL_NAME),
+    (DROP_IN_PATH, QUORATE_TOOL_NAME),
     ("/etc/kubernetes/manifests/etcd.yaml", "kubeadm (a static pod)"),
     ("/etc/etcd.env", "Kubespray"),
     ("/var/lib/rancher/rke2", "RKE2"),
@@ -32,7 +32,7 @@ const TOOL_PATHS: [(&str, &str); 8] = [
     ("/var/snap/microk8s", "MicroK8s"),
 ];
 /// The tool name for files that a Quorate console wrote. That console may be this console.
-const QUORATE: &str = "another Quorate console";
+const QUORATE_TOOL_NAME: &str = "another Quorate console";
 /// Lowercase text in a configuration file that indicates another management tool, each with the tool's name.
 const TOOL_MARKERS: [(&str, &str); 9] = [
     ("ansible managed", "Ansible"),
@@ -114,7 +114,7 @@ pub(crate) async fn other_managers(
         let text = file.text.to_lowercase();
         tools.extend(TOOL_MARKERS.iter().filter(|(marker, _)| text.contains(marker)).map(|w| w.1));
     }
-    tools.retain(|tool| !(used_before && *tool == QUORATE));
+    tools.retain(|tool| !(used_before && *tool == QUORATE_TOOL_NAME));
     tools.sort_unstable();
     tools.dedup();
     Ok(tools)
@@ -123,7 +123,7 @@ pub(crate) async fn other_managers(
 /// The "managed by" note for the tools found on a cluster's hosts. Another console is omitted, because it does not
 /// revert changes.
 pub(crate) fn managed_by(tools: impl Iterator<Item = &'static str>) -> String {
-    let tools: BTreeSet<&str> = tools.filter(|tool| *tool != QUORATE).collect();
+    let tools: BTreeSet<&str> = tools.filter(|tool| *tool != QUORATE_TOOL_NAME).collect();
     Vec::from_iter(tools).join(", ")
 }
 

@@ -195,7 +195,7 @@ async fn read_service(
         return Err(member.host_access.clone().err().unwrap_or_else(|| "host unreachable".into()));
     };
     if context.record.adopted {
-        return read_adopted(host, member).await;
+        return read_adopted_service(host, member).await;
     }
     let recorded_dir = member.record.as_ref().map(|r| r.data_dir.as_str()).filter(|dir| !dir.is_empty());
     let (client, peer) = context.ports();
@@ -210,7 +210,7 @@ async fn read_service(
     Ok(ServiceState { enabled: etcd.unit_enabled, version: etcd.binary_version, installed })
 }
 
-async fn read_adopted(host: &Host, member: &ClusterMember) -> Result<ServiceState, CallError> {
+async fn read_adopted_service(host: &Host, member: &ClusterMember) -> Result<ServiceState, CallError> {
     let binary = member.config.as_ref().map_or("true", |config| config.binary.as_str());
     let command = Command::script(r#""$1" --version"#, &[binary]).root().deadline(Duration::from_secs(10));
     let output = host.run(command).await?;

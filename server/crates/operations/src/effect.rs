@@ -46,7 +46,7 @@ pub enum LaneLocation {
         /// The host's name at planning time.
         name: String,
     },
-    /// From the console, against the cluster's members.
+    /// On the console, with requests to the cluster's members.
     Cluster {
         name: String,
     },

@@ -47,7 +47,7 @@ struct Inner {
     running: Mutex<HashSet<OperationId>>,
     tasks: TaskTracker,
     stop: CancellationToken,
-    /// Log entries remaining until `abort` is called; 0 means never. Only crash tests set it.
+    /// The number of log entries remaining until the process aborts; 0 means never. Only crash tests set it.
     abort_after: AtomicU32,
     abort: fn(),
 }

@@ -98,7 +98,7 @@ pub const MIN_ATTEMPTS: u32 = 3;
 /// The limits of the poll interval during a wait. The interval is a twentieth of the time waited so far.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Only waits with a longer deadline than this check for cancellation.
+/// Only waits with a timeout above this number of seconds check for cancellation.
 const SHORT_WAIT_SECONDS: u32 = 300;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for an archive upload; long enough for 25 MB over a slow link.

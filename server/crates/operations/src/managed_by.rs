@@ -68,12 +68,12 @@ fn member_changes(plan: &Plan, before: &[ClusterMemberRecord], after: &[ClusterM
     let urls = |member: &ClusterMemberRecord| format!("peer URL {}, client URL {}", member.peer_url, member.client_url);
     let mut changes = Vec::new();
     for old in before.iter().filter(|old| !after.iter().any(|new| same(old, new))) {
-        changes.push(format!("remove {} ({})", describe(plan, old), old.peer_url));
+        changes.push(format!("remove {} ({})", describe_member(plan, old), old.peer_url));
     }
     for new in after {
         match before.iter().find(|old| same(old, new)) {
-            None => changes.push(format!("add {} ({})", describe(plan, new), urls(new))),
-            Some(old) if urls(old) != urls(new) => changes.push(format!("give {} {}", describe(plan, new), urls(new))),
+            None => changes.push(format!("add {} ({})", describe_member(plan, new), urls(new))),
+            Some(old) if urls(old) != urls(new) => changes.push(format!("give {} {}", describe_member(plan, new), urls(new))),
             Some(_) => {}
         }
     }
@@ -81,7 +81,7 @@ fn member_changes(plan: &Plan, before: &[ClusterMemberRecord], after: &[ClusterM
 }
 
 /// The member's name, with its host's name if the plan has a lane on that host.
-fn describe(plan: &Plan, member: &ClusterMemberRecord) -> String {
+fn describe_member(plan: &Plan, member: &ClusterMemberRecord) -> String {
     let host = plan.steps.iter().flat_map(|step| &step.lanes).find_map(|lane| match &lane.location {
         LaneLocation::Host { id, name } if member.host.as_ref() == Some(id) => Some(format!(" on host {name}")),
         _ => None,

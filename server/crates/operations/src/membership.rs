@@ -34,8 +34,8 @@ pub(crate) const MAX_PROMOTION_LAG: u64 = 500;
 const CATCH_UP_SECONDS: u32 = 3600;
 /// How long a membership request is retried. etcd rejects membership changes until the voters have been connected for
 /// five seconds.
-const CALL_SECONDS: u32 = 30;
-const AGREE_SECONDS: u32 = 60;
+const MEMBER_RETRY_SECONDS: u32 = 30;
+const LEADER_WAIT_SECONDS: u32 = 60;
 
 pub(crate) fn call_step(
     key: &str,
@@ -52,7 +52,7 @@ pub(crate) fn call_step(
 }
 
 pub(crate) fn call_action(target: &ClusterTarget, call: MemberCall) -> Action {
-    Effect::Member { cluster: target.clone(), call, deadline_seconds: CALL_SECONDS }.into()
+    Effect::Member { cluster: target.clone(), call, deadline_seconds: MEMBER_RETRY_SECONDS }.into()
 }
 
 pub(crate) fn catch_up_step(target: &ClusterTarget, member: &crate::effect::MemberRef) -> Step {
@@ -140,7 +140,7 @@ pub(crate) fn restart_actions(target: &ClusterTarget, down: &[String], member: &
 /// Waits until exactly the members of `target` are in the cluster and all except `down` follow the same leader.
 pub(crate) fn wait_for_agreement(target: &ClusterTarget, down: &[String]) -> Action {
     let condition = Condition::MembersAgree { cluster: target.clone(), down: down.to_vec() };
-    Effect::Wait { condition, deadline_seconds: AGREE_SECONDS }.into()
+    Effect::Wait { condition, deadline_seconds: LEADER_WAIT_SECONDS }.into()
 }
 
 /// The last step of a change: waits for a leader, then reads a test key through every healthy voter.

@@ -251,7 +251,7 @@ pub(crate) fn advertised_target(listed: &ListedMember) -> MemberTarget {
     }
 }
 
-/// If more than half of the members answer for one cluster, treats those that answer for another as down.
+/// If more than half of the members report the same cluster ID, treats members that report another ID as down.
 fn reject_other_clusters(responses: &mut [MemberResponse]) {
     let id_of = |response: &MemberResponse| response.list.as_ref().ok().map(|list| list.cluster_id);
     let ids: Vec<u64> = responses.iter().filter_map(id_of).collect();

@@ -84,7 +84,7 @@ pub struct Plan {
     pub steps: Vec<Step>,
     pub checks: Vec<Check>,
     pub warnings: Vec<String>,
-    /// Information that is not a risk.
+    /// Informational notes, as opposed to warnings.
     #[serde(default)]
     pub notes: Vec<String>,
     /// The index of the first step that cannot be rolled back.

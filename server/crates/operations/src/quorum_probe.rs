@@ -22,7 +22,7 @@ pub(crate) struct QuorumProbe {
     pub members: Option<MemberList>,
 }
 
-struct Response {
+struct MemberResponse {
     member: MemberTarget,
     client: MemberClient,
     status: Result<StatusReply, EtcdError>,
@@ -35,12 +35,12 @@ impl Planner {
             let client = self.client(cluster, member).await.ok()?;
             let status = client.status_without_quorum(REQUEST_TIMEOUT).await;
             let responded = !status.as_ref().is_err_and(EtcdError::is_unresponsive);
-            responded.then(|| Response { member: member.clone(), client, status })
+            responded.then(|| MemberResponse { member: member.clone(), client, status })
         };
         let limit =
             |member: &MemberTarget| if off.contains(&member.name) { DECLARED_OFF_TIMEOUT } else { CONTACT_TIMEOUT };
         let responses = join_all(cluster.members.iter().map(|member| timeout(limit(member), contact(member)))).await;
-        let responses: Vec<Response> = responses.into_iter().flatten().flatten().collect();
+        let responses: Vec<MemberResponse> = responses.into_iter().flatten().flatten().collect();
 
         let newest = responses.iter().filter_map(|r| Some((r.status.as_ref().ok()?, &r.client)));
         let newest = newest.filter(|(s, _)| !s.is_learner).max_by_key(|(s, _)| s.status.raft_applied);
@@ -49,7 +49,7 @@ impl Planner {
             None => None,
         };
         // Skip the linearizable request for a leaderless minority, because it could only time out.
-        let leaderless = |r: &Response| r.status.as_ref().is_ok_and(|s| s.status.leader.is_none());
+        let leaderless = |r: &MemberResponse| r.status.as_ref().is_ok_and(|s| s.status.leader.is_none());
         if responses.len() < quorum(cluster.members.len()) && responses.iter().all(leaderless) {
             return QuorumProbe { majority: None, members };
         }

@@ -91,11 +91,11 @@ fn step_script(plan: &Plan, step: &Step) -> String {
         let _ = writeln!(script, "echo {} >&2; read -r _ </dev/tty", quote(&text));
     }
     let lanes: Vec<String> = step.lanes.iter().map(|lane| lane_script(plan, lane)).collect();
-    script + &in_parallel(&lanes)
+    script + &parallel_lanes_script(&lanes)
 }
 
 /// Runs a step's lanes in parallel, as the console does, because members of a new cluster wait for each other to start.
-fn in_parallel(lanes: &[String]) -> String {
+fn parallel_lanes_script(lanes: &[String]) -> String {
     match lanes {
         [only] => only.clone(),
         _ => {
@@ -105,7 +105,7 @@ fn in_parallel(lanes: &[String]) -> String {
     }
 }
 
-fn login_of<'p>(plan: &'p Plan, lane: &Lane) -> Option<&'p Login> {
+fn lane_login<'p>(plan: &'p Plan, lane: &Lane) -> Option<&'p Login> {
     let login = match &lane.location {
         LaneLocation::Host { id, .. } => plan.logins.iter().find(|(host, _)| host == id),
         // Cluster requests run as etcdctl on the first host, which has etcdctl and can reach the members.
@@ -116,7 +116,7 @@ fn login_of<'p>(plan: &'p Plan, lane: &Lane) -> Option<&'p Login> {
 }
 
 fn lane_script(plan: &Plan, lane: &Lane) -> String {
-    let Some(login) = login_of(plan, lane) else {
+    let Some(login) = lane_login(plan, lane) else {
         // Key operations and console actions need no host.
         let lines = lane.actions.iter().filter_map(|action| match &action.effect {
             Effect::Keys { cluster, call } => Some(format!("{}\n", manual_keys_notice(cluster, call))),

@@ -13,7 +13,8 @@ use quorate_domain::clusters::{Layout, UnitState};
 use quorate_remote::{Host, JournalEntry, JournalStart, RemoteError};
 use systemd::Systemd;
 
-/// How long a member may take to stop: etcd gives a leadership transfer or open requests seven seconds.
+/// The seconds that a member may take to stop. etcd waits up to seven seconds for a leadership transfer or open
+/// requests.
 pub const STOP_SECONDS: u32 = 15;
 /// How long a member may take to stop without quorum, when no open request can succeed.
 pub const STOP_WITHOUT_QUORUM_SECONDS: u32 = 2;
@@ -70,7 +71,7 @@ pub trait ServiceManager: Send + Sync {
     /// Removes the fence without starting etcd. The rollback places it again.
     fn release_fence(&self) -> ReversibleActions;
 
-    /// The condition that the manager has begun to start etcd, so that a new hold cannot prevent this start.
+    /// The condition that the service manager has begun to start etcd, so that a new hold cannot prevent this start.
     fn has_started(&self) -> Condition;
 
     fn is_ready(&self) -> Condition;
@@ -88,7 +89,7 @@ pub trait ServiceManager: Send + Sync {
 
     async fn status(&self, host: &Host) -> Result<ServiceStatus, RemoteError>;
 
-    /// The state for the live view. It needs no root, so frequent polls do not fill sudo's log.
+    /// Reads the unit's state for the live view. It needs no root, so frequent polls do not fill sudo's log.
     async fn poll(&self, host: &Host, now: Timestamp) -> Result<UnitState, RemoteError>;
 
     async fn logs(&self, host: &Host, from: &JournalStart) -> Result<Vec<JournalEntry>, RemoteError>;
@@ -128,7 +129,7 @@ pub struct ServiceStatus {
     pub disabled: bool,
     /// Cannot be started at all.
     pub masked: bool,
-    /// The main process, or 0.
+    /// The PID of the main process, or 0.
     pub pid: u32,
     /// Automatic restarts since the last manual start.
     pub restarts: u32,

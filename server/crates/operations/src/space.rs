@@ -21,7 +21,7 @@ use std::time::Duration;
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
 /// How long a step waits for healthy members; long enough for a reboot, or for a defragmentation that an earlier
 /// attempt started.
-const HEALTHY_SECONDS: u32 = 900;
+const HEALTH_WAIT_SECONDS: u32 = 900;
 
 /// The free bytes in each member's data directory, or why they are unknown.
 pub(crate) type FreeDiskSpace = BTreeMap<MemberId, Result<u64, CallError>>;
@@ -100,13 +100,13 @@ pub(crate) fn healthy_voters(context: &PlanningContext) -> ClusterTarget {
 pub(crate) fn step(context: &PlanningContext, key: &str, title: &str, calls: Vec<SpaceCall>) -> Step {
     let cluster = healthy_voters(context);
     let calls = calls.into_iter().map(|call| Effect::Space { cluster: cluster.clone(), call }.into());
-    let actions = std::iter::once(wait_healthy(context)).chain(calls).collect();
+    let actions = std::iter::once(wait_for_healthy_members(context)).chain(calls).collect();
     Step::new(key, title, vec![Lane::new(cluster.location(), ReversibleActions { actions, undo: Vec::new() })])
 }
 
-fn wait_healthy(context: &PlanningContext) -> Action {
+fn wait_for_healthy_members(context: &PlanningContext) -> Action {
     let condition = Condition::MembersAgree { cluster: context.target(), down: context.down_names() };
-    Effect::Wait { condition, deadline_seconds: HEALTHY_SECONDS }.into()
+    Effect::Wait { condition, deadline_seconds: HEALTH_WAIT_SECONDS }.into()
 }
 
 /// The last step, with a test write unless a NOSPACE alarm stays raised.
@@ -181,7 +181,7 @@ fn defragment_step(
     let target = context.target();
     let data_dir = member.record.as_ref().filter(|_| measured).map(|record| record.data_dir.clone());
     let call = SpaceCall::Defragment { member: member_target.clone(), data_dir };
-    let mut actions = vec![wait_healthy(context)];
+    let mut actions = vec![wait_for_healthy_members(context)];
     actions.extend(membership::before_restart(&target, member, outage));
     actions.push(Effect::Space { cluster: healthy_voters(context), call }.into());
     let lane = Lane::new(target.location(), ReversibleActions { actions, undo: Vec::new() });

@@ -43,7 +43,7 @@ impl ReversibleActions {
 pub fn start_marker(token: &str, step: &str) -> (ReversibleActions, Condition) {
     let dir = undo_dir(token);
     let marker = format!("{dir}/begun-{step}");
-    // One command, because each costs a round trip.
+    // Use a single script, because each command costs an SSH round trip.
     let script = "install -d -m 0700 \"$1\" && : >>\"$2\" && sync \"$2\"";
     let actions = ReversibleActions {
         actions: vec![Run::new(["/bin/sh", "-c", script, "sh", &dir, &marker]).into()],

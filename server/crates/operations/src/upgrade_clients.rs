@@ -13,7 +13,7 @@ use quorate_domain::operations::plan::{Check, Verdict};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(5);
-const PATRONI_VERSION: &str = "patroni_version";
+const PATRONI_VERSION_CHECK: &str = "patroni_version";
 
 /// Returns one check for each Patroni cluster. `path` lists the etcd releases of the upgrade, without the current
 /// release.
@@ -41,7 +41,7 @@ pub(crate) async fn patroni_checks(
         }
         Err(error) => {
             let message = format!("cannot read Patroni's keys: {error}");
-            vec![Check::new(PATRONI_VERSION, "", Verdict::Warn, message, format!("If you use Patroni: {LOGIN_FIX}"))]
+            vec![Check::new(PATRONI_VERSION_CHECK, "", Verdict::Warn, message, format!("If you use Patroni: {LOGIN_FIX}"))]
         }
     }
 }
@@ -60,7 +60,7 @@ fn patroni_check(scope: &PatroniScope, nodes: &[PatroniNode], login_required_by:
         }
         _ => (Verdict::Pass, all_nodes),
     };
-    Check::new(PATRONI_VERSION, scope.name(), verdict, message, LOGIN_FIX)
+    Check::new(PATRONI_VERSION_CHECK, scope.name(), verdict, message, LOGIN_FIX)
 }
 
 /// An overridden failure remains in the plan as a warning.

@@ -20,7 +20,7 @@ const LEAF_LIFETIME: Duration = Duration::days(365);
 /// How far a certificate's `not_before` is backdated, for hosts whose clocks are behind.
 const CLOCK_SKEW: Duration = Duration::hours(1);
 /// The position of `issuer` in a version 3 TBSCertificate (RFC 5280, section 4.1).
-const ISSUER_FIELD: usize = 3;
+const ISSUER_FIELD_INDEX: usize = 3;
 
 /// A certificate authority whose certificate chain was valid when it was loaded.
 pub struct Authority(LoadedKeyPair);
@@ -28,7 +28,7 @@ pub struct Authority(LoadedKeyPair);
 impl Authority {
     /// Generates a root CA with a P-256 key.
     pub fn generate(common_name: &str, now: Timestamp) -> Result<Self, PkiError> {
-        let mut params = new_params("etcd CA", common_name, &[], now, CA_LIFETIME)?;
+        let mut params = certificate_params("etcd CA", common_name, &[], now, CA_LIFETIME)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = rcgen::KeyPair::generate().map_err(creation_error)?;
@@ -77,7 +77,7 @@ impl Authority {
         days: Option<u32>,
     ) -> Result<KeyPair, PkiError> {
         let lifetime = days.map_or(LEAF_LIFETIME, |days| Duration::days(i64::from(days)));
-        let mut params = new_params("etcd member", common_name, names, now, lifetime)?;
+        let mut params = certificate_params("etcd member", common_name, names, now, lifetime)?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let (pair, chain) = self.issue(params)?;
         verify_as_server(&chain, self.0.chain.last().cloned().into_iter().collect(), now)?;
@@ -92,7 +92,7 @@ impl Authority {
         let constrained =
             |der: &CertificateDer<'_>| parse(der).is_ok_and(|ca| !matches!(ca.name_constraints(), Ok(None)));
         let names = if self.0.chain.iter().any(constrained) { Vec::new() } else { vec!["0.0.0.0".to_owned()] };
-        let mut params = new_params(name, user, &names, now, LEAF_LIFETIME)?;
+        let mut params = certificate_params(name, user, &names, now, LEAF_LIFETIME)?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         Ok(self.issue(params)?.0)
     }
@@ -112,7 +112,7 @@ impl Authority {
 
         let (signer, algorithm) = self.signer()?;
         let key = rcgen::KeyPair::generate().map_err(creation_error)?;
-        let draft = params.signed_by(&key, &Issuer::new(issuer, Unsigned(algorithm))).map_err(creation_error)?;
+        let draft = params.signed_by(&key, &Issuer::new(issuer, PlaceholderSigner(algorithm))).map_err(creation_error)?;
         let leaf = sign(draft.der(), cas[0].subject().as_raw(), signer.as_ref())?;
 
         let intermediates = cas.iter().zip(&self.0.chain).filter(|(ca, _)| ca.subject() != ca.issuer());
@@ -133,7 +133,7 @@ impl Authority {
     }
 }
 
-fn new_params(
+fn certificate_params(
     unit: &str,
     common_name: &str,
     names: &[String],
@@ -152,8 +152,8 @@ fn new_params(
     Ok(params)
 }
 
-/// Puts `issuer` into `draft` and signs it. Verifiers compare issuer names byte for byte, and rcgen cannot reproduce
-/// a name that repeats an attribute, such as `DC=example, DC=com`.
+/// Sets the issuer name of the certificate `draft` to `issuer`, and signs the certificate. Verifiers compare issuer
+/// names byte for byte, and rcgen cannot reproduce a name that repeats an attribute, such as `DC=example, DC=com`.
 fn sign(draft: &[u8], issuer: &[u8], signer: &dyn Signer) -> Result<CertificateDer<'static>, PkiError> {
     let split = |der: &[u8]| {
         yasna::parse_der(der, |reader| reader.collect_sequence_of(|field| field.read_der())).map_err(creation_error)
@@ -165,7 +165,7 @@ fn sign(draft: &[u8], issuer: &[u8], signer: &dyn Signer) -> Result<CertificateD
     };
     let mut certificate = split(draft)?;
     let mut fields = split(&certificate[0])?;
-    fields[ISSUER_FIELD] = issuer.to_vec();
+    fields[ISSUER_FIELD_INDEX] = issuer.to_vec();
     certificate[0] = join(&fields);
     let signature = signer.sign(&certificate[0]).map_err(creation_error)?;
     certificate[2] = yasna::construct_der(|writer| writer.write_bitvec_bytes(&signature, signature.len() * 8));
@@ -173,9 +173,9 @@ fn sign(draft: &[u8], issuer: &[u8], signer: &dyn Signer) -> Result<CertificateD
 }
 
 /// Makes rcgen write the right algorithm and a placeholder for the signature that [`sign`] adds.
-struct Unsigned(&'static SignatureAlgorithm);
+struct PlaceholderSigner(&'static SignatureAlgorithm);
 
-impl rcgen::PublicKeyData for Unsigned {
+impl rcgen::PublicKeyData for PlaceholderSigner {
     fn der_bytes(&self) -> &[u8] {
         &[0]
     }
@@ -185,7 +185,7 @@ impl rcgen::PublicKeyData for Unsigned {
     }
 }
 
-impl rcgen::SigningKey for Unsigned {
+impl rcgen::SigningKey for PlaceholderSigner {
     fn sign(&self, _message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
         Ok(vec![0])
     }

@@ -6,10 +6,10 @@ use secrecy::ExposeSecret;
 use std::fs;
 use std::process::Command;
 
-const DAY: i64 = 86_400_000;
-const P256: &str = "ecparam -genkey -name prime256v1";
-const CA: &str = "-addext basicConstraints=critical,CA:TRUE -addext keyUsage=keyCertSign";
-const MEMBER: &str = "-addext basicConstraints=CA:FALSE -addext subjectAltName=IP:10.0.0.1,DNS:*.example.com";
+const DAY_MILLIS: i64 = 86_400_000;
+const P256_KEYGEN_ARGS: &str = "ecparam -genkey -name prime256v1";
+const CA_EXTENSIONS: &str = "-addext basicConstraints=critical,CA:TRUE -addext keyUsage=keyCertSign";
+const MEMBER_EXTENSIONS: &str = "-addext basicConstraints=CA:FALSE -addext subjectAltName=IP:10.0.0.1,DNS:*.example.com";
 
 struct OpensslDir(tempfile::TempDir);
 
@@ -41,8 +41,8 @@ impl OpensslDir {
         (certificate, key)
     }
 
-    fn signed(&self, name: &str, issuer: &str, options: &str) -> (String, String) {
-        self.create(name, P256, &format!("-CA {issuer}.pem -CAkey {issuer}.key {options}"))
+    fn create_signed(&self, name: &str, issuer: &str, options: &str) -> (String, String) {
+        self.create(name, P256_KEYGEN_ARGS, &format!("-CA {issuer}.pem -CAkey {issuer}.key {options}"))
     }
 
     fn verify(&self, root: &str, pair: &KeyPair, options: &str) {
@@ -51,7 +51,7 @@ impl OpensslDir {
     }
 }
 
-/// A minute after OpenSSL created `pem`.
+/// The time one minute after OpenSSL created `pem`.
 fn shortly_after_creation(pem: &str) -> Timestamp {
     inspect(pem).unwrap().not_before.plus_millis(60_000)
 }
@@ -66,12 +66,12 @@ fn every_common_key_format_issues_certificates_that_openssl_accepts() {
     for (generate, label) in [
         ("genrsa -traditional 2048", "BEGIN RSA PRIVATE"),
         ("genrsa 2048", "BEGIN PRIVATE"),
-        (P256, "BEGIN EC PRIVATE"),
+        (P256_KEYGEN_ARGS, "BEGIN EC PRIVATE"),
         ("ecparam -genkey -noout -name secp384r1", "BEGIN EC PRIVATE"),
         ("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256", "BEGIN PRIVATE"),
         ("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-384", "BEGIN PRIVATE"),
     ] {
-        let (certificate, key) = files.create("ca", generate, CA);
+        let (certificate, key) = files.create("ca", generate, CA_EXTENSIONS);
         assert!(key.contains(label), "{generate}");
         let now = shortly_after_creation(&certificate);
         let stored = Authority::import(&certificate.replace('\n', "\r\n"), &key, now).unwrap().pair().clone();
@@ -90,9 +90,9 @@ fn every_common_key_format_issues_certificates_that_openssl_accepts() {
 #[test]
 fn intermediate_ca_is_accepted_in_any_order_and_included_in_chains() {
     let files = OpensslDir::new();
-    let (root, _) = files.create("root", P256, CA);
-    let (other, _) = files.create("other", P256, CA);
-    let (intermediate, key) = files.signed("middle", "root", CA);
+    let (root, _) = files.create("root", P256_KEYGEN_ARGS, CA_EXTENSIONS);
+    let (other, _) = files.create("other", P256_KEYGEN_ARGS, CA_EXTENSIONS);
+    let (intermediate, key) = files.create_signed("middle", "root", CA_EXTENSIONS);
     let now = shortly_after_creation(&intermediate);
     let ca = Authority::import(&format!("{root}{intermediate}{root}"), &key, now).unwrap();
     assert_eq!(ca.pair().certificate, format!("{intermediate}{root}"));
@@ -104,18 +104,18 @@ fn intermediate_ca_is_accepted_in_any_order_and_included_in_chains() {
         !trusts(&other, &format!("{intermediate}{other}"), now),
         "an unrelated certificate is not part of the chain"
     );
-    assert!(!trusts(&root, &intermediate, now.plus_millis(31 * DAY)));
+    assert!(!trusts(&root, &intermediate, now.plus_millis(31 * DAY_MILLIS)));
     assert!(import_error(&format!("{intermediate}{other}"), &key, now).message.starts_with("broken chain"));
 }
 
 #[test]
 fn an_unsuitable_ca_is_refused_with_the_reason() {
     let files = OpensslDir::new();
-    let (certificate, key) = files.create("ca", P256, CA);
+    let (certificate, key) = files.create("ca", P256_KEYGEN_ARGS, CA_EXTENSIONS);
     let now = shortly_after_creation(&certificate);
     let encrypted = files.openssl("pkey -in ca.key -aes128 -passout pass:example");
     for (key, reason) in [
-        (files.openssl(P256), "does not match"),
+        (files.openssl(P256_KEYGEN_ARGS), "does not match"),
         (encrypted, "is encrypted"),
         (files.openssl("genrsa 1024"), "unsupported"),
         (certificate.clone(), "expected a PEM private key"),
@@ -124,14 +124,14 @@ fn an_unsuitable_ca_is_refused_with_the_reason() {
         assert!(error.field == "key" && error.message.contains(reason), "{error}");
     }
     assert!(import_error(&key, &key, now).message.contains("expected a PEM certificate"));
-    assert!(import_error(&certificate, &key, now.plus_millis(31 * DAY)).message.contains("expired at"));
-    assert!(import_error(&certificate, &key, now.plus_millis(-DAY)).message.contains("not valid before"));
+    assert!(import_error(&certificate, &key, now.plus_millis(31 * DAY_MILLIS)).message.contains("expired at"));
+    assert!(import_error(&certificate, &key, now.plus_millis(-DAY_MILLIS)).message.contains("not valid before"));
     for (options, reason) in [
-        (MEMBER, "CA:TRUE"),
+        (MEMBER_EXTENSIONS, "CA:TRUE"),
         ("-addext basicConstraints=CA:TRUE -addext keyUsage=digitalSignature", "keyCertSign"),
         ("-addext basicConstraints=CA:TRUE -addext extendedKeyUsage=serverAuth", "clientAuth"),
     ] {
-        let (certificate, key) = files.create("bad", P256, options);
+        let (certificate, key) = files.create("bad", P256_KEYGEN_ARGS, options);
         assert!(import_error(&certificate, &key, now).message.contains(reason), "{options}");
     }
 }
@@ -139,8 +139,8 @@ fn an_unsuitable_ca_is_refused_with_the_reason() {
 #[test]
 fn name_constraints_are_enforced_when_issuing() {
     let files = OpensslDir::new();
-    let options = format!("{CA} -addext nameConstraints=permitted;DNS:example.com,permitted;IP:10.0.0.0/255.0.0.0");
-    let (certificate, key) = files.create("ca", P256, &options);
+    let options = format!("{CA_EXTENSIONS} -addext nameConstraints=permitted;DNS:example.com,permitted;IP:10.0.0.0/255.0.0.0");
+    let (certificate, key) = files.create("ca", P256_KEYGEN_ARGS, &options);
     let now = shortly_after_creation(&certificate);
     let ca = Authority::import(&certificate, &key, now).unwrap();
     assert!(ca.issue_member("m1", &["db1.example.com".into()], now).is_ok());
@@ -151,22 +151,22 @@ fn name_constraints_are_enforced_when_issuing() {
 #[test]
 fn a_member_certificate_needs_a_trusted_chain_names_and_both_usages() {
     let files = OpensslDir::new();
-    let (root, _) = files.create("root", P256, CA);
-    let (intermediate, _) = files.signed("middle", "root", CA);
+    let (root, _) = files.create("root", P256_KEYGEN_ARGS, CA_EXTENSIONS);
+    let (intermediate, _) = files.create_signed("middle", "root", CA_EXTENSIONS);
     let now = shortly_after_creation(&intermediate);
     let check = |options: &str, chain: &str| {
-        let (certificate, key) = files.signed("m1", "middle", options);
+        let (certificate, key) = files.create_signed("m1", "middle", options);
         KeyPair::of_member(&format!("{certificate}{chain}"), &key, Some(&root), now)
     };
-    let info = inspect(&check(MEMBER, &intermediate).unwrap().certificate).unwrap();
+    let info = inspect(&check(MEMBER_EXTENSIONS, &intermediate).unwrap().certificate).unwrap();
     let covered = ["10.0.0.1", "DB1.example.com", "10.0.0.2", "a.b.example.com"].map(|name| covers(&info, name));
     assert_eq!(covered, [true, true, false, false]);
-    assert!(check(MEMBER, "").unwrap_err().message.contains("does not chain"));
+    assert!(check(MEMBER_EXTENSIONS, "").unwrap_err().message.contains("does not chain"));
     for (options, reason) in [
         ("-addext basicConstraints=CA:FALSE".to_owned(), "subjectAltName"),
-        (MEMBER.replace("FALSE", "TRUE"), "CA:FALSE"),
-        (format!("{MEMBER} -addext extendedKeyUsage=serverAuth"), "clientAuth"),
-        (format!("{MEMBER} -addext keyUsage=keyEncipherment"), "digitalSignature"),
+        (MEMBER_EXTENSIONS.replace("FALSE", "TRUE"), "CA:FALSE"),
+        (format!("{MEMBER_EXTENSIONS} -addext extendedKeyUsage=serverAuth"), "clientAuth"),
+        (format!("{MEMBER_EXTENSIONS} -addext keyUsage=keyEncipherment"), "digitalSignature"),
     ] {
         assert!(check(&options, &intermediate).unwrap_err().message.contains(reason), "{options}");
     }
@@ -176,11 +176,11 @@ fn a_member_certificate_needs_a_trusted_chain_names_and_both_usages() {
 fn generated_ca_lasts_ten_years_and_leaf_certificates_one_year() {
     let now = Timestamp(1_800_000_000_000);
     let ca = Authority::generate("demo", now).unwrap();
-    assert_eq!(inspect(&ca.pair().certificate).unwrap().not_after, now.plus_millis(3653 * DAY));
+    assert_eq!(inspect(&ca.pair().certificate).unwrap().not_after, now.plus_millis(3653 * DAY_MILLIS));
     let [anonymous, named] =
         ["", "alice"].map(|user| inspect(&ca.issue_client("app", user, now).unwrap().certificate).unwrap());
     assert_eq!((anonymous.subject.as_str(), named.common_name.as_str()), ("O=Quorate, OU=app", "alice"));
-    assert!(named.not_before < now && named.not_after == now.plus_millis(365 * DAY));
+    assert!(named.not_before < now && named.not_after == now.plus_millis(365 * DAY_MILLIS));
     let files = OpensslDir::new();
     files.write("ca.pem", &ca.pair().certificate);
     files.verify("ca", &ca.issue_member("m1", &["db1".into()], now).unwrap(), "-attime 1800000000");

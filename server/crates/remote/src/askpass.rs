@@ -76,7 +76,7 @@ mod tests {
         let generate = ["-q", "-t", "ed25519", "-a", "1", "-N", "passphrase", "-f"];
         assert!(Command::new("ssh-keygen").args(generate).arg(&key).status().expect("ssh-keygen").success());
         let askpass = Askpass::offer(dir.path(), &SecretString::from("passphrase")).await.expect("offered");
-        // Without the variable, a current OpenSSH decides as versions before 8.4 do.
+        // Without `SSH_ASKPASS_REQUIRE`, a current OpenSSH behaves like versions before 8.4.
         let mut decrypt = askpass.command("ssh-keygen");
         decrypt.env_remove("SSH_ASKPASS_REQUIRE").args(["-y", "-f"]).arg(&key).stdin(std::process::Stdio::null());
         let output = decrypt.output().await.expect("ssh-keygen");

@@ -124,7 +124,7 @@ fn sudo_failure(target: &Target, status: i32, stderr: &str) -> Option<RemoteErro
         return None;
     }
     let line = |needle: &str| stderr.lines().find(|l| l.contains(needle)).map(|l| l.trim().to_owned());
-    const REFUSALS: [&str; 8] = [
+    const SUDO_REFUSAL_MESSAGES: [&str; 8] = [
         "is not in the sudoers file",
         "is not allowed to execute",
         "is not allowed to run sudo",
@@ -134,23 +134,23 @@ fn sudo_failure(target: &Target, status: i32, stderr: &str) -> Option<RemoteErro
         "must be owned by uid 0 and have the setuid bit set",
         "I'm afraid I can't do that",
     ];
-    if let Some(detail) = REFUSALS.iter().find_map(|needle| line(needle)) {
+    if let Some(detail) = SUDO_REFUSAL_MESSAGES.iter().find_map(|needle| line(needle)) {
         return Some(RemoteError::SudoRefused { host, user, detail });
     }
     // The command can print similar words, so these count only after sudo's own prefix. sudo-rs has used both prefixes.
     let sudo_messages =
         stderr.lines().filter_map(|line| line.split_once("sudo: ").or_else(|| line.split_once("sudo-rs: ")));
     let sudo_messages = sudo_messages.map(|(_, message)| message).collect::<Vec<_>>().join("\n").to_lowercase();
-    const WRONG_PASSWORD: [&str; 3] =
+    const WRONG_PASSWORD_MESSAGES: [&str; 3] =
         ["incorrect password attempt", "incorrect authentication attempt", "authentication failed, try again"];
-    const MISSING_PASSWORD: [&str; 4] = [
+    const MISSING_PASSWORD_MESSAGES: [&str; 4] = [
         "a password is required",
         "no password was provided",
         "interactive authentication is required",
         "authentication required but not attempted",
     ];
-    let missing = MISSING_PASSWORD.iter().any(|text| sudo_messages.contains(text));
-    if WRONG_PASSWORD.iter().any(|text| sudo_messages.contains(text))
+    let missing = MISSING_PASSWORD_MESSAGES.iter().any(|text| sudo_messages.contains(text));
+    if WRONG_PASSWORD_MESSAGES.iter().any(|text| sudo_messages.contains(text))
         || (missing && stderr.contains("Sorry, try again"))
     {
         return Some(RemoteError::SudoPasswordWrong { host, user });
@@ -197,28 +197,28 @@ mod tests {
     use crate::target::sample_target as target;
     use proptest::prelude::*;
 
-    fn connect(log: &str) -> RemoteError {
+    fn classify_ssh_log(log: &str) -> RemoteError {
         connect_failure(&target(), log, Duration::from_secs(10))
     }
 
     #[test]
     fn classifies_ssh_messages() {
         let changed = "@@@\n@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\nHost key verification failed.\n";
-        assert!(matches!(connect(changed), RemoteError::HostKeyChanged { .. }));
+        assert!(matches!(classify_ssh_log(changed), RemoteError::HostKeyChanged { .. }));
         let other = "Unable to negotiate with 10.0.0.1 port 22: no matching host key type found. Their offer: ssh-rsa";
-        assert!(matches!(connect(other), RemoteError::HostKeyChanged { .. }));
+        assert!(matches!(classify_ssh_log(other), RemoteError::HostKeyChanged { .. }));
         let denied = "ops@10.0.0.1: Permission denied (publickey,password).";
-        assert!(matches!(connect(denied), RemoteError::AuthRefused { .. }));
+        assert!(matches!(classify_ssh_log(denied), RemoteError::AuthRefused { .. }));
         let refused = "ssh: connect to host 10.0.0.1 port 22: Connection refused";
-        assert!(matches!(connect(refused), RemoteError::ConnectionRefused { .. }));
+        assert!(matches!(classify_ssh_log(refused), RemoteError::ConnectionRefused { .. }));
         let route = "ssh: connect to host 10.0.0.1 port 22: No route to host";
-        assert!(matches!(connect(route), RemoteError::NoRoute { .. }));
+        assert!(matches!(classify_ssh_log(route), RemoteError::NoRoute { .. }));
         let timed_out = "Connection timed out during banner exchange\nConnection to 10.0.0.1 port 22 timed out";
-        assert!(matches!(connect(timed_out), RemoteError::ConnectTimeout { .. }));
+        assert!(matches!(classify_ssh_log(timed_out), RemoteError::ConnectTimeout { .. }));
         let name = "ssh: Could not resolve hostname nosuch: Name or service not known";
-        assert!(matches!(connect(name), RemoteError::UnknownName { .. }));
+        assert!(matches!(classify_ssh_log(name), RemoteError::UnknownName { .. }));
         let web = "kex_exchange_identification: Connection closed by remote host";
-        assert!(matches!(connect(web), RemoteError::NotSsh { detail, .. } if detail == web));
+        assert!(matches!(classify_ssh_log(web), RemoteError::NotSsh { detail, .. } if detail == web));
     }
 
     #[test]
@@ -230,12 +230,12 @@ mod tests {
             ("Certificate invalid: name is not a listed principal", "is not valid for 10.0.0.1;"),
             ("Certificate invalid: not a host certificate", "rejected (Certificate invalid: not a host certificate)"),
         ] {
-            let error = connect(&format!("{message}\r\n{after}"));
+            let error = classify_ssh_log(&format!("{message}\r\n{after}"));
             assert!(matches!(&error, RemoteError::Certificate { .. }) && !error.is_host_key_changed(), "{error}");
             assert!(error.to_string().starts_with("db1: the host certificate"), "{error}");
             assert!(error.to_string().contains(expected), "{error}");
         }
-        assert!(connect(after).is_host_key_changed(), "no certificate of a known authority");
+        assert!(classify_ssh_log(after).is_host_key_changed(), "no certificate of a known authority");
     }
 
     #[test]
@@ -267,7 +267,7 @@ mod tests {
 
     #[test]
     fn distinguishes_a_wrong_password_from_disabled_password_login() {
-        let classify = |log: &str| password_failure(log, connect(log));
+        let classify = |log: &str| password_failure(log, classify_ssh_log(log));
         let wrong = classify("ops@10.0.0.1: Permission denied (publickey,password).\n");
         assert!(matches!(wrong, RemoteError::PasswordRefused { .. }), "{wrong}");
         let disabled = classify("ops@10.0.0.1: Permission denied (publickey).\n");
@@ -353,7 +353,7 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_text_does_not_panic(text in ".{0,400}", status in any::<i32>()) {
-            let _ = connect(&text);
+            let _ = classify_ssh_log(&text);
             let _ = sudo_failure(&target(), status, &text);
             let _ = command_failure("h", "c", "/p", status, &text.repeat(20));
         }

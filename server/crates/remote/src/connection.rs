@@ -189,7 +189,7 @@ fn login_timeout(target: &Target) -> RemoteError {
 }
 
 /// Determines why ssh did not reach `target`, from its log and the new lines in the jump host's log. Only the jump
-/// host's connection learns why the target did not respond.
+/// host's log contains the reason why the target did not respond.
 pub(crate) fn connect_error(
     target: &Target,
     log: &str,

@@ -21,7 +21,7 @@ pub enum RemoteError {
     #[error("{host}: {address} refused the connection; check the port and that sshd is running")]
     ConnectionRefused { host: String, address: String },
     #[error("{host}: the connection to {address} timed out after {} s; the host is down or hung, or a firewall drops \
-     the packets", seconds(.after))]
+     the packets", format_seconds(.after))]
     ConnectTimeout { host: String, address: String, after: Duration },
     /// The service is not SSH, or sshd closed the connection before it sent a host key.
     #[error("{host}: no SSH response from {address} ({detail})")]
@@ -82,14 +82,14 @@ pub enum RemoteError {
         output: String,
     },
     /// The call timed out. The remote process is killed by its own timeout.
-    #[error("{host}: “{action}” timed out after {} s", seconds(.after))]
+    #[error("{host}: “{action}” timed out after {} s", format_seconds(.after))]
     Deadline { host: String, action: String, after: Duration },
     /// The connection was lost, and it is unknown whether the command ran.
     #[error("{host}: connection lost during “{action}” ({detail})")]
     ConnectionLost { host: String, action: String, detail: String },
     #[error("{host}: no space left on the disk for {path}; free some space and try again")]
     DiskFull { host: String, path: String },
-    #[error("{host}: {argv0} exited with status {status}{}{}", colon(.stderr), .stderr)]
+    #[error("{host}: {argv0} exited with status {status}{}{}", colon_unless_empty(.stderr), .stderr)]
     CommandFailed {
         host: String,
         argv0: String,
@@ -188,12 +188,12 @@ pub fn strip_host_prefix(host: &str, text: String) -> String {
     text.strip_prefix(&format!("{host}: ")).map(str::to_owned).unwrap_or(text)
 }
 
-fn seconds(duration: &Duration) -> String {
+fn format_seconds(duration: &Duration) -> String {
     let text = format!("{:.1}", duration.as_secs_f64());
     text.strip_suffix(".0").map(str::to_owned).unwrap_or(text)
 }
 
-fn colon(text: &str) -> &'static str {
+fn colon_unless_empty(text: &str) -> &'static str {
     if text.is_empty() { "" } else { ": " }
 }
 

@@ -14,7 +14,7 @@ use quorate_domain::operations::install::Footprint;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const PROBE: &str = include_str!("facts/probe.sh");
+const PROBE_SCRIPT: &str = include_str!("facts/probe.sh");
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Gathers the facts of `host`. `ports` are the ports that etcd would use, and `now` is the console's current time. If
@@ -45,7 +45,7 @@ pub async fn gather_for(
     let Footprint { data_dir, bin_dir, unit, user, .. } = footprint.clone();
     let mut args = vec!["/bin/sh".to_owned(), "-s".into(), "--".into(), data_dir, bin_dir, unit, user];
     args.extend(ports.iter().map(u16::to_string));
-    let probe = Command::new(args).stdin(PROBE).deadline(DEADLINE).output_limit(2 << 20);
+    let probe = Command::new(args).stdin(PROBE_SCRIPT).deadline(DEADLINE).output_limit(2 << 20);
     let output = match host.run_ok(probe.clone().root()).await {
         Err(error) if error.is_sudo_failure() => host.run_ok(probe).await?,
         other => other?,

@@ -6,7 +6,7 @@ use quorate_domain::operations::plan::{Check, Verdict};
 
 /// Detects the active firewall. `$1` is an address or name of the host. Prints `ufw`, or `firewalld` and the zone that
 /// filters traffic to that address.
-const PROBE: &str = r#"if firewall-cmd --state >/dev/null 2>&1; then
+const PROBE_SCRIPT: &str = r#"if firewall-cmd --state >/dev/null 2>&1; then
   address=$(getent ahosts "$1" | { read -r address rest; echo "${address:-$1}"; })
   device=$(ip -o addr show to "$address" 2>/dev/null | { read -r index device rest; echo "$device"; })
   zone=$(firewall-cmd --get-zone-of-interface="$device" 2>/dev/null) || zone=$(firewall-cmd --get-default-zone)
@@ -20,8 +20,8 @@ fi
 /// `host` is the destination of the failed connection and `address` is the address that was tried.
 pub async fn advise(check: Check, host: Option<&Host>, address: &str, port: u16) -> Check {
     let Some(host) = host.filter(|_| check.verdict != Verdict::Pass) else { return check };
-    let Ok(output) = host.run_ok(Command::script(PROBE, &[address]).root()).await else { return check };
-    match open_command(output.text().trim(), port) {
+    let Ok(output) = host.run_ok(Command::script(PROBE_SCRIPT, &[address]).root()).await else { return check };
+    match open_port_command(output.text().trim(), port) {
         Some((firewall, command)) => {
             let advice = format!("{firewall} is active on {}. To open the port, run as root: {command}", host.name());
             Check { advice, ..check }
@@ -30,8 +30,8 @@ pub async fn advise(check: Check, host: Option<&Host>, address: &str, port: u16)
     }
 }
 
-/// The firewall's name and its command, from the output of [`PROBE`].
-fn open_command(probed: &str, port: u16) -> Option<(&'static str, String)> {
+/// The firewall's name and its command, from the output of [`PROBE_SCRIPT`].
+fn open_port_command(probed: &str, port: u16) -> Option<(&'static str, String)> {
     if probed == "ufw" {
         return Some(("ufw", format!("ufw allow {port}/tcp")));
     }
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn suggests_a_command_only_for_ufw_and_firewalld() {
-        let command = |probed| open_command(probed, 2380).map(|(_, command)| command);
+        let command = |probed| open_port_command(probed, 2380).map(|(_, command)| command);
         assert_eq!(command("ufw").as_deref(), Some("ufw allow 2380/tcp"));
         assert_eq!(
             command("firewalld work").as_deref(),

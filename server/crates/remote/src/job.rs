@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 #[derive(Clone, Debug)]
 pub struct JobSpec {
-    /// `quorate-<operation>-<step>`: letters, digits, `-`.
+    /// The unit name, `quorate-<operation>-<step>`. Only letters, digits and `-` are allowed.
     pub unit: String,
     pub argv: Vec<String>,
     /// After this time, the job is killed with status 124.
@@ -170,7 +170,7 @@ impl Host {
     /// Starts a job unless it was started before. After `Deadline` or `ConnectionLost`, use [`Self::job_state`] to
     /// learn whether it started.
     pub async fn start_job(&self, job: &JobSpec) -> Result<StartedJob, RemoteError> {
-        check_unit(&job.unit)?;
+        validate_unit_name(&job.unit)?;
         let limit = timeout_arg(job.deadline);
         let mut exports = String::new();
         if job.use_proxy {
@@ -188,7 +188,7 @@ impl Host {
     }
 
     pub async fn job_state(&self, unit: &str) -> Result<JobState, RemoteError> {
-        check_unit(unit)?;
+        validate_unit_name(unit)?;
         let output = self.run_ok(Command::script(STATE_SCRIPT, &[unit]).root()).await?;
         let (state, rest) = match output.stdout.iter().position(|&b| b == b'\n') {
             Some(newline) => (&output.stdout[..newline], &output.stdout[newline + 1..]),
@@ -209,7 +209,7 @@ impl Host {
         deadline: Duration,
         on_output: OutputSink<'_>,
     ) -> Result<JobState, RemoteError> {
-        check_unit(unit)?;
+        validate_unit_name(unit)?;
         let until = Instant::now() + deadline;
         let mut bytes_read = 0u64;
         let (mut failure, mut unreachable_at) = (None, None);
@@ -248,7 +248,7 @@ impl Host {
 
     /// Removes the files of a job. Fails with `JobStillRunning` if it is running.
     pub async fn clear_job(&self, unit: &str) -> Result<(), RemoteError> {
-        check_unit(unit)?;
+        validate_unit_name(unit)?;
         let output = self.run(Command::script(CLEAR_SCRIPT, &[unit]).root()).await?;
         if output.status == STILL_RUNNING_STATUS {
             return Err(RemoteError::JobStillRunning { host: self.name().to_owned(), unit: unit.to_owned() });
@@ -270,7 +270,7 @@ fn unreachable_since(before: Option<Instant>, sent_at: Instant, now: Instant) ->
     before.filter(|_| now.duration_since(sent_at) < MAX_UNREACHABLE_TIME).unwrap_or(now)
 }
 
-fn check_unit(unit: &str) -> Result<(), RemoteError> {
+fn validate_unit_name(unit: &str) -> Result<(), RemoteError> {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if (1..=120).contains(&unit.len()) && unit.chars().all(plain) && !unit.starts_with('-') {
         return Ok(());
@@ -327,9 +327,9 @@ mod tests {
 
     #[test]
     fn unit_names_cannot_leave_their_directory() {
-        assert!(check_unit("quorate-op-abc-3").is_ok());
+        assert!(validate_unit_name("quorate-op-abc-3").is_ok());
         for bad in ["", "../x", "a/b", "A", "a b", "-x", "a.service", "a\n"] {
-            assert!(check_unit(bad).is_err(), "{bad:?}");
+            assert!(validate_unit_name(bad).is_err(), "{bad:?}");
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(20);
 /// The maximum output of one journal read. The next read gets the rest.
 const MAX_BYTES: usize = 1 << 20;
-const FIELDS: &str = "MESSAGE,PRIORITY,__CURSOR,__REALTIME_TIMESTAMP";
+const JOURNAL_FIELDS: &str = "MESSAGE,PRIORITY,__CURSOR,__REALTIME_TIMESTAMP";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JournalStart {
@@ -46,7 +46,7 @@ impl Host {
         let command =
             Command::new(["/bin/sh", "-c", TRUNCATE_SCRIPT, "journal", &max_bytes, "journalctl", "--unit", unit]);
         // Without `--all`, fields over 4 KiB are omitted, and panic messages are longer than that.
-        let command = command.args(["--output", "json", "--all", "--no-pager", "--quiet", "--output-fields", FIELDS]);
+        let command = command.args(["--output", "json", "--all", "--no-pager", "--quiet", "--output-fields", JOURNAL_FIELDS]);
         let command = match from {
             JournalStart::Last(lines) => command.args(["--reverse", "--lines"]).arg(lines.to_string()),
             JournalStart::After(cursor) => command.arg(format!("--after-cursor={cursor}")),
@@ -85,10 +85,10 @@ enum Message {
 /// Parses complete lines. A truncated last line is left for the next read.
 fn parse(output: &[u8]) -> Vec<JournalEntry> {
     let lines = output.split_inclusive(|&b| b == b'\n').filter(|line| line.ends_with(b"\n"));
-    lines.filter_map(|line| serde_json::from_slice::<RawEntry>(line).ok()).filter_map(entry).collect()
+    lines.filter_map(|line| serde_json::from_slice::<RawEntry>(line).ok()).filter_map(parse_entry).collect()
 }
 
-fn entry(raw: RawEntry) -> Option<JournalEntry> {
+fn parse_entry(raw: RawEntry) -> Option<JournalEntry> {
     let message = match raw.message {
         Message::Text(text) => text,
         Message::Bytes(bytes) => String::from_utf8_lossy(&bytes).into_owned(),

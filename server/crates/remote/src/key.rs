@@ -72,7 +72,7 @@ impl ConsoleKey {
         Ok(SecretString::from(pem.as_str()))
     }
 
-    /// `ssh-ed25519 AAAA… comment`.
+    /// The public key as an `authorized_keys` line: `ssh-ed25519 AAAA… comment`.
     pub fn public_line(&self) -> String {
         self.0.public_key().to_openssh().unwrap_or_default()
     }

@@ -12,7 +12,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Prints `have=name|version|state` for installed packages and `offer=name|version|` for available ones. If both
 /// managers exist, apt is used if its database is not empty.
-const PROBE: &str = r#"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+const PROBE_SCRIPT: &str = r#"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 LC_ALL=C
 export PATH LC_ALL
 if [ -s /var/lib/dpkg/status ] && command -v apt-get >/dev/null 2>&1; then
@@ -35,7 +35,7 @@ echo end=1
 
 /// Returns the etcd packages of `host`, or `None` if it has neither apt nor dnf.
 pub async fn inspect(host: &Host) -> Result<Option<Packages>, RemoteError> {
-    let output = host.run_ok(Command::script(PROBE, &[]).root().deadline(DEADLINE)).await?;
+    let output = host.run_ok(Command::script(PROBE_SCRIPT, &[]).root().deadline(DEADLINE)).await?;
     parse(&output.text()).map_err(|detail| host.unexpected_output("the package manager", detail))
 }
 

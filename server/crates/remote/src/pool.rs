@@ -33,7 +33,7 @@ pub struct HostPool(Arc<PoolState>);
 
 struct PoolState {
     runtime: SshRuntime,
-    hosts: Mutex<Hosts>,
+    hosts: Mutex<HostsById>,
     own_key: Mutex<ConsoleKey>,
     _agents: [Agent; 2],
 }
@@ -60,10 +60,10 @@ impl HostPool {
             own_keys: Keyring::default(),
         };
         for directory in [runtime_dir, &runtime.control, &runtime.tunnels] {
-            make_private(directory)?;
+            create_private_dir(directory)?;
         }
-        close_leftovers(&runtime.control).await;
-        for old in entries(&runtime.tunnels) {
+        close_stale_connections(&runtime.control).await;
+        for old in dir_entries(&runtime.tunnels) {
             let _ = fs::remove_file(old);
         }
         runtime.own_keys.set(ConsoleKey::with_ecdsa(std::slice::from_ref(key)));
@@ -146,9 +146,9 @@ impl HostPool {
         let mut replaced = Vec::new();
         let host = {
             let mut hosts = self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner);
-            get_or_replace(&mut hosts, &self.0.runtime, target, &mut replaced)
+            get_or_replace_host(&mut hosts, &self.0.runtime, target, &mut replaced)
         };
-        close_all(replaced).await;
+        close_hosts(replaced).await;
         host
     }
 
@@ -156,20 +156,20 @@ impl HostPool {
     /// ignored.
     pub async fn remove(&self, id: &HostId) {
         let removed = remove_with_dependents(&mut self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner), id);
-        close_all(removed).await;
+        close_hosts(removed).await;
     }
 
     pub async fn close(&self) {
         let hosts = std::mem::take(&mut *self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner));
-        close_all(hosts.into_values().collect()).await;
+        close_hosts(hosts.into_values().collect()).await;
     }
 }
 
-type Hosts = HashMap<HostId, Arc<Host>>;
+type HostsById = HashMap<HostId, Arc<Host>>;
 
 /// Returns the pooled host if `target` and its jump hosts are unchanged, and otherwise replaces it.
-fn get_or_replace(
-    hosts: &mut Hosts,
+fn get_or_replace_host(
+    hosts: &mut HostsById,
     runtime: &SshRuntime,
     target: &Target,
     replaced: &mut Vec<Arc<Host>>,
@@ -178,24 +178,24 @@ fn get_or_replace(
         return host.clone();
     }
     replaced.append(&mut remove_with_dependents(hosts, &target.id));
-    let via = target.via.as_ref().map(|via| get_or_replace(hosts, runtime, via, replaced));
+    let via = target.via.as_ref().map(|via| get_or_replace_host(hosts, runtime, via, replaced));
     let host = Arc::new(Host::new(runtime.clone(), target.clone(), via));
     hosts.insert(target.id.clone(), host.clone());
     host
 }
 
 /// Removes host `id` and all hosts that use it as a jump host, because they hold its connection.
-fn remove_with_dependents(hosts: &mut Hosts, id: &HostId) -> Vec<Arc<Host>> {
+fn remove_with_dependents(hosts: &mut HostsById, id: &HostId) -> Vec<Arc<Host>> {
     hosts.extract_if(|_, host| host.depends_on(id)).map(|(_, host)| host).collect()
 }
 
-async fn close_all(hosts: Vec<Arc<Host>>) {
+async fn close_hosts(hosts: Vec<Arc<Host>>) {
     futures::future::join_all(hosts.iter().map(|host| host.close())).await;
 }
 
 /// Creates `directory` with mode 0700. An existing directory must be owned by this user and must not be a symlink,
 /// because anyone could have created it under `/tmp`.
-fn make_private(directory: &Path) -> Result<(), RemoteError> {
+fn create_private_dir(directory: &Path) -> Result<(), RemoteError> {
     let make = || {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let (metadata, process) = (fs::symlink_metadata(directory)?, fs::metadata("/proc/self")?);
@@ -207,13 +207,13 @@ fn make_private(directory: &Path) -> Result<(), RemoteError> {
     make().map_err(RemoteError::local(format!("cannot create {}", directory.display())))
 }
 
-fn entries(directory: &Path) -> Vec<PathBuf> {
+fn dir_entries(directory: &Path) -> Vec<PathBuf> {
     fs::read_dir(directory).map(|listing| listing.flatten().map(|entry| entry.path()).collect()).unwrap_or_default()
 }
 
 /// Stops the ssh processes that an earlier console left behind, and removes their directories.
-async fn close_leftovers(control: &Path) {
-    for directory in entries(control) {
+async fn close_stale_connections(control: &Path) {
+    for directory in dir_entries(control) {
         let master = directory.join("master");
         if master.exists() {
             let session = Session::resume_mux(master.into_boxed_path(), None);

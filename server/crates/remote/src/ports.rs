@@ -9,7 +9,7 @@ use quorate_domain::names::check_address;
 use std::time::Duration;
 
 /// Connects to all `host port` argument pairs in parallel, and prints `index status output` for each pair.
-const PROBE: &str = r#"n=0
+const PROBE_SCRIPT: &str = r#"n=0
 try() {
   if command -v bash >/dev/null 2>&1; then
     text=$(timeout 2 bash -c 'exec 3<>"/dev/tcp/$0/$1"' "$2" "$3" 2>&1)
@@ -34,7 +34,7 @@ pub async fn probe(host: &Host, targets: &[(String, u16)]) -> Result<Vec<PortRea
     if targets.is_empty() {
         return Ok(Vec::new());
     }
-    let mut command = Command::script(PROBE, &[]).deadline(Duration::from_secs(15));
+    let mut command = Command::script(PROBE_SCRIPT, &[]).deadline(Duration::from_secs(15));
     for (address, port) in targets {
         check_address(address).map_err(|message| RemoteError::Invalid { message })?;
         command = command.arg(address.as_str()).arg(port.to_string());

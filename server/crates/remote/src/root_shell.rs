@@ -47,7 +47,7 @@ done
 /// resolver.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// A shell that has been idle for this long is pinged before it gets a command.
-const PING_AFTER: Duration = Duration::from_secs(1);
+const PING_AFTER_IDLE: Duration = Duration::from_secs(1);
 /// The timeout for pinging an idle shell. If it expires, the command runs in its own session.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a shell may be idle before it is closed. It would otherwise keep the connection open forever.
@@ -57,8 +57,8 @@ const START_BACKOFF: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(crate) struct RootShells {
     slot: Arc<ShellSlot>,
-    /// `None` until a command has become root in its own session, so that a sudo failure is diagnosed there and happens
-    /// only once.
+    /// The earliest time at which a root shell may start. `None` until sudo has succeeded for a command in a separate
+    /// session, so that a sudo failure is diagnosed in that session and happens only once.
     earliest_start: Mutex<Option<Instant>>,
 }
 
@@ -86,7 +86,7 @@ pub(crate) enum RootShellError {
 }
 
 impl RootShells {
-    /// Allows starting a shell, after a command has become root in its own session.
+    /// Allows starting a root shell, after sudo has succeeded for a command in a separate session.
     pub fn allow(&self) {
         self.earliest_start.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(Instant::now);
     }
@@ -173,7 +173,7 @@ impl RootShell {
         if !self.connection.0.is_usable() {
             return false;
         }
-        if self.last_used.elapsed() < PING_AFTER {
+        if self.last_used.elapsed() < PING_AFTER_IDLE {
             return true;
         }
         let ping = Command::new(["true"]).deadline(PING_TIMEOUT);

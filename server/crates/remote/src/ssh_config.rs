@@ -142,12 +142,12 @@ fn render_with_options(
     options: &[(&str, &str)],
 ) -> Result<String, RemoteError> {
     let (port, connect, proxy) = (target.port.to_string(), CONNECT_SECONDS.to_string(), proxy_command(jump_proxy)?);
-    let alias = alias(target);
+    let host_key_alias = host_key_alias(target);
     let common = [
         ("HostName", checked_value(&target.address)?),
         ("Port", port.as_str()),
         ("User", checked_value(&target.user)?),
-        ("HostKeyAlias", alias.as_str()),
+        ("HostKeyAlias", host_key_alias.as_str()),
         ("UserKnownHostsFile", checked_path(known_hosts)?),
         ("GlobalKnownHostsFile", "/dev/null"),
         ("UpdateHostKeys", "no"),
@@ -169,7 +169,7 @@ fn render_with_options(
 
 /// Returns the `HostKeyAlias`. It is the host's ID, so that changing the address does not affect trust. A host with a
 /// certificate uses its address, which must match a principal.
-fn alias(target: &Target) -> String {
+fn host_key_alias(target: &Target) -> String {
     if target.uses_certificate() { target.address.to_ascii_lowercase() } else { target.id.to_string() }
 }
 
@@ -184,9 +184,9 @@ fn split_pin(pin: &str) -> Option<[&str; 3]> {
 }
 
 pub(crate) fn known_hosts(target: &Target) -> String {
-    let (mut text, alias) = (String::new(), alias(target));
+    let (mut text, host_key_alias) = (String::new(), host_key_alias(target));
     for [marker, algorithm, base64] in target.pinned.iter().filter_map(|pin| split_pin(pin)) {
-        let _ = writeln!(text, "{}", format!("{marker} {alias} {algorithm} {base64}").trim_start());
+        let _ = writeln!(text, "{}", format!("{marker} {host_key_alias} {algorithm} {base64}").trim_start());
     }
     text
 }

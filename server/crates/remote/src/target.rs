@@ -38,19 +38,19 @@ impl Login {
     }
 }
 
-const AUTHORITY: &str = "@cert-authority";
+const CA_MARKER: &str = "@cert-authority";
 /// The `known_hosts` marker for a key that is never accepted.
-const REVOKED: &str = "@revoked";
+const REVOKED_MARKER: &str = "@revoked";
 
 /// Formats a pin for the CA that signed the host's key. The certificate must be valid for the host's registered
 /// address.
 pub fn authority(public_key: &str) -> String {
-    format!("{AUTHORITY} {public_key}")
+    format!("{CA_MARKER} {public_key}")
 }
 
 /// Formats a pin for a key that is rejected even if a CA signed it.
 pub fn revoked(public_key: &str) -> String {
-    format!("{REVOKED} {public_key}")
+    format!("{REVOKED_MARKER} {public_key}")
 }
 
 #[derive(Clone)]
@@ -93,7 +93,7 @@ impl Target {
     }
 
     pub(crate) fn uses_certificate(&self) -> bool {
-        self.pinned.iter().any(|pin| pin.starts_with(AUTHORITY))
+        self.pinned.iter().any(|pin| pin.starts_with(CA_MARKER))
     }
 
     /// Returns `address:port`, followed by the jump host if there is one.

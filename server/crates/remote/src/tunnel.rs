@@ -158,14 +158,14 @@ impl Host {
 
     /// Returns the error of the last connection through a tunnel, or `None` if it succeeded or there is no such tunnel.
     pub fn tunnel_problem(&self, remote_host: &str, remote_port: u16) -> Option<String> {
-        self.problem_to(&TunnelTarget::Port(remote_host.to_owned(), remote_port))
+        self.last_tunnel_error(&TunnelTarget::Port(remote_host.to_owned(), remote_port))
     }
 
     pub fn tunnel_to_socket_problem(&self, remote_path: &str) -> Option<String> {
-        self.problem_to(&TunnelTarget::Socket(remote_path.to_owned()))
+        self.last_tunnel_error(&TunnelTarget::Socket(remote_path.to_owned()))
     }
 
-    fn problem_to(&self, target: &TunnelTarget) -> Option<String> {
+    fn last_tunnel_error(&self, target: &TunnelTarget) -> Option<String> {
         let open = self.tunnels.lock();
         let tunnel = open.get(target)?;
         tunnel.state.problem.lock().unwrap_or_else(PoisonError::into_inner).clone()

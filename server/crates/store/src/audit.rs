@@ -48,7 +48,7 @@ fn event_from_row(row: &SqliteRow) -> Result<AuditEvent> {
     })
 }
 
-fn batch_after(after: i64) -> Query {
+fn select_batch_after(after: i64) -> Query {
     sqlx::query(
         "SELECT seq, at, actor, source, action, object, outcome, detail, form, hash FROM audit
          WHERE seq > ? ORDER BY seq LIMIT ?",
@@ -89,7 +89,7 @@ impl Store {
         let highest_seq = highest_seq(&mut self.reader()).await?;
         let mut verifier = ChainVerifier::new(anchor);
         loop {
-            let rows = self.reader().all(batch_after(verifier.last_seq()), READING).await?;
+            let rows = self.reader().all(select_batch_after(verifier.last_seq()), READING).await?;
             for row in &rows {
                 if let Some(verdict) = verifier.verify_next(&event_from_row(row)?, row.cell("form")?) {
                     return Ok(verdict);
@@ -145,7 +145,7 @@ impl Tx {
     async fn backfill_hashes(&mut self) -> Result<String> {
         let (mut previous_hash, mut last) = (String::new(), 0);
         loop {
-            let rows = self.all(batch_after(last), READING).await?;
+            let rows = self.all(select_batch_after(last), READING).await?;
             for row in &rows {
                 let row = event_from_row(row)?;
                 last = row.seq;

@@ -54,11 +54,11 @@ async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<Cluster
     db.optional(query, READING).await?.as_ref().map(cluster_from_row).transpose()
 }
 
-fn by_id(id: &ClusterId) -> Query {
+fn select_by_id(id: &ClusterId) -> Query {
     select!("WHERE id = ?").bind(id.as_str())
 }
 
-fn by_name(name: &str) -> Query {
+fn select_by_name(name: &str) -> Query {
     select!("WHERE name = ?").bind(name)
 }
 
@@ -69,12 +69,12 @@ impl Store {
     }
 
     pub async fn cluster(&self, id: &ClusterId) -> Result<Option<ClusterRecord>> {
-        fetch_optional(&mut self.reader(), by_id(id)).await
+        fetch_optional(&mut self.reader(), select_by_id(id)).await
     }
 
     /// Finds a cluster by name, ignoring case.
     pub async fn cluster_by_name(&self, name: &str) -> Result<Option<ClusterRecord>> {
-        fetch_optional(&mut self.reader(), by_name(name)).await
+        fetch_optional(&mut self.reader(), select_by_name(name)).await
     }
 }
 
@@ -84,19 +84,19 @@ impl Tx {
     }
 
     pub async fn cluster(&mut self, id: &ClusterId) -> Result<Option<ClusterRecord>> {
-        fetch_optional(self, by_id(id)).await
+        fetch_optional(self, select_by_id(id)).await
     }
 
     /// Finds a cluster by name, ignoring case.
     pub async fn cluster_by_name(&mut self, name: &str) -> Result<Option<ClusterRecord>> {
-        fetch_optional(self, by_name(name)).await
+        fetch_optional(self, select_by_name(name)).await
     }
 
     /// Registers a cluster. Returns `false` and changes nothing if the ID already exists.
     ///
     /// Fails with `Conflict` on `name`, `host` or `members`, or with `NotFound` if a host is not registered.
     pub async fn insert_cluster(&mut self, new: &ClusterRecord) -> Result<bool> {
-        if self.optional(by_id(&new.id), READING).await?.is_some() {
+        if self.optional(select_by_id(&new.id), READING).await?.is_some() {
             return Ok(false);
         }
         self.savepoint().await?;
@@ -149,7 +149,7 @@ impl Tx {
 
     /// Replaces the expected members. Fails with `Conflict` on `host` or `members`.
     pub async fn set_cluster_members(&mut self, id: &ClusterId, members: &[ClusterMemberRecord]) -> Result<()> {
-        if self.optional(by_id(id), READING).await?.is_none() {
+        if self.optional(select_by_id(id), READING).await?.is_none() {
             return Err(StoreError::not_found("cluster", id));
         }
         self.savepoint().await?;

@@ -168,15 +168,16 @@ impl Tx {
         }
         if new.cluster_name.is_empty()
             && new.hosts.is_empty()
-            && let Some(holder) = self.claim_of_console(&new.kind).await?
+            && let Some(holder) = self.console_wide_claim_holder(&new.kind).await?
         {
             return Err(StoreError::Claimed { holder, object: "this kind of operation".into() });
         }
         Ok(())
     }
 
-    /// The unfinished operation of this kind that claims neither a cluster nor a host. Only one may exist.
-    async fn claim_of_console(&mut self, kind: &str) -> Result<Option<OperationId>> {
+    /// Returns the unfinished operation of this kind that claims neither a cluster nor a host. At most one such
+    /// operation exists per kind.
+    async fn console_wide_claim_holder(&mut self, kind: &str) -> Result<Option<OperationId>> {
         let query = sqlx::query(
             "SELECT id FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over') AND cluster_name = '' AND kind = ?
                  AND id NOT IN (SELECT operation FROM operation_hosts) LIMIT 1",
@@ -225,7 +226,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Records whether the result stayed healthy for the 30 s after `done`.
+    /// Records whether the cluster stayed healthy during the 30 s soak period after the operation reached `done`.
     pub async fn set_soaked(&mut self, id: &OperationId, stayed_healthy: bool) -> Result<()> {
         let query = sqlx::query("UPDATE operations SET soaked = ? WHERE id = ?").bind(stayed_healthy);
         self.update_operation(id, query).await

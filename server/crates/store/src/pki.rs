@@ -46,7 +46,7 @@ fn encryption_context(row: &str) -> EncryptionContext<'_> {
     EncryptionContext { table: "cluster_certificates", row, purpose: PURPOSE }
 }
 
-fn select(cluster: &ClusterId, name: &CertificateName) -> (Query, String) {
+fn select_certificate(cluster: &ClusterId, name: &CertificateName) -> (Query, String) {
     let query =
         sqlx::query("SELECT certificate, key_id, sealed FROM cluster_certificates WHERE cluster = ? AND name = ?");
     (query.bind(cluster.as_str()).bind(name.text()), row_id(cluster.as_str(), &name.text()))
@@ -67,7 +67,7 @@ impl Store {
         cluster: &ClusterId,
         name: &CertificateName,
     ) -> Result<Option<(String, SecretString)>> {
-        let (query, row_id) = select(cluster, name);
+        let (query, row_id) = select_certificate(cluster, name);
         let Some(row) = self.reader().optional(query, READING).await? else { return Ok(None) };
         Ok(Some((row.cell("certificate")?, self.decrypt(encryption_context(&row_id), &encrypted_from_row(&row)?)?)))
     }
@@ -86,7 +86,7 @@ impl Tx {
         cluster: &ClusterId,
         name: &CertificateName,
     ) -> Result<Option<(String, SecretString)>> {
-        let (query, row_id) = select(cluster, name);
+        let (query, row_id) = select_certificate(cluster, name);
         let Some(row) = self.optional(query, READING).await? else { return Ok(None) };
         Ok(Some((row.cell("certificate")?, self.decrypt(encryption_context(&row_id), &encrypted_from_row(&row)?)?)))
     }

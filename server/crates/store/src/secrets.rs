@@ -19,7 +19,7 @@ fn encryption_context<'a>(id: &'a SecretId, purpose: &'a str) -> EncryptionConte
     EncryptionContext { table: "secrets", row: id.as_str(), purpose }
 }
 
-fn select(id: &SecretId) -> Query {
+fn select_secret(id: &SecretId) -> Query {
     sqlx::query("SELECT key_id, sealed FROM secrets WHERE id = ?").bind(id.as_str())
 }
 
@@ -30,7 +30,7 @@ pub(crate) fn encrypted_from_row(row: &SqliteRow) -> Result<EncryptedValue> {
 impl Store {
     /// Decrypts a secret. Fails with `Decrypt` if it was modified, or encrypted for another purpose or row.
     pub async fn secret(&self, id: &SecretId, purpose: &str) -> Result<Option<SecretString>> {
-        match self.reader().optional(select(id), "reading a secret").await? {
+        match self.reader().optional(select_secret(id), "reading a secret").await? {
             Some(row) => self.decrypt(encryption_context(id, purpose), &encrypted_from_row(&row)?).map(Some),
             None => Ok(None),
         }
@@ -39,7 +39,7 @@ impl Store {
 
 impl Tx {
     pub async fn secret(&mut self, id: &SecretId, purpose: &str) -> Result<Option<SecretString>> {
-        match self.optional(select(id), "reading a secret").await? {
+        match self.optional(select_secret(id), "reading a secret").await? {
             Some(row) => self.decrypt(encryption_context(id, purpose), &encrypted_from_row(&row)?).map(Some),
             None => Ok(None),
         }

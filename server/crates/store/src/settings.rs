@@ -22,7 +22,7 @@ fn select_encrypted(name: &str) -> Query {
     sqlx::query("SELECT key_id, sealed FROM sealed_settings WHERE name = ?").bind(name)
 }
 
-async fn fetch_plain<T: DeserializeOwned>(db: &mut impl Db, name: &str) -> Result<Option<T>> {
+async fn fetch_plain_setting<T: DeserializeOwned>(db: &mut impl Db, name: &str) -> Result<Option<T>> {
     let row = db.optional(sqlx::query("SELECT value FROM settings WHERE name = ?").bind(name), READING).await?;
     row.map(|row| row.json("value")).transpose()
 }
@@ -30,7 +30,7 @@ async fn fetch_plain<T: DeserializeOwned>(db: &mut impl Db, name: &str) -> Resul
 impl Store {
     /// A setting, or `None` if it was never set. Fails with `Corrupt` if it does not deserialize as `T`.
     pub async fn setting<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
-        fetch_plain(&mut self.reader(), name).await
+        fetch_plain_setting(&mut self.reader(), name).await
     }
 
     /// A decrypted setting, or `None` if it was never set.
@@ -44,7 +44,7 @@ impl Store {
 
 impl Tx {
     pub async fn setting<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>> {
-        fetch_plain(self, name).await
+        fetch_plain_setting(self, name).await
     }
 
     /// Stores a setting unencrypted. Never use this for a secret.

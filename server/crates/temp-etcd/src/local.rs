@@ -19,9 +19,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 pub(crate) const MEMBER_NAME: &str = "throwaway";
-/// The nice increment, which keeps the console responsive.
-const NICE: &str = "10";
-/// How long etcd may take to load the restored data: several gigabytes on a slow disk.
+/// The `nice` increment for etcd processes. Their low priority keeps the console responsive.
+const NICE_INCREMENT: &str = "10";
+/// How long etcd may take to load the restored data. It allows for several gigabytes on a slow disk.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
 /// The deadline of each readiness probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,7 +61,7 @@ impl TempEtcd {
         let socket = PathBuf::from(format!("/proc/self/fd/{}/{}:1", directory.as_raw_fd(), scratch_dir.name()));
         let endpoint = MemberEndpoint::unix("http://localhost", socket).with_access(access.without_tls());
         let connected = MemberClient::connect(&endpoint);
-        let client = connected.map_err(|error| start_failed(binaries, error.to_string()))?;
+        let client = connected.map_err(|error| start_failed_error(binaries, error.to_string()))?;
         let mut child = start(&scratch_dir, binaries)?;
         let revision = wait_until_ready(&mut child, &client, &scratch_dir, binaries).await?;
         let mut lease_renewer = JoinSet::new();
@@ -92,11 +92,11 @@ impl TempEtcd {
     }
 }
 
-fn start_failed(binaries: &Binaries, output: String) -> TempEtcdError {
+fn start_failed_error(binaries: &Binaries, output: String) -> TempEtcdError {
     TempEtcdError::StartFailed { version: binaries.version(), output }
 }
 
-fn not_ready(binaries: &Binaries, output: String) -> TempEtcdError {
+fn not_ready_error(binaries: &Binaries, output: String) -> TempEtcdError {
     TempEtcdError::NotReady { version: binaries.version(), reason: output }
 }
 
@@ -104,7 +104,7 @@ fn not_ready(binaries: &Binaries, output: String) -> TempEtcdError {
 fn nice_command(path: &Path, scratch_dir: &ScratchDir) -> Command {
     let mut command = Command::new("nice");
     command
-        .args(["-n", NICE, "--"])
+        .args(["-n", NICE_INCREMENT, "--"])
         .arg(path)
         .env_clear()
         .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
@@ -137,17 +137,17 @@ async fn restore(scratch_dir: &ScratchDir, binaries: &Binaries, has_checksum: bo
         .stderr(Stdio::piped());
     let result = tokio::time::timeout(RESTORE_TIMEOUT, command.output()).await;
     let minutes = RESTORE_TIMEOUT.as_secs() / 60;
-    let timed_out = |_| not_ready(binaries, format!("the restore timed out after {minutes} minutes"));
+    let timed_out = |_| not_ready_error(binaries, format!("the restore timed out after {minutes} minutes"));
     let output = result.map_err(timed_out)?.map_err(TempEtcdError::local("cannot run", &restore_tool))?;
     if output.status.success() {
         return Ok(());
     }
     // Without an exit code, the process was killed by a signal, for example by the OOM killer.
-    let Some(_) = output.status.code() else { return Err(not_ready(binaries, output.status.to_string())) };
+    let Some(_) = output.status.code() else { return Err(not_ready_error(binaries, output.status.to_string())) };
     let stderr = String::from_utf8_lossy(&output.stderr);
     // If there is no error line, the cause is the environment, not the snapshot.
     if error_line(&stderr).is_none() {
-        return Err(not_ready(binaries, exit_message(&stderr)));
+        return Err(not_ready_error(binaries, exit_message(&stderr)));
     }
     Err(TempEtcdError::SnapshotRejected { version: binaries.version(), output: exit_message(&stderr) })
 }
@@ -193,14 +193,14 @@ async fn wait_until_ready(
         let exit_status = child.try_wait().map_err(TempEtcdError::local("cannot wait for", &binaries.etcd()))?;
         if let Some(status) = exit_status {
             if status.code().is_none() {
-                return Err(not_ready(binaries, status.to_string()));
+                return Err(not_ready_error(binaries, status.to_string()));
             }
             let output = tokio::fs::read_to_string(log_path(scratch_dir)).await.unwrap_or_default();
-            let exit_status = if error_line(&output).is_some() { start_failed } else { not_ready };
+            let exit_status = if error_line(&output).is_some() { start_failed_error } else { not_ready_error };
             return Err(exit_status(binaries, exit_message(&output)));
         }
         if deadline <= Instant::now() {
-            return Err(not_ready(binaries, error.to_string()));
+            return Err(not_ready_error(binaries, error.to_string()));
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -89,7 +89,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long etcd may take to respond after its socket appears. It listens before it has loaded its data.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
 /// The error message for a hardened sshd that forwards TCP ports but not Unix sockets.
-const FORWARDING_DISABLED: &str =
+const FORWARDING_DISABLED_MESSAGE: &str =
     "sshd does not allow Unix socket forwarding: check AllowStreamLocalForwarding in sshd_config";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -204,7 +204,7 @@ async fn wait_until_ready(
                 let tunnel_problem = scratch_dir.host().tunnel_to_socket_problem(&scratch_dir.socket());
                 if tunnel_problem.is_some_and(|problem| problem.contains("prohibited")) {
                     let host = scratch_dir.host().name().to_owned();
-                    return Err(TempEtcdError::UnsuitableHost { host, reason: FORWARDING_DISABLED.into() });
+                    return Err(TempEtcdError::UnsuitableHost { host, reason: FORWARDING_DISABLED_MESSAGE.into() });
                 }
                 sleep(POLL_INTERVAL).await;
             }

@@ -16,12 +16,12 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 
 /// The name prefix of scratch directories. Other entries of the parent directory are never touched.
-const PREFIX: &str = "t-";
+const DIR_NAME_PREFIX: &str = "t-";
 /// The programs that run in a scratch directory, and `nice`, which executes them.
 const PROGRAMS: [&[u8]; 4] = [b"etcd", b"etcdutl", b"etcdctl", b"nice"];
 /// The space that etcd preallocates for its WAL.
 const WAL_BYTES: u64 = 192 << 20;
-/// The maximum number of checks whether killed processes have exited.
+/// How many times to poll for the exit of killed processes before giving up.
 const MAX_POLLS: u32 = 500;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -37,7 +37,7 @@ impl ScratchDir {
         builder.create(parent).map_err(TempEtcdError::local("cannot create", parent))?;
         // Canonicalize the path, so that it matches `/proc/<pid>/cwd`.
         let parent = parent.canonicalize().map_err(TempEtcdError::local("cannot read", parent))?;
-        let path = parent.join(format!("{PREFIX}{}", hex::encode(rand::rng().random::<[u8; 8]>())));
+        let path = parent.join(format!("{DIR_NAME_PREFIX}{}", hex::encode(rand::rng().random::<[u8; 8]>())));
         builder.recursive(false).create(&path).map_err(TempEtcdError::local("cannot create", &path))?;
         Ok(Self { path })
     }
@@ -74,7 +74,7 @@ impl ScratchDir {
     pub async fn clean_up(mut self) -> Result<(), TempEtcdError> {
         let path = std::mem::take(&mut self.path);
         let display_path = path.clone();
-        let result = spawn_blocking(move || remove_with_processes(&path))
+        let result = spawn_blocking(move || kill_processes_and_remove_dir(&path))
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)));
         result.map_err(TempEtcdError::local("cannot remove", &display_path))
@@ -89,7 +89,7 @@ impl Drop for ScratchDir {
         }
         // Deleting gigabytes is slow, so do it in the background.
         std::thread::spawn(move || {
-            if let Err(error) = remove_with_processes(&path) {
+            if let Err(error) = kill_processes_and_remove_dir(&path) {
                 tracing::warn!(path = %path.display(), %error, "cannot remove the directory of a temporary etcd");
             }
         });
@@ -118,7 +118,7 @@ fn clean_up_leftovers_blocking(parent: &Path) -> io::Result<usize> {
     for entry in fs::read_dir(&parent)? {
         let path = entry?.path();
         if is_scratch_dir(&path) {
-            remove_with_processes(&path)?;
+            kill_processes_and_remove_dir(&path)?;
             removed += 1;
         }
     }
@@ -126,10 +126,10 @@ fn clean_up_leftovers_blocking(parent: &Path) -> io::Result<usize> {
 }
 
 fn is_scratch_dir(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(PREFIX.as_bytes()))
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(DIR_NAME_PREFIX.as_bytes()))
 }
 
-fn remove_with_processes(path: &Path) -> io::Result<()> {
+fn kill_processes_and_remove_dir(path: &Path) -> io::Result<()> {
     kill_processes(&|cwd| cwd == path);
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -17,7 +17,7 @@ const LEASE_DEADLINE: Duration = Duration::from_secs(900);
 /// How long to wait for hosts that another test is recreating.
 const RECREATE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The possible host numbers.
-const HOSTS: std::ops::RangeInclusive<u8> = 1..=9;
+const HOST_NUMBERS: std::ops::RangeInclusive<u8> = 1..=9;
 
 /// The users that every host has.
 pub mod logins {
@@ -68,7 +68,7 @@ impl Lab {
         let description = format!("{n} lab hosts are up (`make lab-up HOSTS={}`)", n.max(3));
         // A host is briefly missing while another test recreates it.
         let available = until_some(RECREATE_TIMEOUT, &description, async || {
-            let available: Vec<u8> = HOSTS.filter(|i| dir.join(format!("hosts/{i}/created")).exists()).collect();
+            let available: Vec<u8> = HOST_NUMBERS.filter(|i| dir.join(format!("hosts/{i}/created")).exists()).collect();
             (available.len() >= n).then_some(available)
         })
         .await;
@@ -162,67 +162,67 @@ impl Lab {
 
     /// Installs Debian packages that the base image lacks. The first use downloads them.
     pub async fn install(&self, host: &LabHost, packages: &[&str]) {
-        self.run_on("install", host, &packages.iter().map(|package| (*package).to_owned()).collect::<Vec<_>>()).await;
+        self.run_lab_sh_on("install", host, &packages.iter().map(|package| (*package).to_owned()).collect::<Vec<_>>()).await;
     }
 
     /// Powers the host off abruptly. Its disk is kept.
     pub async fn kill(&self, host: &LabHost) {
-        self.run_on("kill", host, &[]).await;
+        self.run_lab_sh_on("kill", host, &[]).await;
     }
 
     /// Boots the host and waits until it accepts logins.
     pub async fn start(&self, host: &LabHost) {
-        self.run_on("start", host, &[]).await;
+        self.run_lab_sh_on("start", host, &[]).await;
     }
 
     /// Freezes the host. Its connections stay open, but it does not respond.
     pub async fn pause(&self, host: &LabHost) {
-        self.run_on("pause", host, &[]).await;
+        self.run_lab_sh_on("pause", host, &[]).await;
     }
 
     /// Resumes a frozen host.
     pub async fn resume(&self, host: &LabHost) {
-        self.run_on("resume", host, &[]).await;
+        self.run_lab_sh_on("resume", host, &[]).await;
     }
 
     /// Drops all packets between `host` and `others`. This machine can still reach them all.
     pub async fn partition(&self, host: &LabHost, others: &[&LabHost]) {
         let others: Vec<String> = others.iter().map(|other| other.number.to_string()).collect();
-        self.run_on("partition", host, &others).await;
+        self.run_lab_sh_on("partition", host, &others).await;
     }
 
     /// Disconnects the host from the network.
     pub async fn unplug(&self, host: &LabHost) {
-        self.run_on("unplug", host, &[]).await;
+        self.run_lab_sh_on("unplug", host, &[]).await;
     }
 
     /// Also accepts SSH logins on `ports` ports starting at 3001, so that one host can simulate many.
     pub async fn open_extra_ssh_ports(&self, host: &LabHost, ports: u16) {
-        self.run_on("ports", host, &[ports.to_string()]).await;
+        self.run_lab_sh_on("ports", host, &[ports.to_string()]).await;
     }
 
     /// Moves the host's disk into memory, so that it can be filled. Reboots the host.
     pub async fn use_memory_disk(&self, host: &LabHost) {
-        self.run_on("memdisk", host, &[]).await;
+        self.run_lab_sh_on("memdisk", host, &[]).await;
     }
 
     /// Leaves no free space on the host. Needs [`Lab::use_memory_disk`].
     pub async fn fill_disk(&self, host: &LabHost) {
-        self.run_on("filldisk", host, &[]).await;
+        self.run_lab_sh_on("filldisk", host, &[]).await;
     }
 
     /// Removes all injected faults: partition, unplug, slow network and full disk.
     pub async fn heal(&self, host: &LabHost) {
-        self.run_on("heal", host, &[]).await;
+        self.run_lab_sh_on("heal", host, &[]).await;
     }
 
     /// Reinstalls the host with a new disk and new host keys. Authorized keys are lost.
     pub async fn wipe(&self, host: &LabHost) {
-        self.run_on("wipe", host, &[]).await;
+        self.run_lab_sh_on("wipe", host, &[]).await;
         self.mark_used(host);
     }
 
-    async fn run_on(&self, verb: &str, host: &LabHost, extra_args: &[String]) {
+    async fn run_lab_sh_on(&self, verb: &str, host: &LabHost, extra_args: &[String]) {
         assert!(self.hosts.contains(host), "{} is not leased by this test", host.name);
         let number = host.number.to_string();
         let args: Vec<&str> = [verb, &number].into_iter().chain(extra_args.iter().map(String::as_str)).collect();
@@ -243,13 +243,13 @@ impl Lab {
 
     /// Makes the next lease wipe the host's current disk.
     fn mark_used(&self, host: &LabHost) {
-        fs::write(used_file(host.number), self.host_keys(host).join("\n")).expect("the lease folder is writable");
+        fs::write(used_marker_path(host.number), self.host_keys(host).join("\n")).expect("the lease folder is writable");
     }
 
     /// Whether an earlier lease used the host's current disk. Each disk has new host keys, so the keys in the marker
     /// file identify the disk.
     fn was_used(&self, host: &LabHost) -> bool {
-        fs::read_to_string(used_file(host.number)).is_ok_and(|keys| keys == self.host_keys(host).join("\n"))
+        fs::read_to_string(used_marker_path(host.number)).is_ok_and(|keys| keys == self.host_keys(host).join("\n"))
     }
 }
 
@@ -307,7 +307,7 @@ fn open_lock(name: &str) -> File {
         .unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
-fn used_file(number: u8) -> PathBuf {
+fn used_marker_path(number: u8) -> PathBuf {
     lease_dir().join(format!("host{number}.used"))
 }
 

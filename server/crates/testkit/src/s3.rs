@@ -51,7 +51,7 @@ impl Requirements {
     }
 }
 
-fn acceptor(pair: &PemPair) -> TlsAcceptor {
+fn tls_acceptor(pair: &PemPair) -> TlsAcceptor {
     let certificate = CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("a certificate");
     let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).expect("a key");
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
@@ -78,7 +78,7 @@ impl Server {
         std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
         let mut service = S3ServiceBuilder::new(s3s_fs::FileSystem::new(root.path()).expect("a file system"));
         service.set_auth(SimpleAuth::from_single(ACCESS_KEY_ID, SECRET_ACCESS_KEY));
-        let (store, tls) = (service.build(), requirements.tls.as_ref().map(acceptor));
+        let (store, tls) = (service.build(), requirements.tls.as_ref().map(tls_acceptor));
         let requirements = Arc::new(requirements);
         let service = service_fn(move |request: Request<Incoming>| {
             let (store, violation) = (store.clone(), requirements.violation(&request));
@@ -184,7 +184,7 @@ async fn forward(client: TcpStream, server: SocketAddr, remaining: Arc<AtomicI64
         let mut buffer = vec![0; 16 * 1024];
         while let Ok(read @ 1..) = from_client.read(&mut buffer).await {
             let before = remaining.fetch_sub(read as i64, Ordering::SeqCst);
-            // A proxy that recovers cuts only the connection that reaches the limit.
+            // With `recovers` set, the proxy cuts only the connection that reaches the byte limit.
             let cut = before <= read as i64 && (before > 0 || !recovers);
             if cut || to_server.write_all(&buffer[..read]).await.is_err() {
                 return;

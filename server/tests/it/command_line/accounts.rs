@@ -7,7 +7,7 @@ use secrecy::SecretString;
 use std::path::Path;
 
 /// Stores a confirmed second factor for the user, as enrollment in a browser would.
-async fn confirm_factor(data_dir: &Path, name: &str) {
+async fn store_second_factor(data_dir: &Path, name: &str) {
     let store = open_store(data_dir).await;
     let user = store.user_by_name(name).await.expect("read").expect(name).id;
     let mut tx = store.begin().await.expect("transaction");
@@ -35,7 +35,7 @@ async fn user_commands_manage_and_recover_accounts() {
     assert!(run_ok(&["list"]).contains("anna\tadmin\t-\t-\tactive"));
     assert_fails(&user(&["reset-totp", "anna"]), "has not set up two-factor authentication");
     assert_fails(&user(&["reset-totp", "eve"]), "eve");
-    confirm_factor(dir.path(), "anna").await;
+    store_second_factor(dir.path(), "anna").await;
     assert!(run_ok(&["list"]).contains("anna\tadmin\t-\ttotp\tactive"));
     run_ok(&["reset-totp", "anna"]);
     assert!(run_ok(&["list"]).contains("anna\tadmin\t-\t-\tactive"));

@@ -20,7 +20,7 @@ use tempfile::TempDir;
 
 /// `expected.json`: what the release itself reported about its data.
 #[derive(Deserialize)]
-struct Expected {
+struct ExpectedData {
     /// The data directory at the time of recording.
     directory: PathBuf,
     now: i64,
@@ -95,20 +95,20 @@ fn assert_contains(actual: &Value, expected: &Value, json_path: &str) {
 struct ReleaseFixture {
     app: App,
     api: Api,
-    expected: Expected,
+    expected: ExpectedData,
     scratch: TempDir,
 }
 
 impl ReleaseFixture {
     async fn new(release: &Path) -> Self {
-        let mut expected: Expected = serde_json::from_slice(&fs::read(release.join("expected.json")).unwrap()).unwrap();
+        let mut expected: ExpectedData = serde_json::from_slice(&fs::read(release.join("expected.json")).unwrap()).unwrap();
         let directory = tempfile::Builder::new().prefix("q").tempdir().unwrap();
         // Rewrite the expected paths, because the console must relocate backup storage to the new data directory.
-        let moved = |path: &Path| directory.path().join(path.strip_prefix(&expected.directory).unwrap());
-        expected.console_backup = moved(&expected.console_backup);
+        let relocated_path = |path: &Path| directory.path().join(path.strip_prefix(&expected.directory).unwrap());
+        expected.console_backup = relocated_path(&expected.console_backup);
         for vault in expected.responses.get_mut("/vaults").unwrap().as_array_mut().unwrap() {
             let path = &mut vault["place"]["directory"];
-            *path = json!(moved(Path::new(path.as_str().unwrap())));
+            *path = json!(relocated_path(Path::new(path.as_str().unwrap())));
         }
         let archive = release.join("data.tar.gz");
         run(Command::new("tar").arg("--no-same-owner").arg("-xzf").arg(archive).arg("-C").arg(directory.path()));
@@ -200,7 +200,7 @@ impl ReleaseFixture {
     }
 
     async fn assert_pending_work_completes(&self) {
-        let Expected { cluster, paused_import, paused_install, approval, .. } = &self.expected;
+        let ExpectedData { cluster, paused_import, paused_install, approval, .. } = &self.expected;
         let keys = format!("/clusters/{cluster}/keys");
         let value = async |key: &str| self.download(&format!("{keys}/value/raw?key={key}")).await;
 

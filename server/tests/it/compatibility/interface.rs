@@ -18,7 +18,7 @@ use std::path::Path;
 pub type Facts = BTreeSet<String>;
 
 /// Routes that the OpenAPI document does not describe.
-const OTHER_ROUTES: [&str; 16] = [
+const NON_OPENAPI_ROUTES: [&str; 16] = [
     "/api/v1/openapi.json",
     "/events",
     "/healthz",
@@ -80,10 +80,10 @@ fn make_targets() -> Facts {
     documented.filter_map(|line| line.split_once(':')).map(|(target, _)| format!("make {target}")).collect()
 }
 
-async fn other_routes(app: &App) -> Facts {
+async fn non_openapi_routes(app: &App) -> Facts {
     let browser = app.logged_in("admin").await;
     let mut facts = Facts::new();
-    for path in OTHER_ROUTES {
+    for path in NON_OPENAPI_ROUTES {
         // The router rejects OPTIONS and lists the route's methods in the `Allow` header.
         let request = browser.client.request(Method::OPTIONS, app.url(path)).header("sec-fetch-site", "same-origin");
         let response = request.send().await.unwrap();
@@ -134,7 +134,7 @@ async fn public_interface_is_backward_compatible_with_every_release() {
     );
     current.extend(config_keys());
     current.extend(make_targets());
-    current.extend(other_routes(&fixture.app).await);
+    current.extend(non_openapi_routes(&fixture.app).await);
     current.extend(metrics(&fixture).await);
 
     if let Some(file) = std::env::var_os("QUORATE_RECORD_INTERFACE") {

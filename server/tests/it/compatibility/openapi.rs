@@ -121,7 +121,7 @@ impl FactWriter<'_> {
             if usage.sent {
                 self.facts.insert(format!("{subject} requires {name}"));
             }
-            if usage.received && !nullable(&schema["properties"][name]) {
+            if usage.received && !is_nullable(&schema["properties"][name]) {
                 self.facts.insert(format!("{subject} always has {name}"));
             }
         }
@@ -134,17 +134,17 @@ impl FactWriter<'_> {
             self.schema(&format!("{subject}[{index}]"), inner, usage);
         }
         for variant in ["oneOf", "anyOf", "allOf"].into_iter().flat_map(|key| items(&schema[key])) {
-            self.schema(&format!("{subject}{}", tag(variant)), variant, usage);
+            self.schema(&format!("{subject}{}", variant_tag(variant)), variant, usage);
         }
     }
 }
 
-fn nullable(schema: &Value) -> bool {
-    types(schema).any(|kind| kind == "null") || items(&schema["oneOf"]).any(nullable)
+fn is_nullable(schema: &Value) -> bool {
+    types(schema).any(|kind| kind == "null") || items(&schema["oneOf"]).any(is_nullable)
 }
 
 /// Names a variant by its discriminator, so that the order of variants does not matter.
-fn tag(variant: &Value) -> String {
+fn variant_tag(variant: &Value) -> String {
     entries(&variant["properties"])
         .find_map(|(name, property)| match property["enum"].as_array()?.as_slice() {
             [Value::String(value)] => Some(format!("({name}={value})")),

@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 use tempfile::TempDir;
 
 /// The number of test keys. It is large enough that the operation is still running when the test kills the console.
-const KEYS: usize = 20_000;
+const KEY_COUNT: usize = 20_000;
 /// Keys per transaction.
-const BATCH: usize = 100;
+const KEYS_PER_TXN: usize = 100;
 /// Keys per range response.
-const PAGE: i64 = 5000;
+const KEYS_PER_PAGE: i64 = 5000;
 
 /// A console in a separate process, with a single-member cluster.
 struct CrashFixture {
@@ -36,10 +36,10 @@ impl CrashFixture {
     }
 
     /// Creates every `step`th key under `prefix`. Keys and values contain non-UTF-8 bytes.
-    async fn fill(&self, prefix: &str, step: usize, value_prefix: &str) {
+    async fn create_keys(&self, prefix: &str, step: usize, value_prefix: &str) {
         let client = self.etcd.client(0);
-        let numbers: Vec<usize> = (0..KEYS).step_by(step).collect();
-        for batch in numbers.chunks(BATCH) {
+        let numbers: Vec<usize> = (0..KEY_COUNT).step_by(step).collect();
+        for batch in numbers.chunks(KEYS_PER_TXN) {
             let put = |n: &usize| {
                 let key = [prefix.as_bytes(), format!("{n:05}").as_bytes(), b"\0\xff"].concat();
                 let value = [value_prefix.as_bytes(), n.to_string().as_bytes(), b"\n\xff\0"].concat();
@@ -55,7 +55,7 @@ impl CrashFixture {
         let mut pairs: Vec<Pair> = Vec::new();
         loop {
             let from = pairs.last().map_or(prefix.as_bytes().to_vec(), |last| [last.key.as_slice(), b"\0"].concat());
-            let range = Range { from, end: end.clone(), limit: PAGE, ..Range::default() };
+            let range = Range { from, end: end.clone(), limit: KEYS_PER_PAGE, ..Range::default() };
             let page = client.range(&range, CALL_TIMEOUT).await.expect("page");
             pairs.extend(page.pairs);
             if !page.more {
@@ -127,20 +127,20 @@ impl CrashFixture {
 #[tokio::test(flavor = "multi_thread")]
 async fn key_deletion_and_import_resume_after_a_console_crash() {
     let mut fixture = CrashFixture::new().await;
-    fixture.fill("/app/", 1, "value ").await;
-    fixture.fill("/apple/", KEYS, "stays ").await;
+    fixture.create_keys("/app/", 1, "value ").await;
+    fixture.create_keys("/apple/", KEY_COUNT, "stays ").await;
     let (expected, _) = fixture.contents("/app/").await;
-    assert_eq!(expected.len(), KEYS);
+    assert_eq!(expected.len(), KEY_COUNT);
 
     let operation = fixture.start_operation("delete_keys", json!({"prefix": "/app/"})).await;
-    fixture.kill_midway("/app/", KEYS, 0).await;
+    fixture.kill_midway("/app/", KEY_COUNT, 0).await;
     fixture.restart_and_finish(&operation).await;
     assert_eq!((fixture.count("/app/").await, fixture.count("/apple/").await), (0, 1));
     let (file, key_count) = fixture.saved_file(&format!("before delete_keys {operation}")).await;
-    assert_eq!(key_count, KEYS.to_string(), "the saved file is incomplete");
+    assert_eq!(key_count, KEY_COUNT.to_string(), "the saved file is incomplete");
 
     let operation = fixture.start_operation("import_keys", json!({"file": file, "mode": "skip"})).await;
-    fixture.kill_midway("/app/", 0, KEYS).await;
+    fixture.kill_midway("/app/", 0, KEY_COUNT).await;
     fixture.restart_and_finish(&operation).await;
     let (actual, versions) = fixture.contents("/app/").await;
     assert!(actual == expected);
@@ -150,14 +150,14 @@ async fn key_deletion_and_import_resume_after_a_console_crash() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_key_deletion_rolls_back_across_two_console_crashes() {
     let mut fixture = CrashFixture::new().await;
-    fixture.fill("/app/", 1, "value ").await;
+    fixture.create_keys("/app/", 1, "value ").await;
     let (expected, _) = fixture.contents("/app/").await;
     let operation = fixture.start_operation("delete_keys", json!({"prefix": "/app/"})).await;
-    fixture.kill_midway("/app/", KEYS, 0).await;
+    fixture.kill_midway("/app/", KEY_COUNT, 0).await;
     fixture.restart_and_pause(&operation).await;
     let remaining = fixture.count("/app/").await;
     fixture.app.apply_action(&operation, "undo").await;
-    fixture.kill_midway("/app/", remaining, KEYS).await;
+    fixture.kill_midway("/app/", remaining, KEY_COUNT).await;
     fixture.app.launch().await;
     fixture.app.wait_state(&operation, "unwound").await;
     let (actual, versions) = fixture.contents("/app/").await;
@@ -168,30 +168,30 @@ async fn soak_key_deletion_rolls_back_across_two_console_crashes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_key_copy_finishes_or_rolls_back_after_a_console_crash() {
     let mut fixture = CrashFixture::new().await;
-    fixture.fill("/from/", 1, "new ").await;
+    fixture.create_keys("/from/", 1, "new ").await;
     for prefix in ["/ends/", "/back/"] {
-        fixture.fill(prefix, 2, "was there ").await;
+        fixture.create_keys(prefix, 2, "was there ").await;
     }
     let (expected, _) = fixture.contents("/from/").await;
     let (before, _) = fixture.contents("/back/").await;
     let copy = |to: &str, fixture: &CrashFixture| json!({"from": fixture.cluster, "prefix": "/from/", "to_prefix": to, "mode": "overwrite"});
 
     let operation = fixture.start_operation("copy_keys", copy("/ends/", &fixture)).await;
-    fixture.kill_midway("/ends/", KEYS / 2, KEYS).await;
+    fixture.kill_midway("/ends/", KEY_COUNT / 2, KEY_COUNT).await;
     fixture.restart_and_finish(&operation).await;
     let (actual, versions) = fixture.contents("/ends/").await;
     assert!(actual == expected);
     let wrong_version = versions.iter().enumerate().find(|(n, version)| **version != if n % 2 == 0 { 2 } else { 1 });
     assert_eq!(wrong_version, None, "each key is written once");
-    assert_eq!(fixture.saved_file(&format!("before copy_keys {operation}")).await.1, (KEYS / 2).to_string());
-    assert_eq!(fixture.saved_file(&format!("taken by copy_keys {operation}")).await.1, KEYS.to_string());
+    assert_eq!(fixture.saved_file(&format!("before copy_keys {operation}")).await.1, (KEY_COUNT / 2).to_string());
+    assert_eq!(fixture.saved_file(&format!("taken by copy_keys {operation}")).await.1, KEY_COUNT.to_string());
 
     let operation = fixture.start_operation("copy_keys", copy("/back/", &fixture)).await;
-    fixture.kill_midway("/back/", KEYS / 2, KEYS).await;
+    fixture.kill_midway("/back/", KEY_COUNT / 2, KEY_COUNT).await;
     fixture.restart_and_pause(&operation).await;
     let count_at_pause = fixture.count("/back/").await;
     fixture.app.apply_action(&operation, "undo").await;
-    fixture.kill_midway("/back/", count_at_pause, KEYS / 2).await;
+    fixture.kill_midway("/back/", count_at_pause, KEY_COUNT / 2).await;
     fixture.app.launch().await;
     fixture.app.wait_state(&operation, "unwound").await;
     let (actual, _) = fixture.contents("/back/").await;

@@ -86,7 +86,7 @@ async fn invalid_key_or_escape_is_reported_on_its_field() {
 }
 
 /// Returns pseudo-random bytes that are neither text nor gzip.
-fn noise(length: usize) -> Vec<u8> {
+fn pseudo_random_bytes(length: usize) -> Vec<u8> {
     let mut seed = 0x2545_f491_4f6c_dd1d_u64;
     let mut next = || {
         seed ^= seed << 13;
@@ -105,7 +105,7 @@ async fn empty_and_large_values_round_trip() {
     let view = fixture.get("/keys/value", &[("key", "/empty")]).await;
     assert_eq!((parse_u64(&view["meta"]["size"]), &view["text"]), (0, &json!("")));
 
-    let large = noise(1_400_000);
+    let large = pseudo_random_bytes(1_400_000);
     let body = json!({"key": "/large", "seen": "0", "value": STANDARD.encode(&large), "encoding": "base64"});
     let saved = fixture.put_with(body).await.assert_status(StatusCode::OK);
     let response = fixture.get_raw("/large").await;
@@ -129,7 +129,7 @@ async fn empty_and_large_values_round_trip() {
 async fn oversized_value_is_rejected_by_both_the_api_and_the_ui() {
     let fixture = ClusterFixture::new(1).await;
     let body = |length: usize| {
-        let value = STANDARD.encode(noise(length));
+        let value = STANDARD.encode(pseudo_random_bytes(length));
         json!({"key": "/large", "seen": "0", "value": value, "encoding": "base64"})
     };
     let problem = fixture.put_with(body(1_600_000)).await.assert_invalid("value");

@@ -93,13 +93,13 @@ impl ApiServer {
 }
 
 /// Removes null fields recursively, because the protobuf encoding does not store them.
-fn without_nulls(value: &mut Value) {
+fn remove_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.retain(|_, value| !value.is_null());
-            fields.values_mut().for_each(without_nulls);
+            fields.values_mut().for_each(remove_nulls);
         }
-        Value::Array(items) => items.iter_mut().for_each(without_nulls),
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
         _ => {}
     }
 }
@@ -110,7 +110,7 @@ fn parse_yaml(view: &Value) -> Value {
 
 /// Compares each decoded protobuf object with the object that the kube-apiserver returns. Returns the kinds that were
 /// compared.
-async fn compare_all(fixture: &ClusterFixture, server: &ApiServer) -> BTreeSet<String> {
+async fn compare_all_objects(fixture: &ClusterFixture, server: &ApiServer) -> BTreeSet<String> {
     let (mut kinds, mut different) = (BTreeSet::new(), Vec::new());
     for key in fixture.list_names(Role::Admin, "/registry/", "", "1000").await {
         let view = fixture.get("/keys/value", &[("key", key.as_str()), ("reveal", "true"), ("form", "yaml")]).await;
@@ -127,7 +127,7 @@ async fn compare_all(fixture: &ClusterFixture, server: &ApiServer) -> BTreeSet<S
         if served["metadata"]["resourceVersion"].take() != view["meta"]["mod_revision"] {
             continue;
         }
-        without_nulls(&mut served);
+        remove_nulls(&mut served);
         if decoded != served {
             different.push(format!("{key}\n shown  {decoded}\n served {served}"));
         }
@@ -145,7 +145,7 @@ async fn decoded_kubernetes_objects_match_the_kube_apiserver_api() {
     for object in &objects {
         server.call(Method::POST, &server.collection(object).await.expect("known kind"), Some(object)).await;
     }
-    let kinds = compare_all(&fixture, &server).await;
+    let kinds = compare_all_objects(&fixture, &server).await;
     for kind in objects.iter().filter_map(|object| object["kind"].as_str()).chain(["ClusterRole", "FlowSchema"]) {
         assert!(kinds.contains(kind) || kind == "PodTemplate", "{kind} is not in {kinds:?}");
     }
@@ -178,7 +178,7 @@ async fn decoded_kubernetes_objects_match_the_kube_apiserver_api() {
         fixture.admin.get(&format!("/opened-snapshots/{id}")).await["phase"] == "open"
     })
     .await;
-    let in_snapshot = async |key| fixture.admin.get(&format!("/clusters/{id}/keys/value?form=yaml&key={key}")).await;
-    assert_eq!(in_snapshot(key).await["text"], before["text"]);
-    assert_eq!(in_snapshot("/registry/secrets/shop/db").await["masked"], true);
+    let read_from_snapshot = async |key| fixture.admin.get(&format!("/clusters/{id}/keys/value?form=yaml&key={key}")).await;
+    assert_eq!(read_from_snapshot(key).await["text"], before["text"]);
+    assert_eq!(read_from_snapshot("/registry/secrets/shop/db").await["masked"], true);
 }

@@ -34,7 +34,7 @@ async fn client_certificate_is_accepted_on_the_client_port_but_not_on_the_peer_p
 
 /// A script that creates an RSA root CA whose subject repeats an attribute, an intermediate CA, and two member
 /// certificates that the intermediate CA signs.
-const COMPANY_PKI: &str = r#"
+const COMPANY_PKI_SCRIPT: &str = r#"
 new() { name=$1; shift; openssl req -x509 -days 90 -newkey rsa:2048 -nodes -subj "/DC=com/DC=example/CN=$name" -keyout $name.key -out $name.pem "$@"; }
 member() { new $1 -CA middle.pem -CAkey middle.key -addext basicConstraints=CA:FALSE -addext subjectAltName=$2; }
 new root; new middle -CA root.pem -CAkey root.key; member right "IP:$1"; member wrong DNS:elsewhere
@@ -45,7 +45,7 @@ async fn soak_an_intermediate_ca_and_an_uploaded_certificate_secure_a_plain_clus
     let cluster = LabCluster::adopted("yaml", 1, 1).await;
     let (app, path) = (&cluster.env.app, format!("/clusters/{}", cluster.id));
     let (host, dir) = (cluster.host(0), tempfile::tempdir().unwrap());
-    let script = format!("set -- {}{COMPANY_PKI}", host.address);
+    let script = format!("set -- {}{COMPANY_PKI_SCRIPT}", host.address);
     let output = Command::new("sh").args(["-ec", &script]).current_dir(&dir).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let read = |name: String| std::fs::read_to_string(dir.path().join(name)).unwrap();

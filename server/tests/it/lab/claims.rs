@@ -16,7 +16,7 @@ fn install_params_for(env: &LabEnv, name: &str, hosts: &[usize]) -> Value {
 }
 
 /// Plans an install and tries to start it. Returns the failed checks (name, subject, answer) and the start response.
-async fn try_to_start(env: &LabEnv, params: &Value) -> (Vec<[String; 3]>, StatusCode, Value) {
+async fn try_start_install(env: &LabEnv, params: &Value) -> (Vec<[String; 3]>, StatusCode, Value) {
     let plan = env.app.plan("install_cluster", params.clone()).await;
     let checks = plan["checks"].items().filter(|check| check["verdict"] == "fail");
     let failed = checks.map(|check| ["name", "subject", "answer"].map(|key| text(&check[key]))).collect();
@@ -33,13 +33,13 @@ async fn locked_host_or_cluster_name_blocks_a_second_install() {
     params["download_url"] = json!(mirror.url());
     let operation = env.app.start_operation("install_cluster", params).await;
 
-    let (failed, status, response) = try_to_start(&env, &install_params_for(&env, "second", &[1, 2])).await;
+    let (failed, status, response) = try_start_install(&env, &install_params_for(&env, "second", &[1, 2])).await;
     let claimed = format!("locked by operation {operation}");
     assert_eq!(failed, [["free_host", env.lab.hosts()[1].name.as_str(), claimed.as_str()]]);
     assert_eq!(status, StatusCode::CONFLICT, "{response}");
     assert!(text(&response["title"]).contains(&operation), "{response}");
 
-    let (failed, status, response) = try_to_start(&env, &install_params_for(&env, "FIRST", &[2])).await;
+    let (failed, status, response) = try_start_install(&env, &install_params_for(&env, "FIRST", &[2])).await;
     assert_eq!((failed, status), (vec![], StatusCode::CONFLICT), "{response}");
     assert!(text(&response["title"]).contains(&operation), "{response}");
 

@@ -4,7 +4,7 @@ use super::LabEnv;
 use super::cluster::LabCluster;
 use serde_json::json;
 
-const PACKAGE_STATE: &str = "rpm --query --queryformat '%{EVR}\\n' etcd; dnf --quiet versionlock list";
+const PACKAGE_STATE_SCRIPT: &str = "rpm --query --queryformat '%{EVR}\\n' etcd; dnf --quiet versionlock list";
 const INSTALLED_AND_LOCKED: &str = "3.5.16-1.lab\netcd-0:3.5.16-1.lab.*\n";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -16,14 +16,14 @@ async fn soak_dnf_installs_and_locks_the_requested_version_and_a_rollback_remove
     env.lab.exec(&host, &format!("set -- {}\n{script}", env.lab.mirror())).await;
     let params = env.install_params_with(&json!({"name": "packaged", "source": {"from": "package"}}));
 
-    let no_start = "[ \"$1\" != start ] || exit 1; exec /usr/bin/systemctl \"$@\"";
-    env.lab.fake_program(&host, "systemctl", no_start).await;
+    let fail_start_script = "[ \"$1\" != start ] || exit 1; exec /usr/bin/systemctl \"$@\"";
+    env.lab.fake_program(&host, "systemctl", fail_start_script).await;
     let operation = env.app.start_operation("install_cluster", params.clone()).await;
     let paused = env.app.wait_state(&operation, "stuck").await;
-    assert_eq!(env.lab.exec(&host, PACKAGE_STATE).await, INSTALLED_AND_LOCKED, "{}", paused["summary"]);
+    assert_eq!(env.lab.exec(&host, PACKAGE_STATE_SCRIPT).await, INSTALLED_AND_LOCKED, "{}", paused["summary"]);
     env.lab.exec(&host, "rm /usr/local/bin/systemctl").await;
     env.app.roll_back(&operation).await;
-    assert_eq!(env.lab.exec(&host, PACKAGE_STATE).await, "package etcd is not installed\n");
+    assert_eq!(env.lab.exec(&host, PACKAGE_STATE_SCRIPT).await, "package etcd is not installed\n");
     let list_leftovers =
         "ls -d /usr/bin/etcd* /etc/etcd /etc/etcd/* /var/lib/etcd /etc/systemd/system/etcd* 2>/dev/null; true";
     assert_eq!(env.lab.exec(&host, list_leftovers).await, "");
@@ -31,5 +31,5 @@ async fn soak_dnf_installs_and_locks_the_requested_version_and_a_rollback_remove
     let cluster = LabCluster::install(env, 1, params).await;
     cluster.env.assert_installed().await;
     cluster.exec(0, "dnf --assumeyes upgrade").await;
-    assert_eq!(cluster.exec(0, PACKAGE_STATE).await, INSTALLED_AND_LOCKED, "the lock prevents an upgrade");
+    assert_eq!(cluster.exec(0, PACKAGE_STATE_SCRIPT).await, INSTALLED_AND_LOCKED, "the lock prevents an upgrade");
 }

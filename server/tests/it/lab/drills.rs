@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 /// A fake `tar` that waits for a file, so that a drill blocks after its files were transferred.
 const BLOCKING_TAR: &str = "while [ ! -e /var/tmp/go-on ]; do sleep 0.05; done\nexec /usr/bin/tar \"$@\"";
-/// Lists all files and units that a drill can create on a host.
+/// A script that lists all files and units that a drill can create on a host.
 const LIST_DRILL_ARTIFACTS: &str = "ls -d /var/lib/quorate-host/drills /var/tmp/quorate-* /run/quorate-drill-* 2>/dev/null; \
                    systemctl list-units --all --plain --no-legend 'quorate-drill-*'; true";
 

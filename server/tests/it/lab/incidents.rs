@@ -1,5 +1,5 @@
-//! An operator who only follows findings. Each case breaks a cluster, expects a finding that names the cause, runs the
-//! offered fix, and then verifies the cluster with etcdctl after a power cycle of all hosts.
+//! Tests that findings alone are enough to repair a cluster. Each case breaks a cluster, expects a finding that names
+//! the cause, runs the offered fix, and then verifies the cluster with etcdctl after a power cycle of all hosts.
 
 use super::cluster::LabCluster;
 use super::{LabEnv, TIMEOUT};
@@ -12,11 +12,12 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 const MIRROR: &str = "http://10.77.0.1:8000";
-const YAML: &str = "yaml+fast";
-const TLS: &str = "env-tls+fast";
+const YAML_LAYOUT: &str = "yaml+fast";
+const TLS_LAYOUT: &str = "env-tls+fast";
 
-/// Defines `restart`, which does not wait for a member that cannot start, and `$conf`, `$data` and `$bin`.
-const PRELUDE: &str = r#"set -eu
+/// Shell code that precedes each script. It defines `$conf`, `$data`, `$bin` and `restart`, which restarts etcd without
+/// waiting for it to start.
+const SCRIPT_PRELUDE: &str = r#"set -eu
 restart() { systemctl stop etcd; systemctl start --no-block etcd; }
 conf=$(ls /etc/etcd/etcd.conf* | head -n 1) bin=$(PATH=/usr/local/bin:/usr/bin command -v etcd || true)
 data=$(dirname "$(find /var/lib/etcd -type d -name member -not -path '*aside*' | head -n 1)")
@@ -30,29 +31,29 @@ struct Incident {
     fault: &'static str,
     code: &'static str,
     evidence: &'static str,
-    /// What a person does on those hosts if the finding offers no operation.
-    by_hand: &'static str,
-    /// The operation that is offered, after `by_hand` if there is one. Empty if the cluster needs none.
+    /// The script that repairs those hosts manually if the finding offers no operation.
+    manual_fix: &'static str,
+    /// The kind of operation that the finding offers, after any manual fix. Empty if the cluster needs no operation.
     fix: &'static str,
 }
 
-const ONE: Incident = Incident {
-    layout: YAML,
+const MEMBER_DOWN: Incident = Incident {
+    layout: YAML_LAYOUT,
     hosts: &[1],
     fault: "",
     code: "member_down",
     evidence: "",
-    by_hand: "",
+    manual_fix: "",
     fix: "repair_drift",
 };
-const LATENT: Incident = Incident { code: "unsafe_restart", ..ONE };
-const OUTAGE: Incident = Incident { hosts: &[0, 1, 2], code: "no_quorum", ..ONE };
+const UNSAFE_RESTART: Incident = Incident { code: "unsafe_restart", ..MEMBER_DOWN };
+const NO_QUORUM: Incident = Incident { hosts: &[0, 1, 2], code: "no_quorum", ..MEMBER_DOWN };
 
 macro_rules! incidents {
     ($($name:ident: $incident:expr;)+) => {$(
         #[tokio::test(flavor = "multi_thread")]
         async fn $name() {
-            play($incident).await;
+            run_incident($incident).await;
         }
     )+};
 }
@@ -61,12 +62,12 @@ incidents! {
     force_new_cluster_is_removed_before_any_restart: Incident {
         fault: "echo 'force-new-cluster: true' >>$conf",
         evidence: "force-new-cluster is set in /etc/etcd/etcd.conf.yaml",
-        ..LATENT
+        ..UNSAFE_RESTART
     };
     data_owned_by_root_is_given_back: Incident {
         fault: "systemctl stop etcd; chown -R root: $data/member; restart",
         evidence: "/member is owned by root",
-        ..ONE
+        ..MEMBER_DOWN
     };
     member_restored_as_its_own_cluster_is_replaced: Incident {
         fault: "/root/client/etcdctl snapshot save /tmp/db; systemctl stop etcd; mv $data/member /tmp/old
@@ -74,109 +75,109 @@ incidents! {
         code: "split_cluster",
         evidence: "serves another cluster",
         fix: "replace_member",
-        ..ONE
+        ..MEMBER_DOWN
     };
     soak_older_binary_is_replaced_while_the_member_runs: Incident {
         layout: "yaml+fast+v3.6.17",
         fault: "curl -fsS http://10.77.0.1:8000/v3.5.16/etcd-v3.5.16-linux-$(dpkg --print-architecture).tar.gz | tar -xz -C /tmp
                 mv /tmp/etcd-v3.5.16-*/etcd $bin",
         evidence: "is etcd 3.5.16, which cannot join a cluster of etcd 3.6.17",
-        ..LATENT
+        ..UNSAFE_RESTART
     };
     soak_missing_binaries_are_reinstalled_without_quorum: Incident {
         fault: "rm $bin; systemctl stop etcd",
         evidence: "etcd is missing or does not run",
-        ..OUTAGE
+        ..NO_QUORUM
     };
     soak_stopped_members_are_started_without_quorum: Incident {
         hosts: &[1, 2],
         fault: "systemctl stop etcd",
         evidence: "etcd is stopped",
         fix: "start_members",
-        ..OUTAGE
+        ..NO_QUORUM
     };
     soak_disabled_unit_is_enabled: Incident {
         fault: "systemctl disable etcd",
         evidence: "etcd.service is disabled",
-        ..LATENT
+        ..UNSAFE_RESTART
     };
     soak_changed_data_dir_is_reverted: Incident {
         fault: "sed -i 's|^data-dir:.*|data-dir: /var/lib/etcd/new|' $conf",
         evidence: "sets data-dir to /var/lib/etcd/new",
-        ..LATENT
+        ..UNSAFE_RESTART
     };
     soak_peer_listener_on_loopback_is_reverted: Incident {
         fault: "sed -i 's|^listen-peer-urls:.*|listen-peer-urls: http://127.0.0.1:2380|' $conf",
         evidence: "listen-peer-urls in /etc/etcd/etcd.conf.yaml does not serve",
-        ..LATENT
+        ..UNSAFE_RESTART
     };
     soak_invalid_yaml_is_reported_before_a_restart: Incident {
         fault: "echo 'name: [' >>$conf",
         evidence: "is not valid YAML",
-        by_hand: "sed -i '$d' $conf",
+        manual_fix: "sed -i '$d' $conf",
         fix: "",
-        ..LATENT
+        ..UNSAFE_RESTART
     };
     soak_member_with_deleted_data_is_replaced: Incident {
         fault: "systemctl stop etcd; rm -r $data/member",
         evidence: "has no member data",
         fix: "replace_member",
-        ..ONE
+        ..MEMBER_DOWN
     };
     soak_member_with_a_zeroed_database_is_replaced: Incident {
         fault: "systemctl stop etcd; db=$data/member/snap/db
                 dd if=/dev/zero of=$db bs=4096 seek=2 count=$(($(stat -c %s $db) / 4096 - 2)) conv=notrunc; restart",
         evidence: "is damaged",
         fix: "replace_member",
-        ..ONE
+        ..MEMBER_DOWN
     };
     soak_full_disk_names_the_largest_file: Incident {
         fault: "systemctl stop etcd; mv $data/member /tmp; mount -t tmpfs -o size=300m,uid=etcd,mode=0700 none $data
                 cp -a /tmp/member $data; cat /dev/zero >$data/core.dump || true",
         evidence: "core.dump",
-        by_hand: "umount /var/lib/etcd; mv /tmp/member /var/lib/etcd",
+        manual_fix: "umount /var/lib/etcd; mv /tmp/member /var/lib/etcd",
         fix: "start_members",
-        ..ONE
+        ..MEMBER_DOWN
     };
     soak_port_in_use_names_the_process: Incident {
         fault: "systemctl stop etcd; systemd-run --unit=squatter /usr/sbin/sshd -D -p 2380 -o PidFile=none",
         evidence: "sshd is using port 2380",
-        by_hand: "systemctl stop squatter",
+        manual_fix: "systemctl stop squatter",
         fix: "start_members",
-        ..ONE
+        ..MEMBER_DOWN
     };
     soak_unknown_fatal_error_is_quoted: Incident {
         fault: "echo 'ETCD_AUTO_COMPACTION_MODE=sometimes' >>$conf; sleep 2; restart",
         evidence: "unknown auto-compaction-mode",
-        by_hand: "sed -i '$d' $conf; systemctl stop etcd",
+        manual_fix: "sed -i '$d' $conf; systemctl stop etcd",
         fix: "start_members",
-        layout: TLS,
-        ..ONE
+        layout: TLS_LAYOUT,
+        ..MEMBER_DOWN
     };
     soak_unreadable_key_is_given_back: Incident {
-        layout: TLS,
+        layout: TLS_LAYOUT,
         fault: "chown root $(find /etc/etcd -name own.key); restart",
         evidence: "own.key",
-        ..ONE
+        ..MEMBER_DOWN
     };
     soak_key_of_another_certificate_is_renewed: Incident {
-        layout: TLS,
+        layout: TLS_LAYOUT,
         fault: "cat /root/client/client.key >$(find /etc/etcd -name own.key); restart",
         evidence: "is not the key of",
         fix: "renew_certificates",
-        ..ONE
+        ..MEMBER_DOWN
     };
     soak_majority_without_data_is_recovered: Incident {
         hosts: &[1, 2],
         fault: "systemctl stop etcd; rm -r $data/member",
         evidence: "has no member data",
         fix: "rescue_cluster",
-        ..OUTAGE
+        ..NO_QUORUM
     };
 }
 
 impl LabCluster {
-    async fn with_data(layout: &str) -> Self {
+    async fn adopt_with_test_key(layout: &str) -> Self {
         let env = LabEnv::with_login(3, logins::SUDO, &[("QUORATE_ETCD_DOWNLOAD_URL", MIRROR)]).await;
         env.lab.build_layout(layout, 3).await;
         let params = env.adopt_params().await;
@@ -212,31 +213,32 @@ impl LabCluster {
     }
 }
 
-async fn play(incident: Incident) {
-    let cluster = LabCluster::with_data(incident.layout).await;
+async fn run_incident(incident: Incident) {
+    let cluster = LabCluster::adopt_with_test_key(incident.layout).await;
     assert_eq!(cluster.diagnose().await, [] as [Value; 0], "a healthy cluster has no warning");
-    let on_hosts = async |script: &str| {
-        let script = format!("{PRELUDE}{script}");
+    let exec_on_hosts = async |script: &str| {
+        let script = format!("{SCRIPT_PRELUDE}{script}");
         join_all(incident.hosts.iter().map(|&host| cluster.exec(host, &script))).await;
     };
-    on_hosts(incident.fault).await;
-    // A failure starts an inspection by itself. A fault without symptoms would wait for the next periodic one.
-    if incident.code == LATENT.code {
+    exec_on_hosts(incident.fault).await;
+    // A member failure triggers an inspection automatically. A fault without symptoms would be found only by the next
+    // periodic inspection.
+    if incident.code == UNSAFE_RESTART.code {
         cluster.diagnose().await;
     }
-    let offered = if incident.by_hand.is_empty() { json!(incident.fix) } else { Value::Null };
+    let offered = if incident.manual_fix.is_empty() { json!(incident.fix) } else { Value::Null };
     let names_cause = |finding: &Value| text(&finding["evidence"]).contains(incident.evidence);
     let mut finding =
         cluster.wait_for_finding(|f| f["code"] == incident.code && names_cause(f) && f["fix"] == offered).await;
 
-    if incident.code == LATENT.code && finding["severity"] == "critical" {
+    if incident.code == UNSAFE_RESTART.code && finding["severity"] == "critical" {
         let restart = cluster.plan("rolling_restart", cluster.params()).await;
         let refuses = |check: &Value| check["name"] == "next_start" && check["verdict"] == "fail";
         assert!(restart["checks"].items().any(refuses), "{}", restart["checks"]);
         cluster.env.app.wait_for(&format!("/clusters/{}", cluster.id), |view| view["hazards"] != json!([])).await;
     }
-    if !incident.by_hand.is_empty() {
-        on_hosts(incident.by_hand).await;
+    if !incident.manual_fix.is_empty() {
+        exec_on_hosts(incident.manual_fix).await;
         if !incident.fix.is_empty() {
             finding = cluster.wait_for_finding(|finding| finding["fix"] == incident.fix).await;
         }
@@ -267,8 +269,8 @@ async fn assert_survives_a_power_cycle(cluster: &LabCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_harmful_setting_added_during_a_rolling_restart_stops_it() {
-    let cluster = LabCluster::with_data(YAML).await;
+async fn soak_rolling_restart_stops_if_a_harmful_setting_is_added_midway() {
+    let cluster = LabCluster::adopt_with_test_key(YAML_LAYOUT).await;
     let leader = cluster.leader_index().await;
     let slow_start = "mkdir -p /run/systemd/system/etcd.service.d && cd /run/systemd/system/etcd.service.d &&
         printf '[Service]\\nExecStartPre=/bin/sleep 5\\n' >slow.conf && systemctl daemon-reload";
@@ -281,8 +283,8 @@ async fn soak_harmful_setting_added_during_a_rolling_restart_stops_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_partition_and_changed_password_are_named() {
-    let cluster = LabCluster::with_data("yaml+fast+login").await;
+async fn soak_findings_report_a_partition_and_a_changed_password() {
+    let cluster = LabCluster::adopt_with_test_key("yaml+fast+login").await;
     let (lab, index) = (&cluster.env.lab, (cluster.leader_index().await + 1) % 3);
     let others: Vec<_> = lab.hosts().iter().filter(|host| *host != cluster.host(index)).collect();
     lab.partition(cluster.host(index), &others).await;
@@ -297,7 +299,7 @@ async fn soak_partition_and_changed_password_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_healthy_cluster_has_no_cause_on_any_layout() {
+async fn soak_diagnosis_finds_no_fault_in_a_healthy_cluster_on_any_layout() {
     let variants = ["yaml+wal-dir+data-link", "env-tls+data-mount+secure-path", "yaml+v3.7.4+login"];
     let layouts = ["debian", "rpm", "env-root", "flags", "yaml-tls", "host-names", "any-address"];
     for layout in layouts.into_iter().chain(variants) {

@@ -8,14 +8,14 @@ use quorate_testkit::json::{ReplyExt, ValueExt};
 use serde_json::{Value, json};
 
 const ETCDCTL: &str = "etcdctl --endpoints=https://localhost:2379 --cacert=/etc/etcd/tls/ca.crt";
-const CERTIFICATE: &str = "--cert=/etc/etcd/tls/member.crt --key=/etc/etcd/tls/member.key";
+const CERTIFICATE_FLAGS: &str = "--cert=/etc/etcd/tls/member.crt --key=/etc/etcd/tls/member.key";
 
 fn tls_params(env: &LabEnv, name: &str) -> Value {
     env.install_params_with(&json!({"name": name, "scheme": "https"}))
 }
 
 async fn etcdctl(env: &LabEnv, host: usize, arguments: &str) -> String {
-    env.lab.exec(&env.lab.hosts()[host], &format!("{ETCDCTL} {CERTIFICATE} {arguments}")).await
+    env.lab.exec(&env.lab.hosts()[host], &format!("{ETCDCTL} {CERTIFICATE_FLAGS} {arguments}")).await
 }
 
 /// Asserts that each member lists all members as healthy, and refuses clients and peers without a certificate.
@@ -27,7 +27,7 @@ async fn assert_mutual_tls(env: &LabEnv) {
             let curl =
                 format!("curl -fsS --http1.1 --cacert /etc/etcd/tls/ca.crt https://{}:{port}/version", host.address);
             assert!(!env.lab.try_exec(host, &curl).await.status.success(), "{curl}");
-            env.lab.exec(host, &format!("{curl} {}", CERTIFICATE.replace('=', " "))).await;
+            env.lab.exec(host, &format!("{curl} {}", CERTIFICATE_FLAGS.replace('=', " "))).await;
         }
         assert_eq!(env.lab.exec(host, "stat -c '%U %a' /etc/etcd/tls/member.key").await, "etcd 600\n");
     }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 /// A script that lists the files and directories that any layout creates, with their owners and modes. It omits member
 /// data, which is never deleted.
-const FILES: &str = "find /etc/etcd* /etc/ssl/etcd /usr/bin/etcd* /usr/local/bin /etc/systemd/system/etcd* \
+const LIST_FILES_SCRIPT: &str = "find /etc/etcd* /etc/ssl/etcd /usr/bin/etcd* /usr/local/bin /etc/systemd/system/etcd* \
     /usr/lib/systemd/system/etcd* /etc/systemd/system/*.wants/etcd* -printf '%p %u:%g %m\n' 2>/dev/null | sort; true";
 
 impl LabCluster {
@@ -98,11 +98,12 @@ async fn soak_a_rollback_removes_the_copied_layout() {
         let mut cluster = LabCluster::adopted(layout, 2, 1).await;
         cluster.import_ca().await;
         cluster.exec(1, "apt-get update").await;
-        let before = cluster.exec(1, FILES).await;
+        let before = cluster.exec(1, LIST_FILES_SCRIPT).await;
         let plan = cluster.plan("add_member", cluster.add_params(1)).await;
         let start =
             plan["steps"].items().position(|step| text(&step["key"]).starts_with("start_")).expect("start step");
-        // The console exits before the start step. The step then fails, because etcd's data directory is in use.
+        // The console exits before the step that starts etcd. That step then fails, because etcd's data directory is in
+        // use.
         cluster.env.app.restart_with_abort(2 * start + 1).await;
         let operation = cluster.env.app.start_operation("add_member", cluster.add_params(1)).await;
         cluster.env.app.wait_for_exit(TIMEOUT).await;
@@ -113,7 +114,7 @@ async fn soak_a_rollback_removes_the_copied_layout() {
         app.wait_state(&operation, "stuck").await;
         cluster.exec(1, &format!("rmdir {wal}")).await;
         app.roll_back(&operation).await;
-        assert_eq!(cluster.exec(1, FILES).await, before, "{layout}");
+        assert_eq!(cluster.exec(1, LIST_FILES_SCRIPT).await, before, "{layout}");
         let list_leftovers = "ls -d /var/lib/etcd /etc/default/etcd 2>/dev/null; getent passwd etcd; true";
         assert_eq!(cluster.exec(1, list_leftovers).await, "", "{layout}");
         assert_eq!(cluster.env.etcdctl(0, "member list").await.lines().count(), 1, "{layout}");

@@ -20,7 +20,7 @@ async fn wait_for_bulk_check(app: &App) -> Value {
 }
 
 /// Trusts all offered host keys. This is safe because the lab's hosts were created for the test.
-async fn trust_all(app: &App, ids: &[String]) {
+async fn trust_all_hosts(app: &App, ids: &[String]) {
     until(TIMEOUT, "all keys are fetched", async || {
         let rows = app.get("/hosts").await;
         let has_no_keys_yet = |row: &Value| row["trust"]["offered"].as_array().is_some_and(Vec::is_empty);
@@ -58,7 +58,7 @@ async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
     assert_eq!(entries.len(), 100);
     let added = app.post("/hosts", json!({ "hosts": entries })).await;
     let ids: Vec<String> = added.items().map(|row| text(&row["id"])).collect();
-    trust_all(&app, &ids).await;
+    trust_all_hosts(&app, &ids).await;
 
     // While a bulk check runs, a host that is requested twice is checked once, and progress only increases.
     let started = app.post("/hosts/checks", json!({})).await;

@@ -44,7 +44,7 @@ impl LayoutTest {
     }
 
     /// Asserts that exactly the expected members vote, and that each accepts a write and has the data.
-    async fn verify(&self) {
+    async fn verify_members(&self) {
         let env = &self.cluster.env;
         let list = env.etcdctl(0, "member list").await;
         let voters = list.lines().filter(|line| line.contains(", started, ") && line.ends_with(", false"));
@@ -61,7 +61,7 @@ impl LayoutTest {
     }
 
     /// Waits until the console has stopped the former member on this host.
-    async fn wait_until_retired(&self, index: usize) {
+    async fn wait_until_member_stopped(&self, index: usize) {
         self.cluster.wait_until_host_is_idle(index).await;
         let state = self.cluster.exec(index, "systemctl is-active etcd; systemctl is-enabled etcd; true").await;
         assert_eq!(state, "inactive\ndisabled\n", "on host {index}");
@@ -119,7 +119,7 @@ impl LayoutTest {
         let params = json!({"cluster": self.cluster.id, "member": self.member_id(index).await});
         self.cluster.run("remove_member", params).await;
         self.members.retain(|&member| member != index);
-        self.wait_until_retired(index).await;
+        self.wait_until_member_stopped(index).await;
     }
 
     async fn replace(&mut self, failed: usize, replacement: usize) {
@@ -143,9 +143,9 @@ impl LayoutTest {
     }
 
     /// Boots the `lost` hosts with their old data, waits until they are fenced, and adds them as members again.
-    async fn rejoin(&mut self, lost: &[usize]) {
+    async fn rejoin_lost_hosts(&mut self, lost: &[usize]) {
         join_all(lost.iter().map(|&index| self.cluster.env.lab.start(self.cluster.host(index)))).await;
-        join_all(lost.iter().map(|&index| self.wait_until_retired(index))).await;
+        join_all(lost.iter().map(|&index| self.wait_until_member_stopped(index))).await;
         self.add(lost).await;
     }
 
@@ -174,12 +174,12 @@ impl LayoutTest {
             "replace" => self.replace(3, 2).await,
             "quorum recovery" => {
                 let lost = self.recover_quorum().await;
-                self.verify().await;
-                self.rejoin(&lost).await;
+                self.verify_members().await;
+                self.rejoin_lost_hosts(&lost).await;
             }
             _ => self.reboot().await,
         }
-        self.verify().await;
+        self.verify_members().await;
     }
 
     /// Whether a failure has left the cluster unusable for further operations.
@@ -226,11 +226,11 @@ async fn run_all_operations(layout: &str) {
 async fn env_file_tls_cluster_survives_add_restore_and_quorum_recovery() {
     let mut layout_test = LayoutTest::adopt("env-tls+fast+no-loopback+secure-path", 3, 2).await;
     layout_test.add(&[2]).await;
-    layout_test.verify().await;
+    layout_test.verify_members().await;
     layout_test.run("snapshot").await;
     layout_test.run("restore").await;
     layout_test.recover_quorum().await;
-    layout_test.verify().await;
+    layout_test.verify_members().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -242,7 +242,7 @@ async fn soak_restore_rollback_revert_and_uninstall_do_not_change_a_unit_with_fl
     let (cluster, app) = (&layout_test.cluster, &layout_test.cluster.env.app);
     cluster.env.etcdctl(0, "put later yes").await;
     let assert_unchanged = async || {
-        layout_test.verify().await;
+        layout_test.verify_members().await;
         assert_eq!(cluster.env.etcdctl(0, "get later --print-value-only").await, "yes\n");
         assert_eq!(layout_test.exec_on_members(files).await, before);
     };

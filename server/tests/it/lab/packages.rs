@@ -8,12 +8,13 @@ use quorate_testkit::json::ValueExt;
 use quorate_testkit::lab::LabHost;
 use serde_json::{Value, json};
 
-/// Prints the package versions, the path of the unit file and the unit state.
-const PACKAGE_STATE: &str =
+/// A script that prints the package versions, the path of the unit file and the unit state.
+const PACKAGE_STATE_SCRIPT: &str =
     "dpkg-query --show --showformat '${Package} ${Version} ${db:Status-Abbrev}\n' etcd-server etcd-client
     systemctl show --property=FragmentPath --value etcd.service; systemctl is-active etcd; systemctl is-enabled etcd";
 
-/// Lists what a rollback must remove: binaries, units and the user. The package's configuration files may stay.
+/// A script that lists the binaries, units and user that a rollback must remove. The package's configuration files may
+/// stay.
 const LIST_LEFTOVERS: &str = "ls -d /usr/bin/etcd* /etc/etcd /var/lib/etcd /etc/systemd/system/etcd* \
     /etc/systemd/system/multi-user.target.wants/etcd.service /usr/lib/systemd/system/etcd.service 2>/dev/null
     getent passwd etcd; apt-mark showhold; pidof etcd; true";
@@ -32,7 +33,7 @@ fn package_params(env: &LabEnv) -> Value {
 }
 
 async fn package_state(env: &LabEnv, host: &LabHost) -> String {
-    env.lab.exec(host, &format!("{PACKAGE_STATE}; true")).await
+    env.lab.exec(host, &format!("{PACKAGE_STATE_SCRIPT}; true")).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

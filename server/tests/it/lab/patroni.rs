@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 
-const NOBODY: u32 = 65534;
+const NOBODY_UID: u32 = 65534;
 pub(super) const LOGIN: (&str, &str) = ("patroni", "a-password-for-the-test");
 
 /// A Patroni primary, and a database session that commits continuously until it is interrupted.
@@ -50,7 +50,7 @@ impl Patroni {
             session: None,
         };
         if is_root() {
-            chown(patroni.dir.path(), Some(NOBODY), Some(NOBODY)).expect("chown");
+            chown(patroni.dir.path(), Some(NOBODY_UID), Some(NOBODY_UID)).expect("chown");
         }
         patroni.launch(endpoints, login);
         patroni.wait_for_lock_renewal().await;
@@ -133,7 +133,7 @@ impl Patroni {
         command.current_dir(self.dir.path()).stdin(Stdio::null());
         command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", self.dir.path());
         if is_root() {
-            command.uid(NOBODY).gid(NOBODY);
+            command.uid(NOBODY_UID).gid(NOBODY_UID);
         }
         command
     }

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 const SMALL_QUOTA: u64 = 16 << 20;
 
-async fn with_quota(hosts: usize, members: usize, quota: u64) -> LabCluster {
+async fn cluster_with_quota(hosts: usize, members: usize, quota: u64) -> LabCluster {
     let env = LabEnv::new(hosts).await;
     let params = env.install_params_with(&json!({"quota": quota.to_string()}));
     LabCluster::install(env, members, params).await
 }
 
-/// Writes 1 MB values until etcd raises NOSPACE. `key` is a shell word in which `$n` counts the writes.
+/// Writes 1 MB values until etcd raises NOSPACE. `key` is expanded by the shell and can use the write counter `$n`.
 async fn fill_to_nospace(cluster: &LabCluster, key: &str) {
     let script = format!(
         "n=0; while yes | head -c 1000000 | etcdctl put {key} >/dev/null 2>&1; do n=$((n + 1)); done; etcdctl alarm list"
@@ -23,7 +23,7 @@ async fn fill_to_nospace(cluster: &LabCluster, key: &str) {
     assert!(cluster.exec(0, &script).await.contains("NOSPACE"));
 }
 
-fn warning(plan: &Value, name: &str) -> String {
+fn warning_text(plan: &Value, name: &str) -> String {
     let checks = plan["checks"].as_array().expect("checks");
     let check = checks.iter().find(|check| check["name"] == name && check["verdict"] == "warn");
     text(&check.unwrap_or_else(|| panic!("no warning {name} in {checks:?}"))["answer"])
@@ -49,12 +49,12 @@ async fn a_snapshot_of_a_cluster_that_was_never_written_to_is_restored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_warns_of_a_nospace_alarm_in_the_snapshot_and_clears_it_before_admitting_clients() {
-    let cluster = with_quota(1, 1, SMALL_QUOTA).await;
+    let cluster = cluster_with_quota(1, 1, SMALL_QUOTA).await;
     let app = &cluster.env.app;
     fill_to_nospace(&cluster, "big").await;
     let restore = json!({"cluster": cluster.id, "snapshot": cluster.verified_snapshot().await});
     let plan = cluster.plan("restore_in_place", restore.clone()).await;
-    assert!(warning(&plan, "inherited_alarms").contains("NOSPACE"));
+    assert!(warning_text(&plan, "inherited_alarms").contains("NOSPACE"));
     let operation = app.run_until("waiting", "restore_in_place", restore).await;
     assert_eq!(cluster.exec(0, "etcdctl alarm list").await, "");
     app.finish_with(&operation, "proceed").await;
@@ -64,26 +64,26 @@ async fn restore_warns_of_a_nospace_alarm_in_the_snapshot_and_clears_it_before_a
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_nospace_is_cleared_by_a_restore_to_a_new_cluster_and_by_recovery() {
-    let cluster = with_quota(2, 1, SMALL_QUOTA).await;
+    let cluster = cluster_with_quota(2, 1, SMALL_QUOTA).await;
     let (env, second) = (&cluster.env, cluster.host(1));
     fill_to_nospace(&cluster, "big").await;
     let mut install = env.install_params("copy");
     install["members"].as_array_mut().expect("members").remove(0);
     let restore = json!({"snapshot": cluster.verified_snapshot().await, "install": install});
-    assert!(warning(&cluster.plan("restore_new", restore.clone()).await, "inherited_alarms").contains("NOSPACE"));
+    assert!(warning_text(&cluster.plan("restore_new", restore.clone()).await, "inherited_alarms").contains("NOSPACE"));
     cluster.run("restore_new", restore).await;
     assert_eq!(env.lab.exec(second, "etcdctl alarm list; etcdctl put a b").await, "OK\n");
 
     cluster.add_unstarted_voter().await;
     let recovery = json!({"cluster": cluster.id, "bump": {"by": "not"}});
-    assert!(warning(&cluster.plan("rescue_cluster", recovery.clone()).await, "inherited_alarms").contains("NOSPACE"));
+    assert!(warning_text(&cluster.plan("rescue_cluster", recovery.clone()).await, "inherited_alarms").contains("NOSPACE"));
     cluster.run_and_proceed("rescue_cluster", recovery).await;
     assert_eq!(cluster.exec(0, "etcdctl alarm list; etcdctl put a b").await, "OK\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_restore_of_live_data_above_the_quota_pauses_and_can_be_rolled_back() {
-    let cluster = with_quota(1, 1, 2 * SMALL_QUOTA).await;
+    let cluster = cluster_with_quota(1, 1, 2 * SMALL_QUOTA).await;
     let app = &cluster.env.app;
     fill_to_nospace(&cluster, "big/$n").await;
     let restore = json!({"cluster": cluster.id, "snapshot": cluster.verified_snapshot().await});
@@ -106,18 +106,18 @@ async fn v2_keys_are_reported_by_snapshots_restores_and_adoption() {
     let snapshot = cluster.verified_snapshot().await;
     assert_eq!(app.get(&format!("/snapshots/{snapshot}")).await["omits_v2_data"], true);
     let restore = cluster.plan("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
-    assert!(warning(&restore, "v2_data").contains("v2 keys"));
-    assert!(warning(&cluster.plan("rescue_cluster", cluster.params()).await, "v2_data").contains("lost"));
+    assert!(warning_text(&restore, "v2_data").contains("v2 keys"));
+    assert!(warning_text(&cluster.plan("rescue_cluster", cluster.params()).await, "v2_data").contains("lost"));
     assert!(app.try_delete(&format!("/clusters/{}", cluster.id)).await.0.is_success());
     let adopt = json!({"name": "old", "endpoint": format!("http://{}:2379", host.address)});
-    assert_eq!(warning(&cluster.plan("adopt_cluster", adopt).await, "v2_data"), "the v2 store has keys");
+    assert_eq!(warning_text(&cluster.plan("adopt_cluster", adopt).await, "v2_data"), "the v2 store has keys");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_database_of_two_and_a_half_gib_is_restored_and_recovered() {
     const SIZE: u64 = 5 << 29;
     let timeout = Duration::from_secs(1200);
-    let cluster = with_quota(1, 1, 4 << 30).await;
+    let cluster = cluster_with_quota(1, 1, 4 << 30).await;
     let app = &cluster.env.app;
     let keys = SIZE.div_ceil(1_500_000);
     let write = format!(

@@ -20,7 +20,7 @@ impl LabEnv {
     }
 
     /// Counts how often each key occurs in the `authorized_keys` file of `login`.
-    async fn count_authorized<const N: usize>(&self, host: &LabHost, login: &str, keys: [&str; N]) -> [usize; N] {
+    async fn count_authorized_keys<const N: usize>(&self, host: &LabHost, login: &str, keys: [&str; N]) -> [usize; N] {
         let file = self.lab.exec(host, &format!("cat /home/{login}/.ssh/authorized_keys")).await;
         keys.map(|key| file.matches(key).count())
     }
@@ -69,7 +69,7 @@ async fn soak_ssh_key_rotation_survives_crashes_and_updates_a_down_host_later() 
     for (host, login, id) in
         [(&jump_host, logins::PLAIN, &env.host_ids[0]), (&inner_host, logins::SUDO, &env.host_ids[1])]
     {
-        let occurrences = env.count_authorized(host, login, [&new_key, &old_key]).await;
+        let occurrences = env.count_authorized_keys(host, login, [&new_key, &old_key]).await;
         assert_eq!(occurrences, [1, 0], "on {}", host.name);
         assert!(env.can_connect(id).await, "{}", host.name);
         assert_eq!(env.app.get(&format!("/hosts/{id}")).await["key"], Value::Null);
@@ -93,7 +93,7 @@ async fn soak_ssh_key_rotation_survives_crashes_and_updates_a_down_host_later() 
     env.lab.start(&offline_host).await;
     until(TIMEOUT, "the old key still logs in", async || env.can_connect(&env.host_ids[2]).await).await;
     let detail = env.app.run(KIND, json!({"finish": true})).await;
-    let occurrences = env.count_authorized(&offline_host, logins::SUDO, [&new_key, &old_key]).await;
+    let occurrences = env.count_authorized_keys(&offline_host, logins::SUDO, [&new_key, &old_key]).await;
     assert_eq!(occurrences, [1, 0], "{:?}", output_lines(&detail, &offline_host.name));
     assert_eq!((env.console_key().await, env.app.get("/ssh-keys").await), (new_key, json!([])));
     assert!(env.can_connect(&env.host_ids[2]).await);
@@ -122,7 +122,7 @@ async fn rollback_restores_the_old_ssh_key_after_hosts_removed_it() {
     env.lab.exec(host, "touch /var/tmp/continue").await;
     let stopped = env.app.wait_idle(&operation, TIMEOUT).await;
     assert_eq!((&stopped["summary"]["state"], &stopped["steps"][2]), (&json!("stuck"), &json!("done")), "{stopped}");
-    assert_eq!(env.count_authorized(host, logins::SUDO, [&old_key]).await, [0]);
+    assert_eq!(env.count_authorized_keys(host, logins::SUDO, [&old_key]).await, [0]);
     let (status, _) =
         env.app.try_delete(&format!("/ssh-keys/{}", text(&env.app.get("/ssh-keys").await[0]["id"]))).await;
     assert_eq!(status, StatusCode::CONFLICT, "the rollback needs the key");
@@ -148,14 +148,14 @@ async fn rotation_readds_the_new_key_and_defers_the_host_if_authorized_keys_is_e
     let detail = env.app.run(KIND, json!({})).await;
     let new_key = env.console_key().await;
     let (lines, occurrences) =
-        (output_lines(&detail, &host.name), env.count_authorized(host, logins::SUDO, [&new_key]).await);
+        (output_lines(&detail, &host.name), env.count_authorized_keys(host, logins::SUDO, [&new_key]).await);
     assert_eq!(occurrences, [1], "{lines:?}");
     assert!(lines.iter().any(|line| line.contains("The key was added again")), "{lines:?}");
     assert_eq!(env.app.get("/ssh-keys").await[0]["hosts"], json!([host.name]));
 
     env.lab.exec(host, "rm /usr/local/bin/mv").await;
     let detail = env.app.run(KIND, json!({"finish": true})).await;
-    let occurrences = env.count_authorized(host, logins::SUDO, [&new_key, &old_key]).await;
+    let occurrences = env.count_authorized_keys(host, logins::SUDO, [&new_key, &old_key]).await;
     assert_eq!(occurrences, [1, 0], "{:?}", output_lines(&detail, &host.name));
     assert_eq!(env.app.get("/ssh-keys").await, json!([]), "{:?}", output_lines(&detail, &host.name));
 }

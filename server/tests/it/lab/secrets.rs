@@ -9,15 +9,15 @@ use reqwest::{Client, RequestBuilder, StatusCode, header};
 use serde_json::json;
 
 /// Returns an HTTP client that is logged in as the admin.
-async fn logged_in(app: &App) -> Client {
+async fn logged_in_client(app: &App) -> Client {
     let browser = Client::builder().cookie_store(true).build().expect("client");
-    let login = form(&browser, app, "login").body(format!("name={ADMIN}&password={PASSWORD}"));
+    let login = form_request(&browser, app, "login").body(format!("name={ADMIN}&password={PASSWORD}"));
     let login = login.send().await.expect("login");
     assert_eq!(login.status(), StatusCode::OK);
     browser
 }
 
-fn form(browser: &Client, app: &App, name: &str) -> RequestBuilder {
+fn form_request(browser: &Client, app: &App, name: &str) -> RequestBuilder {
     let request = browser.post(app.url(&format!("/rpc/{name}"))).header(header::ACCEPT, "application/json");
     request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
 }
@@ -37,7 +37,7 @@ async fn secrets_never_leak_through_an_install_with_a_sudo_password() {
     let plan = app.plan("install_cluster", params.clone()).await;
     assert!(text(&plan["runbook"]).contains("sudo"), "the runbook uses sudo");
     let operation = app.start_operation("install_cluster", params).await;
-    let browser = logged_in(&app).await;
+    let browser = logged_in_client(&app).await;
     let browser_stream =
         collect_stream(open_event_stream(browser.get(app.url(&format!("/events?operation={operation}")))).await);
     let api_stream = app.url(&format!("/api/v1/operations/{operation}/events"));
@@ -45,7 +45,7 @@ async fn secrets_never_leak_through_an_install_with_a_sudo_password() {
     let detail = app.wait_done(&operation, TIMEOUT).await;
     // The API stream ends with the operation, and the browser stream ends with the session.
     let api_stream = api_stream.await.expect("read");
-    assert_eq!(form(&browser, &app, "logout").send().await.expect("logout").status(), StatusCode::OK);
+    assert_eq!(form_request(&browser, &app, "logout").send().await.expect("logout").status(), StatusCode::OK);
     let browser_stream = browser_stream.await.expect("read");
     for stream in [&api_stream, &browser_stream] {
         assert!(stream.contains("event: output") && stream.contains("$ useradd"), "the stream has no output: {stream}");

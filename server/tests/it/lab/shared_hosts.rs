@@ -5,8 +5,8 @@ use super::cluster::LabCluster;
 use quorate_testkit::app::text;
 use quorate_testkit::json::ValueExt;
 
-/// Does what a playbook does to a stopped etcd, and prints the unit's state.
-const PLAYBOOK: &str = "sed -i '/^initial-cluster-state/s/existing/new/' /etc/etcd/etcd.conf
+/// A script that simulates an Ansible playbook run on a host with a stopped etcd, and prints the unit's state.
+const PLAYBOOK_SCRIPT: &str = "sed -i '/^initial-cluster-state/s/existing/new/' /etc/etcd/etcd.conf
     systemctl daemon-reload; timeout 20 systemctl enable --quiet --now etcd; systemctl is-active etcd; true";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -15,7 +15,7 @@ async fn soak_fenced_host_cannot_start_etcd_until_it_is_added_again() {
     cluster.run_and_proceed("rescue_cluster", params).await;
     cluster.env.lab.start(cluster.host(1)).await;
     cluster.wait_until_host_is_idle(1).await;
-    assert_eq!(cluster.exec(1, PLAYBOOK).await, "inactive\n");
+    assert_eq!(cluster.exec(1, PLAYBOOK_SCRIPT).await, "inactive\n");
 
     cluster.wait_healthy(1).await;
     cluster.run("add_member", cluster.add_params(1)).await;
@@ -24,7 +24,7 @@ async fn soak_fenced_host_cannot_start_etcd_until_it_is_added_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_new_member_of_a_cluster_that_a_playbook_manages() {
+async fn soak_add_member_to_an_ansible_managed_cluster_lists_the_playbook_changes() {
     let env = LabEnv::with_layout("env-tls+fast", 2, 1).await;
     let mark =
         "echo '# Ansible managed' >>$(systemctl show --property=FragmentPath --value etcd); systemctl daemon-reload";

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-const HOSTS: usize = 4;
+const HOST_COUNT: usize = 4;
 const VERSIONS: [&str; 3] = [ETCD_3_5, ETCD_3_6, ETCD_3_7];
 const ENVIRONMENT: [(&str, &str); 2] =
     [("QUORATE_ETCD_DOWNLOAD_URL", "http://10.77.0.1:8000"), ("QUORATE_REBOOT_WAIT_SECONDS", "60")];
@@ -45,7 +45,7 @@ struct Campaign {
 
 impl Campaign {
     async fn start(seed: u64) -> Self {
-        let env = LabEnv::with_login(HOSTS, logins::SUDO, &ENVIRONMENT).await;
+        let env = LabEnv::with_login(HOST_COUNT, logins::SUDO, &ENVIRONMENT).await;
         join_all(env.lab.hosts().iter().map(|host| env.lab.use_memory_disk(host))).await;
         let params = env.install_params_with(&json!({"name": "campaign", "version": VERSIONS[0]}));
         let cluster = LabCluster::install(env, 3, params).await;
@@ -59,7 +59,7 @@ impl Campaign {
 
     /// Picks an operation that is possible now, and records its expected result.
     async fn choose_operation(&mut self, round: u64) -> (&'static str, Value) {
-        let spare = (0..HOSTS).find(|index| !self.members.contains(index));
+        let spare = (0..HOST_COUNT).find(|index| !self.members.contains(index));
         let mut kinds =
             vec!["rolling_restart", "edit_settings", "move_leader", "compact", "defragment", "reclaim_space"];
         kinds.extend(if spare.is_some() { ["add_member", "replace_member"] } else { ["remove_member"; 2] });
@@ -109,7 +109,7 @@ impl Campaign {
 
     /// Injects a fault and then clears it. Returns the period in which `victim` was unreachable, if the fault causes an
     /// outage.
-    async fn inject(&mut self, fault: Fault, victim: &LabHost) -> Option<Outage> {
+    async fn inject_fault(&mut self, fault: Fault, victim: &LabHost) -> Option<Outage> {
         let duration = Duration::from_millis(self.random.random_range(6000..10_000));
         let LabEnv { app, lab, .. } = &mut self.cluster.env;
         match fault {
@@ -143,7 +143,7 @@ impl Campaign {
     }
 
     /// Waits until the operation is done. Returns the reasons for which it needed a manual retry.
-    async fn finish(&self, operation: &str) -> Vec<String> {
+    async fn finish_operation(&self, operation: &str) -> Vec<String> {
         let app = &self.cluster.env.app;
         let mut reasons = Vec::new();
         while reasons.len() < 3 {
@@ -161,9 +161,9 @@ impl Campaign {
     }
 
     /// Waits until all hosts are ready for the next operation.
-    async fn settle(&self) {
+    async fn wait_until_hosts_ready(&self) {
         self.cluster.wait_healthy(self.members.len()).await;
-        for index in (0..HOSTS).filter(|index| !self.members.contains(index)) {
+        for index in (0..HOST_COUNT).filter(|index| !self.members.contains(index)) {
             self.cluster.wait_until_host_is_idle(index).await;
             // Delete the WAL files that a member removal leaves behind. They would fill the in-memory disk in a long
             // run.
@@ -188,9 +188,9 @@ impl Campaign {
 
         let operation = self.cluster.env.app.start_operation(kind, params).await;
         self.wait_for_random_moment(&operation).await;
-        let outage = self.inject(fault, &victim).await;
-        let retries = self.finish(&operation).await;
-        self.settle().await;
+        let outage = self.inject_fault(fault, &victim).await;
+        let retries = self.finish_operation(&operation).await;
+        self.wait_until_hosts_ready().await;
 
         let members: Vec<LabHost> = self.members.iter().map(|&index| self.host(index)).collect();
         let staying: Vec<LabHost> =
@@ -204,16 +204,16 @@ impl Campaign {
     }
 }
 
-fn setting(name: &str, default: u64) -> u64 {
+fn env_number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |value| value.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_operations_survive_random_faults() {
-    let seed = setting("SEED", 1);
+    let seed = env_number("SEED", 1);
     let mut campaign = Campaign::start(seed).await;
     let mut retried = Vec::new();
-    for round in 1..=setting("ROUNDS", 10) {
+    for round in 1..=env_number("ROUNDS", 10) {
         if campaign.round(round).await {
             retried.push(round);
         }

@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 const QUOTA: u64 = 16 << 20;
-const ORIGINAL: &str = "balance=1000-original";
-const ALTERED: &str = "balance=9000-tampered";
+const ORIGINAL_VALUE: &str = "balance=1000-original";
+const ALTERED_VALUE: &str = "balance=9000-tampered";
 /// The index of the host whose database is altered.
-const VICTIM: usize = 1;
+const CORRUPTED_HOST: usize = 1;
 
 /// A script that sets the quota and enables etcd's periodic corruption check, whose flag was renamed in 3.6.
-const CONFIGURE: &str = r#"set -e
+const CONFIGURE_SCRIPT: &str = r#"set -e
 check=corrupt-check-time
 ! /root/client/etcdctl.bin version | grep -q 'version: 3\.[45]\.' || check=experimental-$check
 yaml=$(systemctl cat etcd | sed -n 's/.*--config-file //p')
@@ -35,10 +35,10 @@ systemctl restart etcd"#;
 impl LabCluster {
     async fn with_small_quota(layout: &str, live_megabytes: usize) -> Self {
         let cluster = Self::adopted(layout, 3, 3).await;
-        cluster.env.etcdctl(0, &format!("put account {ORIGINAL}")).await;
+        cluster.env.etcdctl(0, &format!("put account {ORIGINAL_VALUE}")).await;
         cluster.write_megabytes("live/$i", live_megabytes).await;
         for host in cluster.env.lab.hosts() {
-            cluster.env.lab.exec(host, CONFIGURE).await;
+            cluster.env.lab.exec(host, CONFIGURE_SCRIPT).await;
         }
         cluster.env.etcdctl(0, "--command-timeout=30s get account").await;
         cluster.wait_healthy(3).await;
@@ -51,7 +51,7 @@ impl LabCluster {
         self.exec(0, &format!("for i in $(seq {count}); do {put} || break; done")).await;
     }
 
-    async fn fill_to_alarm(&self) {
+    async fn fill_to_nospace(&self) {
         self.write_megabytes("history", 60).await;
         self.expect_alarm("NOSPACE").await;
     }
@@ -75,27 +75,27 @@ impl LabCluster {
         assert_eq!(self.env.etcdctl(0, "alarm list").await.trim(), "");
         for host in 0..3 {
             let value = self.env.etcdctl(host, "get account --consistency=s --print-value-only").await;
-            assert_eq!(value.trim(), ORIGINAL, "on host {host}");
+            assert_eq!(value.trim(), ORIGINAL_VALUE, "on host {host}");
             let status = self.etcd_status(host).await;
             assert!(status["dbSize"].as_u64().expect("size") < largest_database, "{status}");
         }
-        self.env.etcdctl(VICTIM, "put after yes").await;
+        self.env.etcdctl(CORRUPTED_HOST, "put after yes").await;
     }
 
-    async fn consistency(&self) -> Value {
+    async fn check_consistency(&self) -> Value {
         self.env.app.post(&format!("/clusters/{}/consistency-check", self.id), json!({})).await
     }
 
-    /// Changes a value in the database file of the member `VICTIM`, and returns the member's data directory.
+    /// Changes a value in the database file of the member `CORRUPTED_HOST`, and returns the member's data directory.
     async fn alter_database(&self) -> String {
         // Write once more, because etcd 3.4 cannot run its corruption check at the compact revision.
         self.env.etcdctl(0, "put later yes").await;
         let script = format!(
             "set -e; db=$(ls -l /proc/$(pgrep -x etcd)/fd | grep -o '/.*/member/snap/db$' | head -n 1)
-             systemctl stop etcd; grep -qa {ORIGINAL} $db; LC_ALL=C sed -i s/{ORIGINAL}/{ALTERED}/g $db
+             systemctl stop etcd; grep -qa {ORIGINAL_VALUE} $db; LC_ALL=C sed -i s/{ORIGINAL_VALUE}/{ALTERED_VALUE}/g $db
              systemctl start etcd; echo ${{db%/member/snap/db}}"
         );
-        let data_dir = self.exec(VICTIM, &script).await;
+        let data_dir = self.exec(CORRUPTED_HOST, &script).await;
         self.expect_alarm("CORRUPT").await;
         data_dir.trim().to_owned()
     }
@@ -121,7 +121,7 @@ async fn check_maintenance(layout: &str) {
     cluster.run("defragment", cluster.params()).await;
     cluster.assert_writable_and_intact(3 << 20).await;
 
-    cluster.fill_to_alarm().await;
+    cluster.fill_to_nospace().await;
     cluster.apply_fix("no_space").await;
     cluster.assert_writable_and_intact(3 << 20).await;
 
@@ -129,14 +129,14 @@ async fn check_maintenance(layout: &str) {
     let revision = cluster.etcd_status(0).await["header"]["revision"].to_string();
     env.etcdctl(0, &format!("compact --physical {revision}")).await;
     env.lab.exec(&env.lab.hosts()[2], "systemctl restart etcd").await;
-    let report = cluster.consistency().await;
+    let report = cluster.check_consistency().await;
     assert_eq!(report["verdict"], "consistent", "{report}");
 
     let data_dir = cluster.alter_database().await;
-    let report = cluster.consistency().await;
+    let report = cluster.check_consistency().await;
     let differing: Vec<&Value> = report["members"].items().filter(|m| m["differs"] == true).collect();
     assert_eq!((text(&report["verdict"]).as_str(), differing.len()), ("diverged", 1), "{report}");
-    assert_eq!(differing[0]["name"], env.lab.hosts()[VICTIM].name.replace("lab", "node"));
+    assert_eq!(differing[0]["name"], env.lab.hosts()[CORRUPTED_HOST].name.replace("lab", "node"));
     // Make the corrupt member the leader, which would normally be the source of the rebuild.
     let is_leader = |status: Value| status["leader"] == status["header"]["member_id"];
     for host in [0, 2] {
@@ -146,8 +146,8 @@ async fn check_maintenance(layout: &str) {
     }
     cluster.apply_fix("corrupt").await;
     cluster.assert_writable_and_intact(3 << 20).await;
-    env.lab.exec(&env.lab.hosts()[VICTIM], &format!("grep -qa {ALTERED} {data_dir}/aside-*/member/snap/db")).await;
-    env.lab.exec(&env.lab.hosts()[VICTIM], "systemctl is-enabled etcd").await;
+    env.lab.exec(&env.lab.hosts()[CORRUPTED_HOST], &format!("grep -qa {ALTERED_VALUE} {data_dir}/aside-*/member/snap/db")).await;
+    env.lab.exec(&env.lab.hosts()[CORRUPTED_HOST], "systemctl is-enabled etcd").await;
     cluster.wait_healthy(3).await;
 }
 
@@ -188,7 +188,7 @@ async fn soak_maintenance_on_the_other_layouts() {
 async fn soak_live_data_above_the_quota_keeps_the_alarm_until_the_quota_is_raised() {
     let cluster = LabCluster::with_small_quota("yaml", 20).await;
     let app = &cluster.env.app;
-    cluster.fill_to_alarm().await;
+    cluster.fill_to_nospace().await;
     let operation = app.start_operation("reclaim_space", cluster.params()).await;
     let paused = app.wait_idle(&operation, TIMEOUT).await;
     let reason = paused["summary"]["reason"].to_string();
@@ -204,7 +204,7 @@ async fn soak_live_data_above_the_quota_keeps_the_alarm_until_the_quota_is_raise
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_nospace_and_corrupt_alarms_are_cleared_despite_sigkill_in_every_step() {
     let mut cluster = LabCluster::with_small_quota("yaml", 0).await;
-    cluster.fill_to_alarm().await;
+    cluster.fill_to_nospace().await;
     let operation = cluster.env.app.start_operation("reclaim_space", cluster.params()).await;
     sigkill_in_every_step(&mut cluster.env, &operation).await;
     cluster.assert_writable_and_intact(3 << 20).await;
@@ -217,7 +217,7 @@ async fn soak_nospace_and_corrupt_alarms_are_cleared_despite_sigkill_in_every_st
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_runbooks_clear_nospace_and_corrupt_alarms() {
     let cluster = LabCluster::with_small_quota("yaml", 0).await;
-    cluster.fill_to_alarm().await;
+    cluster.fill_to_nospace().await;
     cluster.run_runbook("reclaim_space").await;
     cluster.assert_writable_and_intact(3 << 20).await;
     cluster.alter_database().await;

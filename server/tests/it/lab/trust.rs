@@ -137,14 +137,14 @@ async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
 }
 
 /// A local TCP proxy to a host's sshd. While the gate is closed, new connections wait.
-struct Gate {
+struct GatedProxy {
     port: u16,
     open: watch::Sender<bool>,
     /// The number of connections accepted so far.
     connections: watch::Sender<u32>,
 }
 
-impl Gate {
+impl GatedProxy {
     async fn in_front_of(host: &LabHost) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
         let (port, sshd_address) = (listener.local_addr().expect("bound").port(), format!("{}:22", host.address));
@@ -169,7 +169,7 @@ impl Gate {
 #[tokio::test(flavor = "multi_thread")]
 async fn trust_granted_during_a_key_scan_is_kept() {
     let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(1).await;
-    let gate = Gate::in_front_of(&lab.hosts()[0]).await;
+    let gate = GatedProxy::in_front_of(&lab.hosts()[0]).await;
     let target = format!("{}@127.0.0.1:{}", logins::SUDO, gate.port);
     let rows = app.post("/hosts", json!({"hosts": [{"target": target, "name": "gated"}]})).await;
     let id = text(&rows[0]["id"]);

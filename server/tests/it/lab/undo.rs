@@ -6,8 +6,9 @@ use quorate_testkit::json::ValueExt;
 use quorate_testkit::lab::{Lab, LabHost};
 use serde_json::Value;
 
-/// The steps at whose start the test cancels an install. The operation stops after the step: with no etcd files, with
-/// the files written, with etcd running, and at the last point where a cancel reliably arrives in time.
+/// The steps at whose start the test cancels an install. The operation stops after that step. In order, they leave a
+/// host with no etcd files, with the files written, and with etcd running. The fourth is the last step at which a
+/// cancel reliably arrives in time.
 const CANCEL_STEPS: [&str; 4] = ["bring_archive", "write_files", "start", "state_existing"];
 /// A fake `systemctl` that blocks the step `verify` while /var/tmp/hold exists, so that the install cannot finish
 /// before the test cancels it.
@@ -16,10 +17,10 @@ const BLOCKING_SYSTEMCTL: &str =
 exec /usr/bin/systemctl \"$@\"";
 
 /// The `host_state` of a fresh host.
-const FRESH: &str = "inactive\n";
+const FRESH_STATE: &str = "inactive\n";
 /// The `host_state` of a fresh host after etcd ran and was rolled back. Data is never deleted, so the data directory
 /// and its owner remain.
-const FRESH_WITH_DATA_DIR: &str = "/var/lib/etcd etcd:etcd 700\netcd\ninactive\n";
+const FRESH_STATE_WITH_DATA_DIR: &str = "/var/lib/etcd etcd:etcd 700\netcd\ninactive\n";
 
 /// Returns the names, owners, modes and checksums of everything that an install touches, except moved data directories.
 async fn host_state(lab: &Lab, host: &LabHost) -> String {
@@ -80,11 +81,11 @@ async fn rollback_leaves_fresh_hosts_unchanged() {
     let env = LabEnv::new(2).await;
     let mut tokens = Vec::new();
     for host in env.lab.hosts() {
-        assert_eq!(host_state(&env.lab, host).await, FRESH, "on {}", host.name);
+        assert_eq!(host_state(&env.lab, host).await, FRESH_STATE, "on {}", host.name);
     }
     for step in CANCEL_STEPS {
         tokens.extend(cancel_and_roll_back(&env, step).await);
-        let expected = if tokens.is_empty() { FRESH } else { FRESH_WITH_DATA_DIR };
+        let expected = if tokens.is_empty() { FRESH_STATE } else { FRESH_STATE_WITH_DATA_DIR };
         for host in env.lab.hosts() {
             assert_eq!(host_state(&env.lab, host).await, expected, "on {} from {step}", host.name);
             let moved = moved_data_dirs(&env.lab, host).await;

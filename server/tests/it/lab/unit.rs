@@ -17,7 +17,7 @@ async fn write_file(lab: &Lab, host: &LabHost, path: &str, mode: &str, content: 
 
 /// Returns the commands of the manual's section "Install without a package", adapted to `address`. The script skips the
 /// build and generates a self-signed certificate.
-fn manual_commands(address: &str) -> String {
+fn documented_install_commands(address: &str) -> String {
     let text = include_str!("../../../../docs/installation.md");
     let section = text.split_once("## Install without a package").expect("the section").1;
     let block = section.split_once("```sh\n").and_then(|(_, rest)| rest.split_once("```")).expect("code block").0;
@@ -74,7 +74,7 @@ async fn manual_installation_commands_run_the_console_under_systemd() {
     let binary = std::fs::read(Path::new(env!("CARGO_BIN_EXE_quorate"))).expect("the binary");
     write_file(&lab, host, "/usr/local/bin/quorate", "0755", &binary).await;
     drop(binary);
-    let output = lab.exec_with_input(host, "bash", manual_commands(&host.address).as_bytes()).await;
+    let output = lab.exec_with_input(host, "bash", documented_install_commands(&host.address).as_bytes()).await;
     assert!(output.status.success(), "{output:?}");
     let verified = lab.try_exec(host, "systemd-analyze verify /etc/systemd/system/quorate.service").await;
     let stderr = String::from_utf8_lossy(&verified.stderr).into_owned();

@@ -82,7 +82,7 @@ async fn soak_a_value_that_etcd_rejects_is_rolled_back_on_the_first_member() {
     // Two members have no quorum while one of them is down.
     let cluster = LabCluster::adopted("rpm", 2, 2).await;
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);
-    let changed_hosts = async || {
+    let count_changed_hosts = async || {
         let mut count = 0;
         for host in lab.hosts() {
             count += usize::from(lab.exec(host, "cat /etc/etcd/etcd.conf").await.contains("NO_SUCH_CIPHER"));
@@ -91,16 +91,16 @@ async fn soak_a_value_that_etcd_rejects_is_rolled_back_on_the_first_member() {
     };
     let params = flag_params(&cluster, json!({"cipher-suites": "NO_SUCH_CIPHER", "auth-token": "no-such-provider"}));
     let operation = app.run_until("stuck", "edit_settings", params).await;
-    assert_eq!(changed_hosts().await, 0);
+    assert_eq!(count_changed_hosts().await, 0);
     cluster.wait_healthy(2).await;
 
     app.roll_back(&operation).await;
-    assert_eq!(changed_hosts().await, 0);
+    assert_eq!(count_changed_hosts().await, 0);
     cluster.wait_healthy(2).await;
 }
 
 /// A cluster on 3.5.16 with authentication, and a Patroni that logs in.
-async fn with_patroni(bin_dir: impl FnOnce(&LabCluster) -> PathBuf) -> (LabCluster, Patroni) {
+async fn cluster_with_patroni(bin_dir: impl FnOnce(&LabCluster) -> PathBuf) -> (LabCluster, Patroni) {
     let cluster = LabCluster::adopted("rpm+login", 3, 3).await;
     let (user, password) = LOGIN;
     for command in [
@@ -119,7 +119,7 @@ async fn with_patroni(bin_dir: impl FnOnce(&LabCluster) -> PathBuf) -> (LabClust
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_current_patroni_keeps_committing_during_an_upgrade_to_3_7() {
-    let (cluster, mut patroni) = with_patroni(|cluster| Patroni::pypi_bin_dir(&cluster.env.lab)).await;
+    let (cluster, mut patroni) = cluster_with_patroni(|cluster| Patroni::pypi_bin_dir(&cluster.env.lab)).await;
     cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
     assert_all_run_version(&cluster, 3, ETCD_3_7).await;
     patroni.assert_undisturbed().await;
@@ -127,7 +127,7 @@ async fn soak_current_patroni_keeps_committing_during_an_upgrade_to_3_7() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_outdated_debian_patroni_blocks_the_upgrade_plan() {
-    let (cluster, mut patroni) = with_patroni(|_| Patroni::debian_bin_dir()).await;
+    let (cluster, mut patroni) = cluster_with_patroni(|_| Patroni::debian_bin_dir()).await;
     let mut params = cluster.upgrade_params(ETCD_3_7);
     let failure = failed_check(&cluster, params.clone()).await;
     assert!(failure.starts_with("patroni_version: pg1 (Patroni ") && failure.contains("3.3.9, 4.0.8"), "{failure}");

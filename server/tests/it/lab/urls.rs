@@ -8,11 +8,11 @@ use quorate_testkit::lab::LabHost;
 use quorate_testkit::until::until;
 use serde_json::{Value, json};
 
-const CONF: &str = "cat /etc/etcd/etcd.conf";
-const PID: &str = "systemctl show --property=MainPID etcd";
-/// Makes the configuration file read-only until `UNLOCK` runs.
-const LOCK: &str = "chattr +i /etc/etcd/etcd.conf || mount --bind -o ro /etc/etcd /etc/etcd";
-const UNLOCK: &str = "chattr -i /etc/etcd/etcd.conf; umount /etc/etcd 2>/dev/null; true";
+const READ_CONFIG_SCRIPT: &str = "cat /etc/etcd/etcd.conf";
+const MAIN_PID_SCRIPT: &str = "systemctl show --property=MainPID etcd";
+/// A script that makes the configuration file read-only until `UNLOCK_CONFIG_SCRIPT` runs.
+const LOCK_CONFIG_SCRIPT: &str = "chattr +i /etc/etcd/etcd.conf || mount --bind -o ro /etc/etcd /etc/etcd";
+const UNLOCK_CONFIG_SCRIPT: &str = "chattr -i /etc/etcd/etcd.conf; umount /etc/etcd 2>/dev/null; true";
 
 fn url(host: &LabHost, port: u16) -> String {
     format!("http://{}:{port}", host.address)
@@ -42,7 +42,7 @@ impl LabCluster {
             let line = lab.exec(other, "grep ^initial-cluster: /etc/etcd/etcd.conf").await;
             assert!(line.contains(&format!("{}={peer_url}", host.name)), "on {}: {line}", other.name);
         }
-        let conf = lab.exec(host, CONF).await;
+        let conf = lab.exec(host, READ_CONFIG_SCRIPT).await;
         for line in [
             format!("initial-advertise-peer-urls: '{peer_url}'"),
             format!("listen-peer-urls: '{peer_url}'"),
@@ -96,13 +96,13 @@ async fn soak_failed_url_change_is_fully_rolled_back() {
     let hosts = lab.hosts();
     let leader_index = cluster.leader_index().await;
     let (moved, other) = (&hosts[(leader_index + 1) % 3], &hosts[(leader_index + 2) % 3]);
-    let before = (lab.exec(moved, CONF).await, lab.exec(other, CONF).await);
-    let pid = lab.exec(moved, PID).await;
+    let before = (lab.exec(moved, READ_CONFIG_SCRIPT).await, lab.exec(other, READ_CONFIG_SCRIPT).await);
+    let pid = lab.exec(moved, MAIN_PID_SCRIPT).await;
     let run_until_paused = async |locked: &LabHost| -> String {
-        lab.exec(locked, LOCK).await;
+        lab.exec(locked, LOCK_CONFIG_SCRIPT).await;
         let params = cluster.url_params(moved, 2390, Some(2389)).await;
         let operation = cluster.env.app.run_until("stuck", "update_member_urls", params).await;
-        lab.exec(locked, UNLOCK).await;
+        lab.exec(locked, UNLOCK_CONFIG_SCRIPT).await;
         operation
     };
 
@@ -111,17 +111,17 @@ async fn soak_failed_url_change_is_fully_rolled_back() {
     let operation = run_until_paused(moved).await;
     cluster.env.app.roll_back(&operation).await;
     cluster.assert_member_ports(moved, 2380, 2379).await;
-    assert_eq!(lab.exec(moved, PID).await, pid, "a restart was not needed");
+    assert_eq!(lab.exec(moved, MAIN_PID_SCRIPT).await, pid, "a restart was not needed");
     cluster.wait_healthy(3).await;
 
     // Fail at writing another member's file, when the moved member already runs on its new URLs.
     let operation = run_until_paused(other).await;
-    assert_ne!(lab.exec(moved, PID).await, pid);
+    assert_ne!(lab.exec(moved, MAIN_PID_SCRIPT).await, pid);
     cluster.wait_healthy(3).await;
     cluster.env.app.roll_back(&operation).await;
     cluster.assert_member_ports(moved, 2380, 2379).await;
     cluster.wait_healthy(3).await;
-    assert_eq!((lab.exec(moved, CONF).await, lab.exec(other, CONF).await), before);
+    assert_eq!((lab.exec(moved, READ_CONFIG_SCRIPT).await, lab.exec(other, READ_CONFIG_SCRIPT).await), before);
     cluster.assert_no_drift().await;
 }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::process::{Child, Command};
 
-const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/package/prometheus-rules.yml");
+const PROMETHEUS_RULES_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/package/prometheus-rules.yml");
 const SMTP_SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/notifications/smtp_server.py");
 /// The timeout for an alert to arrive. It exceeds both the delay before an alert fires and the interval at which alerts
 /// are resent to Alertmanager.
@@ -33,7 +33,7 @@ fn reserve_address() -> (TcpSocket, SocketAddr) {
     (socket, address)
 }
 
-async fn serve(command: &mut Command, address: SocketAddr) -> Child {
+async fn start_server(command: &mut Command, address: SocketAddr) -> Child {
     let mut child = command.kill_on_drop(true).spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     until(SETTLE_TIMEOUT, "the server listens", async || {
         assert!(child.try_wait().expect("status").is_none(), "{command:?} exited");
@@ -74,7 +74,7 @@ async fn email_arrives_with_starttls_implicit_tls_and_plaintext() {
         let (_reservation, address) = reserve_address();
         let mut python = Command::new("/usr/bin/python3");
         let _server =
-            serve(python.args([SMTP_SERVER, mode, &address.port().to_string()]).arg(dir.path()), address).await;
+            start_server(python.args([SMTP_SERVER, mode, &address.port().to_string()]).arg(dir.path()), address).await;
         let mut request = json!({
             "name": mode, "kind": "smtp", "url": format!("{scheme}://{address}"),
             "from": "Quorate <quorate@example.net>", "to": ["a@example.net", "b@example.net"],
@@ -118,7 +118,7 @@ async fn alert_is_resent_after_an_alertmanager_restart_and_then_resolved() {
     let mut command = Command::new("prometheus-alertmanager");
     command.current_dir(dir.path()).arg(format!("--web.listen-address={address}"));
     command.args(["--cluster.listen-address=", "--config.file=alertmanager.yml", "--storage.path=alertmanager"]);
-    let mut server = serve(&mut command, address).await;
+    let mut server = start_server(&mut command, address).await;
     let request = json!({"name": "am", "kind": "alertmanager", "url": format!("http://{address}/")});
     let id = text(&app.post(CHANNELS, request).await["id"]);
     let active = async |matcher: &str| get(&format!("http://{address}/api/v2/alerts?filter={matcher}")).await;
@@ -134,7 +134,7 @@ async fn alert_is_resent_after_an_alertmanager_restart_and_then_resolved() {
     assert_eq!(first["labels"], labels);
 
     server.kill().await.unwrap();
-    let _server = serve(&mut command, address).await;
+    let _server = start_server(&mut command, address).await;
     let resent = until_some(ALERT_DEADLINE, "the outage arrives again", &outage).await;
     assert_eq!((&resent["fingerprint"], &resent["startsAt"]), (&first["fingerprint"], &first["startsAt"]));
 
@@ -150,7 +150,7 @@ async fn promtool(args: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn prometheus_discovers_the_members_and_evaluates_the_rules() {
-    promtool(&["check", "rules", "--lint-fatal", RULES]).await;
+    promtool(&["check", "rules", "--lint-fatal", PROMETHEUS_RULES_PATH]).await;
     promtool(&["test", "rules", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/notifications/rules_test.yml")]).await;
 
     let (dir, mut etcd) = (tempfile::tempdir().unwrap(), EtcdCluster::start(3).await);
@@ -161,7 +161,7 @@ async fn prometheus_discovers_the_members_and_evaluates_the_rules() {
     });
     let config = json!({
         "global": {"scrape_interval": "2s", "evaluation_interval": "1s"},
-        "rule_files": [RULES],
+        "rule_files": [PROMETHEUS_RULES_PATH],
         "scrape_configs": [
             {"job_name": "quorate", "static_configs": [{"targets": [app.url("").replace("http://", "")]}]},
             {
@@ -175,7 +175,7 @@ async fn prometheus_discovers_the_members_and_evaluates_the_rules() {
     let (_reservation, address) = reserve_address();
     let mut command = Command::new("prometheus");
     command.current_dir(dir.path()).arg(format!("--web.listen-address={address}"));
-    let _server = serve(command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb"]), address).await;
+    let _server = start_server(command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb"]), address).await;
     let expect = async |series: usize, query: &str| {
         let url = format!("http://{address}/api/v1/query?query={query}");
         let has_series =

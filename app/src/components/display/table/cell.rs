@@ -68,7 +68,7 @@ pub(crate) enum Cell {
     },
     /// A future time, shown as "in 4 min".
     Until(Timestamp),
-    /// A usage bar.
+    /// A bar that shows `value` as a fraction of `max`.
     Meter {
         value: u64,
         max: u64,

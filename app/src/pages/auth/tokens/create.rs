@@ -114,7 +114,7 @@ fn create_form(choices: TokenFormOptions, reload: Callback<()>) -> AnyView {
         <Field label="Name" name="token_name" value=input.name error=task.field_error("name") hint="The client that uses the token, such as ci"/>
         {owners}
         <Select label="Role" name="token_role" value=input.role options=role_options(max_role) error=task.field_error("role")/>
-        {cluster_choice(&clusters, input, task)}
+        {cluster_checkboxes(&clusters, input, task)}
         <Select label="Expires" name="token_ends" value=input.expiry options=expiry_options() error=task.field_error("expires")/>
         {move || expiry_details(input)}
         <CheckBox label="Allow destructive operations" name="destructive" value=input.destructive/>
@@ -150,7 +150,7 @@ fn expiry_details(input: TokenInput) -> Option<AnyView> {
     }
 }
 
-fn cluster_choice(clusters: &[(ClusterId, String)], input: TokenInput, task: Task) -> Option<AnyView> {
+fn cluster_checkboxes(clusters: &[(ClusterId, String)], input: TokenInput, task: Task) -> Option<AnyView> {
     if clusters.is_empty() {
         return None;
     }

@@ -48,7 +48,7 @@ fn content(user: UserSummary, open: RwSignal<bool>, reload: Callback<()>) -> Any
 
 /// Lists each cluster with its role override, if any: existing clusters first, then removed clusters that still have an
 /// override.
-fn choices(
+fn cluster_overrides(
     roles: &[RoleAssignment],
     clusters: &[(ClusterId, String)],
 ) -> Vec<(ClusterId, String, Option<ClusterRole>)> {
@@ -73,7 +73,7 @@ fn options(user: &UserSummary) -> Vec<(String, String)> {
 
 fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<bool>, reload: Callback<()>) -> AnyView {
     let (task, toasts) = (Task::new(), Toasts::get());
-    let lines: Vec<(ClusterId, String, RwSignal<String>)> = choices(&user.clusters, clusters)
+    let lines: Vec<(ClusterId, String, RwSignal<String>)> = cluster_overrides(&user.clusters, clusters)
         .into_iter()
         .map(|(id, name, role)| (id, name, RwSignal::new(role.map_or(String::new(), |role| role.to_string()))))
         .collect();
@@ -125,7 +125,7 @@ mod tests {
             RoleAssignment { cluster: cluster(1), role: ClusterRole::None },
             RoleAssignment { cluster: cluster(9), role: ClusterRole::Admin },
         ];
-        let lines = choices(&roles, &[(cluster(1), "lab".into()), (cluster(2), "prod".into())]);
+        let lines = cluster_overrides(&roles, &[(cluster(1), "lab".into()), (cluster(2), "prod".into())]);
         assert_eq!(
             lines,
             [

@@ -2,7 +2,7 @@
 //!
 //! Deletion needs confirmation. Admins cannot use this dialog to change their own account.
 
-use super::{InviteLink, role_options, show_link};
+use super::{InviteLink, role_options, show_invite_link};
 use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Select};
@@ -82,7 +82,7 @@ pub(super) fn content(
                 })}
                 <Button label=if invited { "Revoke invitation…" } else { "Delete…" } variant=ButtonVariant::Danger busy=busy disabled=is_own_account on_press=confirm_delete/>
             </div>
-            {editor.can_log_in.then(|| sessions_of(editor.id))}
+            {editor.can_log_in.then(|| sessions_section(editor.id))}
             <ConfirmDialog open=deleting title=question confirm_label=if invited { "Revoke" } else { "Delete" } task=editor.task on_confirm=on_press_for(UserAction::Delete)>
                 <p>"The user's sessions, one-time links and API tokens are revoked immediately. Their audit log \
                  events are kept."</p>
@@ -130,14 +130,14 @@ impl UserEditor {
         let _ = self.open.try_set(false);
         self.reload.try_run(());
         if let Some(code) = code {
-            show_link(self.invite_link, code);
+            show_invite_link(self.invite_link, code);
         }
         Ok(())
     }
 }
 
 /// The user's sessions, loaded when the dialog opens.
-fn sessions_of(id: StoredValue<UserId>) -> AnyView {
+fn sessions_section(id: StoredValue<UserId>) -> AnyView {
     let user_sessions = RwSignal::new(None::<Vec<SessionSummary>>);
     let task = Task::new();
     let load_sessions = move || {

@@ -64,7 +64,7 @@ fn content(user: UserSummary, open: RwSignal<bool>) -> AnyView {
 /// A rule's form values before validation.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct RuleInput {
-    /// Empty for all clusters.
+    /// The cluster ID, or empty for all clusters.
     cluster: String,
     prefix: String,
     read: bool,

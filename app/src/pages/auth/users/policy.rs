@@ -9,7 +9,7 @@ use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::auth::users::{LoginPolicy, TwoFactorRequirement};
 
-const REQUIREMENT_OPTIONS: [(TwoFactorRequirement, &str, &str); 3] = [
+const TWO_FACTOR_OPTIONS: [(TwoFactorRequirement, &str, &str); 3] = [
     (TwoFactorRequirement::Nobody, "nobody", "nobody (optional for all users)"),
     (TwoFactorRequirement::Admins, "admins", "admins, including cluster admins"),
     (TwoFactorRequirement::Everyone, "everyone", "everyone"),
@@ -17,20 +17,20 @@ const REQUIREMENT_OPTIONS: [(TwoFactorRequirement, &str, &str); 3] = [
 
 pub(super) fn panel(policy: LoginPolicy) -> AnyView {
     let value_of = |required_for: TwoFactorRequirement| {
-        REQUIREMENT_OPTIONS.iter().find(|choice| choice.0 == required_for).map_or("", |choice| choice.1)
+        TWO_FACTOR_OPTIONS.iter().find(|choice| choice.0 == required_for).map_or("", |choice| choice.1)
     };
     let value = RwSignal::new(value_of(policy.second_factor).to_owned());
     let (task, toasts) = (Task::new(), Toasts::get());
     let save = task.callback(move || async move {
         let selected =
-            value.with_untracked(|value| REQUIREMENT_OPTIONS.iter().find(|choice| choice.1 == *value).map(|c| c.0));
+            value.with_untracked(|value| TWO_FACTOR_OPTIONS.iter().find(|choice| choice.1 == *value).map(|c| c.0));
         let policy = LoginPolicy { second_factor: selected.unwrap_or_default() };
         rpc::users::set_login_policy(policy).await?;
         toasts.show("Saved. Applies from each user's next login.");
         Ok(())
     });
     let options =
-        REQUIREMENT_OPTIONS.iter().map(|choice| (choice.1.to_owned(), choice.2.to_owned())).collect::<Vec<_>>();
+        TWO_FACTOR_OPTIONS.iter().map(|choice| (choice.1.to_owned(), choice.2.to_owned())).collect::<Vec<_>>();
     view! {
         <section class="panel panel-narrow" aria-label="Login policy">
             <h2>"Login policy"</h2>

@@ -65,8 +65,8 @@ pub(super) fn row(backup: &ConsoleBackup, vaults: &[Vault]) -> Row {
     }
 }
 
-/// Warns if backups in this vault could be unusable after the console machine is lost. Returns an empty string if there
-/// is no such risk.
+/// Warns if backups in this backup storage could be unusable after the console machine is lost. Returns an empty string
+/// if there is no such risk.
 pub(super) fn storage_warning(vault: &Vault) -> String {
     if let VaultLocation::Local { .. } = vault.location {
         return format!(

@@ -71,7 +71,7 @@ fn etcd_checksum_status(snapshot: &Snapshot) -> &'static str {
 }
 
 /// Warnings for a restore from this snapshot: alarms that were active when it was taken, and omitted v2 data.
-fn caveats(snapshot: &Snapshot) -> impl Iterator<Item = String> {
+fn restore_warnings(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let alarm = |name| format!("Taken during a {name} alarm. The restore plan shows how the alarm is cleared.");
     let v2 = snapshot.omits_v2_data.then(|| V2_OMITTED.to_owned());
     snapshot.alarms.iter().flatten().map(alarm).chain(v2)
@@ -89,7 +89,7 @@ pub(super) fn verification(snapshot: &Snapshot) -> AnyView {
     ];
     let problem = (!snapshot.problem.is_empty())
         .then(|| text_note(if snapshot.is_good() { Tone::Risk } else { Tone::Bad }, snapshot.problem.clone()));
-    let caveats = caveats(snapshot).map(|text| text_note(Tone::Risk, text)).collect_view();
+    let caveats = restore_warnings(snapshot).map(|text| text_note(Tone::Risk, text)).collect_view();
     view! {
         {problem}
         {caveats}

@@ -39,14 +39,14 @@ pub(super) fn panel(view: ClusterSignal) -> AnyView {
         <section class="panel" aria-label="Consistency">
             {panel_head("Consistency", view! { <Button label="Check consistency" busy=task.busy on_press=check/> })}
             <ProblemBox problem=task.problem/>
-            <div role="status">{move || report.with(|report| result(report.as_ref()))}</div>
+            <div role="status">{move || report.with(|report| report_view(report.as_ref()))}</div>
             {move || repairable.get().then(&repair)}
         </section>
     }
     .boxed()
 }
 
-fn result(report: Option<&ConsistencyReport>) -> AnyView {
+fn report_view(report: Option<&ConsistencyReport>) -> AnyView {
     let Some(report) = report else {
         return view! { <p class="muted">"The check compares the hash of each member's data at one revision. Each member \
          reads its whole database."</p> }

@@ -10,10 +10,11 @@ pub(super) const BOX_WIDTH: i32 = 100;
 pub(super) const BOX_HEIGHT: i32 = 52;
 const RADIUS_X: f32 = 150.0;
 const RADIUS_Y: f32 = 125.0;
-/// With more members, the labels of the links would overlap. The list beside the map still shows them.
+/// The maximum number of members for which links are labelled. With more members, the labels would overlap. The list
+/// beside the map still shows the labels.
 const MAX_LABELLED_MEMBERS: usize = 5;
 /// The number of characters that fit in a member's box.
-const MAX_CHARS: usize = 13;
+const MAX_LABEL_CHARS: usize = 13;
 
 type Point = (i32, i32);
 
@@ -63,7 +64,7 @@ impl Drawing {
                     Some(PeerLinkState::Down) => (Tone::Bad, "Down"),
                     Some(PeerLinkState::Unknown) | None => (Tone::Quiet, "Unknown"),
                 };
-                // The diagonals of four members cross in the middle.
+                // With four members, the two diagonal links cross at their midpoints, so move their labels off centre.
                 let percent = if count == 4 && j == i + 2 { 35 } else { 50 };
                 let between = |a: i32, b: i32| a + (b - a) * percent / 100;
                 let label_at = (between(from.at.0, to.at.0), between(from.at.1, to.at.1));
@@ -88,7 +89,7 @@ impl Drawing {
         format!("{} {} {} {}", -half_width, top - BOX_HEIGHT / 2 - 2, 2 * half_width, bottom - top + BOX_HEIGHT + 4)
     }
 
-    /// The text alternative for the members. The links have a visible list.
+    /// Describes the members for screen readers. The peer links are omitted, because a visible list shows them.
     pub fn description(&self) -> String {
         let describe = |node: &Node| match &node.zone {
             Some(zone) => format!("{}: {}, zone {zone}", node.name, node.status),
@@ -126,9 +127,9 @@ fn position(index: usize, count: usize) -> Point {
 }
 
 /// Shortens a text in the middle, because names often differ only at the end.
-pub(super) fn fit(text: &str) -> String {
-    let (length, half) = (text.chars().count(), MAX_CHARS / 2);
-    if length <= MAX_CHARS {
+pub(super) fn shorten_label(text: &str) -> String {
+    let (length, half) = (text.chars().count(), MAX_LABEL_CHARS / 2);
+    if length <= MAX_LABEL_CHARS {
         return text.to_owned();
     }
     text.chars().take(half).chain(['…']).chain(text.chars().skip(length - half)).collect()
@@ -153,6 +154,6 @@ mod tests {
 
     #[test]
     fn long_names_keep_both_ends() {
-        assert_eq!([fit("eu-central-1a"), fit("etcd-production-01")], ["eu-central-1a", "etcd-p…ion-01"]);
+        assert_eq!([shorten_label("eu-central-1a"), shorten_label("etcd-production-01")], ["eu-central-1a", "etcd-p…ion-01"]);
     }
 }

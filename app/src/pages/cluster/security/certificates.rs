@@ -25,7 +25,7 @@ const COLUMNS: [Column; 6] = [
 
 pub(super) fn panel(view: ClusterSignal, served: Fetched<Vec<CertificateStatus>>, admin: bool) -> AnyView {
     let id = served.cluster;
-    let ports = memo(move || view.with(plain_ports));
+    let ports = memo(move || view.with(plain_http_ports));
     let link =
         move |kind, button_variant, label| link_button(button_variant, kinds::path(&id.get_value(), kind, None), label);
     let actions = move || {
@@ -47,7 +47,7 @@ pub(super) fn panel(view: ClusterSignal, served: Fetched<Vec<CertificateStatus>>
     });
     let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));
     let clock = Clock::get();
-    let warning = memo(move || served.value.with(|certificates| warning(certificates.as_deref()?, clock.now())));
+    let warning = memo(move || served.value.with(|certificates| expiry_warning(certificates.as_deref()?, clock.now())));
     view! {
         <section class="panel" aria-label="Certificates">
             <div class="panel-head">
@@ -68,13 +68,13 @@ pub(super) fn panel(view: ClusterSignal, served: Fetched<Vec<CertificateStatus>>
 }
 
 /// Whether the client ports and the peer ports use plain HTTP.
-fn plain_ports(view: &ClusterView) -> (bool, bool) {
+fn plain_http_ports(view: &ClusterView) -> (bool, bool) {
     let mut peer_urls = view.members.iter().flat_map(|member| &member.peer_urls);
     (view.scheme == Scheme::Http, peer_urls.any(|url| url.starts_with("http:")))
 }
 
 /// Returns a warning about the certificate that expires first, if it has expired or expires within 30 days.
-fn warning(certificates: &[CertificateStatus], now: Timestamp) -> Option<(Tone, String)> {
+fn expiry_warning(certificates: &[CertificateStatus], now: Timestamp) -> Option<(Tone, String)> {
     let mut inspection = Inspection::default();
     inspection.set_certificates(certificates);
     let finding = expiring_certificates(&inspection, Thresholds::default().certificate_days, now)?;

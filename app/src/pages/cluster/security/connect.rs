@@ -90,7 +90,7 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, admi
         <section class="panel connect" aria-label="Connect">
             <h2>"Connect"</h2>
             {form(task, submit, fields.into_any(), buttons.into_any())}
-            <div role="status">{move || issued.get().map(|(request, certificate)| downloads(&request, &certificate))}</div>
+            <div role="status">{move || issued.get().map(|(request, certificate)| download_links(&request, &certificate))}</div>
             <p class="muted">{move || advice()}</p>
             {move || view! { <CopyBox text=configuration.get() label="Configuration"/> }.boxed()}
         </section>
@@ -98,7 +98,7 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, admi
     .boxed()
 }
 
-fn downloads(request: &NewClientCertificate, issued: &ClientCertificate) -> AnyView {
+fn download_links(request: &NewClientCertificate, issued: &ClientCertificate) -> AnyView {
     let link = |(file, pem): (&'static str, &String)| {
         let href = format!("data:application/octet-stream,{}", routes::escape(pem));
         view! { <a class="button" href=href download=file>{format!("Download {file}")}</a> }.boxed()

@@ -66,8 +66,8 @@ fn row(role: &EtcdRole) -> Row {
 #[derive(Clone)]
 struct PermissionDraft {
     number: usize,
-    /// Set for a permission on all keys or on a range created with etcdctl, where only the access type can be edited.
-    /// An empty `prefix` therefore never grants access to all keys.
+    /// The original permission, if it covers all keys or a range created with etcdctl. Only its access type can be
+    /// edited. An empty `prefix` therefore never grants access to all keys.
     fixed: Option<EtcdPermission>,
     prefix: RwSignal<String>,
     access: RwSignal<String>,

@@ -11,7 +11,7 @@ use quorate_domain::keys::{ComparePage, CompareQuery, DifferenceKind, KeyDiffere
 use quorate_domain::problem::FieldError;
 
 /// The maximum number of differences to list. Further differences are only counted.
-const MAX_LISTED: usize = 5000;
+const MAX_LISTED_DIFFERENCES: usize = 5000;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct CompareResults {
@@ -35,7 +35,7 @@ impl CompareResults {
                 DifferenceKind::Differs => &mut self.different,
             };
             *counter += 1;
-            if self.list.len() < MAX_LISTED {
+            if self.list.len() < MAX_LISTED_DIFFERENCES {
                 self.list.push(difference);
             }
         }
@@ -166,7 +166,7 @@ mod tests {
         results.add_page(page(None));
         assert_eq!(
             (results.list.len(), results.only_in_source, results.compared(), results.is_complete),
-            (MAX_LISTED, 6000, 6004, true)
+            (MAX_LISTED_DIFFERENCES, 6000, 6004, true)
         );
         let summary = results.summary().replace('\u{202f}', " ");
         assert_eq!(summary, "6 000 only in source · 0 only in target · 0 different · 4 identical");

@@ -13,7 +13,7 @@ use quorate_domain::{LeaseId, Problem};
 pub(crate) struct ValueDraft {
     /// The value when editing began.
     pub(crate) base: StoredValue<String>,
-    /// The mod revision of `base`, which a save must match.
+    /// The mod revision of `base`, which must still be the key's mod revision when the draft is saved.
     pub(crate) expected_revision: RwSignal<JsonU64>,
     pub(crate) text: RwSignal<String>,
     pub(crate) encoding: Encoding,

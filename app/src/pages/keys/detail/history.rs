@@ -46,10 +46,10 @@ pub(crate) fn tab(selected: SelectedKey) -> AnyView {
             };
             let page = rpc::keys::key_history(selected.browser.cluster(), query).await?;
             if let Some(deleted) = ends_with_deletion(&page).filter(|_| before.is_none()) {
-                sync_existence(selected, deleted);
+                update_is_missing(selected, deleted);
             }
             let _ = history.try_update(|loaded| match loaded {
-                Some(loaded) if before.is_some() => append_older(loaded, before, page),
+                Some(loaded) if before.is_some() => append_older_changes(loaded, before, page),
                 loaded => *loaded = Some(page),
             });
             Ok(())
@@ -82,19 +82,19 @@ pub(crate) fn tab(selected: SelectedKey) -> AnyView {
     let next_page = memo(move || history.with(|page| page.as_ref().and_then(|page| page.next)));
     let load_older = Callback::new(move |()| load(next_page.get_untracked(), false));
     let timed_out_at = memo(move || history.with(|page| page.as_ref().and_then(|page| page.timed_out_before)));
-    let retry_slowly = Callback::new(move |()| load(timed_out_at.get_untracked(), true));
-    let end_note = memo(move || history.with(|page| page.as_ref().and_then(end_message)));
+    let retry_with_long_timeout = Callback::new(move |()| load(timed_out_at.get_untracked(), true));
+    let end_note = memo(move || history.with(|page| page.as_ref().and_then(history_end_message)));
     view! {
         <ProblemBox problem=task.problem/>
         <ProblemBox problem=slow_task.problem/>
         <ProblemBox problem=restore.problem/>
         {move || masked.get().then(|| value::masked_note(selected))}
         {restore_dialog(selected, current_revision, restoring, restore)}
-        {move || compared.get().map(|revision| compare(selected, revision, compared))}
+        {move || compared.get().map(|revision| compare_dialog(selected, revision, compared))}
         <DataTable caption="History" columns=&COLUMNS rows=rows on_action=on_action/>
         <p class="muted">{move || end_note.get()}</p>
         {move || next_page.get().is_some().then(|| view! { <Button label="Older" variant=ButtonVariant::Bare busy=task.busy on_press=load_older/> })}
-        {move || timed_out_at.get().is_some().then(|| view! { <Button label="Load older history" busy=slow_task.busy on_press=retry_slowly/> })}
+        {move || timed_out_at.get().is_some().then(|| view! { <Button label="Load older history" busy=slow_task.busy on_press=retry_with_long_timeout/> })}
     }
     .into_any()
 }
@@ -106,7 +106,7 @@ fn ends_with_deletion(page: &HistoryPage) -> Option<bool> {
 
 /// Updates `is_missing` from the history, because the key may have been deleted or recreated since its value was
 /// loaded.
-fn sync_existence(selected: SelectedKey, deleted: bool) {
+fn update_is_missing(selected: SelectedKey, deleted: bool) {
     let was_missing = selected.is_missing.try_get_untracked();
     let _ = selected.is_missing.try_set(deleted);
     if was_missing == Some(true) && !deleted {
@@ -115,7 +115,7 @@ fn sync_existence(selected: SelectedKey, deleted: bool) {
 }
 
 /// Appends older changes, unless the history was reloaded and no longer ends at `before`.
-fn append_older(loaded: &mut HistoryPage, before: Option<JsonU64>, older: HistoryPage) {
+fn append_older_changes(loaded: &mut HistoryPage, before: Option<JsonU64>, older: HistoryPage) {
     if before != loaded.next && before != loaded.timed_out_before {
         return;
     }
@@ -126,7 +126,7 @@ fn append_older(loaded: &mut HistoryPage, before: Option<JsonU64>, older: Histor
 }
 
 /// Explains why the history ends: a timeout or compaction.
-fn end_message(page: &HistoryPage) -> Option<String> {
+fn history_end_message(page: &HistoryPage) -> Option<String> {
     if let Some(revision) = page.timed_out_before {
         let revision = format::count(revision.0);
         return Some(format!(
@@ -169,7 +169,7 @@ fn preview_cell(text: &str) -> Cell {
     if text.is_empty() { Cell::Empty } else { Cell::Mono(preview(text)) }
 }
 
-fn compare(selected: SelectedKey, revision: JsonU64, open: RwSignal<Option<JsonU64>>) -> AnyView {
+fn compare_dialog(selected: SelectedKey, revision: JsonU64, open: RwSignal<Option<JsonU64>>) -> AnyView {
     let diff = RwSignal::new(None::<ValueDiff>);
     let task = Task::new();
     task.run(move || async move {
@@ -288,11 +288,11 @@ mod tests {
     #[test]
     fn compaction_note_appears_only_after_the_last_page() {
         let mut page = HistoryPage { compacted: JsonU64(100), ..page(Vec::new()) };
-        assert!(end_message(&page).is_some_and(|message| message.contains("rev 100")));
+        assert!(history_end_message(&page).is_some_and(|message| message.contains("rev 100")));
         page.next = Some(JsonU64(120));
-        assert_eq!(end_message(&page), None);
+        assert_eq!(history_end_message(&page), None);
         (page.next, page.compacted) = (None, JsonU64(0));
-        assert_eq!(end_message(&page), None);
+        assert_eq!(history_end_message(&page), None);
     }
 
     #[test]
@@ -300,12 +300,12 @@ mod tests {
         let mut timed_out =
             HistoryPage { timed_out_before: Some(JsonU64(7)), compacted: JsonU64(3), ..page(Vec::new()) };
         assert!(
-            end_message(&timed_out)
+            history_end_message(&timed_out)
                 .is_some_and(|message| message.contains("before rev 7") && !message.contains("compacted"))
         );
-        append_older(&mut timed_out, Some(JsonU64(9)), page(vec![sample::key_change("/a", 8)]));
+        append_older_changes(&mut timed_out, Some(JsonU64(9)), page(vec![sample::key_change("/a", 8)]));
         assert_eq!(timed_out.changes.len(), 0, "a response from before the reload is discarded");
-        append_older(&mut timed_out, Some(JsonU64(7)), page(vec![sample::key_change("/a", 5)]));
+        append_older_changes(&mut timed_out, Some(JsonU64(7)), page(vec![sample::key_change("/a", 5)]));
         assert_eq!((timed_out.timed_out_before, timed_out.changes.len()), (None, 1));
     }
 

@@ -31,7 +31,7 @@ enum WatchEntry {
 /// The changes received so far.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct WatchLog {
-    /// Newest first, each with a sequence number.
+    /// The entries, newest first, each with a sequence number.
     entries: Vec<(u64, WatchEntry)>,
     count: u64,
     revision: JsonU64,

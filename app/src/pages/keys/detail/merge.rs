@@ -62,9 +62,9 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
             <p>"Your changes were not saved. Review the merged value below, then save it."</p>
         </Note>
         <div class="merge">
-            {pane("Your version", mine)}
-            {pane(if same_encoding { "Their version" } else { "Their version (base64)" }, theirs)}
-            {pane("Original", base)}
+            {version_pane("Your version", mine)}
+            {version_pane(if same_encoding { "Their version" } else { "Their version (base64)" }, theirs)}
+            {version_pane("Original", base)}
         </div>
         <ProblemBox problem=diff_task.problem/>
         {move || diff.get().map(|diff| view! {
@@ -181,7 +181,7 @@ fn conflict_title(deleted: bool) -> &'static str {
     }
 }
 
-fn pane(title: &'static str, text: String) -> AnyView {
+fn version_pane(title: &'static str, text: String) -> AnyView {
     let text = if text.is_empty() { "(empty)".to_owned() } else { text };
     view! {
         <section aria-label=title>

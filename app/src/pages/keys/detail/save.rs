@@ -51,7 +51,7 @@ async fn load_full_value(selected: SelectedKey, preferred: Encoding) -> Result<(
     Ok((view, encoding))
 }
 
-/// The encoding in which this view can be edited. `None` for display-only forms and masked values.
+/// The encoding in which `view` can be edited. `None` for display-only formats and masked values.
 fn editable_encoding(view: &ValueView) -> Option<Encoding> {
     match view.form {
         _ if view.masked => None,

@@ -107,8 +107,8 @@ impl SelectedKey {
         let query = ValueQuery {
             key: self.name(),
             revision: None,
-            // Default to YAML, which decodes Kubernetes objects. A value without a YAML form is returned in its
-            // detected form.
+            // Default to YAML, which decodes Kubernetes objects. A value without a YAML representation is returned in
+            // its detected format.
             form: self.form.get_untracked().or(Some(ValueFormat::Yaml)),
             all: self.load_all.get_untracked(),
             reveal: self.reveal.get_untracked(),
@@ -133,7 +133,7 @@ impl SelectedKey {
         let key = self.name();
         self.task.run(move || async move {
             let page = rpc::keys::keys_page(self.browser.cluster(), single_key_query(key.clone())).await?;
-            let meta = entry_of(page, &key);
+            let meta = find_key_meta(page, &key);
             let missing = meta.is_none();
             // Another key may have been selected during the request.
             if self.listed_meta.try_set(meta).is_none() && missing {
@@ -190,7 +190,7 @@ fn single_key_query(key: Key) -> KeyQuery {
 }
 
 /// The metadata of `key` in a listing, if it is there.
-fn entry_of(page: KeyPage, key: &Key) -> Option<KeyMeta> {
+fn find_key_meta(page: KeyPage, key: &Key) -> Option<KeyMeta> {
     page.entries.into_iter().find(|entry| entry.name == *key)?.meta
 }
 
@@ -229,7 +229,7 @@ mod tests {
         assert!(query.separator.is_empty(), "the query must not group keys into folders");
         let revision_in = |names: &[&str]| {
             let entries = names.iter().map(|name| sample::key_entry(name)).collect();
-            entry_of(sample::key_page(entries, None), &key).map(|meta| meta.mod_revision)
+            find_key_meta(sample::key_page(entries, None), &key).map(|meta| meta.mod_revision)
         };
         assert_eq!(revision_in(&["/a/b"]), Some(JsonU64(5)));
         assert_eq!(revision_in(&["/a/b2"]), None, "a key with the same prefix does not match");

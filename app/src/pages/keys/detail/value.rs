@@ -15,7 +15,7 @@ use quorate_domain::keys::{TreeLine, ValueFormat, ValueView};
 /// The maximum number of tree lines shown. Collapsing nodes reveals later lines.
 const MAX_TREE_LINES: usize = 2000;
 
-fn form_label(form: ValueFormat) -> &'static str {
+fn format_label(form: ValueFormat) -> &'static str {
     match form {
         ValueFormat::Text => "Text",
         ValueFormat::Json => "JSON",
@@ -50,7 +50,7 @@ fn unmasked_value(selected: SelectedKey) -> AnyView {
     let forms = memo(move || selected.view.with(|view| view.as_ref().map(|v| (v.forms.clone(), v.form))));
     let buttons = move || {
         let (forms, current) = forms.get()?;
-        Some(forms.into_iter().map(|form| form_button(selected, form, form == current)).collect_view())
+        Some(forms.into_iter().map(|form| format_button(selected, form, form == current)).collect_view())
     };
     let truncation = memo(move || selected.view.with(|view| view.as_ref().and_then(truncation_message)));
     let truncation = move || truncation.get().map(|message| truncation_note(selected, message));
@@ -69,14 +69,14 @@ fn unmasked_value(selected: SelectedKey) -> AnyView {
     .boxed()
 }
 
-fn form_button(selected: SelectedKey, form: ValueFormat, is_current: bool) -> AnyView {
+fn format_button(selected: SelectedKey, form: ValueFormat, is_current: bool) -> AnyView {
     let on_press = move |_| {
         selected.form.set(Some(form));
         selected.reload();
     };
     view! {
         <button type="button" class="button button-bare" aria-pressed=is_current.to_string() on:click=on_press>
-            {form_label(form)}
+            {format_label(form)}
         </button>
     }
     .boxed()

@@ -10,7 +10,7 @@ use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::keys::Lease;
 
-/// Above this number of keys, the user must type the count to confirm.
+/// The number of attached keys above which the user must type the key count to confirm.
 const CONFIRM_THRESHOLD: u64 = 10;
 
 const RECOVERY_HINT: &str = "The keys are saved for 7 days on the Keys tab, under “Import / export”, “Saved files…”. Import that file to \

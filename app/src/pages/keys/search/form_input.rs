@@ -8,13 +8,13 @@ use quorate_domain::{Problem, Timestamp};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct SearchInput {
-    /// Empty to search all keys.
+    /// The key prefix to search under. Empty to search all keys.
     pub(super) prefix: Key,
     pub(super) pattern: String,
     pub(super) match_mode: MatchMode,
     pub(super) ignore_case: bool,
     pub(super) in_values: bool,
-    /// In minutes. Empty for no limit.
+    /// The maximum age of a key's last change, in minutes. Empty for no limit.
     pub(super) modified_within: String,
     pub(super) lease: String,
     pub(super) min_size: String,

@@ -49,10 +49,10 @@ impl BulkMenu {
         let allowed = memo(move || {
             current_folder.with(|current_folder| BulkPermissions::for_folder(self.browser.permissions, current_folder))
         });
-        view! { {move || self.menu_of(allowed.get(), current_folder)} }.into_any()
+        view! { {move || self.menu_view(allowed.get(), current_folder)} }.into_any()
     }
 
-    fn menu_of(self, allowed: BulkPermissions, current_folder: Memo<Key>) -> AnyView {
+    fn menu_view(self, allowed: BulkPermissions, current_folder: Memo<Key>) -> AnyView {
         let link_to = |page: routes::BulkPage| {
             MenuAction::Link(Signal::derive(move || {
                 current_folder.with(|current_folder| routes::bulk_keys(&self.browser.cluster(), page, current_folder))

@@ -68,7 +68,7 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
                 value=prefix
                 mono=true
                 hint=KEY_HINT
-                error=Signal::derive(move || parsed_prefix.with(error_of::<Key>))
+                error=Signal::derive(move || parsed_prefix.with(error_message::<Key>))
             />
             <Select label="Format" name="export_format" value=format options=options/>
             <p class="muted" role="status">{move || description()}</p>
@@ -78,7 +78,7 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
                 name="export_revision"
                 value=revision
                 hint="All keys are exported at this revision, which must not be compacted. Leave empty for the latest."
-                error=Signal::derive(move || parsed_revision.with(error_of::<Option<u64>>))
+                error=Signal::derive(move || parsed_revision.with(error_message::<Option<u64>>))
             />
             <CheckBox label="Include masked keys" name="export_reveal" value=reveal/>
             <p class="muted" role="status">{move || masked_keys_note(reveal.get())}</p>
@@ -91,7 +91,7 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     .boxed()
 }
 
-fn error_of<T>(result: &Result<T, String>) -> Option<String> {
+fn error_message<T>(result: &Result<T, String>) -> Option<String> {
     result.as_ref().err().cloned()
 }
 

@@ -87,13 +87,13 @@ impl SavedFilesState {
                     {import}
                     <Button label="Delete…" variant=ButtonVariant::Bare on_press=on_delete/>
                 </div>
-                {move || is_confirming().then(|| self.confirm(id.get_value()))}
+                {move || is_confirming().then(|| self.delete_confirmation(id.get_value()))}
             </li>
         }
         .boxed()
     }
 
-    fn confirm(self, id: KeyFileId) -> AnyView {
+    fn delete_confirmation(self, id: KeyFileId) -> AnyView {
         let delete = self.task.callback(move || async move {
             rpc::keys::delete_key_file(self.browser.cluster(), id.clone()).await?;
             self.toasts.show("File deleted");
@@ -140,13 +140,13 @@ pub(crate) fn file_size_text(file: &KeyFile) -> String {
 }
 
 /// The file's purpose and the ID of the operation that saved it. `None` if the file was not saved by an operation.
-fn operation_of(file: &KeyFile) -> Option<(String, OperationId)> {
+fn source_operation(file: &KeyFile) -> Option<(String, OperationId)> {
     let (_, operation) = file.origin.rsplit_once(' ')?;
     Some((format::key_file_origin(&file.origin), operation.parse().ok()?))
 }
 
 fn origin(file: &KeyFile) -> AnyView {
-    match operation_of(file) {
+    match source_operation(file) {
         Some((purpose, operation)) => view! { <a href=routes::operation(&operation)>{purpose}</a> }.into_any(),
         None => file.origin.clone().into_any(),
     }
@@ -154,7 +154,7 @@ fn origin(file: &KeyFile) -> AnyView {
 
 /// The file's creator. An operation is not named, because the origin already links to it.
 fn creator(file: &KeyFile) -> String {
-    if operation_of(file).is_some() { "the operation".to_owned() } else { file.actor.clone() }
+    if source_operation(file).is_some() { "the operation".to_owned() } else { file.actor.clone() }
 }
 
 #[cfg(test)]
@@ -166,9 +166,9 @@ mod tests {
     fn shows_the_origin_and_creator_of_a_file() {
         let operation = OperationId::from_random([2; 10]);
         let mut file = sample::key_file();
-        assert_eq!((operation_of(&file), creator(&file)), (None, "anna".to_owned()));
+        assert_eq!((source_operation(&file), creator(&file)), (None, "anna".to_owned()));
         file.origin = format!("before delete_keys {operation}");
-        assert_eq!(operation_of(&file), Some(("backup before deletion".to_owned(), operation)));
+        assert_eq!(source_operation(&file), Some(("backup before deletion".to_owned(), operation)));
         assert_eq!(creator(&file), "the operation");
         assert_eq!(file_size_text(&file), "3 keys, 2 KiB");
     }

@@ -14,7 +14,7 @@ use quorate_domain::Problem;
 use quorate_domain::keys::{Key, KeySettings, MAX_UNDO_HOURS};
 use quorate_domain::problem::FieldError;
 
-const MASKED_HINT: &str = "One prefix per line. Values are hidden until revealed, which is recorded in the audit log. Escape a backslash \
+const MASKED_PREFIXES_HINT: &str = "One prefix per line. Values are hidden until revealed, which is recorded in the audit log. Escape a backslash \
  as \\\\ and a non-text byte as \\xHH.";
 
 pub(crate) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
@@ -36,7 +36,7 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
 /// The form's values before validation.
 #[derive(Clone, Debug, PartialEq)]
 struct SettingsInput {
-    /// One prefix per line.
+    /// The masked prefixes, one per line.
     masked: String,
     /// Masks all values. This is stored as the empty prefix, which cannot be entered as a line.
     mask_all: bool,
@@ -115,7 +115,7 @@ fn form(browser: KeyBrowser, settings: &KeySettings, open: RwSignal<bool>) -> An
                 name="masked"
                 value=masked
                 rows=5
-                hint=MASKED_HINT
+                hint=MASKED_PREFIXES_HINT
                 error=task.field_error("masked")
             />
             <CheckBox label="Mask all values" name="mask_all" value=mask_all/>

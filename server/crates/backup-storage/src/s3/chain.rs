@@ -3,7 +3,7 @@
 
 mod system;
 
-use super::fits_header;
+use super::is_valid_header_value;
 use crate::error::VaultError;
 use object_store::CredentialProvider;
 use object_store::aws::{AwsCredential, AwsCredentialProvider};
@@ -17,7 +17,7 @@ use std::error::Error;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// The chain and the buckets that may use it. Clones share their cached credentials.
+/// The AWS credential chain and the buckets that may use it. Clones share their cached credentials.
 #[derive(Clone, Default)]
 pub struct AwsChain {
     buckets: Arc<[String]>,
@@ -55,7 +55,7 @@ impl AwsChain {
         }
         let entry = if endpoint.is_empty() { bucket.to_owned() } else { format!("{endpoint}/{bucket}") };
         if !self.buckets.contains(&entry) {
-            return Err(permanent(format!(
+            return Err(permanent_error(format!(
                 "the bucket is not permitted. Add \"{entry}\" to aws_credential_buckets in the console's configuration \
                  and restart the console."
             )));
@@ -63,7 +63,7 @@ impl AwsChain {
         Ok(Arc::new(self.clone()))
     }
 
-    async fn current(&self) -> Result<Credential, VaultError> {
+    async fn current_credential(&self) -> Result<Credential, VaultError> {
         let mut cached = self.cached.lock().await;
         // Keys without an expiry are read again, so that a changed file takes effect at once.
         if let Some(credential) =
@@ -89,11 +89,11 @@ impl AwsChain {
             match source.provide_credential_dyn(&self.context).await {
                 Ok(None) => {}
                 Ok(Some(credential))
-                    if credential.session_token.iter().chain([&credential.access_key_id]).all(|v| fits_header(v)) =>
+                    if credential.session_token.iter().chain([&credential.access_key_id]).all(|v| is_valid_header_value(v)) =>
                 {
                     return Ok(credential);
                 }
-                Ok(Some(_)) => return Err(permanent(format!("{name} returned a key with invalid characters"))),
+                Ok(Some(_)) => return Err(permanent_error(format!("{name} returned a key with invalid characters"))),
                 Err(error) => {
                     let root = std::iter::successors(error.source(), |&inner| inner.source()).last();
                     let cause = root.map(|root| format!(" ({root})")).unwrap_or_default();
@@ -102,13 +102,13 @@ impl AwsChain {
                 }
             }
         }
-        Err(permanent(
+        Err(permanent_error(
             "no credentials found. Set AWS_ACCESS_KEY_ID, a profile or a role for the console's process.".into(),
         ))
     }
 }
 
-fn permanent(detail: String) -> VaultError {
+fn permanent_error(detail: String) -> VaultError {
     VaultError::Chain { detail, transient: false }
 }
 
@@ -119,7 +119,7 @@ impl CredentialProvider for AwsChain {
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         let to_error = |error| object_store::Error::Generic { store: "S3", source: Box::new(error) };
         let Credential { access_key_id, secret_access_key, session_token, .. } =
-            self.current().await.map_err(to_error)?;
+            self.current_credential().await.map_err(to_error)?;
         let token = session_token.filter(|token| !token.is_empty());
         Ok(Arc::new(AwsCredential { key_id: access_key_id, secret_key: secret_access_key, token }))
     }

@@ -16,8 +16,8 @@ const CREDENTIAL_CODES: [&str; 6] = [
     "AuthorizationHeaderMalformed",
     "NotSignedUp",
 ];
-const FULL_CODES: [&str; 4] = ["XMinioStorageFull", "QuotaExceeded", "InsufficientStorage", "XAmzQuotaExceeded"];
-const REGION_CODES: [&str; 3] = ["PermanentRedirect", "IllegalLocationConstraintException", "InvalidRegion"];
+const STORAGE_FULL_CODES: [&str; 4] = ["XMinioStorageFull", "QuotaExceeded", "InsufficientStorage", "XAmzQuotaExceeded"];
+const WRONG_REGION_CODES: [&str; 3] = ["PermanentRedirect", "IllegalLocationConstraintException", "InvalidRegion"];
 const BUSY_CODES: [&str; 5] =
     ["SlowDown", "ServiceUnavailable", "InternalError", "RequestTimeout", "XMinioServerNotInitialized"];
 
@@ -46,10 +46,10 @@ pub(crate) fn classify(error: &Error, request: RequestContext<'_>) -> VaultError
         );
         return VaultError::Setting { field: "ca_certificate", message };
     }
-    let code = between(&text, "<Code>", "</Code>").unwrap_or_default();
-    let message = between(&text, "<Message>", "</Message>").unwrap_or_default();
+    let code = text_between(&text, "<Code>", "</Code>").unwrap_or_default();
+    let message = text_between(&text, "<Message>", "</Message>").unwrap_or_default();
     let summary = [code, message].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
-    if let Some(region) = between(&text, "<Region>", "</Region>") {
+    if let Some(region) = text_between(&text, "<Region>", "</Region>") {
         return VaultError::Setting {
             field: "region",
             message: format!("The bucket is in region {region}; enter that region"),
@@ -79,8 +79,8 @@ pub(crate) fn classify(error: &Error, request: RequestContext<'_>) -> VaultError
             let message = format!("{location} requires upload checksums ({}). Enable them.", truncate(&summary));
             VaultError::Setting { field: "checksums", message }
         }
-        _ if FULL_CODES.contains(&code) => VaultError::Full { location, detail: summary },
-        _ if REGION_CODES.contains(&code) || text.contains("incorrectly configured region") => VaultError::Setting {
+        _ if STORAGE_FULL_CODES.contains(&code) => VaultError::Full { location, detail: summary },
+        _ if WRONG_REGION_CODES.contains(&code) || text.contains("incorrectly configured region") => VaultError::Setting {
             field: "region",
             message: "The bucket is in another region; enter the region that the object store shows for it".into(),
         },
@@ -161,7 +161,7 @@ fn full_error_text(error: &Error) -> String {
     text
 }
 
-fn between<'a>(text: &'a str, open: &str, close: &str) -> Option<&'a str> {
+fn text_between<'a>(text: &'a str, open: &str, close: &str) -> Option<&'a str> {
     let (_, rest) = text.split_once(open)?;
     Some(rest.split_once(close)?.0.trim())
 }

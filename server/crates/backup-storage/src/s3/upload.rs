@@ -1,5 +1,5 @@
-//! A multipart upload. `commit` completes it; any other exit aborts it, including a drop. A failed abort is logged,
-//! because the bucket then keeps invisible parts.
+//! A multipart upload. `commit` completes the upload; an error or a drop aborts it. A failed abort is logged, because
+//! the bucket then keeps invisible parts.
 
 use super::Bucket;
 use crate::error::VaultError;
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 /// The size of each part. With S3's limit of 10,000 parts, this allows 80 GB. etcd databases are at most 8 to 16 GB.
 const PART_BYTES: usize = 8 * 1024 * 1024;
 /// The maximum number of parts that are uploaded while the next part is filled. All of them are in memory.
-const MAX_IN_FLIGHT: usize = 2;
+const MAX_PARTS_IN_FLIGHT: usize = 2;
 const ABORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 enum UploadCommand {
@@ -38,13 +38,13 @@ pub(super) async fn start(bucket: Bucket, name: String) -> Result<Upload, VaultE
     let owned_name = name.clone();
     tokio::spawn(async move {
         // The receiver is gone if the upload was dropped.
-        let _ = result_sender.send(drive(bucket, &owned_name, upload, command_receiver).await);
+        let _ = result_sender.send(run_upload(bucket, &owned_name, upload, command_receiver).await);
     });
     Ok(Upload { part: Vec::with_capacity(PART_BYTES), commands: Some(commands), result: Some(result), name })
 }
 
 /// The async side of an upload. It uploads parts until it receives `Complete`, and otherwise aborts.
-async fn drive(
+async fn run_upload(
     bucket: Bucket,
     name: &str,
     mut upload: Box<dyn MultipartUpload>,
@@ -89,7 +89,7 @@ async fn upload_parts(
             UploadCommand::Part(part) => {
                 bytes += part.content_length() as u64;
                 in_flight.spawn(upload.put_part(part));
-                MAX_IN_FLIGHT
+                MAX_PARTS_IN_FLIGHT
             }
             UploadCommand::Complete => 0,
         };
@@ -110,7 +110,7 @@ impl Upload {
         if sent {
             Ok(())
         } else {
-            Err(io::Error::other(self.wait().err().unwrap_or_else(|| VaultError::aborted(&self.name))))
+            Err(io::Error::other(self.wait_for_result().err().unwrap_or_else(|| VaultError::aborted(&self.name))))
         }
     }
 
@@ -119,7 +119,7 @@ impl Upload {
         self.send_command(UploadCommand::Part(part.into()))
     }
 
-    fn wait(&mut self) -> Result<u64, VaultError> {
+    fn wait_for_result(&mut self) -> Result<u64, VaultError> {
         self.commands = None;
         let result = self.result.take().and_then(|result| result.blocking_recv().ok());
         result.unwrap_or_else(|| Err(VaultError::aborted(&self.name)))
@@ -148,14 +148,14 @@ impl Sink for Upload {
         sent.map_err(|error| {
             crate::error::wrapped_vault_error(&error).unwrap_or_else(|| VaultError::aborted(&self.name))
         })?;
-        self.wait()
+        self.wait_for_result()
     }
 }
 
 impl Drop for Upload {
     fn drop(&mut self) {
         if self.result.is_some() {
-            let _ = self.wait();
+            let _ = self.wait_for_result();
         }
     }
 }

@@ -63,7 +63,7 @@ pub(super) fn extract(
         Format::Tar => extractor.tar(source),
         Format::Zip => {
             zip::for_each_file(&mut source, |file| extractor.file(file))?;
-            extractor.skip(source)
+            extractor.skip_file(source)
         }
         Format::Gzip => {
             let mut content = MultiGzDecoder::new(source);
@@ -93,12 +93,12 @@ impl Extractor<'_> {
             self.skipped += 512;
             self.file(&mut entry?)?;
         }
-        self.skip(archive.into_inner())
+        self.skip_file(archive.into_inner())
     }
 
     fn file(&mut self, content: &mut dyn Read) -> io::Result<()> {
         let mut chunk = read_up_to(content, bolt::HEAD_BYTES)?;
-        let Some(size) = bolt::min_file_size(&chunk) else { return self.skip(chunk.as_slice().chain(content)) };
+        let Some(size) = bolt::min_file_size(&chunk) else { return self.skip_file(chunk.as_slice().chain(content)) };
         if std::mem::replace(&mut self.found, true) {
             return Err(invalid("the archive contains more than one database; upload them one at a time"));
         }
@@ -120,7 +120,7 @@ impl Extractor<'_> {
         Ok(())
     }
 
-    fn skip(&mut self, content: impl Read) -> io::Result<()> {
+    fn skip_file(&mut self, content: impl Read) -> io::Result<()> {
         let allowed = self.limits.other_files.saturating_sub(self.skipped);
         self.skipped += io::copy(&mut content.take(allowed + 1), &mut io::sink())?;
         if self.skipped > self.limits.other_files {

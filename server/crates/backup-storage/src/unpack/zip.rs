@@ -8,13 +8,13 @@ use flate2::CrcReader;
 use flate2::bufread::DeflateDecoder;
 use std::io::{self, BufRead, Read};
 
-const FILE: u32 = 0x0403_4b50;
-const DIRECTORY: u32 = 0x0201_4b50;
-const DESCRIPTOR: u32 = 0x0807_4b50;
+const LOCAL_FILE_SIGNATURE: u32 = 0x0403_4b50;
+const CENTRAL_DIRECTORY_SIGNATURE: u32 = 0x0201_4b50;
+const DESCRIPTOR_SIGNATURE: u32 = 0x0807_4b50;
 const FLAG_ENCRYPTED: u16 = 1;
 const FLAG_DESCRIPTOR: u16 = 1 << 3;
-const STORED: u16 = 0;
-const DEFLATED: u16 = 8;
+const METHOD_STORED: u16 = 0;
+const METHOD_DEFLATED: u16 = 8;
 
 /// Calls `visit`, which must read to the end, with the content of each file. Stops at the central directory.
 pub(super) fn for_each_file(
@@ -22,7 +22,7 @@ pub(super) fn for_each_file(
     mut visit: impl FnMut(&mut dyn Read) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut signature = u32_le(source)?;
-    while signature == FILE {
+    while signature == LOCAL_FILE_SIGNATURE {
         let (_version, flags, method, _modified) = (u16_le(source)?, u16_le(source)?, u16_le(source)?, u32_le(source)?);
         let (mut crc, _compressed_size, size) = (u32_le(source)?, u32_le(source)?, u32_le(source)?);
         let (name_length, extra_length) = (u16_le(source)?, u16_le(source)?);
@@ -30,9 +30,9 @@ pub(super) fn for_each_file(
         let extra = read_up_to(source, extra_length.into())?;
         let content: Box<dyn Read + '_> = match method {
             _ if flags & FLAG_ENCRYPTED != 0 => return Err(invalid("the zip file is encrypted; extract it first")),
-            STORED if size == u32::MAX => Box::new(source.by_ref().take(zip64_size(&extra)?)),
-            STORED => Box::new(source.by_ref().take(size.into())),
-            DEFLATED => Box::new(DeflateDecoder::new(source.by_ref())),
+            METHOD_STORED if size == u32::MAX => Box::new(source.by_ref().take(zip64_size(&extra)?)),
+            METHOD_STORED => Box::new(source.by_ref().take(size.into())),
+            METHOD_DEFLATED => Box::new(DeflateDecoder::new(source.by_ref())),
             _ => {
                 return Err(invalid(format!(
                     "zip compression method {method} is not supported; extract the file first"
@@ -46,23 +46,23 @@ pub(super) fn for_each_file(
         if flags & FLAG_DESCRIPTOR == 0 {
             signature = u32_le(source)?;
         } else {
-            (crc, signature) = descriptor(source)?;
+            (crc, signature) = read_descriptor(source)?;
         }
         if crc != actual_crc {
             return Err(invalid("a checksum in the zip file does not match; create the archive again"));
         }
     }
-    if signature == DIRECTORY { Ok(()) } else { Err(invalid("the zip file is damaged; create the archive again")) }
+    if signature == CENTRAL_DIRECTORY_SIGNATURE { Ok(()) } else { Err(invalid("the zip file is damaged; create the archive again")) }
 }
 
 /// Reads a data descriptor. Returns its checksum and the next signature.
-fn descriptor(source: &mut impl Read) -> io::Result<(u32, u32)> {
+fn read_descriptor(source: &mut impl Read) -> io::Result<(u32, u32)> {
     let first = u32_le(source)?;
-    let crc = if first == DESCRIPTOR { u32_le(source)? } else { first };
+    let crc = if first == DESCRIPTOR_SIGNATURE { u32_le(source)? } else { first };
     // The two size fields have 4 or 8 bytes each, and not every zip writer indicates the width.
     bytes::<8>(source)?;
     let next = u32_le(source)?;
-    if matches!(next, FILE | DIRECTORY) {
+    if matches!(next, LOCAL_FILE_SIGNATURE | CENTRAL_DIRECTORY_SIGNATURE) {
         return Ok((crc, next));
     }
     bytes::<4>(source)?;

@@ -1,4 +1,4 @@
-//! The AWS credential chain. Chains are built only by `Aws::chain`, which points instance metadata and STS at a
+//! The AWS credential chain. Chains are built only by `AwsFixture::chain`, which points instance metadata and STS at a
 //! loopback server and ignores the environment of the test process.
 
 use axum::Router;
@@ -13,12 +13,12 @@ use std::sync::{Arc, Mutex};
 use tempfile::TempDir;
 
 const TOKEN: &str = "session-token";
-const FUTURE: &str = "2999-01-01T00:00:00Z";
+const FUTURE_EXPIRY: &str = "2999-01-01T00:00:00Z";
 const ROLE: (&str, &str) = ("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/backup");
 const INSTANCE_ROLE: &str = "/latest/meta-data/iam/security-credentials/backup";
 
 /// A bucket, the services that issue credentials for it, and a home directory.
-struct Aws {
+struct AwsFixture {
     s3: Server,
     url: String,
     requests: Arc<Mutex<Vec<String>>>,
@@ -41,20 +41,20 @@ async fn respond(request: Request) -> Result<String, StatusCode> {
     match parts.uri.path() {
         "/latest/api/token" => Ok("imds-token".into()),
         "/latest/meta-data/iam/security-credentials/" if imds => Ok("backup".into()),
-        INSTANCE_ROLE if imds => Ok(credentials(FUTURE)),
-        "/container" if has("authorization", "container-token") => Ok(credentials(FUTURE)),
+        INSTANCE_ROLE if imds => Ok(credentials(FUTURE_EXPIRY)),
+        "/container" if has("authorization", "container-token") => Ok(credentials(FUTURE_EXPIRY)),
         "/expired" => Ok(credentials("2001-01-01T00:00:00Z")),
         "/sts/" if String::from_utf8_lossy(&body).contains("WebIdentityToken=pod-token&") => Ok(format!(
             "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
              <AccessKeyId>{ACCESS_KEY_ID}</AccessKeyId><SecretAccessKey>{SECRET_ACCESS_KEY}</SecretAccessKey>\
-             <SessionToken>{TOKEN}</SessionToken><Expiration>{FUTURE}</Expiration>\
+             <SessionToken>{TOKEN}</SessionToken><Expiration>{FUTURE_EXPIRY}</Expiration>\
              </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>"
         )),
         _ => Err(StatusCode::FORBIDDEN),
     }
 }
 
-impl Aws {
+impl AwsFixture {
     async fn start() -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -95,12 +95,12 @@ impl Aws {
     }
 
     /// The paths requested since the last call.
-    fn requested(&self) -> Vec<String> {
+    fn take_requested_paths(&self) -> Vec<String> {
         std::mem::take(&mut self.requests.lock().unwrap())
     }
 }
 
-/// Opens a vault that uses `chain`, without sending a request.
+/// Opens backup storage that uses `chain`, without sending a request.
 fn open(chain: &AwsChain, endpoint: &str, region: &str, bucket: &str) -> Result<Vault, VaultError> {
     let location = VaultLocation::S3 {
         endpoint: endpoint.into(),
@@ -115,14 +115,14 @@ fn open(chain: &AwsChain, endpoint: &str, region: &str, bucket: &str) -> Result<
     Vault::open(&location, None, &VaultSecrets { aws_chain: chain.clone(), ..VaultSecrets::default() })
 }
 
-fn keys(secret: &str) -> String {
+fn profile_keys(secret: &str) -> String {
     format!("aws_access_key_id = {ACCESS_KEY_ID}\naws_secret_access_key={secret}\naws_session_token = {TOKEN}\n")
 }
 
 #[tokio::test]
 async fn the_environment_precedes_profiles_and_a_changed_profile_takes_effect() {
-    let aws = Aws::start().await;
-    aws.file(".aws/credentials", &format!("[default]\n{}", keys("wrong")));
+    let aws = AwsFixture::start().await;
+    aws.file(".aws/credentials", &format!("[default]\n{}", profile_keys("wrong")));
     let variables = [
         ("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID),
         ("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY),
@@ -133,53 +133,53 @@ async fn the_environment_precedes_profiles_and_a_changed_profile_takes_effect() 
     let chain = aws.chain(&[("AWS_ACCESS_KEY_ID", ""), ("AWS_SECRET_ACCESS_KEY", "")]);
     let error = aws.probe(&chain).await.unwrap_err();
     assert!(error.field() == Some("credentials") && error.to_string().contains("SignatureDoesNotMatch"), "{error}");
-    let saved_on_windows = format!("\u{feff}[default]\n# comment\n{}", keys(SECRET_ACCESS_KEY)).replace('\n', "\r\n");
+    let saved_on_windows = format!("\u{feff}[default]\n# comment\n{}", profile_keys(SECRET_ACCESS_KEY)).replace('\n', "\r\n");
     aws.file(".aws/credentials", &saved_on_windows);
     aws.probe(&chain).await.unwrap();
-    assert_eq!(aws.requested(), [""; 0]);
+    assert_eq!(aws.take_requested_paths(), [""; 0]);
 }
 
 #[tokio::test]
 async fn a_named_profile_can_hold_keys_or_a_credential_process() {
-    let aws = Aws::start().await;
-    let output = aws.file("output.json", &credentials(FUTURE));
+    let aws = AwsFixture::start().await;
+    let output = aws.file("output.json", &credentials(FUTURE_EXPIRY));
     let config =
-        format!("[profile keys]\n{}[profile process]\ncredential_process = cat {output}\n", keys(SECRET_ACCESS_KEY));
+        format!("[profile keys]\n{}[profile process]\ncredential_process = cat {output}\n", profile_keys(SECRET_ACCESS_KEY));
     let config = aws.file("config", &config);
     for profile in ["keys", "process"] {
         aws.probe(&aws.chain(&[("AWS_CONFIG_FILE", &config), ("AWS_PROFILE", profile)])).await.expect(profile);
     }
-    assert_eq!(aws.requested(), [""; 0]);
+    assert_eq!(aws.take_requested_paths(), [""; 0]);
 }
 
 #[tokio::test]
 async fn role_credentials_are_cached_until_they_expire() {
-    let aws = Aws::start().await;
+    let aws = AwsFixture::start().await;
     let token = aws.file("pod-token", "pod-token");
     aws.probe(&aws.chain(&[ROLE, ("AWS_WEB_IDENTITY_TOKEN_FILE", &token)])).await.unwrap();
-    assert_eq!(aws.requested(), ["/sts/"]);
+    assert_eq!(aws.take_requested_paths(), ["/sts/"]);
 
     let (url, token) = (format!("{}/container", aws.url), aws.file("container-token", "container-token\n"));
     let container = [("AWS_CONTAINER_CREDENTIALS_FULL_URI", &*url), ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &token)];
     aws.probe(&aws.chain(&container)).await.unwrap();
-    assert_eq!(aws.requested(), ["/container"]);
+    assert_eq!(aws.take_requested_paths(), ["/container"]);
 
     let instance = aws.chain(&[]);
     aws.probe(&instance).await.unwrap();
     aws.probe(&instance).await.unwrap();
-    assert_eq!(aws.requested().iter().filter(|path| *path == INSTANCE_ROLE).count(), 1);
+    assert_eq!(aws.take_requested_paths().iter().filter(|path| *path == INSTANCE_ROLE).count(), 1);
 
     aws.probe(&aws.chain(&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("{}/expired", aws.url))])).await.unwrap();
-    assert!(aws.requested().len() > 1);
+    assert!(aws.take_requested_paths().len() > 1);
 }
 
 #[tokio::test]
 async fn a_source_that_fails_is_reported_and_not_replaced_by_the_instance_role() {
-    let aws = Aws::start().await;
+    let aws = AwsFixture::start().await;
     let token = aws.file("pod-token", "revoked-token");
     let error = aws.probe(&aws.chain(&[ROLE, ("AWS_WEB_IDENTITY_TOKEN_FILE", &token)])).await.unwrap_err().to_string();
     assert!(error.contains("web identity failed") && !error.contains("revoked-token"), "{error}");
-    assert_eq!(aws.requested(), ["/sts/"]);
+    assert_eq!(aws.take_requested_paths(), ["/sts/"]);
 
     let error = aws.probe(&aws.chain(&[("AWS_EC2_METADATA_DISABLED", "true")])).await.unwrap_err();
     assert!(error.to_string().contains("no credentials found"), "{error}");
@@ -187,7 +187,7 @@ async fn a_source_that_fails_is_reported_and_not_replaced_by_the_instance_role()
 
 #[tokio::test]
 async fn only_listed_buckets_may_use_the_chain() {
-    let aws = Aws::start().await;
+    let aws = AwsFixture::start().await;
     let (chain, endpoint) = (aws.chain(&[]), aws.endpoint());
     assert!(open(&chain, "", "eu-west-1", "at-aws").is_ok());
     for (endpoint, region, bucket, field) in [

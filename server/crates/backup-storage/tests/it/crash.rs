@@ -10,7 +10,7 @@ use std::process::{Command, Output};
 const DIR_VARIABLE: &str = "QUORATE_VAULT_CRASH_DIR";
 const NAME: &str = "20261123-181702-billing-etcd-backup.db";
 /// The size of the test file. It exceeds the file size limit of `child_on_a_full_disk`.
-const BYTES: usize = 6 * 1024 * 1024;
+const FILE_BYTES: usize = 6 * 1024 * 1024;
 
 fn run_child(test: &str, dir: &Path, limits: &str) -> Output {
     // The shell sets limits that the test inherits. The command is passed as arguments, so it needs no quoting.
@@ -27,9 +27,9 @@ async fn child_aborts_before_the_rename() {
     let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };
     let vault = local_vault(Path::new(&dir));
     let mut writer = vault.writer(NAME, ContentKind::Other, None).await.unwrap();
-    writer.write(noise(BYTES)).await.unwrap();
+    writer.write(noise(FILE_BYTES)).await.unwrap();
     let part = Path::new(&dir).join(format!("{NAME}.part"));
-    let written = async || part.metadata().is_ok_and(|meta| meta.len() == BYTES as u64);
+    let written = async || part.metadata().is_ok_and(|meta| meta.len() == FILE_BYTES as u64);
     until(SETTLE_TIMEOUT, "all bytes are written", written).await;
     std::process::abort();
 }
@@ -50,7 +50,7 @@ async fn crash_before_the_rename_leaves_a_part_file_that_cleanup_removes() {
 async fn child_on_a_full_disk() {
     let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };
     let vault = local_vault(Path::new(&dir));
-    let error = vault.put(NAME, ContentKind::Other, None, chunks(&noise(BYTES), 32 * 1024)).await.unwrap_err();
+    let error = vault.put(NAME, ContentKind::Other, None, chunks(&noise(FILE_BYTES), 32 * 1024)).await.unwrap_err();
     assert!(matches!(error, VaultError::Full { .. }), "{error}");
     assert!(error.to_string().contains("is full"), "{error}");
     assert_eq!(files(Path::new(&dir)), [""; 0]);

@@ -1,4 +1,4 @@
-//! A vault in a local directory: private permissions and atomic writes.
+//! Backup storage in a local directory: private permissions and atomic writes.
 
 use crate::support::{chunks, files, listed_names, local_vault, noise, private_dir, read_to_end};
 use quorate_backup_storage::{ContentKind, Vault, VaultError, names as named};

@@ -1,4 +1,4 @@
-//! A vault in a bucket of a real S3 server, which verifies signatures.
+//! Backup storage in a bucket of a real S3 server, which verifies signatures.
 
 use crate::support::{
     ACCESS_KEY_ID, BUCKET, CuttingProxy, SECRET_ACCESS_KEY, Server, chunks, files, listed_names, noise, read_to_end,
@@ -9,13 +9,13 @@ use quorate_domain::VaultId;
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::until::until;
 
-fn vault_on(server: &Server) -> Vault {
+fn open_vault(server: &Server) -> Vault {
     s3_vault(server.address, BUCKET, SECRET_ACCESS_KEY).unwrap()
 }
 
 const NAME: &str = "20261123-181702-billing-etcd-backup.db";
 /// The size of the test object: a little more than three upload parts.
-const BYTES: usize = 26_000_000;
+const OBJECT_BYTES: usize = 26_000_000;
 
 async fn put(vault: &Vault, bytes: &[u8]) -> Result<FileSummary, VaultError> {
     vault.put(NAME, ContentKind::Other, Some(bytes.len() as u64), chunks(bytes, 32 * 1024)).await
@@ -24,7 +24,7 @@ async fn put(vault: &Vault, bytes: &[u8]) -> Result<FileSummary, VaultError> {
 #[tokio::test]
 async fn an_object_is_written_read_listed_and_deleted() {
     let server = Server::start().await;
-    let vault = vault_on(&server);
+    let vault = open_vault(&server);
     vault.probe().await.unwrap();
     let id = VaultId::from_random([1; 10]);
     assert!(!vault.has_marker(&id).await.unwrap());
@@ -32,19 +32,19 @@ async fn an_object_is_written_read_listed_and_deleted() {
     assert!(vault.has_marker(&id).await.unwrap());
     assert_eq!(listed_names(&vault).await, [""; 0], "the probe is removed and the marker is not listed");
     assert_eq!(vault.disk_space().await.unwrap(), None);
-    let bytes = noise(BYTES);
+    let bytes = noise(OBJECT_BYTES);
     let written = put(&vault, &bytes).await.unwrap();
-    assert_eq!((written.bytes, written.stored_bytes), (BYTES as u64, BYTES as u64));
-    assert_eq!((vault.size(NAME).await.unwrap(), server.pending_parts()), (BYTES as u64, 0));
+    assert_eq!((written.bytes, written.stored_bytes), (OBJECT_BYTES as u64, OBJECT_BYTES as u64));
+    assert_eq!((vault.size(NAME).await.unwrap(), server.pending_parts()), (OBJECT_BYTES as u64, 0));
     assert!(std::fs::read(server.bucket().join("console/one").join(NAME)).unwrap() == bytes);
     let manifest = quorate_backup_storage::names::manifest(NAME);
     vault.put_json(&manifest, &written.sha256).await.unwrap();
     assert_eq!(vault.get_json::<String>(&manifest).await.unwrap(), Some(written.sha256.clone()));
     assert_eq!(listed_names(&vault).await, [NAME.to_owned(), manifest.clone()]);
-    for range in [0..1, 9_000_000..19_000_000, (BYTES as u64 - 1)..u64::MAX, (BYTES as u64)..u64::MAX] {
+    for range in [0..1, 9_000_000..19_000_000, (OBJECT_BYTES as u64 - 1)..u64::MAX, (OBJECT_BYTES as u64)..u64::MAX] {
         let part = vault.read(NAME, Some(range.clone())).await.unwrap();
-        let expected = &bytes[range.start as usize..(range.end as usize).min(BYTES)];
-        assert_eq!((part.bytes, part.total), (expected.len() as u64, BYTES as u64), "{range:?}");
+        let expected = &bytes[range.start as usize..(range.end as usize).min(OBJECT_BYTES)];
+        assert_eq!((part.bytes, part.total), (expected.len() as u64, OBJECT_BYTES as u64), "{range:?}");
         assert!(read_to_end(part.stream).await.unwrap() == expected, "{range:?}");
     }
     assert_eq!(vault.verify(NAME, &written.sha256).await.unwrap(), written);
@@ -84,10 +84,10 @@ async fn bucket_errors_name_their_cause() {
 async fn upload_is_retried_after_a_cut_connection() {
     let server = Server::start().await;
     let proxy = CuttingProxy::start(server.address, 12_000_000, true).await;
-    let bytes = noise(BYTES);
+    let bytes = noise(OBJECT_BYTES);
     let written = put(&s3_vault(proxy.address, BUCKET, SECRET_ACCESS_KEY).unwrap(), &bytes).await.unwrap();
     assert!(proxy.was_cut());
-    assert_eq!(vault_on(&server).verify(NAME, &written.sha256).await.unwrap(), written);
+    assert_eq!(open_vault(&server).verify(NAME, &written.sha256).await.unwrap(), written);
     assert_eq!(server.pending_parts(), 0);
 }
 
@@ -95,17 +95,17 @@ async fn upload_is_retried_after_a_cut_connection() {
 async fn store_outage_during_an_upload_leaves_no_object() {
     let server = Server::start().await;
     let proxy = CuttingProxy::start(server.address, 12_000_000, false).await;
-    let error = put(&s3_vault(proxy.address, BUCKET, SECRET_ACCESS_KEY).unwrap(), &noise(BYTES)).await.unwrap_err();
+    let error = put(&s3_vault(proxy.address, BUCKET, SECRET_ACCESS_KEY).unwrap(), &noise(OBJECT_BYTES)).await.unwrap_err();
     assert!(proxy.was_cut() && matches!(error, VaultError::Unreachable { .. }), "{error}");
-    assert_eq!(listed_names(&vault_on(&server)).await, [""; 0]);
+    assert_eq!(listed_names(&open_vault(&server)).await, [""; 0]);
     // The failed upload does not block the object name.
-    put(&vault_on(&server), b"later").await.unwrap();
+    put(&open_vault(&server), b"later").await.unwrap();
 }
 
 #[tokio::test]
 async fn abandoned_or_corrupt_upload_is_aborted() {
     let server = Server::start().await;
-    let vault = vault_on(&server);
+    let vault = open_vault(&server);
     let mut writer = vault.writer(NAME, ContentKind::Other, None).await.unwrap();
     for _ in 0..4 {
         writer.write(noise(8 * 1024 * 1024)).await.unwrap();

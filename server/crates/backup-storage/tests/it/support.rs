@@ -1,4 +1,4 @@
-//! Test fixtures: local and S3 vaults, and sample data.
+//! Test fixtures: local and S3 backup storage, and sample data.
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt, stream};

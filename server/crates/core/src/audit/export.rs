@@ -14,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 const ROWS_PER_CHUNK: u32 = 1000;
 const BUFFERED_CHUNKS: usize = 2;
-const HEADER: [&str; 9] = ["seq", "at", "actor", "source", "action", "object", "outcome", "detail", "hash"];
+const CSV_HEADER: [&str; 9] = ["seq", "at", "actor", "source", "action", "object", "outcome", "detail", "hash"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuditFormat {
@@ -91,7 +91,7 @@ async fn write_chunks(
     let write_error = |error: io::Error| CoreError::caused("cannot write the audit log export", error);
     let mut after = 0;
     let mut chunk = if format == AuditFormat::Csv {
-        encode_csv(&[HEADER.map(Cow::Borrowed)]).map_err(write_error)?
+        encode_csv(&[CSV_HEADER.map(Cow::Borrowed)]).map_err(write_error)?
     } else {
         Vec::new()
     };
@@ -181,7 +181,7 @@ mod tests {
             let records: Vec<_> = reader.records().map(|line| line.expect("a line")).collect();
             assert_eq!(records.len(), 1, "{formula:?}");
             assert_eq!((&records[0][5], &records[0][7]), (format!("'{formula}").as_str(), "a,b \"c\""));
-            assert_eq!(records[0].len(), HEADER.len());
+            assert_eq!(records[0].len(), CSV_HEADER.len());
         }
         assert_eq!(escape_formula("lab-1"), "lab-1");
     }

@@ -31,18 +31,18 @@ impl Audit {
 
     /// Returns the key, or its SHA-256 if the cluster's settings require hashing.
     pub(crate) async fn key_in_audit(&self, cluster: &ClusterId, key: &Key) -> Result<String, CoreError> {
-        let hashed = self.hashes_keys(cluster).await?;
+        let hashed = self.should_hash_keys(cluster).await?;
         Ok(format_key(key, hashed))
     }
 
     /// Formats a list of keys, each as in [`Self::key_in_audit`]. Keys that do not fit are omitted.
     pub(crate) async fn keys_in_audit(&self, cluster: &ClusterId, keys: &[Vec<u8>]) -> Result<String, CoreError> {
-        let hashed = self.hashes_keys(cluster).await?;
+        let hashed = self.should_hash_keys(cluster).await?;
         Ok(join_truncated(keys.iter().map(|key| format_key(&Key(key.clone()), hashed)), MAX_KEY_LIST_CHARS))
     }
 
     /// Whether audit records show key hashes instead of key names. An opened snapshot uses the setting of its cluster.
-    async fn hashes_keys(&self, id: &ClusterId) -> Result<bool, CoreError> {
+    async fn should_hash_keys(&self, id: &ClusterId) -> Result<bool, CoreError> {
         let Some(cluster) = self.opened.source(id).map_or_else(|| Some(id.clone()), |(_, cluster)| cluster) else {
             return Ok(false);
         };

@@ -41,7 +41,7 @@ impl Audit {
             jobs.every(&format!("audit_shipping_{index}"), POLL_INTERVAL, &state, |state| async move {
                 let (audit, sink, sender) = &*state;
                 let mut delay = BACKOFF.0;
-                while let Err(problem) = audit.ship(sink, sender).await {
+                while let Err(problem) = audit.forward_records(sink, sender).await {
                     tracing::warn!(
                         target = sink.target(),
                         problem = problem.title,
@@ -55,7 +55,7 @@ impl Audit {
         }
     }
 
-    async fn ship(&self, sink: &AuditSink, sender: &Result<SinkClient, Problem>) -> Result<(), Problem> {
+    async fn forward_records(&self, sink: &AuditSink, sender: &Result<SinkClient, Problem>) -> Result<(), Problem> {
         let mut cursor = self.load_cursor(sink).await?;
         loop {
             let window = (cursor.shipped, i64::MAX);

@@ -27,7 +27,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 const FACILITY: u8 = 13;
 /// The structured data ID. RFC 5612 reserves the enterprise number 32473 for examples; Quorate has no registered
 /// number.
-const DATA_ID: &str = "quorate@32473";
+const STRUCTURED_DATA_ID: &str = "quorate@32473";
 const BOM: &str = "\u{feff}";
 
 /// Sends the records. `Ok` means that all were delivered, as far as syslog can confirm delivery.
@@ -44,7 +44,7 @@ pub(super) async fn send(server: &SyslogServer, ca_pem: Option<&str>, rows: &[Au
         frames.extend_from_slice(line.as_bytes());
     }
     let address = (server.host.as_str(), server.port);
-    let stream = timeout(TIMEOUT, TcpStream::connect(address)).await.map_err(|_| timed_out())?;
+    let stream = timeout(TIMEOUT, TcpStream::connect(address)).await.map_err(|_| timeout_problem())?;
     let stream = stream.map_err(|error| delivery_problem(format!("Connecting failed: {error}")))?;
     if server.transport == SyslogTransport::Tcp {
         return write_and_close(stream, &frames).await;
@@ -53,11 +53,11 @@ pub(super) async fn send(server: &SyslogServer, ca_pem: Option<&str>, rows: &[Au
     let host = ServerName::try_from(server.host.clone())
         .map_err(|_| delivery_problem("The server name is not a valid TLS server name"))?;
     let handshake = TlsConnector::from(Arc::new(config)).connect(host, stream);
-    let stream = timeout(TIMEOUT, handshake).await.map_err(|_| timed_out())?;
+    let stream = timeout(TIMEOUT, handshake).await.map_err(|_| timeout_problem())?;
     write_and_close(stream.map_err(|error| delivery_problem(format!("TLS failed: {error}")))?, &frames).await
 }
 
-fn timed_out() -> Problem {
+fn timeout_problem() -> Problem {
     delivery_problem(format!("Timed out after {} s waiting for the server", TIMEOUT.as_secs()))
 }
 
@@ -95,7 +95,7 @@ async fn write_and_close(mut stream: impl AsyncRead + AsyncWrite + Unpin, frames
         stream.shutdown().await
     };
     let connection_lost = |error: io::Error| delivery_problem(format!("Connection lost: {error}"));
-    timeout(TIMEOUT, write).await.map_err(|_| timed_out())?.map_err(connection_lost)?;
+    timeout(TIMEOUT, write).await.map_err(|_| timeout_problem())?.map_err(connection_lost)?;
     let mut trailing = Vec::new();
     match timeout(CLOSE_TIMEOUT, stream.take(4096).read_to_end(&mut trailing)).await {
         Ok(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => Err(connection_lost(error)),
@@ -110,7 +110,7 @@ fn format_message(host: &str, row: &AuditEvent) -> String {
     };
     let at = row.at.to_rfc3339();
     let at = format!("{}.{:03}Z", at.trim_end_matches('Z'), row.at.0.rem_euclid(1000));
-    let mut line = format!("<{}>1 {at} {host} quorate - audit [{DATA_ID}", FACILITY * 8 + severity);
+    let mut line = format!("<{}>1 {at} {host} quorate - audit [{STRUCTURED_DATA_ID}", FACILITY * 8 + severity);
     let seq = row.seq.to_string();
     let fields = [
         ("seq", seq.as_str()),

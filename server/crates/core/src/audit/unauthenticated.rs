@@ -8,7 +8,7 @@ use crate::error::CoreError;
 use quorate_domain::Timestamp;
 use std::sync::{Mutex, PoisonError};
 
-const BURST: u32 = 100;
+const BURST_RECORDS: u32 = 100;
 const REFILL_INTERVAL_MILLIS: i64 = 60_000;
 
 /// A token bucket for audit records caused by unauthenticated clients.
@@ -25,7 +25,7 @@ struct Budget {
 
 impl Default for RecordLimit {
     fn default() -> Self {
-        Self(Mutex::new(Budget { remaining: BURST, refilled_at: Timestamp(0), dropped: 0 }))
+        Self(Mutex::new(Budget { remaining: BURST_RECORDS, refilled_at: Timestamp(0), dropped: 0 }))
     }
 }
 
@@ -36,7 +36,7 @@ impl RecordLimit {
         let mut budget = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let refill = (now.0 - budget.refilled_at.0).max(0) / REFILL_INTERVAL_MILLIS;
         if refill > 0 {
-            budget.remaining = u32::try_from(refill).unwrap_or(BURST).saturating_add(budget.remaining).min(BURST);
+            budget.remaining = u32::try_from(refill).unwrap_or(BURST_RECORDS).saturating_add(budget.remaining).min(BURST_RECORDS);
             budget.refilled_at = now;
         }
         if budget.remaining == 0 {

@@ -9,7 +9,7 @@ use quorate_domain::{ApprovalId, ClusterId, DrillId, OperationId, Problem, Probl
 
 impl Auth {
     /// Maps the scope of an opened snapshot to the scope of its cluster, and resets the snapshot's idle timeout.
-    fn opened_scope(&self, scope: &Scope) -> Option<Scope> {
+    fn opened_snapshot_scope(&self, scope: &Scope) -> Option<Scope> {
         let (Scope::Cluster(id) | Scope::Keys(id, _)) = scope else { return None };
         let (_, cluster) = self.opened.source(id)?;
         self.opened.touch(id);
@@ -21,7 +21,7 @@ impl Auth {
     /// Returns `Forbidden` if the role, key rules or token type do not allow the action. Returns `NotFound` for a
     /// cluster that is hidden from the actor, so that its existence is not revealed.
     pub async fn permit<A: Act>(&self, actor: &Actor, scope: Scope) -> Result<Permit<A>, CoreError> {
-        let reason = match Permit::issue(actor, &scope, self.opened_scope(&scope).as_ref()) {
+        let reason = match Permit::issue(actor, &scope, self.opened_snapshot_scope(&scope).as_ref()) {
             Ok(permit) => return Ok(permit),
             Err(reason) => reason,
         };
@@ -140,8 +140,8 @@ impl Auth {
         Err(problem.into())
     }
 
-    /// Denies account management to tokens that were not created with the CLI. Call this if the caller's permit is for
-    /// another action and so does not include this check.
+    /// Denies account management to tokens that were not created with the CLI. Needed if the caller's permit is for an
+    /// action other than account management, because such a permit does not include this check.
     pub(crate) async fn check_account_access(
         &self,
         actor: &Actor,

@@ -56,7 +56,7 @@ impl Auth {
         validate::validate(&settings)?;
         self.check_dangerous(permit.actor(), "single sign-on").await?;
         let before = self.oidc_settings().await?;
-        self.secret_for(&before, &settings, secret.as_ref()).await?;
+        self.client_secret_for(&before, &settings, secret.as_ref()).await?;
         let mut tx = self.store.begin().await?;
         match &secret {
             None => {}
@@ -82,7 +82,7 @@ impl Auth {
         secret: Option<SecretString>,
     ) -> Result<OidcTestResult, CoreError> {
         validate::validate(&OidcSettings { enabled: true, ..settings.clone() })?;
-        let secret = self.secret_for(&self.oidc_settings().await?, &settings, secret.as_ref()).await?;
+        let secret = self.client_secret_for(&self.oidc_settings().await?, &settings, secret.as_ref()).await?;
         let provider = Provider::discover(&settings, secret, &self.redirect_uri())
             .await
             .map_err(|error| error.into_field_problem())?;
@@ -112,7 +112,7 @@ impl Auth {
     }
 
     /// Returns the client secret for `settings`: the supplied secret, or the stored secret if the issuer is unchanged.
-    async fn secret_for(
+    async fn client_secret_for(
         &self,
         before: &OidcSettings,
         settings: &OidcSettings,

@@ -20,7 +20,7 @@ use secrecy::{ExposeSecret, SecretString};
 
 const RECOVERY_CODE_COUNT: usize = 10;
 const POLICY_SETTING: &str = "login_policy";
-const WRONG_CODE: &str = "The code is incorrect or was already used; wait for the next code";
+const WRONG_CODE_MESSAGE: &str = "The code is incorrect or was already used; wait for the next code";
 
 impl Auth {
     /// Completes a pending login with a TOTP code or a recovery code. Returns `Unauthenticated` if the user must enter
@@ -41,7 +41,7 @@ impl Auth {
     /// Starts the enrollment that a pending login requires. The second factor stays inactive until a code confirms it.
     pub async fn enrol_during_login(&self, pending: &PendingLogin) -> Result<TotpEnrolment, CoreError> {
         let row = self.pending_login_user(pending, true).await?;
-        self.enrol(&row.id, &row.name).await
+        self.start_enrollment(&row.id, &row.name).await
     }
 
     /// Confirms the enrollment with its first code and completes the login.
@@ -68,7 +68,7 @@ impl Auth {
 
     pub async fn enrol_own_second_factor(&self, actor: &Actor) -> Result<TotpEnrolment, CoreError> {
         self.check_enrollment(actor).await?;
-        self.enrol(&actor.user, &actor.name).await
+        self.start_enrollment(&actor.user, &actor.name).await
     }
 
     pub async fn confirm_own_second_factor(
@@ -157,7 +157,7 @@ impl Auth {
     }
 
     /// Returns whether the login policy requires a second factor for the actor. The policy applies only to users with a
-    /// password; the provider sets the requirements for the others.
+    /// password; the single sign-on provider sets the requirements for all other users.
     async fn is_second_factor_required(&self, actor: &Actor) -> Result<bool, CoreError> {
         Ok(actor.has_password && self.load_login_policy().await?.second_factor.applies_to(&actor.rights))
     }
@@ -195,7 +195,7 @@ impl Auth {
         let Some(code_kind) = code_kind else {
             tx.rollback().await?;
             self.audit.record(failure_record.outcome(AuditOutcome::Failed).detail("wrong code")).await?;
-            return Err(Problem::field("code", WRONG_CODE).into());
+            return Err(Problem::field("code", WRONG_CODE_MESSAGE).into());
         };
         tx.commit().await?;
         self.login.throttle.succeeded(attempt);
@@ -206,7 +206,7 @@ impl Auth {
         Ok(self.store.second_factor(user).await?.filter(|row| row.confirmed_at.is_some()))
     }
 
-    async fn enrol(&self, user: &UserId, name: &str) -> Result<TotpEnrolment, CoreError> {
+    async fn start_enrollment(&self, user: &UserId, name: &str) -> Result<TotpEnrolment, CoreError> {
         let key = totp::new_key();
         let enrolment = totp::enrolment(&key, name)?;
         let mut tx = self.store.begin().await?;

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 pub const REAUTHENTICATION_MILLIS: i64 = 5 * 60 * 1000;
 
-const SWEEP_INTERVAL: Duration = Duration::from_secs(5 * 60);
+const SESSION_EXPIRY_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// A fully authenticated user, for whom the server creates a new session.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl LoginOutcome {
 
 impl Auth {
     pub(crate) fn start_session_expiry_job(&self, jobs: &Jobs) {
-        jobs.every("session_expiry", SWEEP_INTERVAL, self, |service| async move { service.sweep_sessions().await });
+        jobs.every("session_expiry", SESSION_EXPIRY_INTERVAL, self, |service| async move { service.purge_expired_sessions().await });
     }
 
     /// Verifies a user name and password, and audits the result.
@@ -132,7 +132,8 @@ impl Auth {
         let outcome = self.login_outcome(&row, LoginMethod::Password).await?;
         match outcome {
             LoginOutcome::Complete(_) => self.record_login(&row, source, "").await?,
-            // Record this step even if no code follows, so that the use of a stolen password is visible.
+            // Audit the accepted password even if no second-factor code follows, so that the use of a stolen password
+            // is visible.
             LoginOutcome::Pending(_) => {
                 let draft = AuditDraft::by_name(&row.name, source, "session.password", &row.name);
                 self.audit.record(draft.detail("password correct; two-factor authentication required")).await?;
@@ -294,7 +295,7 @@ impl Auth {
         Ok(())
     }
 
-    async fn sweep_sessions(&self) -> Result<(), CoreError> {
+    async fn purge_expired_sessions(&self) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.delete_expired_sessions(self.clock.now()).await?;
         tx.commit().await?;

@@ -21,7 +21,7 @@ use secrecy::SecretString;
 
 /// The prefix of every token, so that secret scanners can recognize it.
 pub const PREFIX: &str = "quorate_";
-const LAST_USED_INTERVAL_MILLIS: u64 = 60_000;
+const LAST_USE_UPDATE_MILLIS: u64 = 60_000;
 
 #[derive(Clone, Copy)]
 struct TokenCreator<'a> {
@@ -183,7 +183,7 @@ impl Auth {
         }
         let now = self.clock.now();
         let recently_recorded =
-            presented.token.last_used.is_some_and(|used| now.since(used) < LAST_USED_INTERVAL_MILLIS);
+            presented.token.last_used.is_some_and(|used| now.since(used) < LAST_USE_UPDATE_MILLIS);
         if !recently_recorded || !presented.token.last_rejection.is_empty() {
             self.record_token_use(&presented.token.id, source).await;
         }
@@ -192,7 +192,7 @@ impl Auth {
 
     /// Checks a token again for an open connection that was authorized as `original`. Returns the reason to close the
     /// connection, or `None` if the token's rights are unchanged. This does not count as a use of the token.
-    pub async fn token_changed(&self, token: &str, original: &Actor) -> Result<Option<String>, CoreError> {
+    pub async fn recheck_token(&self, token: &str, original: &Actor) -> Result<Option<String>, CoreError> {
         let Some(presented) = self.look_up_token(token).await? else {
             return Ok(Some("The token no longer exists".to_owned()));
         };

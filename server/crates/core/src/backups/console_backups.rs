@@ -24,7 +24,7 @@ use tokio::fs::File;
 use tokio_util::io::ReaderStream;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_LISTED: u32 = 50;
+const MAX_LISTED_BACKUPS: u32 = 50;
 const AUDIT_OBJECT: &str = "console";
 /// The age after which an unfinished CLI backup counts as interrupted.
 const MAX_CLI_BACKUP_MILLIS: u64 = 24 * 3_600_000;
@@ -48,7 +48,7 @@ impl Backups {
 
     pub async fn console_backups(&self, _permit: &Permit<act::ViewSnapshots>) -> Result<ConsoleBackups, CoreError> {
         let store = &self.store;
-        let (schedule, backups) = (store.console_schedule().await?, store.console_backups(MAX_LISTED).await?);
+        let (schedule, backups) = (store.console_schedule().await?, store.console_backups(MAX_LISTED_BACKUPS).await?);
         let last_good = store.newest_console_backup(SnapshotState::Good).await?;
         let last_finished = backups.iter().find(|backup| backup.state != SnapshotState::Taking);
         let health = ConsoleBackupHealth::new(schedule.as_ref(), last_good.as_ref(), last_finished);
@@ -81,9 +81,9 @@ impl Backups {
         Ok(schedule)
     }
 
-    /// Backs up the console's database and waits for the result. The default vault is the schedule's, or else the
-    /// oldest. The backup continues if the caller is cancelled. A failed backup is returned as `Ok`, with its state and
-    /// error in the record.
+    /// Backs up the console's database and waits for the result. The default destination is the schedule's backup
+    /// storage, or else the oldest backup storage. The backup continues if the caller is cancelled. A failed backup is
+    /// returned as `Ok`, with its state and error in the record.
     pub async fn back_up_console(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -98,7 +98,7 @@ impl Backups {
         self.run_console_backup(vault, permit.actor().label(), draft, None).await
     }
 
-    /// Like `back_up_console`, for the CLI, which identifies the vault by name.
+    /// Like `back_up_console`, for the CLI, which identifies the backup storage by name.
     pub async fn back_up_console_by_cli(&self, vault: &str) -> Result<ConsoleBackup, CoreError> {
         let vaults = self.store.vaults().await?;
         let names: Vec<&str> = vaults.iter().map(|row| row.vault.name.as_str()).collect();

@@ -21,7 +21,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-const MAX_LISTED: u32 = 200;
+const MAX_LISTED_DRILLS: u32 = 200;
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 const RESTARTED_MESSAGE: &str = "The console stopped during the drill; the drill was restarted";
 const INTERRUPTED_MESSAGE: &str = "The console stopped during the drill; run the drill again";
@@ -94,7 +94,7 @@ impl Backups {
         permit: &Permit<act::ViewSnapshots>,
         cluster: Option<&ClusterId>,
     ) -> Result<Vec<Drill>, CoreError> {
-        Ok(self.store.drills(cluster, &permit.actor().rights.visible_clusters(), MAX_LISTED).await?)
+        Ok(self.store.drills(cluster, &permit.actor().rights.visible_clusters(), MAX_LISTED_DRILLS).await?)
     }
 
     pub async fn get_drill(&self, permit: &Permit<act::ViewSnapshots>, id: &DrillId) -> Result<Drill, CoreError> {
@@ -218,8 +218,8 @@ impl Backups {
     async fn evaluate_drill(&self, snapshot: &Snapshot, restored: &ContentAt) -> Result<String, CoreError> {
         // Reload the snapshot: its first content check may have finished after the drill started.
         let Some(row) = self.store.snapshot(&snapshot.id).await? else { return Ok(String::new()) };
-        let mismatch = row.content.as_ref().map(|expected| difference(expected, &restored.content)).unwrap_or_default();
-        // Record the content if no earlier check has succeeded.
+        let mismatch = row.content.as_ref().map(|expected| content_difference(expected, &restored.content)).unwrap_or_default();
+        // Store the restored key count and checksum if no earlier content check has succeeded.
         let is_first_success = row.content.is_none() || row.rejected_by_etcd;
         if is_first_success
             && mismatch.is_empty()
@@ -255,7 +255,7 @@ impl Backups {
     /// Returns the specification for restarting an interrupted drill. Returns `None` if its snapshot or host is gone,
     /// or if the drill was itself a restart.
     async fn restart_spec(&self, drill: &Drill) -> Result<Option<DrillSpec>, CoreError> {
-        let drills = self.store.drills(drill.cluster.as_ref(), &ClusterVisibility::default(), MAX_LISTED).await?;
+        let drills = self.store.drills(drill.cluster.as_ref(), &ClusterVisibility::default(), MAX_LISTED_DRILLS).await?;
         let previous = drills.iter().find(|other| other.snapshot == drill.snapshot && other.id != drill.id);
         let snapshot = self.store.snapshot(&drill.snapshot).await?.filter(|row| row.unreadable_reason().is_none());
         let host = drill.host.clone().map(|id| (id, drill.host_name.clone()));
@@ -313,7 +313,7 @@ impl Backups {
 }
 
 /// Describes how the restored content differs from the expected content. Returns an empty string if they match.
-fn difference(expected: &ContentSummary, actual: &ContentSummary) -> String {
+fn content_difference(expected: &ContentSummary, actual: &ContentSummary) -> String {
     if expected == actual {
         return String::new();
     }
@@ -335,8 +335,8 @@ mod tests {
     #[test]
     fn difference_reports_key_count_and_checksum_mismatches() {
         let content = |keys, digest: &str| ContentSummary { keys: JsonU64(keys), digest: digest.into() };
-        assert_eq!(difference(&content(2, "a"), &content(2, "a")), "");
-        assert!(difference(&content(2, "a"), &content(1, "b")).contains("1 key, but had 2"));
-        assert!(difference(&content(2, "a"), &content(2, "b")).contains("checksum is b, expected a"));
+        assert_eq!(content_difference(&content(2, "a"), &content(2, "a")), "");
+        assert!(content_difference(&content(2, "a"), &content(1, "b")).contains("1 key, but had 2"));
+        assert!(content_difference(&content(2, "a"), &content(2, "b")).contains("checksum is b, expected a"));
     }
 }

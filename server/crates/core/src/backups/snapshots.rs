@@ -40,7 +40,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 const MAX_PAGE_SIZE: u32 = 200;
-const BEING_DELETED: &str = "Deletion in progress; if this status persists, delete the snapshot again";
+const DELETING_MESSAGE: &str = "Deletion in progress; if this status persists, delete the snapshot again";
 
 #[derive(Default)]
 pub(crate) struct SnapshotTracker {
@@ -49,7 +49,8 @@ pub(crate) struct SnapshotTracker {
     readers: readers::Readers,
     /// Failed snapshots that are being verified again.
     verifying: Mutex<BTreeSet<SnapshotId>>,
-    /// Vaults that accept no writes, because their startup cleanup has not finished or their disk hangs.
+    /// Backup storage locations that accept no writes, because their startup cleanup has not finished or their disk
+    /// hangs.
     suspended_vaults: Mutex<BTreeSet<VaultId>>,
     /// Scheduled runs that are waiting for an available member: the due time and the time of the first attempt.
     waiting_runs: Mutex<BTreeMap<ScheduleId, (Timestamp, Timestamp)>>,
@@ -62,7 +63,7 @@ pub(crate) struct SnapshotTracker {
 impl SnapshotTracker {
     /// Wakes the tasks that wait for a snapshot to finish. Call this after updating the snapshot's record, because
     /// those tasks read the record.
-    fn notify_ended(&self) {
+    fn notify_snapshot_ended(&self) {
         self.ended.send_modify(|ended| *ended = ended.wrapping_add(1));
     }
 }
@@ -92,7 +93,7 @@ impl Backups {
         if self.store.cluster(cluster).await?.is_none() {
             return Err(CoreError::not_found("cluster", cluster));
         }
-        self.health_of(cluster).await
+        self.backup_health_of(cluster).await
     }
 
     pub async fn backup_healths(
@@ -104,7 +105,7 @@ impl Backups {
         Ok(healths)
     }
 
-    async fn health_of(&self, cluster: &ClusterId) -> Result<BackupHealth, CoreError> {
+    async fn backup_health_of(&self, cluster: &ClusterId) -> Result<BackupHealth, CoreError> {
         let store = &self.store;
         let schedules = store.schedules_of(cluster).await?;
         let last_good = store.newest_snapshot(cluster, Some(SnapshotState::Good)).await?;
@@ -139,10 +140,10 @@ impl Backups {
     }
 
     /// Deletes a snapshot and its related files. With `record_only`, deletes only the record and leaves any files,
-    /// which is meant for a vault that is permanently lost.
+    /// which is meant for a backup storage location that is permanently lost.
     ///
     /// Returns `Conflict` if the snapshot is protected, in progress, being read from S3 or needed by an unfinished
-    /// operation, or if its vault is missing.
+    /// operation, or if its backup storage is missing.
     pub async fn delete_snapshot(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -169,7 +170,8 @@ impl Backups {
     ) -> Result<(), CoreError> {
         let vault = self.vault_row(&row.vault).await?;
         let storage = self.open_storage(&vault).await?;
-        // If the vault is not mounted, nothing would be deleted, and the files would later reappear without a record.
+        // If the backup storage is not mounted, nothing would be deleted, and the files would later reappear without a
+        // record.
         self.require_vault_of(row, &vault.vault, &storage).await?;
         // An open local file stays readable after it is unlinked, so readers need not block the deletion.
         let is_local = matches!(vault.vault.location, VaultLocation::Local { .. });
@@ -210,7 +212,7 @@ impl Backups {
             }
             Some(_) => {}
         }
-        tx.start_deleting_snapshot(&row.id, BEING_DELETED).await?;
+        tx.start_deleting_snapshot(&row.id, DELETING_MESSAGE).await?;
         if let Some(draft) = draft {
             draft.write(&mut tx, self.clock.now()).await?;
         }

@@ -20,7 +20,7 @@ use secrecy::{ExposeSecret, SecretString};
 const DEFAULT_VAULT_NAME: &str = "local";
 const DEFAULT_DIRECTORY: &str = "vault";
 
-/// The secrets for a vault. `None` keeps the stored value, and an empty string deletes it.
+/// The secrets for a backup storage location. `None` keeps the stored value, and an empty string deletes it.
 #[derive(Clone, Default)]
 pub struct NewVaultSecrets {
     pub secret_access_key: Option<SecretString>,
@@ -31,7 +31,7 @@ pub struct NewVaultSecrets {
 }
 
 impl Backups {
-    /// All vaults, oldest first.
+    /// All backup storage locations, oldest first.
     pub async fn vaults(&self, _permit: &Permit<act::ViewSnapshots>) -> Result<Vec<Vault>, CoreError> {
         Ok(self.store.vaults().await?.into_iter().map(|row| row.vault).collect())
     }
@@ -40,7 +40,7 @@ impl Backups {
         Ok(self.vault_row(id).await?.vault)
     }
 
-    /// Tests the location and creates a vault. The location must not overlap another vault.
+    /// Tests a location and adds it as backup storage. It must not overlap existing backup storage.
     pub async fn create_vault(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -63,7 +63,7 @@ impl Backups {
         Ok(self.vault_row(&row.vault.id).await?.vault)
     }
 
-    /// Tests the new settings and updates a vault. The location cannot change while the vault contains snapshots or
+    /// Tests and saves new settings for backup storage. The location cannot change while it contains snapshots or
     /// console backups.
     pub async fn edit_vault(
         &self,
@@ -129,7 +129,8 @@ impl Backups {
         }
     }
 
-    /// Deletes a vault's record and secrets, but not its files. Returns `Conflict` while it has snapshots or schedules.
+    /// Deletes the record and secrets of backup storage, but not its files. Returns `Conflict` while the storage has
+    /// snapshots or schedules.
     pub async fn delete_vault(&self, permit: &Permit<act::ManageSnapshots>, id: &VaultId) -> Result<(), CoreError> {
         let row = self.vault_row(id).await?;
         let mut tx = self.store.begin().await?;
@@ -141,7 +142,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Tests a vault by writing, reading and deleting a probe file. A failure is stored in its `problem`.
+    /// Tests a backup storage location by writing, reading and deleting a probe file. A failure is stored in its
+    /// `problem`.
     pub async fn test_vault(&self, _permit: &Permit<act::ManageSnapshots>, id: &VaultId) -> Result<Vault, CoreError> {
         let row = self.vault_row(id).await?;
         let result = match self.open_storage(&row).await {
@@ -157,7 +159,7 @@ impl Backups {
         Ok(self.vault_row(id).await?.vault)
     }
 
-    /// Stores a vault's current problem. An empty string clears it.
+    /// Stores the current error message of a backup storage location. An empty string clears it.
     pub(crate) async fn set_vault_problem(&self, id: &VaultId, problem: &str) -> Result<(), StoreError> {
         let mut tx = self.store.begin().await?;
         tx.set_vault_problem(id, problem).await?;
@@ -173,7 +175,7 @@ impl Backups {
         let new = NewVault { name: DEFAULT_VAULT_NAME.into(), location, budget: None, recipient: None };
         let mut vault = match self.new_vault_record(new) {
             Ok(vault) => vault,
-            // The data directory's path is not valid for a vault, so a user must create one elsewhere.
+            // The data directory's path is not valid for backup storage, so a user must configure another location.
             Err(error) => {
                 tracing::warn!(error = chain(&error), "cannot create the default backup storage");
                 return Ok(());
@@ -194,7 +196,7 @@ impl Backups {
         Ok(())
     }
 
-    /// Returns the oldest vault, which is used if none is specified.
+    /// Returns the oldest backup storage, which is used if none is specified.
     pub(crate) async fn default_vault(&self) -> Result<VaultRow, CoreError> {
         self.store
             .vaults()
@@ -204,8 +206,9 @@ impl Backups {
             .ok_or_else(|| Problem::field("vault", "No backup storage is configured: add backup storage first").into())
     }
 
-    /// Returns the vault for an operation's safety snapshot: the oldest vault without a problem, or else the oldest
-    /// vault. Age alone is not enough, because a lost vault cannot be deleted while its snapshot records exist.
+    /// Returns the backup storage for an operation's safety snapshot: the oldest location without a problem, or else
+    /// the oldest location. Age alone is not enough, because lost storage cannot be deleted while its snapshot records
+    /// exist.
     pub(crate) async fn healthy_vault(&self) -> Result<VaultRow, CoreError> {
         let healthy = self.store.vaults().await?.into_iter().find(|row| row.vault.problem.is_empty());
         if let Some(row) = healthy { Ok(row) } else { self.default_vault().await }
@@ -215,7 +218,7 @@ impl Backups {
         self.store.vault(id).await?.ok_or_else(|| CoreError::not_found("backup storage", id))
     }
 
-    /// Opens a vault. The returned handle holds its decrypted secrets.
+    /// Opens a backup storage location. The returned handle holds its decrypted secrets.
     pub(crate) async fn open_storage(&self, row: &VaultRow) -> Result<Storage, CoreError> {
         self.open_storage_with(&row.vault, &self.vault_secrets(row).await?)
     }

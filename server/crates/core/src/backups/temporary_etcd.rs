@@ -109,8 +109,8 @@ impl Backups {
         if timeout(SHUTDOWN_TIMEOUT, self.temp_etcds.tasks.wait()).await.is_err() {
             tracing::warn!("a temporary etcd is still starting; its files will be removed at the next start");
         }
-        // An instance that was still starting removes its own files concurrently, so a pass can fail. Repeat until
-        // nothing remains.
+        // A temporary etcd that was still starting removes its own files concurrently, so a cleanup pass can fail.
+        // Repeat until no files remain.
         for _ in 0..MAX_CLEANUP_PASSES {
             match clean_up_leftovers(&self.temp_etcd_dir()).await {
                 Ok(0) => return,
@@ -120,7 +120,7 @@ impl Backups {
         }
     }
 
-    /// Stops and removes the instances that a killed console left behind.
+    /// Stops and removes the temporary etcd instances that a killed console left behind.
     pub(crate) async fn clean_up_temp_etcds(&self) {
         match clean_up_leftovers(&self.temp_etcd_dir()).await {
             Ok(0) => {}
@@ -164,7 +164,7 @@ impl Backups {
         let config = &self.config;
         let (base, cache, install_dir) =
             (&config.etcd_download_url, config.release_cache(), config.data_dir.join("etcd"));
-        if let Some(binaries) = Binaries::cached(&candidates(version), &install_dir) {
+        if let Some(binaries) = Binaries::cached(&compatible_releases(version), &install_dir) {
             return Ok(binaries);
         }
         let arch = Arch::from_uname(std::env::consts::ARCH).unwrap_or(Arch::Amd64);
@@ -175,7 +175,7 @@ impl Backups {
     /// Returns the best release that the download source has for a snapshot of `version`. If the source has no suitable
     /// release, returns the preferred release, so that the failed download reports the reason.
     pub(crate) async fn release_for(&self, version: Option<Version>, arch: Arch) -> Version {
-        let releases_to_try = candidates(version);
+        let releases_to_try = compatible_releases(version);
         let available = match releases_to_try.len() {
             1 => None,
             _ => releases::newest_available(&self.config.etcd_download_url, &releases_to_try, arch).await,
@@ -206,7 +206,7 @@ fn require_readable(snapshot: Snapshot) -> Result<Snapshot, CoreError> {
 /// Returns the releases that can open a snapshot of `version`, best first. An uploaded snapshot records only its major
 /// and minor version (`3.6.0`). etcd 3.5 also opens snapshots of 3.4, and is the most likely origin of a snapshot
 /// without a version.
-fn candidates(version: Option<Version>) -> Vec<Version> {
+fn compatible_releases(version: Option<Version>) -> Vec<Version> {
     match version {
         Some(version) if version.patch > 0 || (version.is_installable() && !version.is_known()) => vec![version],
         _ => version.unwrap_or(Version::OLDEST_MANAGED).max(Version::OLDEST_MANAGED).patch_releases(),
@@ -220,22 +220,22 @@ mod tests {
     #[test]
     fn uses_the_exact_version_if_known_and_else_the_newest() {
         let old = Version::new(3, 4, 23);
-        assert_eq!(candidates(Some(old)), [old]);
-        let fallback = candidates(None);
+        assert_eq!(compatible_releases(Some(old)), [old]);
+        let fallback = compatible_releases(None);
         assert!(fallback.is_sorted_by(|a, b| a > b) && fallback.contains(&Version::new(3, 5, 16)));
     }
 
     #[test]
     fn prefers_the_newest_patch_if_only_the_minor_version_is_known() {
-        let (line, newest) = (Version::new(3, 5, 0), candidates(None)[0]);
-        let patches = candidates(Some(line));
+        let (line, newest) = (Version::new(3, 5, 0), compatible_releases(None)[0]);
+        let patches = compatible_releases(Some(line));
         assert_eq!((patches.first(), patches.last()), (Some(&newest), Some(&line)));
-        let newer = candidates(Some(Version::new(3, 6, 0)));
+        let newer = compatible_releases(Some(Version::new(3, 6, 0)));
         assert!(newer.iter().all(|version| version.minor == 6), "older releases cannot read the snapshot: {newer:?}");
         assert!(newer.contains(&Version::new(3, 6, 5)), "every patch release is a candidate");
         let unknown = Version::new(3, 9, 0);
-        assert_eq!(candidates(Some(unknown)), [unknown]);
-        let older = candidates(Some(Version::new(3, 4, 0)));
+        assert_eq!(compatible_releases(Some(unknown)), [unknown]);
+        let older = compatible_releases(Some(Version::new(3, 4, 0)));
         assert_eq!(older.first(), Some(&newest), "etcd 3.5 opens a 3.4 snapshot");
     }
 }

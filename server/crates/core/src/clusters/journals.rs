@@ -38,7 +38,7 @@ impl Clusters {
         after: Option<String>,
         lines: u32,
     ) -> Result<Vec<MemberJournal>, CoreError> {
-        let record = self.journal_record(permit).await?;
+        let record = self.cluster_for_journals(permit).await?;
         let selected: Vec<ClusterMemberRecord> =
             record.members.into_iter().filter(|m| member.is_none_or(|name| m.name == name)).collect();
         if selected.is_empty() {
@@ -61,21 +61,21 @@ impl Clusters {
         permit: &Permit<act::CheckHosts>,
         stream: &mut LiveSubscription,
     ) -> Result<(), CoreError> {
-        let record = self.journal_record(permit).await?;
+        let record = self.cluster_for_journals(permit).await?;
         let (sender, receiver) = mpsc::channel(BUFFERED_BATCHES);
         for member in record.members {
-            tokio::spawn(self.clone().follow(record.id.clone(), member, sender.clone()));
+            tokio::spawn(self.clone().follow_member_journal(record.id.clone(), member, sender.clone()));
         }
         stream.attach_channel(receiver);
         Ok(())
     }
 
-    async fn journal_record(&self, permit: &Permit<act::CheckHosts>) -> Result<ClusterRecord, CoreError> {
+    async fn cluster_for_journals(&self, permit: &Permit<act::CheckHosts>) -> Result<ClusterRecord, CoreError> {
         let id = permit.cluster()?;
         self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))
     }
 
-    async fn follow(self, cluster: ClusterId, member: ClusterMemberRecord, sender: mpsc::Sender<LiveMessage>) {
+    async fn follow_member_journal(self, cluster: ClusterId, member: ClusterMemberRecord, sender: mpsc::Sender<LiveMessage>) {
         let mut from = JournalStart::Last(INITIAL_LINES);
         let mut last_problem = None;
         loop {
@@ -118,13 +118,13 @@ impl Clusters {
             member: member.name.clone(),
             host: member.host.clone(),
             cursor: entries.last().map(|entry| entry.cursor.clone()),
-            lines: entries.into_iter().map(line).collect(),
+            lines: entries.into_iter().map(to_journal_line).collect(),
             problem,
         }
     }
 }
 
-fn line(entry: JournalEntry) -> JournalLine {
+fn to_journal_line(entry: JournalEntry) -> JournalLine {
     let LogLine { level, text, fields, explanation } = LogLine::parse(&entry.message, entry.priority);
     let at = Timestamp(i64::try_from(entry.micros / 1000).unwrap_or(i64::MAX));
     JournalLine { at, level, text, fields, explanation }

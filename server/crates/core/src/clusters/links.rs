@@ -17,9 +17,9 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 
-const DEADLINE: Duration = Duration::from_secs(4);
-/// How long requests share one reading, so that the load on etcd does not grow with the number of open pages.
-const MAX_AGE: Duration = Duration::from_secs(4);
+const METRICS_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long the cached peer link state is reused, so that the load on etcd does not grow with the number of open pages.
+const MAX_READING_AGE: Duration = Duration::from_secs(4);
 
 type SharedReading = Arc<OnceCell<ClusterLinks>>;
 
@@ -29,7 +29,7 @@ pub(super) struct LinkCache(Mutex<BTreeMap<ClusterId, (Instant, SharedReading)>>
 impl LinkCache {
     fn reading(&self, cluster: &ClusterId) -> SharedReading {
         let mut readings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        readings.retain(|_, (started, _)| started.elapsed() < MAX_AGE);
+        readings.retain(|_, (started, _)| started.elapsed() < MAX_READING_AGE);
         readings.entry(cluster.clone()).or_insert_with(|| (Instant::now(), Arc::default())).1.clone()
     }
 }
@@ -37,7 +37,7 @@ impl LinkCache {
 impl Clusters {
     /// Returns the peer links and zones of the permit's cluster. Read errors are reported per member.
     pub async fn links(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterLinks, CoreError> {
-        let view = self.view_of(permit.cluster()?)?;
+        let view = self.latest_view(permit.cluster()?)?;
         let reading = self.link_cache.reading(&view.id);
         let links = reading.get_or_try_init(|| self.read_links(&view)).await?;
         Ok(links.clone())
@@ -70,9 +70,9 @@ impl Clusters {
         let read = async {
             let endpoint = EndpointResolver::endpoint(self, record, &address).await?;
             let client = MemberClient::connect(&endpoint).map_err(|error| error.to_string())?;
-            client.metrics(DEADLINE).await.map_err(|error| error.to_string())
+            client.metrics(METRICS_TIMEOUT).await.map_err(|error| error.to_string())
         };
-        timeout(DEADLINE, read).await.unwrap_or_else(|_| Err(EtcdError::Deadline { deadline: DEADLINE }.to_string()))
+        timeout(METRICS_TIMEOUT, read).await.unwrap_or_else(|_| Err(EtcdError::Deadline { deadline: METRICS_TIMEOUT }.to_string()))
     }
 
     async fn read_links(&self, view: &ClusterView) -> Result<ClusterLinks, CoreError> {

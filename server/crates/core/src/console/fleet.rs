@@ -8,7 +8,7 @@ use quorate_domain::backups::snapshots::BackupHealth;
 
 /// The maximum number of clusters whose backup status is queried for each page. Larger fleets use the cached status,
 /// because the query would be too slow.
-const QUERY_LIMIT: usize = 100;
+const MAX_QUERIED_CLUSTERS: usize = 100;
 
 impl Console {
     /// Returns the backup status of the visible clusters. In a large fleet, it can be a few seconds old.
@@ -17,7 +17,7 @@ impl Console {
         permit: &Permit<act::ViewSnapshots>,
     ) -> Result<Vec<(ClusterId, BackupHealth)>, CoreError> {
         let cached = self.monitoring.backup_status();
-        if cached.len() <= QUERY_LIMIT {
+        if cached.len() <= MAX_QUERIED_CLUSTERS {
             return self.backups.backup_healths(permit).await;
         }
         let visible = cached.iter().filter(|(id, _)| permit.actor().rights.can_see(id));

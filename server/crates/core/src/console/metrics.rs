@@ -84,7 +84,7 @@ pub(crate) fn job_metrics(last_runs: &BTreeMap<String, LastRun>) -> String {
         run.ended.0 as f64 / 1000.0
     });
     gauge("quorate_job_last_run_success", "Whether the last run of the background job succeeded.", |run| {
-        flag(run.succeeded)
+        bool_to_gauge(run.succeeded)
     });
     text.finish()
 }
@@ -104,11 +104,11 @@ fn render(clusters: &[ClusterMetricsInput<'_>], unfinished: usize, now: Timestam
     text.finish()
 }
 
-fn seconds(millis: u64) -> f64 {
+fn millis_to_seconds(millis: u64) -> f64 {
     millis as f64 / 1000.0
 }
 
-fn flag(value: bool) -> f64 {
+fn bool_to_gauge(value: bool) -> f64 {
     f64::from(u8::from(value))
 }
 
@@ -127,10 +127,10 @@ fn write_health(text: &mut MetricsWriter, clusters: &[ClusterMetricsInput<'_>], 
         clusters.iter().for_each(|cluster| text.sample(name, &[("cluster", &cluster.view.name)], value(cluster.view)));
     };
     gauge("quorate_cluster_has_leader", "Whether a majority of voting members agree on a leader.", &|v| {
-        flag(v.leader.is_some())
+        bool_to_gauge(v.leader.is_some())
     });
     gauge("quorate_cluster_has_quorum", "Whether the cluster has quorum and can accept writes.", &|v| {
-        flag(v.is_polled() && v.tolerance.has_quorum())
+        bool_to_gauge(v.is_polled() && v.tolerance.has_quorum())
     });
     let help = "Number of voting members that respond to the console.";
     gauge("quorate_cluster_reachable_voters", help, &|v| v.reachable_voters() as f64);
@@ -144,15 +144,15 @@ fn write_health(text: &mut MetricsWriter, clusters: &[ClusterMetricsInput<'_>], 
     gauge(
         "quorate_cluster_maintenance",
         "Whether a maintenance window is active and silences the cluster's alarms.",
-        &|v| flag(v.is_silenced(now)),
+        &|v| bool_to_gauge(v.is_silenced(now)),
     );
-    gauge("quorate_cluster_view_age_seconds", "Age of the latest cluster status.", &|v| seconds(now.since(v.taken_at)));
+    gauge("quorate_cluster_view_age_seconds", "Age of the latest cluster status.", &|v| millis_to_seconds(now.since(v.taken_at)));
     text.family("quorate_cluster_health", "Cluster health: 1 for the current level, 0 for the others.");
     for cluster in clusters {
         let current = cluster.view.health().level;
         for candidate in [HealthLevel::Healthy, HealthLevel::Unknown, HealthLevel::AtRisk, HealthLevel::NoQuorum] {
             let labels = [("cluster", cluster.view.name.as_str()), ("level", level_label(candidate))];
-            text.sample("quorate_cluster_health", &labels, flag(current == candidate));
+            text.sample("quorate_cluster_health", &labels, bool_to_gauge(current == candidate));
         }
     }
     text.family(
@@ -208,27 +208,27 @@ fn write_backups(text: &mut MetricsWriter, clusters: &[ClusterMetricsInput<'_>],
             }
         }
     };
-    let age = |at: Option<Timestamp>| at.map(|at| seconds(now.since(at)));
+    let age = |at: Option<Timestamp>| at.map(|at| millis_to_seconds(now.since(at)));
     gauge("quorate_cluster_backup_age_seconds", "Time since the latest successful snapshot started.", &|b| {
         age(b.last_good)
     });
     gauge("quorate_cluster_backup_missing", "Whether the cluster has no successful snapshot.", &|b| {
-        Some(flag(b.last_good.is_none()))
+        Some(bool_to_gauge(b.last_good.is_none()))
     });
     gauge("quorate_cluster_backup_overdue", "Whether a scheduled snapshot is overdue.", &|b| {
-        Some(flag(b.overdue_since.is_some()))
+        Some(bool_to_gauge(b.overdue_since.is_some()))
     });
     gauge("quorate_cluster_backup_failed", "Whether the latest snapshot failed.", &|b| {
-        Some(flag(!b.problem.is_empty()))
+        Some(bool_to_gauge(!b.problem.is_empty()))
     });
     gauge("quorate_cluster_drill_age_seconds", "Time since the latest successful restore drill.", &|b| {
         age(b.last_drill)
     });
     gauge("quorate_cluster_drill_overdue", "Whether a restore drill is overdue.", &|b| {
-        Some(flag(b.drill_overdue_since.is_some()))
+        Some(bool_to_gauge(b.drill_overdue_since.is_some()))
     });
     gauge("quorate_cluster_drill_failed", "Whether the latest restore drill failed.", &|b| {
-        Some(flag(!b.drill_problem.is_empty()))
+        Some(bool_to_gauge(!b.drill_problem.is_empty()))
     });
 }
 
@@ -256,7 +256,7 @@ fn write_members(text: &mut MetricsWriter, clusters: &[ClusterMetricsInput<'_>])
             let version = member.status.as_ref().map_or("", |status| status.version.as_str());
             let labels =
                 [("cluster", cluster.view.name.as_str()), ("member", &member.name), ("id", &id), ("version", version)];
-            text.sample(name, &labels, flag(member.reachability == Reachability::Answering));
+            text.sample(name, &labels, bool_to_gauge(member.reachability == Reachability::Answering));
         }
     }
 }

@@ -16,22 +16,23 @@ use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const EVENTS: u32 = 200;
-const LOG_LINES: u32 = 5000;
+const MAX_EVENTS: u32 = 200;
+const MAX_LOG_LINES: u32 = 5000;
 const LOG_DEADLINE: Duration = Duration::from_secs(25);
 
 /// A gzip-compressed tar archive.
 pub struct SupportBundle {
-    /// Contains only characters that are safe in a header and a path.
+    /// The archive's file name. Contains only characters that are safe in an HTTP header and in a path.
     pub file_name: String,
     pub bytes: Vec<u8>,
 }
 
 /// A path in the archive, and its content or the reason why it could not be read.
-type Part = (String, Result<String, String>);
+type BundleEntry = (String, Result<String, String>);
 
 impl Console {
-    /// Builds the support bundle of the permits' cluster. It contains logs and configuration, so it needs their permit.
+    /// Builds the support bundle of the permits' cluster. The bundle contains logs and configuration, so it also
+    /// requires the permit for reading those from hosts.
     pub async fn support_bundle(
         &self,
         permit: &Permit<act::CheckHosts>,
@@ -48,26 +49,26 @@ impl Console {
             join_all(record.members.iter().map(|member| self.redacted_log(member))),
             join_all(view.members.iter().map(|member| self.clusters.member_metrics(&record, member))),
         );
-        let events = self.clusters.cluster_events(viewer, None, EVENTS).await;
+        let events = self.clusters.cluster_events(viewer, None, MAX_EVENTS).await;
         let history = self.history.metrics(viewer, MetricRange::Day).await;
         let mut parts = vec![
-            json("status.json", Ok(serde_json::json!({"health": view.health(), "cluster": view}))),
-            json("findings.json", self.monitoring.cluster_findings(viewer)),
-            json("events.json", events),
-            json("links.json", links),
-            json("metric-history.json", history),
+            json_entry("status.json", Ok(serde_json::json!({"health": view.health(), "cluster": view}))),
+            json_entry("findings.json", self.monitoring.cluster_findings(viewer)),
+            json_entry("events.json", events),
+            json_entry("links.json", links),
+            json_entry("metric-history.json", history),
         ];
         for (member, log) in record.members.iter().zip(logs) {
-            parts.push((format!("members/{}/etcd.log", safe_name(&member.name)), log));
+            parts.push((format!("members/{}/etcd.log", safe_path_component(&member.name)), log));
         }
         for (member, text) in view.members.iter().zip(metrics) {
-            let name = if member.name.is_empty() { member.id.to_string() } else { safe_name(&member.name) };
+            let name = if member.name.is_empty() { member.id.to_string() } else { safe_path_component(&member.name) };
             parts.push((format!("members/{name}/metrics.txt"), text));
         }
         for config in configs {
-            let directory = format!("members/{}/config", safe_name(&config.member));
+            let directory = format!("members/{}/config", safe_path_component(&config.member));
             for (path, text) in config.files {
-                let path: Vec<String> = path.split('/').filter(|name| !name.is_empty()).map(safe_name).collect();
+                let path: Vec<String> = path.split('/').filter(|name| !name.is_empty()).map(safe_path_component).collect();
                 parts.push((format!("{directory}/{}", path.join("/")), Ok(redaction::config_text(&text))));
             }
             if !config.problem.is_empty() {
@@ -76,9 +77,9 @@ impl Console {
         }
         let title = format!("Support bundle of {}, {}, Quorate {}", view.name, now.to_rfc3339(), self.config.version);
         parts.insert(0, ("README.txt".to_owned(), Ok(readme(&title, &parts))));
-        let root = format!("support-{}-{}", safe_name(&view.name), now.to_compact());
+        let root = format!("support-{}-{}", safe_path_component(&view.name), now.to_compact());
         let file_name = format!("{root}.tar.gz");
-        let packed = tokio::task::spawn_blocking(move || archive(&root, now, &parts)).await;
+        let packed = tokio::task::spawn_blocking(move || build_archive(&root, now, &parts)).await;
         let bytes = packed.map_err(io::Error::other).and_then(|written| written);
         Ok(SupportBundle {
             file_name,
@@ -87,7 +88,7 @@ impl Console {
     }
 
     async fn redacted_log(&self, member: &ClusterMemberRecord) -> Result<String, String> {
-        let from = JournalStart::Last(LOG_LINES);
+        let from = JournalStart::Last(MAX_LOG_LINES);
         let read = timeout(LOG_DEADLINE, self.clusters.journal_entries(member, &from)).await;
         let entries = read.unwrap_or_else(|_| Err("the connection to the host timed out".to_owned()))?;
         let messages: Vec<&str> = entries.iter().map(|entry| entry.message.as_str()).collect();
@@ -100,7 +101,7 @@ impl Console {
     }
 }
 
-fn json(path: &str, content: Result<impl Serialize, CoreError>) -> Part {
+fn json_entry(path: &str, content: Result<impl Serialize, CoreError>) -> BundleEntry {
     let text = content.map_err(|error| chain(&error)).and_then(|content| {
         let mut value = serde_json::to_value(content).map_err(|error| error.to_string())?;
         redaction::document(&mut value);
@@ -109,7 +110,7 @@ fn json(path: &str, content: Result<impl Serialize, CoreError>) -> Part {
     (path.to_owned(), text)
 }
 
-fn readme(title: &str, parts: &[Part]) -> String {
+fn readme(title: &str, parts: &[BundleEntry]) -> String {
     let problems = parts.iter().filter_map(|(path, content)| Some(format!("{path}: {}", content.as_ref().err()?)));
     let problems = redaction::config_text(&problems.collect::<Vec<_>>().join("\n"));
     let result = if problems.is_empty() { "All parts were read.\n" } else { "These parts could not be read:\n" };
@@ -120,12 +121,12 @@ fn readme(title: &str, parts: &[Part]) -> String {
 }
 
 /// Converts a name into one path component. Names come from etcd and from hosts, and can contain anything.
-fn safe_name(name: &str) -> String {
+fn safe_path_component(name: &str) -> String {
     let safe = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"._-@".contains(c), "_");
     if safe.chars().all(|c| c == '.') { format!("_{safe}") } else { safe }
 }
 
-fn archive(root: &str, at: Timestamp, parts: &[Part]) -> io::Result<Vec<u8>> {
+fn build_archive(root: &str, at: Timestamp, parts: &[BundleEntry]) -> io::Result<Vec<u8>> {
     let mut builder = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (path, content) in parts {
         let Ok(text) = content else { continue };
@@ -146,6 +147,6 @@ mod tests {
 
     #[test]
     fn names_cannot_leave_their_directory() {
-        assert_eq!(["db-1.a", "../a\"\n", "..", ""].map(safe_name), ["db-1.a", ".._a__", "_..", "_"]);
+        assert_eq!(["db-1.a", "../a\"\n", "..", ""].map(safe_path_component), ["db-1.a", ".._a__", "_..", "_"]);
     }
 }

@@ -76,14 +76,14 @@ impl Hosts {
         for jump_host in jump::jump_chain(&hosts, &row).into_iter().rev() {
             let pinned = self.pinned_keys(jump_host).await;
             let pinned = pinned.map_err(|reason| format!("jump host {}: {reason}", jump_host.name))?;
-            let next = Target { pinned, via: via.take(), ..self.bare_target(jump_host).await? };
+            let next = Target { pinned, via: via.take(), ..self.direct_target(jump_host).await? };
             via = Some(Arc::new(next));
         }
-        Ok(Target { via, ..self.bare_target(&row).await? })
+        Ok(Target { via, ..self.direct_target(&row).await? })
     }
 
     /// Returns a target without pinned keys or jump hosts.
-    async fn bare_target(&self, row: &HostSummary) -> Result<Target, CallError> {
+    async fn direct_target(&self, row: &HostSummary) -> Result<Target, CallError> {
         let sudo_password = match row.elevation {
             Elevation::SudoPassword => self.store.host_password(&row.id).await?,
             _ => None,
@@ -96,7 +96,7 @@ impl Hosts {
             user: row.user.clone(),
             elevation: row.elevation,
             pinned: Vec::new(),
-            login: self.login_of(row).await?,
+            login: self.ssh_login_for(row).await?,
             sudo_password,
             via: None,
         })

@@ -83,11 +83,11 @@ impl Hosts {
     /// Returns the hosts in `ids` that respond over SSH now. A host's record has only the result of its last check.
     pub async fn reachable(&self, _permit: &Permit<act::CheckHosts>, ids: &[HostId]) -> Vec<HostId> {
         let results =
-            join_all(ids.iter().take(MAX_PINGED_HOSTS).map(|id| timeout(PING_TIMEOUT, self.responds(id)))).await;
+            join_all(ids.iter().take(MAX_PINGED_HOSTS).map(|id| timeout(PING_TIMEOUT, self.responds_over_ssh(id)))).await;
         ids.iter().zip(results).filter(|(_, result)| *result == Ok(true)).map(|(id, _)| id.clone()).collect()
     }
 
-    async fn responds(&self, id: &HostId) -> bool {
+    async fn responds_over_ssh(&self, id: &HostId) -> bool {
         let Ok(host) = self.connected(id).await else { return false };
         host.run_ok(Command::new(["true"])).await.is_ok()
     }

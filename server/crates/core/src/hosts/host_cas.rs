@@ -80,7 +80,7 @@ impl Hosts {
         let row = tx.host_cas().await?.into_iter().find(|ca| ca.id == *id);
         let row = row.ok_or_else(|| CoreError::not_found("host certificate authority", id))?;
         let mut hosts = tx.hosts().await?;
-        hosts.retain(|host| trusted_by(host, id));
+        hosts.retain(|host| is_trusted_through(host, id));
         let count = pluralize(hosts.len() as u64, "host");
         if !hosts.is_empty() && !distrust {
             let title = format!(
@@ -118,7 +118,7 @@ async fn insert_ca(tx: &mut Tx, permit: &Permit<act::ManageHosts>, row: &HostCaR
     AuditDraft::by(permit.actor(), "host_ca.add", &row.name).detail(&detail).write(tx, row.created_at).await
 }
 
-/// Compares the key and the patterns, because one CA can appear in several lines.
+/// Whether two CAs have the same key and address patterns. One CA key can appear in several known_hosts lines.
 fn is_same_ca(a: &HostCaRow, b: &HostCaRow) -> bool {
     (&a.key.line, &a.patterns) == (&b.key.line, &b.patterns)
 }
@@ -135,7 +135,7 @@ fn ca_name_for(line: &KnownHostsLine, existing: &[HostCaRow]) -> String {
     std::iter::once(format!("ca-{letters}")).chain(numbered).find(|name| is_unused(name)).unwrap_or_default()
 }
 
-fn trusted_by(host: &HostSummary, id: &HostCaId) -> bool {
+fn is_trusted_through(host: &HostSummary, id: &HostCaId) -> bool {
     matches!(&host.trust, Trust::Trusted { ca: Some(ca), .. } if ca == id)
 }
 
@@ -147,7 +147,7 @@ fn host_names_with_verb(hosts: &[HostSummary]) -> String {
 
 fn to_host_ca(row: HostCaRow, hosts: &[HostSummary]) -> HostCa {
     let HostCaRow { id, name, patterns, key, created_at } = row;
-    let hosts = hosts.iter().filter(|host| trusted_by(host, &id)).map(|host| host.name.clone()).collect();
+    let hosts = hosts.iter().filter(|host| is_trusted_through(host, &id)).map(|host| host.name.clone()).collect();
     HostCa { id, name, patterns, key, hosts, created_at }
 }
 
@@ -159,8 +159,8 @@ mod tests {
 
     #[test]
     fn pasted_cas_get_unique_names() {
-        const ED: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl";
-        let text = format!("@cert-authority * {ED} corp\n@cert-authority a {ED} our ca\n@cert-authority b {ED}\n");
+        const ED25519_PUBLIC_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl";
+        let text = format!("@cert-authority * {ED25519_PUBLIC_KEY} corp\n@cert-authority a {ED25519_PUBLIC_KEY} our ca\n@cert-authority b {ED25519_PUBLIC_KEY}\n");
         let lines = KnownHosts::parse(&text).unwrap_or_else(|errors| panic!("{errors:?}"));
         let mut cas = Vec::new();
         for line in lines.lines().iter().chain(&lines.lines()[..1]) {

@@ -109,7 +109,7 @@ impl Hosts {
     }
 
     /// Returns the SSH credentials for a host.
-    pub(crate) async fn login_of(&self, host: &HostSummary) -> Result<Login, CallError> {
+    pub(crate) async fn ssh_login_for(&self, host: &HostSummary) -> Result<Login, CallError> {
         let Some(id) = &host.key else { return Ok(Login::Console) };
         let to_message = |error| crate::error::chain(&error);
         let row = self.store.ssh_key(id).await.map_err(to_message)?;

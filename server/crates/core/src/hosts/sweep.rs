@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 
 pub(super) const MAX_CONCURRENT_HOSTS: usize = 16;
 
-/// The state of the current or last sweep.
+/// The state of the current or last bulk host check.
 #[derive(Default)]
 pub(super) struct Sweep {
     progress: BulkCheckProgress,
@@ -118,7 +118,7 @@ impl Hosts {
         if !self.is_running() {
             return;
         }
-        while let Some((run, host)) = self.tasks.next_in_sweep() {
+        while let Some((run, host)) = self.tasks.next_host_to_check() {
             let service = self.clone();
             tokio::spawn(async move {
                 let result = service.inspect_with_slot(&host).await;
@@ -155,7 +155,7 @@ impl Hosts {
 impl HostTasks {
     /// Returns the next host to check. This is a separate method so that the lock is released before the host is
     /// checked.
-    fn next_in_sweep(&self) -> Option<(u64, HostId)> {
+    fn next_host_to_check(&self) -> Option<(u64, HostId)> {
         self.sweep().next()
     }
 }

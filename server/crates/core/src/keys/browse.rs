@@ -209,7 +209,7 @@ impl Keys {
         // A snapshot that is still opening cannot be indexed.
         self.opened
             .client(cluster)
-            .map_or_else(|| self.clusters.view_of(cluster).map(drop), |client| client.map(drop))?;
+            .map_or_else(|| self.clusters.latest_view(cluster).map(drop), |client| client.map(drop))?;
         let caches = &self.caches;
         let start = || {
             let members = ClusterIndexSource { service: self.clone(), cluster: cluster.clone() };

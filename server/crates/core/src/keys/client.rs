@@ -106,7 +106,7 @@ impl ClusterConnections {
 }
 
 /// Returns the voters in order of preference: healthy before unhealthy, followers before the leader, and `avoid` last.
-fn candidates(view: &ClusterView, avoid: Option<MemberId>) -> Vec<&MemberView> {
+fn voters_by_preference(view: &ClusterView, avoid: Option<MemberId>) -> Vec<&MemberView> {
     let mut voters: Vec<&MemberView> = view.members.iter().filter(|m| m.role == MemberRole::Voter).collect();
     voters.sort_by_key(|m| (Some(m.id) == avoid, !m.is_healthy(), m.poll_failed(), Some(m.id) == view.leader));
     voters
@@ -126,7 +126,7 @@ impl Keys {
         if let Some(client) = self.opened.client(cluster) {
             return client;
         }
-        let view = self.clusters.view_of(cluster)?;
+        let view = self.clusters.latest_view(cluster)?;
         let clients = &self.caches.clients;
         let (selected, avoid) = clients.selection(&view);
         if let Some(client) = selected {
@@ -134,7 +134,7 @@ impl Keys {
         }
         let record = self.clusters.record_of(cluster).await?;
         let mut problems = Vec::new();
-        for member in candidates(&view, avoid).into_iter().take(MAX_ATTEMPTS) {
+        for member in voters_by_preference(&view, avoid).into_iter().take(MAX_ATTEMPTS) {
             let problem = match self.member_key_client(&record, member).await {
                 Ok(client) => match client.member().status(PROBE_TIMEOUT).await {
                     Err(error) if error.is_unresponsive() => {
@@ -287,8 +287,8 @@ mod tests {
         }
     }
 
-    fn order(view: &ClusterView, avoid: Option<u64>) -> Vec<u64> {
-        candidates(view, avoid.map(MemberId)).iter().map(|m| m.id.0).collect()
+    fn preferred_ids(view: &ClusterView, avoid: Option<u64>) -> Vec<u64> {
+        voters_by_preference(view, avoid.map(MemberId)).iter().map(|m| m.id.0).collect()
     }
 
     #[test]
@@ -300,8 +300,8 @@ mod tests {
             member(3, Voter, true),
             member(4, Learner, true),
         ]);
-        assert_eq!(order(&cluster, None), [3, 1, 2]);
-        assert_eq!(order(&cluster, Some(3)), [1, 2, 3], "unresponsive members come last");
+        assert_eq!(preferred_ids(&cluster, None), [3, 1, 2]);
+        assert_eq!(preferred_ids(&cluster, Some(3)), [1, 2, 3], "unresponsive members come last");
     }
 
     #[tokio::test]

@@ -42,7 +42,7 @@ struct ComparisonSide<'a> {
 
 impl ComparisonSide<'_> {
     /// Reads pages until a pair is buffered or the range is exhausted.
-    async fn fill(&mut self) -> Result<(), CoreError> {
+    async fn fill_buffer(&mut self) -> Result<(), CoreError> {
         while self.pairs.is_empty() && !self.reader.is_done() {
             let reader = &self.reader;
             let reply = self
@@ -79,13 +79,13 @@ impl Keys {
         if permitted_cluster(other_permit, other_prefix)? != other {
             return Err(CoreError::internal("the permit is for a different cluster"));
         }
-        let mut left = self.side(permit, cluster, &query.prefix, query.revision, query).await?;
-        let mut right = self.side(other_permit, other, other_prefix, query.other_revision, query).await?;
+        let mut left = self.open_side(permit, cluster, &query.prefix, query.revision, query).await?;
+        let mut right = self.open_side(other_permit, other, other_prefix, query.other_revision, query).await?;
         let deadline = Instant::now() + MAX_TIME_PER_CALL;
         let (mut differences, mut identical, mut last) = (Vec::new(), 0, None::<Vec<u8>>);
         let next = loop {
-            left.fill().await?;
-            right.fill().await?;
+            left.fill_buffer().await?;
+            right.fill_buffer().await?;
             let Some((suffix, order)) = smaller_key(left.next_suffix(), right.next_suffix()) else { break None };
             let limit_reached = differences.len() >= MAX_DIFFERENCES_PER_CALL
                 || left.bytes_read + right.bytes_read >= MAX_BYTES_PER_CALL
@@ -147,7 +147,7 @@ impl Keys {
         }
     }
 
-    async fn side<'a>(
+    async fn open_side<'a>(
         &'a self,
         permit: &Permit<act::ReadValues>,
         cluster: &'a ClusterId,

@@ -43,7 +43,7 @@ impl Keys {
             RevisionCheck::Matches(before) => before,
             RevisionCheck::Conflict(conflict) => return Ok(*conflict),
         };
-        let lease = lease_of(put, before.is_some())?;
+        let lease = requested_lease(put, before.is_some())?;
         let edit = Self::put_edit(permit.actor(), cluster, "key.put", key, before, (value, lease));
         self.send_edit(edit).await
     }
@@ -302,7 +302,7 @@ fn describe_base64_error(error: &base64::DecodeError) -> String {
     }
 }
 
-fn lease_of(put: &PutKey, exists: bool) -> Result<PutLease, CoreError> {
+fn requested_lease(put: &PutKey, exists: bool) -> Result<PutLease, CoreError> {
     let default = if put.lease_id.is_some_and(|id| id.0 != 0) { LeaseChoice::Set } else { LeaseChoice::Keep };
     match (put.lease.unwrap_or(default), put.lease_id) {
         (LeaseChoice::Keep, _) if exists => Ok(PutLease::Keep),
@@ -356,12 +356,12 @@ mod tests {
 
     #[test]
     fn keep_lease_needs_an_existing_key_and_set_lease_needs_an_id() {
-        assert_eq!(lease_of(&put(""), true).expect("kept"), PutLease::Keep);
-        assert_eq!(lease_of(&put(""), false).expect("new"), PutLease::None);
+        assert_eq!(requested_lease(&put(""), true).expect("kept"), PutLease::Keep);
+        assert_eq!(requested_lease(&put(""), false).expect("new"), PutLease::None);
         let set = |lease_id| PutKey { lease: Some(LeaseChoice::Set), lease_id, ..put("") };
-        assert_eq!(lease_of(&set(Some(LeaseId(u64::MAX))), true).expect("set"), PutLease::Id(-1));
+        assert_eq!(requested_lease(&set(Some(LeaseId(u64::MAX))), true).expect("set"), PutLease::Id(-1));
         for missing in [None, Some(LeaseId(0))] {
-            assert_eq!(field_and_title(lease_of(&set(missing), true).expect_err("no lease ID")).0, "lease_id");
+            assert_eq!(field_and_title(requested_lease(&set(missing), true).expect_err("no lease ID")).0, "lease_id");
         }
     }
 

@@ -103,7 +103,7 @@ impl Keys {
     pub async fn etcd_auth(&self, permit: &Permit<act::ManageKeys>) -> Result<EtcdAuth, CoreError> {
         let record = self.clusters.record_of(permit.cluster()?).await?;
         let client = self.key_client(&record.id).await?;
-        client.member().auth_state().await.map_err(|error| problem(&client, error))
+        client.member().auth_state().await.map_err(|error| etcd_auth_problem(&client, error))
     }
 
     /// Changes the user or role `name` of the permit's cluster.
@@ -135,7 +135,7 @@ impl Keys {
     ) -> Result<(), CoreError> {
         let client = self.key_client(&record.id).await?;
         let etcd = client.member();
-        let auth = etcd.auth_state().await.map_err(|error| problem(&client, error))?;
+        let auth = etcd.auth_state().await.map_err(|error| etcd_auth_problem(&client, error))?;
         change.check(name, &auth)?;
         let own_password = match change {
             EtcdChange::PutUser { password, .. } if etcd.login_user() == Some(name) => password.clone(),
@@ -148,7 +148,7 @@ impl Keys {
                 let title = format!("etcd did not confirm the new password: {error}");
                 return Err(Problem::new(ProblemKind::Unreachable, title).with_detail(advice).into());
             }
-            return Err(problem(&client, error));
+            return Err(etcd_auth_problem(&client, error));
         }
         if let (Some(password), Some(access)) = (own_password, &record.access) {
             let store = move |material: &mut RawCredentials| {
@@ -162,7 +162,7 @@ impl Keys {
     }
 }
 
-fn problem(client: &KeyClient, error: EtcdError) -> CoreError {
+fn etcd_auth_problem(client: &KeyClient, error: EtcdError) -> CoreError {
     if error.is_unresponsive() {
         client.mark_unreachable();
     }

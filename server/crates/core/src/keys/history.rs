@@ -21,8 +21,8 @@ use tokio::time::{Instant, interval, timeout_at};
 
 const MAX_PAGE_SIZE: u32 = 200;
 const PREVIEW_BYTES: usize = 2048;
-/// The watch timeout for a query with `long_timeout`. etcd scans all changes since the last compaction. The whole
-/// request may take 90 s.
+/// The watch timeout for a query with `long_timeout`. It is long because etcd scans all changes since the last
+/// compaction, but stays below the request timeout of 90 s.
 const LONG_WATCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often watch progress is requested. Except in old releases, etcd responds only after it has sent all events.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -196,7 +196,7 @@ impl Keys {
         match result {
             None | Some(Err(WatchEnd::Compacted(_))) => Ok(None),
             Some(Err(WatchEnd::Broken(error))) => Err(KeyReadError::Etcd(error).into()),
-            Some(Ok(())) => Ok(Some(newest_first(entries, limit))),
+            Some(Ok(())) => Ok(Some(entries_newest_first(entries, limit))),
         }
     }
 }
@@ -210,7 +210,7 @@ async fn reports_progress_in_order(client: &MemberClient) -> bool {
 }
 
 /// Returns the watched entries newest first. If `limit` allows, appends the version that existed at the compaction.
-fn newest_first(entries: VecDeque<HistoryEntry>, limit: usize) -> Vec<HistoryEntry> {
+fn entries_newest_first(entries: VecDeque<HistoryEntry>, limit: usize) -> Vec<HistoryEntry> {
     let base = entries.front().filter(|_| entries.len() < limit).and_then(|first| first.before.clone());
     let base = base.map(|version| HistoryEntry::from_version(to_etcd_revision(version.meta.mod_revision), version));
     entries.into_iter().rev().chain(base).collect()
@@ -287,7 +287,7 @@ mod tests {
             |value, revision, before| WatchedEvent { pair: pair(value, revision, 2), deleted: false, previous: before };
         let events = [event("b", 8, Some(pair("a", 3, 1))), event("c", 9, Some(pair("b", 8, 2)))];
         let entries = || events.iter().map(|event| HistoryEntry::from_event(event, false)).collect();
-        let revisions = |limit| newest_first(entries(), limit).iter().map(|entry| entry.revision).collect::<Vec<_>>();
+        let revisions = |limit| entries_newest_first(entries(), limit).iter().map(|entry| entry.revision).collect::<Vec<_>>();
         assert_eq!((revisions(5), revisions(2)), (vec![9, 8, 3], vec![9, 8]));
     }
 }

@@ -35,7 +35,7 @@ impl Keys {
             _ => Key::default(),
         };
         let (cluster, key) = permitted_key(permit, &requested)?;
-        let (view, record) = (self.clusters.view_of(cluster)?, self.clusters.record_of(cluster).await?);
+        let (view, record) = (self.clusters.latest_view(cluster)?, self.clusters.record_of(cluster).await?);
         let at = self.clock.now();
         // A secret salt lets the digest of a masked value show whether members agree, without revealing the value.
         let masked = self.key_settings_of(cluster).await?.masks(key.as_bytes());
@@ -58,7 +58,7 @@ impl Keys {
                 }
             }
         }
-        let (agree, message) = verdict(&readings);
+        let (agree, message) = agreement_verdict(&readings);
         Ok(ReplicationCheck { members: readings, agree, summary: message, at })
     }
 
@@ -146,7 +146,7 @@ fn lagging_members(readings: &[MemberReading]) -> Vec<usize> {
 }
 
 /// Returns whether all responding members agree, and a message that describes the result.
-fn verdict(readings: &[MemberReading]) -> (Option<bool>, String) {
+fn agreement_verdict(readings: &[MemberReading]) -> (Option<bool>, String) {
     let names = |members: Vec<&MemberReading>| members.iter().map(|m| m.name.as_str()).collect::<Vec<_>>().join(", ");
     let unreachable: Vec<&MemberReading> = readings.iter().filter(|reading| !reading.problem.is_empty()).collect();
     let unreachable =
@@ -208,7 +208,7 @@ mod tests {
     fn members_with_the_same_value_agree_at_different_revisions() {
         let readings = [reading("a", 9, Some(4), "x"), reading("b", 7, Some(4), "x"), unreachable("c")];
         assert!(lagging_members(&readings).is_empty());
-        let (agree, message) = verdict(&readings);
+        let (agree, message) = agreement_verdict(&readings);
         assert_eq!(agree, Some(true));
         assert_eq!(
             message,
@@ -225,7 +225,7 @@ mod tests {
             unreachable("d"),
         ];
         assert_eq!((lagging_members(&readings), highest_revision(&readings)), (vec![1], 9));
-        let (agree, message) = verdict(&readings);
+        let (agree, message) = agreement_verdict(&readings);
         assert_eq!(agree, Some(false));
         assert!(message.contains("revision 8 on a, c; revision 4 on b"), "{message}");
         assert!(message.contains("b still lagged"), "{message}");
@@ -235,13 +235,13 @@ mod tests {
     fn different_values_at_one_revision_are_reported_without_retry() {
         let readings = [reading("a", 9, Some(4), "x"), reading("b", 9, Some(4), "y"), reading("c", 9, None, "")];
         assert!(lagging_members(&readings).is_empty());
-        let (agree, message) = verdict(&readings);
+        let (agree, message) = agreement_verdict(&readings);
         assert!(agree == Some(false) && message.contains("no such key on c"), "{message}");
     }
 
     #[test]
     fn single_response_cannot_be_compared() {
-        let (agree, message) = verdict(&[reading("a", 9, Some(4), "x"), unreachable("b")]);
+        let (agree, message) = agreement_verdict(&[reading("a", 9, Some(4), "x"), unreachable("b")]);
         assert!(agree.is_none() && message.ends_with("No response from b."), "{message}");
     }
 }

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of problems, and of keys, that one response lists.
-const MAX_LISTED: usize = 100;
+const MAX_LISTED_ITEMS: usize = 100;
 /// The time limit of one preview call, checked after each part of the file.
 const MAX_TIME_PER_CALL: Duration = Duration::from_secs(3);
 /// The maximum size of the keys and values in one preview call, checked after each part of the file.
@@ -122,7 +122,7 @@ fn record_number(position: FileCursor) -> u64 {
 }
 
 /// Returns the line of a record. Files saved by operations have one record per line.
-fn line_of(position: FileCursor, record: &KeyRecord) -> u64 {
+fn record_line(position: FileCursor, record: &KeyRecord) -> u64 {
     record.line.map_or_else(|| record_number(position), |line| line.0)
 }
 
@@ -131,15 +131,15 @@ impl PreviewBuilder {
         Self { result: ImportPreview { total, ..ImportPreview::default() }, stop_when_listed, bytes: 0 }
     }
 
-    fn count_scanned(&mut self, record: &KeyRecord) {
+    fn count_scanned_record(&mut self, record: &KeyRecord) {
         self.result.scanned.0 += 1;
         self.bytes += record.key.0.len() + record.value.len();
     }
 
     fn add_problem(&mut self, position: FileCursor, record: &KeyRecord, reason: &str) {
-        self.count_scanned(record);
-        if self.result.problems.len() < MAX_LISTED {
-            let line = line_of(position, record);
+        self.count_scanned_record(record);
+        if self.result.problems.len() < MAX_LISTED_ITEMS {
+            let line = record_line(position, record);
             self.result.problems.push((JsonU64(line), at_record(record_number(position), line, reason)));
         }
     }
@@ -148,14 +148,14 @@ impl PreviewBuilder {
         if self.is_finished() {
             return;
         }
-        if change != ImportAction::Same && self.result.sample.len() == MAX_LISTED {
+        if change != ImportAction::Same && self.result.sample.len() == MAX_LISTED_ITEMS {
             if self.stop_when_listed {
                 self.result.next = Some(position);
                 return;
             }
             self.result.first_unlisted.get_or_insert(position);
         }
-        self.count_scanned(&record);
+        self.count_scanned_record(&record);
         let counter = match change {
             ImportAction::Add => &mut self.result.adds,
             ImportAction::Change => &mut self.result.changes,
@@ -163,8 +163,8 @@ impl PreviewBuilder {
             ImportAction::Skip => &mut self.result.skipped,
         };
         counter.0 += 1;
-        if change != ImportAction::Same && self.result.sample.len() < MAX_LISTED {
-            let line = JsonU64(line_of(position, &record));
+        if change != ImportAction::Same && self.result.sample.len() < MAX_LISTED_ITEMS {
+            let line = JsonU64(record_line(position, &record));
             self.result.sample.push(ImportChange { key: record.key, action: change, line });
         }
     }
@@ -206,7 +206,7 @@ mod tests {
             let mut preview = PreviewBuilder::new(stop_when_listed, JsonU64(152));
             preview.add_change(position(3), record(None), ImportAction::Same);
             (4..=152).for_each(|number| preview.add_change(position(number), record(None), ImportAction::Add));
-            assert_eq!((preview.result.sample.len(), preview.result.sample[0].line), (MAX_LISTED, JsonU64(4)));
+            assert_eq!((preview.result.sample.len(), preview.result.sample[0].line), (MAX_LISTED_ITEMS, JsonU64(4)));
             let first_unlisted = Some(position(104));
             let (next, unlisted, adds) =
                 if stop_when_listed { (first_unlisted, None, 100) } else { (None, first_unlisted, 149) };

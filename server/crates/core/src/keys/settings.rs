@@ -17,7 +17,7 @@ impl Keys {
         self.key_source_name(cluster).await?;
         let mut settings = self.key_settings_of(cluster).await?;
         if let Some(prefixes) = self.key_prefixes(permit.actor(), Action::ViewKeys, cluster) {
-            settings.masked.retain(|mask| prefixes.iter().any(|prefix| overlap(prefix, mask)));
+            settings.masked.retain(|mask| prefixes.iter().any(|prefix| prefixes_overlap(prefix, mask)));
         }
         Ok(settings)
     }
@@ -53,7 +53,7 @@ impl Keys {
 }
 
 /// Whether a key can have both prefixes.
-fn overlap(first: &Key, second: &Key) -> bool {
+fn prefixes_overlap(first: &Key, second: &Key) -> bool {
     first.is_prefix_of(second.as_bytes()) || second.is_prefix_of(first.as_bytes())
 }
 

@@ -15,9 +15,9 @@ use quorate_domain::{ClusterId, Problem, ProblemKind, Scope};
 use quorate_etcd::{Pair, PutLease};
 use quorate_store::UndoRecord;
 
-const MAX_LISTED: usize = 200;
+const MAX_LISTED_UNDOS: usize = 200;
 /// How many undo records are read before filtering by visibility.
-const MAX_SCANNED: u32 = 5000;
+const MAX_SCANNED_UNDOS: u32 = 5000;
 /// How long a change can be in progress. Longer than the timeouts for sending it and determining its outcome.
 const MAX_IN_FLIGHT_MILLIS: u64 = 60_000;
 
@@ -27,9 +27,9 @@ impl Keys {
     pub async fn key_undos(&self, permit: &Permit<act::WriteKeys>) -> Result<Vec<KeyUndo>, CoreError> {
         let cluster = permit.cluster()?;
         let visible = self.listable_keys(permit.actor(), cluster).await?;
-        let mut undos = self.store.key_undos(cluster, self.clock.now(), MAX_SCANNED).await?;
+        let mut undos = self.store.key_undos(cluster, self.clock.now(), MAX_SCANNED_UNDOS).await?;
         undos.retain(|undo| visible.contains(undo.key.as_bytes()));
-        undos.truncate(MAX_LISTED);
+        undos.truncate(MAX_LISTED_UNDOS);
         Ok(undos)
     }
 
@@ -55,7 +55,7 @@ impl Keys {
                     .with_detail("The change may still be in progress. Retry in a minute.")
                     .into());
             }
-            UndoStatus::NeverApplied => return Err(self.discard_unapplied(id).await),
+            UndoStatus::NeverApplied => return Err(self.discard_unapplied_undo(id).await),
             UndoStatus::ModifiedSince => {
                 let note = if record.undo.revision.0 == 0 {
                     "The change was never confirmed, and the key has since been modified, either by that \
@@ -117,7 +117,7 @@ impl Keys {
     }
 
     /// Deletes the undo record of a change that was never applied, and returns the error for the user.
-    async fn discard_unapplied(&self, id: &KeyUndoId) -> CoreError {
+    async fn discard_unapplied_undo(&self, id: &KeyUndoId) -> CoreError {
         let deletion = async {
             let mut tx = self.store.begin().await?;
             tx.delete_key_undo(id).await?;

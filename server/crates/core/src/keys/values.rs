@@ -41,7 +41,7 @@ impl Keys {
         let pair = pair.ok_or_else(|| key_not_found(key, query.revision))?;
         let options = DisplayOptions { form: query.form, untruncated: query.all, masked };
         let (lease, owned_key) = (pair.lease, key.clone());
-        let mut view = run_blocking(move || view_of(&owned_key, &pair, revision, options)).await?;
+        let mut view = run_blocking(move || to_value_view(&owned_key, &pair, revision, options)).await?;
         view.meta.changed_at = self.changed_at(cluster, &view);
         if query.revision.is_none() {
             view.ttl = self.ttl(cluster, lease).await;
@@ -123,7 +123,7 @@ impl Keys {
         let readable = may_access_key(actor, Action::ReadValues, cluster, key.as_bytes());
         let masked = !readable || self.key_settings_of(cluster).await?.masks(key.as_bytes());
         let key = key.clone();
-        run_blocking(move || view_of(&key, &pair, revision, DisplayOptions { form: None, untruncated: false, masked }))
+        run_blocking(move || to_value_view(&key, &pair, revision, DisplayOptions { form: None, untruncated: false, masked }))
             .await
     }
 
@@ -206,7 +206,7 @@ pub(super) fn masked_problem() -> CoreError {
         .into()
 }
 
-fn view_of(key: &Key, pair: &Pair, revision: i64, options: DisplayOptions) -> ValueView {
+fn to_value_view(key: &Key, pair: &Pair, revision: i64, options: DisplayOptions) -> ValueView {
     let view = ValueView::masked(key.clone(), meta_of(pair), to_api_revision(revision));
     if options.masked { view } else { forms::render(view, &pair.value, options.form, options.untruncated) }
 }
@@ -220,7 +220,7 @@ mod tests {
     fn masked_view_has_the_size_but_not_the_value() {
         let pair =
             Pair { key: b"a".to_vec(), value: b"hunter2".to_vec(), mod_revision: 7, lease: -1, ..Pair::default() };
-        let view = view_of(
+        let view = to_value_view(
             &Key::raw("a"),
             &pair,
             9,

@@ -279,11 +279,11 @@ fn alarm_messages(members: &[MemberView], leader: Option<(MemberId, u64)>) -> Op
     let mut reporters = reachable_members(members).filter(|(_, s)| leader.is_none() || s.leader == leader).peekable();
     reporters.peek()?;
     let raised: BTreeSet<_> = reporters.flat_map(|(_, s)| alarms(&s.errors)).collect();
-    Some(raised.into_iter().map(|a| format!("{} on {}", a.name, name_of(members, a.member))).collect())
+    Some(raised.into_iter().map(|a| format!("{} on {}", a.name, member_name_or_id(members, a.member))).collect())
 }
 
 /// Returns a member's name, or its ID if it has no name.
-pub(super) fn name_of(members: &[MemberView], id: MemberId) -> String {
+pub(super) fn member_name_or_id(members: &[MemberView], id: MemberId) -> String {
     let named = members.iter().find(|m| m.id == id && !m.name.is_empty());
     named.map_or_else(|| id.to_string(), |m| m.name.clone())
 }

@@ -3,7 +3,7 @@
 //! Unknown state produces no events: a member that was never polled is reported neither as lost nor as recovered, and
 //! the leader is not reported as lost if no member is reachable.
 
-use super::assemble::{NOT_POLLED, leader, name_of};
+use super::assemble::{NOT_POLLED, leader, member_name_or_id};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::{ClusterEventKind, ClusterView, MemberRole, MemberView, Reachability};
 
@@ -105,7 +105,7 @@ fn push_reachability_events(previous: &ClusterView, next: &ClusterView, events: 
 fn push_leadership_events(previous: &ClusterView, next: &ClusterView, events: &mut Vec<NewEvent>) {
     let Some((id, term)) = leader(&next.members) else {
         if let Some(old) = previous.leader.filter(|_| any_member_reachable(next)) {
-            let name = name_of(&previous.members, old);
+            let name = member_name_or_id(&previous.members, old);
             push(events, ClusterEventKind::LeaderLost, format!("No leader; the previous leader was {name}"));
         }
         return;
@@ -119,7 +119,7 @@ fn push_leadership_events(previous: &ClusterView, next: &ClusterView, events: &m
     };
     if was_leaderless || is_new_leader {
         let again = if last_known.is_some_and(|(old, _)| old == id) { " again" } else { "" };
-        let name = name_of(&next.members, id);
+        let name = member_name_or_id(&next.members, id);
         push(events, ClusterEventKind::LeaderChanged, format!("{name} was elected leader{again} (term {term})"));
     }
 }

@@ -20,9 +20,9 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 /// How many messages a subscription may lag before it receives the full state instead.
-const BACKLOG: usize = 1024;
+const MAX_BACKLOG_MESSAGES: usize = 1024;
 /// How many finished operations, and finished snapshots, remain in the full state.
-const MAX_FINISHED: usize = 32;
+const MAX_RETAINED_FINISHED: usize = 32;
 
 /// Reads operation output that was written before a tab subscribed.
 #[async_trait]
@@ -83,7 +83,7 @@ impl Hub {
     pub fn new(version: &str) -> Self {
         Self {
             version: version.to_owned(),
-            broadcast: broadcast::Sender::new(BACKLOG),
+            broadcast: broadcast::Sender::new(MAX_BACKLOG_MESSAGES),
             clusters: Mutex::default(),
             retained: Mutex::default(),
             watchers: watch::Sender::new(0),
@@ -120,7 +120,7 @@ impl Hub {
     }
 
     pub fn publish(&self, message: LiveMessage) {
-        self.retained().remember(&message);
+        self.retained().retain_message(&message);
         self.send(SerializedMessage::new(message));
     }
 
@@ -187,7 +187,7 @@ impl Hub {
 }
 
 impl RetainedState {
-    fn remember(&mut self, message: &LiveMessage) {
+    fn retain_message(&mut self, message: &LiveMessage) {
         match message {
             LiveMessage::Operation { summary, steps, .. } => {
                 let latest = LiveMessage::Operation { summary: summary.clone(), steps: steps.clone(), entry: None };
@@ -196,14 +196,14 @@ impl RetainedState {
                 if !summary.state.is_unfinished() {
                     self.finished.push_back(summary.id.clone());
                 }
-                if self.finished.len() > MAX_FINISHED
+                if self.finished.len() > MAX_RETAINED_FINISHED
                     && let Some(oldest) = self.finished.pop_front()
                 {
                     self.operations.remove(&oldest);
                 }
             }
-            LiveMessage::Snapshot { snapshot } => self.remember_snapshot(&snapshot.id, message),
-            LiveMessage::SnapshotGone { snapshot } => self.remember_snapshot(snapshot, message),
+            LiveMessage::Snapshot { snapshot } => self.retain_snapshot_message(&snapshot.id, message),
+            LiveMessage::SnapshotGone { snapshot } => self.retain_snapshot_message(snapshot, message),
             LiveMessage::HostChanged { host } => _ = self.hosts.insert(host.clone()),
             LiveMessage::HostSweep { .. } => self.sweep = Some(message.clone()),
             LiveMessage::ConsoleBackups => self.console_backups_changed = true,
@@ -212,11 +212,11 @@ impl RetainedState {
         }
     }
 
-    fn remember_snapshot(&mut self, id: &SnapshotId, message: &LiveMessage) {
+    fn retain_snapshot_message(&mut self, id: &SnapshotId, message: &LiveMessage) {
         self.snapshots.retain(|(existing, _)| existing != id);
         self.snapshots.push_back((id.clone(), message.clone()));
         let is_finished = |message: &LiveMessage| !matches!(message, LiveMessage::Snapshot { snapshot } if snapshot.state == SnapshotState::Taking);
-        if self.snapshots.iter().filter(|(_, message)| is_finished(message)).count() > MAX_FINISHED
+        if self.snapshots.iter().filter(|(_, message)| is_finished(message)).count() > MAX_RETAINED_FINISHED
             && let Some(oldest) = self.snapshots.iter().position(|(_, message)| is_finished(message))
         {
             self.snapshots.remove(oldest);

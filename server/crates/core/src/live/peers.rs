@@ -4,9 +4,9 @@ use quorate_domain::MemberId;
 use quorate_domain::clusters::links::PeerReport;
 use std::collections::BTreeMap;
 
-const ACTIVE: &str = "etcd_network_active_peers{";
-const RTT_SUM: &str = "etcd_network_peer_round_trip_time_seconds_sum{";
-const RTT_COUNT: &str = "etcd_network_peer_round_trip_time_seconds_count{";
+const ACTIVE_PEERS_METRIC: &str = "etcd_network_active_peers{";
+const RTT_SUM_METRIC: &str = "etcd_network_peer_round_trip_time_seconds_sum{";
+const RTT_COUNT_METRIC: &str = "etcd_network_peer_round_trip_time_seconds_count{";
 
 /// A member's metrics about its peers at one moment.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -15,8 +15,8 @@ pub(crate) struct PeerReading {
     peers: BTreeMap<MemberId, Peer>,
 }
 
-/// etcd creates the `active` gauge at the first connection, but observes round trips from the start. A peer that has
-/// only round trips was therefore never connected.
+/// The connection state and round-trip totals for one peer. etcd creates the `active` gauge at the first connection,
+/// but observes round trips from the start. A peer that has only round trips was therefore never connected.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Peer {
     active: bool,
@@ -35,23 +35,23 @@ impl PeerReading {
 
     /// Adds a line. Returns `None` if the line is not about a peer.
     pub(super) fn parse_line(&mut self, line: &str) -> Option<()> {
-        let name = [ACTIVE, RTT_SUM, RTT_COUNT].into_iter().find(|name| line.starts_with(name))?;
+        let name = [ACTIVE_PEERS_METRIC, RTT_SUM_METRIC, RTT_COUNT_METRIC].into_iter().find(|name| line.starts_with(name))?;
         let id = |label: &str| line.split_once(label)?.1.split_once('"')?.0.parse::<MemberId>().ok();
         let value = line.rsplit_once(' ')?.1.parse::<f64>().ok().filter(|value| value.is_finite())?;
-        let peer = self.peers.entry(id(if name == ACTIVE { "Remote=\"" } else { "To=\"" })?).or_default();
+        let peer = self.peers.entry(id(if name == ACTIVE_PEERS_METRIC { "Remote=\"" } else { "To=\"" })?).or_default();
         match name {
-            ACTIVE => {
+            ACTIVE_PEERS_METRIC => {
                 peer.active = value > 0.0;
                 self.local = id("Local=\"");
             }
-            RTT_SUM => peer.rtt_seconds += value,
+            RTT_SUM_METRIC => peer.rtt_seconds += value,
             _ => peer.rtt_count += value,
         }
         Some(())
     }
 
-    /// The reports of `member` by peer; empty if another member answered at its URL. A round-trip time is the mean since
-    /// `baseline`, or since the member started if there is no newer observation.
+    /// Returns the link state that `member` reports for each peer; empty if the metrics came from a different member. A
+    /// round-trip time is the mean since `baseline`, or since the member started if there is no newer observation.
     pub fn reports(&self, member: MemberId, baseline: &Self) -> Vec<(MemberId, PeerReport)> {
         if self.local.is_some_and(|local| local != member) {
             return Vec::new();
@@ -73,9 +73,9 @@ mod tests {
 
     fn reading(seconds: f64, count: u32) -> PeerReading {
         PeerReading::parse(&format!(
-            "{ACTIVE}Local=\"a\",Remote=\"b\"}} 1\n{ACTIVE}Local=\"a\",Remote=\"c\"}} 0\n\
-             {RTT_SUM}To=\"b\"}} {seconds}\n{RTT_COUNT}To=\"b\"}} {count}\n\
-             {RTT_SUM}To=\"d\"}} 0\n{RTT_COUNT}To=\"d\"}} 4\n"
+            "{ACTIVE_PEERS_METRIC}Local=\"a\",Remote=\"b\"}} 1\n{ACTIVE_PEERS_METRIC}Local=\"a\",Remote=\"c\"}} 0\n\
+             {RTT_SUM_METRIC}To=\"b\"}} {seconds}\n{RTT_COUNT_METRIC}To=\"b\"}} {count}\n\
+             {RTT_SUM_METRIC}To=\"d\"}} 0\n{RTT_COUNT_METRIC}To=\"d\"}} 4\n"
         ))
     }
 

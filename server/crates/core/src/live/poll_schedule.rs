@@ -16,9 +16,9 @@ pub(super) const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// use more than one CPU core.
 pub(super) const LARGE_FLEET: usize = 400;
 /// The time between the first polls of two clusters at start-up. It is reduced so that all first polls fit in
-/// `START_SPREAD`.
-const START_GAP: Duration = Duration::from_millis(5);
-const START_SPREAD: Duration = Duration::from_secs(10);
+/// `FIRST_POLL_SPREAD`.
+const FIRST_POLL_GAP: Duration = Duration::from_millis(5);
+const FIRST_POLL_SPREAD: Duration = Duration::from_secs(10);
 
 pub(super) const SCRAPE_INTERVAL: Duration = Duration::from_secs(60);
 /// How much each additional cluster widens the period over which scrapes are spread.
@@ -85,7 +85,7 @@ pub(super) fn next_poll_at(cluster: &ClusterId, started: Instant, tick: Duration
 
 /// The delay of a cluster's first poll at start-up.
 pub(super) fn first_poll_delay(index: usize, clusters: usize) -> Duration {
-    START_GAP.min(START_SPREAD.div_f64(clusters.max(1) as f64)).mul_f64(index as f64)
+    FIRST_POLL_GAP.min(FIRST_POLL_SPREAD.div_f64(clusters.max(1) as f64)).mul_f64(index as f64)
 }
 
 /// The delay of a cluster's first scrape. A response has about 150 KB, so hundreds at once would delay pages and polls.
@@ -171,7 +171,7 @@ mod tests {
     fn first_polls_are_spread_over_at_most_ten_seconds() {
         assert_eq!(first_poll_delay(0, 1), Duration::ZERO);
         assert_eq!(first_poll_delay(1000, 2000).as_secs_f64().round(), 5.0);
-        assert!(first_poll_delay(19_999, 20_000) <= START_SPREAD);
+        assert!(first_poll_delay(19_999, 20_000) <= FIRST_POLL_SPREAD);
     }
 
     #[test]

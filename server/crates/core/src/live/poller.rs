@@ -38,7 +38,8 @@ const RESPONSE_WAIT: Duration = Duration::from_millis(200);
 /// How long the first view waits for responses. It exceeds the request timeout, so that slow members are not reported
 /// as unreachable.
 const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(1_100);
-/// How long events wait for the term of a new leader. A manually restored cluster can keep the previous term.
+/// How long to delay events until a new leader's Raft term is reported. The wait is bounded, because a manually
+/// restored cluster can keep the previous term.
 const TERM_WAIT: Duration = Duration::from_secs(2);
 
 /// State that the rest of the console supplies to a poller.
@@ -191,7 +192,7 @@ impl Poller {
 
     /// Publishes a view that consists only of responses to requests sent after this call.
     async fn synchronize(&mut self) {
-        // Applies a new record before its members are polled.
+        // Publishing applies a changed cluster record, which must happen before its members are polled.
         self.publish();
         self.in_flight = JoinSet::new();
         self.list.pending = false;
@@ -306,7 +307,7 @@ impl Poller {
                     self.list.requested_at = None;
                     let Refresh::Wait(done) = request else { return };
                     self.synchronize().await;
-                    // The caller may have given up.
+                    // The requester may have stopped waiting.
                     let _ = done.send(());
                     return;
                 }

@@ -17,7 +17,7 @@ const HOUR: i64 = 60 * MINUTE;
 const MAX_READING_GAP: Duration = Duration::from_secs(150);
 /// The maximum age, in milliseconds, of the samples used for recent latencies.
 const LATENCY_WINDOW: i64 = 5 * MINUTE;
-/// The shortest time over which growth is measured.
+/// The minimum time, in milliseconds, over which database growth is measured.
 const GROWTH_WINDOW: u64 = 10 * 60_000;
 
 /// A shared handle to a cluster's [`Samples`].
@@ -41,8 +41,8 @@ pub(super) struct Samples {
 #[derive(Default)]
 struct MemberSamples {
     reading: Option<(Instant, MetricsReading)>,
-    /// The peer metrics of the reading before `reading`. etcd observes a round trip only every 30 seconds, so the latest
-    /// reading can be too recent for a mean.
+    /// The peer metrics from the scrape before the latest `reading`. etcd measures a round trip only every 30 seconds,
+    /// so the latest reading can be too recent as a baseline for the mean.
     peer_baseline: PeerReading,
     /// The samples of the last hour, oldest first.
     points: VecDeque<SamplePoint>,
@@ -66,7 +66,7 @@ impl Samples {
         reading: Option<(Instant, MetricsReading)>,
     ) -> [Option<u32>; 3] {
         self.members.retain(|_, member| {
-            member.points.retain(|point| point.at <= at && within(HOUR, point.at, at));
+            member.points.retain(|point| point.at <= at && is_within_window(HOUR, point.at, at));
             !member.points.is_empty()
         });
         let member = self.members.entry(id).or_default();
@@ -96,25 +96,25 @@ impl Samples {
     }
 
     pub fn record_election(&mut self, at: Timestamp) {
-        self.elections.retain(|earlier| within(HOUR, *earlier, at));
+        self.elections.retain(|earlier| is_within_window(HOUR, *earlier, at));
         self.elections.push(at);
     }
 
     pub fn recent(&self, now: Timestamp) -> RecentMetrics {
         RecentMetrics {
             members: self.members.iter().filter_map(|(id, member)| member.recent(*id, now)).collect(),
-            elections: self.elections.iter().filter(|at| within(HOUR, **at, now)).count() as u32,
+            elections: self.elections.iter().filter(|at| is_within_window(HOUR, **at, now)).count() as u32,
         }
     }
 }
 
-fn within(millis: i64, at: Timestamp, now: Timestamp) -> bool {
+fn is_within_window(millis: i64, at: Timestamp, now: Timestamp) -> bool {
     at.plus_millis(millis) > now
 }
 
 impl MemberSamples {
     fn recent(&self, id: MemberId, now: Timestamp) -> Option<RecentMemberMetrics> {
-        let points = || self.points.iter().rev().take_while(|point| within(LATENCY_WINDOW, point.at, now));
+        let points = || self.points.iter().rev().take_while(|point| is_within_window(LATENCY_WINDOW, point.at, now));
         points().next()?;
         // A minute without observations sorts lowest, so that one slow fsync on an idle member is not the median.
         let median = |index: usize| {

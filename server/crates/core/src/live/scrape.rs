@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 const WAL_FSYNC_BUCKET: &str = "etcd_disk_wal_fsync_duration_seconds_bucket{";
 const BACKEND_COMMIT_BUCKET: &str = "etcd_disk_backend_commit_duration_seconds_bucket{";
 const PEER_RTT_BUCKET: &str = "etcd_network_peer_round_trip_time_seconds_bucket{";
-const REQUESTS: &str = "grpc_server_started_total{";
+const REQUESTS_METRIC: &str = "grpc_server_started_total{";
 /// The gRPC services that the console's own polling calls. They are excluded from the request count.
 const POLLING_SERVICES: [&str; 2] = ["\"etcdserverpb.Maintenance\"", "\"etcdserverpb.Cluster\""];
 const QUANTILE: f64 = 0.99;
@@ -44,7 +44,7 @@ impl MetricsReading {
                 reading.parse_scalar(line);
                 continue;
             };
-            if let Some((micros, count)) = bucket(rest) {
+            if let Some((micros, count)) = parse_bucket(rest) {
                 *buckets.entry(micros).or_default() += count;
             }
         }
@@ -53,7 +53,7 @@ impl MetricsReading {
 
     fn parse_scalar(&mut self, line: &str) {
         let value = || line.rsplit_once(' ')?.1.parse::<f64>().ok().filter(|value| value.is_finite());
-        if line.starts_with(REQUESTS) {
+        if line.starts_with(REQUESTS_METRIC) {
             let counted = value().filter(|_| !POLLING_SERVICES.iter().any(|service| line.contains(service)));
             *self.requests.get_or_insert_default() += counted.unwrap_or_default();
         } else if line.starts_with("etcd_server_quota_backend_bytes ") {
@@ -74,14 +74,14 @@ impl MetricsReading {
         [quantile(&before.wal, &self.wal), quantile(&before.backend, &self.backend), quantile(&before.rtt, &self.rtt)]
     }
 
-    /// The number of client requests since `before`; none if a restart has reset the counters.
+    /// The number of client requests since `before`, or `None` if a restart has reset the counters.
     pub fn requests_since(&self, before: &Self) -> Option<f64> {
         Some(self.requests? - before.requests?).filter(|count| *count >= 0.0)
     }
 }
 
 /// Parses a bucket's upper bound in microseconds and its count: `To="1a",le="0.001"} 12` → (1000, 12).
-fn bucket(rest: &str) -> Option<(u64, u64)> {
+fn parse_bucket(rest: &str) -> Option<(u64, u64)> {
     let (labels, count) = rest.split_once("} ")?;
     let (_, le) = labels.split_once("le=\"")?;
     let (le, _) = le.split_once('"')?;

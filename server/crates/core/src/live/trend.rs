@@ -112,7 +112,7 @@ impl TrendBuffer {
             let rate =
                 rate(before, step.revision, MAX_GAP_STEPS * width * SLOT_MILLIS).filter(|_| !step.cluster_id_changed);
             before = step.revision.or(before);
-            // The step before the first is needed only to calculate the first rate.
+            // The step before the first returned point is read only to calculate that point's revision rate.
             if number > newest - count {
                 trend.db_kib.push(step.db_kib);
                 trend.revision_rate.push(rate);

@@ -12,18 +12,22 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Most changes of health are an election or a restart, which end sooner.
+/// The delay between a health change and its diagnosis. Most changes are elections or restarts, which end within this
+/// time.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
-/// An operation stops members on purpose, but not for this long unless it has paused.
+/// The delay before a diagnosis during an operation. Operations stop members on purpose, but a member stays down this
+/// long only if the operation has paused.
 const OPERATION_SETTLE_TIME: Duration = Duration::from_secs(20);
-/// The first delay between inspections of a cluster with a failed member. It doubles, because hosts log each sudo.
-const MIN_RETRY: Duration = Duration::from_secs(5);
-const MAX_RETRY: Duration = Duration::from_secs(5 * 60);
+/// The initial delay between inspections of a cluster with a failed member. The delay doubles each time, because hosts
+/// log every use of sudo.
+const MIN_RETRY_DELAY: Duration = Duration::from_secs(5);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(5 * 60);
 const CONCURRENCY: usize = 16;
-/// Bounds a run, so that a new failure does not wait for a whole site that is down.
+/// The maximum number of clusters diagnosed per run, so that an outage of many clusters does not delay the diagnosis of
+/// a new failure.
 const MAX_CLUSTERS_PER_RUN: usize = 32;
 
-/// The state of a cluster that a diagnosis explains. The diagnosis is outdated when it changes.
+/// The cluster state that a diagnosis was made for. The diagnosis is outdated when this state changes.
 #[derive(Clone, Default, PartialEq, Eq)]
 struct Symptoms {
     operation: Option<OperationId>,
@@ -42,7 +46,7 @@ impl Symptoms {
 }
 
 #[derive(Default)]
-struct Entry {
+struct DiagnosisEntry {
     symptoms: Symptoms,
     result: Option<Arc<Diagnosis>>,
     due: Option<Instant>,
@@ -50,7 +54,7 @@ struct Entry {
 }
 
 #[derive(Default)]
-pub(super) struct Diagnoses(HashMap<ClusterId, Entry>);
+pub(super) struct Diagnoses(HashMap<ClusterId, DiagnosisEntry>);
 
 impl Diagnoses {
     /// The diagnosis of the cluster's current symptoms, if there is one.
@@ -58,14 +62,14 @@ impl Diagnoses {
         self.0.get(&view.id).filter(|entry| entry.symptoms == Symptoms::of(view))?.result.clone()
     }
 
-    /// A user who looks at a failure is probably working on it.
-    pub fn viewed(&mut self, cluster: &ClusterId) {
-        if let Some(Entry { due: Some(due), retry, .. }) = self.0.get_mut(cluster) {
-            (*due, *retry) = ((*due).min(Instant::now() + MIN_RETRY), Duration::ZERO);
+    /// Resets the retry delay when a user views the cluster, because the user is probably repairing the failure.
+    pub fn mark_viewed(&mut self, cluster: &ClusterId) {
+        if let Some(DiagnosisEntry { due: Some(due), retry, .. }) = self.0.get_mut(cluster) {
+            (*due, *retry) = ((*due).min(Instant::now() + MIN_RETRY_DELAY), Duration::ZERO);
         }
     }
 
-    /// The clusters to inspect now, new symptoms first. Forgets removed clusters.
+    /// Returns the clusters to inspect now, those with new symptoms first. Drops the entries of removed clusters.
     fn due(&mut self, views: Vec<Arc<ClusterView>>) -> Vec<Arc<ClusterView>> {
         self.0 = views.iter().filter_map(|view| self.0.remove_entry(&view.id)).collect();
         let (now, mut due) = (Instant::now(), Vec::new());
@@ -76,7 +80,7 @@ impl Diagnoses {
                     None => Some(now + SETTLE_TIME),
                     Some(_) => (!symptoms.down.is_empty()).then(|| now + OPERATION_SETTLE_TIME),
                 };
-                *entry = Entry { symptoms, due, ..Entry::default() };
+                *entry = DiagnosisEntry { symptoms, due, ..DiagnosisEntry::default() };
             }
             due.extend(entry.due.filter(|due| *due <= now).map(|at| ((entry.result.is_some(), at), view)));
         }
@@ -89,11 +93,11 @@ impl Diagnoses {
         if entry.result.as_ref().is_some_and(|newer| newer.taken_at > diagnosis.taken_at) {
             return;
         }
-        let retry = (entry.retry * 2).clamp(MIN_RETRY, MAX_RETRY);
+        let retry = (entry.retry * 2).clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
         let has_fault = diagnosis.members.iter().any(|member| member.blockers().next().is_some());
         let watch =
             symptoms.operation.is_none() && (!symptoms.down.is_empty() || has_fault || diagnosis.console.is_some());
-        *entry = Entry { symptoms, result: Some(diagnosis), due: watch.then(|| Instant::now() + retry), retry };
+        *entry = DiagnosisEntry { symptoms, result: Some(diagnosis), due: watch.then(|| Instant::now() + retry), retry };
     }
 }
 
@@ -120,7 +124,7 @@ impl Monitoring {
     pub async fn diagnose(&self, permit: &Permit<act::CheckHosts>) -> Result<Diagnosis, CoreError> {
         let id = permit.cluster()?;
         self.live()?.synchronize(id).await;
-        let diagnosis = self.diagnose_cluster(self.clusters.view_of(id)?).await?;
+        let diagnosis = self.diagnose_cluster(self.clusters.latest_view(id)?).await?;
         self.evaluate().await?;
         Ok(Arc::unwrap_or_clone(diagnosis.ok_or_else(|| CoreError::not_found("cluster", id))?))
     }

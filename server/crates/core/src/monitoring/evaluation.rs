@@ -41,7 +41,7 @@ impl Monitoring {
         let operations = self.store.unfinished_summaries().await?;
         let now = self.now();
         let (findings, mut changes) = self.evaluate_all(&mut evaluator, &operations, now)?;
-        // Publish before the write, so that a full disk does not freeze the pages.
+        // Publish the findings before storing alerts, so that pages still update when the disk is full.
         if *self.all_findings() != findings {
             self.findings.send_replace(Arc::new(findings));
             self.publish(LiveMessage::Findings);
@@ -76,7 +76,7 @@ impl Monitoring {
         self.firing.send_replace(Arc::new(firing.cloned().collect()));
     }
 
-    /// All findings, worst first, and the alerts that change.
+    /// Returns all findings, worst first, and the alerts that fire or resolve.
     fn evaluate_all(
         &self,
         evaluator: &mut Evaluator,
@@ -126,11 +126,12 @@ impl Monitoring {
 
         let watched: HashSet<&ClusterId> = views.iter().map(|view| &view.id).collect();
         let is_watched = |cluster: &Option<ClusterId>| cluster.as_ref().is_some_and(|id| watched.contains(id));
-        // An installation, for example, can pause before its cluster is registered.
+        // Some operations have no polled cluster. For example, an installation can pause before its cluster is
+        // registered.
         let others = operations.iter().filter(|operation| !is_watched(&operation.cluster));
         let mut findings: Vec<Finding> =
             others.filter_map(|operation| paused_operation_console_finding(operation, now)).collect();
-        findings.extend(self.jobs.stopped().into_iter().map(stopped_job));
+        findings.extend(self.jobs.stopped().into_iter().map(unhealthy_job_finding));
         add(None, &defaults, Evaluation { findings, undecided: Vec::new() });
 
         // The alerts of a removed cluster resolve.
@@ -175,7 +176,7 @@ fn paused_operation_console_finding(operation: &OperationSummary, now: Timestamp
 
 /// Builds the finding for a failing or stalled job. Omits the job's error, which can name a cluster that the user may
 /// not see.
-fn stopped_job((name, state): (String, &str)) -> Finding {
+fn unhealthy_job_finding((name, state): (String, &str)) -> Finding {
     let evidence = format!("The job {state}. See the console's log for the cause.");
     Finding::new(FindingCode::JobStopped, Severity::Warning, evidence).with_subject(name)
 }

@@ -19,7 +19,7 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval of certificate and drift checks. It is long because reading the configuration needs sudo, which hosts
 /// log.
 const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(15 * 60);
-const DEADLINE: Duration = Duration::from_secs(10);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 const CONCURRENCY: usize = 8;
 /// The maximum number of clusters inspected per run, which limits its duration when many hosts time out. The clusters
 /// that waited longest come first.
@@ -47,13 +47,14 @@ impl Inspections {
 
     /// Schedules a full inspection when a user views a cluster, unless one ran in the last minute. The user may just
     /// have changed its hosts.
-    pub fn viewed(&mut self, cluster: &ClusterId) {
+    pub fn mark_viewed(&mut self, cluster: &ClusterId) {
         if let Some(inspected) = self.clusters.get_mut(cluster) {
             inspected.full_at = inspected.full_at.filter(|at| at.elapsed() < DISK_CHECK_INTERVAL);
         }
     }
 
-    /// The clusters to inspect now, each with whether a full inspection is due. Forgets removed clusters.
+    /// Returns the clusters to inspect now, each with whether a full inspection is due. Drops the entries of removed
+    /// clusters.
     fn due(
         &mut self,
         views: Vec<Arc<ClusterView>>,
@@ -97,7 +98,7 @@ impl Monitoring {
         let mut result = previous.as_deref().cloned().unwrap_or_default();
         result.check_restorable(&record);
         result.critical_zones = critical_zones(&view.members, &self.clusters.zones(&view).await?);
-        let disks = join_all(record.members.iter().map(|member| timeout(DEADLINE, self.disk(member)))).await;
+        let disks = join_all(record.members.iter().map(|member| timeout(CHECK_TIMEOUT, self.disk(member)))).await;
         let previous_disk =
             |member: &ClusterMemberRecord| result.disks.iter().find(|disk| disk.member == member.name).cloned();
         let disks =
@@ -108,7 +109,7 @@ impl Monitoring {
                 Ok(certificates) => result.set_certificates(&certificates),
                 Err(error) => tracing::warn!(cluster = record.name, error = chain(&error), "cannot read certificates"),
             }
-            // An operation changes the configuration one member at a time.
+            // Skip the drift check during an operation, which changes the configuration one member at a time.
             if view.tolerance.has_quorum() && view.operation.is_none() {
                 self.diagnose_cluster(view.clone()).await?;
                 self.read_drift(&record, &mut result).await?;
@@ -128,7 +129,7 @@ impl Monitoring {
         // host's authentication log.
         for directory in Path::new(&member.data_dir).ancestors() {
             let df = Command::new(["df", "--output=size,avail", "--block-size=1", "--", directory.to_str()?]);
-            let output = host.run(df.deadline(DEADLINE)).await.ok()?;
+            let output = host.run(df.deadline(CHECK_TIMEOUT)).await.ok()?;
             let numbers: Vec<u64> = output.text().split_whitespace().filter_map(|word| word.parse().ok()).collect();
             if let [size, free] = numbers[..] {
                 return Some(Disk { member: member.name.clone(), size, free });
@@ -143,14 +144,14 @@ impl Monitoring {
             return Ok(());
         }
         for host in record.members.iter().filter_map(|member| member.host.as_ref()) {
-            if let Ok(Ok(host)) = timeout(DEADLINE, self.hosts.connected(host)).await
+            if let Ok(Ok(host)) = timeout(CHECK_TIMEOUT, self.hosts.connected(host)).await
                 && host.sudo_rejected_password()
             {
                 return Ok(());
             }
         }
         let reading = Box::pin(self.operations.engine()?.configurations(&record.id));
-        if let Ok(Ok(members)) = timeout(DEADLINE * 3, reading).await {
+        if let Ok(Ok(members)) = timeout(CHECK_TIMEOUT * 3, reading).await {
             result.repairable = members.iter().flat_map(|member| &member.drift).any(|drift| drift.repairable);
             let drifted = members.into_iter().filter(|member| !member.drift.is_empty());
             result.drift = drifted

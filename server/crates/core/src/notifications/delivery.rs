@@ -1,5 +1,5 @@
-//! Drains the queues. Each channel has its own task, so a slow destination delays nothing else. A notification is
-//! removed only after the destination accepted it, so delivery is in order and at least once.
+//! Sends queued notifications. Each channel has its own task, so a slow destination does not delay other channels. A
+//! notification is removed only after the destination accepted it, so delivery is in order and at least once.
 
 use super::message::{self, Message};
 use super::settings::{Secrets, parse_url};
@@ -30,7 +30,7 @@ const RESEND_INTERVAL: Duration = Duration::from_secs(60);
 /// How long an undelivered notification is kept. This bounds the queue of a channel that keeps failing.
 const EXPIRY_MILLIS: i64 = 24 * 3_600_000;
 
-/// The tasks of all channels, and the channels as last read.
+/// The delivery task of each channel, and the channel list from the last poll.
 #[derive(Default)]
 pub(super) struct Workers {
     tasks: BTreeMap<ChannelId, JoinHandle<()>>,
@@ -73,7 +73,7 @@ impl Notifications {
             }
             let (service, channel) = (self.clone(), id.clone());
             let work = async move {
-                service.stop.run_until_cancelled(service.drain(&channel, resend)).await;
+                service.stop.run_until_cancelled(service.drain_queue(&channel, resend)).await;
             };
             let span = tracing::info_span!("channel", name = name.as_str());
             workers.tasks.insert(id.clone(), tokio::spawn(work.instrument(span)));
@@ -83,12 +83,12 @@ impl Notifications {
     }
 
     /// Runs until the queue is empty or the channel is deleted.
-    async fn drain(&self, id: &ChannelId, resend: bool) {
+    async fn drain_queue(&self, id: &ChannelId, resend: bool) {
         let mut backoff = FIRST_BACKOFF;
         loop {
             // Subscribe before the attempt, so that an edit during the attempt also skips the backoff.
             let retry_now = self.retry_now.notified();
-            match self.deliver_next(id, resend).await {
+            match self.deliver_next_batch(id, resend).await {
                 Ok(true) => backoff = FIRST_BACKOFF,
                 Ok(false) | Err(CoreError::Store(StoreError::NotFound { .. })) => return,
                 Err(error) => {
@@ -102,7 +102,7 @@ impl Notifications {
 
     /// Sends the oldest batch and returns true. With an empty queue, sends the firing alerts if `resend` is set, and
     /// returns false. Both happen in one task, so a repeated alert never overtakes its resolution.
-    async fn deliver_next(&self, id: &ChannelId, resend: bool) -> Result<bool, CoreError> {
+    async fn deliver_next_batch(&self, id: &ChannelId, resend: bool) -> Result<bool, CoreError> {
         let (channel, secrets) = self.channel(id).await?;
         let queued = self.store.pending_notifications(id, batch_size(channel.kind)).await?;
         let last = queued.last().map(|(seq, _)| *seq);

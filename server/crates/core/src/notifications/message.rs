@@ -29,7 +29,7 @@ impl Message {
             Some(id) => (alert.cluster_name.as_str(), format!("{public_url}/clusters/{id}")),
             None => ("Quorate", format!("{public_url}/")),
         };
-        let title = one_line(&format!("[{}] {object}: {}", state.to_uppercase(), finding.title()));
+        let title = to_single_line(&format!("[{}] {object}: {}", state.to_uppercase(), finding.title()));
         Self { title, text, link, at: alert.resolved_at.unwrap_or(alert.started_at), alert: Some(alert) }
     }
 
@@ -44,7 +44,7 @@ impl Message {
     }
 }
 
-fn one_line(text: &str) -> String {
+fn to_single_line(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
@@ -61,14 +61,14 @@ pub(super) fn webhook(message: &Message) -> Value {
 
 /// Escapes `&`, `<` and `>`, which Slack treats as markup, and formats the text as inline code. Otherwise Mattermost
 /// would render Markdown and notify users on a plain `@channel`.
-fn chat_code(text: &str) -> String {
-    let mut truncated: String = one_line(text).chars().take(MAX_CHAT_TEXT_CHARS).collect();
+fn to_inline_code(text: &str) -> String {
+    let mut truncated: String = to_single_line(text).chars().take(MAX_CHAT_TEXT_CHARS).collect();
     truncated.extend(text.chars().nth(MAX_CHAT_TEXT_CHARS).map(|_| '…'));
     format!("`{}`", truncated.replace('`', "'").replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"))
 }
 
 pub(super) fn slack(messages: &[Message]) -> Value {
-    let block = |m: &Message| format!("{} <{}|Open in Quorate>\n{}", chat_code(&m.title), m.link, chat_code(&m.text));
+    let block = |m: &Message| format!("{} <{}|Open in Quorate>\n{}", to_inline_code(&m.title), m.link, to_inline_code(&m.text));
     json!({"text": messages.iter().map(block).collect::<Vec<_>>().join("\n\n"), "unfurl_links": false})
 }
 

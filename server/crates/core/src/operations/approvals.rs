@@ -64,7 +64,7 @@ impl Operations {
         let row = self.approval_row(permit.actor(), id).await?;
         let can_approve = self.approver_denial_reason(permit.actor(), &row).await?.is_none();
         let request = row.request.as_of(self.clock.now());
-        let mut plan: Option<PlanView> = if row.view.is_empty() { None } else { Some(parse_stored(&row.view)?) };
+        let mut plan: Option<PlanView> = if row.view.is_empty() { None } else { Some(parse_stored_json(&row.view)?) };
         if let Some(plan) = &mut plan {
             redact(&permit.actor().rights, plan);
         }
@@ -74,12 +74,12 @@ impl Operations {
 
     /// Plans the request again and compares the result with the reviewed plan. Changes nothing.
     pub async fn check_approval(&self, permit: &RunPermit, id: &ApprovalId) -> Result<ApprovalCheck, CoreError> {
-        let row = self.approval_for(permit, id).await?;
+        let row = self.load_permitted_approval(permit, id).await?;
         if row.request.kind == RULE_OFF_KIND {
             return Err(CoreError::conflict("This request is to disable the two-person rule, so it has no plan"));
         }
-        let plan = self.make_plan(permit, &row.request.kind, parse_stored(&row.params)?).await?;
-        Ok(ApprovalCheck { same: is_reviewed(&plan, &row)?, plan: self.plan_view(&plan).await? })
+        let plan = self.make_plan(permit, &row.request.kind, parse_stored_json(&row.params)?).await?;
+        Ok(ApprovalCheck { same: matches_reviewed_plan(&plan, &row)?, plan: self.plan_view(&plan).await? })
     }
 
     /// Approves a request and starts its operation if the plan is unchanged. Otherwise starts nothing and returns the
@@ -93,7 +93,7 @@ impl Operations {
         id: &ApprovalId,
         reason: &str,
     ) -> Result<ApprovalOutcome, CoreError> {
-        let row = self.approval_for(permit, id).await?;
+        let row = self.load_permitted_approval(permit, id).await?;
         let (request, actor) = (&row.request, permit.actor());
         ensure_open(&request.clone().as_of(self.clock.now()))?;
         self.check_approver(actor, &row).await?;
@@ -112,8 +112,8 @@ impl Operations {
             self.disable_rule_with_approval(&approval).await?;
             return Ok(ApprovalOutcome::SwitchedOff);
         }
-        let plan = self.plan_for_both(&requester_access.actor, permit, &row).await?;
-        let ready = self.ready_to_start(&plan, is_reviewed(&plan, &row)?, &request.user).await;
+        let plan = self.plan_for_both_users(&requester_access.actor, permit, &row).await?;
+        let ready = self.ready_to_start(&plan, matches_reviewed_plan(&plan, &row)?, &request.user).await;
         if !matches!(ready, Ok(Some(_))) {
             // The start may be blocked by the operation that another approver has just started. In that case, report
             // that the request is already approved.
@@ -145,7 +145,7 @@ impl Operations {
         id: &ApprovalId,
         reason: &str,
     ) -> Result<ApprovalRequest, CoreError> {
-        let request = self.approval_for(permit, id).await?.request;
+        let request = self.load_permitted_approval(permit, id).await?.request;
         if request.user == permit.actor().user {
             let message = "You made this request; withdraw it instead";
             return Err(Problem::new(ProblemKind::Forbidden, message).into());
@@ -156,7 +156,7 @@ impl Operations {
 
     /// Withdraws the actor's own request.
     pub async fn withdraw(&self, permit: &RunPermit, id: &ApprovalId) -> Result<ApprovalRequest, CoreError> {
-        let request = self.approval_for(permit, id).await?.request;
+        let request = self.load_permitted_approval(permit, id).await?.request;
         if request.user != permit.actor().user {
             let message = format!("{} made this request; reject it instead", request.requested_by);
             return Err(Problem::new(ProblemKind::Forbidden, message).into());
@@ -204,8 +204,8 @@ impl Operations {
     }
 
     /// Plans the request again, and checks that both the requester and the approver may run the plan.
-    async fn plan_for_both(&self, requester: &Actor, permit: &RunPermit, row: &ApprovalRow) -> Result<Plan, CoreError> {
-        let (request, params) = (&row.request, parse_stored::<Value>(&row.params)?);
+    async fn plan_for_both_users(&self, requester: &Actor, permit: &RunPermit, row: &ApprovalRow) -> Result<Plan, CoreError> {
+        let (request, params) = (&row.request, parse_stored_json::<Value>(&row.params)?);
         let scope = Scope::Cluster(request.cluster.clone());
         let requester_permit = RunPermit::on_behalf_of(requester, request.class, scope)
             .ok_or_else(|| CoreError::internal("the requester unexpectedly lacks permission to run the operation"))?;
@@ -221,7 +221,7 @@ impl Operations {
     }
 
     /// Loads a request that the permit covers.
-    async fn approval_for(&self, permit: &RunPermit, id: &ApprovalId) -> Result<ApprovalRow, CoreError> {
+    async fn load_permitted_approval(&self, permit: &RunPermit, id: &ApprovalId) -> Result<ApprovalRow, CoreError> {
         let row = self.approval_row(permit.actor(), id).await?;
         if row.request.class != permit.class() {
             return Err(CoreError::internal("the permit is for another class of operation"));
@@ -287,11 +287,11 @@ async fn already_decided_error(tx: &mut Tx, id: &ApprovalId) -> Result<CoreError
 }
 
 /// Whether `plan` is still the plan that the request shows.
-fn is_reviewed(plan: &Plan, row: &ApprovalRow) -> Result<bool, CoreError> {
-    let view: PlanView = parse_stored(&row.view)?;
+fn matches_reviewed_plan(plan: &Plan, row: &ApprovalRow) -> Result<bool, CoreError> {
+    let view: PlanView = parse_stored_json(&row.view)?;
     Ok(plan.matches_review(&row.request.digest, &view.steps))
 }
 
-fn parse_stored<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, CoreError> {
+fn parse_stored_json<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, CoreError> {
     serde_json::from_str(text).map_err(|e| CoreError::caused("cannot read a stored approval request", e))
 }

@@ -19,14 +19,14 @@ use secrecy::{ExposeSecret, SecretString};
 use std::time::Duration;
 use tokio::time::timeout;
 
-const DEADLINE: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Operations {
     /// Which kinds of operations can run on the permit's cluster.
     pub async fn capabilities(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<Capability>, CoreError> {
         let id = permit.cluster()?;
         let mut record = self.clusters.record_of(id).await?;
-        let view = self.clusters.view_of(id)?;
+        let view = self.clusters.latest_view(id)?;
         let running = view.members.iter().filter_map(|member| member.status.as_ref()?.version.parse().ok());
         record.version = running.max().unwrap_or(record.version);
         Ok(capabilities(&record, &self.pki.stored(id).await?))
@@ -48,19 +48,20 @@ impl Operations {
             Some(secret) => self.store.secret(secret, CLUSTER_ACCESS).await?,
             None => None,
         };
-        let (material, replaced) = merge(stored, supplied.clone());
+        let (material, replaced) = merge_credentials(stored, supplied.clone());
         let access = material.access().map_err(|invalid| Problem::field(invalid.field, invalid.message))?;
-        self.verify(&ClusterRecord { reach: connection_mode, access: None, ..record.clone() }, &access).await?;
+        self.verify_connection(&ClusterRecord { reach: connection_mode, access: None, ..record.clone() }, &access).await?;
 
         let (mut tx, now) = (self.store.begin().await?, self.clock.now());
         let mut secret = None;
         if !replaced.is_empty() {
-            // A certificate renewal may have changed the stored parts meanwhile.
+            // Read the credentials again, because a certificate renewal may have changed them during the connection
+            // test.
             let stored = match &record.access {
                 Some(secret) => tx.secret(secret, CLUSTER_ACCESS).await?,
                 None => None,
             };
-            let (material, _) = merge(stored, supplied);
+            let (material, _) = merge_credentials(stored, supplied);
             // The ID stays the same unless it is shared, so that a paused operation continues with the new credentials.
             let shared = tx.clusters().await?.iter().any(|other| other.id != *id && other.access == record.access);
             let reusable_id = record.access.clone().filter(|_| !shared);
@@ -78,10 +79,10 @@ impl Operations {
     /// Tests new connection settings. Fails if they reach no voter, fail to reach a voter that is currently reachable,
     /// or use a login that etcd rejects. Quorum is not required, because the connection may need repair during an
     /// outage.
-    async fn verify(&self, record: &ClusterRecord, access: &Access) -> Result<(), CoreError> {
-        let view = self.clusters.view_of(&record.id)?;
+    async fn verify_connection(&self, record: &ClusterRecord, access: &Access) -> Result<(), CoreError> {
+        let view = self.clusters.latest_view(&record.id)?;
         let voters: Vec<&MemberView> = view.members.iter().filter(|member| member.role == MemberRole::Voter).collect();
-        let probes = join_all(voters.iter().map(|member| self.try_member(record, access, &view, member))).await;
+        let probes = join_all(voters.iter().map(|member| self.probe_member(record, access, &view, member))).await;
         let all_failed = probes.iter().all(Result::is_err);
         let mut problems = Vec::new();
         for (member, probe) in voters.iter().zip(probes) {
@@ -98,7 +99,7 @@ impl Operations {
         Err(Problem::new(ProblemKind::Invalid, title).with_detail(problems.join("; ")).into())
     }
 
-    async fn try_member(
+    async fn probe_member(
         &self,
         record: &ClusterRecord,
         access: &Access,
@@ -107,17 +108,17 @@ impl Operations {
     ) -> Result<(), CallError> {
         let (name, host, client_urls) = (member.name.clone(), member.host.clone(), member.client_urls.clone());
         let address = MemberAddress { name, host, client_urls };
-        let endpoint = timeout(DEADLINE, self.clusters.endpoint(record, &address)).await;
+        let endpoint = timeout(PROBE_TIMEOUT, self.clusters.endpoint(record, &address)).await;
         let endpoint = endpoint.map_err(|_| "the connection to the host timed out".to_owned())??;
         let client = MemberClient::connect(&endpoint.with_access(access.clone()))?;
-        let status = client.status(DEADLINE).await?;
+        let status = client.status(PROBE_TIMEOUT).await?;
         let expected_id = view.cluster_id_hex.as_deref().and_then(|hex| u64::from_str_radix(hex, 16).ok());
         if expected_id.is_some_and(|expected_id| expected_id != status.cluster_id) {
             return Err(format!("another cluster ({:x}) responds at its URL", status.cluster_id).into());
         }
         // A user with limited permissions is accepted, as it is at adoption.
         let rejected = |error: &EtcdError| error.is_auth_error() && !error.is_denied();
-        let read = client.canary_get(b"quorate/canary/connection", DEADLINE).await;
+        let read = client.canary_get(b"quorate/canary/connection", PROBE_TIMEOUT).await;
         read.err().filter(rejected).map_or(Ok(()), |error| Err(error.into()))
     }
 
@@ -130,7 +131,7 @@ impl Operations {
         host: Option<HostId>,
     ) -> Result<ClusterMemberRecord, CoreError> {
         let id = permit.cluster()?;
-        let (record, view) = (self.clusters.record_of(id).await?, self.clusters.view_of(id)?);
+        let (record, view) = (self.clusters.record_of(id).await?, self.clusters.latest_view(id)?);
         let listed = view.members.iter().find(|listed| listed.name == member || listed.id.to_string() == member);
         let listed = listed.ok_or_else(|| CoreError::not_found("member", member))?;
         if host.is_some() && !record.members.iter().any(|member| member.host == host) {
@@ -193,7 +194,7 @@ impl Operations {
 }
 
 /// Merges the parts that `supplied` has into the stored credentials. Also returns the names of the replaced parts.
-fn merge(stored: Option<SecretString>, supplied: RawCredentials) -> (RawCredentials, Vec<&'static str>) {
+fn merge_credentials(stored: Option<SecretString>, supplied: RawCredentials) -> (RawCredentials, Vec<&'static str>) {
     let mut stored = stored.and_then(|text| RawCredentials::from_text(&text).ok()).unwrap_or_default();
     let filled = |texts: &[&str]| texts.iter().any(|text| !text.trim().is_empty());
     let mut replaced = Vec::new();

@@ -20,13 +20,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const GRACE_MILLIS: u64 = 3_600_000;
 
 #[derive(Debug, PartialEq)]
-enum Decision {
+enum DefragDecision {
     Wait,
     Skip(&'static str),
     Start(Vec<MemberId>),
 }
 
-fn decide(settings: &DefragSettings, view: &ClusterView, due: Timestamp, now: Timestamp) -> Decision {
+fn decide_defrag_run(settings: &DefragSettings, view: &ClusterView, due: Timestamp, now: Timestamp) -> DefragDecision {
     let obstacle = if view.is_silenced(now) {
         Some("A maintenance window was active")
     } else if view.operation.is_some() {
@@ -37,12 +37,12 @@ fn decide(settings: &DefragSettings, view: &ClusterView, due: Timestamp, now: Ti
         None
     };
     if now.since(due) >= GRACE_MILLIS {
-        return Decision::Skip(obstacle.unwrap_or("The console was not running at the scheduled time"));
+        return DefragDecision::Skip(obstacle.unwrap_or("The console was not running at the scheduled time"));
     }
     match settings.fragmented(view) {
-        _ if obstacle.is_some() => Decision::Wait,
-        members if members.is_empty() => Decision::Skip("No member reached the thresholds"),
-        members => Decision::Start(members),
+        _ if obstacle.is_some() => DefragDecision::Wait,
+        members if members.is_empty() => DefragDecision::Skip("No member reached the thresholds"),
+        members => DefragDecision::Start(members),
     }
 }
 
@@ -103,12 +103,12 @@ impl Operations {
 
     async fn run_due_defrags(&self) -> Result<(), CoreError> {
         for (cluster, schedule) in self.store.due_defrag_schedules(self.clock.now()).await? {
-            let (Some(due), Ok(view)) = (schedule.next_at, self.clusters.view_of(&cluster)) else { continue };
+            let (Some(due), Ok(view)) = (schedule.next_at, self.clusters.latest_view(&cluster)) else { continue };
             let (settings, now) = (schedule.settings, self.clock.now());
-            let (operation, skipped) = match decide(&settings, &view, due, now) {
-                Decision::Wait => continue,
-                Decision::Skip(reason) => (None, reason.to_owned()),
-                Decision::Start(members) => match self.start_defrag(&cluster, members).await {
+            let (operation, skipped) = match decide_defrag_run(&settings, &view, due, now) {
+                DefragDecision::Wait => continue,
+                DefragDecision::Skip(reason) => (None, reason.to_owned()),
+                DefragDecision::Start(members) => match self.start_defrag(&cluster, members).await {
                     Ok(operation) => (Some(operation), String::new()),
                     Err(error) => {
                         tracing::warn!(cluster = view.name, error = chain(&error), "scheduled defragmentation skipped");
@@ -169,15 +169,15 @@ mod tests {
         ClusterView { members, tolerance: Tolerance::new(3, healthy), ..fixtures::cluster_view() }
     }
 
-    fn decision_after(minutes: i64, view: &ClusterView) -> Decision {
-        decide(&DefragSettings::default(), view, DUE, DUE.plus_millis(minutes * 60_000))
+    fn decision_after(minutes: i64, view: &ClusterView) -> DefragDecision {
+        decide_defrag_run(&DefragSettings::default(), view, DUE, DUE.plus_millis(minutes * 60_000))
     }
 
     #[test]
     fn only_members_that_reach_both_thresholds_are_defragmented() {
         let mixed = view(3, [(1000, 600), (1000, 500), (100, 10)]);
-        assert_eq!(decision_after(0, &mixed), Decision::Start(vec![mixed.members[1].id]));
-        assert!(matches!(decision_after(0, &view(3, [(1000, 900); 3])), Decision::Skip(_)));
+        assert_eq!(decision_after(0, &mixed), DefragDecision::Start(vec![mixed.members[1].id]));
+        assert!(matches!(decision_after(0, &view(3, [(1000, 900); 3])), DefragDecision::Skip(_)));
     }
 
     #[test]
@@ -185,12 +185,12 @@ mod tests {
         let ready = view(3, [(1000, 100); 3]);
         let busy = ClusterView { operation: Some(OperationId::from_random([1; 10])), ..ready.clone() };
         for blocked in [busy, view(2, [(1000, 100); 3])] {
-            assert_eq!(decision_after(59, &blocked), Decision::Wait);
-            assert!(matches!(decision_after(60, &blocked), Decision::Skip(_)));
+            assert_eq!(decision_after(59, &blocked), DefragDecision::Wait);
+            assert!(matches!(decision_after(60, &blocked), DefragDecision::Skip(_)));
         }
         assert!(matches!(
             (decision_after(59, &ready), decision_after(60, &ready)),
-            (Decision::Start(_), Decision::Skip(_))
+            (DefragDecision::Start(_), DefragDecision::Skip(_))
         ));
     }
 }

@@ -107,7 +107,7 @@ impl Operations {
 
     async fn run_due_host_tasks(&self) -> Result<(), CoreError> {
         let tasks = self.store.host_tasks().await?;
-        self.publish_unfenced(&tasks);
+        self.publish_unfenced_hosts(&tasks);
         let mut backoffs = self.host_task_backoffs.lock().await;
         backoffs.retain(|id, _| tasks.iter().any(|task| task.id == *id));
         let now = Instant::now();
@@ -168,7 +168,7 @@ impl Operations {
     }
 
     /// Updates each cluster's list of unfenced hosts from the pending tasks.
-    fn publish_unfenced(&self, tasks: &[HostTask]) {
+    fn publish_unfenced_hosts(&self, tasks: &[HostTask]) {
         let Ok(live) = self.live() else { return };
         for view in live.views() {
             let is_pending_fence = |task: &&HostTask| task.fences_member && task.cluster == view.id;
@@ -182,7 +182,7 @@ impl Operations {
     /// Publishes the unfenced hosts and a host update after a task was added or removed.
     pub(crate) async fn tasks_changed(&self, host: &HostId) {
         match self.store.host_tasks().await {
-            Ok(tasks) => self.publish_unfenced(&tasks),
+            Ok(tasks) => self.publish_unfenced_hosts(&tasks),
             Err(error) => tracing::warn!(error = chain(&error), "cannot read host tasks"),
         }
         self.publish(LiveMessage::HostChanged { host: host.clone() });
@@ -211,7 +211,7 @@ impl Operations {
                 self.set_task_problem(&task, reason).await?;
                 Ok(TaskOutcome::Idle)
             }
-            TaskState::Fencing => match self.paused_fence(&task).await? {
+            TaskState::Fencing => match self.paused_fence_operation(&task).await? {
                 None => Ok(TaskOutcome::Running),
                 Some(paused) => match self.hosts.connected(&task.host).await {
                     Ok(_) => self.retry_fence(&paused).await,
@@ -260,7 +260,7 @@ impl Operations {
     }
 
     /// Returns the task's fencing operation if it is paused.
-    async fn paused_fence(&self, task: &HostTask) -> Result<Option<OperationRow>, CoreError> {
+    async fn paused_fence_operation(&self, task: &HostTask) -> Result<Option<OperationRow>, CoreError> {
         let Some(attempt) = &task.attempt else { return Ok(None) };
         let row = self.store.operation(attempt).await?;
         Ok(row.filter(|row| row.state == OperationState::Stuck))

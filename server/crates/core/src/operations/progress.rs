@@ -61,11 +61,11 @@ impl Operations {
                     if let Err(error) = self.backups.clear_scratch_of(id).await {
                         tracing::warn!(operation = %id, %error, "cannot remove the temporary snapshot files of an operation");
                     }
-                    self.poll_units_of(summary.cluster.as_ref()).await;
+                    self.poll_cluster_units(summary.cluster.as_ref()).await;
                     self.hosts.refresh_facts_after(&summary).await;
                 }
                 if !summary.state.is_active() || entry.as_ref().is_none_or(|entry| entry.seq == 1) {
-                    self.publish_hosts_of(id).await;
+                    self.publish_operation_hosts(id).await;
                 }
                 self.publish(LiveMessage::Operation { summary, steps, entry });
             }
@@ -74,7 +74,7 @@ impl Operations {
     }
 
     /// Publishes an update for each host of the operation, because host pages show the operation and its result.
-    async fn publish_hosts_of(&self, id: &OperationId) {
+    async fn publish_operation_hosts(&self, id: &OperationId) {
         match self.store.hosts_of_operation(id).await {
             Ok(hosts) => hosts.into_iter().for_each(|host| self.publish(LiveMessage::HostChanged { host })),
             Err(error) => {
@@ -84,7 +84,7 @@ impl Operations {
     }
 
     /// Polls the cluster's systemd units when an operation ends, instead of waiting for the next periodic poll.
-    async fn poll_units_of(&self, cluster: Option<&ClusterId>) {
+    async fn poll_cluster_units(&self, cluster: Option<&ClusterId>) {
         let Some(id) = cluster else { return };
         match self.store.cluster(id).await {
             Ok(Some(record)) => self.clusters.poll_units_soon(&record),

@@ -16,7 +16,8 @@ const FIRST_CHECK_DELAY: Duration = Duration::from_secs(10);
 /// The interval between checks. It is long because each check reads the certificates over SSH, and renewal is due
 /// months before a certificate expires.
 const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3600);
-/// The pause after any renewal, so that a user's rollback is not overruled at the next check or restart.
+/// How long automatic renewal is suspended after any renewal, so that the next check or restart does not repeat a
+/// renewal that a user rolled back.
 const PAUSE_MILLIS: u64 = 24 * 3_600_000;
 /// How many of the cluster's latest operations are searched for a recent renewal.
 const RECENT_OPERATIONS: u32 = 10;

@@ -14,7 +14,7 @@ use quorate_operations::{Plan, render};
 use quorate_store::{OperationRow, StoreError};
 
 pub(crate) enum StartedBy<'a> {
-    /// The console, on behalf of work that a user has already set up.
+    /// The console, for scheduled or pending work that a user configured earlier.
     Console,
     /// A single user. Rejected if the two-person rule covers the plan.
     User,
@@ -62,7 +62,7 @@ impl Operations {
     /// Returns whether starting `plan` needs a second user's approval.
     async fn needs_approval(&self, plan: &Plan) -> Result<bool, CoreError> {
         match &plan.cluster {
-            Some(cluster) if is_covered_by_rule(plan) => Ok(self.store.notes_of(cluster).await?.two_person_rule),
+            Some(cluster) if is_under_two_person_rule(plan) => Ok(self.store.notes_of(cluster).await?.two_person_rule),
             _ => Ok(false),
         }
     }
@@ -152,7 +152,7 @@ impl Operations {
         let request = match started_by {
             StartedBy::Console => None,
             StartedBy::User => {
-                if let Some(cluster) = plan.cluster.as_ref().filter(|_| is_covered_by_rule(plan))
+                if let Some(cluster) = plan.cluster.as_ref().filter(|_| is_under_two_person_rule(plan))
                     && tx.notes_of(cluster).await?.two_person_rule
                 {
                     let title = format!(
@@ -228,7 +228,7 @@ pub(crate) async fn run_detached(
 }
 
 /// Whether a cluster's two-person rule covers the start of `plan`.
-fn is_covered_by_rule(plan: &Plan) -> bool {
+fn is_under_two_person_rule(plan: &Plan) -> bool {
     let deletes = match plan.params() {
         Some(params) => params.destroys_keys(),
         None => plan.kind().is_some_and(|kind| kind.traits().changes_keys),

@@ -1,4 +1,4 @@
-//! Lists the certificates that a cluster uses, as its members serve them now.
+//! Lists the TLS certificates that a cluster's members currently present.
 
 use super::{Pki, is_https, uses_tls};
 use crate::error::CoreError;

@@ -1,6 +1,6 @@
 //! Implements the certificate effects of operations that run in the console. Each function is idempotent.
 
-use super::{Pki, no_ca};
+use super::{Pki, missing_ca_error};
 use crate::error::CoreError;
 use quorate_domain::pki::CaSlot;
 use quorate_domain::{ClusterId, SecretId};
@@ -41,7 +41,7 @@ impl Pki {
         let pki = self.stored(cluster).await?;
         let mut cluster_cas = Vec::new();
         for slot in cas {
-            cluster_cas.extend(inspect_each(&pki.ca(*slot).ok_or_else(|| no_ca(*slot))?.pem).into_iter().next());
+            cluster_cas.extend(inspect_each(&pki.ca(*slot).ok_or_else(|| missing_ca_error(*slot))?.pem).into_iter().next());
         }
         Ok(bundle(cluster_cas.iter().map(|ca| ca.pem.as_str()).chain([also])))
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 /// Each area may use the areas before it. Modules that are not listed are shared, and may use no area.
-const ORDER: [&str; 12] = [
+const AREA_ORDER: [&str; 12] = [
     "audit",
     "auth",
     "hosts",
@@ -39,13 +39,13 @@ fn dependencies(source: &str) -> Vec<&str> {
     names
 }
 
-fn check(path: &Path, module: &str, violations: &mut Vec<String>) {
+fn check_dependencies(path: &Path, module: &str, violations: &mut Vec<String>) {
     if path.is_dir() {
         fs::read_dir(path)
             .expect("a directory")
-            .for_each(|entry| check(&entry.expect("an entry").path(), module, violations));
+            .for_each(|entry| check_dependencies(&entry.expect("an entry").path(), module, violations));
     } else if !path.ends_with("tests.rs") {
-        let rank = |name: &str| ORDER.iter().position(|area| area.eq_ignore_ascii_case(name));
+        let rank = |name: &str| AREA_ORDER.iter().position(|area| area.eq_ignore_ascii_case(name));
         let source = fs::read_to_string(path).expect("a source file");
         let upward = dependencies(&source).into_iter().filter(|name| rank(name) > rank(module));
         violations.extend(upward.map(|name| format!("{} uses {name}", path.display())));
@@ -60,7 +60,7 @@ fn service_modules_follow_the_dependency_order() {
         let path = entry.unwrap().path();
         let module = path.file_stem().unwrap().to_str().unwrap();
         if !["lib", "testing"].contains(&module) {
-            check(&path, module, &mut violations);
+            check_dependencies(&path, module, &mut violations);
         }
     }
     assert_eq!(violations, Vec::<String>::new());

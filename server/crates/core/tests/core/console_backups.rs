@@ -1,4 +1,5 @@
-//! Console database backups to real vaults: manual and scheduled runs, encryption, retention and failure reporting.
+//! Console database backups to real backup storage locations: manual and scheduled runs, encryption, retention and
+//! failure reporting.
 
 use crate::support::snapshots::{IDENTITY, local_vault};
 use crate::support::{DAY, Fixture};
@@ -121,7 +122,7 @@ async fn scheduled_console_backups_run_and_respect_retention() {
     .await;
     assert!(!fixture.file(&first).exists() && remaining.iter().all(|backup| fixture.file(backup).exists()));
     let entries = fs::read_dir(fixture.vault_dir()).unwrap();
-    // Ignore the vault's marker, which is a hidden file.
+    // Ignore the backup storage's marker, which is a hidden file.
     let visible = entries.filter(|entry| !entry.as_ref().unwrap().file_name().to_string_lossy().starts_with('.'));
     assert_eq!(visible.count(), 5, "two backups, their manifests and the snapshot");
     assert!(snapshot.exists());

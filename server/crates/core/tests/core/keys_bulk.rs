@@ -28,7 +28,7 @@ fn preview_query(mode: ImportMode) -> PreviewQuery {
 }
 
 /// Parses an exported key file.
-fn records(file: &[u8]) -> Vec<KeyRecord> {
+fn parse_records(file: &[u8]) -> Vec<KeyRecord> {
     let mut records = Vec::new();
     let collect = |record| {
         records.push(record);
@@ -39,7 +39,7 @@ fn records(file: &[u8]) -> Vec<KeyRecord> {
 }
 
 /// Returns the lines of a diff, without the "no newline" markers.
-fn lines_of(diff: &ValueDiff) -> Vec<&str> {
+fn diff_lines(diff: &ValueDiff) -> Vec<&str> {
     diff.lines.iter().map(|line| line.text.as_str()).filter(|text| !text.starts_with('\\')).collect()
 }
 
@@ -56,7 +56,7 @@ async fn export_is_byte_exact_and_omits_masked_values() {
     }
     for format in [FileFormat::Ndjson, FileFormat::Json, FileFormat::Yaml, FileFormat::Etcdctl] {
         let (file, keys, left_out) = export_file(&fixture, "", format, false).await;
-        let parsed = records(&file);
+        let parsed = parse_records(&file);
         assert_eq!((parsed.len() as u64, keys, left_out), (302, 302, 1), "{}", format.as_str());
         assert!(
             parsed
@@ -66,7 +66,7 @@ async fn export_is_byte_exact_and_omits_masked_values() {
         assert!(!parsed.iter().any(|record| record.key == Key::raw("/registry/secrets/x")));
     }
     let (file, _, left_out) = export_file(&fixture, "/registry/", FileFormat::Ndjson, true).await;
-    assert_eq!((records(&file).len(), left_out), (1, 0));
+    assert_eq!((parse_records(&file).len(), left_out), (1, 0));
     let audit_log = fixture.audit_details("key.export").await;
     assert!(audit_log.iter().any(|row| row.contains("with masked values")), "{audit_log:?}");
     let counts: Vec<_> = audit_log.iter().filter_map(|row| Some(row.split_once(" at revision ")?.0)).collect();
@@ -98,7 +98,7 @@ async fn upload_is_stored_and_previewed_and_a_malformed_file_is_rejected() {
         fixture.console.keys.import_diff(&fixture.key_permit(key).await, &file.id, &Key::raw(key)).await
     };
     let diff = import_diff("/there").await.unwrap();
-    assert_eq!(lines_of(&diff), ["old", "2"]);
+    assert_eq!(diff_lines(&diff), ["old", "2"]);
     assert_eq!(expect_problem(import_diff("/nowhere").await).kind, ProblemKind::NotFound);
 
     let lines: String = (1..=20).map(|n| line(&format!("/{n}"), "secret")).collect();
@@ -118,14 +118,14 @@ async fn upload_is_stored_and_previewed_and_a_malformed_file_is_rejected() {
 
 #[tokio::test]
 async fn large_import_is_previewed_in_pages_and_lists_keys_on_demand() {
-    const KEYS: u64 = 230;
+    const KEY_COUNT: u64 = 230;
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     fixture.put("/000", "there").await;
     let write_permit = fixture.permit::<act::WriteKeys>().await;
     // A single JSON document that is larger than one preview response covers.
     let value = "x".repeat(20 << 10);
     let record = |n: u64| format!("{}{{\"key\":\"/{n:03}\",\"value\":\"{value}\"}}", if n == 0 { "[" } else { "," });
-    let body = futures::stream::iter((0..KEYS).map(record).chain(["]".to_owned()]).map(Ok::<_, std::io::Error>));
+    let body = futures::stream::iter((0..KEY_COUNT).map(record).chain(["]".to_owned()]).map(Ok::<_, std::io::Error>));
     let file = fixture.console.keys.store_key_file(&write_permit, "f.json", Default::default(), body).await.unwrap();
     let fetch_preview =
         async |query: PreviewQuery| fixture.console.keys.preview_import(&write_permit, &file.id, &query).await.unwrap();
@@ -133,7 +133,7 @@ async fn large_import_is_previewed_in_pages_and_lists_keys_on_demand() {
     let (mut names, mut names_cursor) = (Vec::new(), None);
     loop {
         let preview = fetch_preview(query).await;
-        assert_eq!(preview.total, JsonU64(KEYS));
+        assert_eq!(preview.total, JsonU64(KEY_COUNT));
         sums = (sums.0 + preview.scanned.0, sums.1 + preview.adds.0, sums.2 + preview.skipped.0);
         if names_cursor.is_none() {
             names.extend(preview.sample);
@@ -145,14 +145,14 @@ async fn large_import_is_previewed_in_pages_and_lists_keys_on_demand() {
             break;
         }
     }
-    assert!(pages > 1 && sums == (KEYS, KEYS - 1, 1), "{pages} pages, {sums:?}");
+    assert!(pages > 1 && sums == (KEY_COUNT, KEY_COUNT - 1, 1), "{pages} pages, {sums:?}");
     while names_cursor.is_some() {
         let preview = fetch_preview(PreviewQuery { from: names_cursor, names: true, ..query }).await;
         names.extend(preview.sample);
         names_cursor = preview.next;
     }
     let names: Vec<String> = names.into_iter().map(|change| change.key.to_string()).collect();
-    assert_eq!(names, (0..KEYS).map(|n| format!("/{n:03}")).collect::<Vec<_>>(), "each once, in order");
+    assert_eq!(names, (0..KEY_COUNT).map(|n| format!("/{n:03}")).collect::<Vec<_>>(), "each once, in order");
 }
 
 #[tokio::test]
@@ -194,7 +194,7 @@ async fn key_file_downloads_without_masked_values_and_can_be_deleted() {
         let (keys, left_out) = (download.keys.0, download.omitted.0);
         let parts: Vec<Vec<u8>> = download.parts.map(|part| part.unwrap()).collect().await;
         assert!(!String::from_utf8_lossy(&parts.concat()).contains("\"line\""), "a download has no line numbers");
-        let names: Vec<String> = records(&parts.concat()).into_iter().map(|record| record.key.to_string()).collect();
+        let names: Vec<String> = parse_records(&parts.concat()).into_iter().map(|record| record.key.to_string()).collect();
         (names, keys, left_out)
     };
     assert_eq!(download_as(&Actor::cli(), false).await, (vec!["/app/a".into(), "/other/b".into()], 2, 1));
@@ -292,7 +292,7 @@ async fn two_revisions_and_two_prefixes_are_compared_key_by_key() {
     };
     let permit = fixture.key_permit::<act::ReadValues>("/one/0000").await;
     let diff = fixture.console.keys.compare_values(&permit, &permit, &value).await.unwrap();
-    assert_eq!(lines_of(&diff), ["x", "changed"]);
+    assert_eq!(diff_lines(&diff), ["x", "changed"]);
 
     let masked = CompareValueQuery { key: Key::raw("/registry/secrets/x"), ..CompareValueQuery::default() };
     let permit = fixture.key_permit::<act::ReadValues>("/registry/secrets/x").await;

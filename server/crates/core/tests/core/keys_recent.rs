@@ -12,7 +12,7 @@ use quorate_testkit::until::until;
 use tokio_util::sync::CancellationToken;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn recent_changes_are_found_from_recorded_revision_marks() {
+async fn recent_changes_are_found_from_recorded_revision_samples() {
     let fixture = Fixture::new(1).await;
     let Fixture { etcd, console, store, clock, id, .. } = &fixture;
     let started_at = clock.now();
@@ -31,7 +31,7 @@ async fn recent_changes_are_found_from_recorded_revision_marks() {
         .await;
         revision
     };
-    // Backdate the first revision mark.
+    // Backdate the first revision sample.
     let first = (started_at.plus_millis(-72 * HOUR), JsonU64(1));
     fixture.commit(async |tx| tx.mark_revision(id, first.0, first.1).await).await;
     let old = write("/old").await;

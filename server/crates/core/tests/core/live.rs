@@ -333,7 +333,7 @@ async fn restarting_the_poller_keeps_the_last_view_and_sequence_number() {
     fixture.wait_for_view("polling continues", |v| v.seq.0 > before.seq.0 + 1 && is_healthy(v, 1)).await;
 }
 
-/// Endpoints that block until the test releases them, like a tunnel to a slow host.
+/// An endpoint resolver that blocks until the test releases it, to simulate a tunnel to a slow host.
 struct SlowEndpoints {
     gate: tokio::sync::Semaphore,
     calls: AtomicU32,
@@ -361,7 +361,7 @@ async fn slow_connection_is_awaited_and_not_restarted() {
     assert_eq!(endpoints.calls.load(Ordering::SeqCst), 1, "the connection is not restarted");
 }
 
-/// Endpoints that present credentials to each member.
+/// An endpoint resolver that adds credentials to each member's endpoint.
 struct AuthenticatedEndpoints(RawCredentials);
 
 #[async_trait]

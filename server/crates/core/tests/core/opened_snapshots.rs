@@ -18,7 +18,7 @@ use quorate_testkit::until::{until, until_some};
 use sha2::{Digest, Sha256};
 
 impl Fixture {
-    /// Takes a snapshot of the cluster and stores it as a good snapshot in the default local vault.
+    /// Takes a snapshot of the cluster and stores it as a good snapshot in the default local backup storage.
     async fn snapshot(&self, name: &str) -> Snapshot {
         let bytes = download_database(&self.etcd.client(0)).await;
         let mut id = [0; 10];

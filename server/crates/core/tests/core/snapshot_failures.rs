@@ -64,7 +64,8 @@ async fn soak_snapshot_result_is_stored_once_the_database_is_unlocked() {
     lock_holder.execute("BEGIN IMMEDIATE").await.unwrap();
     let manifest = fixture.vault_dir().join(format!("{}.manifest.json", row.name));
     until(SETTLE_TIMEOUT, "the manifest is written", async || manifest.exists()).await;
-    // Transactions wait in order. The snapshot's final write is queued before the second attempt, so it has failed too.
+    // Transactions wait for the lock in order. The snapshot's final write is queued before this loop's second
+    // transaction, so that write has also failed by the end of the loop.
     for _ in 0..2 {
         let rejected = fixture.store.begin().await.map(drop);
         assert!(rejected.is_err(), "the database is locked");
@@ -99,7 +100,7 @@ fn run_on_small_disk(mebibytes: u32, test: &str) {
     );
 }
 
-/// Creates a vault directory on the small disk. Returns `None` outside the child process.
+/// Creates a directory for backup storage on the small disk. Returns `None` outside the child process.
 fn small_disk() -> Option<PathBuf> {
     let disk = PathBuf::from(std::env::var_os(SMALL_DISK_ENV)?);
     println!("on the small disk");
@@ -109,7 +110,7 @@ fn small_disk() -> Option<PathBuf> {
     Some(folder)
 }
 
-/// Runs only as a child process: a console with a vault on a 120 MiB disk that other programs also write to.
+/// Runs only as a child process: a console with backup storage on a 120 MiB disk that other programs also write to.
 #[tokio::test]
 async fn child_process_snapshot_and_upload_fail_on_a_full_disk() {
     let Some(folder) = small_disk() else { return };

@@ -104,7 +104,7 @@ async fn interrupted_snapshot_is_failed_and_removed_at_startup() {
 async fn snapshot_cleanup_keeps_another_vaults_file_with_the_same_name() {
     let fixture = Fixture::with_data(1, 1).await;
     let good = fixture.take_snapshot().await;
-    // Insert the vault directly, because the console rejects overlapping vaults.
+    // Insert the backup storage directly, because the console rejects overlapping backup storage locations.
     let overlapping = Vault { id: VaultId::from_random([9; 10]), name: "twin".into(), ..fixture.vault().await };
     let mut tx = fixture.store.begin().await.unwrap();
     tx.insert_vault(&VaultRow { vault: overlapping.clone(), secret: None, identity: None }).await.unwrap();

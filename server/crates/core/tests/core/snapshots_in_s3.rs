@@ -1,4 +1,4 @@
-//! Failures of a vault in a bucket of a real S3 server.
+//! Failures of backup storage in a bucket of a real S3 server.
 
 use crate::support::snapshots::{files, hourly, truncate, wait_for_verified_manifest};
 use crate::support::{Fixture, HOUR, assert_field_error};
@@ -34,7 +34,7 @@ async fn create_vault(fixture: &Fixture, name: &str, location: VaultLocation, se
     fixture.create_vault(new_vault, secrets).await
 }
 
-/// Creates the vault `far` under the bucket prefix `one`.
+/// Creates the backup storage `far` under the bucket prefix `one`.
 async fn create_s3_vault(fixture: &Fixture, address: SocketAddr) -> Vault {
     create_vault(fixture, "far", s3_location(address, "one"), SECRET_ACCESS_KEY).await.unwrap()
 }

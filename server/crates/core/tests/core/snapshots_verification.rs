@@ -1,4 +1,4 @@
-//! Snapshots in a temporarily unavailable vault, and re-verification of failed snapshots.
+//! Snapshots in temporarily unavailable backup storage, and re-verification of failed snapshots.
 
 use crate::support::Fixture;
 use crate::support::snapshots::files;
@@ -10,8 +10,8 @@ use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-/// Simulates an unmounted disk by replacing the vault with an empty directory. Returns the new location of the vault's
-/// files.
+/// Simulates an unmounted disk by replacing the backup storage with an empty directory. Returns the directory that the
+/// files were moved to.
 fn unmount(fixture: &Fixture) -> PathBuf {
     let disk = fixture.dir.path().join("disk");
     fs::rename(fixture.vault_dir(), &disk).unwrap();
@@ -49,7 +49,7 @@ async fn unmounted_disk_does_not_mark_snapshots_as_failed() {
     let failed = fixture.wait_for_snapshot(&started.id).await;
     assert!(failed.problem.contains("Check that the disk is mounted."), "{}", failed.problem);
     assert_eq!(files(&fixture.vault_dir()), Vec::<String>::new(), "nothing is written to the bare mount point");
-    // A snapshot whose file is lost can still be forgotten, which deletes only its row.
+    // The record of a snapshot whose file is lost can still be deleted with `record_only`.
     fixture.delete_snapshot(&second.id, true).await.unwrap();
     remount(&fixture, &disk);
     fixture.try_download(&first.id).await.unwrap();
@@ -74,7 +74,7 @@ async fn testing_an_empty_vault_does_not_adopt_its_bare_mount_point() {
     );
     remount(&fixture, &disk);
     assert_eq!(test_vault().await, "");
-    // Saving the vault's settings confirms that the directory is empty on purpose.
+    // Saving the backup storage's settings confirms that the directory is empty on purpose.
     unmount(&fixture);
     fixture.set_budget(1 << 30).await;
     assert_eq!(test_vault().await, "");

@@ -10,22 +10,22 @@ use quorate_domain::keys::{ImportMode, PreviewQuery};
 use quorate_etcd::{GuardedTxn, PutLease, Write};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 
-const KEYS: usize = 1_000_000;
+const KEY_COUNT: usize = 1_000_000;
 /// Keys per transaction. `WRITERS` transactions run concurrently.
-const BATCH: usize = 100;
+const KEYS_PER_TXN: usize = 100;
 const WRITERS: usize = 16;
 
-/// Writes `KEYS` keys of 40 bytes, with values of 100 bytes.
-async fn fill(fixture: &Fixture) {
+/// Writes `KEY_COUNT` keys of 40 bytes, with values of 100 bytes.
+async fn write_test_keys(fixture: &Fixture) {
     let writer = async |first: usize| {
         let client = fixture.etcd.client(0);
-        for start in (first * BATCH..KEYS).step_by(BATCH * WRITERS) {
+        for start in (first * KEYS_PER_TXN..KEY_COUNT).step_by(KEYS_PER_TXN * WRITERS) {
             let put = |n: usize| Write::Put {
                 key: format!("/million/{:04}/{n:026}", n / 1000).into_bytes(),
                 value: format!("{n:0100}").into_bytes(),
                 lease: PutLease::None,
             };
-            let writes = (start..KEYS.min(start + BATCH)).map(put).collect();
+            let writes = (start..KEY_COUNT.min(start + KEYS_PER_TXN)).map(put).collect();
             client.guarded_txn(&GuardedTxn { guards: Vec::new(), writes }, SETTLE_TIMEOUT).await.unwrap();
         }
     };
@@ -35,15 +35,15 @@ async fn fill(fixture: &Fixture) {
 #[tokio::test(flavor = "multi_thread")]
 async fn million_keys_round_trip_through_the_largest_format() {
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
-    fill(&fixture).await;
+    write_test_keys(&fixture).await;
     let read = fixture.key_permit::<act::ReadValues>("").await;
     let write = fixture.permit::<act::WriteKeys>().await;
     // This format produces a single line of 260 MiB.
     let query = export_query("", FileFormat::Etcdctl);
     let export = fixture.console.keys.export_keys(&read, &query).await.unwrap();
-    assert_eq!(export.keys, JsonU64(KEYS as u64));
+    assert_eq!(export.keys, JsonU64(KEY_COUNT as u64));
     let file = fixture.console.keys.store_key_file(&write, "all", Default::default(), export.parts).await.unwrap();
-    assert_eq!(file.keys, JsonU64(KEYS as u64));
+    assert_eq!(file.keys, JsonU64(KEY_COUNT as u64));
     let mut query = PreviewQuery { mode: ImportMode::Overwrite, ..PreviewQuery::default() };
     let (mut examined, mut same, mut pages) = (0, 0, 0);
     loop {
@@ -54,6 +54,6 @@ async fn million_keys_round_trip_through_the_largest_format() {
             break;
         }
     }
-    assert_eq!((examined, same), (KEYS as u64, KEYS as u64));
+    assert_eq!((examined, same), (KEY_COUNT as u64, KEY_COUNT as u64));
     assert!(pages > 1, "a large preview is split into pages");
 }

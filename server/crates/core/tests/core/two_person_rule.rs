@@ -14,7 +14,7 @@ fn rule_off() -> TwoPersonRule {
     TwoPersonRule { on: false, reason: "maintenance day".into() }
 }
 
-async fn is_on(fixture: &Fixture) -> bool {
+async fn is_rule_enabled(fixture: &Fixture) -> bool {
     fixture.store.notes_of(&fixture.id).await.unwrap().two_person_rule
 }
 
@@ -27,16 +27,16 @@ async fn rule_events(fixture: &Fixture) -> Vec<String> {
 #[tokio::test]
 async fn enabling_the_rule_takes_one_admin_and_disabling_takes_two() {
     let (fixture, anna, bea) = with_two_person_rule().await;
-    assert!(is_on(&fixture).await);
+    assert!(is_rule_enabled(&fixture).await);
     let open_request = fixture.request_approval(&bea).await;
     let request: ApprovalId = fixture.set_rule(&anna, rule_off()).await.unwrap().unwrap();
-    assert!(is_on(&fixture).await, "the rule stays enabled until approved");
+    assert!(is_rule_enabled(&fixture).await, "the rule stays enabled until approved");
     let self_approval = fixture.approve(&anna, &request).await.unwrap_err();
     assert_eq!(self_approval.kind, ProblemKind::Forbidden);
     let operator = fixture.add_user("otto", Role::Operator).await;
     assert!(fixture.console.auth.permit_decision(&operator, &request).await.is_err(), "only an admin may decide");
     assert_eq!(fixture.approve(&bea, &request).await.unwrap(), ApprovalOutcome::SwitchedOff);
-    assert!(!is_on(&fixture).await);
+    assert!(!is_rule_enabled(&fixture).await);
     assert_eq!(
         fixture.stored_request(&open_request).await.state,
         ApprovalState::Void,
@@ -82,7 +82,7 @@ async fn local_override_disables_the_rule_and_is_audited() {
         "a reason is required"
     );
     fixture.console.operations.override_two_person_rule(&fixture.id, "quorum is lost, nobody answers").await.unwrap();
-    assert!(!is_on(&fixture).await);
+    assert!(!is_rule_enabled(&fixture).await);
     assert_eq!(fixture.stored_request(&open_request).await.state, ApprovalState::Void);
     let audit_log = fixture.audit_log_by_actor().await;
     assert!(

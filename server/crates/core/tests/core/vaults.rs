@@ -1,4 +1,4 @@
-//! Vault locations must not overlap.
+//! Backup storage locations must not overlap.
 
 use crate::support::Fixture;
 use crate::support::snapshots::local_vault;

@@ -5,7 +5,7 @@
 //! The scope of an action determines which role applies:
 //! - A cluster and its keys, operations, snapshots and drills ([`Scope::Cluster`], [`Scope::Keys`]) use the cluster
 //!   role. With the role `none`, they are omitted from all lists and streams, and requests for them return "not found".
-//! - Console-wide resources ([`Scope::Global`]) use the console role: hosts, vaults, users, tokens, the audit log,
+//! - Console-wide resources ([`Scope::Global`]) use the console role: hosts, backup storage, users, tokens, audit log,
 //!   snapshots of clusters that the console never managed, and operations that create a cluster.
 //! - Starting an operation requires the permission for its class in each affected cluster. Hosts belong to the console,
 //!   so a host without a member of that cluster also requires that permission console-wide. Restoring requires

@@ -76,7 +76,7 @@ pub struct ConsoleBackup {
     pub problem: String,
 }
 
-/// The manifest that is stored next to a backup in its vault.
+/// The manifest that is stored next to a backup in its backup storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsoleBackupManifest {
     pub backup: ConsoleBackup,

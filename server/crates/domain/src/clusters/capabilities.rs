@@ -30,14 +30,14 @@ pub struct Capability {
 }
 
 /// A restriction on one operation kind.
-struct Limit {
+struct Restriction {
     possible: bool,
     reason: String,
     remedy: &'static str,
 }
 
-fn refused(reason: impl Into<String>, remedy: &'static str) -> Option<Limit> {
-    Some(Limit { possible: false, reason: reason.into(), remedy })
+fn refusal(reason: impl Into<String>, remedy: &'static str) -> Option<Restriction> {
+    Some(Restriction { possible: false, reason: reason.into(), remedy })
 }
 
 /// Returns the capability of every operation kind.
@@ -48,10 +48,10 @@ pub fn capabilities(record: &ClusterRecord, pki: &ClusterPki) -> Vec<Capability>
 /// Whether `kind` can run on a cluster, and if not, what would enable it.
 pub fn capability(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Capability {
     let limits = [version_limit(record, kind), member_limit(record, kind), certificate_limit(record, pki, kind)];
-    // The first refusal, or else the first restriction.
+    // Use the first refusal or, if there is no refusal, the first restriction.
     let limit = limits.into_iter().flatten().min_by_key(|limit| limit.possible);
-    let Limit { possible, reason, remedy } =
-        limit.unwrap_or(Limit { possible: true, reason: String::new(), remedy: "" });
+    let Restriction { possible, reason, remedy } =
+        limit.unwrap_or(Restriction { possible: true, reason: String::new(), remedy: "" });
     Capability { kind: kind.name().into(), possible, reason, remedy: remedy.into() }
 }
 
@@ -88,7 +88,7 @@ pub fn capability_checks(capabilities: &[Capability], scheme: Scheme) -> Vec<Che
 
 /// The access that an operation kind needs on a member's host.
 #[derive(Clone, Copy)]
-enum Access {
+enum HostAccess {
     Service,
     Configuration,
 }
@@ -102,8 +102,8 @@ enum RequiredMembers {
     Optional(&'static str),
 }
 
-fn required_access(kind: OperationKind) -> Option<(Access, RequiredMembers)> {
-    use Access::*;
+fn required_access(kind: OperationKind) -> Option<(HostAccess, RequiredMembers)> {
+    use HostAccess::*;
     use OperationKind as K;
     use RequiredMembers::*;
     Some(match kind {
@@ -141,7 +141,7 @@ fn required_access(kind: OperationKind) -> Option<(Access, RequiredMembers)> {
     })
 }
 
-fn version_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
+fn version_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Restriction> {
     use OperationKind as K;
     let changes_members = required_access(kind).is_some() || matches!(kind, K::MoveLeader | K::PromoteMember);
     if record.version >= Version::OLDEST_MANAGED
@@ -150,22 +150,22 @@ fn version_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
     {
         return None;
     }
-    refused(format!("The cluster runs etcd {}", record.version), "Upgrade etcd to 3.5 or later")
+    refusal(format!("The cluster runs etcd {}", record.version), "Upgrade etcd to 3.5 or later")
 }
 
 /// Why the console lacks `access` to a member.
-fn obstacle(member: &ClusterMemberRecord, access: Access) -> Option<String> {
+fn access_obstacle(member: &ClusterMemberRecord, access: HostAccess) -> Option<String> {
     if member.host.is_none() {
         return Some("its host is not registered in the console".into());
     }
-    let unreadable = member.layout.unreadable().filter(|_| matches!(access, Access::Configuration));
+    let unreadable = member.layout.unreadable().filter(|_| matches!(access, HostAccess::Configuration));
     member.layout.check_controllable().err().or(unreadable.map(str::to_owned))
 }
 
-fn member_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
+fn member_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Restriction> {
     let (access, needed) = required_access(kind)?;
     let blocked: Vec<(&ClusterMemberRecord, String)> =
-        record.members.iter().filter_map(|member| Some((member, obstacle(member, access)?))).collect();
+        record.members.iter().filter_map(|member| Some((member, access_obstacle(member, access)?))).collect();
     let remedy = if blocked.first()?.0.host.is_none() { REMEDY_REGISTER_HOST } else { REMEDY_REDISCOVER };
     let mut groups: Vec<(Vec<&str>, &str)> = Vec::new();
     for (member, reason) in &blocked {
@@ -180,13 +180,13 @@ fn member_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
         RequiredMembers::AtLeastOne(consequence) if blocked.len() < record.members.len() => consequence,
         RequiredMembers::Optional(consequence) => consequence,
         RequiredMembers::All | RequiredMembers::AtLeastOne(_) => {
-            return refused(format!("The console cannot manage {details}"), remedy);
+            return refusal(format!("The console cannot manage {details}"), remedy);
         }
     };
-    Some(Limit { possible: true, reason: format!("{consequence} ({details})"), remedy })
+    Some(Restriction { possible: true, reason: format!("{consequence} ({details})"), remedy })
 }
 
-fn certificate_limit(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Option<Limit> {
+fn certificate_limit(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Option<Restriction> {
     use OperationKind as K;
     let plain = |url: &String| url.starts_with("http:");
     let client_tls = record.scheme == Scheme::Https;
@@ -197,16 +197,16 @@ fn certificate_limit(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKi
         K::AddMember | K::ReplaceMember if (client_tls || peer_tls) && no_issuer => {
             let reason =
                 "The console does not have the CA key, so the new member's host must already have a certificate";
-            Some(Limit { possible: true, reason: reason.into(), remedy: REMEDY_IMPORT_CA })
+            Some(Restriction { possible: true, reason: reason.into(), remedy: REMEDY_IMPORT_CA })
         }
         K::RenewCertificates if client_tls && no_issuer => {
-            refused("The console does not have the CA key", REMEDY_IMPORT_CA)
+            refusal("The console does not have the CA key", REMEDY_IMPORT_CA)
         }
         K::RenewCertificates | K::RotateCa if !client_tls => {
-            refused("The cluster does not use TLS", "Enable TLS first")
+            refusal("The cluster does not use TLS", "Enable TLS first")
         }
         K::EnableTls if client_tls && !record.members.iter().any(|member| plain(&member.peer_url)) => {
-            refused("The cluster already uses TLS", "")
+            refusal("The cluster already uses TLS", "")
         }
         _ => None,
     }

@@ -73,7 +73,7 @@ pub fn log_lines(messages: &[&str]) -> Vec<String> {
             line.to_string()
         }
         _ if is_long(message) || messages[..index].last().is_some_and(is_long) => HIDDEN.to_owned(),
-        _ => message_text(message),
+        _ => redact_message(message),
     };
     messages.iter().enumerate().map(redact).collect()
 }
@@ -85,11 +85,11 @@ pub fn document(value: &mut Value) {
 
 /// Redacts credentials in commands, comments and URLs of a configuration file.
 pub fn config_text(text: &str) -> String {
-    text.lines().map(|line| cut(line, &[&CREDENTIAL_MARKERS]) + "\n").collect()
+    text.lines().map(|line| hide_after_marker(line, &[&CREDENTIAL_MARKERS]) + "\n").collect()
 }
 
-fn message_text(text: &str) -> String {
-    cut(text, &[&CREDENTIAL_MARKERS, &DATA_MARKERS])
+fn redact_message(text: &str) -> String {
+    hide_after_marker(text, &[&CREDENTIAL_MARKERS, &DATA_MARKERS])
 }
 
 fn is_sensitive_field(name: &str) -> bool {
@@ -101,7 +101,7 @@ fn is_sensitive_field(name: &str) -> bool {
 
 fn redact_json(value: &mut Value, is_sensitive: fn(&str) -> bool) {
     match value {
-        Value::String(text) => *text = message_text(text),
+        Value::String(text) => *text = redact_message(text),
         Value::Array(items) => items.iter_mut().for_each(|item| redact_json(item, is_sensitive)),
         Value::Object(fields) => {
             // Numbers are counts and sizes, such as `request size`.
@@ -118,7 +118,7 @@ fn redact_json(value: &mut Value, is_sensitive: fn(&str) -> bool) {
 }
 
 /// Hides everything after the first marker, and the credentials in URLs.
-fn cut(text: &str, markers: &[&[&str]]) -> String {
+fn hide_after_marker(text: &str, markers: &[&[&str]]) -> String {
     let lowercase = text.to_ascii_lowercase();
     let ends = markers.iter().copied().flatten().filter_map(|marker| Some(lowercase.find(*marker)? + marker.len()));
     match ends.min().filter(|end| *end < text.len()) {
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn log_lines_lose_keys_values_and_credentials_and_keep_the_diagnosis() {
+    fn log_redaction_hides_keys_values_and_credentials_but_keeps_the_error() {
         for (line, kept) in [
             (r#"{"msg":"apply request took too long","took":"1.2s","request":"put:<key:\"s3cret\" >"}"#, "1.2s"),
             (r#"{"msg":"request stats","request size":77,"request content":"s3cret"}"#, "77"),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn configuration_keeps_settings_and_loses_credentials() {
+    fn config_redaction_keeps_settings_and_hides_credentials() {
         let text = "key-file: /a.key\nExecStartPost=etcdctl --user root:s3cret put a b\n";
         assert_eq!(config_text(text), "key-file: /a.key\nExecStartPost=etcdctl --user <hidden>\n");
     }

@@ -25,8 +25,9 @@ mod tests {
     use super::*;
     use crate::clusters::Reachability;
 
-    /// Each letter is a member in that zone. An uppercase letter is a learner, and `-` is a voter without a zone.
-    fn critical(layout: &str) -> Vec<String> {
+    /// Returns the critical zones of `layout`, in which each letter is a member in that zone. An uppercase letter is a
+    /// learner, and `-` is a voter without a zone.
+    fn critical_zones_of(layout: &str) -> Vec<String> {
         let placed = || (1..).map(MemberId).zip(layout.chars());
         let member = |(id, zone): (MemberId, char)| MemberView {
             id,
@@ -46,11 +47,11 @@ mod tests {
 
     #[test]
     fn zone_is_critical_if_the_other_zones_have_no_quorum() {
-        assert_eq!(critical("aab"), ["a"]);
-        assert_eq!(critical("aabb"), ["a", "b"]);
-        assert_eq!(critical("a"), ["a"]);
+        assert_eq!(critical_zones_of("aab"), ["a"]);
+        assert_eq!(critical_zones_of("aabb"), ["a", "b"]);
+        assert_eq!(critical_zones_of("a"), ["a"]);
         for safe in ["abc", "aabbc", "abcAA", "aa-", ""] {
-            assert!(critical(safe).is_empty(), "{safe}");
+            assert!(critical_zones_of(safe).is_empty(), "{safe}");
         }
     }
 

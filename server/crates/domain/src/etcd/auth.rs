@@ -178,7 +178,7 @@ impl EtcdAuth {
             return Err(Problem::field("roles", format!("The role {unknown} does not exist")));
         }
         let loses_root = self.user(name).is_some_and(EtcdUser::is_root) && !roles.iter().any(|role| role == ROOT);
-        match self.depends_on(name).filter(|_| loses_root) {
+        match self.dependency_reason(name).filter(|_| loses_root) {
             Some(reason) => Err(conflict(format!("Cannot remove the role root from {name}: {reason}"))),
             None => Ok(()),
         }
@@ -190,7 +190,7 @@ impl EtcdAuth {
     /// The user does not exist, or the console or etcd depends on it.
     pub fn check_delete_user(&self, name: &str) -> Result<(), Problem> {
         self.user(name).ok_or_else(|| Problem::new(ProblemKind::NotFound, format!("etcd user {name} not found")))?;
-        self.depends_on(name).map_or(Ok(()), |reason| Err(conflict(format!("Cannot delete the user {name}: {reason}"))))
+        self.dependency_reason(name).map_or(Ok(()), |reason| Err(conflict(format!("Cannot delete the user {name}: {reason}"))))
     }
 
     /// Checks that a role may be deleted.
@@ -206,7 +206,7 @@ impl EtcdAuth {
         }
     }
 
-    fn depends_on(&self, name: &str) -> Option<&'static str> {
+    fn dependency_reason(&self, name: &str) -> Option<&'static str> {
         if self.console_user.as_deref() == Some(name) {
             Some("the console authenticates as this user")
         } else {
@@ -267,7 +267,7 @@ mod tests {
         EtcdPermission::from_range(key, end, EtcdAccess::ReadWrite)
     }
 
-    fn sample() -> EtcdAuth {
+    fn sample_auth() -> EtcdAuth {
         let user = |name: &str, role: &str| EtcdUser { name: name.into(), roles: vec![role.into()] };
         let role = |name: &str, permissions| EtcdRole { name: name.into(), permissions };
         EtcdAuth {
@@ -304,7 +304,7 @@ mod tests {
 
     #[test]
     fn the_console_user_and_root_are_protected() {
-        let mut auth = sample();
+        let mut auth = sample_auth();
         for name in [CONSOLE_USER, ROOT] {
             assert!(auth.check_delete_user(name).is_err() && auth.check_roles(name, &["pg".into()]).is_err(), "{name}");
             assert!(auth.check_roles(name, &["pg".into(), ROOT.into()]).is_ok());
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn writers_need_access_to_the_entire_prefix() {
-        assert_eq!(sample().writers(&Key::raw("/service/pg/")), ["patroni", ROOT]);
-        assert_eq!(sample().writers(&Key::raw("/serv")), [ROOT]);
+        assert_eq!(sample_auth().writers(&Key::raw("/service/pg/")), ["patroni", ROOT]);
+        assert_eq!(sample_auth().writers(&Key::raw("/serv")), [ROOT]);
     }
 }

@@ -93,12 +93,12 @@ impl EtcdConf {
             ("listen-peer-urls", &self.peer_url),
             ("listen-client-urls", &listen_clients),
         ] {
-            out.push_str(&format!("{key}: {}\n", quoted(value)));
+            out.push_str(&format!("{key}: {}\n", single_quoted(value)));
         }
         for (key, value) in &self.settings {
             match value {
                 Setting::Number(n) => out.push_str(&format!("{key}: {n}\n")),
-                Setting::Text(text) => out.push_str(&format!("{key}: {}\n", quoted(text))),
+                Setting::Text(text) => out.push_str(&format!("{key}: {}\n", single_quoted(text))),
             }
         }
         out
@@ -106,7 +106,7 @@ impl EtcdConf {
 }
 
 /// A YAML single-quoted scalar: the only special character inside is the quote itself.
-fn quoted(text: &str) -> String {
+fn single_quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
@@ -147,6 +147,6 @@ mod tests {
 
     #[test]
     fn single_quote_is_escaped_in_a_yaml_scalar() {
-        assert_eq!(quoted("a'b"), "'a''b'");
+        assert_eq!(single_quoted("a'b"), "'a''b'");
     }
 }

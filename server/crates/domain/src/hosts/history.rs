@@ -183,7 +183,7 @@ fn edit_change(before: &HostSummary, after: &HostSummary, routes: [&str; 2]) -> 
         };
         parts.push(description.into());
     }
-    sentence(&parts)
+    join_as_sentence(&parts)
 }
 
 fn label_change(after: &[String]) -> String {
@@ -192,7 +192,7 @@ fn label_change(after: &[String]) -> String {
 
 /// Whether a size changed by more than a few percent. Small differences are noise: kernels reserve varying amounts of
 /// memory, and some file systems share space. A size of 0 means unknown.
-fn resized(before: u64, after: u64) -> bool {
+fn is_significant_resize(before: u64, after: u64) -> bool {
     before != 0 && after != 0 && before.abs_diff(after) > before / 16
 }
 
@@ -210,10 +210,10 @@ fn machine_change(before: &HostFacts, after: &HostFacts) -> String {
     compare("kernel", &before.kernel, &after.kernel);
     compare("architecture", &before.machine, &after.machine);
     compare("CPUs", &before.cpus.to_string(), &after.cpus.to_string());
-    if resized(before.memory.0, after.memory.0) {
+    if is_significant_resize(before.memory.0, after.memory.0) {
         compare("memory", &format_bytes(before.memory.0), &format_bytes(after.memory.0));
     }
-    if resized(before.data_size.0, after.data_size.0) {
+    if is_significant_resize(before.data_size.0, after.data_size.0) {
         compare("data disk", &format_bytes(before.data_size.0), &format_bytes(after.data_size.0));
     }
     let missing = |facts: &HostFacts, other: &HostFacts| -> Vec<String> {
@@ -223,7 +223,7 @@ fn machine_change(before: &HostFacts, after: &HostFacts) -> String {
     {
         parts.extend((!addresses.is_empty()).then(|| format!("{label} {}", addresses.join(", "))));
     }
-    sentence(&parts)
+    join_as_sentence(&parts)
 }
 
 /// Describes a change of the installed etcd version; empty if there is none.
@@ -238,7 +238,7 @@ fn etcd_change(before: &HostFacts, after: &HostFacts) -> String {
 }
 
 /// Joins `parts` into one capitalized sentence.
-fn sentence(parts: &[String]) -> String {
+fn join_as_sentence(parts: &[String]) -> String {
     let text = parts.join("; ");
     let mut letters = text.chars();
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())

@@ -187,8 +187,8 @@ pub struct HistoryQuery {
 pub struct HistoryPage {
     /// The changes.
     pub changes: Vec<KeyChange>,
-    /// The `before` value for the next request; null if there is no older history or reading it timed out (see
-    /// `untold`).
+    /// The `before` value for the next request; null if there is no older history or reading it timed out (see the
+    /// `untold` field).
     pub next: Option<JsonU64>,
     /// Reading the history before this revision timed out. Retry with this value as `before` and with `patient` set.
     /// Null if there was no timeout.

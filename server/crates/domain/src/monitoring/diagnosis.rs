@@ -1,7 +1,7 @@
-//! Why a member is down, or would not come back from a restart.
+//! Diagnoses why a member is down, or would fail to restart.
 //!
-//! `operations` inspects the hosts, and `rules` turns each inspection into causes. Findings, the check before a stop and
-//! repairs all use these causes, so they cannot disagree.
+//! `operations` inspects the hosts, and `rules` turns each inspection into causes. Findings, the safety check before a
+//! member is stopped, and repairs all use these causes, so they cannot disagree.
 
 mod inspection;
 mod log;
@@ -68,16 +68,16 @@ pub enum CauseKind {
 pub enum Repair {
     /// Sets a setting, or removes it for `None`.
     Setting(&'static str, Option<String>),
-    /// Gives the data and the WAL back to etcd's user.
+    /// Makes etcd's user the owner of the data and WAL directories.
     DataOwner,
-    /// Gives one file to etcd's user.
+    /// Makes etcd's user the owner of this file.
     FileOwner(String),
     Binary(Version),
     /// Unmasks and enables the unit.
     Enable,
 }
 
-/// What removes a cause.
+/// The action that fixes a cause.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Remedy {
     Start,
@@ -85,7 +85,7 @@ pub enum Remedy {
     Renew,
     RotateCa,
     Replace,
-    /// Only a person can help, as the cause's advice says.
+    /// The user must fix the cause manually by following its advice.
     #[default]
     Manual,
 }
@@ -96,23 +96,23 @@ pub enum Remedy {
 pub struct Cause {
     /// The type of the cause.
     pub kind: CauseKind,
-    /// Critical if the member cannot start, or would not come back as the same member.
+    /// Critical if the member cannot start, or would restart with a different identity.
     pub severity: Severity,
-    /// The observation.
+    /// The observation that indicates this cause.
     pub evidence: String,
-    /// What a person must do; empty if an operation removes the cause.
+    /// The manual fix; empty if an operation can fix the cause.
     pub advice: String,
     #[serde(skip)]
     pub remedy: Remedy,
 }
 
 impl Cause {
-    /// A critical cause that an operation removes.
+    /// Creates a critical cause that an operation can fix.
     pub fn new(kind: CauseKind, evidence: impl Into<String>, remedy: Remedy) -> Self {
         Self { kind, severity: Severity::Critical, evidence: evidence.into(), advice: String::new(), remedy }
     }
 
-    /// A critical cause that only a person can remove.
+    /// Creates a critical cause that needs a manual fix.
     pub fn manual(kind: CauseKind, evidence: impl Into<String>, advice: impl Into<String>) -> Self {
         Self { advice: advice.into(), ..Self::new(kind, evidence, Remedy::Manual) }
     }
@@ -121,7 +121,7 @@ impl Cause {
         Self { severity, ..self }
     }
 
-    /// Whether the member would not come back as the same member.
+    /// Whether the member would fail to start, or would restart with a different identity.
     pub fn prevents_start(&self) -> bool {
         self.severity == Severity::Critical
     }
@@ -150,7 +150,7 @@ impl MemberDiagnosis {
         self.causes.iter().any(|cause| cause.kind == kind)
     }
 
-    /// The causes that keep the member from starting as the same member.
+    /// The causes that prevent the member from starting with its current identity.
     pub fn blockers(&self) -> impl Iterator<Item = &Cause> {
         self.causes.iter().filter(|cause| cause.prevents_start())
     }
@@ -173,7 +173,7 @@ impl MemberDiagnosis {
     }
 }
 
-/// What the hosts of a cluster's members show.
+/// The diagnosis of a cluster, from an inspection of its members' hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Diagnosis {
@@ -181,7 +181,7 @@ pub struct Diagnosis {
     pub taken_at: Timestamp,
     /// The members in the console's inventory.
     pub members: Vec<MemberDiagnosis>,
-    /// Why etcd rejects the console; null if it does not.
+    /// Why etcd rejects the console's credentials; null if etcd accepts them.
     pub console: Option<Cause>,
 }
 

@@ -159,7 +159,7 @@ impl Finding {
         Self { subject: subject.into(), ..self }
     }
 
-    /// Offers an operation that needs only the cluster. `evaluate` adds its ID.
+    /// Sets the fix to an operation whose only parameter is the cluster. `evaluate` adds the cluster ID.
     fn fixed_by(self, kind: OperationKind) -> Self {
         self.fixed_with(kind, json!({}))
     }

@@ -38,7 +38,7 @@ impl BinarySource {
 /// The directory of etcd's binaries, for the console's installations and for distribution packages.
 pub const BIN_DIR: &str = "/usr/bin";
 
-/// The paths and names that a new member occupies on its host.
+/// The paths, unit name and user that a new member uses on its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Footprint {
     pub data_dir: String,

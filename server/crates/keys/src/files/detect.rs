@@ -6,7 +6,7 @@ use crate::forms::json::{Token, tokens};
 use crate::forms::plain_text;
 use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ParseReport};
 
-const UNSUPPORTED: [(&str, &str); 5] = [
+const UNSUPPORTED_FORMATS: [(&str, &str); 5] = [
     ("// ", "The file begins with a comment, which JSON does not allow. Remove the comments."),
     ("/* ", "The file begins with a comment, which JSON does not allow. Remove the comments."),
     ("```", "The file begins with a Markdown code fence. Remove the ``` lines."),
@@ -16,7 +16,7 @@ const UNSUPPORTED: [(&str, &str); 5] = [
 
 /// Completes the user's options for a file that begins with `head`.
 pub(super) fn choose(head: &str, name: &str, options: ImportOptions) -> Result<ParseReport, ImportError> {
-    if let Some((_, message)) = UNSUPPORTED.iter().find(|(start, _)| head.trim_start().starts_with(start)) {
+    if let Some((_, message)) = UNSUPPORTED_FORMATS.iter().find(|(start, _)| head.trim_start().starts_with(start)) {
         return Err(ImportError::file(*message));
     }
     let format = match (options.format, detect(head, name)) {
@@ -44,7 +44,7 @@ fn detect(head: &str, name: &str) -> Option<ImportFormat> {
         return json_format(head.trim_start());
     }
     let name = name.to_ascii_lowercase();
-    let by_name = match name.trim_end_matches(".gz").rsplit('.').next() {
+    let format_by_extension = match name.trim_end_matches(".gz").rsplit('.').next() {
         Some("properties") => return Some(ImportFormat::Properties),
         Some("env") => return Some(ImportFormat::Env),
         Some("csv") => Some(ImportFormat::Csv),
@@ -74,7 +74,7 @@ fn detect(head: &str, name: &str) -> Option<ImportFormat> {
     } else if head.starts_with(first) && (is_name(first) || path_then_value || is_hex(head)) {
         Some(ImportFormat::EtcdctlSimple)
     } else {
-        by_name
+        format_by_extension
     }
 }
 

@@ -9,7 +9,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, ParseWarningKind};
 
 pub(super) const SHAPE_ERROR: &str = "expected a record with the fields \"key\" and \"value\".";
-const NAMES: [&str; 8] =
+const FIELD_NAMES: [&str; 8] =
     ["key", "value", "value_base64", "lease", "create_revision", "mod_revision", "version", "line"];
 
 /// The program whose conventions a record follows.
@@ -23,17 +23,17 @@ pub(super) enum Dialect {
     Consul,
 }
 
-/// The fields of one record, in the order of `NAMES`. A null value is stored as an empty field.
+/// The fields of one record, in the order of `FIELD_NAMES`. A null value is stored as an empty field.
 #[derive(Default)]
 pub(super) struct Fields {
-    known: [Option<Vec<u8>>; NAMES.len()],
+    known: [Option<Vec<u8>>; FIELD_NAMES.len()],
     unknown: bool,
     repeated: bool,
 }
 
 impl Fields {
     pub fn set(&mut self, name: &[u8], content: Vec<u8>) {
-        match NAMES.iter().position(|known| name.eq_ignore_ascii_case(known.as_bytes())) {
+        match FIELD_NAMES.iter().position(|known| name.eq_ignore_ascii_case(known.as_bytes())) {
             Some(index) => self.repeated |= self.known[index].replace(content).is_some(),
             None => self.unknown = true,
         }

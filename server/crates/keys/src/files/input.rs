@@ -12,7 +12,7 @@ const HEAD_BYTES: u64 = 64 << 10;
 /// The size to which any input may expand, so that a small file is never refused for its expansion ratio.
 const MIN_EXPANSION_LIMIT: u64 = 16 << 20;
 /// The maximum gzip expansion ratio. Key files compress by 10 to 50 times; Deflate's maximum is about 1,000.
-const GZIP_RATIO: u64 = 200;
+const MAX_GZIP_RATIO: u64 = 200;
 
 pub(super) fn expansion_limit(bytes: u64, ratio: u64) -> u64 {
     bytes.saturating_mul(ratio).saturating_add(MIN_EXPANSION_LIMIT).min(MAX_FILE_BYTES)
@@ -56,9 +56,9 @@ impl<R: Read> Read for Gunzip<R> {
         let read =
             self.decoder.read(buffer).map_err(|error| io::Error::other(format!("invalid gzip data: {error}")))?;
         self.expanded += read as u64;
-        if self.expanded > expansion_limit(u64::MAX - self.decoder.get_ref().limit(), GZIP_RATIO) {
+        if self.expanded > expansion_limit(u64::MAX - self.decoder.get_ref().limit(), MAX_GZIP_RATIO) {
             return Err(io::Error::other(format!(
-                "the gzip data expands to more than {GZIP_RATIO} times its size or more than {} MiB. Upload it \
+                "the gzip data expands to more than {MAX_GZIP_RATIO} times its size or more than {} MiB. Upload it \
                  uncompressed, or split it",
                 MAX_FILE_BYTES >> 20
             )));

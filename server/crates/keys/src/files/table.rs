@@ -13,7 +13,7 @@ pub(super) const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 const SAMPLE_ROWS: usize = 20;
 /// The maximum size of a row in bytes. The parser needs 8 bytes per cell, so a row of only delimiters takes 8 times
 /// this much memory.
-const ROW_MAX: u64 = 16 << 20;
+const MAX_ROW_BYTES: u64 = 16 << 20;
 /// The content of a sentinel row that is appended to the file to detect an unclosed quote. The parser accepts an
 /// unclosed quote, and then reads the sentinel as part of the quoted cell.
 const END_MARKER: u8 = 0;
@@ -46,13 +46,13 @@ impl Layout {
 
     fn with_header(delimiter: u8, rows: &[ByteRecord]) -> Option<Self> {
         // A header-like row below a path, an assignment or a YAML block indicator is part of a value in another format.
-        let above_data = rows.iter().take_while(|row| {
+        let rows_above_data = rows.iter().take_while(|row| {
             let first = String::from_utf8_lossy(&row[0]);
             !first.starts_with('/')
                 && !first.contains(": |")
                 && !first.split_once('=').is_some_and(|(name, _)| is_name(name))
         });
-        above_data.enumerate().filter(|(_, row)| !row[0].contains(&b':')).find_map(|(index, row)| {
+        rows_above_data.enumerate().filter(|(_, row)| !row[0].contains(&b':')).find_map(|(index, row)| {
             let column =
                 |name: &str| row.iter().position(|cell| cell.trim_ascii().eq_ignore_ascii_case(name.as_bytes()));
             let key = ["key", "keys", "path", "name"].into_iter().find_map(column)?;
@@ -89,7 +89,7 @@ pub(super) fn read(input: impl Read, head: &str, sink: &mut Sink<'_>) -> Result<
     let layout = Layout::find(head, delimiters).unwrap_or_else(|| Layout::plain(delimiters[0]));
     let (terminator, crlf) = (terminator(head), head.contains("\r\n"));
     let end = [terminator, END_MARKER];
-    let mut rows = parser(input.chain(&end[..]).take(ROW_MAX), layout.delimiter, terminator);
+    let mut rows = parser(input.chain(&end[..]).take(MAX_ROW_BYTES), layout.delimiter, terminator);
     let (mut row, mut index) = (ByteRecord::new(), 0);
     while rows.read_byte_record(&mut row).map_err(std::io::Error::from)? && row.as_slice() != [END_MARKER] {
         // The parser's own start position is before any blank lines, so count back from the end of the row.
@@ -102,9 +102,9 @@ pub(super) fn read(input: impl Read, head: &str, sink: &mut Sink<'_>) -> Result<
             return Err(ImportError::at(line, "a quoted cell has no closing quote."));
         }
         if rows.get_ref().limit() == 0 {
-            return Err(ImportError::at(line, format!("the row is larger than {} MiB.", ROW_MAX >> 20)));
+            return Err(ImportError::at(line, format!("the row is larger than {} MiB.", MAX_ROW_BYTES >> 20)));
         }
-        rows.get_mut().set_limit(ROW_MAX);
+        rows.get_mut().set_limit(MAX_ROW_BYTES);
         if is_blank(&row) {
             continue;
         }
@@ -131,8 +131,8 @@ pub(super) fn read(input: impl Read, head: &str, sink: &mut Sink<'_>) -> Result<
 }
 
 fn emit(row: &ByteRecord, line: u64, layout: &Layout, crlf: bool, sink: &mut Sink<'_>) -> Result<(), ImportError> {
-    let has_surplus = row.iter().skip(layout.width).any(|cell| !cell.trim_ascii().is_empty());
-    let (Some(key), Some(mut value), false) = (row.get(layout.key), row.get(layout.value), has_surplus) else {
+    let has_extra_cells = row.iter().skip(layout.width).any(|cell| !cell.trim_ascii().is_empty());
+    let (Some(key), Some(mut value), false) = (row.get(layout.key), row.get(layout.value), has_extra_cells) else {
         let counts = format!("expected {} cells but found {}", layout.width, row.len());
         return Err(ImportError::at(line, format!("{counts}. Quote cells that contain the delimiter.")));
     };

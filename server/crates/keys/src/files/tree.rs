@@ -10,9 +10,9 @@ use std::borrow::Cow;
 use std::rc::Rc;
 
 /// The maximum nesting depth. It bounds recursion, including the recursion that drops a tree.
-pub(super) const DEPTH_MAX: usize = 64;
+pub(super) const MAX_DEPTH: usize = 64;
 /// The maximum number of nodes, which bounds the memory of a tree to about 300 MB. A flat map needs two nodes per key.
-const NODES_MAX: usize = 2_500_000;
+const MAX_NODES: usize = 2_500_000;
 /// The maximum factor by which aliases and repeated key prefixes may enlarge a document.
 const MAX_EXPANSION_RATIO: u64 = 16;
 
@@ -32,7 +32,7 @@ pub(super) enum Content<'a> {
 }
 
 impl Node<'_> {
-    /// The node as the name of a key or field.
+    /// Returns the node's text for use as a key or field name.
     pub fn name(&self) -> Result<&[u8], ImportError> {
         match &self.content {
             Content::Scalar(text) | Content::Null(text) => Ok(text),
@@ -40,7 +40,7 @@ impl Node<'_> {
         }
     }
 
-    /// The node as a value, unless it has children.
+    /// Returns the node's text for use as a value, or `None` if the node has children.
     pub fn value(&self) -> Option<&[u8]> {
         match &self.content {
             Content::Scalar(text) => Some(text),
@@ -57,10 +57,10 @@ pub(super) fn size_limit(text: &str) -> u64 {
 
 /// Checks the number of nodes in memory and the depth of the newest node.
 pub(super) fn check_limits(line: u64, nodes: usize, depth: usize) -> Result<(), ImportError> {
-    if depth > DEPTH_MAX {
-        return Err(ImportError::at(line, format!("the document is nested more than {DEPTH_MAX} levels deep.")));
+    if depth > MAX_DEPTH {
+        return Err(ImportError::at(line, format!("the document is nested more than {MAX_DEPTH} levels deep.")));
     }
-    if nodes > NODES_MAX {
+    if nodes > MAX_NODES {
         return Err(ImportError::at(line, "the document has too many entries. Split it, or use NDJSON or CSV."));
     }
     Ok(())
@@ -78,28 +78,28 @@ pub(super) fn flatten(entries: &[(Rc<Node<'_>>, Rc<Node<'_>>)], sink: &mut Sink<
                     let message = "a nested value became separate keys. To store it in one key, write it as a string.";
                     sink.warn(ParseWarningKind::Flattened, Some(name.line), message);
                 }
-                descend(b"", name.name()?, name.line, node, sink)?;
+                flatten_node(b"", name.name()?, name.line, node, sink)?;
             }
         }
     }
     Ok(())
 }
 
-fn descend(parent: &[u8], name: &[u8], line: u64, node: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+fn flatten_node(parent: &[u8], name: &[u8], line: u64, node: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
     let path = [parent.strip_suffix(b"/").unwrap_or(parent), name.strip_prefix(b"/").unwrap_or(name)].join(&b'/');
     if path.len() > MAX_KEY_BYTES {
         return Err(ImportError::at(line, format!("the key is longer than {MAX_KEY_BYTES} bytes.")));
     }
     match (&node.content, node.value()) {
         (Content::Map(entries), None) => {
-            entries.iter().try_for_each(|(name, child)| descend(&path, name.name()?, name.line, child, sink))
+            entries.iter().try_for_each(|(name, child)| flatten_node(&path, name.name()?, name.line, child, sink))
         }
         (Content::List(items), None) => {
             let message =
                 "a list became one key per item, numbered from 0. To store it in one key, write it as a string.";
             sink.warn(ParseWarningKind::Flattened, Some(line), message);
             let mut items = items.iter().enumerate();
-            items.try_for_each(|(index, item)| descend(&path, index.to_string().as_bytes(), item.line, item, sink))
+            items.try_for_each(|(index, item)| flatten_node(&path, index.to_string().as_bytes(), item.line, item, sink))
         }
         (_, value) => sink.pair(line, path, value.unwrap_or_default()),
     }

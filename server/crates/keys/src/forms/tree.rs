@@ -59,7 +59,7 @@ impl<'a> TreeBuilder<'a> {
     }
 
     /// Adds a line for a value and returns its index, or `None` if a limit is reached.
-    fn add(&mut self, value: &str, opens: bool) -> Option<usize> {
+    fn add(&mut self, value: &str, opens_collection: bool) -> Option<usize> {
         let depth = u32::try_from(self.open.len()).unwrap_or(u32::MAX);
         let field = self.name.take();
         let number = self.open.last().map(|open| open.count);
@@ -80,7 +80,7 @@ impl<'a> TreeBuilder<'a> {
         }
         self.lines_left -= 1;
         self.bytes_left -= bytes;
-        self.lines.push(TreeLine { depth, name, value, has_children: opens });
+        self.lines.push(TreeLine { depth, name, value, has_children: opens_collection });
         Some(self.lines.len() - 1)
     }
 

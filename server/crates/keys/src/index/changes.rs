@@ -41,7 +41,7 @@ impl KeyIndex {
         changes.retain(|change| change.revision >= self.revision);
         // The sort is stable, so the changes to one key stay in order.
         changes.sort_by(|a, b| a.key.cmp(&b.key));
-        self.rewrite(
+        self.rewrite_blocks(
             &changes,
             |change| &change.key,
             |old, change| match old {
@@ -55,7 +55,7 @@ impl KeyIndex {
 
     /// Stores value sizes, given as key, mod revision and size, sorted by key.
     pub(crate) fn set_sizes(&mut self, sizes: &[(Key, u64, u64)]) {
-        self.rewrite(
+        self.rewrite_blocks(
             sizes,
             |(key, ..)| key.as_bytes(),
             |old, (_, mod_revision, size)| {
@@ -66,7 +66,7 @@ impl KeyIndex {
     }
 
     /// Applies `changes`, which are sorted by key, block by block.
-    fn rewrite<C>(
+    fn rewrite_blocks<C>(
         &mut self,
         changes: &[C],
         key: impl Fn(&C) -> &[u8],

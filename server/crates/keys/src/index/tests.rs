@@ -61,7 +61,7 @@ fn pages(index: &KeyIndex, query: &KeyQuery, visible: &VisibleKeys) -> Vec<KeyEn
     }
 }
 
-fn expected(model: &Model, since: Option<Timestamp>) -> Vec<(Vec<u8>, KeyMeta)> {
+fn model_entries(model: &Model, since: Option<Timestamp>) -> Vec<(Vec<u8>, KeyMeta)> {
     let changed_at = since;
     model.iter().map(|(key, pair)| (key.clone(), KeyMeta { changed_at, ..meta_of(pair, true) })).collect()
 }
@@ -137,7 +137,7 @@ proptest! {
             index.apply(&events[batch_number * batch + part.len() - 1..batch_number * batch + part.len()], Timestamp(9));
         }
         assert_invariants(&index);
-        let mut expected_entries = expected(&model, None);
+        let mut expected_entries = model_entries(&model, None);
         for (_, meta) in &mut expected_entries {
             // A key that was only listed has no known time or size.
             let was_watched = meta.mod_revision.0 > 1;

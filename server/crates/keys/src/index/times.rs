@@ -1,20 +1,20 @@
 //! Maps revisions to times.
 //!
-//! A mark is a pair of a revision and a time. Marks are sorted by time, and their revisions never decrease. A mark
-//! gives the latest time, within a second, at which a revision can have been written. A search for recent changes
-//! therefore misses no change, and returns a note if it may include many older changes. There are at most `MAX_MARKS`
-//! marks, and old marks are thinned out first.
+//! A revision sample is a pair of a revision and a time. Samples are sorted by time, and their revisions never
+//! decrease. A sample gives the latest time, within a second, at which a revision can have been written. A search for
+//! recent changes therefore misses no change, and returns a note if it may include many older changes. There are at
+//! most `MAX_SAMPLES` samples, and old samples are downsampled first.
 
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::current_history;
 use quorate_domain::json_u64::JsonU64;
 
-/// The maximum number of marks, which take about 300 KiB.
-const MAX_MARKS: usize = 20_000;
-/// Revisions received within this time share a mark.
-const MIN_MARK_GAP_MILLIS: u64 = 1000;
-/// The longest gap between marks that does not cause a note about missing history. The console normally records one
-/// mark per minute.
+/// The maximum number of revision samples, which take about 300 KiB.
+const MAX_SAMPLES: usize = 20_000;
+/// Revisions received within this time share a sample.
+const MIN_SAMPLE_GAP_MILLIS: u64 = 1000;
+/// The longest gap between revision samples that does not cause a note about missing history. The console normally
+/// records one sample per minute.
 const MAX_NORMAL_GAP_MILLIS: u64 = 120_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,19 +38,19 @@ pub struct RevisionTimes {
     base_revision: u64,
     /// When the watch started. Later changes are timed as they arrive.
     watched_since: Timestamp,
-    /// Each mark gives the time of the revisions after the previous mark, up to its own revision.
-    marks: Vec<(u64, Timestamp)>,
+    /// Each sample gives the time of the revisions after the previous sample, up to its own revision.
+    samples: Vec<(u64, Timestamp)>,
 }
 
 impl RevisionTimes {
     /// Starts at `now`, when `last` is the current revision. `history` has the cluster's earlier revisions, oldest
     /// first.
     pub fn new(history: &[(Timestamp, JsonU64)], last: u64, now: Timestamp) -> Self {
-        let mut marks: Vec<(Timestamp, JsonU64)> = history.iter().copied().filter(|(at, _)| *at < now).collect();
-        marks.push((now, JsonU64(last)));
-        let mut marks = current_history(&marks).iter().map(|(at, revision)| (revision.0, *at));
-        let (base, since) = marks.next().unwrap_or((last, now));
-        Self { since: Some(since), base_revision: base, watched_since: now, marks: marks.collect() }
+        let mut samples: Vec<(Timestamp, JsonU64)> = history.iter().copied().filter(|(at, _)| *at < now).collect();
+        samples.push((now, JsonU64(last)));
+        let mut samples = current_history(&samples).iter().map(|(at, revision)| (revision.0, *at));
+        let (base, since) = samples.next().unwrap_or((last, now));
+        Self { since: Some(since), base_revision: base, watched_since: now, samples: samples.collect() }
     }
 
     pub fn since(&self) -> Option<Timestamp> {
@@ -59,24 +59,24 @@ impl RevisionTimes {
 
     /// Records that all revisions up to `revision` were received by `at`.
     pub fn record(&mut self, revision: u64, at: Timestamp) {
-        let (last, time) = self.marks.last().copied().unwrap_or((self.base_revision, Timestamp(i64::MIN)));
+        let (last, time) = self.samples.last().copied().unwrap_or((self.base_revision, Timestamp(i64::MIN)));
         if revision <= last || self.since.is_none() {
             return;
         }
-        match self.marks.last_mut() {
-            Some(mark) if at.since(time) < MIN_MARK_GAP_MILLIS => mark.0 = revision,
-            _ => self.marks.push((revision, at)),
+        match self.samples.last_mut() {
+            Some(sample) if at.since(time) < MIN_SAMPLE_GAP_MILLIS => sample.0 = revision,
+            _ => self.samples.push((revision, at)),
         }
-        if self.marks.len() > MAX_MARKS {
-            self.thin_out();
+        if self.samples.len() > MAX_SAMPLES {
+            self.downsample();
         }
     }
 
-    /// Drops every second mark in the older half. The revisions of a dropped mark get the time of the next mark.
-    fn thin_out(&mut self) {
-        let half = self.marks.len() / 2;
+    /// Drops every second sample in the older half. The revisions of a dropped sample get the time of the next sample.
+    fn downsample(&mut self) {
+        let half = self.samples.len() / 2;
         let mut position = 0;
-        self.marks.retain(|_| {
+        self.samples.retain(|_| {
             position += 1;
             position > half || position % 2 == 0
         });
@@ -87,16 +87,16 @@ impl RevisionTimes {
         if revision <= self.base_revision {
             return None;
         }
-        self.marks.get(self.marks.partition_point(|(last, _)| *last < revision)).map(|(_, at)| *at)
+        self.samples.get(self.samples.partition_point(|(last, _)| *last < revision)).map(|(_, at)| *at)
     }
 
     pub fn changed_since(&self, moment: Timestamp) -> ChangedSince {
         let Some(since) = self.since else {
             return ChangedSince { first_revision: u64::MAX, note: "Modification times are not available.".to_owned() };
         };
-        let next = self.marks.partition_point(|(_, at)| *at < moment);
-        let (last, at) = next.checked_sub(1).map_or((self.base_revision, since), |before| self.marks[before]);
-        let note = match self.marks.get(next) {
+        let next = self.samples.partition_point(|(_, at)| *at < moment);
+        let (last, at) = next.checked_sub(1).map_or((self.base_revision, since), |before| self.samples[before]);
+        let note = match self.samples.get(next) {
             _ if moment < since => format!("Modification times are available since {}.", since.to_utc_text()),
             // Keys changed during a long gap in the recorded history.
             Some((later, until))
@@ -115,7 +115,7 @@ impl RevisionTimes {
     }
 
     pub fn bytes(&self) -> usize {
-        self.marks.capacity() * size_of::<(u64, Timestamp)>()
+        self.samples.capacity() * size_of::<(u64, Timestamp)>()
     }
 }
 
@@ -180,17 +180,17 @@ mod tests {
         assert_eq!(
             (times.since(), first_revision(&times, 0)),
             (Some(Timestamp(4000)), 56),
-            "the cluster was restored after the last mark"
+            "the cluster was restored after the last revision sample"
         );
     }
 
     #[test]
-    fn mark_count_is_bounded_by_dropping_old_marks() {
+    fn sample_count_is_bounded_by_dropping_old_samples() {
         let mut times = RevisionTimes::new(&[], 0, Timestamp(0));
         for second in 1..100_000_u32 {
             times.record(u64::from(second), Timestamp(i64::from(second) * 1000));
         }
-        assert!(times.marks.len() <= MAX_MARKS && times.marks.is_sorted());
+        assert!(times.samples.len() <= MAX_SAMPLES && times.samples.is_sorted());
         assert_eq!(times.time_of(99_999), Some(Timestamp(99_999_000)));
         assert!(times.time_of(1).is_some_and(|at| at.0 >= 1000));
     }

@@ -26,14 +26,14 @@ pub(crate) fn yaml(value: &[u8]) -> Option<String> {
     let Unknown { type_meta, raw } = Unknown::decode(envelope).ok()?;
     let type_meta = type_meta?;
     let (api_version, kind) = (String::from_utf8(type_meta.api_version).ok()?, String::from_utf8(type_meta.kind).ok()?);
-    let message = DynamicMessage::decode(definition(&api_version, &kind)?, raw.as_slice()).ok()?;
+    let message = DynamicMessage::decode(message_descriptor(&api_version, &kind)?, raw.as_slice()).ok()?;
     let Json::Object(mut object) = fields(&message) else { return None };
     object.insert("apiVersion".into(), api_version.into());
     object.insert("kind".into(), kind.into());
     yaml_serde::to_string(&object).ok()
 }
 
-fn definition(api_version: &str, kind: &str) -> Option<MessageDescriptor> {
+fn message_descriptor(api_version: &str, kind: &str) -> Option<MessageDescriptor> {
     let (group, version) = api_version.split_once('/').unwrap_or(("core", api_version));
     let package = match group.split_once('.') {
         None => group,

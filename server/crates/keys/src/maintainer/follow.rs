@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// How long a watch may be idle before a progress notification is requested.
-const QUIET_TIMEOUT: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for which events are collected into one batch, so that each block is rewritten once for many changes.
 const BATCH_WINDOW: Duration = Duration::from_millis(10);
 const MAX_BATCH_CHANGES: usize = 4096;
@@ -26,18 +26,18 @@ pub(super) async fn follow(
     shared: &Arc<SharedIndex>,
 ) -> Result<Infallible, IndexFailure> {
     shared.mark_resumed()?;
-    let mut quiet_deadline = Instant::now() + QUIET_TIMEOUT;
+    let mut idle_deadline = Instant::now() + IDLE_TIMEOUT;
     let mut progress_requested = false;
     loop {
         let response = tokio::select! {
             response = watch.next() => response?,
-            () = sleep_until(quiet_deadline) => {
+            () = sleep_until(idle_deadline) => {
                 if progress_requested {
                     return Err(IndexFailure::Disconnected("no response from the member for one minute".to_owned()));
                 }
                 watch.request_progress().await?;
                 progress_requested = true;
-                quiet_deadline = Instant::now() + QUIET_TIMEOUT;
+                idle_deadline = Instant::now() + IDLE_TIMEOUT;
                 continue;
             }
         };
@@ -47,7 +47,7 @@ pub(super) async fn follow(
             return Err(failure);
         }
         progress_requested = false;
-        quiet_deadline = Instant::now() + QUIET_TIMEOUT;
+        idle_deadline = Instant::now() + IDLE_TIMEOUT;
     }
 }
 

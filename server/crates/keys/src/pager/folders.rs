@@ -33,7 +33,7 @@ pub async fn fill(
         while let Some(request_range) = unread {
             if !page.entries.is_empty() && (requests == MAX_REQUESTS_PER_PAGE || range_client.is_past_soft_deadline()) {
                 page.more = true;
-                page.keys = page.keys.filter(|_| !is_first_request && is_last(range, ranges));
+                page.keys = page.keys.filter(|_| !is_first_request && is_last_range(range, ranges));
                 // The last folder may have more keys in the unread part.
                 if let Some(last) = page.entries.last_mut() {
                     last.keys = None;
@@ -49,7 +49,7 @@ pub async fn fill(
             for pair in &reply.pairs {
                 if !add_key(page, pair, prefix, separator, limit) {
                     page.more = true;
-                    page.keys = page.keys.filter(|_| is_last(range, ranges));
+                    page.keys = page.keys.filter(|_| is_last_range(range, ranges));
                     return Ok(());
                 }
             }
@@ -75,7 +75,7 @@ pub async fn fill(
     Ok(())
 }
 
-fn is_last(range: &KeyRange, ranges: &[KeyRange]) -> bool {
+fn is_last_range(range: &KeyRange, ranges: &[KeyRange]) -> bool {
     ranges.last() == Some(range)
 }
 

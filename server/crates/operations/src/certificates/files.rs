@@ -40,13 +40,13 @@ pub struct TlsFiles {
     pub trust: Vec<TrustFile>,
 }
 
-const PAIRS: [(Side, &str, &str); 4] = [
+const KEY_PAIR_SETTINGS: [(Side, &str, &str); 4] = [
     (Side::Client, "cert-file", "key-file"),
     (Side::Client, "client-cert-file", "client-key-file"),
     (Side::Peer, "peer-cert-file", "peer-key-file"),
     (Side::Peer, "peer-client-cert-file", "peer-client-key-file"),
 ];
-const TRUST: [(Side, &str); 2] = [(Side::Client, "trusted-ca-file"), (Side::Peer, "peer-trusted-ca-file")];
+const TRUSTED_CA_SETTINGS: [(Side, &str); 2] = [(Side::Client, "trusted-ca-file"), (Side::Peer, "peer-trusted-ca-file")];
 
 /// Prints the ownership and certificates of each file. Only certificate blocks are printed, because a certificate file
 /// can also contain the private key.
@@ -60,7 +60,7 @@ done"#;
 impl TlsFiles {
     /// Reads the certificates that `config` names, in one round trip.
     pub async fn read(host: &Host, config: &MemberConfig) -> Result<Self, CallError> {
-        let settings = PAIRS.iter().map(|pair| pair.1).chain(TRUST.iter().map(|trust| trust.1));
+        let settings = KEY_PAIR_SETTINGS.iter().map(|pair| pair.1).chain(TRUSTED_CA_SETTINGS.iter().map(|trust| trust.1));
         let mut paths: Vec<String> = settings.filter_map(|name| config.path(name)).collect();
         paths.sort();
         paths.dedup();
@@ -84,7 +84,7 @@ impl TlsFiles {
             Ok::<_, String>((ownership.clone(), info))
         };
         let mut files = Self::default();
-        for (side, certificate, key) in PAIRS {
+        for (side, certificate, key) in KEY_PAIR_SETTINGS {
             let (Some(certificate), Some(key)) = (config.path(certificate), config.path(key)) else { continue };
             match files.pairs.iter_mut().find(|pair| pair.certificate == certificate) {
                 Some(pair) if pair.sides.contains(&side) => {}
@@ -95,7 +95,7 @@ impl TlsFiles {
                 }
             }
         }
-        for (side, setting) in TRUST {
+        for (side, setting) in TRUSTED_CA_SETTINGS {
             let Some(path) = config.path(setting) else { continue };
             match files.trust.iter_mut().find(|file| file.path == path) {
                 Some(file) => file.sides.push(side),

@@ -1,5 +1,5 @@
-//! Reads credentials and a CA key from a host, for adoption. Only a user's explicit choice leads here. Errors contain
-//! paths, never file contents.
+//! Reads credentials and a CA key from a host, for adoption. This happens only at a user's explicit request. Errors
+//! contain paths, never file contents.
 
 use crate::error::CallError;
 use quorate_domain::Timestamp;

@@ -28,7 +28,7 @@ pub(super) fn parse(mut words: Vec<String>, variables: &Variables) -> Result<Inv
         words.remove(1);
     }
     if !prefixes.contains(':') {
-        words = words.iter().flat_map(|word| expand(word, variables)).collect();
+        words = words.iter().flat_map(|word| expand_variables(word, variables)).collect();
     }
     let mut assignments = Variables::new();
     let (mut words, mut wrapper) = (words.into_iter(), String::new());
@@ -63,7 +63,7 @@ fn is_etcd(name: &str) -> bool {
 }
 
 /// systemd splits a word that is `$NAME`, and substitutes `${NAME}` within a word. Other forms are left for a shell.
-fn expand(word: &str, variables: &Variables) -> Vec<String> {
+fn expand_variables(word: &str, variables: &Variables) -> Vec<String> {
     let value = |name: &str| variables.get(name).map_or("", String::as_str);
     if let Some(name) = word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
         return unit::words(value(name), 0).into_iter().map(|word| word.text).collect();

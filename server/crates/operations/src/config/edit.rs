@@ -12,23 +12,24 @@ const OVERRIDE_HEADER: &str = "# Written by Quorate to override settings without
 type Candidate = Vec<ConfigFile>;
 
 impl MemberConfig {
-    /// This configuration with `changes` applied. A setting that already has its value is left as written.
+    /// Returns this configuration with `changes` applied. A setting that already has the requested value is left as
+    /// written.
     ///
     /// # Errors
     /// A setting cannot be changed without affecting others, or its value cannot be stored in this layout.
     pub fn with(&self, changes: &[SettingChange]) -> Result<Self, String> {
         changes.iter().try_fold(self.clone(), |config, (name, value)| {
             let value = value.as_deref().filter(|value| !value.is_empty());
-            if config.get(name) == value { Ok(config) } else { config.with_one(name, value) }
+            if config.get(name) == value { Ok(config) } else { config.with_setting(name, value) }
         })
     }
 
-    fn with_one(&self, name: &str, value: Option<&str>) -> Result<Self, String> {
+    fn with_setting(&self, name: &str, value: Option<&str>) -> Result<Self, String> {
         let main = self.main_file();
         let is_yaml = main.role == FileRole::Yaml;
         // A shell in ExecStart would run a command substitution.
-        let forbidden = |c: &char| c.is_control() || (!is_yaml && matches!(c, '$' | '`'));
-        if let Some(c) = value.unwrap_or_default().chars().find(forbidden) {
+        let is_forbidden = |c: &char| c.is_control() || (!is_yaml && matches!(c, '$' | '`'));
+        if let Some(c) = value.unwrap_or_default().chars().find(is_forbidden) {
             return Err(format!("cannot set {name} in {}: the value must not contain {c:?}", main.path));
         }
         let candidates = match value {
@@ -49,8 +50,8 @@ impl MemberConfig {
             format!("cannot change {name} in {} without affecting other settings. Change it manually", main.path)
         })?;
         // Writing such a file back would replace the bytes that could not be decoded.
-        let damaged = |file: &&ConfigFile| file.text.contains('\u{fffd}') && self.file(&file.path) != Some(*file);
-        match after.files.iter().find(damaged) {
+        let has_undecodable_bytes = |file: &&ConfigFile| file.text.contains('\u{fffd}') && self.file(&file.path) != Some(*file);
+        match after.files.iter().find(has_undecodable_bytes) {
             Some(file) => Err(format!("cannot edit {}: it is not valid UTF-8. Convert it with iconv", file.path)),
             None => Ok(after),
         }

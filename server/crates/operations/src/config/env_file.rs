@@ -8,9 +8,9 @@ pub(super) struct Assignment<'t> {
     /// The text before `=`. systemd ignores the line if this is not a valid name.
     pub name: &'t str,
     pub value: String,
-    /// The value as written.
+    /// The byte range of the raw value, including its quotes.
     pub raw: Range<usize>,
-    /// All lines of the assignment.
+    /// The byte range of all lines of the assignment.
     pub lines: Range<usize>,
 }
 

@@ -6,7 +6,7 @@ use super::text::{is_comment, is_variable, line_at, separator, splice};
 use std::ops::Range;
 
 pub(super) struct Occurrence {
-    /// Name and value, with their quotes.
+    /// The byte range of the flag's name and value, including their quotes.
     pub span: Range<usize>,
     /// The value without its quotes; `None` for a boolean flag without a value.
     value: Option<Range<usize>>,
@@ -66,7 +66,7 @@ impl Occurrence {
         is_variable(name).then_some(name)
     }
 
-    /// `text` with another value for this flag.
+    /// Returns `text` with this flag's value replaced by `value`.
     pub fn set(&self, text: &str, value: &str) -> String {
         match &self.value {
             Some(old) => splice(text, old.clone(), value),

@@ -3,12 +3,12 @@
 use super::text;
 use std::ops::Range;
 
-const FLAG: &str = "-discovery-password";
+const PASSWORD_FLAG: &str = "-discovery-password";
 
 /// The ranges of the passwords, in order. A range starts directly after the flag's name or the key's colon.
 pub(super) fn find(text: &str, is_yaml: bool) -> Vec<Range<usize>> {
     let mut found: Vec<Range<usize>> = Vec::new();
-    for (at, name) in text.match_indices(if is_yaml { "password" } else { FLAG }) {
+    for (at, name) in text.match_indices(if is_yaml { "password" } else { PASSWORD_FLAG }) {
         if found.last().is_none_or(|previous| previous.end <= at) {
             let after = at + name.len();
             found.extend(if is_yaml { yaml_value(text, after) } else { flag_value(text, after) });
@@ -23,7 +23,8 @@ pub(super) fn replace(text: &str, is_yaml: bool, word: &str) -> String {
     find(text, is_yaml).into_iter().rev().fold(text.to_owned(), |text, value| text::splice(&text, value, &replacement))
 }
 
-/// The rest of the line, and the following lines that are indented further.
+/// Returns the byte range of a YAML value: the rest of the key's line, and the following lines that are indented
+/// further.
 fn yaml_value(text: &str, after_key: usize) -> Option<Range<usize>> {
     let start = text.len() - text[after_key..].trim_start_matches(['"', '\'', ' ']).strip_prefix(':')?.len();
     let line = text::line_at(text, start);

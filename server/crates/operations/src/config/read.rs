@@ -13,11 +13,11 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(15);
 /// The drop-ins that block a start. They are not part of the member's configuration, so they are never copied or
 /// compared.
-const START_BLOCKS: [&str; 2] = ["quorate-hold.conf", FENCE_DROP_IN];
+const BLOCKING_DROP_INS: [&str; 2] = ["quorate-hold.conf", FENCE_DROP_IN];
 
 /// Prints configuration files as NUL-terminated fields, five for each file. `$1` is the mode: `unit`, `pattern` or
 /// `paths`. In `unit` mode, five fields about the host come first.
-const SCRIPT: &str = r#"export LC_ALL=C
+const READ_FILES_SCRIPT: &str = r#"export LC_ALL=C
 mode=$1; shift
 packaged() {
   case $mode:$1 in
@@ -94,7 +94,7 @@ impl MemberConfig {
                 file.role = FileRole::Unit;
             }
             // A drop-in in /etc overrides a drop-in with the same name in another directory.
-            if !START_BLOCKS.contains(&file.name()) && files.iter().all(|known| known.name() != file.name()) {
+            if !BLOCKING_DROP_INS.contains(&file.name()) && files.iter().all(|known| known.name() != file.name()) {
                 files.push(file);
             }
         }
@@ -143,7 +143,7 @@ impl MemberConfig {
 
 async fn run(host: &Host, arguments: &[&str]) -> Result<Vec<String>, ReadError> {
     // Boxed, because the callers' nested futures would exceed the compiler's depth limit.
-    let output = Box::pin(host.run(Command::script(SCRIPT, arguments).root().deadline(DEADLINE))).await?;
+    let output = Box::pin(host.run(Command::script(READ_FILES_SCRIPT, arguments).root().deadline(DEADLINE))).await?;
     let failed = |reason: &str| Err(ReadError::Files(format!("cannot read etcd's configuration: {reason}")));
     match (output.truncated, output.success()) {
         (true, _) => failed("the files are larger than 1 MiB"),

@@ -34,7 +34,7 @@ pub(super) fn is_private(name: &str, command: &str) -> bool {
 }
 
 /// Replaces `range`, which ends at the end of a line, with one placeholder per line.
-fn hide(shown: &str, range: Range<usize>) -> String {
+fn hide_range(shown: &str, range: Range<usize>) -> String {
     let hidden = format!("{HIDDEN}\n").repeat(shown[range.clone()].lines().count().max(1));
     text::splice(shown, range, &hidden)
 }
@@ -52,12 +52,12 @@ impl MemberConfig {
         passwords::find(&shown, file.role == FileRole::Yaml).into_iter().rev().fold(shown, |shown, value| {
             let lines = text::line_at(&shown, value.start).start..text::line_at(&shown, value.end).end;
             let unchanged = old.contains(&format!("\n{}\n", shown[lines.clone()].trim_end_matches('\n')));
-            if unchanged { hide(&shown, value.start..lines.end) } else { shown }
+            if unchanged { hide_range(&shown, value.start..lines.end) } else { shown }
         })
     }
 
     fn without_private_values(&self, file: &ConfigFile) -> String {
-        self.private_values(file).into_iter().rev().fold(file.text.clone(), |shown, (_, value)| hide(&shown, value))
+        self.private_values(file).into_iter().rev().fold(file.text.clone(), |shown, (_, value)| hide_range(&shown, value))
     }
 
     /// The text of `file` for another host, without passwords and private variables.

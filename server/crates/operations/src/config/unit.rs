@@ -11,7 +11,7 @@ const FILLER: char = '\0';
 /// One `Key=value` of the `[Service]` section.
 pub(super) struct Directive {
     pub key: String,
-    /// All lines of the directive.
+    /// The byte range of all lines of the directive.
     pub lines: Range<usize>,
     value: String,
     value_offset: usize,

@@ -22,8 +22,8 @@ pub(super) fn absent_marker(path: &str, token: &str) -> String {
 }
 
 impl MemberConfig {
-    /// Changes the host from `before` to this configuration, and keeps copies for the rollback. Empty if nothing
-    /// differs.
+    /// Returns the actions that change the host from `before` to this configuration and back up the files for a
+    /// rollback. There are no actions if nothing differs.
     pub fn write(&self, before: &Self, token: &str) -> ReversibleActions {
         self.changes_from(before, |file| match before.file(&file.path) {
             Some(_) => files::back_up(&file.path, token),

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use yaml_serde::Value;
 
-const CLIENT: &str = "client-transport-security";
-const PEER: &str = "peer-transport-security";
+const CLIENT_TLS_SECTION: &str = "client-transport-security";
+const PEER_TLS_SECTION: &str = "peer-transport-security";
 /// The TLS settings, which are nested in YAML, as (YAML key, client flag, peer flag).
-const TLS: [(&str, &str, &str); 10] = [
+const TLS_SETTINGS: [(&str, &str, &str); 10] = [
     ("cert-file", "cert-file", "peer-cert-file"),
     ("key-file", "key-file", "peer-key-file"),
     ("client-cert-file", "client-cert-file", "peer-client-cert-file"),
@@ -29,8 +29,8 @@ const STRING_SETTINGS: [&str; 4] = ["name", "initial-cluster-token", "auto-compa
 const LIST_SETTINGS: [&str; 4] = ["log-outputs", "cipher-suites", "allowed-cn", "allowed-hostname"];
 
 fn nested_key(name: &str) -> Option<(&'static str, &'static str)> {
-    TLS.into_iter().find_map(|(key, client, peer)| {
-        (name == client).then_some((CLIENT, key)).or((name == peer).then_some((PEER, key)))
+    TLS_SETTINGS.into_iter().find_map(|(key, client, peer)| {
+        (name == client).then_some((CLIENT_TLS_SECTION, key)).or((name == peer).then_some((PEER_TLS_SECTION, key)))
     })
 }
 
@@ -40,13 +40,13 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     let top: Option<BTreeMap<String, Value>> = yaml_serde::from_str(text).map_err(|error| error.to_string())?;
     let top = top.unwrap_or_default();
     // etcd ignores a TLS setting outside its section.
-    let flat = top.iter().filter(|(key, _)| ![CLIENT, PEER].contains(&key.as_str()) && nested_key(key).is_none());
+    let flat = top.iter().filter(|(key, _)| ![CLIENT_TLS_SECTION, PEER_TLS_SECTION].contains(&key.as_str()) && nested_key(key).is_none());
     let mut settings: BTreeMap<String, String> = flat.map(|(key, value)| (key.clone(), flatten(value))).collect();
     if let Some(value) = settings.remove(CATCH_UP_ENTRIES.0) {
         settings.insert(CATCH_UP_ENTRIES.1.into(), value);
     }
-    for (key, client, peer) in TLS {
-        for (section, name) in [(CLIENT, client), (PEER, peer)] {
+    for (key, client, peer) in TLS_SETTINGS {
+        for (section, name) in [(CLIENT_TLS_SECTION, client), (PEER_TLS_SECTION, peer)] {
             settings.extend(top.get(section).and_then(|keys| keys.get(key)).map(|value| (name.into(), flatten(value))));
         }
     }
@@ -84,7 +84,7 @@ struct Entry<'t> {
     indent: &'t str,
     /// The value on the key's line, without a comment. It starts after the colon.
     inline: Range<usize>,
-    /// The lines below that belong to the key.
+    /// The byte range of the following lines that belong to the key's value.
     below: Range<usize>,
     start: usize,
 }
@@ -117,15 +117,15 @@ fn without_comment(value: &str) -> &str {
 
 pub(super) fn edit(text: &str, name: &str, value: Option<&str>) -> String {
     if name == CATCH_UP_ENTRIES.1 {
-        return edit(&edit_in(text, 0..text.len(), "", name, None), CATCH_UP_ENTRIES.0, value);
+        return edit(&edit_mapping(text, 0..text.len(), "", name, None), CATCH_UP_ENTRIES.0, value);
     }
-    let Some((section, key)) = nested_key(name) else { return edit_in(text, 0..text.len(), "", name, value) };
+    let Some((section, key)) = nested_key(name) else { return edit_mapping(text, 0..text.len(), "", name, value) };
     let Some(entry) = entries(text, 0..text.len()).into_iter().rfind(|entry| entry.key == section) else {
         let text = insert_line(text, text.len(), &format!("{section}:"));
-        return edit_in(&text, text.len()..text.len(), "  ", key, value);
+        return edit_mapping(&text, text.len()..text.len(), "  ", key, value);
     };
     if entry.inline.is_empty() {
-        return edit_in(text, entry.below, "  ", key, value);
+        return edit_mapping(text, entry.below, "  ", key, value);
     }
     // The section is written as `{…}` or `null`. Convert it to a block.
     let mut block = splice(text, entry.inline.start..entry.below.end, newline(text));
@@ -134,13 +134,13 @@ pub(super) fn edit(text: &str, name: &str, value: Option<&str>) -> String {
     settings.insert(name.into(), value.unwrap_or_default().into());
     for (name, value) in settings.iter().rev().filter(|(_, value)| !value.is_empty()) {
         if let Some((_, key)) = nested_key(name).filter(|(key_section, _)| *key_section == section) {
-            block = edit_in(&block, at..at, "  ", key, Some(value));
+            block = edit_mapping(&block, at..at, "  ", key, Some(value));
         }
     }
     block
 }
 
-fn edit_in(text: &str, mapping: Range<usize>, indent: &str, key: &str, value: Option<&str>) -> String {
+fn edit_mapping(text: &str, mapping: Range<usize>, indent: &str, key: &str, value: Option<&str>) -> String {
     let entries = entries(text, mapping.clone());
     let mut matching = entries.iter().rev().filter(|entry| entry.key == key);
     let Some(value) = value else {

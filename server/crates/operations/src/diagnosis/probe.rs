@@ -1,4 +1,4 @@
-//! Reads the inspection of one member from its host.
+//! Inspects one member on its host for a diagnosis.
 
 use crate::certificates::{Side, TlsFiles};
 use crate::config::{FileRole, MemberConfig, ReadError, process_settings};
@@ -19,11 +19,12 @@ use quorate_remote::{Command, Host, JournalStart};
 use serde_json::Value;
 use std::time::Duration;
 
-const SCRIPT: &str = include_str!("probe.sh");
-const DEADLINE: Duration = Duration::from_secs(20);
-/// Enough for a panic with its stack trace, and the start that follows it.
+const PROBE_SCRIPT: &str = include_str!("probe.sh");
+const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The number of log lines to read: enough for a panic with its stack trace, and the start that follows it.
 pub(crate) const LOG_LINES: u32 = 200;
-/// A younger process of a unit that keeps failing is about to exit again.
+/// The uptime in seconds after which a process counts as stable. If the unit keeps failing, a younger process is about
+/// to exit again.
 const STABLE_SECONDS: u64 = 5;
 
 /// The settings that etcd logs at startup in the format of its configuration.
@@ -36,7 +37,7 @@ const LOGGED_SETTINGS: [&str; 6] = [
     "snapshot-count",
 ];
 
-/// Each key follows its certificate.
+/// The settings that name TLS files. Each key setting directly follows its certificate setting.
 const TLS_SETTINGS: [&str; 6] =
     ["cert-file", "key-file", "peer-cert-file", "peer-key-file", "trusted-ca-file", "peer-trusted-ca-file"];
 
@@ -59,9 +60,9 @@ pub(crate) struct RepairFacts {
 }
 
 /// The output of `probe.sh`.
-struct Records(Vec<(String, String)>);
+struct ProbeOutput(Vec<(String, String)>);
 
-impl Records {
+impl ProbeOutput {
     fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter(move |(name, _)| name == key).map(|(_, value)| value.as_str())
     }
@@ -95,11 +96,11 @@ pub(super) async fn read(
         Err(error) => return Err(error.into()),
     };
     let arguments = arguments(member, config.as_ref().ok(), &status);
-    let command = Command::script(SCRIPT, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
+    let command = Command::script(PROBE_SCRIPT, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
     let read_tls = async { TlsFiles::read(host, config.as_ref().ok()?).await.ok() };
-    let (output, tls) = tokio::join!(host.run_ok(command.root().deadline(DEADLINE)), read_tls);
-    let records = output?.text().split('\0').filter_map(|record| record.split_once('=')).map(owned).collect();
-    let records = Records(records);
+    let (output, tls) = tokio::join!(host.run_ok(command.root().deadline(PROBE_TIMEOUT)), read_tls);
+    let records = output?.text().split('\0').filter_map(|record| record.split_once('=')).map(to_owned_pair).collect();
+    let records = ProbeOutput(records);
 
     let age = records.number("age").filter(|age| status.ready || status.restarts == 0 || *age >= STABLE_SECONDS);
     let mut log = Vec::new();
@@ -119,7 +120,7 @@ pub(super) async fn read(
         running: age.map(|_| process(&records)),
         next: next.map_err(Clone::clone),
         addresses: records.get("addresses").lines().filter_map(|address| address.parse().ok()).collect(),
-        listeners: records.get("listeners").lines().filter_map(listener).collect(),
+        listeners: records.get("listeners").lines().filter_map(parse_listener).collect(),
         disk: disk(&records),
         data: None,
         log: log.into_iter().map(|entry| entry.message).collect(),
@@ -147,7 +148,7 @@ pub(super) async fn read(
     Ok((config.ok(), facts, inspection))
 }
 
-fn owned((first, second): (&str, &str)) -> (String, String) {
+fn to_owned_pair((first, second): (&str, &str)) -> (String, String) {
     (first.to_owned(), second.to_owned())
 }
 
@@ -173,7 +174,7 @@ fn arguments(member: &ClusterMemberRecord, config: Option<&MemberConfig>, status
     arguments
 }
 
-fn process(records: &Records) -> Process {
+fn process(records: &ProbeOutput) -> Process {
     let arguments: Vec<String> = records.all("argument").map(str::to_owned).collect();
     let settings = process_settings(&arguments, &records.0.iter().cloned().collect(), None);
     let db = records.get("db");
@@ -205,7 +206,7 @@ fn logged_settings(log: &str) -> Settings {
     LOGGED_SETTINGS.into_iter().filter_map(setting).collect()
 }
 
-fn next_start(config: &MemberConfig, records: &Records, tls: &TlsFiles, changed: bool, now: Timestamp) -> NextStart {
+fn next_start(config: &MemberConfig, records: &ProbeOutput, tls: &TlsFiles, changed: bool, now: Timestamp) -> NextStart {
     let accesses = [
         ("missing", FileAccess::Missing),
         ("denied", FileAccess::Denied),
@@ -216,7 +217,7 @@ fn next_start(config: &MemberConfig, records: &Records, tls: &TlsFiles, changed:
     let mut unreadable_files: Vec<(String, FileAccess)> = unreadable.collect();
     unreadable_files.sort_by(|a, b| a.0.cmp(&b.0));
     unreadable_files.dedup();
-    // Such a unit corrects the owner itself.
+    // A unit that runs `chown` corrects the file owner itself.
     let sets_owner = config.files().iter().any(|file| file.text.contains("chown"));
     let inaccessible = records.get("inaccessible").split_once(' ').filter(|_| !sets_owner);
     let peer_trust = tls.trust.iter().find(|file| file.sides.contains(&Side::Peer));
@@ -234,9 +235,9 @@ fn next_start(config: &MemberConfig, records: &Records, tls: &TlsFiles, changed:
         binary: config.binary.clone(),
         version: records.version("installed"),
         data_dir: settings::data_dir(config),
-        inaccessible_data: inaccessible.map(|(owner, path)| owned((path, owner))),
+        inaccessible_data: inaccessible.map(|(owner, path)| to_owned_pair((path, owner))),
         unreadable_files,
-        mismatched_keys: records.all("mismatch").filter_map(|paths| paths.split_once('\n')).map(owned).collect(),
+        mismatched_keys: records.all("mismatch").filter_map(|paths| paths.split_once('\n')).map(to_owned_pair).collect(),
         certificates: tls.pairs.iter().map(|pair| (pair.certificate.clone(), pair.info.clone())).collect(),
         authorities: tls.trust.iter().filter_map(newest_ca).collect(),
         untrusting_ca: untrusting.map(|(ca, _)| ca.path.clone()),
@@ -244,13 +245,13 @@ fn next_start(config: &MemberConfig, records: &Records, tls: &TlsFiles, changed:
 }
 
 /// Parses a line of `ss -Hltnp`.
-fn listener(line: &str) -> Option<(String, u16, String)> {
+fn parse_listener(line: &str) -> Option<(String, u16, String)> {
     let (address, port) = line.split_whitespace().nth(3)?.rsplit_once(':')?;
     let process = line.split('"').nth(1).unwrap_or("another process");
     Some((address.trim_matches(['[', ']']).to_owned(), port.parse().ok()?, process.to_owned()))
 }
 
-fn disk(records: &Records) -> Option<Disk> {
+fn disk(records: &ProbeOutput) -> Option<Disk> {
     let file = |line: &str| line.split_once(' ').and_then(|(size, path)| Some((path.to_owned(), size.parse().ok()?)));
     Some(Disk {
         mount_point: records.get("mount").to_owned(),
@@ -264,7 +265,7 @@ fn disk(records: &Records) -> Option<Disk> {
 async fn data(host: &Host, member: &ClusterMemberRecord, config: &MemberConfig) -> Option<Data> {
     let (data_dir, wal_dir) = (settings::data_dir(config), settings::wal_dir(config));
     let state = survivor::inspect_data_dir(host, &data_dir, wal_dir.as_deref()).await.ok()?;
-    // A start with the wrong data-dir can leave an incomplete member directory there.
+    // Starting etcd with the wrong `data-dir` can leave an incomplete member directory at that path.
     let is_usable = matches!(&state, DataDirState::Present(data) if data.last.is_some());
     if !is_usable && !member.data_dir.is_empty() && member.data_dir != data_dir {
         let recorded = survivor::inspect_data_dir(host, &member.data_dir, wal_dir.as_deref()).await;
@@ -288,7 +289,7 @@ pub(super) async fn unreachable_peers(host: &Host, peers: &[&ClusterMemberRecord
     };
     let arguments: Vec<String> = peers.iter().filter_map(entry).flatten().collect();
     let command = Command::script(PEERS_SCRIPT, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
-    let Ok(output) = host.run(command.deadline(DEADLINE)).await else { return Vec::new() };
+    let Ok(output) = host.run(command.deadline(PROBE_TIMEOUT)).await else { return Vec::new() };
     let mut peers: Vec<String> = output.text().lines().map(str::to_owned).collect();
     peers.sort();
     peers

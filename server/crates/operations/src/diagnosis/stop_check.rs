@@ -13,8 +13,8 @@ use quorate_domain::monitoring::diagnosis::{Cause, CauseKind};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
 
-/// The causes that an operation creates or removes itself, and can therefore meet when a step is repeated.
-fn caused_by(kind: OperationKind) -> Vec<CauseKind> {
+/// The failure causes that an operation of this kind creates or removes itself, and may find when a step is repeated.
+fn tolerated_causes(kind: OperationKind) -> Vec<CauseKind> {
     use OperationKind as K;
     match kind {
         K::UpgradeCluster | K::DowngradeCluster => vec![CauseKind::Binary],
@@ -45,7 +45,7 @@ fn restarts(lane: &Lane, member: &ClusterMemberRecord, kind: OperationKind) -> b
 }
 
 impl Planner {
-    /// Adds a check for each member that `plan` restarts, and a guard to each lane that does so.
+    /// Adds a check for each member that `plan` restarts, and a guard to each lane that restarts a member.
     pub(crate) async fn check_restarts(&self, kind: OperationKind, plan: &mut Plan) -> Result<(), PlanError> {
         // A restore replaces the data and the settings, and has its own checks.
         let Some(id) = plan.cluster.clone().filter(|_| !kind.traits().blocks_snapshots) else { return Ok(()) };
@@ -56,7 +56,7 @@ impl Planner {
         if !record.members.iter().any(|member| is_restarted(plan, member)) {
             return Ok(());
         }
-        let tolerated = caused_by(kind);
+        let tolerated = tolerated_causes(kind);
         // An upgrade's rollback starts the installed binary, so it must be usable before the operation begins.
         let fixed: Vec<CauseKind> = tolerated.iter().copied().filter(|kind| *kind != CauseKind::Binary).collect();
         for member in self.inspect_members(&record, &Symptoms::default()).await {
@@ -80,7 +80,7 @@ impl Planner {
             let otherwise = format!("{name} would not come back from a restart. Fix the cause, then retry");
             let guard = Action::from(Effect::Guard { condition, otherwise });
             let lanes = plan.steps.iter_mut().flat_map(|step| &mut step.lanes);
-            // First in the lane, because the rollback of a lane that has begun restarts the member too.
+            // The guard goes first in the lane, because rolling back a lane that has begun also restarts the member.
             lanes
                 .filter(|lane| restarts(lane, &member.record, kind))
                 .for_each(|lane| lane.actions.insert(0, guard.clone()));

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 const MAX_SEARCHED_HOSTS: usize = 128;
 const SEARCH_DEADLINE: Duration = Duration::from_secs(8);
 const MATCHED_HOST_DEADLINE: Duration = Duration::from_secs(60);
-const CONCURRENCY: usize = 32;
+const MAX_CONCURRENT_HOSTS: usize = 32;
 
 pub(crate) struct MemberLocation {
     pub host: HostSummary,
@@ -47,7 +47,7 @@ impl<'p> Locator<'p> {
         self.running.get(&host.id).cloned().unwrap_or_else(|| Ok(Vec::new()))
     }
 
-    /// The location of each member, which is given by its peer and client URLs.
+    /// Returns the location of each member. Each entry of `members` lists a member's peer and client URLs.
     pub async fn locate(&mut self, members: &[Vec<String>]) -> Vec<Option<MemberLocation>> {
         let addresses = addresses_of(&members.concat());
         let mut expected = self.hosts.to_vec();
@@ -83,7 +83,7 @@ impl<'p> Locator<'p> {
         for host in hosts {
             inspections.push(inspect(self.planner, host, deadline));
         }
-        let results: Vec<_> = stream::iter(inspections).buffer_unordered(CONCURRENCY).collect().await;
+        let results: Vec<_> = stream::iter(inspections).buffer_unordered(MAX_CONCURRENT_HOSTS).collect().await;
         self.running.extend(results);
     }
 
@@ -92,7 +92,7 @@ impl<'p> Locator<'p> {
     fn advertising_host(&self, urls: &[String]) -> Option<&'p HostSummary> {
         let runs = |host: &&HostSummary| {
             let mut processes = self.running.get(&host.id).into_iter().flatten().flatten();
-            processes.any(|process| advertises(process, urls, self.chosen.as_ref() == Some(&host.id)))
+            processes.any(|process| advertises_member_url(process, urls, self.chosen.as_ref() == Some(&host.id)))
         };
         match self.hosts.iter().filter(runs).collect::<Vec<_>>().as_slice() {
             [only] => Some(*only),
@@ -111,11 +111,11 @@ impl<'p> Locator<'p> {
         let ports: Vec<u16> = urls.iter().filter_map(|url| Some(split_url(url).ok()?.1)).collect();
         let running = self.running_on(host).await?;
         let by_port = || running.iter().find(|p| addressed && ports.iter().any(|port| p.ports.contains(port)));
-        if let Some(process) = running.iter().find(|p| advertises(p, urls, true)).or_else(by_port) {
+        if let Some(process) = running.iter().find(|p| advertises_member_url(p, urls, true)).or_else(by_port) {
             return Ok(Some(process.clone()));
         }
         let connection = self.planner.connect(&host.id, &host.name).await?;
-        Ok(installed_servers(&connection).await?.into_iter().find(|process| advertises(process, urls, true)))
+        Ok(installed_servers(&connection).await?.into_iter().find(|process| advertises_member_url(process, urls, true)))
     }
 }
 
@@ -134,7 +134,7 @@ async fn inspect(
 
 /// Whether `process` advertises one of a member's URLs. Any member can advertise a loopback or wildcard URL, so such
 /// URLs count only if `local` is set and the member has no other URLs.
-fn advertises(process: &EtcdServer, urls: &[String], local: bool) -> bool {
+fn advertises_member_url(process: &EtcdServer, urls: &[String], local: bool) -> bool {
     let local = local && urls.iter().all(|url| is_local_url(url));
     let mut advertised = process.peer_urls.iter().chain(&process.client_urls);
     advertised.any(|url| urls.contains(url) && (local || !is_local_url(url)))
@@ -186,9 +186,9 @@ mod tests {
                 ..EtcdServer::default()
             }
         };
-        assert!(advertises(&process("db1"), &urls("db1"), false));
-        assert!(!advertises(&process("db1"), &urls("db2"), true));
-        let matches_loopback = |chosen| advertises(&process("localhost"), &urls("localhost"), chosen);
+        assert!(advertises_member_url(&process("db1"), &urls("db1"), false));
+        assert!(!advertises_member_url(&process("db1"), &urls("db2"), true));
+        let matches_loopback = |chosen| advertises_member_url(&process("localhost"), &urls("localhost"), chosen);
         assert_eq!((matches_loopback(true), matches_loopback(false)), (true, false));
     }
 }

@@ -63,7 +63,7 @@ impl ProcessInfo {
 
     pub fn config_file(&self) -> Option<String> {
         let path = self.settings(None).remove("config-file").filter(|path| !path.is_empty())?;
-        Some(absolute(&self.directory, &path))
+        Some(absolute_path(&self.directory, &path))
     }
 
     /// The systemd service that contains the process, or the reason why there is none.
@@ -86,7 +86,7 @@ impl ProcessInfo {
     }
 }
 
-fn absolute(directory: &str, path: &str) -> String {
+fn absolute_path(directory: &str, path: &str) -> String {
     if path.starts_with('/') { path.to_owned() } else { format!("{}/{path}", directory.trim_end_matches('/')) }
 }
 
@@ -125,7 +125,7 @@ impl EtcdServer {
         let default_data_dir = format!("{}.etcd", get("name").unwrap_or("default"));
         Self {
             ports: tcp.filter_map(|url| Some(split_url(url).ok()?.1)).collect(),
-            data_dir: absolute(directory, get("data-dir").unwrap_or(&default_data_dir)),
+            data_dir: absolute_path(directory, get("data-dir").unwrap_or(&default_data_dir)),
             client_urls: urls("advertise-client-urls", 2379),
             peer_urls: urls("initial-advertise-peer-urls", 2380),
             token: get("initial-cluster-token").unwrap_or_default().to_owned(),

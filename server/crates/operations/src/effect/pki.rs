@@ -48,7 +48,7 @@ pub enum PkiWork {
     },
     WriteTrust {
         cas: Vec<CaSlot>,
-        /// More CA certificates, in PEM.
+        /// Additional CA certificates, in PEM.
         #[serde(rename = "also")]
         extra_pem: String,
         path: String,
@@ -61,11 +61,11 @@ pub enum PkiWork {
     ConsoleCredentials {
         /// The ID of the secret that holds the credentials.
         access: SecretId,
-        /// The CA that issues a new client certificate. None keeps the certificate.
+        /// The CA that issues a new client certificate. `None` keeps the current certificate.
         issuer: Option<CaSlot>,
         /// The cluster's CAs to trust.
         trust: Vec<CaSlot>,
-        /// More CA certificates to trust, in PEM.
+        /// Additional CA certificates to trust, in PEM.
         #[serde(rename = "also")]
         extra_pem: String,
     },

@@ -29,7 +29,7 @@ impl From<&Snapshot> for SnapshotRef {
 pub enum SnapshotWork {
     /// Saves a snapshot of a member, at most once per operation and member.
     Save { cluster: ClusterTarget, member: String },
-    /// Downloads a snapshot from its vault to a local file on the console.
+    /// Downloads a snapshot from backup storage to a local file on the console.
     Fetch(SnapshotRef),
     /// Uploads the fetched snapshot to the lane's host.
     #[serde(rename = "bring")]

@@ -55,7 +55,7 @@ impl VersionState {
     }
 }
 
-/// `3.5` for 3.5.16.
+/// Formats the major and minor version, such as `3.5` for 3.5.16.
 pub(crate) fn minor_version(version: Version) -> String {
     format!("{}.{}", version.major, version.minor)
 }

@@ -83,7 +83,7 @@ impl Engine {
             match result {
                 Ok(()) => {}
                 Err(OperationError::Cancelled) => cancelled = true,
-                Err(error) => failed.push(with_location(&lane.location, &error)),
+                Err(error) => failed.push(error_with_location(&lane.location, &error)),
             }
         }
         match (failed.is_empty(), cancelled) {
@@ -113,7 +113,7 @@ impl Engine {
     }
 }
 
-fn with_location(location: &LaneLocation, error: &OperationError) -> String {
+fn error_with_location(location: &LaneLocation, error: &OperationError) -> String {
     let text = error.to_string();
     if text.starts_with(location.name()) { text } else { format!("{}: {text}", location.name()) }
 }

@@ -97,7 +97,7 @@ impl Engine {
             action: format!("operation.{}", progress.state.as_str()),
             object: row.title.clone(),
             outcome: if progress.state == OperationState::Stuck { AuditOutcome::Failed } else { AuditOutcome::Ok },
-            detail: one_line(&if detail.is_empty() { id.to_string() } else { format!("{id}: {detail}") }),
+            detail: shorten_to_one_line(&if detail.is_empty() { id.to_string() } else { format!("{id}: {detail}") }),
         };
         tx.insert_audit(&audit).await?;
         Ok(())
@@ -105,6 +105,6 @@ impl Engine {
 }
 
 /// Shortens text to one line for the audit log. The operation's page shows the full reason.
-fn one_line(text: &str) -> String {
+fn shorten_to_one_line(text: &str) -> String {
     text.chars().take(400).map(|c| if c == '\n' { ';' } else { c }).filter(|c| !c.is_control()).collect()
 }

@@ -92,9 +92,9 @@ impl Executor for RecordingExecutor {
 }
 
 #[derive(Default)]
-struct Listener(Notify);
+struct ProgressListener(Notify);
 
-impl EngineEvents for Listener {
+impl EngineEvents for ProgressListener {
     fn progress_changed(&self, _operation: &OperationId, _entry: Option<&LogEntry>, _progress: &Progress) {
         self.0.notify_one();
     }
@@ -152,7 +152,7 @@ impl Fixture {
             paused: self.paused.clone(),
             resume: self.resume.clone(),
         };
-        let events = Arc::new(Listener::default());
+        let events = Arc::new(ProgressListener::default());
         Engine::with_executor(
             self.store.clone(),
             self.planner.clone(),

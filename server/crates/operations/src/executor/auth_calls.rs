@@ -83,7 +83,7 @@ impl StepExecutor {
                 client.register_login().await?;
                 "added the console's user with the role root"
             }
-            (AuthCall::Enable, false) => enable(&client).await?,
+            (AuthCall::Enable, false) => enable_auth(&client).await?,
             (_, false) => "skipped, because authentication is disabled",
         })
     }
@@ -106,7 +106,7 @@ impl StepExecutor {
     }
 }
 
-async fn enable(client: &MemberClient) -> Result<&'static str, AttemptError> {
+async fn enable_auth(client: &MemberClient) -> Result<&'static str, AttemptError> {
     let auth = client.auth_state().await?;
     if !auth.console_user.as_deref().and_then(|name| auth.user(name)).is_some_and(EtcdUser::is_root) {
         let message = "authentication was not enabled, because the console has no etcd user with the role root";

@@ -16,13 +16,13 @@ const KILL_GRACE_PERIOD: Duration = Duration::from_secs(15);
 
 /// Whether the job downloads files. Other jobs run without proxy settings, because etcd's tools would send their
 /// requests through the proxy.
-fn downloads(run: &Run) -> bool {
+fn is_download_job(run: &Run) -> bool {
     run.argv.iter().any(|arg| ["curl", "apt-get", "dnf"].contains(&arg.as_str()))
 }
 
 /// The job's output without the sudo password and proxy passwords.
 fn redact(host: &Host, run: &Run, output: String) -> String {
-    host.redact(if downloads(run) { proxy::redact(&output) } else { output })
+    host.redact(if is_download_job(run) { proxy::redact(&output) } else { output })
 }
 
 impl StepExecutor {
@@ -48,7 +48,7 @@ impl StepExecutor {
             state = JobState::Absent;
         }
         if matches!(state, JobState::Absent) {
-            let spec = JobSpec { unit: unit.clone(), argv: run.argv.clone(), deadline, use_proxy: downloads(run) };
+            let spec = JobSpec { unit: unit.clone(), argv: run.argv.clone(), deadline, use_proxy: is_download_job(run) };
             host.start_job(&spec).await.map_err(host_error)?;
         }
         let mut output = line_buffer::LineBuffer::default();

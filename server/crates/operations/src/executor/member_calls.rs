@@ -52,7 +52,7 @@ impl StepExecutor {
                     match self.send_member_request(cluster, &observation, call, &change).await {
                         Ok(()) => continue,
                         Err(error) if error.is_transient() => error.into(),
-                        Err(error) => return Err(OperationError::Verify(explain(call, &error))),
+                        Err(error) => return Err(OperationError::Verify(explain_etcd_error(call, &error))),
                     }
                 }
             };
@@ -105,7 +105,7 @@ impl StepExecutor {
         let chosen = healthy.max_by_key(|m| Some(m.id) == observation.roster.leader);
         let listed =
             chosen.and_then(|m| observation.list.members.iter().find(|l| l.id == m.id)).ok_or(EtcdError::NoLeader)?;
-        let target = observation.targets.get(&listed.id).cloned().unwrap_or_else(|| target_of(cluster, listed));
+        let target = observation.targets.get(&listed.id).cloned().unwrap_or_else(|| listed_member_target(cluster, listed));
         let client = self.planner.client(cluster, &target).await;
         client.map_err(|reason| EtcdError::BadUrl { url: target.client_url, reason: reason.into() })
     }
@@ -148,12 +148,12 @@ impl StepExecutor {
 }
 
 /// The planned address of a listed member, or its advertised address if it is not in the plan.
-fn target_of(cluster: &ClusterTarget, listed: &ListedMember) -> MemberTarget {
+fn listed_member_target(cluster: &ClusterTarget, listed: &ListedMember) -> MemberTarget {
     let planned = cluster.members.iter().find(|m| listed.peer_urls.contains(&m.peer_url));
     planned.cloned().unwrap_or_else(|| advertised_target(listed))
 }
 
-fn explain(call: &MemberCall, error: &EtcdError) -> String {
+fn explain_etcd_error(call: &MemberCall, error: &EtcdError) -> String {
     let text = error.to_string();
     let name = &call.member().name;
     if text.contains("too many learner members") {
@@ -186,7 +186,7 @@ mod tests {
             client_urls: vec!["http://own:2379".into()],
             is_learner: false,
         };
-        assert_eq!(target_of(&cluster, &listed("http://10.0.0.1:2380")), planned);
-        assert_eq!(target_of(&cluster, &listed("http://10.0.0.9:2380")).client_url, "http://own:2379");
+        assert_eq!(listed_member_target(&cluster, &listed("http://10.0.0.1:2380")), planned);
+        assert_eq!(listed_member_target(&cluster, &listed("http://10.0.0.9:2380")).client_url, "http://own:2379");
     }
 }

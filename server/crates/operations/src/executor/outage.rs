@@ -13,10 +13,8 @@ pub(super) struct Outage {
 }
 
 impl StepExecutor {
-    /// Pauses before the next attempt.
-    ///
-    /// # Errors
-    /// `error` if the outage has lasted too long; `Cancelled` if the user cancelled the operation.
+    /// Waits before the next attempt. Returns `error` if the outage has lasted too long, or `Cancelled` if the user
+    /// cancelled the operation.
     pub(super) async fn before_retry(
         &self,
         location: &LaneLocation,

@@ -14,7 +14,7 @@ use secrecy::ExposeSecret;
 /// Arguments: $1 key path, $2 certificate path, $3 owner, $4 group, $5 certificate, $6 size of the key file on standard
 /// input. etcd reads both files at each handshake, so they are renamed in immediate succession. If the paths are equal,
 /// the key file already contains the certificate.
-const WRITE_PAIR: &str = r#"set -eu
+const WRITE_KEY_PAIR_SCRIPT: &str = r#"set -eu
 key=$1.quorate-new certificate=$2.quorate-new
 trap 'rm -f -- "$key" "$certificate"' EXIT
 trap 'exit 143' HUP INT TERM
@@ -40,7 +40,7 @@ impl StepExecutor {
         match work {
             PkiWork::WriteCertificate { issuer, common_name, names, lifetime_days, certificate, key, owner, group } => {
                 let pair = store.member_certificate(cluster, issuer, common_name, names, *lifetime_days).await;
-                let command = write_pair(&pair?, [key, certificate, owner, group]);
+                let command = write_key_pair_command(&pair?, [key, certificate, owner, group]);
                 let (name, host) = self.connect_host(location).await?;
                 let output = host.run(command).await.map_err(|source| OperationError::Host { host: name, source })?;
                 if output.success() {
@@ -73,13 +73,13 @@ impl StepExecutor {
     }
 }
 
-fn write_pair(pair: &KeyPair, [key, certificate, owner, group]: [&str; 4]) -> Command {
+fn write_key_pair_command(pair: &KeyPair, [key, certificate, owner, group]: [&str; 4]) -> Command {
     let mut content = pair.key.expose_secret().to_owned();
     if key == certificate {
         content.push_str(&pair.certificate);
     }
     let size = content.len().to_string();
-    Command::script(WRITE_PAIR, &[key, certificate, owner, group, &pair.certificate, &size])
+    Command::script(WRITE_KEY_PAIR_SCRIPT, &[key, certificate, owner, group, &pair.certificate, &size])
         .root()
         .stdin(content.into_bytes())
 }

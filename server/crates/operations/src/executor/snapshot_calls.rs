@@ -1,4 +1,4 @@
-//! Transfers snapshots between vaults, the console and hosts.
+//! Transfers snapshots between backup storage, the console and hosts.
 //!
 //! A host receives only data with the reviewed SHA-256. An operation fetches each snapshot once, however many hosts
 //! need it.

@@ -65,7 +65,7 @@ impl StepExecutor {
     ) -> Result<(), OperationError> {
         for member in &cluster.members {
             let (client, status) = self.client_and_status(cluster, member).await?;
-            let deadline = deadline_for(&status);
+            let deadline = maintenance_timeout(&status);
             if revision.is_none() && status.revision.0 > 1 {
                 // etcd accounts for freed pages only after a later commit. A full cluster accepts no writes, so a
                 // second compaction provides that commit.
@@ -102,8 +102,8 @@ impl StepExecutor {
             }
         }
         let started = Instant::now();
-        match client.defragment(deadline_for(&before)).await {
-            Err(error @ EtcdError::Unreachable { .. }) => self.after_lost_connection(cluster, member, error).await?,
+        match client.defragment(maintenance_timeout(&before)).await {
+            Err(error @ EtcdError::Unreachable { .. }) => self.check_interrupted_defrag(cluster, member, error).await?,
             result => result.map_err(|error| defragment_failure(member, error))?,
         }
         let seconds = started.elapsed().as_secs_f32();
@@ -116,7 +116,7 @@ impl StepExecutor {
 
     /// Determines whether a defragmentation finished after the connection was lost. A member reports its status only
     /// after the defragmentation has ended, and its database size then shows whether a crash interrupted the work.
-    async fn after_lost_connection(
+    async fn check_interrupted_defrag(
         &self,
         cluster: &ClusterTarget,
         member: &MemberTarget,
@@ -174,7 +174,7 @@ impl StepExecutor {
 
 /// The timeout for a compaction or defragmentation. It is long, because etcd continues the work after the client times
 /// out.
-fn deadline_for(status: &MemberStatus) -> Duration {
+fn maintenance_timeout(status: &MemberStatus) -> Duration {
     super::seconds(processing_seconds(status.db_size.0).max(600))
 }
 

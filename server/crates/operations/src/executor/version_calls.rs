@@ -9,7 +9,7 @@ use quorate_etcd::{EtcdError, MemberClient, Versions};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(5);
-const WITH_STORAGE_VERSION: (u16, u16) = (3, 6);
+const FIRST_WITH_STORAGE_VERSION: (u16, u16) = (3, 6);
 
 impl StepExecutor {
     /// Whether `state` holds; the inner error says why not.
@@ -114,7 +114,7 @@ fn check_minor_version(reported: Versions, expected: Version, storage: bool) -> 
         None => Err(format!("no {label} version")),
     };
     check("cluster", reported.cluster)?;
-    if storage && reported.server.major_minor() >= WITH_STORAGE_VERSION {
+    if storage && reported.server.major_minor() >= FIRST_WITH_STORAGE_VERSION {
         check("storage", reported.storage)
     } else {
         Ok(())
@@ -139,8 +139,8 @@ fn check_reversible(responding: &[Versions], started: bool, to: Version) -> Resu
 mod tests {
     use super::*;
 
-    const OLD: Version = Version::new(3, 5, 36);
-    const NEW: Version = Version::new(3, 6, 17);
+    const OLD_VERSION: Version = Version::new(3, 5, 36);
+    const NEW_VERSION: Version = Version::new(3, 6, 17);
 
     fn member(server: Version, cluster: Version) -> Versions {
         Versions { server, cluster: Some(cluster), storage: None }
@@ -148,22 +148,22 @@ mod tests {
 
     #[test]
     fn upgrade_is_reversible_until_the_last_member_starts() {
-        let (old, new) = (member(OLD, OLD), member(NEW, OLD));
-        assert_eq!(check_reversible(&[new, new, old], true, OLD), Ok(()));
-        assert_eq!(check_reversible(&[new, new], false, OLD), Ok(()), "the last member did not start");
-        assert_eq!(check_reversible(&[], false, OLD), Ok(()), "the only member did not start");
-        assert!(check_reversible(&[new, new, new], true, OLD).is_err());
+        let (old, new) = (member(OLD_VERSION, OLD_VERSION), member(NEW_VERSION, OLD_VERSION));
+        assert_eq!(check_reversible(&[new, new, old], true, OLD_VERSION), Ok(()));
+        assert_eq!(check_reversible(&[new, new], false, OLD_VERSION), Ok(()), "the last member did not start");
+        assert_eq!(check_reversible(&[], false, OLD_VERSION), Ok(()), "the only member did not start");
+        assert!(check_reversible(&[new, new, new], true, OLD_VERSION).is_err());
         assert!(
-            check_reversible(&[member(NEW, NEW), new], false, OLD).is_err(),
+            check_reversible(&[member(NEW_VERSION, NEW_VERSION), new], false, OLD_VERSION).is_err(),
             "the last member started and then exited"
         );
     }
 
     #[test]
     fn downgrade_waits_for_the_storage_version_where_supported() {
-        let migrating = Versions { storage: Some(NEW), ..member(NEW, OLD) };
-        assert_eq!(check_minor_version(migrating, OLD, true), Err("storage version 3.6".into()));
-        assert_eq!(check_minor_version(migrating, OLD, false), Ok(()));
-        assert_eq!(check_minor_version(member(OLD, OLD), OLD, true), Ok(()));
+        let migrating = Versions { storage: Some(NEW_VERSION), ..member(NEW_VERSION, OLD_VERSION) };
+        assert_eq!(check_minor_version(migrating, OLD_VERSION, true), Err("storage version 3.6".into()));
+        assert_eq!(check_minor_version(migrating, OLD_VERSION, false), Ok(()));
+        assert_eq!(check_minor_version(member(OLD_VERSION, OLD_VERSION), OLD_VERSION, true), Ok(()));
     }
 }

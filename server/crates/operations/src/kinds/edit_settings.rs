@@ -16,7 +16,7 @@ use quorate_domain::operations::plan::{Check, Verdict};
 
 const DEFAULT_QUOTA: u64 = 2 << 30;
 /// Settings and values that etcd accepts, but that put data or clients at risk.
-const RISKS: [(&str, &str, &str); 3] = [
+const RISKY_SETTINGS: [(&str, &str, &str); 3] = [
     ("unsafe-no-fsync", "true", "With unsafe-no-fsync, a power failure loses acknowledged writes."),
     ("enable-grpc-gateway", "false", "Patroni and other clients of the JSON API need the gRPC gateway."),
     ("strict-reconfig-check", "false", "etcd will accept membership changes that cause quorum loss."),
@@ -56,7 +56,7 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
     let (mut lanes, mut restarts) = (Vec::new(), Vec::new());
     for member in context.leader_last(|_| true) {
         let member_changes = match &member.config {
-            Ok(config) => changes_for(&member.name(), config, &params.settings)?,
+            Ok(config) => changes_for_member(&member.name(), config, &params.settings)?,
             Err(_) => changes.clone(),
         };
         // Only etcd can validate some values in `settings.flags`, so they are written to one member at a time.
@@ -110,7 +110,7 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
         false => membership::verify_step(&target, &down, &context.learner_names(), &params.token),
     });
     let risks =
-        RISKS.iter().filter(|(name, value, _)| params.settings.flags.get(*name).is_some_and(|new| new == value));
+        RISKY_SETTINGS.iter().filter(|(name, value, _)| params.settings.flags.get(*name).is_some_and(|new| new == value));
     plan.warnings.extend(risks.map(|(_, _, risk)| (*risk).to_owned()));
     plan.confirm = outage.then(|| context.record.name.clone());
     plan.expected_seconds = 4 * u32::try_from(context.members.len()).unwrap_or(1);
@@ -118,7 +118,7 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
 }
 
 /// The changes in the syntax of the member's configuration.
-fn changes_for<'s>(
+fn changes_for_member<'s>(
     member: &str,
     config: &MemberConfig,
     settings: &'s ClusterSettings,

@@ -57,13 +57,13 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
         return Ok(plan);
     }
     let (target, records) = (survey.target(), survey.context.records_without(&[]));
-    let mut migration = Migration { survey, token: &params.token, target, records, steps: Vec::new() };
+    let mut migration = TlsMigration { survey, token: &params.token, target, records, steps: Vec::new() };
     migration.steps.extend(create_ca(survey, CaSlot::Current));
-    migration.serve_both(&members);
-    migration.move_console();
-    migration.move_peers(&members);
+    migration.serve_http_and_https(&members);
+    migration.switch_console_to_https();
+    migration.switch_peers_to_https(&members);
     migration.close_http(&members);
-    migration.verify("verify");
+    migration.add_verify_step("verify");
     plan.steps = migration.steps;
     if plan.steps.iter().any(|step| step.confirmation.is_some()) {
         let warning = "Every client needs a client certificate and HTTPS endpoints. The operation serves both kinds of \
@@ -82,7 +82,7 @@ struct MigratingMember<'a> {
 }
 
 impl MigratingMember<'_> {
-    fn needs_files(&self) -> bool {
+    fn needs_tls_files(&self) -> bool {
         [Side::Client, Side::Peer].into_iter().any(|side| !uses_tls(&self.node.config, side))
     }
 
@@ -128,7 +128,7 @@ impl MigratingMember<'_> {
         let (files, config) = (&self.node.files, &self.node.config);
         let paths = files.pairs.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
         let mut paths = paths.chain(files.trust.iter().map(|file| &file.path));
-        let overwritten = self.needs_files()
+        let overwritten = self.needs_tls_files()
             && paths.any(|path| [MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY].contains(&path.as_str()));
         let incomplete = |side: Side| {
             let console = side == Side::Client && survey.context.record.scheme == Scheme::Http;
@@ -145,7 +145,7 @@ impl MigratingMember<'_> {
     }
 }
 
-struct Migration<'a> {
+struct TlsMigration<'a> {
     survey: &'a TlsSurvey,
     token: &'a str,
     target: ClusterTarget,
@@ -153,22 +153,22 @@ struct Migration<'a> {
     steps: Vec<Step>,
 }
 
-impl Migration<'_> {
+impl TlsMigration<'_> {
     fn restart<'r>(&'r self, member: &MigratingMember<'r>, after: &'r ClusterTarget) -> Restart<'r> {
         let (node, cluster_member, outage) = (member.node, member.cluster_member, self.survey.outage());
         Restart { node, member: cluster_member, before: &self.target, after, outage, token: self.token }
     }
 
-    fn verify(&mut self, key: &str) {
+    fn add_verify_step(&mut self, key: &str) {
         let step = membership::verify_step(&self.target, &[], &self.survey.context.learner_names(), self.token);
         self.steps.push(Step { key: key.into(), ..step });
     }
 
-    fn serve_both(&mut self, members: &[MigratingMember]) {
+    fn serve_http_and_https(&mut self, members: &[MigratingMember]) {
         for member in members {
             let Node { config, .. } = member.node;
             let (name, mut work) = (member.node.name(), member.stages.dual_protocol.write(config, self.token));
-            if member.needs_files() {
+            if member.needs_tls_files() {
                 work = managed_files(name, &member.names(), &config.user, &config.group, self.token).then(work);
             }
             if !work.actions.is_empty() {
@@ -182,7 +182,7 @@ impl Migration<'_> {
 
     /// Switches the console to HTTPS. Its credentials and URLs change in one step, because the console sends no
     /// password over HTTP once a CA is configured.
-    fn move_console(&mut self) {
+    fn switch_console_to_https(&mut self) {
         let (record, pki) = (&self.survey.context.record, &self.survey.pki);
         let access = record.access.clone().unwrap_or_else(|| credentials_id(&record.name, self.token));
         let before = self.records.clone();
@@ -203,10 +203,10 @@ impl Migration<'_> {
         let actions = vec![credentials(Some(CaSlot::Current), ""), update(Scheme::Https, self.records.clone())];
         let undo = vec![credentials(None, &pki.console_trust), update(Scheme::Http, before)];
         self.steps.push(console_step("console", "Switch the console to HTTPS", actions, undo));
-        self.verify("verify_https");
+        self.add_verify_step("verify_https");
     }
 
-    fn move_peers(&mut self, members: &[MigratingMember]) {
+    fn switch_peers_to_https(&mut self, members: &[MigratingMember]) {
         for member in members {
             let Stages { dual_protocol: both, peer_tls: peers, .. } = &member.stages;
             if !member.has_plain_peer_url() && both == peers {
@@ -227,7 +227,7 @@ impl Migration<'_> {
                 undo: update(&member_ref.peer_url, &self.records),
             };
             let title = format!("Change the peer URL of {} to HTTPS and restart it", member_ref.name);
-            let step = self.restart(member, &after).step("peers", title, etcd_changes, rewrite(both, peers));
+            let step = self.restart(member, &after).step("peers", title, etcd_changes, rewrite_config(both, peers));
             self.steps.push(step);
             (self.target, self.records) = (after, records);
         }
@@ -244,14 +244,14 @@ impl Migration<'_> {
         });
         for member in members.iter().filter(|member| member.stages.peer_tls != member.stages.https_only) {
             let title = format!("Close plain HTTP on {} and restart it", member.node.name());
-            let work = rewrite(&member.stages.peer_tls, &member.stages.https_only);
+            let work = rewrite_config(&member.stages.peer_tls, &member.stages.https_only);
             let step = self.restart(member, &self.target).step("close_http", title, ReversibleActions::default(), work);
             self.steps.push(Step { confirmation: confirmation.take(), ..step });
         }
     }
 }
 
-fn rewrite(from: &MemberConfig, to: &MemberConfig) -> ReversibleActions {
+fn rewrite_config(from: &MemberConfig, to: &MemberConfig) -> ReversibleActions {
     ReversibleActions { actions: to.overwrite(from), undo: from.overwrite(to) }
 }
 

@@ -89,7 +89,8 @@ fn build_plan(
     let mut retirement = if task.fences_member { retirement.with_fence() } else { retirement.actions() };
     if let Ok(state) = state {
         retirement.actions = [unchanged_config_guards(&task.layout, state), retirement.actions].concat();
-        // The unit is now disabled and has no data, so the hold would only block a new member.
+        // The unit is now disabled and has no data, so its hold (start block) would only keep a new member from
+        // starting.
         retirement.actions.extend(state.held.then(|| service().lift_hold()).into_iter().flatten());
     }
     let retirement = Lane { diagnose: vec![service().log_tail()], ..Lane::new(location.clone(), retirement) };

@@ -126,7 +126,7 @@ pub(super) fn target(params: &InstallParams) -> ClusterTarget {
     }
 }
 
-/// Information that needs no decision: how clients connect, and minor known issues of the version.
+/// The plan's informational notes: how clients connect, and minor known issues of the etcd version.
 pub(super) fn notes(params: &InstallParams) -> impl Iterator<Item = String> {
     let version = params.version;
     let notes = version.known_issues().into_iter().filter(|mark| matches!(mark.severity, IssueSeverity::Note));

@@ -65,13 +65,13 @@ pub(super) fn plan_removal(
     plan.checks.extend(checks);
     plan.hosts.extend(hosts);
     plan.steps.extend(update_step);
-    let stays = |name: &String| !leaving.iter().any(|member| member.name() == *name);
-    let without_leaving = |names: Vec<String>| names.into_iter().filter(stays).collect::<Vec<_>>();
+    let is_remaining = |name: &String| !leaving.iter().any(|member| member.name() == *name);
+    let exclude_removed_members = |names: Vec<String>| names.into_iter().filter(is_remaining).collect::<Vec<_>>();
     let remaining = context.target_without(&leaving_ids);
     plan.steps.push(membership::verify_step(
         &remaining,
-        &without_leaving(context.down_names()),
-        &without_leaving(context.learner_names()),
+        &exclude_removed_members(context.down_names()),
+        &exclude_removed_members(context.learner_names()),
         token,
     ));
     plan.confirm = Some(context.record.name.clone());
@@ -142,12 +142,12 @@ pub(super) fn removal(context: &PlanningContext, leaving: &[&ClusterMember], tok
     steps.push(Step::new("record", title, vec![Lane::new(target.location(), record_actions)]));
     let pending = cleanups(false);
     if !pending.is_empty() {
-        let per_cleanup = |effect: fn(HostCleanup) -> Effect| -> Vec<Action> {
+        let cleanup_actions = |effect: fn(HostCleanup) -> Effect| -> Vec<Action> {
             pending.iter().cloned().map(|cleanup| Action::from(effect(cleanup))).collect()
         };
         let cleanup = ReversibleActions {
-            actions: per_cleanup(Effect::CreateHostTask),
-            undo: per_cleanup(Effect::CloseHostTask),
+            actions: cleanup_actions(Effect::CreateHostTask),
+            undo: cleanup_actions(Effect::CloseHostTask),
         };
         let title = "Schedule the host cleanup for when the host is back online";
         steps.push(Step::new("leave_task", title, vec![Lane::new(target.location(), cleanup)]));
@@ -189,21 +189,21 @@ fn host_cleanup(context: &PlanningContext, member: &ClusterMember, token: &str) 
 }
 
 fn host_check(member: &ClusterMember) -> Option<Check> {
-    let still_removed = "The member is still removed from the cluster";
+    let removal_note = "The member is still removed from the cluster";
     let (reason, advice) =
         match (&member.host_access, member.record.as_ref().map(ClusterMemberRecord::check_can_retire)) {
             (_, Some(Err(reason))) => {
-                (reason, format!("{still_removed}. Stop its etcd manually so that it does not restart"))
+                (reason, format!("{removal_note}. Stop its etcd manually so that it does not restart"))
             }
             (Err(reason), _) if member.host.is_some() => {
                 let later =
                     "When its host is back online, the console stops and disables etcd and moves the data aside";
-                (reason.to_string(), format!("{still_removed}. {later}"))
+                (reason.to_string(), format!("{removal_note}. {later}"))
             }
             (Err(reason), _) => (
                 reason.to_string(),
                 format!(
-                    "{still_removed}. When its host is back online, run this command on it: {}",
+                    "{removal_note}. When its host is back online, run this command on it: {}",
                     command_line(&member.service().retire_command().argv)
                 ),
             ),

@@ -59,8 +59,8 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams) -> Result<Plan, PlanErro
             });
         }
     }
-    // If any certificate can be renewed, the others only get warnings: they may come from another CA, or be uploaded
-    // one at a time.
+    // If any certificate can be renewed, those that cannot be renewed only get warnings: they may come from another CA,
+    // or be uploaded one at a time.
     for refusal in refusals.iter_mut().filter(|refusal| refusal.name != UPLOAD_CHECK && !lanes.is_empty()) {
         refusal.verdict = Verdict::Warn;
     }
@@ -107,7 +107,7 @@ fn lifetime_days(certificate: &CertificateInfo) -> u32 {
     whole_days(certificate.not_after.since(certificate.not_before))
 }
 
-/// A warning if the replacement of `pair` has another lifetime.
+/// A warning if the replacement certificate has a different lifetime than `pair`.
 fn lifetime_change(
     survey: &TlsSurvey,
     node: &Node,
@@ -147,7 +147,8 @@ fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles) -> Result<Issuer
     for side in &pair.sides {
         let (url, trust) = match side {
             Side::Peer => (&node.member.peer_url, node.trust(Side::Peer).cloned()),
-            // Clients verify this side, and the console is the only client whose CAs are known.
+            // Clients verify the client-port certificate, and the console is the only client whose trusted CAs are
+            // known.
             Side::Client => (&node.member.client_url, Some(console_trust(survey, pair))),
         };
         names.extend(split_url(url).ok().map(|(host, _)| host));

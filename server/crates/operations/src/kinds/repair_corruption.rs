@@ -86,7 +86,7 @@ fn build_plan(
             ];
             let title = format!("Verify the majority's hashes, and make sure that {} is the leader", source.name());
             plan.steps.push(step(&format!("prepare_{}", member.name()), &title, prepare));
-            if let Err(reason) = rebuild(&mut plan, context, &target, member, &params.token) {
+            if let Err(reason) = add_rebuild_steps(&mut plan, context, &target, member, &params.token) {
                 let advice = "Fix this problem, or replace the member on another host";
                 plan.checks.push(Check::new("etcd_conf", member.name(), Verdict::Fail, reason, advice));
             }
@@ -155,7 +155,7 @@ fn join_settings(
     changes
 }
 
-fn rebuild(
+fn add_rebuild_steps(
     plan: &mut Plan,
     context: &PlanningContext,
     target: &ClusterTarget,

@@ -58,7 +58,7 @@ fn build_plan(
 ) -> Result<Plan, PlanError> {
     let context = &inspection.context;
     let mut plan = super::base_plan(KIND, context, format!("{}: repair configuration", context.record.name), params)?;
-    // A member that is broken gets only the changes that it needs. A disabled unit is ordinary drift too.
+    // A broken member gets only the repairs that it needs to start. A disabled unit also counts as ordinary drift.
     let is_broken =
         |repair: &&CauseRepair| !repair.member.diagnosis.running || repair.member.diagnosis.blockers().next().is_some();
     let repairs: Vec<&CauseRepair> =
@@ -90,7 +90,7 @@ fn build_plan(
         starting.extend((!member.diagnosis.running && member.diagnosis.starts_after_repair()).then_some(*member));
     }
     if context.observation.is_err() {
-        // Quorum can also need the members that are only stopped.
+        // Also start members that are stopped but not broken, because quorum may need them.
         let stopped = |member: &&InspectedMember| {
             let diagnosis = &member.diagnosis;
             !diagnosis.running && diagnosis.starts_after_repair() && diagnosis.repairs().next().is_none()
@@ -101,7 +101,7 @@ fn build_plan(
     }
     plan.steps = vec![Step::new("repair", "Remove the causes on the hosts", lanes)];
     plan.steps.extend(start_members::start_steps(&context.record, diagnosed, &starting));
-    // A rollback would restore the faults under a member that has started.
+    // No rollback once a member has started, because it would bring the faults back on a running member.
     plan.point_of_no_return = (!starting.is_empty()).then_some(1);
     Ok(plan)
 }

@@ -26,7 +26,7 @@ const KIND: OperationKind = OperationKind::RestoreNew;
 pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Result<Plan, PlanError> {
     let snapshot = restoring::load_snapshot(planner, &params.snapshot).await?;
     let inspection =
-        install_cluster::inspect(planner, params.install).await.map_err(|error| prefix_fields("install", error))?;
+        install_cluster::inspect(planner, params.install).await.map_err(|error| prefix_error_fields("install", error))?;
     restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, snapshot.cluster.as_ref(), None).await?;
     params.install = inspection.params.clone();
     let clusters = planner.clusters.all_clusters().await?;
@@ -59,7 +59,7 @@ async fn staging_check(host: &HostSummary, surveyed: &SurveyedHost, snapshot: &S
     Some(restoring::staging_check(&host.name, snapshot.bytes.0, free))
 }
 
-fn prefix_fields(prefix: &str, error: PlanError) -> PlanError {
+fn prefix_error_fields(prefix: &str, error: PlanError) -> PlanError {
     match error {
         PlanError::Invalid(mut fields) => {
             for field in &mut fields {
@@ -306,7 +306,7 @@ pub(crate) mod tests {
 
     #[test]
     fn install_errors_are_prefixed_with_the_field_name() {
-        let PlanError::Invalid(fields) = prefix_fields("install", PlanError::field("name", "no")) else {
+        let PlanError::Invalid(fields) = prefix_error_fields("install", PlanError::field("name", "no")) else {
             panic!("fields")
         };
         assert_eq!(fields[0].field, "install.name");

@@ -32,7 +32,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
         .extend(survey.unreadable_checks(Verdict::Fail, "Every member must trust the new CA. Fix this problem first"));
     plan.checks.extend(survey.ca_check(CaSlot::Next));
     plan.checks.extend(survey.nodes.iter().filter_map(trust_check));
-    let rotation = Rotation { survey, target: survey.target(), token: &params.token };
+    let rotation = CaRotation { survey, target: survey.target(), token: &params.token };
     // With an expired CA, a restarted member cannot reconnect to the others.
     let simultaneous = survey.locked_out() || survey.nodes.iter().any(|node| node.expired_trust(survey.now).is_some());
     plan.steps.extend(create_ca(survey, CaSlot::Next));
@@ -79,15 +79,15 @@ fn trust_check(node: &Node) -> Option<Check> {
         .then(|| Check::new("trust", node.name(), Verdict::Fail, "the member uses the system's trust store", advice))
 }
 
-struct Rotation<'a> {
+struct CaRotation<'a> {
     survey: &'a TlsSurvey,
     target: ClusterTarget,
     token: &'a str,
 }
 
-impl Rotation<'_> {
+impl CaRotation<'_> {
     fn rolling_steps(&self) -> Vec<Step> {
-        let mut steps = self.restart_steps("trust_both", "Trust both CAs", |file| self.trust_next(file, &file.pem));
+        let mut steps = self.restart_steps("trust_both", "Trust both CAs", |file| self.trust_next_ca(file, &file.pem));
         // From here on, new client certificates come from the next CA.
         let trusted = &self.survey.pki.console_trust;
         let (both, old) = (self.credentials(None, &[CaSlot::Next], trusted), self.credentials(None, &[], trusted));
@@ -102,14 +102,14 @@ impl Rotation<'_> {
         };
         let title = "Replace the members' certificates and verify that they are served";
         steps.push(Step::new("certificates", title, lanes.collect()).with_confirmation(confirmation));
-        steps.push(Step { key: "verify_certificates".into(), ..self.verify() });
-        steps.push(self.activate());
-        let only_new = |file: &TrustFile| ReversibleActions {
-            actions: vec![write_trust(file, CaSlot::Current, "")],
+        steps.push(Step { key: "verify_certificates".into(), ..self.verify_cluster_step() });
+        steps.push(self.activate_ca_step());
+        let trust_only_new_ca = |file: &TrustFile| ReversibleActions {
+            actions: vec![write_trust_file(file, CaSlot::Current, "")],
             undo: Vec::new(),
         };
-        steps.extend(self.restart_steps("drop_old_ca", "Remove the old CA", only_new));
-        steps.push(self.verify());
+        steps.extend(self.restart_steps("drop_old_ca", "Remove the old CA", trust_only_new_ca));
+        steps.push(self.verify_cluster_step());
         steps
     }
 
@@ -121,7 +121,7 @@ impl Rotation<'_> {
             node.files
                 .trust
                 .iter()
-                .fold(self.certificates(node), |actions, file| actions.then(self.trust_next(file, "")))
+                .fold(self.certificates(node), |actions, file| actions.then(self.trust_next_ca(file, "")))
         });
         // A member reports readiness only once there is a quorum.
         let restart = lane_per_node(&|node: &Node| ReversibleActions {
@@ -132,7 +132,7 @@ impl Rotation<'_> {
             ReversibleActions { actions: vec![membership::wait_for_agreement(&self.target, &[])], undo: Vec::new() };
         vec![
             Step::new("certificates", "Replace the CA and the members' certificates", write),
-            self.activate(),
+            self.activate_ca_step(),
             Step::new("restart", "Restart all members", restart),
             Step::new(
                 "verify",
@@ -161,8 +161,8 @@ impl Rotation<'_> {
         survey.nodes.iter().filter_map(step).collect()
     }
 
-    fn trust_next(&self, file: &TrustFile, extra_pem: &str) -> ReversibleActions {
-        let write = ReversibleActions { actions: vec![write_trust(file, CaSlot::Next, extra_pem)], undo: Vec::new() };
+    fn trust_next_ca(&self, file: &TrustFile, extra_pem: &str) -> ReversibleActions {
+        let write = ReversibleActions { actions: vec![write_trust_file(file, CaSlot::Next, extra_pem)], undo: Vec::new() };
         files::back_up(&file.path, self.token).then(write)
     }
 
@@ -174,7 +174,7 @@ impl Rotation<'_> {
 
     /// Switches the console to the new CA. This is the point of no return: the old CA's key and the console's old
     /// certificate are deleted.
-    fn activate(&self) -> Step {
+    fn activate_ca_step(&self) -> Step {
         let credentials = self.credentials(Some(CaSlot::Current), &[CaSlot::Current], "");
         let actions = vec![PkiWork::ActivateNextCa.into(), credentials];
         console_step("activate", "Switch the console to the new CA", actions, Vec::new())
@@ -185,12 +185,12 @@ impl Rotation<'_> {
         PkiWork::ConsoleCredentials { access, issuer, trust: trust.to_vec(), extra_pem: extra_pem.into() }.into()
     }
 
-    fn verify(&self) -> Step {
+    fn verify_cluster_step(&self) -> Step {
         membership::verify_step(&self.target, &[], &self.survey.context.learner_names(), self.token)
     }
 }
 
-fn write_trust(file: &TrustFile, ca: CaSlot, extra_pem: &str) -> Action {
+fn write_trust_file(file: &TrustFile, ca: CaSlot, extra_pem: &str) -> Action {
     let (owner, group) = (file.ownership.owner.clone(), file.ownership.group.clone());
     PkiWork::WriteTrust { cas: vec![ca], extra_pem: extra_pem.into(), path: file.path.clone(), owner, group }.into()
 }

@@ -101,15 +101,15 @@ fn steps(finish: bool, hosts: &[&HostSummary]) -> Vec<Step> {
         actions: vec![Effect::SshKey(work).into()],
         undo: undo.map(|work| Effect::SshKey(work).into()).into_iter().collect(),
     };
-    let on_console =
+    let console_step =
         |key: &str, title: &str, actions| Step::new(key, title, vec![Lane::new(LaneLocation::Console, actions)]);
-    let on_hosts = |key: &str, title: &str, work, undo| {
+    let hosts_step = |key: &str, title: &str, work, undo| {
         let lanes: Vec<Lane> =
             hosts.iter().map(|host| Lane::new(LaneLocation::for_host(host), actions(work, Some(undo)))).collect();
         (!lanes.is_empty()).then(|| Step::new(key, title, lanes))
     };
     let renew = || {
-        on_console(
+        console_step(
             "renew",
             "Generate a new key and keep the previous key",
             actions(SshKeyWork::Renew, Some(SshKeyWork::Revert)),
@@ -118,10 +118,10 @@ fn steps(finish: bool, hosts: &[&HostSummary]) -> Vec<Step> {
     let (current, previous) = (SshKeySlot::Current, SshKeySlot::Previous);
     let mut steps: Vec<Step> = (!finish).then(renew).into_iter().collect();
     let title = "Add the new key to each host and test the login";
-    steps.extend(on_hosts("let_in", title, SshKeyWork::Authorize(current), SshKeyWork::Revoke(current)));
+    steps.extend(hosts_step("let_in", title, SshKeyWork::Authorize(current), SshKeyWork::Revoke(current)));
     let title = "Remove the previous key from hosts that accept the new key";
-    steps.extend(on_hosts("shut_out", title, SshKeyWork::Revoke(previous), SshKeyWork::Authorize(previous)));
-    steps.push(on_console(
+    steps.extend(hosts_step("shut_out", title, SshKeyWork::Revoke(previous), SshKeyWork::Authorize(previous)));
+    steps.push(console_step(
         "forget",
         "Delete the previous key unless a host still needs it",
         actions(SshKeyWork::DeleteUnused, None),

@@ -20,7 +20,7 @@ use quorate_etcd::MemberClient;
 const KIND: OperationKind = OperationKind::SetAuthentication;
 
 #[derive(Default)]
-struct Facts {
+struct AuthFacts {
     auth: EtcdAuth,
     clients: Clients,
     /// The user for which the console has a password.
@@ -32,7 +32,7 @@ struct Facts {
 pub(super) async fn plan(planner: &Planner, mut params: AuthenticationParams) -> Result<Plan, PlanError> {
     let context = PlanningContext::inspect(planner, &params.cluster).await?;
     super::ensure_token(planner, &mut params.token)?;
-    let facts = read_facts(planner, &context, params.enabled).await;
+    let facts = read_auth_facts(planner, &context, params.enabled).await;
     build_plan(&context, facts, &params)
 }
 
@@ -51,23 +51,23 @@ impl Planner {
     }
 }
 
-async fn read_facts(planner: &Planner, context: &PlanningContext, enabling: bool) -> Result<Facts, CallError> {
+async fn read_auth_facts(planner: &Planner, context: &PlanningContext, enabling: bool) -> Result<AuthFacts, CallError> {
     let target = context.target();
     let client = planner.leader_client(&target, context.observation.as_ref().map_err(Clone::clone)?).await?;
     let auth = client.auth_state().await?;
     if !enabling {
-        return Ok(Facts { auth, ..Facts::default() });
+        return Ok(AuthFacts { auth, ..AuthFacts::default() });
     }
     let clients = Clients::read(&client, planner.environment.patroni_namespaces()).await;
     let plain = target.members.iter().any(|member| !member.client_url.starts_with("https:"));
     let withholds_password = plain && client.endpoint().access.has_tls();
     let login = client.login_user().map(str::to_owned);
-    Ok(Facts { auth, clients: clients?, login, withholds_password })
+    Ok(AuthFacts { auth, clients: clients?, login, withholds_password })
 }
 
 fn build_plan(
     context: &PlanningContext,
-    facts: Result<Facts, CallError>,
+    facts: Result<AuthFacts, CallError>,
     params: &AuthenticationParams,
 ) -> Result<Plan, PlanError> {
     let verb = if params.enabled { "enable" } else { "disable" };
@@ -87,14 +87,14 @@ fn build_plan(
             "the console has certificates for this cluster, so it sends no password to members that use http".into(),
             "Enable TLS on all members first",
         )),
-        Ok(facts) if params.enabled => enable(&mut plan, context, &facts, &params.token),
-        Ok(_) => disable(&mut plan, context, &params.token),
+        Ok(facts) if params.enabled => add_enable_steps(&mut plan, context, &facts, &params.token),
+        Ok(_) => add_disable_steps(&mut plan, context, &params.token),
     }
     Ok(plan)
 }
 
-fn enable(plan: &mut Plan, context: &PlanningContext, facts: &Facts, token: &str) {
-    let Facts { auth, clients, login, .. } = facts;
+fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFacts, token: &str) {
+    let AuthFacts { auth, clients, login, .. } = facts;
     // Keep a stored login that has the root role, because snapshots from before authentication was disabled require it.
     let root_login = login.as_deref().and_then(|name| auth.user(name)).filter(|user| user.is_root());
     let user = root_login.map_or(CONSOLE_USER, |EtcdUser { name, .. }| name.as_str());
@@ -119,7 +119,7 @@ fn enable(plan: &mut Plan, context: &PlanningContext, facts: &Facts, token: &str
         membership::verify_step(&target, &context.down_names(), &context.learner_names(), token),
     ];
     plan.confirm = Some(context.record.name.clone());
-    plan.checks.push(root_check(auth));
+    plan.checks.push(root_user_check(auth));
     if root_login.is_none() && auth.user(user).is_some() {
         let message = format!("the etcd user {user} exists and will be replaced by the console's user");
         plan.checks.push(Check::new(
@@ -151,7 +151,7 @@ fn enable(plan: &mut Plan, context: &PlanningContext, facts: &Facts, token: &str
     ));
 }
 
-fn root_check(auth: &EtcdAuth) -> Check {
+fn root_user_check(auth: &EtcdAuth) -> Check {
     let (verdict, message) = match auth.user(ROOT) {
         Some(_) => (Verdict::Pass, "the user root exists and keeps its password"),
         None => (Verdict::Warn, "the user root will be created with a random password that is not stored"),
@@ -160,7 +160,7 @@ fn root_check(auth: &EtcdAuth) -> Check {
     Check::new("root_user", "", verdict, message, advice)
 }
 
-fn disable(plan: &mut Plan, context: &PlanningContext, token: &str) {
+fn add_disable_steps(plan: &mut Plan, context: &PlanningContext, token: &str) {
     let target = context.target();
     let switch = ReversibleActions {
         actions: vec![call(&target, AuthCall::Disable)],
@@ -184,14 +184,14 @@ pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
 
-    fn plan_for(enabled: bool, facts: Result<Facts, CallError>) -> Plan {
+    fn plan_for(enabled: bool, facts: Result<AuthFacts, CallError>) -> Plan {
         let context = sample::context(3, &[]);
         let params = AuthenticationParams { cluster: context.record.id.clone(), enabled, token: "t-1".into() };
         build_plan(&context, facts, &params).expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {
-        plan_for(true, Ok(Facts::default()))
+        plan_for(true, Ok(AuthFacts::default()))
     }
 
     fn calls(plan: &Plan) -> Vec<&AuthCall> {
@@ -205,7 +205,7 @@ pub(crate) mod tests {
     fn stored_user(console_user: &str, role: &str) -> String {
         let users = vec![EtcdUser { name: console_user.into(), roles: vec![role.into()] }];
         let (auth, login) = (EtcdAuth { users, ..EtcdAuth::default() }, Some(console_user.into()));
-        match calls(&plan_for(true, Ok(Facts { auth, login, ..Facts::default() })))[0] {
+        match calls(&plan_for(true, Ok(AuthFacts { auth, login, ..AuthFacts::default() })))[0] {
             AuthCall::StoreLogin { user, .. } => user.clone(),
             other => other.summary(),
         }
@@ -230,8 +230,8 @@ pub(crate) mod tests {
 
     #[test]
     fn rejects_a_no_op_or_a_console_lockout() {
-        assert!(!plan_for(false, Ok(Facts::default())).can_start());
+        assert!(!plan_for(false, Ok(AuthFacts::default())).can_start());
         assert!(!plan_for(false, Err("permission denied".into())).can_start());
-        assert!(!plan_for(true, Ok(Facts { withholds_password: true, ..Facts::default() })).can_start());
+        assert!(!plan_for(true, Ok(AuthFacts { withholds_password: true, ..AuthFacts::default() })).can_start());
     }
 }

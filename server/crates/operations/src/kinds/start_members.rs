@@ -14,7 +14,7 @@ use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::StartParams;
 use quorate_domain::operations::plan::{Check, Verdict};
 
-const START_SECONDS: u32 = 180;
+const START_TIMEOUT_SECONDS: u32 = 180;
 
 pub(super) async fn plan(planner: &Planner, params: StartParams) -> Result<Plan, PlanError> {
     let record = membership::load_record(planner, &params.cluster).await?;
@@ -56,7 +56,8 @@ fn build_plan(record: &ClusterRecord, params: &StartParams, members: &[Inspected
     })
 }
 
-/// Starts the members in `starting` together. If a quorum then runs, waits until each of them has joined it.
+/// Starts the members in `starting` together. If the running members then form a quorum, waits until each started
+/// member has joined it.
 pub(super) fn start_steps(record: &ClusterRecord, all: &[InspectedMember], starting: &[&InspectedMember]) -> Vec<Step> {
     let is_starting = |member: &InspectedMember| starting.iter().any(|other| other.record.name == member.record.name);
     let up = all.iter().filter(|member| member.diagnosis.is_up() || is_starting(member)).count();
@@ -66,9 +67,9 @@ pub(super) fn start_steps(record: &ClusterRecord, all: &[InspectedMember], start
         let service = service::of(&member.record.layout);
         let mut actions = service.start();
         if has_quorum {
-            // A running member can be isolated, so only this member must join.
+            // Another running member can be partitioned, so wait only for this member to join.
             let others = all.iter().map(|other| other.record.name.clone()).filter(|name| *name != member.record.name);
-            actions.push(Effect::Wait { condition: service.is_ready(), deadline_seconds: START_SECONDS }.into());
+            actions.push(Effect::Wait { condition: service.is_ready(), deadline_seconds: START_TIMEOUT_SECONDS }.into());
             actions.push(membership::wait_for_agreement(&target, &others.collect::<Vec<_>>()));
         }
         let location = LaneLocation::for_host(&member.host.as_ref()?.summary);

@@ -79,7 +79,7 @@ fn build_plan(
         member_host.host_access.is_ok() && foreign_cluster_members(record, member_host, member_hosts).is_none()
     });
     let lanes = stoppable.clone().map(|member_host| retire_lane(member_host, &params.token)).collect();
-    let keys: Vec<Lane> = stoppable.filter(|_| !record.adopted).filter_map(key_lane).collect();
+    let keys: Vec<Lane> = stoppable.filter(|_| !record.adopted).filter_map(delete_tls_key_lane).collect();
     let (notes, point_of_no_return) = match keys.is_empty() {
         true => (Vec::new(), None),
         false => (vec![format!("The members' private TLS keys ({MANAGED_KEY}) are deleted.")], Some(1)),
@@ -166,7 +166,7 @@ fn retire_lane(member_host: &UninstallHost, token: &str) -> Lane {
 }
 
 /// Deletes the private key that the console wrote, if the member uses it.
-fn key_lane(member_host: &UninstallHost) -> Option<Lane> {
+fn delete_tls_key_lane(member_host: &UninstallHost) -> Option<Lane> {
     let config = member_host.config.as_ref()?;
     let used = ["key-file", "peer-key-file"].iter().any(|name| config.get(name) == Some(MANAGED_KEY));
     used.then(|| {
@@ -282,7 +282,7 @@ pub(crate) mod tests {
     fn etcd_that_joined_another_cluster_keeps_running() {
         let full_list = sample::context(3, &[]).observation.expect("an observation").list;
         // The second member in a different cluster, alone or with others.
-        let moved = |others: usize| {
+        let foreign_member_list = |others: usize| {
             let other_members =
                 sample::context(9, &[]).members.into_iter().skip(9 - others).map(|member| member.listed);
             let members = std::iter::once(full_list.members[1].clone()).chain(other_members).collect();
@@ -296,10 +296,10 @@ pub(crate) mod tests {
         assert_eq!(stopped([own_list(), own_list(), None]), ["lab1", "lab2"]);
         let partly_restored = Some(MemberList { cluster_id: 8, ..full_list.clone() });
         assert_eq!(stopped([own_list(), partly_restored, None]), ["lab1", "lab2"], "an unfinished restore");
-        assert_eq!(stopped([own_list(), moved(0), None]), ["lab1"]);
-        assert_eq!(stopped([None, moved(2), None]), ["lab1"], "no other member responds");
-        assert_eq!(stopped([None, moved(0), None]), ["lab1", "lab2"], "lab2 may be this cluster's last member");
-        let checks = plan_for([own_list(), moved(2), None]).checks;
+        assert_eq!(stopped([own_list(), foreign_member_list(0), None]), ["lab1"]);
+        assert_eq!(stopped([None, foreign_member_list(2), None]), ["lab1"], "no other member responds");
+        assert_eq!(stopped([None, foreign_member_list(0), None]), ["lab1", "lab2"], "lab2 may be this cluster's last member");
+        let checks = plan_for([own_list(), foreign_member_list(2), None]).checks;
         assert!(
             checks.iter().any(|check| check.message.contains("another cluster (members: lab2, lab8, lab9)")),
             "{checks:?}"

@@ -96,7 +96,7 @@ fn build_plan(
         plan.steps.extend(update_step);
         plan.hosts.extend(hosts);
     }
-    let (down, learners) = (change.down_after(context), context.learner_names());
+    let (down, learners) = (change.down_after_restart(context), context.learner_names());
     plan.steps.push(membership::verify_step(&change.after, &down, &learners, &params.token));
     if change.changes_client_url() && membership::is_voter(member) {
         let endpoints = membership::endpoints(context, &[member.listed.id], std::slice::from_ref(&params.client_url));
@@ -149,7 +149,7 @@ impl<'p> UrlChange<'p> {
 
     /// The members that need not respond after the restart. This member must respond, even if its old URL made it
     /// unreachable.
-    fn down_after(&self, context: &PlanningContext) -> Vec<String> {
+    fn down_after_restart(&self, context: &PlanningContext) -> Vec<String> {
         context.down_names().into_iter().filter(|name| *name != self.member_ref.name).collect()
     }
 
@@ -251,7 +251,7 @@ impl<'p> UrlChange<'p> {
         let (restart_marker, never_restarted) = start_marker(&self.params.token, "restart_urls");
         let revert_peer_url =
             self.changes_peer_url().then(|| self.update_peer_url(&self.both, &self.member_ref.peer_url));
-        let if_restarted =
+        let only_if_restarted =
             |actions: Vec<Action>| actions.into_iter().map(|action| action.unless(never_restarted.clone())).collect();
         let on_rollback = |undo| ReversibleActions { actions: Vec::new(), undo };
         let marker = marker.then(on_rollback(restart_marker.undo));
@@ -261,14 +261,14 @@ impl<'p> UrlChange<'p> {
             // it first.
             let wait_for_agreement = restart.split_off(1);
             marker
-                .then(on_rollback(if_restarted(wait_for_agreement)))
+                .then(on_rollback(only_if_restarted(wait_for_agreement)))
                 .then(on_rollback(revert_peer_url.into_iter().collect()))
-                .then(on_rollback(if_restarted(restart)))
+                .then(on_rollback(only_if_restarted(restart)))
                 .then(file)
         } else {
             let guarded_restart = [membership::before_restart(&self.both, self.member, self.outage), restart].concat();
             marker
-                .then(on_rollback(if_restarted(guarded_restart)))
+                .then(on_rollback(only_if_restarted(guarded_restart)))
                 .then(file)
                 .then(on_rollback(revert_peer_url.into_iter().collect()))
         };
@@ -283,7 +283,7 @@ impl<'p> UrlChange<'p> {
     fn restart_step(&self, context: &PlanningContext, location: LaneLocation) -> Step {
         let mut actions = membership::before_restart(&self.both, self.member, self.outage);
         actions.extend(start_marker(&self.params.token, "restart_urls").0.actions);
-        actions.extend(membership::restart_actions(&self.after, &self.down_after(context), self.member));
+        actions.extend(membership::restart_actions(&self.after, &self.down_after_restart(context), self.member));
         membership::restart_step_with(self.member, location, actions)
     }
 

@@ -54,7 +54,7 @@ impl ClusterMember {
         service::of(&self.layout())
     }
 
-    /// The listed name. For a member that has not started, the recorded name or else the ID.
+    /// The name in the member list. For a member that has not started, the name in the inventory or else the ID.
     pub fn name(&self) -> String {
         match (&self.record, self.listed.name.as_str()) {
             (Some(record), "") => record.name.clone(),
@@ -87,7 +87,8 @@ impl ClusterMember {
         client_url(&self.listed.client_urls, &self.listed.peer_urls, recorded).unwrap_or_else(|| self.client_url())
     }
 
-    /// `None` for a member that is not in the inventory and has not started, because its client URL is unknown.
+    /// The member's connection target. `None` for a member that is not in the inventory and has not started, because
+    /// its client URL is unknown.
     fn target(&self) -> Option<MemberTarget> {
         let (MemberRef { name, peer_url, .. }, client_url) = (self.member_ref(), self.usable_client_url());
         let host = self.record.as_ref().and_then(|record| record.host.clone());
@@ -268,7 +269,7 @@ impl PlanningContext {
         quorum_check(&self.roster, subject, change, advice)
     }
 
-    /// A plan about this cluster with no steps yet.
+    /// A plan for this cluster with no steps yet.
     pub fn plan(&self, kind: OperationKind, title: String, params: Value) -> Plan {
         Plan {
             checks: self.checks(),

@@ -18,7 +18,7 @@ impl Plan {
                 step.confirmation.take().map(|_| Confirmation { label: String::new(), prompt: String::new() });
             guard_messages(step).for_each(String::clear);
         }
-        self.digest_with(&json!(steps))
+        self.digest_with_steps(&json!(steps))
     }
 
     /// Whether this is the plan that was reviewed as `reviewed` and had the digest `digest`.
@@ -42,10 +42,11 @@ impl Plan {
         }
         let mut steps = json!(steps);
         convert_to_0_1_0(&mut steps);
-        self.digest_with(&steps)
+        self.digest_with_steps(&steps)
     }
 
-    /// The steps without the guard before a restart. It changes nothing, and the reviews of earlier releases lack it.
+    /// The steps without their `WouldRestart` guards. These guards change nothing, and plans reviewed in earlier
+    /// releases lack them.
     fn reviewed_steps(&self) -> Vec<Step> {
         let mut steps = self.steps.clone();
         for lane in steps.iter_mut().flat_map(|step| &mut step.lanes) {
@@ -56,7 +57,7 @@ impl Plan {
         steps
     }
 
-    fn digest_with(&self, steps: &Value) -> String {
+    fn digest_with_steps(&self, steps: &Value) -> String {
         // Passed checks need no user decision, so they are left out: a new passed check must not change the digest.
         let unpassed = self.checks.iter().filter(|check| check.verdict != Verdict::Pass);
         let verdicts: Vec<_> = unpassed.map(|check| (&check.name, &check.subject, check.verdict)).collect();
@@ -110,7 +111,7 @@ mod tests {
     use crate::kinds::quorum_recovery::tests::sample_plan;
     use crate::render;
 
-    fn reworded(mut plan: Plan) -> Plan {
+    fn reworded_plan(mut plan: Plan) -> Plan {
         for step in &mut plan.steps {
             step.title.push('!');
             step.confirmation.iter_mut().for_each(|confirmation| confirmation.prompt.push('!'));
@@ -121,7 +122,7 @@ mod tests {
 
     #[test]
     fn wording_does_not_change_the_digest() {
-        assert_eq!(reworded(sample_plan()).digest(), sample_plan().digest());
+        assert_eq!(reworded_plan(sample_plan()).digest(), sample_plan().digest());
     }
 
     #[test]
@@ -130,9 +131,9 @@ mod tests {
         let steps = json!(released.steps).to_string().replace("/var/lib/quorate-host", "/var/lib/quorate");
         let steps = steps.replace(r#""update_cluster":{"members""#, r#""record_members":{"members""#);
         let steps = steps.replace(r#""update_cluster":{"token""#, r#""record_token":{"token""#);
-        let digest = released.digest_with(&serde_json::from_str(&steps).expect("JSON"));
+        let digest = released.digest_with_steps(&serde_json::from_str(&steps).expect("JSON"));
         let review = render::plan_view(&released).steps;
-        let mut plan = reworded(released);
+        let mut plan = reworded_plan(released);
         assert!(plan.matches_review(&digest, &review));
         plan.steps[0].lanes[0].actions.push(Run::new(["true"]).into());
         assert!(!plan.matches_review(&digest, &review));

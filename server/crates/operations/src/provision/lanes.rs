@@ -17,8 +17,8 @@ use quorate_domain::hosts::{DEFAULT_DATA_DIR, EtcdFacts, HostFacts, HostSummary}
 use quorate_domain::operations::install::{BIN_DIR, BinarySource, Footprint, InstallParams};
 
 /// How long a started member may take to become ready. A leader election takes seconds, but slow disks need longer.
-const START_SECONDS: u32 = 120;
-/// The time for a first start to contact its peers, which takes up to a second each.
+const START_TIMEOUT_SECONDS: u32 = 120;
+/// The seconds allowed for a new member to contact its peers at its first start. Each peer takes up to a second.
 const PEER_CONTACT_SECONDS: u32 = 60;
 
 /// The hosts to provision and their parameters. `params.token` names the directory on each host that keeps the replaced
@@ -68,7 +68,7 @@ impl<'a> Provision<'a> {
             self.guarded_lane(
                 member_host,
                 "user_and_directories",
-                member_host.no_other_etcd(),
+                member_host.no_other_etcd_guard(),
                 self.directories(member_host),
             )
         });
@@ -148,7 +148,7 @@ impl<'a> Provision<'a> {
             }
             _ => ReversibleActions::default(),
         };
-        let lane = self.guarded_lane(member_host, "install_binaries", member_host.no_other_etcd(), work);
+        let lane = self.guarded_lane(member_host, "install_binaries", member_host.no_other_etcd_guard(), work);
         Lane { unless: Some(binaries::is_installed(version, &member_host.footprint.bin_dir)), ..lane }
     }
 
@@ -176,7 +176,7 @@ impl<'a> Provision<'a> {
             let remove = Run::new(["rmdir", "--ignore-fail-on-non-empty", DEFAULT_DATA_DIR]);
             work.undo.push(Action::from(remove).unless(Condition::absent(DEFAULT_DATA_DIR)));
         }
-        self.guarded_lane(member_host, "install_packages", member_host.no_other_etcd(), work)
+        self.guarded_lane(member_host, "install_packages", member_host.no_other_etcd_guard(), work)
     }
 
     fn directories(&self, member_host: &ProvisionHost<'_>) -> ReversibleActions {
@@ -193,7 +193,7 @@ impl<'a> Provision<'a> {
     }
 
     pub fn write_files(&self, member_host: &ProvisionHost<'_>, files: ReversibleActions) -> Lane {
-        self.guarded_lane(member_host, "write_files", member_host.no_other_etcd(), files)
+        self.guarded_lane(member_host, "write_files", member_host.no_other_etcd_guard(), files)
     }
 
     /// Prepares for overwriting `path`: the rollback restores the existing file, or removes the file if it is new.
@@ -270,12 +270,12 @@ impl<'a> Provision<'a> {
         }
     }
 
-    /// The `no_other_etcd` guard, skipped once the step `key` has started.
+    /// The `no_other_etcd_guard` guard, skipped once the step `key` has started.
     fn guard_unless_started(&self, member_host: &ProvisionHost<'_>, key: &str) -> ReversibleActions {
         let started = Condition::exists(&format!("{}/begun-{key}", undo_dir(&self.params.token)));
         let skip_if_started = |action: Action| action.unless(started.clone());
         ReversibleActions {
-            actions: member_host.no_other_etcd().actions.into_iter().map(skip_if_started).collect(),
+            actions: member_host.no_other_etcd_guard().actions.into_iter().map(skip_if_started).collect(),
             undo: Vec::new(),
         }
     }
@@ -290,7 +290,8 @@ impl ProvisionHost<'_> {
         Lane::new(LaneLocation::for_host(self.host), work)
     }
 
-    /// Releases a fence only now, so that no other tool can start etcd with the excluded member's configuration.
+    /// Enables and starts etcd. A fence is released only at this point, so that no other tool can start etcd with the
+    /// excluded member's configuration.
     fn enable_and_start(&self) -> ReversibleActions {
         let (service, fenced) = (self.service(), self.etcd().is_some_and(EtcdFacts::is_fenced));
         let release = if fenced { service.release_fence() } else { ReversibleActions::default() };
@@ -299,7 +300,7 @@ impl ProvisionHost<'_> {
 
     /// A guard that no etcd process or data has appeared on the host since the survey. A retry can happen days after
     /// the review.
-    fn no_other_etcd(&self) -> ReversibleActions {
+    fn no_other_etcd_guard(&self) -> ReversibleActions {
         // One command, to save round trips. pidof is normally installed with systemd's dependencies; without it, only
         // the directory tests apply.
         let script = "! pidof etcd >/dev/null 2>&1 && [ ! -e \"$1/member\" ] && [ ! -e \"$1/wal\" ]";
@@ -329,6 +330,6 @@ fn parent(path: &str) -> &str {
 }
 
 fn wait_until_ready(member_host: &ProvisionHost<'_>) -> ReversibleActions {
-    let wait = Effect::Wait { condition: member_host.service().is_ready(), deadline_seconds: START_SECONDS };
+    let wait = Effect::Wait { condition: member_host.service().is_ready(), deadline_seconds: START_TIMEOUT_SECONDS };
     ReversibleActions { actions: vec![wait.into()], undo: Vec::new() }
 }

@@ -62,7 +62,7 @@ pub(crate) struct Recipient<'a> {
     pub needs_archive: bool,
 }
 
-/// Like [`resolve`], for a source that is an archive.
+/// Like [`resolve`], for binaries that come from a release archive.
 pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<Recipient<'_>>) -> ResolvedRelease {
     let mut resolved = ResolvedRelease::default();
     // Probe every host even if the digest is built in, because the hosts must still be able to download the archive.
@@ -88,7 +88,7 @@ pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<Recipien
     }
     // Without a digest, the failed check above already reports the cause.
     if !resolved.releases.is_empty() {
-        resolved.checks.extend(probes.iter().filter_map(Probe::failure));
+        resolved.checks.extend(probes.iter().filter_map(DownloadProbe::failure));
     }
     resolved.warnings.dedup();
     resolved
@@ -129,7 +129,7 @@ fn release_check(verdict: Verdict, message: String) -> Check {
 /// archive.
 async fn digest(
     params: &InstallParams,
-    probes: &[Probe],
+    probes: &[DownloadProbe],
     arch: Arch,
     archive: &str,
 ) -> Result<(String, DigestTrust), CallError> {
@@ -153,14 +153,14 @@ fn release(params: &InstallParams, arch: Arch, sha256: &str) -> Release {
 }
 
 /// One host's attempt to download SHA256SUMS, with the proxy variables that the archive's download will use.
-struct Probe {
+struct DownloadProbe {
     host: String,
     /// False if the host already has this version.
     needs_archive: bool,
     sums: Result<String, CallError>,
 }
 
-impl Probe {
+impl DownloadProbe {
     fn failure(&self) -> Option<Check> {
         let cause = self.sums.as_ref().err().filter(|_| self.needs_archive)?;
         let advice = "Upload the archive from the console (source `push`), use a mirror that the host can reach, or set \
@@ -169,16 +169,16 @@ impl Probe {
     }
 }
 
-async fn probe_hosts(params: &InstallParams, hosts: &[Recipient<'_>]) -> Vec<Probe> {
+async fn probe_hosts(params: &InstallParams, hosts: &[Recipient<'_>]) -> Vec<DownloadProbe> {
     let url = &releases::sums_url(&params.download_url, params.version);
     let reachable = hosts.iter().filter_map(|recipient| Some((recipient.host?, recipient.needs_archive)));
     let probes = reachable.map(|(host, needs_archive)| async move {
-        Probe { host: host.name().to_owned(), needs_archive, sums: download_sums(host, url).await }
+        DownloadProbe { host: host.name().to_owned(), needs_archive, sums: download_checksums(host, url).await }
     });
     join_all(probes).await
 }
 
-async fn download_sums(host: &Host, url: &str) -> Result<String, CallError> {
+async fn download_checksums(host: &Host, url: &str) -> Result<String, CallError> {
     let curl = Command::new([
         "curl",
         "--fail",

@@ -143,8 +143,8 @@ fn parse_stat(text: &str) -> BTreeMap<String, Ownership> {
             let (path, owner, group) = (parts.next()?, parts.next()?, parts.next()?);
             let mode = u32::from_str_radix(parts.next()?, 8).ok()?;
             // stat prints `UNKNOWN` for a deleted user or group, so the rollback uses the numeric ID.
-            let or_number = |name, number| if name == "UNKNOWN" { number } else { name };
-            let (owner, group) = (or_number(owner, parts.next()?), or_number(group, parts.next()?));
+            let name_or_id = |name, number| if name == "UNKNOWN" { number } else { name };
+            let (owner, group) = (name_or_id(owner, parts.next()?), name_or_id(group, parts.next()?));
             Some((path.to_owned(), Ownership::new(owner, group, mode)))
         })
         .collect()

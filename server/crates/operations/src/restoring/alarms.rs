@@ -37,7 +37,7 @@ impl InheritedAlarms {
         Self { alarms: snapshot.alarms.clone(), bytes: snapshot.bytes.0, quota }
     }
 
-    fn has(&self, alarm: &str) -> bool {
+    fn has_alarm(&self, alarm: &str) -> bool {
         self.alarms.iter().flatten().any(|name| name == alarm)
     }
 
@@ -46,15 +46,15 @@ impl InheritedAlarms {
         let check =
             |verdict, message: String, advice: &str| Check::new("inherited_alarms", "", verdict, message, advice);
         let mut checks = Vec::new();
-        if self.has(NOSPACE) || self.bytes >= self.quota {
-            let cause = if self.has(NOSPACE) { "the data has a NOSPACE alarm" } else { "the data exceeds the quota" };
+        if self.has_alarm(NOSPACE) || self.bytes >= self.quota {
+            let cause = if self.has_alarm(NOSPACE) { "the data has a NOSPACE alarm" } else { "the data exceeds the quota" };
             let message =
                 format!("{cause}; the database is {} MiB, the quota {} MiB", self.bytes >> 20, self.quota >> 20);
             let advice = "The alarm is disarmed before clients connect. If the database is above 90% of the quota, its history is \
                           compacted and it is defragmented first. If the live keys alone exceed the quota, raise quota-backend-bytes";
             checks.push(check(Verdict::Warn, message, advice));
         }
-        if self.has(CORRUPT) {
+        if self.has_alarm(CORRUPT) {
             let advice = "The members had different data, and this copy may be the wrong one. The alarm is disarmed because all \
                           restored members have the same data. Inspect the keys before clients use them";
             checks.push(check(Verdict::Warn, "the data has a CORRUPT alarm".into(), advice));
@@ -71,7 +71,7 @@ impl InheritedAlarms {
 
     /// Clears the alarms. A CORRUPT alarm is disarmed only if the plan showed it.
     pub fn clear(&self, cluster: &ClusterTarget) -> Effect {
-        Effect::ClearAlarms { cluster: cluster.clone(), quota: JsonU64(self.quota), corrupt: self.has(CORRUPT) }
+        Effect::ClearAlarms { cluster: cluster.clone(), quota: JsonU64(self.quota), corrupt: self.has_alarm(CORRUPT) }
     }
 
     /// Clears the alarms and verifies that the cluster accepts writes.

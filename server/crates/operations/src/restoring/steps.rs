@@ -24,7 +24,7 @@ use quorate_domain::operations::plan::Confirmation;
 use quorate_domain::plural::pluralize;
 
 /// How long restored members may take to elect a leader. They must load their database first.
-const AGREE_SECONDS: u32 = 180;
+const LEADER_WAIT_SECONDS: u32 = 180;
 
 pub(crate) struct MemberRestore<'a> {
     pub member_host: &'a MemberHost,
@@ -59,11 +59,11 @@ impl RestorePlanBuilder<'_> {
         steps.push(self.prepare_step(snapshot, has_checksum));
         steps.extend(self.stop_steps());
         steps.extend(self.swap_data_steps());
-        let first_open = steps.len();
+        let first_open_step = steps.len();
         steps.extend(self.open_steps());
         steps.push(self.finish_step(Some(snapshot)));
         steps.push(membership::verify_step(&self.target, &[], &[], self.token));
-        (steps, u32::try_from(first_open).unwrap_or(u32::MAX))
+        (steps, u32::try_from(first_open_step).unwrap_or(u32::MAX))
     }
 
     pub fn prepare_step(&self, snapshot: &SnapshotRef, has_checksum: bool) -> Step {
@@ -173,7 +173,7 @@ impl RestorePlanBuilder<'_> {
 
     fn agreement_step(&self) -> Step {
         let condition = Condition::MembersAgree { cluster: self.partly_open_target(0), down: Vec::new() };
-        let wait = Effect::Wait { condition, deadline_seconds: AGREE_SECONDS };
+        let wait = Effect::Wait { condition, deadline_seconds: LEADER_WAIT_SECONDS };
         let actions = ReversibleActions { actions: vec![wait.into()], undo: Vec::new() };
         Step::new(
             "agree",

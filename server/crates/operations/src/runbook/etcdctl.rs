@@ -2,7 +2,7 @@
 //! through a pipe, so they appear in neither the script nor the process list. An etcdctl failure is never taken as
 //! evidence of the cluster's state, such as quorum loss.
 
-use super::login_of;
+use super::lane_login;
 use crate::effect::{ClusterTarget, Condition, Effect, SnapshotWork};
 use crate::observe::LOOPBACK;
 use crate::plan::{Lane, Login, Plan, Step};
@@ -11,7 +11,7 @@ use quorate_domain::names::split_url;
 
 /// The runbook's shell functions. `ctl` takes the login, SSH port, sudo prefix and etcdctl arguments. `leaderless`
 /// takes the login, SSH port and sudo prefix, then a member's address, port and URL.
-const FUNCTIONS: &str = r#"
+const SHELL_FUNCTIONS: &str = r#"
 # Runs etcdctl on a host with the ETCDCTL_* credentials from this environment.
 access() {
   local v
@@ -69,7 +69,7 @@ pub fn preamble(plan: &Plan, steps: &[Step]) -> String {
     if queried.is_empty() {
         return String::new();
     }
-    let mut script = FUNCTIONS.to_owned();
+    let mut script = SHELL_FUNCTIONS.to_owned();
     if let Some((_, cluster)) = queried.iter().find(|(_, cluster)| cluster.access.is_some()) {
         let reason = format!("{} requires client certificates or a login", cluster.name);
         script.push_str(&format!("[ -n \"$(access)\" ] || {}\n", exit_with_hint(&reason)));
@@ -103,7 +103,7 @@ fn exit_with_hint(reason: &str) -> String {
 fn queried_clusters<'p>(plan: &'p Plan, steps: &'p [Step]) -> Vec<(&'p Login, &'p ClusterTarget)> {
     let mut pairs: Vec<(&Login, &ClusterTarget)> = Vec::new();
     for lane in steps.iter().flat_map(|step| &step.lanes) {
-        let Some(login) = login_of(plan, lane) else { continue };
+        let Some(login) = lane_login(plan, lane) else { continue };
         for cluster in clusters(lane) {
             if !pairs.iter().any(|(from, known)| *from == login && known.name == cluster.name) {
                 pairs.push((login, cluster));

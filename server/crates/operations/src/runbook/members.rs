@@ -95,7 +95,7 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
         let missing = quote(&format!("{} is not a member of {}", member.name, cluster.name));
         format!("{list}\nid=$({}) || {{ echo {missing} >&2; exit 1; }}", id_of(member))
     };
-    // The command is one quoted word, and the script appends the ID at run time.
+    // The etcdctl command is a single quoted shell argument, and the script appends the member ID at run time.
     let with_id = |verb: &[&str]| {
         let args: Vec<&str> = verb.iter().copied().chain(["QUORATE_ID"]).collect();
         etcdctl(login, cluster, &args).replace("QUORATE_ID'", "'\"$id\"")
@@ -191,7 +191,7 @@ mod tests {
     }
 
     /// Whether `script` succeeds when the shell code `etcdctl` replaces the real program.
-    fn succeeds(script: &str, etcdctl: &str) -> bool {
+    fn script_succeeds(script: &str, etcdctl: &str) -> bool {
         let script = format!("set -euo pipefail\nctl() {{ {etcdctl}; }}\n{script}\n");
         std::process::Command::new("bash").args(["-c", &script]).status().expect("bash runs").success()
     }
@@ -213,14 +213,14 @@ mod tests {
             (MemberCall::Remove(member), other.to_owned(), member_line(false)),
         ] {
             let script = call(&login, &cluster, &change, 0);
-            assert!(succeeds(&script, &fake_member_list(&done)), "{script}");
-            assert!(!succeeds(&script, &fake_member_list(&pending)), "{script}");
+            assert!(script_succeeds(&script, &fake_member_list(&done)), "{script}");
+            assert!(!script_succeeds(&script, &fake_member_list(&pending)), "{script}");
             let response_lost = format!(
                 "if [ -n \"${{sent-}}\" ]; then {}; else {} || {{ sent=1; return 1; }}; fi",
                 fake_member_list(&done),
                 fake_member_list(&pending).replace("return 1", "false")
             );
-            assert!(succeeds(&script, &response_lost), "{script}");
+            assert!(script_succeeds(&script, &response_lost), "{script}");
         }
     }
 
@@ -244,8 +244,8 @@ mod tests {
             };
             let fake_status =
                 |applied| format!("echo {}; echo {}; return 1", line(1, true, 9000), line(2, false, applied));
-            assert!(succeeds(&script, &fake_status(8950)), "{middle_fields}: {script}");
-            assert!(!succeeds(&script, &fake_status(8000)), "{middle_fields}: {script}");
+            assert!(script_succeeds(&script, &fake_status(8950)), "{middle_fields}: {script}");
+            assert!(!script_succeeds(&script, &fake_status(8000)), "{middle_fields}: {script}");
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::shell::quote;
 use quorate_domain::pki::CaSlot;
 use std::net::IpAddr;
 
-const FUNCTIONS: &str = r#"# The directory $PKI holds current.crt and current.key (the CA), next.crt and next.key (the CA to rotate to), and
+const SHELL_FUNCTIONS: &str = r#"# The directory $PKI holds current.crt and current.key (the CA), next.crt and next.key (the CA to rotate to), and
 # member-NAME.crt and member-NAME.key (certificates issued elsewhere). Quorate does not export the keys that it stores.
 (umask 077; mkdir -p "$PKI")
 need() { for f; do [ -s "$PKI/$f" ] || { echo "$PKI/$f is missing: put it there, or set PKI to its directory" >&2; exit 1; }; done; }
@@ -36,7 +36,7 @@ pub fn preamble(plan: &Plan) -> String {
         return String::new();
     }
     let directory = quote(&format!("./{}-pki", plan.cluster_name));
-    let mut script = format!("\n[ -n \"${{PKI:-}}\" ] || PKI={directory}\n{FUNCTIONS}");
+    let mut script = format!("\n[ -n \"${{PKI:-}}\" ] || PKI={directory}\n{SHELL_FUNCTIONS}");
     if plan.cluster.is_none() {
         script.push_str(&format!(
             "# etcdctl on the hosts uses the members' certificates.\n\
@@ -61,7 +61,7 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
         PkiWork::WriteCertificate { issuer, common_name, names, lifetime_days, certificate, key, owner, group } => {
             let (source, cleanup) = match issuer {
                 Issuer::Ca(slot) => {
-                    (issue_member(*slot, common_name, names, *lifetime_days), "\nrm \"$pair\" \"$pair\".*")
+                    (issue_member_certificate(*slot, common_name, names, *lifetime_days), "\nrm \"$pair\" \"$pair\".*")
                 }
                 Issuer::Supplied { member } => {
                     let name = quote(&format!("member-{member}"));
@@ -97,7 +97,7 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
 }
 
 /// Returns the commands that issue a member certificate and key as `$pair.crt` and `$pair.key`.
-fn issue_member(slot: CaSlot, common_name: &str, names: &[String], lifetime_days: Option<u32>) -> String {
+fn issue_member_certificate(slot: CaSlot, common_name: &str, names: &[String], lifetime_days: Option<u32>) -> String {
     let days = lifetime_days.map(|days| format!("LIFETIME_DAYS={days} ")).unwrap_or_default();
     let kind = |name: &str| if name.parse::<IpAddr>().is_ok() { "IP" } else { "DNS" };
     let names: Vec<String> = names.iter().map(|name| format!("{}:{name}", kind(name))).collect();
@@ -149,7 +149,7 @@ mod tests {
         let login = Login { destination: "local".into(), port: 22, sudo: false };
         let commands: Vec<String> = work.iter().map(|work| script(work, Some(&login))).collect();
         let script =
-            format!("set -euo pipefail; PKI=pki; on() {{ sh -c \"$3\"; }}\n{FUNCTIONS}{}", commands.join("\n"));
+            format!("set -euo pipefail; PKI=pki; on() {{ sh -c \"$3\"; }}\n{SHELL_FUNCTIONS}{}", commands.join("\n"));
         let output = Command::new("bash").args(["-c", &script]).current_dir(&dir).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 

@@ -112,7 +112,7 @@ fn plan_starting_with(effect: Effect) -> Plan {
 }
 
 /// Runs the plan's script with this `ETCDCTL_USER`, asserts that it fails, and returns its stderr.
-fn run_failing(plan: &Plan, user: &str) -> String {
+fn run_failing_script(plan: &Plan, user: &str) -> String {
     let mut bash = Command::new("bash");
     for name in ["CACERT", "CERT", "KEY", "PASSWORD"] {
         bash.env_remove(format!("ETCDCTL_{name}"));
@@ -133,7 +133,7 @@ fn etcdctl_failure_is_not_read_as_removal_or_quorum_loss() {
         Effect::Member { cluster: cluster(), call, deadline_seconds: 1 },
         Effect::Guard { condition: no_quorum, otherwise: "they came back".into() },
     ] {
-        let stderr = run_failing(&plan_starting_with(effect), "");
+        let stderr = run_failing_script(&plan_starting_with(effect), "");
         assert!(stderr.contains("== 1 of 2") && !stderr.contains("== 2 of 2"), "{stderr}");
         assert!(!stderr.contains("they came back"), "the quorum state is unknown: {stderr}");
     }
@@ -144,10 +144,10 @@ fn runbook_tests_credentials_before_the_first_step() {
     let cluster = ClusterTarget { access: Some(SecretId::from_random([1; 10])), ..cluster() };
     let condition = Condition::MembersAgree { cluster, down: Vec::new() };
     let plan = plan_starting_with(Effect::Wait { condition, deadline_seconds: 1 });
-    let stderr = run_failing(&plan, "");
+    let stderr = run_failing_script(&plan, "");
     assert!(stderr.contains("demo requires client certificates or a login"), "{stderr}");
     assert!(!stderr.contains("== 1 of 2"), "{stderr}");
-    let stderr = run_failing(&plan, "root:secret");
+    let stderr = run_failing_script(&plan, "root:secret");
     assert!(stderr.contains("gets no response") && !stderr.contains("== 1 of 2"), "{stderr}");
     assert!(!stderr.contains("secret"), "{stderr}");
 }

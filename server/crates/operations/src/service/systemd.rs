@@ -17,7 +17,7 @@ use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use std::time::Duration;
 
 /// The timeout for a restart. A `Type=notify` restart blocks until the member has loaded its data and rejoined.
-const RESTART_SECONDS: u32 = 180;
+const RESTART_TIMEOUT_SECONDS: u32 = 180;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -61,7 +61,7 @@ pub fn unmask(unit: &str) -> Action {
     Run::new(["systemctl", "unmask", "--no-reload", unit]).into()
 }
 
-fn put(path: &str, content: String) -> Action {
+fn put_root_file(path: &str, content: String) -> Action {
     let (owner, group) = ("root".to_owned(), "root".to_owned());
     Effect::PutFile { path: path.into(), owner, group, mode: 0o644, content, before: None }.into()
 }
@@ -87,7 +87,7 @@ impl Systemd {
         action.into().unless(self.is_absent())
     }
 
-    fn prints(&self, arguments: &[&str], text: String) -> Condition {
+    fn output_condition(&self, arguments: &[&str], text: String) -> Condition {
         Condition::Prints { argv: self.systemctl(arguments).argv, text }
     }
 
@@ -111,7 +111,7 @@ impl ServiceManager for Systemd {
     }
 
     fn restart(&self) -> Action {
-        self.systemctl(&["restart"]).with_timeout(RESTART_SECONDS).into()
+        self.systemctl(&["restart"]).with_timeout(RESTART_TIMEOUT_SECONDS).into()
     }
 
     fn restart_without_waiting(&self) -> Vec<Action> {
@@ -166,12 +166,12 @@ impl ServiceManager for Systemd {
         let otherwise = format!("systemd does not load {drop_in} for {unit}. Roll back and check the unit name");
         vec![
             Run::new(["mkdir", "--parents", &directory]).into(),
-            put(&hold_file, HOLD_NOTICE.into()),
-            put(&drop_in, format!("[Unit]\n{condition}")),
+            put_root_file(&hold_file, HOLD_NOTICE.into()),
+            put_root_file(&drop_in, format!("[Unit]\n{condition}")),
             // Sync the directory entries too, so that the hold survives a power failure.
             Run::new(["sync", &directory]).into(),
             daemon_reload(),
-            Effect::Guard { condition: self.prints(&["cat"], condition), otherwise }.into(),
+            Effect::Guard { condition: self.output_condition(&["cat"], condition), otherwise }.into(),
         ]
     }
 
@@ -185,7 +185,7 @@ impl ServiceManager for Systemd {
         ]
     }
 
-    /// Removing this file lifts the hold without a reload.
+    /// The path of the hold file. Removing the file lifts the hold without a daemon reload.
     fn hold_path(&self) -> String {
         format!("{}/quorate-hold", self.drop_in_dir())
     }
@@ -201,7 +201,7 @@ impl ServiceManager for Systemd {
         );
         vec![
             Run::new(["mkdir", "--parents", &directory]).into(),
-            put(&path, content),
+            put_root_file(&path, content),
             Run::new(["sync", &directory]).into(),
             daemon_reload(),
         ]
@@ -234,7 +234,7 @@ impl ServiceManager for Systemd {
     }
 
     fn is_absent(&self) -> Condition {
-        self.prints(&["show", "--property=LoadState"], "LoadState=not-found".into())
+        self.output_condition(&["show", "--property=LoadState"], "LoadState=not-found".into())
     }
 
     fn check_enabled(&self) -> Run {

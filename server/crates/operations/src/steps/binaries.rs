@@ -12,7 +12,8 @@ pub use quorate_domain::operations::install::BIN_DIR;
 /// The binaries of a release, `etcd` last.
 pub const NAMES: [&str; 3] = ["etcdutl", "etcdctl", "etcd"];
 
-/// Renames each `DIR/.NAME.quorate-new` to `DIR/NAME`. One command, because each costs a round trip.
+/// Renames each `DIR/.NAME.quorate-new` to `DIR/NAME`. This is a single script, because each command costs an SSH round
+/// trip.
 const RENAME_SCRIPT: &str = r#"set -e; chown root:root "$@"; chmod 0755 "$@"; sync "$@"
 for new; do name=${new##*/.}; mv --no-target-directory "$new" "${new%/*}/${name%.quorate-new}"; done"#;
 
@@ -67,7 +68,7 @@ pub fn download(release: &Release) -> ReversibleActions {
         &partial,
         &release.url(),
     ]);
-    with_archive(
+    transfer_archive(
         release,
         vec![
             curl.with_timeout(920).as_job().into(),
@@ -85,10 +86,10 @@ pub fn push(release: &Release) -> ReversibleActions {
         base_url: release.base_url.clone(),
         path: release.archive(),
     };
-    with_archive(release, vec![push.into(), files::verify(&release.archive(), &release.sha256).into()])
+    transfer_archive(release, vec![push.into(), files::verify(&release.archive(), &release.sha256).into()])
 }
 
-fn with_archive(release: &Release, transfer: Vec<Action>) -> ReversibleActions {
+fn transfer_archive(release: &Release, transfer: Vec<Action>) -> ReversibleActions {
     let mut actions: Vec<Action> = vec![Run::new(["install", "-d", "-m", "0700", &Release::dir()]).into()];
     actions.extend(transfer);
     ReversibleActions {

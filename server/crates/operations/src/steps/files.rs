@@ -106,13 +106,13 @@ mod tests {
 
     #[test]
     fn verify_deletes_a_corrupt_file_with_or_without_openssl() {
-        const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+        const SHA256_OF_ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("a file");
         for prelude in ["", "openssl() { return 127; }; "] {
             for (content, intact) in [("abc", true), ("abd", false)] {
                 std::fs::write(&file, content).unwrap();
-                let mut argv = verify(file.to_str().unwrap(), ABC).argv;
+                let mut argv = verify(file.to_str().unwrap(), SHA256_OF_ABC).argv;
                 argv[2].insert_str(0, prelude);
                 let output = std::process::Command::new(&argv[0]).args(&argv[1..]).output().unwrap();
                 assert_eq!((output.status.success(), file.exists()), (intact, intact), "{output:?}");

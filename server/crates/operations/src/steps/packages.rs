@@ -33,9 +33,9 @@ const DNF_INSTALL: [&str; 4] = ["dnf", "--assumeyes", "--setopt=install_weak_dep
 const NOT_INSTALLED_SCRIPT: &str = "! dpkg-query --show --showformat '${db:Status-Status}\\n' \"$@\" 2>/dev/null \
                     | grep -qvx -e not-installed -e config-files";
 /// The install timeout, which covers the wait for the package lock, the download and the installation.
-const INSTALL_SECONDS: u32 = 1200;
+const INSTALL_TIMEOUT_SECONDS: u32 = 1200;
 /// The removal timeout, which includes the wait for the package lock.
-const REMOVE_SECONDS: u32 = 420;
+const REMOVE_TIMEOUT_SECONDS: u32 = 420;
 
 /// Installs and holds `version`, skipping packages that are already installed or held. `etcd` describes the existing
 /// installation.
@@ -71,7 +71,7 @@ pub fn download(manager: PackageManager, pins: &[PinnedPackage], dir: &str) -> R
         PackageManager::Apt => &["env", &chdir, "apt-get", "--quiet", "download"],
         PackageManager::Dnf => &["dnf", "--disableplugin=versionlock", "download", "--destdir", dir],
     };
-    run(args, pins.iter().map(|pin| package_spec(manager, pin))).with_timeout(INSTALL_SECONDS).as_job()
+    run(args, pins.iter().map(|pin| package_spec(manager, pin))).with_timeout(INSTALL_TIMEOUT_SECONDS).as_job()
 }
 
 /// Replaces installed packages with another version, and renews their holds. The packages' scripts can restart etcd.
@@ -83,7 +83,7 @@ pub fn replace(manager: PackageManager, pins: &[PinnedPackage]) -> Vec<Action> {
         PackageManager::Apt => (vec![repair_dpkg()], [&APT_GET[..], &["--allow-downgrades"], &APT_INSTALL].concat()),
         PackageManager::Dnf => (Vec::new(), DNF_INSTALL.to_vec()),
     };
-    let install = run(&args, pins.iter().map(|pin| package_spec(manager, pin))).with_timeout(INSTALL_SECONDS).as_job();
+    let install = run(&args, pins.iter().map(|pin| package_spec(manager, pin))).with_timeout(INSTALL_TIMEOUT_SECONDS).as_job();
     [release, prepare, vec![install.into()], hold].concat()
 }
 
@@ -124,7 +124,7 @@ fn install_packages(manager: PackageManager, pins: &[&PinnedPackage]) -> Reversi
     match manager {
         PackageManager::Apt => {
             let apt_get = |args: &[&'static str]| [APT_GET.as_slice(), args].concat();
-            let remove = run(&apt_get(&["remove"]), names(pins)).with_timeout(REMOVE_SECONDS);
+            let remove = run(&apt_get(&["remove"]), names(pins)).with_timeout(REMOVE_TIMEOUT_SECONDS);
             // apt-get fails for packages that are no longer in any package list.
             let not_installed =
                 Condition::succeeds(run(&["/bin/sh", "-c", NOT_INSTALLED_SCRIPT, "sh"], names(pins)).argv);
@@ -133,7 +133,7 @@ fn install_packages(manager: PackageManager, pins: &[&PinnedPackage]) -> Reversi
                     repair_dpkg(),
                     // A failed list update does not matter if the package is still available.
                     run(&apt_get(&["update"]), []).with_timeout(300).allow_status(100).as_job().into(),
-                    run(&apt_get(&APT_INSTALL), versions).with_timeout(INSTALL_SECONDS).as_job().into(),
+                    run(&apt_get(&APT_INSTALL), versions).with_timeout(INSTALL_TIMEOUT_SECONDS).as_job().into(),
                 ],
                 undo: vec![repair_dpkg(), Action::from(remove).unless(not_installed)],
             }
@@ -142,8 +142,8 @@ fn install_packages(manager: PackageManager, pins: &[&PinnedPackage]) -> Reversi
             let install = run(&DNF_INSTALL, versions);
             let remove = ["dnf", "--assumeyes", "--setopt=clean_requirements_on_remove=False", "remove"];
             ReversibleActions {
-                actions: vec![install.with_timeout(INSTALL_SECONDS).as_job().into()],
-                undo: vec![run(&remove, names(pins)).with_timeout(REMOVE_SECONDS).into()],
+                actions: vec![install.with_timeout(INSTALL_TIMEOUT_SECONDS).as_job().into()],
+                undo: vec![run(&remove, names(pins)).with_timeout(REMOVE_TIMEOUT_SECONDS).into()],
             }
         }
     }
@@ -187,7 +187,7 @@ mod tests {
         Packages { manager, can_hold: true, packages: offered.iter().map(package).collect() }
     }
 
-    fn debian() -> Packages {
+    fn debian_packages() -> Packages {
         packages(PackageManager::Apt, &[("etcd-server", "3.5.16-4"), ("etcd-client", "3.5.16-4")])
     }
 
@@ -205,7 +205,7 @@ mod tests {
 
     #[test]
     fn apt_installs_a_masked_etcd_at_one_version_and_holds_it() {
-        let work = install(&debian(), VERSION, &EtcdFacts::default(), "tok");
+        let work = install(&debian_packages(), VERSION, &EtcdFacts::default(), "tok");
         let expected = [
             "ln --symbolic --force --no-target-directory /dev/null /etc/systemd/system/etcd.service".to_owned(),
             "systemctl daemon-reload".into(),
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn installed_packages_are_only_held_and_survive_a_rollback() {
-        let mut installed = debian();
+        let mut installed = debian_packages();
         for package in &mut installed.packages {
             package.installed = Some("3.5.16-4".into());
         }
@@ -266,7 +266,7 @@ mod tests {
             local_unit: Some("older".into()),
             ..EtcdFacts::default()
         };
-        let undo = lines(&install(&debian(), VERSION, &etcd, "tok").undo);
+        let undo = lines(&install(&debian_packages(), VERSION, &etcd, "tok").undo);
         let position =
             |text: &str| undo.iter().position(|line| line.contains(text)).unwrap_or_else(|| panic!("{text}: {undo:?}"));
         let removed = position("apt-get");

@@ -11,7 +11,7 @@ use crate::config::MemberConfig;
 use crate::effect::{Action, Condition, Effect, Run};
 
 /// The temporary etcd's client URL. etcd creates a `unix://name:port` socket in its working directory.
-const SOCKET: &str = "unix://throwaway:1";
+const SOCKET_URL: &str = "unix://throwaway:1";
 
 /// Makes a cold copy of a member's data. Arguments: $1 data directory, $2 separate WAL directory or empty, $3
 /// destination, $4 the only file that must be readable, or empty if all files must be.
@@ -179,8 +179,8 @@ impl RecoveryEtcd<'_> {
         let settings = [
             ("name", text(self.spec.name)),
             ("data-dir", text(&format!("{}/data", self.scratch_dir()))),
-            ("listen-client-urls", text(SOCKET)),
-            ("advertise-client-urls", text(SOCKET)),
+            ("listen-client-urls", text(SOCKET_URL)),
+            ("advertise-client-urls", text(SOCKET_URL)),
             ("listen-peer-urls", text(peer)),
             ("initial-advertise-peer-urls", text(peer)),
             ("initial-cluster", text(&format!("{}={peer}", self.spec.name))),
@@ -226,7 +226,7 @@ impl RecoveryEtcd<'_> {
             user,
             group,
             &limit,
-            SOCKET,
+            SOCKET_URL,
             self.installed_binary,
         ];
         actions.push(Run::new(run).with_timeout(self.timeout_seconds.saturating_add(60)).as_job().into());
@@ -406,7 +406,7 @@ pub(crate) mod tests {
                 &user,
                 &group,
                 "60",
-                SOCKET,
+                SOCKET_URL,
                 &path("bin/etcd"),
             ])
             .env("PATH", format!("{}:{}", path("bin"), std::env::var("PATH").expect("a path")))

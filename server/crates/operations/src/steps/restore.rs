@@ -70,7 +70,7 @@ impl RestoreSpec<'_> {
         format!("{}/aside-{}", self.data_dir, self.token)
     }
 
-    /// Holds once the restored data is ready next to the old data.
+    /// The condition that the restored data is ready next to the old data.
     pub fn is_prepared(&self) -> Condition {
         Condition::exists(&self.prepared_dir())
     }

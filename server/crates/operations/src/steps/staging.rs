@@ -44,11 +44,11 @@ impl StagingDir {
         version.map_or_else(|| format!("{}/original", self.root), |version| format!("{}/{version}", self.root))
     }
 
-    fn partial(&self, version: Version) -> String {
+    fn partial_dir(&self, version: Version) -> String {
         format!("{}.part", self.directory(Some(version)))
     }
 
-    /// Keeps the original binaries. The rollback removes the staging directory.
+    /// Creates the staging directory and backs up the original binaries in it. The rollback removes the directory.
     pub fn create(&self) -> ReversibleActions {
         ReversibleActions {
             actions: vec![script(BACKUP_SCRIPT, &[&self.binary, &self.directory(None)]).into()],
@@ -70,12 +70,12 @@ impl StagingDir {
 
     /// Stages an archive that the host downloads, or that the console uploads.
     pub fn archive(&self, release: &Release, push: bool) -> ReversibleActions {
-        let (partial, stem) = (self.partial(release.version), release.version.archive_stem(release.arch));
+        let (partial_dir, stem) = (self.partial_dir(release.version), release.version.archive_stem(release.arch));
         let (archive, options) = (release.archive(), ["--no-same-owner", "--strip-components=1"]);
-        let extract = ["tar", "--extract", "--gzip", "--file", &archive, "--directory", &partial].into_iter();
+        let extract = ["tar", "--extract", "--gzip", "--file", &archive, "--directory", &partial_dir].into_iter();
         let extract = extract.chain(options).map(str::to_owned).chain(NAMES.map(|name| format!("{stem}/{name}")));
         (if push { binaries::push(release) } else { binaries::download(release) })
-            .then(ReversibleActions::run(Run::new(["mkdir", "-p", &partial])))
+            .then(ReversibleActions::run(Run::new(["mkdir", "-p", &partial_dir])))
             .then(ReversibleActions::run(Run::new(extract).with_timeout(120)))
             .then(binaries::remove_archive(release))
             .then(self.publish(release.version))
@@ -83,24 +83,24 @@ impl StagingDir {
 
     /// Stages the binaries of packages. The packages are not installed, because their scripts would restart etcd.
     pub fn packages(&self, manager: PackageManager, pins: &[PinnedPackage], version: Version) -> ReversibleActions {
-        let partial = self.partial(version);
-        let downloads = format!("{partial}/packages");
+        let partial_dir = self.partial_dir(version);
+        let downloads = format!("{partial_dir}/packages");
         ReversibleActions::run(Run::new(["mkdir", "-p", &downloads]))
             .then(ReversibleActions::run(packages::download(manager, pins, &downloads)))
-            .then(ReversibleActions::run(script(EXTRACT_SCRIPT, &[&partial])))
+            .then(ReversibleActions::run(script(EXTRACT_SCRIPT, &[&partial_dir])))
             .then(self.publish(version))
     }
 
     fn publish(&self, version: Version) -> ReversibleActions {
-        let partial = self.partial(version);
+        let partial_dir = self.partial_dir(version);
         let version_guard = Effect::Guard {
-            condition: binaries::is_installed(version, &partial),
+            condition: binaries::is_installed(version, &partial_dir),
             otherwise: format!(
                 "the new binary does not run on this host, or is not etcd {version}. Roll back and choose another \
                  source"
             ),
         };
-        let publish = script(PUBLISH_SCRIPT, &[&partial, &self.directory(Some(version))]);
+        let publish = script(PUBLISH_SCRIPT, &[&partial_dir, &self.directory(Some(version))]);
         ReversibleActions { actions: vec![version_guard.into(), publish.into()], undo: Vec::new() }
     }
 

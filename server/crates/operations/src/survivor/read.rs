@@ -82,7 +82,7 @@ impl DataDirListing {
             match name {
                 "member" if missing || value == "directory" => inspected = true,
                 "member" => return Err(value.to_owned()),
-                "wal" if is_segment(value) => listing.segments.push(value.to_owned()),
+                "wal" if is_wal_segment_name(value) => listing.segments.push(value.to_owned()),
                 "log" if !missing => listing.wal_error = Some(value.to_owned()),
                 "db" if !missing => listing.db = Some(value.parse().map_err(|_| value.to_owned())),
                 "bytes" => {
@@ -229,7 +229,7 @@ pub(super) fn surviving_data(
 }
 
 /// Whether `name` is a WAL segment name, such as `0000000000000001-00000000000186a2.wal`.
-fn is_segment(name: &str) -> bool {
+fn is_wal_segment_name(name: &str) -> bool {
     let hex = |text: &str| text.len() == 16 && text.bytes().all(|b| b.is_ascii_hexdigit());
     let numbers = name.strip_suffix(".wal").and_then(|stem| stem.split_once('-'));
     numbers.is_some_and(|(sequence, index)| hex(sequence) && hex(index))
@@ -373,9 +373,9 @@ mod tests {
 
     #[test]
     fn recognizes_only_wal_segment_names() {
-        assert!(is_segment("0000000000000001-00000000000186a2.wal"));
+        assert!(is_wal_segment_name("0000000000000001-00000000000186a2.wal"));
         for bad in ["0.tmp", "x-y.wal", "0000000000000001-00000000000186a2.wal.broken", "../0000000000-1.wal"] {
-            assert!(!is_segment(bad), "{bad}");
+            assert!(!is_wal_segment_name(bad), "{bad}");
         }
         for script in [LIST_SCRIPT, READ_SCRIPT] {
             let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");

@@ -28,11 +28,11 @@ struct Record {
     data: Vec<u8>,
 }
 
-const METADATA: i64 = 1;
-const ENTRY: i64 = 2;
-const STATE: i64 = 3;
-const CRC: i64 = 4;
-const SNAPSHOT: i64 = 5;
+const METADATA_RECORD: i64 = 1;
+const ENTRY_RECORD: i64 = 2;
+const STATE_RECORD: i64 = 3;
+const CRC_RECORD: i64 = 4;
+const SNAPSHOT_RECORD: i64 = 5;
 
 /// `etcdserverpb.Metadata`, which starts each segment.
 #[derive(Clone, PartialEq, Message)]
@@ -149,7 +149,7 @@ impl SegmentParser {
     }
 
     fn apply_record(&mut self, record: &Record) -> Result<(), &'static str> {
-        if record.kind == CRC {
+        if record.kind == CRC_RECORD {
             if self.has_initial_crc && record.crc != self.crc {
                 return Err("a CRC mismatch");
             }
@@ -167,17 +167,17 @@ impl SegmentParser {
         let decode_error = |_| "a record that cannot be decoded";
         let data = record.data.as_slice();
         match record.kind {
-            ENTRY => {
+            ENTRY_RECORD => {
                 let Entry { term, index } = Entry::decode(data).map_err(decode_error)?;
                 // Entries of a later leader replace uncommitted entries.
                 self.last = Some(LogPosition { term: JsonU64(term), index: JsonU64(index) });
             }
-            STATE => self.commit = Some(JsonU64(HardState::decode(data).map_err(decode_error)?.commit)),
-            SNAPSHOT => {
+            STATE_RECORD => self.commit = Some(JsonU64(HardState::decode(data).map_err(decode_error)?.commit)),
+            SNAPSHOT_RECORD => {
                 let Snapshot { index, term } = Snapshot::decode(data).map_err(decode_error)?;
                 self.snapshot = Some(LogPosition { term: JsonU64(term), index: JsonU64(index) });
             }
-            METADATA => {
+            METADATA_RECORD => {
                 // Invalid metadata does not affect the other records.
                 let cluster_id = Metadata::decode(data).ok().map(|metadata| metadata.cluster);
                 self.cluster_id = cluster_id.filter(|cluster| *cluster > 0);
@@ -236,16 +236,16 @@ mod tests {
 
     fn segment(entries: &[(u64, u64)], commit: u64) -> Vec<u8> {
         let mut crc = 77;
-        let mut bytes = frame(&Record { kind: CRC, crc, data: Vec::new() });
+        let mut bytes = frame(&Record { kind: CRC_RECORD, crc, data: Vec::new() });
         let mut add = |kind, data: Vec<u8>| {
             crc = crc32c::crc32c_append(crc, &data);
             bytes.extend(frame(&Record { kind, crc, data }));
         };
-        add(METADATA, Metadata { cluster: 0xcafe }.encode_to_vec());
+        add(METADATA_RECORD, Metadata { cluster: 0xcafe }.encode_to_vec());
         for (term, index) in entries {
-            add(ENTRY, Entry { term: *term, index: *index }.encode_to_vec());
+            add(ENTRY_RECORD, Entry { term: *term, index: *index }.encode_to_vec());
         }
-        add(STATE, HardState { term: 9, commit }.encode_to_vec());
+        add(STATE_RECORD, HardState { term: 9, commit }.encode_to_vec());
         bytes
     }
 
@@ -287,8 +287,8 @@ mod tests {
         assert_eq!((summary.end, summary.last), (WalState::Damaged, position(2, 5)), "{summary:?}");
         assert!(summary.problem.contains("cannot open"), "{}", summary.problem);
         let data = vec![7; 2000];
-        let record = Record { kind: METADATA, crc: crc32c::crc32c_append(77, &data), data };
-        let mut torn = [frame(&Record { kind: CRC, crc: 77, data: vec![] }), frame(&record)].concat();
+        let record = Record { kind: METADATA_RECORD, crc: crc32c::crc32c_append(77, &data), data };
+        let mut torn = [frame(&Record { kind: CRC_RECORD, crc: 77, data: vec![] }), frame(&record)].concat();
         torn[1024..1536].fill(0);
         assert_eq!(read(&torn, 100).end, WalState::PartialRecord);
     }

@@ -44,7 +44,7 @@ pub(crate) async fn v2_data(
         if let Ok(client) = planner.client(&context.target(), target).await
             && let Some(store) = client.v2_store(DEADLINE).await
         {
-            return evaluate(&store, first, overridden);
+            return evaluate_v2_store(&store, first, overridden);
         }
     }
     // All members have the same v2 store, so the files of one member are enough.
@@ -54,7 +54,7 @@ pub(crate) async fn v2_data(
         .find_map(|member| Some((member, member.connection.as_ref()?, member.config.as_ref().ok()?)));
     let Some((member, host, config)) = readable else { return V2Data::default() };
     match v2_files::read(host, &directories(member, config)).await {
-        Ok(store) => evaluate(&store, first, overridden),
+        Ok(store) => evaluate_v2_store(&store, first, overridden),
         Err(error) => {
             let message = format!("cannot search the data directory for v2 keys: {error}");
             let advice = "The operation runs etcdutl check v2store before 3.6 starts, and pauses if v2 keys exist";
@@ -66,7 +66,7 @@ pub(crate) async fn v2_data(
     }
 }
 
-fn evaluate(store: &V2Store, first: Version, overridden: bool) -> V2Data {
+fn evaluate_v2_store(store: &V2Store, first: Version, overridden: bool) -> V2Data {
     let check = |verdict, message: String, advice: &str| Check::new("v2_data", "", verdict, message, advice);
     let mut checks = vec![if store.keys.is_empty() {
         check(Verdict::Pass, "the v2 store has no keys".into(), "")
@@ -181,7 +181,7 @@ mod tests {
         let keys = ["/flag", "/service/pg/initialize", "/service/pg/leader"].map(String::from).into();
         let (live, current) = (V2Store { keys, used: true }, Version::new(3, 6, 17));
         let verdicts = |store: &V2Store, first, overridden| -> Vec<Verdict> {
-            evaluate(store, first, overridden).checks.iter().map(|check| check.verdict).collect()
+            evaluate_v2_store(store, first, overridden).checks.iter().map(|check| check.verdict).collect()
         };
         assert_eq!(verdicts(&live, current, false), [Verdict::Fail]);
         assert_eq!(verdicts(&live, current, true), [Verdict::Warn]);
@@ -193,7 +193,7 @@ mod tests {
 
         let empty_directories = V2Store { keys: Vec::new(), used: true };
         assert_eq!(verdicts(&empty_directories, current, false), [Verdict::Pass]);
-        assert_eq!(evaluate(&empty_directories, current, false).settings().len(), 1);
-        assert_eq!(evaluate(&V2Store::default(), current, false).settings(), []);
+        assert_eq!(evaluate_v2_store(&empty_directories, current, false).settings().len(), 1);
+        assert_eq!(evaluate_v2_store(&V2Store::default(), current, false).settings(), []);
     }
 }

@@ -32,10 +32,10 @@ pub(super) fn directories(config: &MemberConfig, data_dir: &str) -> [String; 2] 
 pub(super) async fn read(host: &Host, [data, wal]: &[String; 2]) -> Result<V2Store, String> {
     let command = Command::script(SCAN_SCRIPT, &[data, wal]).root().deadline(Duration::from_secs(30));
     let output = host.run_ok(command).await.map_err(|error| error.to_string())?;
-    Ok(replay(&output.text()))
+    Ok(replay_requests(&output.text()))
 }
 
-fn replay(requests: &str) -> V2Store {
+fn replay_requests(requests: &str) -> V2Store {
     let (mut keys, mut used) = (BTreeSet::<&str>::new(), false);
     for line in requests.lines() {
         used = true;
@@ -56,8 +56,8 @@ mod tests {
 
     #[test]
     fn a_deletion_removes_the_key_and_its_children() {
-        let store = replay("USED\nPUT /a/b\nPUT /ab\nPUT /c\nDELETE /a\nDELETE /c\nPOST /queue\n");
+        let store = replay_requests("USED\nPUT /a/b\nPUT /ab\nPUT /c\nDELETE /a\nDELETE /c\nPOST /queue\n");
         assert_eq!(store, V2Store { keys: vec!["/ab".into(), "/queue".into()], used: true });
-        assert_eq!(replay(""), V2Store::default());
+        assert_eq!(replay_requests(""), V2Store::default());
     }
 }

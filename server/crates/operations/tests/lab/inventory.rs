@@ -132,7 +132,7 @@ impl SnapshotStore for FakeInventory {
         Ok(locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot).into_iter().collect())
     }
     async fn fetch_snapshot(&self, _id: &SnapshotId, to: &Path) -> Result<(), CallError> {
-        // As in the console: every host asks for the same file, and another host may be reading it already.
+        // As in the real console, every lane requests the same file, and another lane may be reading it already.
         if to.exists() {
             return Ok(());
         }

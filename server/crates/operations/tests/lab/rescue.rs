@@ -32,7 +32,7 @@ async fn cluster_without_quorum(size: usize, survivors: usize) -> (LabFixture, C
 
 /// Asserts that the cluster consists of the first `survivors` hosts, has its previous content, and has no temporary
 /// recovery files.
-async fn assert_rescued(fixture: &LabFixture, survivors: usize, content_before: &ContentSummary) {
+async fn assert_recovered(fixture: &LabFixture, survivors: usize, content_before: &ContentSummary) {
     assert_eq!(&fixture.content().await, content_before);
     let members = fixture.etcdctl("member list").await;
     assert_eq!(members.lines().count(), survivors, "{members}");
@@ -64,7 +64,7 @@ async fn rescue_from_one_of_three_keeps_all_keys_and_fences_returning_members() 
     let (first, second) = (fixture.lab.hosts()[0].clone(), fixture.lab.hosts()[1].clone());
     fixture.apply_action(&operation, OperationAction::Proceed).await;
     fixture.wait_for_state(&operation, OperationState::Done).await;
-    assert_rescued(&fixture, 1, &content_before).await;
+    assert_recovered(&fixture, 1, &content_before).await;
 
     for host in &fixture.lab.hosts()[1..] {
         fixture.lab.start(host).await;
@@ -86,7 +86,7 @@ async fn rescue_from_one_of_three_keeps_all_keys_and_fences_returning_members() 
         assert!(output.starts_with("inactive\ndisabled\naside-"), "{output}");
         fixture.lab.exec(host, "systemctl start --no-block etcd; systemctl stop etcd").await;
     }
-    assert_rescued(&fixture, 1, &content_before).await;
+    assert_recovered(&fixture, 1, &content_before).await;
     let peers = fixture.lab.exec(&first, "etcdctl endpoint status -w fields | grep -c ClusterID").await;
     assert_eq!(peers, "1\n");
 }
@@ -138,7 +138,7 @@ async fn soak_rescue_from_two_of_five_can_be_rolled_back_or_completed() {
     fixture.wait_for_state(&operation, OperationState::Waiting).await;
     fixture.apply_action(&operation, OperationAction::Proceed).await;
     fixture.wait_for_state(&operation, OperationState::Done).await;
-    assert_rescued(&fixture, 2, &content_before).await;
+    assert_recovered(&fixture, 2, &content_before).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -191,7 +191,7 @@ async fn soak_rescue_takes_over_held_members_and_rollback_keeps_the_hold() {
     fixture.wait_for_state(&operation, OperationState::Waiting).await;
     fixture.apply_action(&operation, OperationAction::Proceed).await;
     fixture.wait_for_state(&operation, OperationState::Done).await;
-    assert_rescued(&fixture, 2, &content_before).await;
+    assert_recovered(&fixture, 2, &content_before).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -218,7 +218,7 @@ async fn soak_rescue_from_a_database_or_snapshot_then_add_a_member() {
         fixture.wait_for_state(&operation, OperationState::Done).await;
     };
     rescue(1, json!({"from": "database", "host": host(0)})).await;
-    assert_rescued(&fixture, 1, &content_before).await;
+    assert_recovered(&fixture, 1, &content_before).await;
 
     let add_params = json!({"cluster": fixture.inventory.record().id, "members": [{"host": host(2)}]});
     let operation = fixture.start("add_member", add_params).await;
@@ -226,5 +226,5 @@ async fn soak_rescue_from_a_database_or_snapshot_then_add_a_member() {
     assert_eq!(fixture.etcdctl("member list").await.lines().count(), 2, "the new member joined");
 
     rescue(2, json!({"from": "snapshot", "snapshot": snapshot.id})).await;
-    assert_rescued(&fixture, 1, &snapshot.content.expect("a content summary")).await;
+    assert_recovered(&fixture, 1, &snapshot.content.expect("a content summary")).await;
 }

@@ -16,7 +16,7 @@ const UNIT: &str = "kv@main.service";
 
 /// The start of each test case's script. Removes the files of the previous case and defines `put PATH`, `$PACKAGED`,
 /// `$LOCAL` and `$DROP_INS`.
-const PRELUDE: &str = r#"set -eu
+const SCRIPT_PRELUDE: &str = r#"set -eu
 PACKAGED=/usr/lib/systemd/system/kv@.service LOCAL=/etc/systemd/system/kv@.service DROP_INS=/etc/systemd/system/kv@main.service.d
 systemctl stop etcd kv@main || true
 rm -rf $PACKAGED $LOCAL $DROP_INS /etc/kv /var/lib/kv /var/lib/quorate-host/undo
@@ -90,7 +90,7 @@ mkdir /etc/kv"#,
     ),
 ];
 
-const FINGERPRINT: &str = "find /etc/kv /etc/systemd/system/kv@* /usr/lib/systemd/system/kv@* \
+const FINGERPRINT_SCRIPT: &str = "find /etc/kv /etc/systemd/system/kv@* /usr/lib/systemd/system/kv@* \
     -printf '%p %y %u:%g %m\\n' -type f -exec sha256sum {} \\; 2>/dev/null | sort";
 
 async fn sh(host: &Host, script: &str) -> String {
@@ -138,8 +138,8 @@ async fn config_model_matches_the_process_and_rollback_restores_every_byte() {
                 ("initial-cluster-token", Some("100% a; b".into())),
             ];
             for (case, script) in CASES {
-                sh(&host, &format!("{PRELUDE}{script}\nsystemctl daemon-reload")).await;
-                let original = sh(&host, FINGERPRINT).await;
+                sh(&host, &format!("{SCRIPT_PRELUDE}{script}\nsystemctl daemon-reload")).await;
+                let original = sh(&host, FINGERPRINT_SCRIPT).await;
                 let before = MemberConfig::read(&host, UNIT).await.expect(case);
                 assert_eq!(*before.settings(), restart_and_read_settings(&host).await, "{case}");
                 assert_eq!(
@@ -162,7 +162,7 @@ async fn config_model_matches_the_process_and_rollback_restores_every_byte() {
                 assert_eq!(saved.files(), before.files(), "{case}");
 
                 planner.run(&task, &lane.location, LaneWork::rollback(&lane)).await.expect(case);
-                assert_eq!(sh(&host, FINGERPRINT).await, original, "{case}");
+                assert_eq!(sh(&host, FINGERPRINT_SCRIPT).await, original, "{case}");
                 assert_eq!(*before.settings(), restart_and_read_settings(&host).await, "{case}");
             }
         })

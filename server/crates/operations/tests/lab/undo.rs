@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 /// Simulates a slow package installation.
-const SLOW_JOB: &str = "while [ ! -e /srv/go-on ]; do sleep 0.05; done; touch /srv/late";
+const SLOW_JOB_SCRIPT: &str = "while [ ! -e /srv/go-on ]; do sleep 0.05; done; touch /srv/late";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rollback_waits_for_a_running_job_and_reverts_its_changes() {
@@ -24,7 +24,7 @@ async fn rollback_waits_for_a_running_job_and_reverts_its_changes() {
         .on_console(async move |engine, _| {
             let (planner, id) = (engine.planner().clone(), HostId::from_random([number; 10]));
             let host = planner.connect(&id, &name).await.expect("a connection");
-            let job = Run::new(["/bin/sh", "-c", SLOW_JOB]).with_timeout(60).as_job();
+            let job = Run::new(["/bin/sh", "-c", SLOW_JOB_SCRIPT]).with_timeout(60).as_job();
             let remove = Run::new(["rm", "-f", "/srv/late"]);
             let actions = ReversibleActions { actions: vec![job.into()], undo: vec![remove.into()] };
             let lane = Lane::new(LaneLocation::Host { id, name }, actions);

@@ -44,7 +44,7 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
     let etcd_ports: Vec<u16> =
         first("ports").unwrap_or_default().split_whitespace().filter_map(|port| port.parse().ok()).collect();
     let mut ports_in_use: Vec<PortInUse> =
-        values("listen").filter_map(listener).chain(values("proc_tcp").filter_map(proc_listener)).collect();
+        values("listen").filter_map(parse_ss_listener).chain(values("proc_tcp").filter_map(parse_proc_listener)).collect();
     ports_in_use.retain(|used| etcd_ports.contains(&used.port));
     ports_in_use.sort_by_key(|used| (used.port, used.process.is_none()));
     ports_in_use.dedup_by_key(|used| used.port);
@@ -52,7 +52,7 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
     let unreadable = |key| format!("{key} is {:?}, which is not a number", first(key).unwrap_or_default());
     let size_of = |key, part| {
         first(key)
-            .and_then(|text| product(text.split_whitespace().nth(part)?))
+            .and_then(|text| parse_product(text.split_whitespace().nth(part)?))
             .map(JsonU64)
             .ok_or_else(|| unreadable(key))
     };
@@ -80,11 +80,11 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
         etcd: EtcdFacts {
             binary_version: first("etcd_version")
                 .and_then(|line| line.split_whitespace().last()?.parse::<Version>().ok()),
-            binaries: values("binary").filter_map(binary).collect(),
+            binaries: values("binary").filter_map(parse_binary_checksum).collect(),
             unit_active: unit_load.and_then(|_| first("unit_ActiveState")).map(str::to_owned),
             unit_enabled: first("unit_UnitFileState").is_some_and(|state| state.starts_with("enabled")),
             unit_load: unit_load.map(str::to_owned),
-            unit_path: first("unit_FragmentPath").map(merged_usr),
+            unit_path: first("unit_FragmentPath").map(normalize_lib_path),
             unit_drop_ins: drop_ins(first("unit_DropInPaths").unwrap_or_default(), values("unit_drop_in")),
             running: has("running"),
             user_exists: has("user"),
@@ -106,13 +106,13 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
 }
 
 /// Evaluates `blocks*size`.
-fn product(text: &str) -> Option<u64> {
+fn parse_product(text: &str) -> Option<u64> {
     let (blocks, size) = text.split_once('*')?;
     Some(blocks.parse::<u64>().ok()?.saturating_mul(size.parse().ok()?))
 }
 
-/// `sha256  /usr/bin/etcd` as sha256sum prints it.
-fn binary(line: &str) -> Option<(String, String)> {
+/// Parses a line of sha256sum output: `sha256  /usr/bin/etcd`.
+fn parse_binary_checksum(line: &str) -> Option<(String, String)> {
     let (digest, path) = line.split_once("  ")?;
     let name = path.rsplit('/').next()?;
     let hex = digest.len() == 64 && digest.bytes().all(|b| b.is_ascii_hexdigit());
@@ -120,7 +120,7 @@ fn binary(line: &str) -> Option<(String, String)> {
 }
 
 /// `/lib` is `/usr/lib` on all current distributions, and systemd may report either path.
-fn merged_usr(path: &str) -> String {
+fn normalize_lib_path(path: &str) -> String {
     if path.starts_with("/lib/") { format!("/usr{path}") } else { path.to_owned() }
 }
 
@@ -129,7 +129,7 @@ fn merged_usr(path: &str) -> String {
 fn drop_ins<'a>(reported: &'a str, on_disk: impl Iterator<Item = &'a str>) -> Vec<String> {
     let is_unit_specific = |path: &&str| path.contains(".service.d/");
     let mut paths: Vec<String> =
-        reported.split_whitespace().chain(on_disk).filter(is_unit_specific).map(merged_usr).collect();
+        reported.split_whitespace().chain(on_disk).filter(is_unit_specific).map(normalize_lib_path).collect();
     paths.sort();
     paths.dedup();
     paths
@@ -140,8 +140,8 @@ fn decode_content(encoded: Option<&str>) -> Option<String> {
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// A line of `ss -Hltnp`: `LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:(("sshd",pid=1,fd=3))`.
-fn listener(line: &str) -> Option<PortInUse> {
+/// Parses a line of `ss -Hltnp`: `LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:(("sshd",pid=1,fd=3))`.
+fn parse_ss_listener(line: &str) -> Option<PortInUse> {
     let mut fields = line.split_whitespace();
     let local = fields.nth(3)?;
     let port = local.rsplit_once(':')?.1.parse().ok()?;
@@ -150,8 +150,8 @@ fn listener(line: &str) -> Option<PortInUse> {
     Some(PortInUse { port, process })
 }
 
-/// A line of /proc/net/tcp: `0: 00000000:0016 00000000:0000 0A …`; 0A is LISTEN.
-fn proc_listener(line: &str) -> Option<PortInUse> {
+/// Parses a line of /proc/net/tcp: `0: 00000000:0016 00000000:0000 0A …`; 0A is LISTEN.
+fn parse_proc_listener(line: &str) -> Option<PortInUse> {
     let mut fields = line.split_whitespace();
     let local = fields.nth(1)?;
     (fields.nth(1)? == "0A").then_some(())?;
@@ -182,14 +182,14 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const CLOCK: ClockSample = ClockSample {
+    const CLOCK_SAMPLE: ClockSample = ClockSample {
         started_at: Timestamp(1000),
         elapsed: Duration::from_millis(10),
         uncertainty: Duration::ZERO,
         host_nanos: None,
     };
 
-    const OUTPUT: &str = "root=1
+    const PROBE_OUTPUT: &str = "root=1
 hostname=lab1
 os=Debian GNU/Linux 12 (bookworm)
 machine=x86_64
@@ -234,7 +234,7 @@ end=1
 
     #[test]
     fn parses_complete_output() {
-        let facts = parse(OUTPUT, CLOCK).expect("facts");
+        let facts = parse(PROBE_OUTPUT, CLOCK_SAMPLE).expect("facts");
         assert_eq!((facts.hostname.as_str(), facts.systemd, facts.cpus), ("lab1", Some(252), 2));
         assert_eq!(facts.arch, Some(Arch::Amd64));
         assert_eq!((facts.memory.0, facts.data_free.0, facts.bin_free.0), (2 << 20, 409_600, 3584));
@@ -263,7 +263,7 @@ end=1
     fn host_without_etcd_has_default_etcd_facts() {
         let facts = parse(
             "cpus=1\nmemory_kib=1\ndata_free=1*1 1*1\nbin_free=1*1 1*1\nmachine=riscv64\nunit_LoadState=not-found\nunit_ActiveState=inactive\nunit_FragmentPath=\nunit_DropInPaths=\nend=1",
-            CLOCK,
+            CLOCK_SAMPLE,
         );
         let facts = facts.expect("facts");
         assert_eq!(facts.etcd, EtcdFacts::default());
@@ -273,25 +273,25 @@ end=1
     #[test]
     fn rejects_an_invalid_number() {
         for key in ["cpus", "memory_kib", "data_free", "bin_free"] {
-            let error = parse(&format!("{key}=2.2e+09\n{OUTPUT}"), CLOCK).expect_err(key);
+            let error = parse(&format!("{key}=2.2e+09\n{PROBE_OUTPUT}"), CLOCK_SAMPLE).expect_err(key);
             assert!(error.contains(key), "{error}");
         }
     }
 
     #[test]
     fn rejects_truncated_output() {
-        assert!(parse(OUTPUT.strip_suffix("end=1\n").expect("end"), CLOCK).is_err());
-        assert!(parse("end=1", CLOCK).is_err());
+        assert!(parse(PROBE_OUTPUT.strip_suffix("end=1\n").expect("end"), CLOCK_SAMPLE).is_err());
+        assert!(parse("end=1", CLOCK_SAMPLE).is_err());
     }
 
     #[test]
     fn clock_offset_is_corrected_for_latency() {
-        let offset = |nanos| ClockSample { host_nanos: Some(nanos), ..CLOCK }.offset_millis();
+        let offset = |nanos| ClockSample { host_nanos: Some(nanos), ..CLOCK_SAMPLE }.offset_millis();
         assert_eq!(offset(1_010_000_000), 0);
         assert_eq!(offset(1_510_000_000), 500);
         assert_eq!(offset(10_000_000), -1000);
         let slow_offset = |nanos| {
-            ClockSample { host_nanos: Some(nanos), uncertainty: Duration::from_millis(600), ..CLOCK }.offset_millis()
+            ClockSample { host_nanos: Some(nanos), uncertainty: Duration::from_millis(600), ..CLOCK_SAMPLE }.offset_millis()
         };
         assert_eq!([slow_offset(1_510_000_000), slow_offset(510_000_000), slow_offset(2_010_000_000)], [0, 0, 400]);
     }
@@ -299,8 +299,8 @@ end=1
     proptest! {
         #[test]
         fn arbitrary_output_does_not_panic(noise in ".{0,200}", key in "[a-z_]{0,12}") {
-            let _ = parse(&format!("machine=x86_64\n{key}={noise}\nlisten={noise}\nproc_tcp={noise}\nend=1"), CLOCK);
-            let _ = parse(&noise, CLOCK);
+            let _ = parse(&format!("machine=x86_64\n{key}={noise}\nlisten={noise}\nproc_tcp={noise}\nend=1"), CLOCK_SAMPLE);
+            let _ = parse(&noise, CLOCK_SAMPLE);
         }
     }
 }

@@ -32,7 +32,8 @@ impl Host {
         tokio::join!(feed, self.finish(command, elevation, connection, child, sink)).1
     }
 
-    /// Runs `command` as the login with all of `from` as its input. Returns its output and the number of bytes sent.
+    /// Runs `command` as the login user with all of `from` as its input. Returns its output and the number of bytes
+    /// sent.
     pub(crate) async fn run_with_stream(
         &self,
         command: &Command,

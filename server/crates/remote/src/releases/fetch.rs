@@ -91,7 +91,7 @@ pub async fn fetch_release(
         .map_err(RemoteError::local(format!("cannot create {}", cache_dir.display())))?;
     // The digest is part of the name: archives of a mirror and of upstream may differ under one version.
     let path = cache_dir.join(format!("{}-{}.tar.gz", version.archive_stem(arch), &expected[..12]));
-    if digest_of(&path).await.as_deref() == Some(expected.as_str()) {
+    if file_digest(&path).await.as_deref() == Some(expected.as_str()) {
         return Ok(Release { path, sha256: expected, trust });
     }
     let url = archive_url(base, version, arch);
@@ -231,7 +231,7 @@ fn download_error(url: &str, detail: &str) -> RemoteError {
     RemoteError::Download { url: url.to_owned(), detail: detail.to_owned() }
 }
 
-async fn digest_of(path: &Path) -> Option<String> {
+async fn file_digest(path: &Path) -> Option<String> {
     let mut file = fs::File::open(path).await.ok()?;
     let mut hash = Sha256::new();
     let mut chunk = vec![0u8; 128 << 10];
@@ -248,7 +248,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const HEAD: &[u8] = b"HTTP/1.1 302 Found\r\nContent-Length: 9\r\n\r\nHTTP/2 200 \r\ncontent-length: 5\r\n\r\n";
+    const RESPONSE_HEADERS: &[u8] = b"HTTP/1.1 302 Found\r\nContent-Length: 9\r\n\r\nHTTP/2 200 \r\ncontent-length: 5\r\n\r\n";
 
     #[test]
     fn explains_curl_exit_codes() {
@@ -287,7 +287,7 @@ mod tests {
     proptest! {
         #[test]
         fn finds_the_body_at_any_chunk_boundary(split in 0usize..140, other_split in 0usize..140) {
-            let mut stream = HEAD.to_vec();
+            let mut stream = RESPONSE_HEADERS.to_vec();
             stream.extend_from_slice(b"a\r\n\r\nb");
             let (first, last) = (split.min(other_split).min(stream.len()), split.max(other_split).min(stream.len()));
             let mut headers = HeaderSkipper::default();

@@ -33,7 +33,7 @@ async fn certificate_is_accepted_for_any_host_key_and_through_a_jump_host() {
 }
 
 /// Returns the error for a host whose certificate is rejected. Verification and login must report the same error.
-async fn rejection(fixture: &LabFixture, target: &Target) -> RemoteError {
+async fn rejection_error(fixture: &LabFixture, target: &Target) -> RemoteError {
     let verify_error = fixture.verify_host_key(target).await.expect_err("refused");
     let login_error = fixture.console.login_error(target).await;
     assert_eq!(verify_error.to_string(), login_error.to_string());
@@ -51,7 +51,7 @@ async fn invalid_certificate_is_rejected_with_a_reason() {
         ("db1.corp", "-5m:+1h", "is not valid for"),
     ] {
         ca.certify(lab, host, names, validity).await;
-        let error = rejection(&fixture, &target).await;
+        let error = rejection_error(&fixture, &target).await;
         assert!(
             matches!(&error, RemoteError::Certificate { .. }) && error.to_string().contains(expected),
             "{expected}: {error}"
@@ -59,11 +59,11 @@ async fn invalid_certificate_is_rejected_with_a_reason() {
     }
     ca.certify(lab, host, &host.address, "-5m:+1h").await;
     let other = target_trusting_ca(&HostCa::new(), target.clone());
-    assert!(rejection(&fixture, &other).await.is_host_key_changed(), "signed by another CA");
+    assert!(rejection_error(&fixture, &other).await.is_host_key_changed(), "signed by another CA");
     let key = lab.exec(host, "cat /etc/ssh/ssh_host_ed25519_key.pub").await;
     let mut pinned = target.pinned.clone();
     pinned.push(revoked(key.trim()));
-    let error = rejection(&fixture, &Target { pinned, ..target.clone() }).await;
+    let error = rejection_error(&fixture, &Target { pinned, ..target.clone() }).await;
     assert!(error.is_host_key_changed(), "the host key is revoked: {error}");
     fixture.verify_host_key(&target).await.expect("the certificate is valid");
 }

@@ -9,7 +9,7 @@ fn job(unit: &str, argv: &[&str]) -> JobSpec {
     JobSpec { unit: format!("quorate-test-{unit}"), argv, deadline: 60 * SECOND, use_proxy: false }
 }
 
-async fn wait(host: &Arc<Host>, unit: &str) -> (i32, String) {
+async fn wait_for_job(host: &Arc<Host>, unit: &str) -> (i32, String) {
     let mut output = Vec::new();
     let end = host.wait_job(unit, 60 * SECOND, &mut |bytes| output.extend_from_slice(bytes)).await.expect("wait");
     let JobState::Exited(end) = end else { panic!("{end:?}") };
@@ -32,7 +32,7 @@ async fn a_job_reports_its_output_and_its_status_and_arguments_are_literal() {
         clear(&host, &spec.unit).await;
         assert_eq!(host.job_state(&spec.unit).await.expect("job"), JobState::Absent);
         assert_eq!(host.start_job(&spec).await.expect("start"), StartedJob::Started);
-        let (status, output) = wait(&host, &spec.unit).await;
+        let (status, output) = wait_for_job(&host, &spec.unit).await;
         assert_eq!((status, output.as_str()), (7, format!("{}|0\n", special.join("|")).as_str()), "{user}");
         let JobState::Exited(end) = host.job_state(&spec.unit).await.expect("job") else { panic!("not ended") };
         assert_eq!((end.status, String::from_utf8_lossy(&end.output).into_owned()), (7, output));
@@ -65,7 +65,7 @@ async fn a_job_outlives_the_console_and_is_never_started_twice() {
     let short = host.wait_job(&spec.unit, SECOND / 2, &mut |_| {}).await.expect("wait");
     assert_eq!(short, JobState::Running);
     stdout_of(&host, sh("touch /srv/go-on")).await;
-    assert_eq!(wait(&host, &spec.unit).await, (0, "done\n".to_owned()));
+    assert_eq!(wait_for_job(&host, &spec.unit).await, (0, "done\n".to_owned()));
     assert_eq!(host.start_job(&spec).await.expect("start"), StartedJob::AlreadyStarted);
     assert_eq!(stdout_of(&host, sh("cat /srv/outlives")).await, "ran");
     clear(&host, &spec.unit).await;
@@ -83,7 +83,7 @@ async fn waiting_for_a_job_survives_a_broken_connection() {
             kill_connection(&host).await;
         }
     };
-    let ((status, output), ()) = tokio::join!(wait(&host, &spec.unit), disconnect);
+    let ((status, output), ()) = tokio::join!(wait_for_job(&host, &spec.unit), disconnect);
     let expected: String = (0..30).map(|i| format!("line {i}\n")).collect();
     assert_eq!((status, output), (0, expected));
     clear(&host, &spec.unit).await;
@@ -95,7 +95,7 @@ async fn job_is_killed_at_its_deadline() {
     let spec = JobSpec { deadline: SECOND / 2, ..job("late", &["sleep", "300"]) };
     clear(&host, &spec.unit).await;
     host.start_job(&spec).await.expect("start");
-    assert_eq!(wait(&host, &spec.unit).await.0, 124);
+    assert_eq!(wait_for_job(&host, &spec.unit).await.0, 124);
     clear(&host, &spec.unit).await;
 }
 
@@ -126,7 +126,7 @@ async fn finds_legacy_jobs_and_keeps_new_jobs_out_of_the_console_data_dir() {
     let (host, leased) = (fixture.host(0, "ops").await, fixture.leased(0));
     let new = job("new", &["true"]);
     host.start_job(&new).await.expect("start");
-    assert_eq!(wait(&host, &new.unit).await.0, 0);
+    assert_eq!(wait_for_job(&host, &new.unit).await.0, 0);
     assert_eq!(fixture.lab.exec(leased, "ls -d /var/lib/quorate*").await.trim(), "/var/lib/quorate-host");
 
     let old = job("old", &["false"]);
@@ -134,7 +134,7 @@ async fn finds_legacy_jobs_and_keeps_new_jobs_out_of_the_console_data_dir() {
     fixture.lab.exec(leased, &format!("mkdir -p {dir} && echo 003 >{dir}/rc && echo done >{dir}/out")).await;
     assert_eq!(host.start_job(&old).await.expect("start"), StartedJob::AlreadyStarted);
     assert!(matches!(host.job_state(&old.unit).await.expect("job"), JobState::Exited(end) if end.status == 3));
-    assert_eq!(wait(&host, &old.unit).await, (3, "done\n".to_owned()));
+    assert_eq!(wait_for_job(&host, &old.unit).await, (3, "done\n".to_owned()));
     host.clear_job(&old.unit).await.expect("clear");
     assert_eq!(fixture.lab.exec(leased, "ls /var/lib/quorate/jobs").await, "");
 }
@@ -150,7 +150,7 @@ async fn a_download_job_gets_the_proxy_variables_of_the_login_and_leaves_no_pass
             let name = format!("proxy-{user}-{use_proxy}");
             let spec = JobSpec { use_proxy, ..job(&name, &["sh", "-c", "printf %s \"$https_proxy\""]) };
             host.start_job(&spec).await.expect("start");
-            assert_eq!(wait(&host, &spec.unit).await, (0, expected.to_owned()), "{name}");
+            assert_eq!(wait_for_job(&host, &spec.unit).await, (0, expected.to_owned()), "{name}");
         }
     }
     let traces = "grep -r --exclude=out proxy-password /var/lib/quorate-host; journalctl | grep proxy-password; true";

@@ -9,7 +9,7 @@ use std::path::Path;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-const MIRROR: &str = "http://10.77.0.1:8000";
+const MIRROR_URL: &str = "http://10.77.0.1:8000";
 const VERSION: Version = Version::new(3, 5, 16);
 
 async fn fetch(base: &str, version: Version, dir: &Path) -> (Result<Release, RemoteError>, Vec<DownloadProgress>) {
@@ -22,22 +22,22 @@ async fn fetch(base: &str, version: Version, dir: &Path) -> (Result<Release, Rem
 async fn archive_is_verified_and_cached() {
     let size = fs::metadata(archive()).expect("the mirror's archive").len();
     let dir = tempfile::tempdir().expect("dir");
-    let (release, updates) = fetch(MIRROR, VERSION, dir.path()).await;
+    let (release, updates) = fetch(MIRROR_URL, VERSION, dir.path()).await;
     let release = release.expect("release");
     assert_eq!(release.trust, DigestTrust::Mirror);
     assert_eq!(fs::metadata(&release.path).expect("file").len(), size);
     assert_eq!(updates.last(), Some(&DownloadProgress { done: size, total: Some(size) }));
-    let (again, updates) = fetch(MIRROR, VERSION, dir.path()).await;
+    let (again, updates) = fetch(MIRROR_URL, VERSION, dir.path()).await;
     assert_eq!((again.expect("cached"), updates.len()), (release.clone(), 0));
     fs::write(&release.path, b"rotten").expect("write");
-    let (again, updates) = fetch(MIRROR, VERSION, dir.path()).await;
+    let (again, updates) = fetch(MIRROR_URL, VERSION, dir.path()).await;
     assert!(again.expect("again") == release && !updates.is_empty());
 }
 
 #[tokio::test]
 async fn reports_a_missing_release_and_an_unreachable_mirror() {
     let dir = tempfile::tempdir().expect("dir");
-    let (missing, _) = fetch(MIRROR, Version::new(3, 9, 9), dir.path()).await;
+    let (missing, _) = fetch(MIRROR_URL, Version::new(3, 9, 9), dir.path()).await;
     let missing = missing.expect_err("missing").to_string();
     assert!(missing.contains("not found; check the version") && missing.contains("v3.9.9"), "{missing}");
     let (closed, _) = fetch("http://10.77.0.1:9", VERSION, dir.path()).await;

@@ -209,8 +209,8 @@ mod tests {
 
     #[test]
     fn reports_the_entry_with_a_modified_field() {
-        type Change = fn(&mut AuditEvent);
-        let changes: [Change; 8] = [
+        type EventMutation = fn(&mut AuditEvent);
+        let changes: [EventMutation; 8] = [
             |row| row.at.0 += 1,
             |row| row.actor.push('x'),
             |row| row.source.clear(),

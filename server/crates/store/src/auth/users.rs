@@ -63,11 +63,11 @@ async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<UserRow
     db.optional(query, READING).await?.as_ref().map(user_from_row).transpose()
 }
 
-fn by_id(id: &UserId) -> Query {
+fn select_by_id(id: &UserId) -> Query {
     select!("WHERE id = ?").bind(id.as_str())
 }
 
-fn by_name(name: &str) -> Query {
+fn select_by_name(name: &str) -> Query {
     select!("WHERE name = ?").bind(name)
 }
 
@@ -78,12 +78,12 @@ impl Store {
     }
 
     pub async fn user(&self, id: &UserId) -> Result<Option<UserRow>> {
-        fetch_optional(&mut self.reader(), by_id(id)).await
+        fetch_optional(&mut self.reader(), select_by_id(id)).await
     }
 
     /// Finds a user by name, ignoring case.
     pub async fn user_by_name(&self, name: &str) -> Result<Option<UserRow>> {
-        fetch_optional(&mut self.reader(), by_name(name)).await
+        fetch_optional(&mut self.reader(), select_by_name(name)).await
     }
 }
 
@@ -93,12 +93,12 @@ impl Tx {
     }
 
     pub async fn user(&mut self, id: &UserId) -> Result<Option<UserRow>> {
-        fetch_optional(self, by_id(id)).await
+        fetch_optional(self, select_by_id(id)).await
     }
 
     /// Finds a user by name, ignoring case.
     pub async fn user_by_name(&mut self, name: &str) -> Result<Option<UserRow>> {
-        fetch_optional(self, by_name(name)).await
+        fetch_optional(self, select_by_name(name)).await
     }
 
     /// Adds a user. Fails with `Conflict` on `name`, ignoring case.

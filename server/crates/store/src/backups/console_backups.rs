@@ -12,7 +12,7 @@ use quorate_domain::{ConsoleBackupId, Timestamp, VaultId};
 use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading console backups";
-/// How many records are kept of failed backups, and of backups outside any vault.
+/// The number of records to keep of failed backups, and of backups that are not in backup storage.
 const MAX_UNMANAGED_RECORDS: i64 = 20;
 
 macro_rules! select {
@@ -59,7 +59,7 @@ impl Store {
         fetch_all(&mut self.reader(), select!("WHERE state = 'taking' ORDER BY at, rowid")).await
     }
 
-    /// The successful backups in a vault, newest first.
+    /// The successful backups in the given backup storage, newest first.
     pub async fn console_backups_in(&self, vault: &VaultId) -> Result<Vec<ConsoleBackup>> {
         let query = select!("WHERE vault = ? AND state = 'good' ORDER BY at DESC, rowid DESC").bind(vault.as_str());
         fetch_all(&mut self.reader(), query).await

@@ -128,7 +128,7 @@ impl Store {
         fetch_optional(&mut self.reader(), select!("WHERE id = ?").bind(id.as_str())).await
     }
 
-    /// The snapshot with this name in a vault, in any state.
+    /// The snapshot with this name in the given backup storage, in any state.
     pub async fn snapshot_named(&self, vault: &VaultId, name: &str) -> Result<Option<Snapshot>> {
         let query = select!("WHERE vault = ? AND name = ?").bind(vault.as_str()).bind(name.to_owned());
         fetch_optional(&mut self.reader(), query).await
@@ -188,7 +188,7 @@ impl Tx {
     }
 
     /// Inserts a snapshot record. Fails with `Conflict` if its cluster has a snapshot in progress, or on `name` if the
-    /// vault already has that name.
+    /// backup storage already has a snapshot with that name.
     pub async fn insert_snapshot(&mut self, new: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO snapshots (id, vault, cluster, of_cluster, cluster_name, name, state, at, actor, origin, member,

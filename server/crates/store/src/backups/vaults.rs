@@ -1,5 +1,5 @@
-//! Vaults (backup storage). A row holds only the IDs of encrypted secrets. A vault cannot be deleted while it has
-//! snapshots or schedules.
+//! Backup storage locations, in the table `vaults`. A row holds only the IDs of encrypted secrets. A location cannot be
+//! deleted while it has snapshots or schedules.
 
 use crate::database::cells::{self, Cells};
 use crate::database::tx::Db;
@@ -65,12 +65,12 @@ async fn fetch_by_id(db: &mut impl Db, id: &VaultId) -> Result<Option<VaultRow>>
 }
 
 impl Store {
-    /// All vaults, oldest first.
+    /// All backup storage locations, oldest first.
     pub async fn vaults(&self) -> Result<Vec<VaultRow>> {
         self.reader().all(select!("ORDER BY v.at, v.rowid"), READING).await?.iter().map(vault_from_row).collect()
     }
 
-    /// Whether a user ever saved a vault with this directory, according to the audit log.
+    /// Whether a user ever configured backup storage with this directory, according to the audit log.
     pub async fn vault_directory_was_entered(&self, directory: &str) -> Result<bool> {
         let query =
             sqlx::query("SELECT 1 FROM audit WHERE action IN ('vault.create', 'vault.edit') AND detail = ? LIMIT 1");
@@ -109,7 +109,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Updates a vault, keeping its creation time. Fails with `Conflict` on `name`.
+    /// Updates a backup storage location, keeping its creation time. Fails with `Conflict` on `name`.
     pub async fn update_vault(&mut self, new: &VaultRow) -> Result<()> {
         let query = sqlx::query(
             "UPDATE vaults SET name = ?, place = ?, budget = ?, recipient = ?, secret = ?, identity = ?, problem = ?
@@ -127,7 +127,7 @@ impl Tx {
             .await
     }
 
-    /// Records why a vault is unusable. An empty text clears the problem.
+    /// Records why a backup storage location is unusable. An empty text clears the problem.
     pub async fn set_vault_problem(&mut self, id: &VaultId, problem: &str) -> Result<()> {
         let query =
             sqlx::query("UPDATE vaults SET problem = ? WHERE id = ?").bind(problem.to_owned()).bind(id.as_str());
@@ -135,8 +135,8 @@ impl Tx {
             .await
     }
 
-    /// Deletes a vault with its secrets and its records of failed snapshots and console backups. The stored files are
-    /// not deleted. Fails with `Conflict` while it has snapshots or schedules.
+    /// Deletes a backup storage location with its secrets and its records of failed snapshots and console backups. The
+    /// stored files are not deleted. Fails with `Conflict` while it has snapshots or schedules.
     pub async fn delete_vault(&mut self, id: &VaultId) -> Result<()> {
         let row = self.vault(id).await?.ok_or_else(|| StoreError::not_found("backup storage", id))?;
         if row.vault.snapshots > 0 {

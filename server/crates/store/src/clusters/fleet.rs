@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 const READING: &str = "reading cluster metadata";
 const UPDATING: &str = "updating cluster metadata";
-const UPDATING_FILTERS: &str = "changing saved filters";
+const UPDATE_FILTERS_ACTION: &str = "changing saved filters";
 
 /// The rows that determine the backup status of all clusters. Each list except `schedules` has at most one row per
 /// cluster.
@@ -41,7 +41,7 @@ fn notes_from_row(row: &SqliteRow) -> Result<ClusterNotes> {
     })
 }
 
-// Open requests exist only under the two-person rule, so their cluster always has a row of notes.
+// Open approval requests exist only under the two-person rule, so their cluster always has a row in the notes table.
 macro_rules! select {
     ($tail:literal) => {
         sqlx::query(concat!(
@@ -155,7 +155,7 @@ impl Tx {
             "INSERT INTO saved_filters (user, name, query) VALUES (?, ?, ?)
              ON CONFLICT (user, name) DO UPDATE SET name = excluded.name, query = excluded.query",
         );
-        self.execute(query.bind(user.as_str()).bind(filter.name.clone()).bind(filter.query.clone()), UPDATING_FILTERS)
+        self.execute(query.bind(user.as_str()).bind(filter.name.clone()).bind(filter.query.clone()), UPDATE_FILTERS_ACTION)
             .await?;
         Ok(())
     }
@@ -164,6 +164,6 @@ impl Tx {
     pub async fn delete_filter(&mut self, user: &UserId, name: &str) -> Result<()> {
         let query = sqlx::query("DELETE FROM saved_filters WHERE user = ? AND name = ?");
         let query = query.bind(user.as_str()).bind(name.to_owned());
-        self.execute_one(query, UPDATING_FILTERS, || StoreError::not_found("filter", name)).await
+        self.execute_one(query, UPDATE_FILTERS_ACTION, || StoreError::not_found("filter", name)).await
     }
 }

@@ -1,5 +1,5 @@
-//! Revision marks: a cluster's revision over time, at most one per minute. They are used to calculate the revision bump
-//! of a restore. Marks are deleted with their cluster, or when they are old (`prune`).
+//! Revision samples: a cluster's revision over time, at most one sample per minute. They are used to calculate the
+//! revision bump of a restore. Samples are deleted with their cluster, or when they expire (`prune`).
 
 use crate::database::cells::Cells;
 use crate::database::tx::Db;
@@ -8,11 +8,11 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ClusterId, Timestamp};
 
 pub const MARK_DAYS: i64 = 90;
-/// After this many days, only the last mark of each hour is kept.
+/// After this many days, only the last revision sample of each hour is kept.
 pub const DENSE_MARK_DAYS: i64 = 2;
 
 impl Store {
-    /// All marks of a cluster, oldest first.
+    /// All revision samples of a cluster, oldest first.
     pub async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>> {
         let query = sqlx::query("SELECT at, revision FROM revision_marks WHERE cluster = ? ORDER BY at");
         let rows = self.reader().all(query.bind(cluster.as_str()), "reading revision timestamps").await?;

@@ -21,7 +21,7 @@ const TEMP_FILE_PREFIX: &str = "console-copy-";
 /// The space that must stay free after a backup, so that the database can still grow.
 const RESERVED_BYTES: u64 = 64 << 20;
 const BACKUPS_TABLE_MIGRATION: i64 = 7;
-/// The setting that marks a database as a backup. A database in service never has it.
+/// The name of the setting that identifies a database file as a backup. A live database never has this setting.
 pub(crate) const STAMP_SETTING: &str = "copy_of";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +91,7 @@ impl Store {
     /// integrity check fails.
     pub async fn create_backup(&self, stamp: &BackupStamp) -> Result<DatabaseBackup> {
         let database = self.path().to_owned();
-        let partial = run_blocking(move || create_partial(&database)).await?;
+        let partial = run_blocking(move || create_partial_backup(&database)).await?;
         let path = partial.path.clone();
         let Some(name) = path.to_str() else {
             return Err(StoreError::Conflict {
@@ -123,7 +123,7 @@ pub(crate) fn remove_stale_files(data_dir: &Path) {
 }
 
 /// Creates an empty, locked backup file, if there is enough free space.
-fn create_partial(database: &Path) -> Result<PartialBackup> {
+fn create_partial_backup(database: &Path) -> Result<PartialBackup> {
     let dir = database.parent().unwrap_or(Path::new("/"));
     remove_stale_files(dir);
     let wal = fs::metadata(database.with_extension("db-wal")).map_or(0, |meta| meta.len());

@@ -1,6 +1,6 @@
 //! Deletes old and expired data.
 //!
-//! Events, revision marks and failed snapshots are kept for 90 days, and the output of finished operations for 30.
+//! Events, revision samples and failed snapshots are kept for 90 days, and the output of finished operations for 30.
 //! Audit entries, operations and their logs are never deleted. Deletes run in small transactions, so that other writers
 //! do not wait long.
 
@@ -15,7 +15,7 @@ pub const EVENT_DAYS: i64 = 90;
 pub const OUTPUT_DAYS: i64 = 30;
 const DAY_MILLIS: i64 = 24 * 60 * 60 * 1000;
 const BATCH_ROWS: i64 = 2000;
-/// Returns one batch of 4 KiB pages to the file system.
+/// The SQL statement that returns one batch of free 4 KiB pages to the file system.
 const VACUUM_BATCH: &str = "PRAGMA incremental_vacuum(2000)";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -28,7 +28,7 @@ pub struct PruneCounts {
     pub credentials: u64,
     pub key_undos: u64,
     pub key_files: u64,
-    /// Expired marks, and old marks that were thinned out to one per hour.
+    /// Expired revision samples, and old samples that were downsampled to one per hour.
     pub revision_marks: u64,
     pub failed_snapshots: u64,
 }
@@ -103,14 +103,14 @@ impl Store {
         let key_undos = key_undos + over_quota;
         // Deleted one at a time, because a file can be 256 MiB.
         let key_files = self.delete_in_batches(now.0, || sqlx::query(DELETE_EXPIRED_FILE)).await?;
-        let old_marks = self
+        let expired_samples = self
             .delete_in_batches(days_ago(MARK_DAYS), || {
                 sqlx::query(
                     "DELETE FROM revision_marks WHERE rowid IN (SELECT rowid FROM revision_marks WHERE at < ? LIMIT ?)",
                 )
             })
             .await?;
-        let dense_marks = self
+        let downsampled_samples = self
             .delete_in_batches(days_ago(DENSE_MARK_DAYS), || {
                 sqlx::query(
                     "DELETE FROM revision_marks WHERE rowid IN (SELECT m.rowid FROM revision_marks m WHERE m.at < ?
@@ -119,8 +119,9 @@ impl Store {
                 )
             })
             .await?;
-        let revision_marks = old_marks + dense_marks;
-        // A snapshot that was once good has a digest and may still have a file in its vault, so only a user deletes it.
+        let revision_marks = expired_samples + downsampled_samples;
+        // A snapshot that was once good has a digest and may still have a file in backup storage, so only a user may
+        // delete it.
         let failed_snapshots = self
             .delete_in_batches(days_ago(EVENT_DAYS), || {
                 sqlx::query(
@@ -129,7 +130,7 @@ impl Store {
                 )
             })
             .await?;
-        self.shrink().await?;
+        self.release_free_pages().await?;
         Ok(PruneCounts {
             events,
             host_events,
@@ -158,7 +159,7 @@ impl Store {
     }
 
     /// Releases free pages in batches, so that other writers can run in between.
-    async fn shrink(&self) -> Result<()> {
+    async fn release_free_pages(&self) -> Result<()> {
         const ACTION: &str = "shrinking the database";
         let to_error = |error| StoreError::driver(ACTION, error);
         let mut previous_free_pages = i64::MAX;

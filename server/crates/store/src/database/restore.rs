@@ -54,14 +54,14 @@ impl StagedBackup {
     ///
     /// Fails with `InvalidBackup` if it is corrupt, is not a Quorate database, or comes from a later release.
     pub async fn open(&self, key: MasterKey, now: Timestamp) -> Result<Store> {
-        self.check(now).await?;
+        self.verify_and_stamp(now).await?;
         Store::open(&self.dir, key).await.map_err(|error| match error {
             StoreError::NewerSchema { .. } => later_release_error(),
             other => other,
         })
     }
 
-    async fn check(&self, now: Timestamp) -> Result<()> {
+    async fn verify_and_stamp(&self, now: Timestamp) -> Result<()> {
         let backup = single_connection_pool(standalone_options(&self.database()));
         let result = async {
             check_integrity(&backup).await.map_err(|error| match error {
@@ -100,7 +100,7 @@ impl StagedBackup {
             return Err(StoreError::InvalidBackup { message });
         }
         fs::File::open(&staged).and_then(|file| file.sync_all()).map_err(StoreError::io("flushing", &staged))?;
-        let replaced = set_aside(&data_dir, key, now)?;
+        let replaced = move_existing_files_aside(&data_dir, key, now)?;
         if let Some(key) = key {
             key.install(&data_dir)?;
         }
@@ -165,9 +165,9 @@ fn has_different_key(data_dir: &Path, key: &MasterKey) -> bool {
     path.exists() && MasterKey::read(&path).map_or(true, |existing| existing.bytes() != key.bytes())
 }
 
-/// Moves the existing files to a new subdirectory. The database moves before its WAL: if it stayed behind without the
-/// WAL, it would open in an older state.
-fn set_aside(data_dir: &Path, key: Option<&MasterKey>, now: Timestamp) -> Result<ReplacedDir> {
+/// Moves the existing files to a new subdirectory. The database is moved before its WAL, because a database left behind
+/// without its WAL would open in an older state.
+fn move_existing_files_aside(data_dir: &Path, key: Option<&MasterKey>, now: Timestamp) -> Result<ReplacedDir> {
     let database = data_dir.join(DATABASE_FILE);
     let mut existing: Vec<PathBuf> =
         DATABASE_SUFFIXES.iter().map(|suffix| data_dir::with_suffix(&database, suffix)).collect();

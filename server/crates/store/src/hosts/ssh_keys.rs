@@ -15,7 +15,7 @@ pub struct SshKeyRow {
     pub name: String,
     pub kind: SshKeyKind,
     pub created_at: Timestamp,
-    /// When this key stopped being the console's own key. `None` if it never was.
+    /// When this key was retired as the console's own SSH key. `None` if it was never the console's key.
     pub own_until: Option<Timestamp>,
 }
 

@@ -30,18 +30,18 @@ pub const UPLOADED: &str = "uploaded";
 const READING: &str = "reading key files";
 
 /// SQL condition: an unfinished operation imports this file, or saved it before changing keys.
-macro_rules! needed {
+macro_rules! needed_by_operation {
     () => {
         "EXISTS (SELECT 1 FROM operations o WHERE o.state NOT IN ('done', 'unwound', 'handed_over')
          AND (instr(o.plan_json, key_files.id) > 0 OR instr(key_files.why, o.id) > 0))"
     };
 }
 
-/// Deletes one expired file. Files of unfinished operations are kept, because an operation can stay paused for weeks
-/// and needs them to roll back.
+/// The SQL statement that deletes one expired key file. Files of unfinished operations are kept, because an operation
+/// can stay paused for weeks and needs them to roll back.
 pub(crate) const DELETE_EXPIRED_FILE: &str = concat!(
     "DELETE FROM key_files WHERE rowid IN (SELECT rowid FROM key_files WHERE until <= ? AND NOT ",
-    needed!(),
+    needed_by_operation!(),
     " LIMIT min(?, 1))"
 );
 
@@ -50,7 +50,7 @@ macro_rules! select {
         sqlx::query(concat!(
             "SELECT id, cluster, name, bytes, keys, at, actor, why, until, parts, prefix, parsed_json FROM key_files
              WHERE parts IS NOT NULL AND (until > ? OR ",
-            needed!(),
+            needed_by_operation!(),
             ") AND ",
             $tail
         ))
@@ -143,7 +143,7 @@ impl Tx {
     ) -> Result<u64> {
         let query = sqlx::query(concat!(
             "SELECT id, bytes, why = ? AND NOT ",
-            needed!(),
+            needed_by_operation!(),
             " AS free FROM key_files
              WHERE cluster = ? AND parts IS NOT NULL AND until > ? AND actor <> ? ORDER BY at, rowid"
         ));
@@ -163,7 +163,7 @@ impl Tx {
     }
 
     pub async fn key_file_is_needed(&mut self, id: &KeyFileId) -> Result<bool> {
-        let query = sqlx::query(concat!("SELECT 1 FROM key_files WHERE id = ? AND ", needed!()));
+        let query = sqlx::query(concat!("SELECT 1 FROM key_files WHERE id = ? AND ", needed_by_operation!()));
         Ok(self.optional(query.bind(id.as_str()), READING).await?.is_some())
     }
 

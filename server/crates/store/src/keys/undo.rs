@@ -19,7 +19,7 @@ use secrecy::{ExposeSecret, SecretString};
 use sqlx::sqlite::SqliteRow;
 use zeroize::Zeroizing;
 
-/// A previous value. Does not implement `Debug`, to keep it out of logs.
+/// The value that a key had before a change. Does not implement `Debug`, to keep the value out of logs.
 pub struct PreviousValue(Zeroizing<Vec<u8>>);
 
 impl PreviousValue {

@@ -16,9 +16,9 @@ use std::path::Path;
 
 pub const HISTORY_FILE: &str = "metrics.db";
 
-const MINUTE: i64 = 60;
-const HOUR: i64 = 3600;
-const DAY: i64 = 24 * HOUR;
+const MINUTE_SECONDS: i64 = 60;
+const HOUR_SECONDS: i64 = 3600;
+const DAY_SECONDS: i64 = 24 * HOUR_SECONDS;
 const READING: &str = "reading the metric history";
 const WRITING: &str = "writing the metric history";
 
@@ -66,7 +66,7 @@ impl MetricStore {
     /// Stores samples, oldest first, and updates the hourly aggregates. A sample replaces an earlier sample of the same
     /// member and minute.
     pub async fn save(&self, cluster: &ClusterId, samples: &[Sample]) -> Result<()> {
-        let minute = |sample: &Sample| sample.at.0 / 1000 / MINUTE * MINUTE;
+        let minute = |sample: &Sample| sample.at.0 / 1000 / MINUTE_SECONDS * MINUTE_SECONDS;
         let Some(first) = samples.iter().map(minute).min() else { return Ok(()) };
         let rows: Vec<_> = samples.iter().map(|sample| (minute(sample), &sample.member, sample.values)).collect();
         let insert = sqlx::query(
@@ -75,15 +75,15 @@ impl MetricStore {
                  value ->> '$[2][7]', value ->> '$[2][8]'
              FROM json_each(?3)",
         );
-        self.write(insert.bind(cluster.as_str()).bind(MINUTE).bind(cells::json("samples", &rows)?)).await?;
+        self.write(insert.bind(cluster.as_str()).bind(MINUTE_SECONDS).bind(cells::json("samples", &rows)?)).await?;
         let hours = downsample!("INSERT OR REPLACE INTO samples SELECT ?1, ?4,");
-        self.write(hours.bind(cluster.as_str()).bind(MINUTE).bind(first / HOUR * HOUR).bind(HOUR)).await
+        self.write(hours.bind(cluster.as_str()).bind(MINUTE_SECONDS).bind(first / HOUR_SECONDS * HOUR_SECONDS).bind(HOUR_SECONDS)).await
     }
 
     /// One sample for each member and interval of the range that has data.
     pub async fn samples(&self, cluster: &ClusterId, range: MetricRange, now: Timestamp) -> Result<Vec<Sample>> {
         let interval = i64::from(range.resolution().0);
-        let step = if interval < HOUR { MINUTE } else { HOUR };
+        let step = if interval < HOUR_SECONDS { MINUTE_SECONDS } else { HOUR_SECONDS };
         let query =
             downsample!("SELECT").bind(cluster.as_str()).bind(step).bind(range.start(now).0 / 1000).bind(interval);
         let rows = query.fetch_all(&self.0).await;
@@ -91,8 +91,8 @@ impl MetricStore {
             .map_err(|error| StoreError::driver(READING, error))
     }
 
-    /// Deletes expired samples, also those of removed clusters. Works on one cluster at a time, so that charts need not
-    /// wait.
+    /// Deletes expired samples, including those of removed clusters. Deletes one cluster's samples at a time, so that
+    /// chart queries are not blocked for long.
     pub async fn prune(&self, now: Timestamp) -> Result<()> {
         let mut cluster = String::new();
         loop {
@@ -102,7 +102,7 @@ impl MetricStore {
             let next = next.bind(cluster).fetch_optional(&self.0).await;
             let Some(next) = next.map_err(|error| StoreError::driver(READING, error))? else { return Ok(()) };
             cluster = next;
-            for (step, retention) in [(MINUTE, DAY), (HOUR, 30 * DAY)] {
+            for (step, retention) in [(MINUTE_SECONDS, DAY_SECONDS), (HOUR_SECONDS, 30 * DAY_SECONDS)] {
                 let delete = sqlx::query("DELETE FROM samples WHERE cluster = ? AND step = ? AND at < ?");
                 self.write(delete.bind(cluster.as_str()).bind(step).bind(now.0 / 1000 - retention)).await?;
             }
@@ -150,7 +150,7 @@ impl Store {
 mod tests {
     use super::*;
 
-    fn at_minute(minute: i64, value: Option<f64>) -> Sample {
+    fn sample_at_minute(minute: i64, value: Option<f64>) -> Sample {
         Sample { at: Timestamp(minute * 60_000), member: "it's m1".into(), values: [value; 9] }
     }
 
@@ -158,28 +158,28 @@ mod tests {
     async fn samples_are_downsampled_survive_a_restart_and_expire() {
         let (dir, cluster) = (tempfile::tempdir().expect("a directory"), ClusterId::from_random([1; 10]));
         let store = MetricStore::open(dir.path()).await.expect("open");
-        let distinct = Sample { values: std::array::from_fn(|index| Some(index as f64 + 0.5)), ..at_minute(120, None) };
+        let distinct = Sample { values: std::array::from_fn(|index| Some(index as f64 + 0.5)), ..sample_at_minute(120, None) };
         store
-            .save(&cluster, &[at_minute(60, Some(9.0)), at_minute(60, Some(4.0)), at_minute(61, None)])
+            .save(&cluster, &[sample_at_minute(60, Some(9.0)), sample_at_minute(60, Some(4.0)), sample_at_minute(61, None)])
             .await
             .expect("save");
-        store.save(&cluster, &[at_minute(62, Some(2.0)), distinct.clone()]).await.expect("save");
+        store.save(&cluster, &[sample_at_minute(62, Some(2.0)), distinct.clone()]).await.expect("save");
         store.close().await;
 
         let store = MetricStore::open(dir.path()).await.expect("open again");
         let now = Timestamp(120 * 60_000);
         let read = async |range| store.samples(&cluster, range, now).await.expect("read");
-        assert_eq!(read(MetricRange::Hour).await, [at_minute(61, None), at_minute(62, Some(2.0)), distinct.clone()]);
-        let mut summary = at_minute(60, Some(4.0));
+        assert_eq!(read(MetricRange::Hour).await, [sample_at_minute(61, None), sample_at_minute(62, Some(2.0)), distinct.clone()]);
+        let mut summary = sample_at_minute(60, Some(4.0));
         summary.values[Metric::RequestsPerSecond as usize] = Some(3.0);
         let summaries = [summary, distinct];
         assert_eq!(read(MetricRange::Day).await, summaries);
         assert_eq!(store.samples(&ClusterId::from_random([2; 10]), MetricRange::Day, now).await.expect("read"), []);
 
-        store.prune(now.plus_millis(2 * DAY * 1000)).await.expect("prune");
+        store.prune(now.plus_millis(2 * DAY_SECONDS * 1000)).await.expect("prune");
         assert_eq!(read(MetricRange::Day).await, []);
         assert_eq!(read(MetricRange::Month).await, summaries);
-        store.prune(now.plus_millis(31 * DAY * 1000)).await.expect("prune");
+        store.prune(now.plus_millis(31 * DAY_SECONDS * 1000)).await.expect("prune");
         assert_eq!(read(MetricRange::Month).await, []);
     }
 }

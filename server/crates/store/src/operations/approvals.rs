@@ -75,13 +75,13 @@ fn request_with_plan_from_row(row: &SqliteRow) -> Result<ApprovalRow> {
     })
 }
 
-fn by_id(id: &ApprovalId) -> Query {
+fn select_by_id(id: &ApprovalId) -> Query {
     select!(", params, view, token", "WHERE id = ?").bind(id.as_str())
 }
 
 impl Store {
     pub async fn approval(&self, id: &ApprovalId) -> Result<Option<ApprovalRow>> {
-        self.reader().optional(by_id(id), READING).await?.as_ref().map(request_with_plan_from_row).transpose()
+        self.reader().optional(select_by_id(id), READING).await?.as_ref().map(request_with_plan_from_row).transpose()
     }
 
     pub async fn approval_request(&self, id: &ApprovalId) -> Result<Option<ApprovalRequest>> {
@@ -126,7 +126,7 @@ impl Store {
 
 impl Tx {
     pub async fn approval(&mut self, id: &ApprovalId) -> Result<Option<ApprovalRow>> {
-        self.optional(by_id(id), READING).await?.as_ref().map(request_with_plan_from_row).transpose()
+        self.optional(select_by_id(id), READING).await?.as_ref().map(request_with_plan_from_row).transpose()
     }
 
     /// The open requests of one cluster or of all clusters, oldest first.

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroize;
 
-const SCHEME: u8 = 1;
+const SCHEME_VERSION: u8 = 1;
 const NONCE_BYTES: usize = 24;
 
 #[derive(Clone, Copy)]
@@ -63,7 +63,7 @@ impl Cipher {
         let payload = Payload { msg: secret.expose_secret().as_bytes(), aad: &aad };
         let ciphertext = self.aead.encrypt(XNonce::from_slice(&nonce), payload).map_err(|_| decrypt_error(context))?;
         let mut bytes = Vec::with_capacity(1 + NONCE_BYTES + ciphertext.len());
-        bytes.push(SCHEME);
+        bytes.push(SCHEME_VERSION);
         bytes.extend_from_slice(&nonce);
         bytes.extend_from_slice(&ciphertext);
         Ok(EncryptedValue { key_id: self.key_id.clone(), bytes })
@@ -73,7 +73,7 @@ impl Cipher {
         if encrypted.key_id != self.key_id {
             return Err(StoreError::KeyWrong { path: self.path.clone() });
         }
-        let Some((&[SCHEME], rest)) = encrypted.bytes.split_first_chunk::<1>() else {
+        let Some((&[SCHEME_VERSION], rest)) = encrypted.bytes.split_first_chunk::<1>() else {
             return Err(decrypt_error(context));
         };
         let Some((nonce, ciphertext)) = rest.split_first_chunk::<NONCE_BYTES>() else {

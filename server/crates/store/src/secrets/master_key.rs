@@ -29,7 +29,7 @@ impl MasterKey {
         data_dir::prepare(data_dir)?;
         let path = data_dir.join(KEY_FILE);
         if let Some(key) = read(&path)? {
-            check_mode(&path)?;
+            check_file_mode(&path)?;
             return Ok(key);
         }
         let database = data_dir.join(DATABASE_FILE);
@@ -52,7 +52,7 @@ impl MasterKey {
             if !path.exists() {
                 return Err(StoreError::KeyMissing { path, database: data_dir.join(DATABASE_FILE) });
             }
-            check_mode(&path)?;
+            check_file_mode(&path)?;
         }
         Self::read(credential.unwrap_or(&path))
     }
@@ -73,13 +73,13 @@ impl MasterKey {
     pub(crate) fn read_if_exists(path: &Path) -> Result<Option<Self>> {
         let key = read(path)?;
         if key.is_some() {
-            check_mode(path)?;
+            check_file_mode(path)?;
         }
         Ok(key)
     }
 
-    /// Generates a key and writes it to `path`, replacing any existing file. Only the owner of `owner_file` can read
-    /// it.
+    /// Generates a key and writes it to `path`, replacing any existing file. The new file is readable only by the owner
+    /// of `owner_file`.
     pub(crate) fn generate(path: &Path, owner_file: &Path) -> Result<Self> {
         let write_error = || StoreError::io("writing the new master key", path);
         let bytes = random_key();
@@ -119,7 +119,7 @@ fn read(path: &Path) -> Result<Option<MasterKey>> {
     Ok(Some(MasterKey { bytes, path: path.to_owned() }))
 }
 
-fn check_mode(path: &Path) -> Result<()> {
+fn check_file_mode(path: &Path) -> Result<()> {
     let mode = fs::metadata(path).map_err(StoreError::io("reading", path))?.permissions().mode() & 0o777;
     if mode & 0o077 == 0 { Ok(()) } else { Err(StoreError::KeyExposed { path: path.to_owned(), mode }) }
 }

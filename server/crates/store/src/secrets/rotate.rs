@@ -1,8 +1,9 @@
 //! Rotates the master key.
 //!
-//! Wherever a rotation is interrupted, the next start finds a file with the right key. The new key is written to `.new`
-//! before it is used. All values are re-encrypted in one transaction. The new key then atomically takes the key's file
-//! name, and the previous key stays in `.old` until the console has started with the new one.
+//! A rotation can be interrupted at any point, and the next start still finds the correct key. The new key is written
+//! to a `.new` file before it is used. All values are re-encrypted in one transaction. The `.new` file is then
+//! atomically renamed to the key file, and the previous key stays in a `.old` file until the console has started with
+//! the new key.
 //!
 //! If an unknown table has a `sealed` column, the rotation fails before it changes anything.
 
@@ -143,7 +144,7 @@ macro_rules! table {
     };
 }
 
-const TABLES: [EncryptedTable; 7] = [
+const ENCRYPTED_TABLES: [EncryptedTable; 7] = [
     table!("secrets", "id, purpose", |row| Ok((row.cell("id")?, row.cell("purpose")?))),
     table!("sealed_settings", "name", |row| Ok((row.cell("name")?, settings::PURPOSE.into()))),
     table!("key_undo", "id", |row| Ok((row.cell("id")?, undo::PURPOSE.into()))),
@@ -164,7 +165,7 @@ impl Tx {
     async fn reencrypt_all(&mut self, new_cipher: &Cipher) -> Result<u64> {
         self.ensure_all_tables_known().await?;
         let mut values = 0;
-        for table in &TABLES {
+        for table in &ENCRYPTED_TABLES {
             let mut last = i64::MIN;
             loop {
                 let rows = self.all((table.read)().bind(last), ACTION).await?;
@@ -192,7 +193,7 @@ impl Tx {
         );
         for row in self.all(query, ACTION).await? {
             let name: String = row.cell("name")?;
-            if !TABLES.iter().any(|table| table.name == name) {
+            if !ENCRYPTED_TABLES.iter().any(|table| table.name == name) {
                 return Err(StoreError::Corrupt {
                     detail: format!("table {name} has encrypted values that key rotation does not support"),
                 });

@@ -16,7 +16,8 @@ async fn fixture_with_entries(rows: i64) -> Fixture {
     f
 }
 
-/// A raw connection after dropping the triggers that protect the audit log, as root could.
+/// Drops the triggers that protect the audit log, as a user with write access to the file could. Returns the raw
+/// connection.
 async fn drop_audit_triggers(f: &Fixture) -> SqliteConnection {
     let mut conn = f.raw().await;
     for trigger in ["audit_is_append_only_update", "audit_is_append_only_delete", "audit_is_chained"] {

@@ -43,7 +43,7 @@ async fn unique_indexes_enforce_claims_against_raw_sql() {
     let [a] = f.hosts(["lab1"]).await;
     f.insert_operation(&operation("one", "demo", &[a])).await;
     let mut raw = f.raw().await;
-    let copy_with = |id: &'static str, cluster: &'static str, name: &'static str| {
+    let insert_copy = |id: &'static str, cluster: &'static str, name: &'static str| {
         sqlx::query(
             "INSERT INTO operations (id, kind, kind_version, class, title, cluster, cluster_name, actor, plan_json,
                  view_json, step_count, state, started_at, updated_at)
@@ -55,10 +55,10 @@ async fn unique_indexes_enforce_claims_against_raw_sql() {
         .bind(Some(name).filter(|n| !n.is_empty()))
     };
     for (cluster, name) in [("", "other"), ("c-other", ""), ("c-other", "dEMO")] {
-        let error = copy_with("op-x", cluster, name).execute(&mut raw).await.unwrap_err();
+        let error = insert_copy("op-x", cluster, name).execute(&mut raw).await.unwrap_err();
         assert!(error.as_database_error().unwrap().is_unique_violation(), "{error}");
     }
-    copy_with("op-x", "c-other", "other").execute(&mut raw).await.unwrap();
+    insert_copy("op-x", "c-other", "other").execute(&mut raw).await.unwrap();
     let error = sqlx::query("INSERT INTO operation_hosts SELECT 'op-x', host, 1 FROM operation_hosts")
         .execute(&mut raw)
         .await

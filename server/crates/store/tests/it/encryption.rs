@@ -55,7 +55,7 @@ async fn decryption_fails_for_swapped_damaged_or_repurposed_values() {
     assert!(f.store.encrypted_setting("b").await.is_err());
 }
 
-fn files_with(dir: &Path, needle: &[u8]) -> Vec<String> {
+fn files_containing(dir: &Path, needle: &[u8]) -> Vec<String> {
     std::fs::read_dir(dir)
         .unwrap()
         .map(|entry| entry.unwrap())
@@ -78,13 +78,13 @@ async fn data_files_contain_no_plaintext_secret() {
     let hex_key = std::fs::read_to_string(f.dir.path().join(KEY_FILE)).unwrap();
     let raw_key: Vec<u8> = (0..32).map(|i| u8::from_str_radix(&hex_key[2 * i..2 * i + 2], 16).unwrap()).collect();
     let check = || {
-        assert_ne!(files_with(f.dir.path(), b"host-name-that-is-in-clear"), [""; 0], "the search itself works");
+        assert_ne!(files_containing(f.dir.path(), b"host-name-that-is-in-clear"), [""; 0], "the search itself works");
         for secret in [PASSWORD.as_bytes(), PEM.as_bytes(), COOKIE.as_bytes(), hex_key.trim().as_bytes(), &raw_key] {
-            assert_eq!(files_with(f.dir.path(), secret), [""; 0]);
+            assert_eq!(files_containing(f.dir.path(), secret), [""; 0]);
         }
     };
     // Check while the rows are in the WAL, and again after the checkpoint.
-    assert_ne!(files_with(f.dir.path(), b"host-name-that-is-in-clear"), [""; 0]);
+    assert_ne!(files_containing(f.dir.path(), b"host-name-that-is-in-clear"), [""; 0]);
     assert!(f.dir.path().join("quorate.db-wal").metadata().unwrap().len() > 0);
     check();
     f.store.close().await;

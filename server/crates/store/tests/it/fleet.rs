@@ -72,9 +72,9 @@ async fn saved_filters_are_per_user_and_names_ignore_case() {
 async fn batch_backup_status_matches_the_per_cluster_queries() {
     let f = fixture_with_vault().await;
     let (demo, other) = (cluster_id("demo"), cluster_id("other"));
-    let in_other =
+    let in_other_cluster =
         |n: u8, row: Snapshot| Snapshot { cluster: Some(other.clone()), name: format!("{n}-other.db"), ..row };
-    let drill = |n: u8, in_other: &quorate_domain::ClusterId| Drill { cluster: Some(in_other.clone()), ..drill(n) };
+    let drill = |n: u8, in_other_cluster: &quorate_domain::ClusterId| Drill { cluster: Some(in_other_cluster.clone()), ..drill(n) };
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("other", &[])).await.unwrap();
     tx.insert_cluster(&cluster("bare", &[])).await.unwrap();
@@ -87,14 +87,14 @@ async fn batch_backup_status_matches_the_per_cluster_queries() {
         failed,
         upload,
         orphan,
-        in_other(4, good_snapshot(4)),
-        in_other(5, new_snapshot(5)),
+        in_other_cluster(4, good_snapshot(4)),
+        in_other_cluster(5, new_snapshot(5)),
     ] {
         tx.insert_snapshot(&row).await.unwrap();
     }
-    for (n, in_other, problem) in [(1, &demo, ""), (2, &demo, "it did not come back"), (3, &other, "")] {
-        tx.insert_drill(&drill(n, in_other)).await.unwrap();
-        let finished = Drill { problem: problem.into(), ..drill(n, in_other) };
+    for (n, in_other_cluster, problem) in [(1, &demo, ""), (2, &demo, "it did not come back"), (3, &other, "")] {
+        tx.insert_drill(&drill(n, in_other_cluster)).await.unwrap();
+        let finished = Drill { problem: problem.into(), ..drill(n, in_other_cluster) };
         tx.finish_drill(&finished, Timestamp(50)).await.unwrap();
     }
     tx.insert_drill(&drill(4, &demo)).await.unwrap();

@@ -11,7 +11,7 @@ async fn add_event(f: &Fixture, host: &HostId, at: i64, kind: HostEventKind, tex
     f.commit(async |tx| tx.insert_host_event(host, event).await).await;
 }
 
-async fn page(
+async fn history_page(
     f: &Fixture,
     host: &HostId,
     before: HistoryCursor,
@@ -43,7 +43,7 @@ async fn history_merges_events_and_operations_and_pages_without_gaps() {
     let later = NewOperation { started_at: Timestamp(200), ..operation("two", "demo", std::slice::from_ref(&a)) };
     f.insert_operation(&later).await;
 
-    let all_events = page(&f, &a, HistoryCursor::END, 50, &ClusterVisibility::default()).await;
+    let all_events = history_page(&f, &a, HistoryCursor::END, 50, &ClusterVisibility::default()).await;
     let expected = ["Install demo", "Install demo", "label 4", "label 3", "label 2", "label 1", "label 0", "added"];
     assert_eq!(texts(&all_events), expected);
     assert_eq!(
@@ -55,7 +55,7 @@ async fn history_merges_events_and_operations_and_pages_without_gaps() {
 
     let (mut before, mut read) = (HistoryCursor::END, Vec::new());
     loop {
-        let next = page(&f, &a, before, 3, &ClusterVisibility::default()).await;
+        let next = history_page(&f, &a, before, 3, &ClusterVisibility::default()).await;
         let Some(last) = next.last() else { break };
         before = last.mark.parse().unwrap();
         read.extend(next);
@@ -72,7 +72,7 @@ async fn cluster_related_events_respect_cluster_visibility() {
     add_event(&f, &a, 20, HostEventKind::Etcd, "etcd of demo").await;
     f.insert_operation(&operation("one", "demo", std::slice::from_ref(&a))).await;
     let visible =
-        async |visibility: ClusterVisibility| texts(&page(&f, &a, HistoryCursor::END, 9, &visibility).await).join(", ");
+        async |visibility: ClusterVisibility| texts(&history_page(&f, &a, HistoryCursor::END, 9, &visibility).await).join(", ");
     assert_eq!(visible(ClusterVisibility::default()).await, "Install demo, etcd of demo, kernel");
     assert_eq!(visible(ClusterVisibility::AllExcept(vec![cluster_id("demo")])).await, "kernel");
     assert_eq!(visible(ClusterVisibility::Only(vec![cluster_id("other")])).await, "kernel");
@@ -85,14 +85,14 @@ async fn cluster_related_events_respect_cluster_visibility() {
 
 #[tokio::test]
 async fn host_events_are_pruned_and_deleted_with_their_host() {
-    const DAY: i64 = 24 * 60 * 60 * 1000;
+    const DAY_MILLIS: i64 = 24 * 60 * 60 * 1000;
     let f = Fixture::new().await;
     let [a] = f.hosts(["lab1"]).await;
-    let now = 1000 * DAY;
-    add_event(&f, &a, now - EVENT_DAYS * DAY - 1, HostEventKind::Back, "old").await;
-    add_event(&f, &a, now - EVENT_DAYS * DAY, HostEventKind::Back, "new").await;
+    let now = 1000 * DAY_MILLIS;
+    add_event(&f, &a, now - EVENT_DAYS * DAY_MILLIS - 1, HostEventKind::Back, "old").await;
+    add_event(&f, &a, now - EVENT_DAYS * DAY_MILLIS, HostEventKind::Back, "new").await;
     assert_eq!(f.store.prune(Timestamp(now)).await.unwrap(), PruneCounts { host_events: 1, ..PruneCounts::default() });
-    assert_eq!(texts(&page(&f, &a, HistoryCursor::END, 9, &ClusterVisibility::default()).await), ["new"]);
+    assert_eq!(texts(&history_page(&f, &a, HistoryCursor::END, 9, &ClusterVisibility::default()).await), ["new"]);
     f.commit(async |tx| tx.delete_host(&a).await).await;
-    assert_eq!(page(&f, &a, HistoryCursor::END, 9, &ClusterVisibility::default()).await, []);
+    assert_eq!(history_page(&f, &a, HistoryCursor::END, 9, &ClusterVisibility::default()).await, []);
 }

@@ -8,7 +8,7 @@ use quorate_domain::operations::LogKind;
 use quorate_store::{NewOperation, StoreError};
 use secrecy::{ExposeSecret, SecretString};
 
-const UNTIL: Timestamp = Timestamp(1000);
+const EXPIRES_AT: Timestamp = Timestamp(1000);
 
 fn part(n: u32) -> SecretString {
     format!("{{\"key\":\"/{n}\",\"value\":\"hidden words\"}}\n").into()
@@ -24,7 +24,7 @@ async fn fixture_with_files() -> Fixture {
             tx.insert_key_file_part(&key_file(n).id, number, &part(number)).await.unwrap();
         }
     }
-    tx.finish_key_file(&key_file(1).id, 3, (120, 3), &Key::raw("/"), UNTIL).await.unwrap();
+    tx.finish_key_file(&key_file(1).id, 3, (120, 3), &Key::raw("/"), EXPIRES_AT).await.unwrap();
     tx.commit().await.unwrap();
     f
 }
@@ -32,7 +32,7 @@ async fn fixture_with_files() -> Fixture {
 #[tokio::test]
 async fn key_file_is_visible_once_complete_and_its_parts_round_trip() {
     let f = fixture_with_files().await;
-    let complete = KeyFile { bytes: JsonU64(120), keys: JsonU64(3), until: UNTIL, ..key_file(1) };
+    let complete = KeyFile { bytes: JsonU64(120), keys: JsonU64(3), until: EXPIRES_AT, ..key_file(1) };
     assert_eq!(f.store.key_files(&cluster_id("demo"), Timestamp(0), 9).await.unwrap(), std::slice::from_ref(&complete));
     let stored = f.store.key_file(&key_file(1).id, Timestamp(0)).await.unwrap().unwrap();
     assert_eq!((stored.file, stored.parts, stored.prefix), (complete, 3, Key::raw("/")));
@@ -42,7 +42,7 @@ async fn key_file_is_visible_once_complete_and_its_parts_round_trip() {
     let missing = f.store.key_file_part(&key_file(1).id, 3).await.err();
     assert!(matches!(missing, Some(StoreError::NotFound { .. })));
     let mut tx = f.store.begin().await.unwrap();
-    assert_not_found(tx.finish_key_file(&key_file(2).id, 4, (1, 1), &Key::raw("/"), UNTIL).await);
+    assert_not_found(tx.finish_key_file(&key_file(2).id, 4, (1, 1), &Key::raw("/"), EXPIRES_AT).await);
 }
 
 #[tokio::test]
@@ -67,7 +67,7 @@ async fn restarting_a_key_file_discards_the_earlier_parts() {
     let mut tx = f.store.begin().await.unwrap();
     tx.start_key_file(&key_file(2)).await.unwrap();
     tx.insert_key_file_part(&key_file(2).id, 0, &part(7)).await.unwrap();
-    tx.finish_key_file(&key_file(2).id, 1, (40, 1), &Key::raw("/"), UNTIL).await.unwrap();
+    tx.finish_key_file(&key_file(2).id, 1, (40, 1), &Key::raw("/"), EXPIRES_AT).await.unwrap();
     tx.commit().await.unwrap();
     assert_eq!(f.store.key_file(&key_file(2).id, Timestamp(0)).await.unwrap().unwrap().parts, 1);
 }
@@ -75,7 +75,7 @@ async fn restarting_a_key_file_discards_the_earlier_parts() {
 #[tokio::test]
 async fn key_files_are_deleted_on_expiry_and_with_their_cluster() {
     let f = fixture_with_files().await;
-    assert!(f.store.key_file(&key_file(1).id, UNTIL).await.unwrap().is_none());
+    assert!(f.store.key_file(&key_file(1).id, EXPIRES_AT).await.unwrap().is_none());
     assert_eq!(f.store.prune(Timestamp(600)).await.unwrap().key_files, 1, "the incomplete file is pruned");
     assert!(f.store.key_file(&key_file(1).id, Timestamp(600)).await.unwrap().is_some());
     f.commit(async |tx| tx.unregister_cluster(&cluster_id("demo")).await).await;
@@ -95,14 +95,14 @@ async fn key_file_of_an_unfinished_operation_does_not_expire() {
     tx.append_log(&paused.id, 0, LogKind::Failed, "the database is full", Timestamp(2)).await.unwrap();
     tx.start_key_file(&saved).await.unwrap();
     tx.insert_key_file_part(&saved.id, 0, &part(0)).await.unwrap();
-    tx.finish_key_file(&saved.id, 1, (40, 1), &Key::raw("/"), UNTIL).await.unwrap();
+    tx.finish_key_file(&saved.id, 1, (40, 1), &Key::raw("/"), EXPIRES_AT).await.unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(f.store.prune(UNTIL).await.unwrap().key_files, 2, "only the other files are pruned");
-    assert!(f.store.key_file(&saved.id, UNTIL).await.unwrap().is_some(), "a rollback needs the file");
-    assert_eq!(f.store.key_files(&cluster_id("demo"), UNTIL, 9).await.unwrap().len(), 1);
+    assert_eq!(f.store.prune(EXPIRES_AT).await.unwrap().key_files, 2, "only the other files are pruned");
+    assert!(f.store.key_file(&saved.id, EXPIRES_AT).await.unwrap().is_some(), "a rollback needs the file");
+    assert_eq!(f.store.key_files(&cluster_id("demo"), EXPIRES_AT, 9).await.unwrap().len(), 1);
     f.commit(async |tx| tx.append_log(&paused.id, 0, LogKind::FinishedManually, "anna", Timestamp(3)).await).await;
-    assert!(f.store.key_file(&saved.id, UNTIL).await.unwrap().is_none());
-    assert_eq!(f.store.prune(UNTIL).await.unwrap().key_files, 1);
+    assert!(f.store.key_file(&saved.id, EXPIRES_AT).await.unwrap().is_none());
+    assert_eq!(f.store.prune(EXPIRES_AT).await.unwrap().key_files, 1);
 }
 
 #[tokio::test]
@@ -116,7 +116,7 @@ async fn eviction_deletes_the_oldest_unneeded_uploads() {
     for new in [key_file(1), saved, key_file(3), key_file(4)] {
         tx.start_key_file(&new).await.unwrap();
         tx.insert_key_file_part(&new.id, 0, &part(0)).await.unwrap();
-        tx.finish_key_file(&new.id, 1, (100, 1), &Key::raw("/"), UNTIL).await.unwrap();
+        tx.finish_key_file(&new.id, 1, (100, 1), &Key::raw("/"), EXPIRES_AT).await.unwrap();
     }
     tx.insert_operation(&import).await.unwrap();
     tx.commit().await.unwrap();

@@ -7,7 +7,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeyMeta, KeyUndo};
 use quorate_store::StoreError;
 
-const UNTIL: Timestamp = Timestamp(1000);
+const EXPIRES_AT: Timestamp = Timestamp(1000);
 
 fn new_undo(n: u8) -> KeyUndo {
     let before = KeyMeta {
@@ -26,7 +26,7 @@ fn new_undo(n: u8) -> KeyUndo {
         deleted: n == 2,
         revision: JsonU64(0),
         before,
-        until: UNTIL,
+        until: EXPIRES_AT,
     }
 }
 
@@ -81,12 +81,12 @@ async fn undo_record_gets_a_revision_or_is_deleted() {
 async fn undo_records_are_deleted_on_expiry_and_with_their_cluster() {
     let f = fixture_with_undos().await;
     assert!(
-        f.store.key_undo(&new_undo(1).id, UNTIL).await.unwrap().is_none(),
+        f.store.key_undo(&new_undo(1).id, EXPIRES_AT).await.unwrap().is_none(),
         "an expired record is hidden before it is pruned"
     );
-    assert_eq!(f.store.key_undos(&cluster_id("demo"), UNTIL, 9).await.unwrap(), []);
-    assert_eq!(f.store.prune(Timestamp(UNTIL.0 - 1)).await.unwrap().key_undos, 0);
-    assert_eq!(f.store.prune(UNTIL).await.unwrap().key_undos, 3);
+    assert_eq!(f.store.key_undos(&cluster_id("demo"), EXPIRES_AT, 9).await.unwrap(), []);
+    assert_eq!(f.store.prune(Timestamp(EXPIRES_AT.0 - 1)).await.unwrap().key_undos, 0);
+    assert_eq!(f.store.prune(EXPIRES_AT).await.unwrap().key_undos, 3);
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_key_undo(&cluster_id("demo"), &new_undo(4), b"").await.unwrap();
     tx.delete_cluster(&cluster_id("demo")).await.unwrap();

@@ -12,7 +12,7 @@ use quorate_store::{BackupStamp, DATABASE_FILE, KEY_FILE, MasterKey, Store, Stor
 use sqlx::Connection;
 
 /// Rows as the first release wrote them. They are literal SQL, so that changes to the code cannot affect them.
-const FIRST_RELEASE: &str = r#"
+const FIRST_RELEASE_ROWS: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'admin', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO hosts VALUES ('h-aaaa', 'lab1', '10.77.0.11', 22, 'root', 'root', NULL,
         '{"state":"trusted","keys":[{"algorithm":"ssh-ed25519","fingerprint":"SHA256:x","public_key":"ssh-ed25519 A"}]}',
@@ -33,7 +33,7 @@ const FIRST_RELEASE: &str = r#"
 
 #[tokio::test]
 async fn migrates_a_database_of_the_first_release() {
-    let (dir, store) = migrated(1, FIRST_RELEASE).await;
+    let (dir, store) = migrated(1, FIRST_RELEASE_ROWS).await;
     assert_eq!(store.users().await.unwrap()[0].name, "anna");
     let host = &store.hosts().await.unwrap()[0];
     assert!(matches!(host.contact, Contact::Ok { .. }));
@@ -55,7 +55,7 @@ async fn migrates_a_database_of_the_first_release() {
 }
 
 /// Rows from the last release without the key browser, for the tables that differ from the first release.
-const BEFORE_KEYS: &str = r#"
+const ROWS_BEFORE_KEY_BROWSER: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'operator', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO secrets VALUES ('s-aaaa', 'access to a cluster', 'key', x'01', 900);
     INSERT INTO clusters VALUES ('c-aaaa', 'demo', 'https', 'direct', '3.5.16', 'token', '2147483648', 1000, 1, 's-aaaa');
@@ -66,7 +66,7 @@ const BEFORE_KEYS: &str = r#"
 
 #[tokio::test]
 async fn migrates_a_database_from_before_the_key_browser() {
-    let (_dir, store) = migrated(3, BEFORE_KEYS).await;
+    let (_dir, store) = migrated(3, ROWS_BEFORE_KEY_BROWSER).await;
     let (anna, cluster) = (&store.users().await.unwrap()[0], &store.clusters().await.unwrap()[0]);
     assert_eq!((anna.name.as_str(), cluster.members.len(), cluster.adopted), ("anna", 1, true));
     assert_eq!(cluster.access.as_ref().map(|id| id.as_str()), Some("s-aaaa"));
@@ -78,7 +78,7 @@ async fn migrates_a_database_from_before_the_key_browser() {
 }
 
 /// Rows from the last release without console backups, for the tables added since the first release.
-const BEFORE_CONSOLE_BACKUPS: &str = r#"
+const ROWS_BEFORE_CONSOLE_BACKUPS: &str = r#"
     INSERT INTO vaults VALUES ('v-aaaa', 'disk', '{"kind":"local","directory":"/srv/vault"}', NULL, NULL, NULL, NULL, 5, '');
     INSERT INTO clusters VALUES ('c-aaaa', 'demo', 'http', 'ssh', '3.5.16', 'token', '2147483648', 1000, 0, NULL);
     INSERT INTO snapshots VALUES ('sn-aaaa', 'v-aaaa', 'c-aaaa', 'demo', 'x.db', 'good', 7, 'anna', '{"from":"asked"}', 'm0', '1',
@@ -90,7 +90,7 @@ const BEFORE_CONSOLE_BACKUPS: &str = r#"
 #[tokio::test]
 async fn backs_up_and_migrates_a_database_from_before_console_backups() {
     let (dir, key, mut conn) = database_at_schema(6).await;
-    sqlx::raw_sql(BEFORE_CONSOLE_BACKUPS).execute(&mut conn).await.unwrap();
+    sqlx::raw_sql(ROWS_BEFORE_CONSOLE_BACKUPS).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
     // An upgrade starts with a backup, possibly by the new release while the old one still runs.
@@ -114,7 +114,7 @@ async fn backs_up_and_migrates_a_database_from_before_console_backups() {
 }
 
 /// Rows from the last release without the audit hash chain.
-const BEFORE_CHAIN: &str = r#"
+const ROWS_BEFORE_AUDIT_CHAIN: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'admin', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO tokens VALUES ('t-aaaa', 'ci', 'u-aaaa', 'admin', 1, 1, 'hash', 1000, NULL, NULL);
     INSERT INTO clusters VALUES ('c-aaaa', 'demo', 'http', 'ssh', '3.5.16', 'token', '2147483648', 1000, 0, NULL);
@@ -126,7 +126,7 @@ const BEFORE_CHAIN: &str = r#"
 
 #[tokio::test]
 async fn migration_keeps_all_data_and_chains_the_audit_log() {
-    let (_dir, store) = migrated(6, BEFORE_CHAIN).await;
+    let (_dir, store) = migrated(6, ROWS_BEFORE_AUDIT_CHAIN).await;
     assert_eq!(store.users().await.unwrap()[0].name, "anna");
     assert_eq!(store.tokens().await.unwrap()[0].name, "ci");
     assert_eq!(store.clusters().await.unwrap()[0].name, "demo");
@@ -142,7 +142,7 @@ async fn migration_keeps_all_data_and_chains_the_audit_log() {
 }
 
 /// Rows from the last release without cluster roles.
-const BEFORE_CLUSTER_ROLES: &str = r#"
+const ROWS_BEFORE_CLUSTER_ROLES: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'admin', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO sessions VALUES ('00112233445566778899aabbccddeeff', 'u-aaaa', x'7b7d', 1500, 9000);
     INSERT INTO tokens VALUES ('t-aaaa', 'ci', 'u-aaaa', 'operator', 1, 0, 'hash', 1000, NULL, NULL);
@@ -150,7 +150,7 @@ const BEFORE_CLUSTER_ROLES: &str = r#"
 
 #[tokio::test]
 async fn cluster_roles_migration_keeps_permissions_and_sessions() {
-    let (_dir, store) = migrated(6, BEFORE_CLUSTER_ROLES).await;
+    let (_dir, store) = migrated(6, ROWS_BEFORE_CLUSTER_ROLES).await;
     let anna = &store.users().await.unwrap()[0];
     assert_eq!(store.cluster_roles(&anna.id).await.unwrap(), []);
     assert!(store.second_factor(&anna.id).await.unwrap().is_none() && store.tokens().await.unwrap().len() == 1);
@@ -160,7 +160,7 @@ async fn cluster_roles_migration_keeps_permissions_and_sessions() {
 }
 
 /// Rows from the last release without public session IDs, which stored only the name of a token's creator.
-const BEFORE_TOKEN_USERS: &str = r#"
+const ROWS_BEFORE_TOKEN_USERS: &str = r#"
     INSERT INTO users (id, name, role, state, auth_epoch, created_at, kind) VALUES
         ('u-aaaa', 'anna', 'admin', 'active', 1, 1, 'person'), ('u-bbbb', 'bot', 'admin', 'active', 1, 1, 'service');
     INSERT INTO sessions (id_hash, user, data, created_at, expires_at) VALUES
@@ -173,7 +173,7 @@ const BEFORE_TOKEN_USERS: &str = r#"
 
 #[tokio::test]
 async fn migration_keeps_sessions_and_sets_the_responsible_user_of_each_token() {
-    let (_dir, store) = migrated(17, BEFORE_TOKEN_USERS).await;
+    let (_dir, store) = migrated(17, ROWS_BEFORE_TOKEN_USERS).await;
     let sessions = store.sessions(None, Timestamp(2)).await.unwrap();
     assert_eq!(sessions.len(), 1);
     let session_data = store.session_data_by_public_id(&sessions[0].id, Timestamp(2)).await.unwrap().unwrap();
@@ -190,7 +190,7 @@ async fn migration_keeps_sessions_and_sets_the_responsible_user_of_each_token() 
 }
 
 /// Rows from the last release without the two-person rule.
-const BEFORE_APPROVALS: &str = r#"
+const ROWS_BEFORE_APPROVALS: &str = r#"
     INSERT INTO clusters VALUES ('c-aaaa', 'demo', 'http', 'ssh', '3.5.16', 'token', '2147483648', 1000, 0, NULL);
     INSERT INTO cluster_notes VALUES ('c-aaaa', '["env=prod"]', NULL);
     INSERT INTO operations (id, kind, kind_version, class, title, cluster, cluster_name, actor, plan_json, view_json,
@@ -201,7 +201,7 @@ const BEFORE_APPROVALS: &str = r#"
 
 #[tokio::test]
 async fn migration_leaves_the_two_person_rule_disabled() {
-    let (_dir, store) = migrated(12, BEFORE_APPROVALS).await;
+    let (_dir, store) = migrated(12, ROWS_BEFORE_APPROVALS).await;
     let cluster = &store.clusters().await.unwrap()[0];
     let notes = store.notes_of(&cluster.id).await.unwrap();
     assert_eq!((notes.labels, notes.two_person_rule, notes.requests), (vec!["env=prod".to_owned()], false, 0));
@@ -217,7 +217,7 @@ async fn migration_leaves_the_two_person_rule_disabled() {
 }
 
 /// Rows from the last release without drills on hosts.
-const BEFORE_DRILL_HOSTS: &str = r#"
+const ROWS_BEFORE_DRILL_HOSTS: &str = r#"
     INSERT INTO vaults VALUES ('v-aaaa', 'disk', '{"kind":"local","directory":"/srv/vault"}', NULL, NULL, NULL, NULL, 5, '');
     INSERT INTO clusters VALUES ('c-aaaa', 'demo', 'http', 'ssh', '3.5.16', 'token', '2147483648', 1000, 0, NULL);
     INSERT INTO snapshot_schedules VALUES ('sc-aaaa', 'c-aaaa', 'v-aaaa', '{"vault":"v-aaaa","cron":"0 3 * * *","time_zone":"UTC",
@@ -229,7 +229,7 @@ const BEFORE_DRILL_HOSTS: &str = r#"
 
 #[tokio::test]
 async fn migration_treats_old_drills_as_local() {
-    let (_dir, store) = migrated(12, BEFORE_DRILL_HOSTS).await;
+    let (_dir, store) = migrated(12, ROWS_BEFORE_DRILL_HOSTS).await;
     let drills = store.drills(None, &ClusterVisibility::default(), 9).await.unwrap();
     let is_local =
         |drill: &Drill| drill.host.is_none() && drill.host_name.is_empty() && !drill.needs_cleanup && !drill.cancelled;
@@ -242,7 +242,7 @@ async fn migration_treats_old_drills_as_local() {
 }
 
 /// Rows from the last release without token expiry.
-const BEFORE_TOKEN_EXPIRY: &str = r#"
+const ROWS_BEFORE_TOKEN_EXPIRY: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'admin', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO tokens VALUES ('t-aaaa', 'ci', 'u-aaaa', 'operator', 1, 0, 'hash', 1000, 1500, NULL),
         ('t-bbbb', 'old', 'u-aaaa', 'admin', 0, 1, 'other', 2000, NULL, 2500);
@@ -250,7 +250,7 @@ const BEFORE_TOKEN_EXPIRY: &str = r#"
 
 #[tokio::test]
 async fn migrated_tokens_have_no_expiry_or_cluster_limit() {
-    let (_dir, store) = migrated(12, BEFORE_TOKEN_EXPIRY).await;
+    let (_dir, store) = migrated(12, ROWS_BEFORE_TOKEN_EXPIRY).await;
     let anna = &store.users().await.unwrap()[0];
     assert!(anna.kind == UserKind::Person && anna.may_log_in());
     let [ci, old] = &store.tokens().await.unwrap()[..] else { panic!("two tokens") };
@@ -262,7 +262,7 @@ async fn migrated_tokens_have_no_expiry_or_cluster_limit() {
 }
 
 /// Rows from the last release without host labels.
-const BEFORE_HOST_LABELS: &str = r#"
+const ROWS_BEFORE_HOST_LABELS: &str = r#"
     INSERT INTO hosts (id, name, address, port, login, elevation, trust, contact, created_at)
         VALUES ('h-aaaa', 'lab1', '10.77.0.11', 22, 'root', 'root', '{"state":"waiting","offered":[]}', '{"state":"never"}', 1000);
     INSERT INTO operations (id, kind, kind_version, class, title, cluster, cluster_name, actor, plan_json, view_json,
@@ -274,7 +274,7 @@ const BEFORE_HOST_LABELS: &str = r#"
 
 #[tokio::test]
 async fn migrated_hosts_have_no_labels_and_show_past_operations() {
-    let (_dir, store) = migrated(17, BEFORE_HOST_LABELS).await;
+    let (_dir, store) = migrated(17, ROWS_BEFORE_HOST_LABELS).await;
     let host = &store.hosts().await.unwrap()[0];
     assert_eq!(host.labels, Vec::<String>::new());
     let history = store.host_history(&host.id, HistoryCursor::END, 9, &ClusterVisibility::default()).await.unwrap();
@@ -282,7 +282,7 @@ async fn migrated_hosts_have_no_labels_and_show_past_operations() {
 }
 
 /// Rows from the last release that lost a snapshot's cluster ID when the cluster was removed.
-const BEFORE_SNAPSHOT_OWNERS: &str = r#"
+const ROWS_BEFORE_SNAPSHOT_OWNERS: &str = r#"
     INSERT INTO vaults VALUES ('v-aaaa', 'disk', '{"kind":"local","directory":"/srv/vault"}', NULL, NULL, NULL, NULL, 5, '');
     INSERT INTO operations (id, kind, kind_version, class, title, cluster, cluster_name, actor, plan_json, view_json,
         step_count, state, started_at, updated_at) VALUES
@@ -299,7 +299,7 @@ const BEFORE_SNAPSHOT_OWNERS: &str = r#"
 
 #[tokio::test]
 async fn migration_recovers_the_cluster_of_orphaned_snapshots() {
-    let (_dir, store) = migrated(23, BEFORE_SNAPSHOT_OWNERS).await;
+    let (_dir, store) = migrated(23, ROWS_BEFORE_SNAPSHOT_OWNERS).await;
     let owner_of = async |id: &str| {
         let row = store.snapshot(&id.parse().unwrap()).await.unwrap().unwrap();
         row.owning_cluster().map(ToString::to_string)

@@ -9,8 +9,8 @@ use quorate_store::{
     CodePurpose, CodeRow, DATABASE_FILE, EVENT_DAYS, NewClusterEvent, NewOutput, OUTPUT_DAYS, PruneCounts, SessionRow,
 };
 
-const DAY: i64 = 24 * 60 * 60 * 1000;
-const NOW: i64 = 1000 * DAY;
+const DAY_MILLIS: i64 = 24 * 60 * 60 * 1000;
+const NOW: i64 = 1000 * DAY_MILLIS;
 
 fn output(at: i64, text: &str) -> NewOutput {
     NewOutput { step: 0, host: String::new(), text: text.into(), progress: None, at: Timestamp(at) }
@@ -40,11 +40,11 @@ async fn insert_old_and_recent_rows(f: &Fixture) {
         kind: ClusterEventKind::MemberLost,
         text: "x".repeat(500),
     };
-    let mut events: Vec<_> = (0..5000).map(|_| event(NOW - EVENT_DAYS * DAY - 1)).collect();
-    events.push(event(NOW - EVENT_DAYS * DAY));
+    let mut events: Vec<_> = (0..5000).map(|_| event(NOW - EVENT_DAYS * DAY_MILLIS - 1)).collect();
+    events.push(event(NOW - EVENT_DAYS * DAY_MILLIS));
     f.store.append_cluster_events(&events).await.unwrap();
     for id in ["ended", "stuck"] {
-        let lines = [output(NOW - OUTPUT_DAYS * DAY - 1, "old"), output(NOW - OUTPUT_DAYS * DAY, "new")];
+        let lines = [output(NOW - OUTPUT_DAYS * DAY_MILLIS - 1, "old"), output(NOW - OUTPUT_DAYS * DAY_MILLIS, "new")];
         f.store.append_output(&operation_id(id), &lines).await.unwrap();
     }
 }

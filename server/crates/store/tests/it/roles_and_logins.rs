@@ -146,7 +146,7 @@ async fn second_factor_needs_confirmation_and_is_bound_to_its_user() {
         "the key is not stored in plain text"
     );
 
-    // Write access to the file is not enough to give one user's key to another.
+    // Write access to the database file must not be enough to copy one user's TOTP key to another user.
     f.commit(async |tx| tx.insert_user(&user("otto")).await).await;
     let mut conn = raw(&f.dir.path().join(DATABASE_FILE)).await;
     sqlx::query("INSERT INTO second_factors SELECT ?, key_id, sealed, confirmed_at, last_step FROM second_factors")

@@ -1,4 +1,4 @@
-//! Vaults, snapshots, schedules, drills and revision marks: their constraints and cascading deletes.
+//! Backup storage, snapshots, schedules, drills and revision samples: their constraints and cascading deletes.
 
 use crate::support::{Fixture, assert_conflict, assert_not_found, cluster, cluster_id, operation_id};
 use quorate_domain::backups::snapshots::{
@@ -209,7 +209,7 @@ async fn failed_snapshot_can_become_good_and_is_listed_until_verified() {
 }
 
 #[tokio::test]
-async fn encrypted_snapshots_and_drills_need_a_vault_identity() {
+async fn encrypted_snapshots_and_drills_need_the_storage_age_identity() {
     let f = fixture_with_vault().await;
     let mut encrypted_vault = vault("sealed", 2);
     encrypted_vault.vault.recipient = Some("age1".into());
@@ -262,9 +262,9 @@ async fn snapshot_is_found_by_operation_and_outlives_its_cluster() {
     let f = fixture_with_vault().await;
     let origin = SnapshotOrigin::Operation { operation: operation_id("restore") };
     let mut tx = f.store.begin().await.unwrap();
-    let of_member = |n, member: &str| Snapshot { origin: origin.clone(), member: member.into(), ..good_snapshot(n) };
-    tx.insert_snapshot(&of_member(1, "m0")).await.unwrap();
-    tx.insert_snapshot(&Snapshot { state: SnapshotState::Failed, ..of_member(2, "m1") }).await.unwrap();
+    let snapshot_of_member = |n, member: &str| Snapshot { origin: origin.clone(), member: member.into(), ..good_snapshot(n) };
+    tx.insert_snapshot(&snapshot_of_member(1, "m0")).await.unwrap();
+    tx.insert_snapshot(&Snapshot { state: SnapshotState::Failed, ..snapshot_of_member(2, "m1") }).await.unwrap();
     tx.commit().await.unwrap();
     let operation = operation_id("restore");
     assert_eq!(f.store.snapshot_by_operation(&operation, "m0").await.unwrap().unwrap().id, new_snapshot(1).id);
@@ -294,7 +294,7 @@ async fn snapshot_is_found_by_operation_and_outlives_its_cluster() {
 }
 
 #[tokio::test]
-async fn vault_is_deleted_with_its_secrets_only_when_unused() {
+async fn backup_storage_is_deleted_with_its_secrets_only_when_unused() {
     let f = fixture_with_vault().await;
     let id = vault("disk", 1).vault.id;
     let secret = SecretId::from_random([3; 10]);
@@ -414,7 +414,7 @@ async fn drill_leftovers_are_tracked_and_cancelled_drills_are_ignored() {
 }
 
 #[tokio::test]
-async fn old_revision_marks_are_downsampled_to_hourly_and_pruned_after_90_days() {
+async fn old_revision_samples_are_downsampled_to_hourly_and_pruned_after_90_days() {
     const HOUR: i64 = 3_600_000;
     let now = 1000 * 24 * HOUR;
     let f = fixture_with_vault().await;

@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-/// Dropping the relay closes its connections.
+/// A TCP relay in front of a member's client port. Dropping it closes its connections.
 pub struct Relay {
     state: Arc<State>,
     _listener: JoinSet<()>,

@@ -121,7 +121,7 @@ async fn tls_operations_survive_a_host_power_loss() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_certificates_are_renewed_and_an_expired_ca_is_rotated() {
-    let (cluster, ca) = LabCluster::with_old_ca().await;
+    let (cluster, ca) = LabCluster::with_backdating_ca().await;
     cluster.install_certificates(&ca, days_ago(400)).await;
     cluster.restart_and_lose_contact().await;
     let finding = cluster.wait_for_finding(|finding| finding["cause"] == "certificate_expired").await;
@@ -142,13 +142,13 @@ async fn expired_certificates_are_renewed_and_an_expired_ca_is_rotated() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expiring_certificates_renew_automatically_unless_disabled_or_recently_renewed() {
-    let (mut cluster, ca) = LabCluster::with_old_ca().await;
+    let (mut cluster, ca) = LabCluster::with_backdating_ca().await;
     cluster.install_certificates(&ca, days_ago(300)).await;
     cluster.set_auto_renew(false).await;
-    assert_eq!(cluster.renewals_after_a_check().await.len(), 0);
+    assert_eq!(cluster.restart_and_list_renewals().await.len(), 0);
 
     cluster.set_auto_renew(true).await;
-    let renewals = cluster.renewals_after_a_check().await;
+    let renewals = cluster.restart_and_list_renewals().await;
     assert_eq!(renewals.len(), 1);
     cluster.env.app.wait_state(&text(&renewals[0]["id"]), "done").await;
     let renewed = quorate_pki::inspect(&cluster.exec(0, &format!("cat {TLS_DIR}/own.pem")).await).expect("certificate");
@@ -156,7 +156,7 @@ async fn expiring_certificates_renew_automatically_unless_disabled_or_recently_r
     assert!(cluster.env.app.get("/audit").await.to_string().contains("renew certificates"));
 
     cluster.install_certificates(&ca, days_ago(300)).await;
-    assert_eq!(cluster.renewals_after_a_check().await.len(), 1);
+    assert_eq!(cluster.restart_and_list_renewals().await.len(), 1);
 }
 
 fn days_ago(days: i64) -> Timestamp {
@@ -174,7 +174,7 @@ impl LabCluster {
     }
 
     /// A cluster that was rotated to an imported CA, which can issue certificates with past dates.
-    async fn with_old_ca() -> (Self, Authority) {
+    async fn with_backdating_ca() -> (Self, Authority) {
         let cluster = Self::adopted("env-tls+fast", 3, 3).await;
         let ca = Authority::generate("old", days_ago(1000)).expect("CA");
         let body =
@@ -205,7 +205,7 @@ impl LabCluster {
     }
 
     /// Restarts the console, waits for the renewal job's first run, and lists all renewals.
-    async fn renewals_after_a_check(&mut self) -> Vec<Value> {
+    async fn restart_and_list_renewals(&mut self) -> Vec<Value> {
         self.env.app.restart().await;
         let app = &self.env.app;
         let result = until_some(TIMEOUT, "the renewal job runs", async || {

@@ -9,10 +9,10 @@ use quorate_testkit::json::ValueExt;
 use serde_json::json;
 use tokio::process::Command;
 
-const PACKAGES: &str = "dpkg-query --show --showformat '${Version} ${db:Status-Abbrev}\n' etcd-server etcd-client";
+const PACKAGE_STATE_SCRIPT: &str = "dpkg-query --show --showformat '${Version} ${db:Status-Abbrev}\n' etcd-server etcd-client";
 
 /// Upgrades from 3.5.16 to 3.7 and downgrades again. `setting` is a script that enables the initial corruption check.
-async fn round_trip(layout: &str, setting: &str) -> LabCluster {
+async fn upgrade_and_downgrade(layout: &str, setting: &str) -> LabCluster {
     let cluster = LabCluster::with_kept_key(layout, 3).await;
     cluster.exec_on_all(&format!("{setting}; systemctl daemon-reload")).await;
     let plan = cluster.plan("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
@@ -29,19 +29,19 @@ async fn round_trip(layout: &str, setting: &str) -> LabCluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_yaml_layout_is_upgraded_to_3_7_and_downgraded() {
-    round_trip("yaml", "echo 'experimental-initial-corrupt-check: true' >>/etc/etcd/etcd.conf.yaml").await;
+    upgrade_and_downgrade("yaml", "echo 'experimental-initial-corrupt-check: true' >>/etc/etcd/etcd.conf.yaml").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_flags_layout_with_tls_and_authentication_is_upgraded_to_3_7_and_downgraded() {
     let flag = "sed -i 's/--name=/--experimental-initial-corrupt-check=true &/' /etc/systemd/system/etcd.service";
-    round_trip("flags+login+wal-dir", flag).await;
+    upgrade_and_downgrade("flags+login+wal-dir", flag).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_debian_package_is_held_and_replaced_by_archives() {
-    let cluster = round_trip("debian", "echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/default/etcd").await;
-    assert_eq!(cluster.exec_on_all(PACKAGES).await, ["3.5.16-4 hi \n3.5.16-4 hi \n"; 3]);
+    let cluster = upgrade_and_downgrade("debian", "echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/default/etcd").await;
+    assert_eq!(cluster.exec_on_all(PACKAGE_STATE_SCRIPT).await, ["3.5.16-4 hi \n3.5.16-4 hi \n"; 3]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,7 +63,7 @@ async fn soak_upgrades_from_3_4_to_3_5_with_packages_and_to_3_7_with_archives() 
     assert_eq!(plan["params"]["source"], json!({"from": "package"}), "{}", plan["checks"]);
     cluster.run("upgrade_cluster", cluster.upgrade_params("3.5.16")).await;
     cluster.assert_version("3.5.16").await;
-    assert_eq!(cluster.exec_on_all(PACKAGES).await, ["3.5.16-4 ii \n3.5.16-4 ii \n"; 3]);
+    assert_eq!(cluster.exec_on_all(PACKAGE_STATE_SCRIPT).await, ["3.5.16-4 ii \n3.5.16-4 ii \n"; 3]);
     cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
     cluster.assert_version(ETCD_3_7).await;
 }

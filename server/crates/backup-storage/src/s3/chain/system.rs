@@ -20,21 +20,21 @@ pub(super) fn context(mut envs: HashMap<String, String>) -> Context {
     // Environment files often set unused variables to an empty value.
     envs.retain(|_, value| !value.is_empty());
     let env = StaticEnv { home_dir: envs.get("HOME").map(PathBuf::from), envs };
-    let context = Context::new().with_env(env).with_file_read(System).with_http_send(System);
-    context.with_command_execute(System).with_crypto(System)
+    let context = Context::new().with_env(env).with_file_read(SystemProvider).with_http_send(SystemProvider);
+    context.with_command_execute(SystemProvider).with_crypto(SystemProvider)
 }
 
 #[derive(Debug)]
-struct System;
+struct SystemProvider;
 
-impl FileRead for System {
+impl FileRead for SystemProvider {
     async fn file_read(&self, path: &str) -> Result<Vec<u8>> {
         let bytes = tokio::fs::read(path).await?;
         Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
     }
 }
 
-impl HttpSend for System {
+impl HttpSend for SystemProvider {
     async fn http_send(&self, request: http::Request<Bytes>) -> Result<http::Response<Bytes>> {
         let send = async {
             let client = Client::builder().connect_timeout(CONNECT_TIMEOUT).timeout(TIMEOUT).redirect(Policy::none());
@@ -53,7 +53,7 @@ impl HttpSend for System {
     }
 }
 
-impl CommandExecute for System {
+impl CommandExecute for SystemProvider {
     async fn command_execute<'a>(&'a self, program: &'a str, args: &'a [&'a str]) -> Result<CommandOutput> {
         let mut command = tokio::process::Command::new(program);
         command.args(args).stdin(std::process::Stdio::null()).kill_on_drop(true);
@@ -66,7 +66,7 @@ impl CommandExecute for System {
 }
 
 /// Needed to sign the STS request for a profile with `role_arn`.
-impl CryptoProvider for System {
+impl CryptoProvider for SystemProvider {
     fn sha1(&self, input: &[u8]) -> Result<[u8; 20]> {
         Ok(Sha1::digest(input).into())
     }

@@ -53,7 +53,7 @@ struct ExtraMetadata {
 
 impl openidconnect::AdditionalProviderMetadata for ExtraMetadata {}
 
-type Metadata = ProviderMetadata<
+type OidcMetadata = ProviderMetadata<
     ExtraMetadata,
     CoreAuthDisplay,
     CoreClientAuthMethod,
@@ -103,7 +103,7 @@ type RelyingParty = Client<
 
 pub(super) struct Provider {
     http: ProviderHttpClient,
-    metadata: Metadata,
+    metadata: OidcMetadata,
     client: RelyingParty,
 }
 
@@ -115,7 +115,7 @@ pub(super) struct AuthorizationRedirect {
     pub(super) verifier: String,
 }
 
-/// The values from the attempt that the token exchange is verified against.
+/// The values stored when the login started, which are used to verify the token exchange.
 pub(super) struct ExpectedLogin<'a> {
     pub(super) nonce: &'a str,
     pub(super) verifier: &'a str,
@@ -133,7 +133,7 @@ impl Provider {
         let http = ProviderHttpClient::new()?;
         let issuer = IssuerUrl::new(settings.issuer.clone())
             .map_err(|_| OidcError::invalid_provider("the issuer URL is invalid"))?;
-        let metadata = Metadata::discover_async(issuer, &http).await.map_err(|error| OidcError::discovery(&error))?;
+        let metadata = OidcMetadata::discover_async(issuer, &http).await.map_err(|error| OidcError::discovery(&error))?;
         let redirect = RedirectUrl::new(redirect_uri.to_owned())
             .map_err(|_| OidcError::invalid_provider("the console's redirect URI is invalid"))?;
         let secret = secret.map(|secret| ClientSecret::new(secret.expose_secret().to_owned()));
@@ -221,8 +221,8 @@ impl Provider {
                 (None, _) => Ok(()),
                 (Some(min_auth_time), Some(at)) if at >= min_auth_time => Ok(()),
                 (Some(_), Some(_)) => Err("the login is too old (auth_time)".to_owned()),
-                // The caller does not count this as a re-authentication; see
-                // `VerifiedIdentity::login_time_unavailable`.
+                // The provider never reports `auth_time`. The caller does not count such a login as a
+                // re-authentication; see `VerifiedIdentity::login_time_unavailable`.
                 (Some(_), None) if omits_auth_time => Ok(()),
                 (Some(_), None) => Err("the login time is missing (auth_time)".to_owned()),
             });

@@ -21,16 +21,16 @@ pub(super) fn validate(settings: &OidcSettings) -> Result<(), Problem> {
              localhost)",
         );
     }
-    if settings.enabled && !is_word(&settings.client_id) {
+    if settings.enabled && !is_single_word(&settings.client_id) {
         add_error("client_id", "Enter the client ID that is registered at the provider");
     }
-    if !settings.scopes.iter().all(|scope| is_word(scope)) {
+    if !settings.scopes.iter().all(|scope| is_single_word(scope)) {
         add_error("scopes", "Separate scopes with spaces");
     }
-    if !is_word(&settings.groups_claim) {
+    if !is_single_word(&settings.groups_claim) {
         add_error("groups_claim", "Enter the claim that lists the groups, such as groups");
     }
-    if !is_word(&settings.name_claim) {
+    if !is_single_word(&settings.name_claim) {
         add_error("name_claim", "Enter the claim that contains the user name, such as preferred_username");
     }
     if settings.label.trim().is_empty() || settings.label.chars().count() > 60 {
@@ -52,7 +52,7 @@ pub(super) fn validate(settings: &OidcSettings) -> Result<(), Problem> {
     if errors.is_empty() { Ok(()) } else { Err(Problem::invalid(errors)) }
 }
 
-fn is_word(text: &str) -> bool {
+fn is_single_word(text: &str) -> bool {
     (1..=MAX_TEXT_LEN).contains(&text.len()) && !text.contains(char::is_whitespace) && !text.contains(char::is_control)
 }
 

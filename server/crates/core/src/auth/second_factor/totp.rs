@@ -91,7 +91,7 @@ mod tests {
         "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ".to_owned().into()
     }
 
-    fn at(seconds: i64) -> Timestamp {
+    fn timestamp_at(seconds: i64) -> Timestamp {
         Timestamp(seconds * 1000)
     }
 
@@ -101,7 +101,7 @@ mod tests {
         for (seconds, code) in
             [(59, "287082"), (1_111_111_109, "081804"), (1_234_567_890, "005924"), (20_000_000_000, "353130")]
         {
-            assert_eq!(matching_step(&rfc_key(), code, at(seconds)).expect("a key"), Some(seconds / 30), "{seconds}");
+            assert_eq!(matching_step(&rfc_key(), code, timestamp_at(seconds)).expect("a key"), Some(seconds / 30), "{seconds}");
         }
     }
 
@@ -117,12 +117,12 @@ mod tests {
             (step_start + 59, true),
             (step_start + 60, false),
         ] {
-            let matched = matching_step(&rfc_key(), code, at(seconds)).expect("a key");
+            let matched = matching_step(&rfc_key(), code, timestamp_at(seconds)).expect("a key");
             assert_eq!(matched, accepted.then_some(step), "{} s from its step", seconds - step_start);
         }
-        assert_eq!(matching_step(&rfc_key(), " 081 804 ", at(step_start)).expect("a key"), Some(step));
+        assert_eq!(matching_step(&rfc_key(), " 081 804 ", timestamp_at(step_start)).expect("a key"), Some(step));
         for wrong in ["", "08180", "0818044", "081805", "abcdef"] {
-            assert_eq!(matching_step(&rfc_key(), wrong, at(step_start)).expect("a key"), None, "{wrong:?}");
+            assert_eq!(matching_step(&rfc_key(), wrong, timestamp_at(step_start)).expect("a key"), None, "{wrong:?}");
         }
     }
 

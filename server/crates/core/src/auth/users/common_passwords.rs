@@ -258,7 +258,7 @@ const COMMON_PASSWORDS: &[&str] = &[
     "serverpassword",
 ];
 
-const SEQUENCES: &[&str] = &[
+const CHARACTER_SEQUENCES: &[&str] = &[
     "012345678901234567890123456789",
     "abcdefghijklmnopqrstuvwxyz",
     "qwertyuiopasdfghjklzxcvbnm",
@@ -326,7 +326,7 @@ fn repeated_unit(text: &str) -> Option<&str> {
 
 fn is_sequence(text: &str) -> bool {
     let backwards: String = text.chars().rev().collect();
-    text.len() >= 6 && SEQUENCES.iter().any(|sequence| sequence.contains(text) || sequence.contains(&backwards))
+    text.len() >= 6 && CHARACTER_SEQUENCES.iter().any(|sequence| sequence.contains(text) || sequence.contains(&backwards))
 }
 
 #[cfg(test)]

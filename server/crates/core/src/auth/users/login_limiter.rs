@@ -23,7 +23,7 @@ const QUEUE_COUNT: usize = 64;
 /// seconds to drain.
 const MAX_WAITING: usize = 64;
 
-/// Permission to run one request. On drop, the slot passes to the next waiting request.
+/// Permission to run one login request. On drop, the slot passes to the next waiting request.
 #[derive(Debug)]
 pub(crate) struct LoginSlot(Arc<LoginQueue>);
 

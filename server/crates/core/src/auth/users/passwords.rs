@@ -15,8 +15,8 @@ use std::sync::Arc;
 use tokio::sync::{OnceCell, Semaphore};
 
 /// The OWASP Argon2id parameters: 19 MiB, two passes, one lane. Each stored hash includes its own parameters.
-const MEMORY_KIB: u32 = 19 * 1024;
-const PASSES: u32 = 2;
+const ARGON2_MEMORY_KIB: u32 = 19 * 1024;
+const ARGON2_PASSES: u32 = 2;
 
 /// Hashes and verifies passwords. Requests from unauthenticated clients pass in their slot from the login limiter.
 #[derive(Debug)]
@@ -81,7 +81,8 @@ impl Passwords {
         let slot = slots.acquire_owned().await;
         let slot = slot.map_err(|error| CoreError::caused("password hashing has been shut down", error))?;
         let work = move || {
-            // Hold both slots until hashing ends, so that a client cannot free them by disconnecting.
+            // Hold the login slot and the hashing slot until hashing ends, so that a client cannot free them by
+            // disconnecting.
             let (_login_slot, _slot) = (login_slot, slot);
             work()
         };
@@ -92,7 +93,7 @@ impl Passwords {
 }
 
 fn argon2() -> Result<Argon2<'static>, CoreError> {
-    let params = Params::new(MEMORY_KIB, PASSES, 1, None)
+    let params = Params::new(ARGON2_MEMORY_KIB, ARGON2_PASSES, 1, None)
         .map_err(|error| CoreError::internal(format!("invalid argon2 parameters: {error}")))?;
     Ok(Argon2::new(Algorithm::Argon2id, Version::V0x13, params))
 }

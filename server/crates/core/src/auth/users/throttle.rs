@@ -24,34 +24,34 @@ const MAX_ENTRIES: usize = 10_000;
 struct ThrottleRule {
     free_attempts: u32,
     ttl_millis: i64,
-    ttl_from: TtlFrom,
+    ttl_from: TtlStart,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TtlFrom {
+enum TtlStart {
     /// The counter does not expire while attempts continue.
     LastAttempt,
     /// The counter expires even if attempts continue, so an attacker cannot block other clients indefinitely.
     FirstAttempt,
 }
 
-/// The limit for a single client. Five attempts allow for typing errors.
-const PER_CLIENT: ThrottleRule =
-    ThrottleRule { free_attempts: 5, ttl_millis: HOUR_MILLIS, ttl_from: TtlFrom::LastAttempt };
-/// The limit for one name across all networks. It exceeds the daily maximum of one network, so a single network cannot
-/// lock a name for others.
-const PER_NAME: ThrottleRule =
-    ThrottleRule { free_attempts: 350, ttl_millis: 24 * HOUR_MILLIS, ttl_from: TtlFrom::FirstAttempt };
+/// The rate limit for a single client. Five attempts without delay allow for typing errors.
+const PER_CLIENT_RULE: ThrottleRule =
+    ThrottleRule { free_attempts: 5, ttl_millis: HOUR_MILLIS, ttl_from: TtlStart::LastAttempt };
+/// The rate limit for a user name across all networks. It exceeds the daily maximum of one network, so a single network
+/// cannot lock the user out for other networks.
+const PER_NAME_RULE: ThrottleRule =
+    ThrottleRule { free_attempts: 350, ttl_millis: 24 * HOUR_MILLIS, ttl_from: TtlStart::FirstAttempt };
 
 #[derive(Clone, Copy, Debug)]
-struct Entry {
+struct AttemptCounter {
     attempts: u32,
     since: Timestamp,
     blocked_until: Timestamp,
     expires_at: Timestamp,
 }
 
-impl Entry {
+impl AttemptCounter {
     /// Removes one attempt from the count and lifts the delay.
     fn refund(&mut self) {
         self.attempts = self.attempts.saturating_sub(1);
@@ -88,21 +88,21 @@ impl Attempt<'_> {
             Self::Unauthenticated { name, source } => {
                 let name = normalize_name(name);
                 vec![
-                    (CounterKey::NameAndNetwork(name.clone(), network_of(source)), PER_CLIENT),
-                    (CounterKey::Name(name), PER_NAME),
+                    (CounterKey::NameAndNetwork(name.clone(), network_of(source)), PER_CLIENT_RULE),
+                    (CounterKey::Name(name), PER_NAME_RULE),
                 ]
             }
-            Self::KnownBrowser { browser } => vec![(CounterKey::Browser(browser.to_owned()), PER_CLIENT)],
+            Self::KnownBrowser { browser } => vec![(CounterKey::Browser(browser.to_owned()), PER_CLIENT_RULE)],
             Self::Session { name, source } => {
-                vec![(CounterKey::Session(normalize_name(name), network_of(source)), PER_CLIENT)]
+                vec![(CounterKey::Session(normalize_name(name), network_of(source)), PER_CLIENT_RULE)]
             }
-            Self::Code { name } => vec![(CounterKey::Codes(normalize_name(name)), PER_CLIENT)],
+            Self::Code { name } => vec![(CounterKey::Codes(normalize_name(name)), PER_CLIENT_RULE)],
         }
     }
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Throttle(Mutex<HashMap<CounterKey, Entry>>);
+pub(crate) struct Throttle(Mutex<HashMap<CounterKey, AttemptCounter>>);
 
 impl Throttle {
     /// Counts an attempt. If it is throttled, returns the number of seconds to wait and does not count it.
@@ -115,7 +115,7 @@ impl Throttle {
             return Err(wait.div_ceil(1000));
         }
         for (key, rule) in keys {
-            increment(&mut table, key, rule, now);
+            increment_counter(&mut table, key, rule, now);
         }
         Ok(())
     }
@@ -173,7 +173,7 @@ fn normalize_name(name: &str) -> String {
     name.chars().take(64).flat_map(char::to_lowercase).collect()
 }
 
-fn increment(table: &mut HashMap<CounterKey, Entry>, key: CounterKey, rule: ThrottleRule, now: Timestamp) {
+fn increment_counter(table: &mut HashMap<CounterKey, AttemptCounter>, key: CounterKey, rule: ThrottleRule, now: Timestamp) {
     if !table.contains_key(&key) && table.len() >= MAX_ENTRIES {
         table.retain(|_, entry| entry.expires_at > now);
         // Evict the entry with the fewest attempts. Otherwise an attacker could flush the targeted name by submitting
@@ -186,16 +186,16 @@ fn increment(table: &mut HashMap<CounterKey, Entry>, key: CounterKey, rule: Thro
             table.remove(&eviction_key);
         }
     }
-    let fresh = Entry { attempts: 0, since: now, blocked_until: Timestamp(0), expires_at: now };
+    let fresh = AttemptCounter { attempts: 0, since: now, blocked_until: Timestamp(0), expires_at: now };
     let entry = table.entry(key).or_insert(fresh);
     if entry.expires_at <= now {
         *entry = fresh;
     }
     entry.attempts = entry.attempts.saturating_add(1);
-    let ttl_start = if rule.ttl_from == TtlFrom::LastAttempt { now } else { entry.since };
+    let ttl_start = if rule.ttl_from == TtlStart::LastAttempt { now } else { entry.since };
     entry.expires_at = ttl_start.plus_millis(rule.ttl_millis);
     if entry.attempts >= rule.free_attempts {
-        // 1 s, 2 s, 4 s …
+        // The delay doubles with each further attempt: 1 s, 2 s, 4 s and so on.
         let delay = 1000_i64.saturating_mul(1 << (entry.attempts - rule.free_attempts).min(20)).min(MAX_DELAY_MILLIS);
         entry.blocked_until = now.plus_millis(delay).min(entry.expires_at);
     }
@@ -215,7 +215,7 @@ mod tests {
     fn delay_doubles_and_is_reported_in_seconds() {
         let throttle = Throttle::default();
         let mut now = Timestamp(1_000_000);
-        for _ in 0..PER_CLIENT.free_attempts {
+        for _ in 0..PER_CLIENT_RULE.free_attempts {
             assert_eq!(throttle.count(unauthenticated("anna", "10.0.0.1"), now), Ok(()));
         }
         for seconds in [1, 2, 4, 8] {
@@ -240,8 +240,9 @@ mod tests {
         assert_eq!(throttle.count(Attempt::KnownBrowser { browser: "b" }, now), Ok(()));
     }
 
-    /// Guesses one name until `end`, from a new address each time. Returns the number of attempts that were allowed.
-    fn flood(throttle: &Throttle, now: &mut Timestamp, end: Timestamp) -> u32 {
+    /// Makes login attempts for a single user name until `end`, each from a new address. Returns the number of attempts
+    /// that were allowed.
+    fn flood_with_guesses(throttle: &Throttle, now: &mut Timestamp, end: Timestamp) -> u32 {
         let mut guesses = 0;
         for n in 0_u32.. {
             let source = format!("10.{}.{}.{}", n >> 16, (n >> 8) & 255, n & 255);
@@ -261,7 +262,8 @@ mod tests {
         let throttle = Throttle::default();
         let mut now = Timestamp(5);
         while now.0 < 10 * DAY {
-            // The best strategy: guess until the delays are long, then wait an hour for the reset.
+            // The attacker's best strategy: try passwords until the delays are long, then wait an hour for the counter
+            // to reset.
             for _ in 0..14 {
                 while let Err(seconds) = throttle.count(unauthenticated("anna", "10.0.0.1"), now) {
                     now = now.plus_millis(i64::try_from(seconds).expect("small") * 1000);
@@ -277,16 +279,16 @@ mod tests {
     fn per_name_counter_expires_after_a_day_despite_attempts() {
         let throttle = Throttle::default();
         let (mut now, end) = (Timestamp(5), Timestamp(5 + DAY));
-        flood(&throttle, &mut now, end);
+        flood_with_guesses(&throttle, &mut now, end);
         assert_eq!(now, end, "the delay ends when the counter expires");
-        let mut other_sources = (0..PER_NAME.free_attempts).map(|n| format!("192.168.{}.{}", n >> 8, n & 255));
+        let mut other_sources = (0..PER_NAME_RULE.free_attempts).map(|n| format!("192.168.{}.{}", n >> 8, n & 255));
         assert!(other_sources.all(|source| throttle.count(unauthenticated("anna", &source), now).is_ok()));
     }
 
     #[test]
     fn refunded_attempt_does_not_count() {
         let throttle = Throttle::default();
-        for _ in 0..10 * PER_NAME.free_attempts {
+        for _ in 0..10 * PER_NAME_RULE.free_attempts {
             assert_eq!(throttle.count(unauthenticated("anna", "10.0.0.1"), Timestamp(5)), Ok(()));
             throttle.refund(unauthenticated("anna", "10.0.0.1"));
         }
@@ -296,7 +298,7 @@ mod tests {
     fn distributed_attack_gets_a_few_thousand_guesses_per_week() {
         let throttle = Throttle::default();
         let mut now = Timestamp(5);
-        let guesses = flood(&throttle, &mut now, Timestamp(7 * DAY));
+        let guesses = flood_with_guesses(&throttle, &mut now, Timestamp(7 * DAY));
         assert!((2_000..3_500).contains(&guesses), "{guesses}");
         let browser = Attempt::KnownBrowser { browser: "b" };
         assert_eq!(throttle.count(browser, now), Ok(()), "a known browser is not throttled");

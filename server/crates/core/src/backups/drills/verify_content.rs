@@ -150,8 +150,8 @@ impl Backups {
         let storage = self.open_storage(&self.vault_row(&snapshot.vault).await?).await?;
         let name = names::manifest(&snapshot.name);
         let existing: Option<Manifest> = storage.get_json(&name).await.map_err(vault_problem)?;
-        // Without a manifest, this location may not be the real vault. A new manifest would wrongly identify it as the
-        // vault.
+        // A missing manifest can mean that the backup storage is not mounted. Writing a new manifest would make the
+        // empty location look like the backup storage.
         let Some(Manifest { configurations, .. }) = existing else { return Ok(()) };
         let manifest = Manifest { snapshot, configurations };
         storage.put_json(&name, &manifest).await.map_err(vault_problem)?;

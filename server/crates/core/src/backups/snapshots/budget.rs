@@ -31,8 +31,8 @@ fn mebibytes(bytes: u64) -> u64 {
     bytes.div_ceil(1 << 20)
 }
 
-/// Reads the manifest for `name` if it belongs to this snapshot. Another console, or another vault at the same
-/// location, may use the same name.
+/// Reads the manifest for `name` if it belongs to this snapshot. Another console, or other backup storage at the same
+/// location, may use the same file name.
 pub(super) async fn own_manifest(
     storage: &Storage,
     id: &SnapshotId,
@@ -72,7 +72,7 @@ impl Backups {
             vault: vault.id.clone(),
             cluster: None,
             roles_of: None,
-            name: self.free_name(vault, &cluster_name, at, encrypted).await?,
+            name: self.unused_snapshot_name(vault, &cluster_name, at, encrypted).await?,
             cluster_name,
             state: SnapshotState::Taking,
             at,
@@ -97,8 +97,8 @@ impl Backups {
         })
     }
 
-    /// Returns a name that no snapshot in the vault uses, including failed snapshots.
-    async fn free_name(
+    /// Returns a name that no snapshot in the backup storage uses, including failed snapshots.
+    async fn unused_snapshot_name(
         &self,
         vault: &Vault,
         cluster: &str,

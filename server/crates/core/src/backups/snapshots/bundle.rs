@@ -10,12 +10,12 @@ use quorate_operations::config::MemberConfig;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const DEADLINE: Duration = Duration::from_secs(15);
+const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Backups {
     pub(crate) async fn member_files(&self, record: &ClusterRecord) -> Vec<MemberFiles> {
         join_all(record.members.iter().map(|member| async move {
-            let read = timeout(DEADLINE, self.files_of(member)).await;
+            let read = timeout(READ_TIMEOUT, self.read_config_files(member)).await;
             let (files, problem) = match read.unwrap_or_else(|_| Err("the connection to the host timed out".into())) {
                 Ok(files) => (files, String::new()),
                 Err(problem) => (Vec::new(), problem.to_string()),
@@ -26,7 +26,7 @@ impl Backups {
     }
 
     /// Returns the path and text of each file, without the variables that can contain passwords.
-    async fn files_of(&self, member: &ClusterMemberRecord) -> Result<Vec<(String, String)>, CallError> {
+    async fn read_config_files(&self, member: &ClusterMemberRecord) -> Result<Vec<(String, String)>, CallError> {
         let id = member.host.as_ref().ok_or("no host is registered for this member")?;
         member.layout.check_controllable()?;
         let host = self.hosts.connected(id).await?;

@@ -113,12 +113,12 @@ mod tests {
     use quorate_domain::VaultId;
     use quorate_domain::backups::snapshots::Retention;
 
-    fn at(text: &str) -> Timestamp {
+    fn parse_timestamp(text: &str) -> Timestamp {
         Timestamp(DateTime::parse_from_rfc3339(text).expect("RFC 3339 timestamp").timestamp_millis())
     }
 
     fn occurrences(cron: &str, zone: &str, from: &str, count: usize) -> Vec<String> {
-        let mut now = at(from);
+        let mut now = parse_timestamp(from);
         let mut times = Vec::new();
         for _ in 0..count {
             now = next_occurrence(cron, zone, now).expect("next occurrence");
@@ -185,12 +185,12 @@ mod tests {
 
     #[test]
     fn next_runs_are_formatted_in_the_schedule_time_zone() {
-        let now = at("2026-10-24T12:00:00Z");
+        let now = parse_timestamp("2026-10-24T12:00:00Z");
         let upcoming = next_runs("0 6 * * *", "Europe/Berlin", now, 2).expect("runs");
         // Daylight saving time ends on the night before the first run.
         let local: Vec<&str> = upcoming.iter().map(|run| run.local.as_str()).collect();
         assert_eq!(local, ["Sun 25 Oct 2026 06:00 CET", "Mon 26 Oct 2026 06:00 CET"]);
-        assert_eq!(upcoming[0].at, at("2026-10-25T05:00:00Z"));
+        assert_eq!(upcoming[0].at, parse_timestamp("2026-10-25T05:00:00Z"));
         let errors = next_runs("nonsense", "Mars/Olympus", now, 2).expect_err("invalid cron and time zone");
         assert_eq!(errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>(), ["time_zone", "cron"]);
     }

@@ -54,7 +54,7 @@ impl Download {
         format!("\"{}{kind}\"", self.snapshot.sha256)
     }
 
-    /// Streams the file from the vault. The snapshot counts as being read until the stream is dropped.
+    /// Streams the file from the backup storage. The snapshot counts as being read until the stream is dropped.
     pub async fn read(
         self,
         requested: DownloadRange,

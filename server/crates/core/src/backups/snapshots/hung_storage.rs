@@ -57,8 +57,8 @@ impl Backups {
         Err(message)
     }
 
-    /// Suspends writes to the vault until the hung task ends. When the disk responds again, that task removes its
-    /// partial files. Until then, each hung snapshot blocks one or two threads.
+    /// Suspends writes to the backup storage until the hung task ends. When the disk responds again, that task removes
+    /// its partial files. Until then, each hung snapshot blocks one or two threads.
     async fn suspend_until_task_ends(
         &self,
         vault: &Vault,
@@ -70,7 +70,7 @@ impl Backups {
             let _guard = guard;
             let _ = task.await;
         });
-        // Operations use another vault, if there is one, while this vault has a problem.
+        // While this problem is set, operations use other backup storage if there is any.
         self.set_vault_problem(&vault.id, message).await?;
         Ok(())
     }

@@ -68,7 +68,7 @@ mod tests {
     use quorate_domain::Timestamp;
     use quorate_domain::json_u64::JsonU64;
 
-    fn order(view: &ClusterView) -> Vec<u64> {
+    fn candidate_ids(view: &ClusterView) -> Vec<u64> {
         candidates(view).expect("an eligible member").iter().map(|member| member.id.0).collect()
     }
 
@@ -80,10 +80,10 @@ mod tests {
     #[test]
     fn prefers_the_follower_with_least_lag_and_the_leader_last() {
         let all = view(vec![member(1, 10_000), member(2, 9_990), member(3, 9_999)]);
-        assert_eq!(order(&all), [3, 2, 1]);
+        assert_eq!(candidate_ids(&all), [3, 2, 1]);
         let behind = view(vec![member(1, 10_000), member(2, 8_999), member(3, 9_000)]);
-        assert_eq!(order(&behind), [3, 1], "the maximum lag is 1000 entries");
-        assert_eq!(order(&view(vec![member(1, 10_000)])), [1], "a single-member cluster uses the leader");
+        assert_eq!(candidate_ids(&behind), [3, 1], "the maximum lag is 1000 entries");
+        assert_eq!(candidate_ids(&view(vec![member(1, 10_000)])), [1], "a single-member cluster uses the leader");
     }
 
     #[test]
@@ -98,7 +98,7 @@ mod tests {
         unreachable.reachability =
             Reachability::Unreachable { since: Timestamp(1), reason: "connection refused".into() };
         assert_eq!(
-            order(&view(vec![
+            candidate_ids(&view(vec![
                 member(1, 10_000),
                 learner,
                 partitioned,
@@ -113,7 +113,7 @@ mod tests {
         assert!(error.contains("m5: it has a CORRUPT alarm"), "{error}");
         let no_space =
             with_status(member(1, 10_000), |status| status.errors = vec!["memberID:1 alarm:NOSPACE ".into()]);
-        assert_eq!(order(&view(vec![no_space])), [1]);
+        assert_eq!(candidate_ids(&view(vec![no_space])), [1]);
     }
 
     #[test]

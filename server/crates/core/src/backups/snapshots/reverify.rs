@@ -13,7 +13,7 @@ use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{Problem, ProblemKind, SnapshotId};
 
-const BEING_CHECKED: &str = "Verification in progress; if this status persists, verify the snapshot again";
+const VERIFYING_MESSAGE: &str = "Verification in progress; if this status persists, verify the snapshot again";
 
 struct VerificationGuard(Backups, SnapshotId);
 
@@ -55,7 +55,7 @@ impl Backups {
         let guard = VerificationGuard(self.clone(), id.clone());
         let reading = self.hold_snapshot(id)?;
         let mut tx = self.store.begin().await?;
-        tx.fail_snapshot(id, BEING_CHECKED).await?;
+        tx.fail_snapshot(id, VERIFYING_MESSAGE).await?;
         AuditDraft::by(permit.actor(), "snapshot.check", &row.name).write(&mut tx, self.clock.now()).await?;
         // Read and publish the record before the task starts, so that the task's result cannot be published first.
         let in_progress = tx.snapshot(id).await?.ok_or_else(|| CoreError::not_found("snapshot", id))?;

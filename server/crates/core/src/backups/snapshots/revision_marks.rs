@@ -8,10 +8,10 @@ use quorate_domain::clusters::{ClusterView, Reachability};
 use quorate_domain::json_u64::JsonU64;
 use std::time::Duration;
 
-const MARK_INTERVAL: Duration = Duration::from_secs(60);
+const REVISION_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the highest revision that a reachable member reports, or `None` without a quorum.
-fn revision(view: &ClusterView) -> Option<JsonU64> {
+fn current_revision(view: &ClusterView) -> Option<JsonU64> {
     if !view.tolerance.has_quorum() {
         return None;
     }
@@ -21,7 +21,7 @@ fn revision(view: &ClusterView) -> Option<JsonU64> {
 
 impl Backups {
     pub(crate) fn start_revision_mark_job(&self, jobs: &Jobs) {
-        jobs.every_after("revision_mark", MARK_INTERVAL, MARK_INTERVAL, self, |service| async move {
+        jobs.every_after("revision_mark", REVISION_SAMPLE_INTERVAL, REVISION_SAMPLE_INTERVAL, self, |service| async move {
             service.mark_revisions().await
         });
     }
@@ -30,7 +30,7 @@ impl Backups {
     pub async fn mark_revisions(&self) -> Result<(), CoreError> {
         let now = self.clock.now();
         let revisions: Vec<_> = self.live()?.views();
-        let revisions: Vec<_> = revisions.iter().filter_map(|view| Some((view.id.clone(), revision(view)?))).collect();
+        let revisions: Vec<_> = revisions.iter().filter_map(|view| Some((view.id.clone(), current_revision(view)?))).collect();
         if revisions.is_empty() {
             return Ok(());
         }

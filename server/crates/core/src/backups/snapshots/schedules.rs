@@ -69,7 +69,7 @@ impl Backups {
         let draft = AuditDraft::by(permit.actor(), "schedule.create", &record.name);
         draft.detail(&describe_schedule(&schedule.settings)).write(&mut tx, now).await?;
         tx.commit().await?;
-        self.schedule_of(permit, &schedule.id).await
+        self.load_permitted_schedule(permit, &schedule.id).await
     }
 
     /// Updates a schedule of the permit's cluster. The next run is calculated from the current time, and the new
@@ -81,7 +81,7 @@ impl Backups {
         settings: NewSchedule,
     ) -> Result<Schedule, CoreError> {
         let record = self.clusters.record_of(permit.cluster()?).await?;
-        let old = self.schedule_of(permit, id).await?;
+        let old = self.load_permitted_schedule(permit, id).await?;
         self.check_schedule(permit, Some(&old.settings), &settings).await?;
         let now = self.clock.now();
         let (next_at, next_drill_at) = (next_run(&settings, now), next_drill(&settings, now));
@@ -98,7 +98,7 @@ impl Backups {
                 tracing::warn!(schedule = %id, error = chain(&error), "cannot delete old snapshots");
             }
         }));
-        self.schedule_of(permit, &schedule.id).await
+        self.load_permitted_schedule(permit, &schedule.id).await
     }
 
     /// Deletes a schedule of the permit's cluster. Its snapshots remain.
@@ -108,7 +108,7 @@ impl Backups {
         id: &ScheduleId,
     ) -> Result<(), CoreError> {
         let record = self.clusters.record_of(permit.cluster()?).await?;
-        let old = self.schedule_of(permit, id).await?;
+        let old = self.load_permitted_schedule(permit, id).await?;
         let mut tx = self.store.begin().await?;
         tx.delete_schedule(id).await?;
         let draft = AuditDraft::by(permit.actor(), "schedule.delete", &record.name);
@@ -143,7 +143,7 @@ impl Backups {
         Ok((schedule, draft))
     }
 
-    async fn schedule_of(&self, permit: &Permit<act::ManageSnapshots>, id: &ScheduleId) -> Result<Schedule, CoreError> {
+    async fn load_permitted_schedule(&self, permit: &Permit<act::ManageSnapshots>, id: &ScheduleId) -> Result<Schedule, CoreError> {
         let cluster = permit.cluster()?;
         let schedule = self.store.schedule(id).await?.filter(|schedule| schedule.cluster == *cluster);
         schedule.ok_or_else(|| CoreError::not_found("schedule", id))
@@ -198,7 +198,7 @@ impl Backups {
         };
         let draft = |name: &str| AuditDraft::by_console("snapshot.take", name);
         let error = match self.start_snapshot(request, draft).await {
-            Err(SnapshotStartError::Unavailable(_)) if self.may_wait(&run, now)? => return Ok(()),
+            Err(SnapshotStartError::Unavailable(_)) if self.should_wait_for_member(&run, now)? => return Ok(()),
             Err(SnapshotStartError::Unavailable(error) | SnapshotStartError::Failed(error)) => error,
             Ok(_) | Err(SnapshotStartError::Busy(_)) => {
                 locked(&self.snapshots.waiting_runs).remove(&run.schedule);
@@ -212,11 +212,11 @@ impl Backups {
 
     /// Returns whether a run without an available member should be retried. The wait counts from the first attempt,
     /// because a missed run may be days old.
-    fn may_wait(&self, run: &ScheduledRun, now: Timestamp) -> Result<bool, CoreError> {
+    fn should_wait_for_member(&self, run: &ScheduledRun, now: Timestamp) -> Result<bool, CoreError> {
         let mut waiting = locked(&self.snapshots.waiting_runs);
         let (due, since) = waiting.entry(run.schedule.clone()).or_insert((run.due, now));
         if *due != run.due {
-            // The schedule has changed, so this is a different run.
+            // The due time differs, so the schedule was changed. Restart the wait for the new run.
             (*due, *since) = (run.due, now);
         }
         Ok(now.since(*since) < MAX_MEMBER_WAIT_MILLIS)
@@ -248,8 +248,8 @@ impl Backups {
     pub(super) async fn apply_retention(&self, id: &ScheduleId) -> Result<(), CoreError> {
         if let Some(schedule) = self.store.schedule(id).await? {
             let interrupted = self.store.unfinished_deletions(id).await?;
-            self.delete_expired(&self.expired_snapshots(&schedule, false).await?).await;
-            self.delete_expired(&interrupted).await;
+            self.delete_expired_snapshots(&self.expired_snapshots(&schedule, false).await?).await;
+            self.delete_expired_snapshots(&interrupted).await;
         }
         Ok(())
     }
@@ -258,7 +258,7 @@ impl Backups {
     /// snapshots that would expire after the next snapshot, but only if that frees enough space.
     pub(super) async fn free_space_for(&self, id: &ScheduleId, bytes: u64) -> Result<(), CoreError> {
         let Some(schedule) = self.store.schedule(id).await? else { return Ok(()) };
-        self.delete_expired(&self.expired_snapshots(&schedule, false).await?).await;
+        self.delete_expired_snapshots(&self.expired_snapshots(&schedule, false).await?).await;
         let vault = self.vault_row(&schedule.settings.vault).await?.vault;
         let Some(budget) = vault.budget else { return Ok(()) };
         let shortfall = vault.used.0.saturating_add(bytes).saturating_sub(budget.0);
@@ -270,7 +270,7 @@ impl Backups {
             freed >= shortfall
         });
         if let Some(last) = last_needed.filter(|_| shortfall > 0) {
-            self.delete_expired(&expiring[..=last]).await;
+            self.delete_expired_snapshots(&expiring[..=last]).await;
         }
         Ok(())
     }
@@ -297,7 +297,7 @@ impl Backups {
         Ok(snapshots)
     }
 
-    async fn delete_expired(&self, rows: &[Snapshot]) {
+    async fn delete_expired_snapshots(&self, rows: &[Snapshot]) {
         for row in rows {
             let draft =
                 AuditDraft::by_console("snapshot.delete", &row.name).detail("expired under the schedule's retention");

@@ -1,6 +1,6 @@
-//! Startup cleanup of snapshots that a console stop interrupted. A snapshot that is complete in its vault is marked as
-//! good, and the files of incomplete snapshots are deleted. A local vault accepts no writes until it is cleaned up.
-//! Unresponsive storage does not block startup.
+//! Startup cleanup of snapshots that a console stop interrupted. A snapshot that is complete in backup storage is
+//! marked as good, and the files of incomplete snapshots are deleted. Local backup storage accepts no writes until it
+//! is cleaned up. Unresponsive storage does not block startup.
 
 use super::{budget, locked};
 use crate::audit::AuditDraft;
@@ -20,7 +20,7 @@ use tokio::time::timeout;
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERRUPTED_MESSAGE: &str = "The console stopped while taking the snapshot";
 
-/// Suspends writes to a vault until dropped.
+/// Suspends writes to a backup storage location until dropped.
 pub(super) struct CleanupGuard(Backups, VaultId);
 
 impl Drop for CleanupGuard {
@@ -30,16 +30,16 @@ impl Drop for CleanupGuard {
 }
 
 impl Backups {
-    /// Suspends writes to a vault until the guard is dropped.
+    /// Suspends writes to a backup storage location until the guard is dropped.
     pub(super) fn suspend_vault(&self, vault: &VaultId) -> Result<CleanupGuard, CoreError> {
         locked(&self.snapshots.suspended_vaults).insert(vault.clone());
         Ok(CleanupGuard(self.clone(), vault.clone()))
     }
 
-    /// Recovers or deletes interrupted snapshots. Must run before any snapshot starts. S3 vaults are handled in the
+    /// Recovers or deletes interrupted snapshots. Must run before any snapshot starts. S3 storage is handled in the
     /// background, and local disks are awaited up to a timeout.
     pub(crate) async fn clean_up_snapshots(&self) -> Result<(), CoreError> {
-        self.clear_scratch().await?;
+        self.clear_scratch_dir().await?;
         let (interrupted, mut disks) = (self.store.snapshots_in_progress().await?, Vec::new());
         for vault in self.store.vaults().await? {
             let in_vault: Vec<Snapshot> =
@@ -57,7 +57,7 @@ impl Backups {
         Ok(())
     }
 
-    /// Cleans up a local vault. After the timeout, the cleanup continues in the background and the interrupted
+    /// Cleans up local backup storage. After the timeout, the cleanup continues in the background and the interrupted
     /// snapshots are marked as failed.
     async fn clean_up_local_vault(&self, vault: VaultRow, interrupted: Vec<Snapshot>) {
         let Ok(guard) = self.suspend_vault(&vault.vault.id) else { return };
@@ -69,7 +69,7 @@ impl Backups {
         if timeout(DISK_TIMEOUT, task).await.is_err() {
             tracing::warn!(vault = name, "backup storage is not responding; writes are suspended until it responds");
             for row in interrupted {
-                self.fail_interrupted(&row, "the backup storage did not respond at the next start").await;
+                self.fail_interrupted_snapshot(&row, "the backup storage did not respond at the next start").await;
             }
         }
     }
@@ -83,7 +83,7 @@ impl Backups {
             Ok(true) => {}
             Ok(false) => {
                 for row in interrupted {
-                    self.fail_interrupted(row, "the backup storage was not found at the next start").await;
+                    self.fail_interrupted_snapshot(row, "the backup storage was not found at the next start").await;
                 }
                 return;
             }
@@ -97,7 +97,7 @@ impl Backups {
             );
         }
         for row in interrupted {
-            if let Err(error) = self.recover_or_delete(row, &storage).await {
+            if let Err(error) = self.recover_or_delete_snapshot(row, &storage).await {
                 self.handle_cleanup_error(vault, std::slice::from_ref(row), &error).await;
             }
         }
@@ -110,17 +110,17 @@ impl Backups {
             "cannot check backup storage for incomplete files"
         );
         for row in interrupted {
-            self.fail_interrupted(row, "the backup storage did not respond at the next start").await;
+            self.fail_interrupted_snapshot(row, "the backup storage did not respond at the next start").await;
         }
     }
 
     /// Marks the snapshot as good if all its files are present. Otherwise deletes them and marks it as failed.
-    async fn recover_or_delete(&self, row: &Snapshot, storage: &Storage) -> Result<(), CoreError> {
+    async fn recover_or_delete_snapshot(&self, row: &Snapshot, storage: &Storage) -> Result<(), CoreError> {
         if let Some(manifest) = complete_manifest(storage, row).await.map_err(vault_problem)? {
             return self.recover_snapshot(manifest.snapshot).await;
         }
         budget::delete_own_files(storage, &row.id, &row.name).await.map_err(vault_problem)?;
-        self.fail_interrupted(row, "").await;
+        self.fail_interrupted_snapshot(row, "").await;
         Ok(())
     }
 
@@ -129,7 +129,7 @@ impl Backups {
         let mut tx = self.store.begin().await?;
         match tx.snapshot(&good.id).await?.map(|row| row.state) {
             Some(SnapshotState::Taking) => tx.finish_snapshot(&good).await?,
-            // The vault responded only after the startup timeout.
+            // The backup storage responded only after the startup timeout.
             Some(SnapshotState::Failed) => tx.mark_snapshot_good_again(&good).await?,
             Some(SnapshotState::Good) | None => return Ok(()),
         }
@@ -139,13 +139,13 @@ impl Backups {
         let draft = AuditDraft::by_console("snapshot.take_up", &good.name);
         draft.detail("the snapshot was complete when the console stopped").write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
-        self.snapshots.notify_ended();
+        self.snapshots.notify_snapshot_ended();
         let good = self.publish_snapshot(&good.id).await?;
         self.after_success(&good).await;
         Ok(())
     }
 
-    async fn fail_interrupted(&self, row: &Snapshot, reason: &str) {
+    async fn fail_interrupted_snapshot(&self, row: &Snapshot, reason: &str) {
         let message = if reason.is_empty() {
             INTERRUPTED_MESSAGE.to_owned()
         } else {
@@ -157,7 +157,7 @@ impl Backups {
                 tx.fail_snapshot(&row.id, &message).await?;
             }
             tx.commit().await?;
-            self.snapshots.notify_ended();
+            self.snapshots.notify_snapshot_ended();
             self.publish_snapshot(&row.id).await
         };
         if let Err(error) = mark_failed.await {
@@ -166,7 +166,7 @@ impl Backups {
     }
 
     /// Empties the scratch directory, where a killed console may have left files.
-    async fn clear_scratch(&self) -> Result<(), CoreError> {
+    async fn clear_scratch_dir(&self) -> Result<(), CoreError> {
         let scratch = self.scratch_dir();
         let cleared = tokio::task::spawn_blocking(move || {
             match std::fs::remove_dir_all(&scratch) {
@@ -231,7 +231,7 @@ mod tests {
                 let good = Snapshot { state: SnapshotState::Good, sha256: "ab".into(), ..row };
                 console.backups.recover_snapshot(good).await.expect("recovered");
             } else {
-                console.backups.fail_interrupted(&row, "").await;
+                console.backups.fail_interrupted_snapshot(&row, "").await;
             }
             assert!(ended.has_changed().expect("the channel is open"), "complete: {complete}");
             ended.mark_unchanged();

@@ -24,7 +24,7 @@ fn vault_missing_problem(vault: &Vault) -> Problem {
         VaultLocation::S3 { .. } => "Check the bucket and prefix, and whether the bucket was emptied.",
     };
     let location = describe_location(&vault.location);
-    // A vault without snapshots can be initialized again, but only a user can decide that.
+    // A backup storage location without snapshots can be initialized again, but only a user can decide that.
     let reinitialize_hint =
         if vault.snapshots == 0 { " If the location is correct, save the storage settings again." } else { "" };
     let title = format!("Backup storage {} not found at {location}. {advice}{reinitialize_hint}", vault.name);
@@ -35,7 +35,8 @@ fn vault_missing_problem(vault: &Vault) -> Problem {
 }
 
 impl Backups {
-    /// Returns whether the location contains this vault, based on its marker file or the manifests of its snapshots.
+    /// Returns whether the location contains this backup storage, based on its marker file or the manifests of its
+    /// snapshots.
     pub(super) async fn is_vault_present(&self, vault: &Vault, storage: &Storage) -> Result<bool, CoreError> {
         let was_marked = self.store.setting::<bool>(&marker_setting(&vault.id)).await?.is_some();
         if storage.has_marker(&vault.id).await.map_err(vault_problem)? {
@@ -58,7 +59,7 @@ impl Backups {
         Ok(is_present)
     }
 
-    /// Writes the marker file to a location that is known to be this vault.
+    /// Writes the marker file to a location that is known to be this backup storage.
     pub(crate) async fn mark_vault(&self, vault: &Vault, storage: &Storage) -> Result<(), CoreError> {
         storage.write_marker(&vault.id).await.map_err(vault_problem)?;
         self.store_marker_setting(&vault.id).await
@@ -76,14 +77,14 @@ impl Backups {
         Ok(())
     }
 
-    /// Fails unless the location contains this vault. A successful write test is not enough, because an empty mount
-    /// point is also writable.
+    /// Fails unless the location contains this backup storage. A successful write test is not enough, because an empty
+    /// mount point is also writable.
     pub(crate) async fn verify_vault_location(&self, vault: &Vault, storage: &Storage) -> Result<(), CoreError> {
         if self.is_vault_present(vault, storage).await? { Ok(()) } else { Err(vault_missing_problem(vault).into()) }
     }
 
-    /// Fails if the vault is suspended, missing or unreachable. If it is missing or unreachable, the error is also
-    /// stored as the vault's problem. Also used by the CLI, which runs no startup cleanup.
+    /// Fails if the backup storage is suspended, missing or unreachable. If it is missing or unreachable, the error is
+    /// also stored as the backup storage's problem. Also used by the CLI, which runs no startup cleanup.
     pub(crate) async fn require_vault(&self, vault: &Vault, storage: &Storage) -> Result<(), CoreError> {
         if locked(&self.snapshots.suspended_vaults).contains(&vault.id) {
             return Err(self.vault_suspended_error(vault));
@@ -123,8 +124,8 @@ impl Backups {
             .into()
     }
 
-    /// Marks the snapshot as failed if its file is missing or corrupt. An unreachable or missing vault does not change
-    /// the snapshot.
+    /// Marks the snapshot as failed if its file is missing or corrupt. If the whole backup storage is unreachable or
+    /// missing, the snapshot's state is unchanged.
     pub(super) async fn handle_read_error(
         &self,
         snapshot: &Snapshot,

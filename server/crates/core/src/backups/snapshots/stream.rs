@@ -1,5 +1,5 @@
-//! Streams a snapshot from a member into a vault without buffering it. Cancellation, a stalled member and a full vault
-//! all produce an error message and leave no visible file in the vault.
+//! Streams a snapshot from a member into backup storage without buffering it. Cancellation, a stalled member and full
+//! storage all produce an error message and leave no visible file.
 
 use crate::backups::Backups;
 use crate::live::{EndpointResolver, MemberAddress};
@@ -50,7 +50,8 @@ pub(super) enum SnapshotFailure {
 }
 
 impl Backups {
-    /// Opens a snapshot stream from the first of `members` that sends data. Nothing is written to the vault yet.
+    /// Opens a snapshot stream from the first of `members` that sends data. Nothing is written to the backup storage
+    /// yet.
     pub(super) async fn open_snapshot_source(
         &self,
         record: &ClusterRecord,

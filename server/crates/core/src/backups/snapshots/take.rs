@@ -1,6 +1,7 @@
 //! Takes snapshots. The database allows only one snapshot in progress per cluster, and no snapshot starts during a
 //! restore or quorum recovery. A snapshot becomes good only after the etcd database, the members' files and the
-//! manifest are in the vault, in that order. On failure, the record contains the error and the files are removed.
+//! manifest are in the backup storage, in that order. On failure, the record contains the error and the files are
+//! removed.
 
 use super::hung_storage::{TASK_FAILED_MESSAGE, stall_timeout};
 use super::stream::{SnapshotFailure, SnapshotSource};
@@ -86,8 +87,8 @@ struct SnapshotJob {
 impl Backups {
     /// Starts a snapshot of the permit's cluster and returns its record. Progress is published to open pages.
     ///
-    /// Returns `Conflict` if another snapshot or a restore is running, no member is eligible, or the vault's budget is
-    /// too small.
+    /// Returns `Conflict` if another snapshot or a restore is running, no member is eligible, or the backup storage's
+    /// budget is too small.
     pub async fn take_snapshot(
         &self,
         permit: &Permit<act::TakeSnapshots>,
@@ -114,8 +115,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Takes a snapshot of one member for an operation, into a healthy vault, and waits for it. A repeated call for the
-    /// same operation returns the existing snapshot. Dropping the future does not cancel the snapshot.
+    /// Takes a snapshot of one member for an operation, into healthy backup storage, and waits for it. A repeated call
+    /// for the same operation returns the existing snapshot. Dropping the future does not cancel the snapshot.
     pub(crate) async fn save_snapshot(
         &self,
         operation_id: &OperationId,
@@ -167,7 +168,7 @@ impl Backups {
         if locked(&self.snapshots.suspended_vaults).contains(&request.vault.vault.id) {
             return Err(SnapshotStartError::Unavailable(self.vault_suspended_error(&request.vault.vault)));
         }
-        let view = self.clusters.view_of(&request.cluster).map_err(SnapshotStartError::Unavailable)?;
+        let view = self.clusters.latest_view(&request.cluster).map_err(SnapshotStartError::Unavailable)?;
         self.ensure_no_restore_running(&request).await?;
         let members = source_members(&view, request.member.as_deref()).map_err(SnapshotStartError::Unavailable)?;
         let expected = members.first().and_then(|m| m.status.as_ref()).map(|s| s.db_size).unwrap_or_default();
@@ -226,17 +227,17 @@ impl Backups {
         }
     }
 
-    /// Runs the snapshot and records its result, even if the vault hangs.
+    /// Runs the snapshot and records its result, even if the backup storage hangs.
     async fn run_snapshot_job(&self, job: SnapshotJob, cancel: CancellationToken) {
         let (id, name, vault) = (job.snapshot.id.clone(), job.snapshot.name.clone(), job.vault.vault.clone());
         let (stall_limit, service, token) = (stall_timeout(job.snapshot.expected.0), self.clone(), cancel.clone());
-        let task = tokio::spawn(async move { service.take_or_clean_up(job, token).await });
+        let task = tokio::spawn(async move { service.take_snapshot_or_clean_up(job, token).await });
         let result = self.wait_unless_stalled(&id, &vault, stall_limit, task).await;
         // Stop a hung task from continuing when its disk responds again.
         cancel.cancel();
         let stored = self.store_snapshot_result(&id, result.as_ref().map_err(String::as_str)).await;
         locked(&self.snapshots.running).remove(&id);
-        self.snapshots.notify_ended();
+        self.snapshots.notify_snapshot_ended();
         match (stored, result) {
             (Ok(()), Ok(good)) => self.after_success(&good).await,
             (Ok(()), Err(_)) => {}
@@ -249,7 +250,7 @@ impl Backups {
 
     /// Takes the snapshot in a separate task, so that a panic also becomes an error message. Deletes the files on
     /// failure.
-    async fn take_or_clean_up(&self, job: SnapshotJob, cancel: CancellationToken) -> Result<Snapshot, String> {
+    async fn take_snapshot_or_clean_up(&self, job: SnapshotJob, cancel: CancellationToken) -> Result<Snapshot, String> {
         let (id, name, storage) = (job.snapshot.id.clone(), job.snapshot.name.clone(), job.storage.clone());
         let service = self.clone();
         let result = tokio::spawn(async move { service.take(job, &cancel).await }).await;
@@ -272,8 +273,8 @@ impl Backups {
     async fn store_snapshot_result(&self, id: &SnapshotId, result: Result<&Snapshot, &str>) -> Result<(), CoreError> {
         self.retry_write(|| async move {
             match result {
-                Ok(good) => self.mark_good(good).await,
-                Err(message) => self.mark_failed(id, message).await,
+                Ok(good) => self.record_snapshot_success(good).await,
+                Err(message) => self.record_snapshot_failure(id, message).await,
             }
         })
         .await
@@ -340,7 +341,7 @@ impl Backups {
         }
     }
 
-    async fn mark_good(&self, good: &Snapshot) -> Result<(), CoreError> {
+    async fn record_snapshot_success(&self, good: &Snapshot) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.finish_snapshot(good).await?;
         tx.set_vault_problem(&good.vault, "").await?;
@@ -349,7 +350,7 @@ impl Backups {
         Ok(())
     }
 
-    async fn mark_failed(&self, id: &SnapshotId, message: &str) -> Result<(), CoreError> {
+    async fn record_snapshot_failure(&self, id: &SnapshotId, message: &str) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.fail_snapshot(id, message).await?;
         tx.commit().await?;

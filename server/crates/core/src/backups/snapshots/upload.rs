@@ -29,7 +29,7 @@ type Body = BoxStream<'static, io::Result<Bytes>>;
 pub struct NewUpload {
     /// The cluster that the snapshot belongs to, if the console manages it.
     pub cluster: Option<ClusterId>,
-    /// The destination. `None` selects the oldest vault.
+    /// The destination. `None` selects the oldest backup storage.
     pub vault: Option<VaultId>,
     /// Used as the cluster name if `cluster` is `None`.
     pub name: String,
@@ -164,7 +164,7 @@ impl Backups {
         Ok(())
     }
 
-    /// Copies the entire body to the writer, and enforces the vault's budget.
+    /// Copies the entire body to the writer, and enforces the backup storage's budget.
     async fn write_body(
         &self,
         mut writer: Writer,

@@ -11,7 +11,7 @@ impl NewVaultSecrets {
     /// format.
     pub(super) fn for_storage(mut self, location: &VaultLocation) -> Result<Self, Problem> {
         let token = self.session_token.take();
-        let (key, token) = (text(self.secret_access_key.as_ref()), text(token.as_ref()));
+        let (key, token) = (secret_text(self.secret_access_key.as_ref()), secret_text(token.as_ref()));
         if key.contains('\n') {
             return Err(Problem::field("secret_access_key", "The secret access key contains a line break"));
         }
@@ -32,7 +32,7 @@ impl NewVaultSecrets {
     }
 }
 
-fn text(secret: Option<&SecretString>) -> &str {
+fn secret_text(secret: Option<&SecretString>) -> &str {
     secret.map_or("", |secret| secret.expose_secret().trim())
 }
 

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 /// The timeout for resolving symbolic links. After a timeout, the path is compared unresolved.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The vaults that a location was compared with.
+/// The existing backup storage locations at the time of an overlap check, kept to detect concurrent changes.
 pub(super) struct OverlapCheck(Vec<(VaultId, VaultLocation)>);
 
 impl OverlapCheck {
@@ -29,7 +29,7 @@ impl OverlapCheck {
 }
 
 impl Backups {
-    /// Rejects a location that equals, contains or is inside the location of another vault.
+    /// Rejects a location that equals, contains or is inside another backup storage location.
     pub(super) async fn check_no_overlap(&self, new: &Vault) -> Result<OverlapCheck, CoreError> {
         let rows = self.store.vaults().await?;
         let others: Vec<&Vault> = rows.iter().map(|row| &row.vault).filter(|vault| vault.id != new.id).collect();

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 /// The key of the setting that lists the data directory at the last start, and earlier data directories that still
 /// contain backup storage.
-const DATA_DIRECTORIES: &str = "data_directories";
+const DATA_DIRECTORIES_SETTING: &str = "data_directories";
 /// The timeout for checking a storage path, so that a hung network mount does not block startup.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -45,7 +45,7 @@ impl Backups {
             let draft = AuditDraft::by_console("vault.move", &row.vault.name).detail(detail);
             draft.write(&mut tx, self.clock.now()).await?;
         }
-        tx.set_setting(DATA_DIRECTORIES, &former).await?;
+        tx.set_setting(DATA_DIRECTORIES_SETTING, &former).await?;
         Ok(tx.commit().await?)
     }
 
@@ -75,7 +75,7 @@ impl Backups {
     }
 
     async fn former_data_directories(&self) -> Result<Vec<PathBuf>, CoreError> {
-        let mut directories: Vec<PathBuf> = match self.store.setting(DATA_DIRECTORIES).await? {
+        let mut directories: Vec<PathBuf> = match self.store.setting(DATA_DIRECTORIES_SETTING).await? {
             Some(recorded) => recorded,
             None => self.unrecorded_data_directory().await?.into_iter().collect(),
         };
@@ -142,7 +142,7 @@ mod tests {
         directory(&vault).expect("local").to_owned()
     }
 
-    fn copy(from: &Path, to: &Path) {
+    fn copy_directory(from: &Path, to: &Path) {
         assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp").success());
     }
 
@@ -153,13 +153,13 @@ mod tests {
         storage_after_start(&first).await;
         std::fs::rename(&first, &moved).expect("moved");
         assert_eq!(storage_after_start(&moved).await, moved.join("vault"));
-        copy(&moved, &copied);
+        copy_directory(&moved, &copied);
         assert_eq!(storage_after_start(&copied).await, copied.join("vault"));
 
-        copy(&copied, &restored);
+        copy_directory(&copied, &restored);
         std::fs::remove_dir_all(restored.join("vault")).expect("removed");
         assert_eq!(storage_after_start(&restored).await, copied.join("vault"));
-        copy(&copied.join("vault"), &restored);
+        copy_directory(&copied.join("vault"), &restored);
         assert_eq!(storage_after_start(&restored).await, restored.join("vault"));
     }
 
@@ -181,7 +181,7 @@ mod tests {
             console.backups.edit_vault(&permit, &id, edit, NewVaultSecrets::default()).await.expect("edited");
             console.backups.back_up_console_by_cli("local").await.expect("backup");
             let mut tx = console.store.begin().await.expect("transaction");
-            tx.delete_setting(DATA_DIRECTORIES).await.expect("deleted");
+            tx.delete_setting(DATA_DIRECTORIES_SETTING).await.expect("deleted");
             tx.commit().await.expect("committed");
             console.store.close().await;
 

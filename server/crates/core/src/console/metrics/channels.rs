@@ -1,6 +1,6 @@
 //! Metrics for notification channels. A failing channel cannot deliver its own alert, so Prometheus must monitor it.
 
-use super::flag;
+use super::bool_to_gauge;
 use super::text::MetricsWriter;
 use quorate_domain::notifications::Channel;
 
@@ -11,7 +11,7 @@ pub(super) fn render(channels: &[Channel]) -> String {
         channels.iter().for_each(|channel| text.sample(metric, &[("channel", &channel.name)], value(channel)));
     };
     gauge("quorate_notification_channel_failing", "Whether the last delivery attempt failed.", |channel| {
-        flag(channel.failing_since.is_some())
+        bool_to_gauge(channel.failing_since.is_some())
     });
     gauge("quorate_notification_channel_pending", "Number of notifications that wait for delivery.", |channel| {
         channel.pending.into()

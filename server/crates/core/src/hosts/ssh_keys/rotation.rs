@@ -63,7 +63,7 @@ impl Hosts {
 
     /// Gives the connection pool the current key and all previous keys, because a host may still have any of them.
     pub(crate) async fn offer_own_keys(&self) -> Result<(), CoreError> {
-        let own = self.own_keys().await?;
+        let own = self.load_console_keys().await?;
         let previous: Vec<ConsoleKey> = own.previous.into_iter().map(|(_, key)| key).collect();
         self.pool()?.set_own_key(&own.current, &previous);
         Ok(())
@@ -77,7 +77,7 @@ impl Hosts {
         Ok(rows)
     }
 
-    async fn own_keys(&self) -> Result<ConsoleKeys, CoreError> {
+    async fn load_console_keys(&self) -> Result<ConsoleKeys, CoreError> {
         let mut previous = Vec::new();
         for row in self.previous_ssh_keys().await? {
             if let Some(pem) = self.store.private_ssh_key(&row.id).await? {
@@ -266,7 +266,7 @@ impl Hosts {
         authorize: bool,
     ) -> Result<String, CoreError> {
         let _slot = HOST_SLOTS.acquire().await;
-        let own = self.own_keys().await?;
+        let own = self.load_console_keys().await?;
         let Some(host) = self.store.host(id).await? else {
             return Ok("skipped: the host is no longer registered".into());
         };
@@ -297,12 +297,12 @@ impl Hosts {
             (true, SshKeySlot::Current) => Ok("login with the new key works".into()),
             (false, SshKeySlot::Current) => Ok("the new key was removed, and login with the previous key works".into()),
             (true, SshKeySlot::Previous) => {
-                self.record_host_key(operation, &host, previous_id, "The console's previous SSH key was restored")
+                self.record_login_key(operation, &host, previous_id, "The console's previous SSH key was restored")
                     .await?;
                 Ok("login with the previous key works again".into())
             }
             (false, SshKeySlot::Previous) => {
-                self.record_host_key(operation, &host, None, "The console's new SSH key replaced the previous key")
+                self.record_login_key(operation, &host, None, "The console's new SSH key replaced the previous key")
                     .await?;
                 Ok("the previous key is no longer accepted".into())
             }
@@ -310,14 +310,14 @@ impl Hosts {
     }
 
     /// Records which key a host has, unless its target or key was changed concurrently.
-    async fn record_host_key(
+    async fn record_login_key(
         &self,
         operation: &OperationId,
         original: &HostSummary,
         key: Option<&SshKeyId>,
         text: &str,
     ) -> Result<(), CoreError> {
-        let (now, actor) = (self.clock.now(), self.actor_of(operation).await?);
+        let (now, actor) = (self.clock.now(), self.operation_actor(operation).await?);
         let mut tx = self.store.begin().await?;
         let is_unchanged = |host: &HostSummary| host.target() == original.target() && host.key == original.key;
         if original.key.as_ref() == key || !tx.host(&original.id).await?.is_some_and(|host| is_unchanged(&host)) {
@@ -338,10 +338,10 @@ impl Hosts {
         action: &str,
         object: &str,
     ) -> Result<AuditDraft, CoreError> {
-        Ok(AuditDraft::by_name(&self.actor_of(operation).await?, "", action, object))
+        Ok(AuditDraft::by_name(&self.operation_actor(operation).await?, "", action, object))
     }
 
-    async fn actor_of(&self, operation: &OperationId) -> Result<String, CoreError> {
+    async fn operation_actor(&self, operation: &OperationId) -> Result<String, CoreError> {
         Ok(self.store.operation(operation).await?.map_or_else(|| CONSOLE_ACTOR.to_owned(), |row| row.actor))
     }
 }

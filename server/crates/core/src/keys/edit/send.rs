@@ -64,11 +64,11 @@ impl Keys {
     /// outcome is always recorded.
     pub(in crate::keys) async fn send_edit(&self, edit: Edit) -> Result<EditResult, CoreError> {
         let service = self.clone();
-        let task = tokio::spawn(async move { service.log_and_send(&edit).await });
+        let task = tokio::spawn(async move { service.audit_and_send_edit(&edit).await });
         task.await.map_err(|e| CoreError::caused("the key write task failed", e))?
     }
 
-    async fn log_and_send(&self, edit: &Edit) -> Result<EditResult, CoreError> {
+    async fn audit_and_send_edit(&self, edit: &Edit) -> Result<EditResult, CoreError> {
         let object = self.audit.key_object(&edit.cluster, &edit.key).await?;
         let undo = self.log_edit(edit, &object).await?;
         let audit_draft = |outcome, detail: &str| edit.audit_draft(&object, outcome, detail);
@@ -233,14 +233,14 @@ impl Keys {
         let mut was_unchanged = false;
         loop {
             match self.read_back(edit).await {
-                Ok(ReadBack::Applied(revision)) => {
+                Ok(ReadBackState::Applied(revision)) => {
                     let note = format!(
                         "The response from etcd was lost ({send_error}), but a new read confirmed that the change \
                          was applied."
                     );
                     return SendOutcome::Applied { revision, note };
                 }
-                Ok(ReadBack::ChangedByOther { revision, maybe_overwritten }) => {
+                Ok(ReadBackState::ChangedByOther { revision, maybe_overwritten }) => {
                     let maybe_overwritten = if maybe_overwritten {
                         " Your change may have been applied and then overwritten: check the key's history."
                     } else {
@@ -252,10 +252,10 @@ impl Keys {
                     return SendOutcome::Conflict { revision, note };
                 }
                 // A change in flight can still be applied, so unchanged keys are read once more after a pause.
-                Ok(ReadBack::Unchanged) if was_unchanged => {
+                Ok(ReadBackState::Unchanged) if was_unchanged => {
                     return SendOutcome::Unknown(unconfirmed_problem(send_error));
                 }
-                Ok(ReadBack::Unchanged) => was_unchanged = true,
+                Ok(ReadBackState::Unchanged) => was_unchanged = true,
                 Err(error) => {
                     let error = CoreError::from(error);
                     tracing::warn!(cluster = %edit.cluster, error = chain(&error), "cannot determine the outcome of a key change yet");
@@ -268,7 +268,7 @@ impl Keys {
         }
     }
 
-    async fn read_back(&self, edit: &Edit) -> Result<ReadBack, KeyReadError> {
+    async fn read_back(&self, edit: &Edit) -> Result<ReadBackState, KeyReadError> {
         let (mut unchanged, mut as_written, mut latest_revision, mut maybe_overwritten) = (true, true, 0, false);
         for (key, expected_revision) in &edit.change.guards {
             let (current, revision) = self.read_key(&edit.cluster, key, 0).await?;
@@ -279,12 +279,12 @@ impl Keys {
                 latest_revision.max(if mod_revision > *expected_revision { mod_revision } else { revision });
             maybe_overwritten |= *key == edit.key.0
                 && mod_revision != *expected_revision
-                && !changed_once(edit.before.as_ref(), current.as_ref());
+                && !changed_exactly_once(edit.before.as_ref(), current.as_ref());
         }
         Ok(match (unchanged, as_written) {
-            (true, _) => ReadBack::Unchanged,
-            (false, true) => ReadBack::Applied(latest_revision),
-            (false, false) => ReadBack::ChangedByOther { revision: latest_revision, maybe_overwritten },
+            (true, _) => ReadBackState::Unchanged,
+            (false, true) => ReadBackState::Applied(latest_revision),
+            (false, false) => ReadBackState::ChangedByOther { revision: latest_revision, maybe_overwritten },
         })
     }
 }
@@ -300,7 +300,7 @@ impl Edit {
     }
 }
 
-fn changed_once(before: Option<&Pair>, current: Option<&Pair>) -> bool {
+fn changed_exactly_once(before: Option<&Pair>, current: Option<&Pair>) -> bool {
     match (before, current) {
         (Some(before), Some(current)) => {
             current.create_revision == before.create_revision && current.version == before.version + 1
@@ -311,7 +311,7 @@ fn changed_once(before: Option<&Pair>, current: Option<&Pair>) -> bool {
 }
 
 /// The state of a change's keys after its response was lost.
-enum ReadBack {
+enum ReadBackState {
     Applied(i64),
     /// All keys still have their expected revisions.
     Unchanged,

@@ -73,7 +73,7 @@ async fn resends_the_full_state_after_lag_without_older_views() {
     assert!(matches!(tab.next().await, Some(LiveMessage::Hello { .. })));
     assert_eq!(seq(tab.next().await), 1);
     fixture.hub.publish(LiveMessage::HostChanged { host: HostId::from_random([1; 10]) });
-    let last = 2 * BACKLOG as u64;
+    let last = 2 * MAX_BACKLOG_MESSAGES as u64;
     (2..=last).for_each(|n| fixture.publish(n));
     assert!(matches!(tab.next().await, Some(LiveMessage::HostChanged { .. })), "the missed message is resent");
     assert_eq!(seq(tab.next().await), last);
@@ -142,11 +142,11 @@ async fn output_is_replayed_once_and_only_for_the_watched_operation() {
 #[test]
 fn retains_a_limited_number_of_finished_operations() {
     let mut retained = RetainedState::default();
-    retained.remember(&operation(0, OperationState::Running));
-    for n in 1..=u8::try_from(MAX_FINISHED + 5).expect("small") {
-        retained.remember(&operation(n, OperationState::Running));
-        retained.remember(&operation(n, OperationState::Done));
+    retained.retain_message(&operation(0, OperationState::Running));
+    for n in 1..=u8::try_from(MAX_RETAINED_FINISHED + 5).expect("small") {
+        retained.retain_message(&operation(n, OperationState::Running));
+        retained.retain_message(&operation(n, OperationState::Done));
     }
-    assert_eq!(retained.operations.len(), MAX_FINISHED + 1);
+    assert_eq!(retained.operations.len(), MAX_RETAINED_FINISHED + 1);
     assert!(retained.operations.contains_key(&OperationId::from_random([0; 10])), "unfinished operations are retained");
 }

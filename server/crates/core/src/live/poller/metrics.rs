@@ -1,5 +1,5 @@
-//! Reads the members' `/metrics` once a minute. A scrape runs beside the polling and never affects a member's
-//! reachability.
+//! Reads the members' `/metrics` once a minute. A scrape runs concurrently with status polling and never affects a
+//! member's reachability.
 
 use super::Poller;
 use crate::live::poll_schedule::{SCRAPE_INTERVAL, first_scrape_delay};
@@ -18,8 +18,8 @@ impl Poller {
         let first = || (now + first_scrape_delay(&self.record.id, self.hub.cluster_count()), SECOND_SCRAPE_DELAY);
         let (due, interval) = *self.next_scrape.get_or_insert_with(first);
         let Some(late) = now.checked_duration_since(due) else { return };
-        // Samples carry their scheduled time. With the time of the poll, a minute would sometimes be skipped and show
-        // as a gap.
+        // Timestamp each sample with its scheduled time. Using the actual poll time would sometimes skip a minute and
+        // leave a gap in the charts.
         let late = if late < interval { late } else { Duration::ZERO };
         let at = self.clock.now().plus_millis(-(late.as_millis() as i64));
         self.next_scrape = Some((now - late + interval, SCRAPE_INTERVAL));

@@ -16,11 +16,11 @@ const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 impl Operations {
     pub(crate) fn start_approval_expiry_job(&self, jobs: &Jobs) {
         jobs.every("approval_expiry", EXPIRY_CHECK_INTERVAL, self, |service| async move {
-            service.end_old_approvals().await
+            service.close_stale_requests().await
         });
     }
 
-    async fn end_old_approvals(&self) -> Result<(), CoreError> {
+    async fn close_stale_requests(&self) -> Result<(), CoreError> {
         let (now, open) = (self.clock.now(), self.store.open_approvals().await?);
         for (request, token) in &open {
             if now >= request.expires_at {

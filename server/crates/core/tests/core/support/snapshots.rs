@@ -1,4 +1,4 @@
-//! Helpers for snapshot, schedule, drill and vault tests.
+//! Helpers for snapshot, schedule, drill and backup storage tests.
 
 use crate::support::Fixture;
 use bytes::Bytes;
@@ -26,7 +26,7 @@ pub const LARGE_DB_MIB: usize = 64;
 /// An `age-keygen` identity that is used only in tests.
 pub const IDENTITY: &str = "AGE-SECRET-KEY-1GQ9778VQXMMJVE8SK7J6VT8UJ4HDQAJUVSFCWCM02D8GEWQ72PVQ2Y5J33";
 
-/// Returns the sorted file names in `folder`, without the vault marker.
+/// Returns the sorted file names in `folder`, without the backup storage marker.
 pub fn files(folder: &Path) -> Vec<String> {
     let names = std::fs::read_dir(folder).unwrap();
     let names = names.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned());
@@ -145,7 +145,7 @@ impl Fixture {
         row
     }
 
-    /// Returns the file names in the default vault, without the vault marker.
+    /// Returns the file names in the default backup storage, without the backup storage marker.
     pub fn files(&self) -> Vec<String> {
         files(&self.vault_dir())
     }
@@ -182,7 +182,7 @@ impl Fixture {
             .collect()
     }
 
-    /// Sets the size limit of the first vault.
+    /// Sets the size limit of the first backup storage.
     pub async fn set_budget(&self, budget: u64) {
         let Vault { id, name, location, .. } = self.vault().await;
         let new_vault = NewVault { name, location, budget: Some(JsonU64(budget)), recipient: None };
@@ -256,7 +256,7 @@ impl Fixture {
         self.console.backups.backup_health(&self.permit().await).await.unwrap()
     }
 
-    /// Reads the file of a snapshot in the default vault.
+    /// Reads the file of a snapshot in the default backup storage.
     pub fn contents(&self, snapshot: &Snapshot) -> Vec<u8> {
         std::fs::read(self.vault_dir().join(&snapshot.name)).unwrap()
     }
@@ -277,7 +277,7 @@ impl Fixture {
         Ok(self.console.backups.upload_snapshot(&self.permit().await, request, futures::stream::iter(chunks)).await?)
     }
 
-    /// Stores `bytes` in the default vault as a good, unverified snapshot.
+    /// Stores `bytes` in the default backup storage as a good, unverified snapshot.
     pub async fn insert_good_snapshot(&self, snapshot: &Snapshot, bytes: &[u8]) {
         std::fs::write(self.vault_dir().join(&snapshot.name), bytes).unwrap();
         let mut tx = self.store.begin().await.unwrap();

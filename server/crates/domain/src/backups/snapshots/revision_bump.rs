@@ -12,50 +12,51 @@ const FALLBACK_BUMP: u64 = 1_000_000_000;
 
 /// Calculates the revision bump for restoring a snapshot of `revision` at `now`.
 ///
-/// `marks` are the observed revisions, oldest first. The bump is the revisions observed since the snapshot, plus the
-/// highest observed write rate for the time after the newest mark, plus 20%.
+/// `samples` are the observed revisions, oldest first. The bump is the revisions observed since the snapshot, plus the
+/// highest observed write rate for the time after the newest sample, plus 20%.
 ///
-/// `live` is the current revision, if a member reports one. A lagging member reports less than the marks, which looks
-/// like a new history. The bump is therefore calculated with and without `live`, and the larger result is used.
+/// `live` is the current revision, if a member reports one. A lagging member reports a lower revision than the samples,
+/// which looks like a restored cluster. The bump is therefore calculated with and without `live`, and the larger result
+/// is used.
 pub fn calculate_bump(
-    marks: &[(Timestamp, JsonU64)],
+    samples: &[(Timestamp, JsonU64)],
     live: Option<JsonU64>,
     revision: JsonU64,
     now: Timestamp,
 ) -> JsonU64 {
-    let Some(live) = live else { return bump_from_marks(marks, revision, now) };
-    let with_live = [marks, &[(now, live)]].concat();
-    // Marks are recorded once a minute, so a snapshot that is newer than the last mark does not indicate another
-    // history.
+    let Some(live) = live else { return bump_from_samples(samples, revision, now) };
+    let with_live = [samples, &[(now, live)]].concat();
+    // Revisions are sampled once a minute, so a snapshot can be newer than the last sample and still belong to the same
+    // revision history.
     let without_live =
-        marks.last().filter(|(_, newest)| *newest >= revision).map(|_| bump_from_marks(marks, revision, now));
-    bump_from_marks(&with_live, revision, now).max(without_live.unwrap_or_default())
+        samples.last().filter(|(_, newest)| *newest >= revision).map(|_| bump_from_samples(samples, revision, now));
+    bump_from_samples(&with_live, revision, now).max(without_live.unwrap_or_default())
 }
 
-fn bump_from_marks(marks: &[(Timestamp, JsonU64)], revision: JsonU64, now: Timestamp) -> JsonU64 {
-    let marks = current_history(marks);
-    let Some((at, newest)) = marks.last() else { return JsonU64(FALLBACK_BUMP) };
+fn bump_from_samples(samples: &[(Timestamp, JsonU64)], revision: JsonU64, now: Timestamp) -> JsonU64 {
+    let samples = current_history(samples);
+    let Some((at, newest)) = samples.last() else { return JsonU64(FALLBACK_BUMP) };
     let Some(observed) = newest.0.checked_sub(revision.0) else { return JsonU64(FALLBACK_BUMP) };
-    let unobserved = u128::from(now.since(*at)) * peak_write_rate(marks) / 60_000;
+    let unobserved = u128::from(now.since(*at)) * peak_write_rate(samples) / 60_000;
     let written = u128::from(observed) + unobserved;
     let with_margin = u64::try_from(written + written / 5).unwrap_or(u64::MAX);
     JsonU64(with_margin.clamp(MIN_BUMP, i64::MAX.unsigned_abs() / 2))
 }
 
-/// Returns the marks since the revision last decreased. A decrease means a restore with a smaller bump, or the history
-/// of another cluster.
-pub fn current_history(marks: &[(Timestamp, JsonU64)]) -> &[(Timestamp, JsonU64)] {
-    let start = marks.windows(2).rposition(|pair| pair[1].1 < pair[0].1).map_or(0, |at| at + 1);
-    marks.get(start..).unwrap_or_default()
+/// Returns the revision samples since the revision last decreased. A decrease means a restore with a smaller bump, or
+/// the history of another cluster.
+pub fn current_history(samples: &[(Timestamp, JsonU64)]) -> &[(Timestamp, JsonU64)] {
+    let start = samples.windows(2).rposition(|pair| pair[1].1 < pair[0].1).map_or(0, |at| at + 1);
+    samples.get(start..).unwrap_or_default()
 }
 
-/// Returns the highest write rate between two consecutive marks, in revisions per minute.
-fn peak_write_rate(marks: &[(Timestamp, JsonU64)]) -> u128 {
+/// Returns the highest write rate between two consecutive revision samples, in revisions per minute.
+fn peak_write_rate(samples: &[(Timestamp, JsonU64)]) -> u128 {
     let rate = |pair: &[(Timestamp, JsonU64)]| {
         let millis = u128::from(pair[1].0.since(pair[0].0).max(1));
         (u128::from(pair[1].1.0.saturating_sub(pair[0].1.0)) * 60_000).div_ceil(millis)
     };
-    marks.windows(2).map(rate).max().unwrap_or_default()
+    samples.windows(2).map(rate).max().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -65,13 +66,13 @@ mod tests {
 
     const MINUTE: i64 = 60_000;
 
-    fn marks(history: &[(i64, u64)]) -> Vec<(Timestamp, JsonU64)> {
+    fn samples(history: &[(i64, u64)]) -> Vec<(Timestamp, JsonU64)> {
         history.iter().map(|(minute, revision)| (Timestamp(minute * MINUTE), JsonU64(*revision))).collect()
     }
 
     #[test]
     fn bump_covers_observed_writes_and_the_peak_rate_plus_a_margin() {
-        let history = marks(&[(0, 1000), (1, 10_001_000), (2, 10_002_000)]);
+        let history = samples(&[(0, 1000), (1, 10_001_000), (2, 10_002_000)]);
         // 10 001 000 observed revisions, plus ten unobserved minutes at 10 000 000 per minute.
         let bump = calculate_bump(&history, None, JsonU64(1000), Timestamp(12 * MINUTE));
         assert_eq!(bump, JsonU64((10_001_000 + 100_000_000) * 6 / 5));
@@ -80,7 +81,7 @@ mod tests {
 
     #[test]
     fn idle_cluster_gets_the_minimum_bump_and_unknown_history_gets_the_fallback() {
-        let quiet = marks(&[(0, 50), (5, 50), (10, 51)]);
+        let quiet = samples(&[(0, 50), (5, 50), (10, 51)]);
         assert_eq!(calculate_bump(&quiet, None, JsonU64(50), Timestamp(10 * MINUTE)), JsonU64(MIN_BUMP));
         assert_eq!(calculate_bump(&[], None, JsonU64(50), Timestamp(0)), JsonU64(FALLBACK_BUMP));
         assert_eq!(
@@ -91,14 +92,14 @@ mod tests {
     }
 
     #[test]
-    fn marks_from_before_a_restore_do_not_count() {
-        let history = marks(&[(0, 9_000_000_000), (1, 100), (2, 200)]);
+    fn revision_samples_from_before_a_restore_are_ignored() {
+        let history = samples(&[(0, 9_000_000_000), (1, 100), (2, 200)]);
         assert_eq!(calculate_bump(&history, None, JsonU64(100), Timestamp(2 * MINUTE)), JsonU64(MIN_BUMP));
     }
 
     #[test]
     fn lagging_member_does_not_reduce_the_bump() {
-        let history = marks(&[(0, 1_000_000), (1, 10_000_000)]);
+        let history = samples(&[(0, 1_000_000), (1, 10_000_000)]);
         let bump = |live| calculate_bump(&history, live, JsonU64(1_000_000), Timestamp(MINUTE));
         assert_eq!(bump(Some(JsonU64(2_000_000))), JsonU64(9_000_000 * 6 / 5));
         assert_eq!(bump(Some(JsonU64(20_000_000))), JsonU64(19_000_000 * 6 / 5));
@@ -106,7 +107,7 @@ mod tests {
         let (snapshot_revision, live) = (JsonU64(10_000_500), Some(JsonU64(10_000_600)));
         assert!(
             calculate_bump(&history, live, snapshot_revision, Timestamp(MINUTE)) < JsonU64(FALLBACK_BUMP),
-            "the snapshot is newer than the last mark"
+            "the snapshot is newer than the last revision sample"
         );
     }
 
@@ -121,7 +122,7 @@ mod tests {
                 history.push((at + minutes, revision + written));
             }
             let newest = history[history.len() - 1];
-            let bump = calculate_bump(&marks(&history), None, JsonU64(5), Timestamp((newest.0 + later) * MINUTE));
+            let bump = calculate_bump(&samples(&history), None, JsonU64(5), Timestamp((newest.0 + later) * MINUTE));
             prop_assert!(bump.0 >= newest.1 - 5 && bump.0 >= MIN_BUMP);
         }
     }

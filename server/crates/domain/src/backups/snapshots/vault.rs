@@ -1,4 +1,4 @@
-//! Backup storage (vaults): locations, settings and validation.
+//! Backup storage: locations, settings and validation.
 
 use crate::ids::VaultId;
 use crate::json_u64::JsonU64;
@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_or_nested_vault_locations_overlap() {
+    fn equal_or_nested_storage_locations_overlap() {
         let local = |directory: &str| VaultLocation::Local { directory: directory.into() };
         let s3 = |endpoint: &str, bucket: &str, prefix: &str| VaultLocation::S3 {
             endpoint: endpoint.into(),
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn vault_validation_names_the_invalid_field() {
+    fn storage_validation_names_the_invalid_field() {
         let local = |directory: &str| NewVault {
             name: "disk".into(),
             location: VaultLocation::Local { directory: directory.into() },

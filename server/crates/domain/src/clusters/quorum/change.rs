@@ -370,13 +370,13 @@ mod tests {
         }
     }
 
-    const UP: (bool, bool) = (true, true);
-    const DOWN: (bool, bool) = (true, false);
+    const HEALTHY_VOTER: (bool, bool) = (true, true);
+    const DOWN_VOTER: (bool, bool) = (true, false);
     const LEARNER: (bool, bool) = (false, true);
 
     #[test]
     fn with_one_voter_down_only_that_voter_can_be_removed() {
-        let two_of_three = roster(&[UP, UP, DOWN]);
+        let two_of_three = roster(&[HEALTHY_VOTER, HEALTHY_VOTER, DOWN_VOTER]);
         let refused = two_of_three.evaluate(&MembershipChange::Remove(MemberId(1))).refused.expect("refused");
         assert_eq!(refused, "Removing m1 would leave 1 of 2 voters healthy, but quorum requires 2: writes would stop");
         let verdict = two_of_three.evaluate(&MembershipChange::Remove(MemberId(3)));
@@ -389,7 +389,7 @@ mod tests {
 
     #[test]
     fn changes_are_refused_without_quorum() {
-        let verdict = roster(&[UP, DOWN, DOWN]).evaluate(&MembershipChange::Remove(MemberId(3)));
+        let verdict = roster(&[HEALTHY_VOTER, DOWN_VOTER, DOWN_VOTER]).evaluate(&MembershipChange::Remove(MemberId(3)));
         assert!(
             verdict
                 .refused
@@ -401,9 +401,9 @@ mod tests {
     #[test]
     fn add_learner_is_refused_with_another_learner_or_with_a_voter_down_before_3_5_30() {
         assert!(
-            roster(&[UP, LEARNER]).evaluate(&MembershipChange::AddLearner).refused.expect("refused").contains("m2")
+            roster(&[HEALTHY_VOTER, LEARNER]).evaluate(&MembershipChange::AddLearner).refused.expect("refused").contains("m2")
         );
-        let mut down = roster(&[UP, UP, DOWN]);
+        let mut down = roster(&[HEALTHY_VOTER, HEALTHY_VOTER, DOWN_VOTER]);
         assert_eq!(down.evaluate(&MembershipChange::AddLearner).refused, None);
         down.add_requires_all_voters = true;
         assert!(
@@ -416,15 +416,15 @@ mod tests {
 
     #[test]
     fn verdict_describes_promotion_removal_and_restart() {
-        let verdict = roster(&[UP, UP, UP, LEARNER]).evaluate(&MembershipChange::Promote(MemberId(4)));
+        let verdict = roster(&[HEALTHY_VOTER, HEALTHY_VOTER, HEALTHY_VOTER, LEARNER]).evaluate(&MembershipChange::Promote(MemberId(4)));
         assert_eq!(verdict.summary(), "3 of 3 voters healthy, can lose 1; after this step 3 of 4 needed, can lose 1");
         assert!(!verdict.loses_fault_tolerance());
-        assert!(roster(&[UP, UP, UP]).evaluate(&MembershipChange::Remove(MemberId(1))).loses_fault_tolerance());
-        let restart = roster(&[UP, UP, UP]).evaluate(&MembershipChange::Restart(MemberId(1))).restart_summary();
+        assert!(roster(&[HEALTHY_VOTER, HEALTHY_VOTER, HEALTHY_VOTER]).evaluate(&MembershipChange::Remove(MemberId(1))).loses_fault_tolerance());
+        let restart = roster(&[HEALTHY_VOTER, HEALTHY_VOTER, HEALTHY_VOTER]).evaluate(&MembershipChange::Restart(MemberId(1))).restart_summary();
         assert_eq!(restart, "3 of 3 voters healthy, can lose 1; during the restart 2 of 3 needed, no fault tolerance");
-        assert!(roster(&[UP, (false, false)]).evaluate(&MembershipChange::Promote(MemberId(2))).refused.is_some());
+        assert!(roster(&[HEALTHY_VOTER, (false, false)]).evaluate(&MembershipChange::Promote(MemberId(2))).refused.is_some());
         assert!(
-            roster(&[UP, UP]).evaluate(&MembershipChange::Promote(MemberId(2))).refused.is_some(),
+            roster(&[HEALTHY_VOTER, HEALTHY_VOTER]).evaluate(&MembershipChange::Promote(MemberId(2))).refused.is_some(),
             "the member is already a voter"
         );
     }
@@ -432,18 +432,18 @@ mod tests {
     #[test]
     fn last_voter_cannot_be_removed_but_a_learner_can() {
         assert!(
-            roster(&[UP])
+            roster(&[HEALTHY_VOTER])
                 .evaluate(&MembershipChange::Remove(MemberId(1)))
                 .refused
                 .expect("refused")
                 .contains("uninstall")
         );
-        assert_eq!(roster(&[UP, (false, false)]).evaluate(&MembershipChange::Remove(MemberId(2))).refused, None);
+        assert_eq!(roster(&[HEALTHY_VOTER, (false, false)]).evaluate(&MembershipChange::Remove(MemberId(2))).refused, None);
     }
 
     #[test]
     fn leadership_transfers_only_to_another_healthy_voter() {
-        let cluster = roster(&[UP, DOWN, UP, LEARNER]);
+        let cluster = roster(&[HEALTHY_VOTER, DOWN_VOTER, HEALTHY_VOTER, LEARNER]);
         assert_eq!(cluster.next_leader(MemberId(1)).map(|m| m.id), Some(MemberId(3)));
         assert_eq!(cluster.evaluate(&MembershipChange::MoveLeader(MemberId(3))).refused, None);
         for bad in [1, 2, 4] {

@@ -4,7 +4,7 @@ use super::feature_gates;
 use crate::etcd::version::Version;
 use std::collections::BTreeMap;
 
-const UNITS: [(&str, f64); 6] = [("ns", 1.0), ("us", 1e3), ("ms", 1e6), ("s", 1e9), ("m", 60e9), ("h", 3600e9)];
+const DURATION_UNITS: [(&str, f64); 6] = [("ns", 1.0), ("us", 1e3), ("ms", 1e6), ("s", 1e9), ("m", 60e9), ("h", 3600e9)];
 
 /// The values that a setting accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub enum Value {
     Duration,
     /// A whole number or a duration.
     Retention,
-    /// One of these words.
+    /// One of the listed values.
     Choice(&'static [&'static str]),
     /// A list such as `InitialCorruptCheck=true,CompactHashCheck=true`.
     Gates,
@@ -88,11 +88,11 @@ fn nanoseconds(duration: &str) -> Option<f64> {
     let (mut rest, mut total) = (duration, 0.0);
     loop {
         let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
-        let (unit, factor) = UNITS.into_iter().find(|(unit, _)| after.starts_with(unit))?;
+        let (unit, factor) = DURATION_UNITS.into_iter().find(|(unit, _)| after.starts_with(unit))?;
         total += number.parse::<f64>().ok()? * factor;
         rest = &after[unit.len()..];
         if rest.is_empty() {
-            // Go's durations have 63 bits.
+            // A Go duration is a signed 64-bit number of nanoseconds.
             return (total < 9e18).then_some(total);
         }
     }

@@ -6,13 +6,14 @@ use crate::names::{SshTarget, check_name, split_port, url_host};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Limits the expansion of host ranges, as `MAX_DEPTH` limits group nesting, because parsing runs on every keystroke.
+/// The maximum number of hosts after range expansion. Like `MAX_DEPTH` for group nesting, it keeps parsing fast enough
+/// to run on every keystroke.
 const MAX_HOSTS: usize = 1000;
 const MAX_DEPTH: usize = 16;
 
-const HOST: &str = "ansible_host";
-const PORT: &str = "ansible_port";
-const USER: &str = "ansible_user";
+const HOST_VARIABLE: &str = "ansible_host";
+const PORT_VARIABLE: &str = "ansible_port";
+const USER_VARIABLE: &str = "ansible_user";
 
 type Variables = BTreeMap<String, String>;
 
@@ -49,27 +50,27 @@ impl Inventory {
     /// If `text` has a group header, the entire text is treated as an inventory, including the lines before that
     /// header.
     pub(super) fn new(text: &str) -> Self {
-        let has_groups = text.lines().any(|line| header(line.trim()).is_some());
-        Self { section: has_groups.then(ungrouped), ..Self::default() }
+        let has_groups = text.lines().any(|line| parse_group_header(line.trim()).is_some());
+        Self { section: has_groups.then(ungrouped_section), ..Self::default() }
     }
 
     /// Whether `line` belongs to an inventory rather than to a plain list.
     pub(super) fn accepts(&self, line: &str) -> bool {
         let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
         self.section.is_some()
-            || words.next().and_then(range).is_some()
+            || words.next().and_then(find_range).is_some()
             || words.any(|word| word.starts_with("ansible_") && word.contains('='))
     }
 
     pub(super) fn read(&mut self, number: usize, line: &str) -> Result<(), String> {
-        if let Some((name, section)) = header(line) {
+        if let Some((name, section)) = parse_group_header(line) {
             self.section = Some((name.to_owned(), section));
             return Ok(());
         }
-        match self.section.clone().unwrap_or_else(ungrouped) {
+        match self.section.clone().unwrap_or_else(ungrouped_section) {
             (group, Section::Hosts) => return self.read_hosts(number, line, &group),
             (group, Section::Variables) => {
-                let (name, value) = variable(line)?;
+                let (name, value) = parse_variable(line)?;
                 // Only the first word matters: the variables that are used contain no spaces.
                 let value = value.split_whitespace().next().unwrap_or_default().trim_matches(['"', '\'']);
                 self.groups.entry(group).or_default().variables.insert(name, value.to_owned());
@@ -86,19 +87,19 @@ impl Inventory {
     fn read_hosts(&mut self, line: usize, text: &str, group: &str) -> Result<(), String> {
         let words = split_words(text)?;
         let Some((pattern, assignments)) = words.split_first() else { return Ok(()) };
-        let assigned = assignments.iter().map(|word| variable(word)).collect::<Result<Variables, _>>()?;
-        for target in expand(pattern)? {
+        let assigned = assignments.iter().map(|word| parse_variable(word)).collect::<Result<Variables, _>>()?;
+        for target in expand_ranges(pattern)? {
             let (user, rest) =
                 target.split_once('@').map_or((None, target.as_str()), |(user, rest)| (Some(user), rest));
             let (alias, port) = split_port(rest)?;
             let mut variables = Variables::new();
-            variables.extend(user.map(|user| (USER.to_owned(), user.to_owned())));
-            variables.extend(port.map(|port| (PORT.to_owned(), port.to_string())));
+            variables.extend(user.map(|user| (USER_VARIABLE.to_owned(), user.to_owned())));
+            variables.extend(port.map(|port| (PORT_VARIABLE.to_owned(), port.to_string())));
             variables.extend(assigned.clone());
             // A host can be listed in several groups.
             if let Some(host) = self.hosts.iter_mut().find(|host| host.alias == alias) {
                 let differs = |name| host.variables.get(name).zip(variables.get(name)).is_some_and(|(a, b)| a != b);
-                if [HOST, PORT, USER].into_iter().any(differs) {
+                if [HOST_VARIABLE, PORT_VARIABLE, USER_VARIABLE].into_iter().any(differs) {
                     return Err(format!("Line {} has this host with a different address, port or login", host.line));
                 }
                 host.variables.extend(variables);
@@ -117,9 +118,9 @@ impl Inventory {
         for host in &self.hosts {
             let mut variables = self.inherited_variables(host);
             variables.extend(host.variables.clone());
-            let address = variables.remove(HOST).unwrap_or_else(|| host.alias.clone());
-            let user = variables.remove(USER).unwrap_or_else(|| "root".into());
-            let port = variables.remove(PORT).unwrap_or_else(|| "22".into());
+            let address = variables.remove(HOST_VARIABLE).unwrap_or_else(|| host.alias.clone());
+            let user = variables.remove(USER_VARIABLE).unwrap_or_else(|| "root".into());
+            let port = variables.remove(PORT_VARIABLE).unwrap_or_else(|| "22".into());
             variables.keys().for_each(|name| list.ignore(name));
             let target = format!("{user}@{}:{port}", url_host(&address));
             // An alias that is another IP address would be a misleading name.
@@ -159,12 +160,12 @@ impl Inventory {
     }
 }
 
-fn ungrouped() -> (String, Section) {
+fn ungrouped_section() -> (String, Section) {
     ("ungrouped".into(), Section::Hosts)
 }
 
 /// Parses `[group]`, `[group:vars]` and `[group:children]`, but not an IP address in brackets.
-fn header(line: &str) -> Option<(&str, Section)> {
+fn parse_group_header(line: &str) -> Option<(&str, Section)> {
     let inner = line.split(['#', ';']).next()?.trim_end().strip_prefix('[')?.strip_suffix(']')?;
     match inner.split_once(':') {
         None if inner.parse::<IpAddr>().is_err() => Some((inner.trim(), Section::Hosts)),
@@ -175,12 +176,12 @@ fn header(line: &str) -> Option<(&str, Section)> {
 }
 
 /// Parses `name=value`, and replaces the old names of connection variables.
-fn variable(text: &str) -> Result<(String, String), String> {
+fn parse_variable(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("Expected an inventory variable such as ansible_user=ops")?;
     let name = match name.trim() {
-        "ansible_ssh_host" => HOST,
-        "ansible_ssh_port" => PORT,
-        "ansible_ssh_user" => USER,
+        "ansible_ssh_host" => HOST_VARIABLE,
+        "ansible_ssh_port" => PORT_VARIABLE,
+        "ansible_ssh_user" => USER_VARIABLE,
         name => name,
     };
     Ok((name.to_owned(), value.to_owned()))
@@ -206,7 +207,7 @@ fn split_words(line: &str) -> Result<Vec<String>, String> {
 }
 
 /// The first `[from:to]` or `[from:to:step]` in `pattern`, with the text before and after it.
-fn range(pattern: &str) -> Option<(&str, Vec<&str>, &str)> {
+fn find_range(pattern: &str) -> Option<(&str, Vec<&str>, &str)> {
     let (before, rest) = pattern.split_once('[')?;
     let (inner, after) = rest.split_once(']')?;
     let bounds: Vec<&str> = inner.split(':').collect();
@@ -214,10 +215,10 @@ fn range(pattern: &str) -> Option<(&str, Vec<&str>, &str)> {
 }
 
 /// Expands ranges such as `db[01:03]` and `db-[a:c]`.
-fn expand(pattern: &str) -> Result<Vec<String>, String> {
+fn expand_ranges(pattern: &str) -> Result<Vec<String>, String> {
     let (mut pending, mut expanded) = (vec![pattern.to_owned()], Vec::new());
     while let Some(pattern) = pending.pop() {
-        let Some((before, bounds, after)) = range(&pattern) else {
+        let Some((before, bounds, after)) = find_range(&pattern) else {
             expanded.push(pattern);
             continue;
         };

@@ -5,7 +5,7 @@ use super::{check, pass_or};
 use crate::hosts::PortReachability;
 use crate::operations::plan::{Check, Verdict};
 
-fn describe(reachability: PortReachability) -> &'static str {
+fn describe_reachability(reachability: PortReachability) -> &'static str {
     match reachability {
         PortReachability::Open => "open",
         PortReachability::Refused => "reachable, no listener yet",
@@ -20,7 +20,7 @@ pub fn port_check(from: &str, to: &str, port: u16, reachability: PortReachabilit
         "peer_port",
         &format!("{from} → {to}"),
         pass_or(reachability.is_reachable(), Verdict::Fail),
-        format!("port {port}: {}", describe(reachability)),
+        format!("port {port}: {}", describe_reachability(reachability)),
         "Open this port in the firewalls of both hosts and in the network between them",
     )
 }
@@ -31,7 +31,7 @@ pub fn client_port_check(host: &str, address: &str, port: u16, reachability: Por
         "client_port",
         host,
         pass_or(reachability.is_reachable(), Verdict::Fail),
-        format!("{address} port {port} from the console: {}", describe(reachability)),
+        format!("{address} port {port} from the console: {}", describe_reachability(reachability)),
         "Open this port to the console, or connect to the members through SSH",
     )
 }

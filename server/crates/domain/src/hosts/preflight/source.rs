@@ -26,7 +26,7 @@ pub(super) fn source_check(name: &str, facts: &HostFacts, params: &InstallParams
     check("binaries", name, verdict, message, &advice)
 }
 
-/// Verdict, message and advice.
+/// The verdict, message and advice of a check.
 type CheckParts = (Verdict, String, String);
 
 fn check_installed(facts: &HostFacts, required_version: Version, bin_dir: &str) -> CheckParts {

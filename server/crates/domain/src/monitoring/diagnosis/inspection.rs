@@ -1,4 +1,4 @@
-//! What a member's host shows: the running process, and what the service manager would start next.
+//! The result of inspecting a member's host: the running etcd process, and the configuration of its next start.
 
 use crate::backups::snapshots::SurvivorState;
 use crate::clusters::config::Settings;
@@ -37,18 +37,19 @@ pub enum ConfigError {
     Unsupported,
 }
 
-/// An etcd that has opened its database.
+/// A running etcd process that has opened its database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Process {
     pub version: Option<Version>,
-    /// The settings that it started with. A YAML file may have changed since, so then only the logged ones are known.
+    /// The settings that the process started with. A YAML file may have changed since the start, so with a YAML file
+    /// only the settings that etcd logged are known.
     pub settings: Settings,
     pub all_settings_known: bool,
     pub data_dir: String,
     pub data_file: DataFile,
 }
 
-/// The relation of a process's open database to the database of the next start.
+/// Whether the next start would use the database that the running process has open.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DataFile {
     #[default]
@@ -68,7 +69,7 @@ pub struct NextStart {
     pub changed: bool,
     pub user: String,
     pub binary: String,
-    /// `None` if the binary does not run.
+    /// The version of the etcd binary; `None` if the binary does not run.
     pub version: Option<Version>,
     pub data_dir: String,
     /// The first data path that etcd's user cannot read and write, and its owner.
@@ -78,7 +79,7 @@ pub struct NextStart {
     /// The certificate and key files that do not belong together.
     pub mismatched_keys: Vec<(String, String)>,
     pub certificates: Vec<(String, CertificateInfo)>,
-    /// The CA files, each with its last expiring CA.
+    /// Each CA file, with the certificate in that file that expires last.
     pub authorities: Vec<(String, CertificateInfo)>,
     /// The peer CA file, if it does not trust the member's own peer certificate.
     pub untrusting_ca: Option<String>,
@@ -110,7 +111,7 @@ pub enum Data {
     /// Usable data with this cluster ID in hex, which is empty if it is unknown.
     Present(String),
     Damaged(String),
-    /// The configured directory is empty, but this one has the member's data.
+    /// The configured directory is empty, and the member's data is in the given directory.
     Elsewhere(String),
     Missing,
     /// This mount point is not mounted.

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 const MAX_QUOTE_CHARS: usize = 300;
 
-/// Lines without a level after which etcd exits, or systemd cannot run it.
+/// Phrases in log lines without a level that mean that etcd exited or that systemd could not run it.
 const FATAL_PHRASES: [&str; 8] = [
     "panic: ",
     "fatal error: ",
@@ -17,7 +17,7 @@ const FATAL_PHRASES: [&str; 8] = [
 ];
 
 /// Errors from bbolt about a damaged database.
-const DATABASE_PHRASES: [&str; 7] = [
+const DATABASE_DAMAGE_PHRASES: [&str; 7] = [
     "freepages: failed to get all reachable pages",
     "already freed",
     "invalid page type",
@@ -28,7 +28,7 @@ const DATABASE_PHRASES: [&str; 7] = [
 ];
 
 /// Errors from etcd about a WAL or snapshot file that is damaged or does not match the database.
-const LOG_PHRASES: [&str; 7] = [
+const WAL_DAMAGE_PHRASES: [&str; 7] = [
     "crc mismatch",
     "failed to recover v3 backend from snapshot",
     "failed to find database snapshot file",
@@ -38,7 +38,7 @@ const LOG_PHRASES: [&str; 7] = [
     "failed initial corruption check",
 ];
 
-/// The line that ended the last start, if there is one.
+/// Returns the fatal log line of the last failed start, if there is one.
 pub fn fatal_line(log: &[String]) -> Option<String> {
     // The newest start can still be in progress, so the search continues to the start before it.
     let mut starts = 0;
@@ -49,28 +49,28 @@ pub fn fatal_line(log: &[String]) -> Option<String> {
     let is_fatal = |(level, text): &(String, String)| {
         matches!(level.as_str(), "fatal" | "panic") || FATAL_PHRASES.iter().any(|phrase| text.contains(phrase))
     };
-    recent.map(|line| parse(line)).find(is_fatal).map(|(_, text)| text)
+    recent.map(|line| parse_line(line)).find(is_fatal).map(|(_, text)| text)
 }
 
 /// The newest warning or error.
 pub(super) fn last_warning(log: &[String]) -> Option<String> {
-    let mut lines = log.iter().rev().map(|line| parse(line));
-    // A slow request is logged with its keys.
+    let mut lines = log.iter().rev().map(|line| parse_line(line));
+    // Skip warnings about slow requests, because they contain key names.
     lines
         .find(|(level, text)| matches!(level.as_str(), "warn" | "error") && !text.contains("request"))
         .map(|line| line.1)
 }
 
 pub fn reports_damaged_database(line: &str) -> bool {
-    DATABASE_PHRASES.iter().any(|phrase| line.contains(phrase))
+    DATABASE_DAMAGE_PHRASES.iter().any(|phrase| line.contains(phrase))
 }
 
 pub(super) fn reports_damaged_data(line: &str) -> bool {
-    reports_damaged_database(line) || LOG_PHRASES.iter().any(|phrase| line.contains(phrase))
+    reports_damaged_database(line) || WAL_DAMAGE_PHRASES.iter().any(|phrase| line.contains(phrase))
 }
 
 /// The level of a line, and its message with the `error` field.
-fn parse(line: &str) -> (String, String) {
+fn parse_line(line: &str) -> (String, String) {
     let json: Value = serde_json::from_str(line).unwrap_or_default();
     let text = match (json["msg"].as_str(), json["error"].as_str()) {
         (Some(message), Some(error)) => format!("{message}: {error}"),

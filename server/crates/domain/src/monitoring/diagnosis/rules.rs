@@ -16,8 +16,8 @@ use std::net::IpAddr;
 /// etcd preallocates a WAL segment of this size when it starts.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
-/// Errors whose cause another rule checks on the host. If that rule finds nothing, the cause is gone.
-const CHECKED_ERRORS: [&str; 7] = [
+/// Log errors whose cause another rule checks directly on the host. If that rule finds nothing, the error is outdated.
+const ERRORS_WITH_HOST_CHECKS: [&str; 7] = [
     "no space left on device",
     "read-only file system",
     "address already in use",
@@ -27,13 +27,13 @@ const CHECKED_ERRORS: [&str; 7] = [
     "Failed at step EXEC",
 ];
 
-/// What the console knows about the member and its cluster.
+/// The expected state of the member and its cluster.
 #[derive(Clone, Copy)]
 pub struct Expected<'a> {
     pub member: &'a ClusterMemberRecord,
     /// Whether the member responds and follows the leader.
     pub healthy: bool,
-    /// The oldest version that runs in the cluster, or else the recorded one.
+    /// The oldest version that runs in the cluster, or else the version in the cluster record.
     pub version: Version,
     /// etcd's cluster ID in hex, if it is known.
     pub cluster_id: Option<&'a str>,
@@ -50,7 +50,7 @@ pub fn causes(host: &MemberInspection, expected: &Expected<'_>) -> Vec<Cause> {
         let evidence = format!("its endpoint serves another cluster (ID {id}), so clients can write to the wrong one");
         Cause::new(Kind::OtherCluster, evidence, Remedy::Replace)
     }));
-    causes.extend(unit(host));
+    causes.extend(unit_cause(host));
     match &host.next {
         Err(ConfigError::Unsupported) => {}
         Err(_) if host.masked => {}
@@ -58,20 +58,20 @@ pub fn causes(host: &MemberInspection, expected: &Expected<'_>) -> Vec<Cause> {
             causes.push(Cause::manual(Kind::InvalidConfiguration, reason, "Correct the file on the host"))
         }
         Ok(next) => {
-            causes.extend(settings(next));
+            causes.extend(setting_causes(next));
             causes.extend(binary(next, host.running.as_ref(), expected));
             causes.extend(host.disk.as_ref().and_then(disk));
-            causes.extend(data(host, next, expected));
-            causes.extend(permissions(host, next));
-            causes.extend(certificates(next, expected));
-            causes.extend(listeners(host, next, expected));
+            causes.extend(data_cause(host, next, expected));
+            causes.extend(permission_causes(host, next));
+            causes.extend(certificate_cause(next, expected));
+            causes.extend(listener_causes(host, next, expected));
             if causes.iter().all(|cause| !cause.prevents_start()) {
                 causes.extend(host.running.as_ref().and_then(|running| pending_changes(running, next)));
             }
         }
     }
     if !expected.healthy && causes.iter().all(|cause| !cause.prevents_start()) {
-        causes.insert(0, failure(host));
+        causes.insert(0, unexplained_failure(host));
     }
     causes.sort_by_key(|cause| Reverse(cause.severity));
     causes
@@ -81,7 +81,7 @@ fn repair(kind: Kind, evidence: String, repair: Repair) -> Cause {
     Cause::new(kind, evidence, Remedy::Repair(repair))
 }
 
-fn unit(host: &MemberInspection) -> Option<Cause> {
+fn unit_cause(host: &MemberInspection) -> Option<Cause> {
     let unit = &host.unit;
     if let Some(file) = &host.hold {
         let advice = "Finish that operation. If it has ended and the member's data is current, remove the file";
@@ -94,7 +94,7 @@ fn unit(host: &MemberInspection) -> Option<Cause> {
     }
 }
 
-fn settings(next: &NextStart) -> Vec<Cause> {
+fn setting_causes(next: &NextStart) -> Vec<Cause> {
     let mut causes = Vec::new();
     let is_true = |value: &String| matches!(value.to_lowercase().as_str(), "true" | "t" | "1" | "yes" | "on");
     if next.settings.get("force-new-cluster").is_some_and(is_true) {
@@ -147,7 +147,7 @@ fn disk(disk: &Disk) -> Option<Cause> {
     Some(Cause::manual(Kind::Disk, evidence, "Free space on the host, but do not delete files in the data directory"))
 }
 
-fn data(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>) -> Option<Cause> {
+fn data_cause(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>) -> Option<Cause> {
     let configured = &next.data_dir;
     let elsewhere = |actual: &String| {
         let evidence = format!("its data is in {actual}, but {} sets data-dir to {configured}", next.file);
@@ -181,7 +181,7 @@ fn data(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>) -> O
     })
 }
 
-fn permissions(host: &MemberInspection, next: &NextStart) -> Vec<Cause> {
+fn permission_causes(host: &MemberInspection, next: &NextStart) -> Vec<Cause> {
     let user = &next.user;
     let file = |(path, access): &(String, FileAccess)| match access {
         FileAccess::Missing => Cause::manual(Kind::Certificate, format!("{path} does not exist"), "Restore the file"),
@@ -207,7 +207,7 @@ fn permissions(host: &MemberInspection, next: &NextStart) -> Vec<Cause> {
         .collect()
 }
 
-fn certificates(next: &NextStart, expected: &Expected<'_>) -> Option<Cause> {
+fn certificate_cause(next: &NextStart, expected: &Expected<'_>) -> Option<Cause> {
     let renewal = if expected.can_renew { Remedy::Renew } else { Remedy::RotateCa };
     for (files, remedy) in [(&next.authorities, Remedy::RotateCa), (&next.certificates, renewal)] {
         if let Some((path, info)) = files.iter().find(|(_, info)| info.not_after < expected.now) {
@@ -228,7 +228,7 @@ fn certificates(next: &NextStart, expected: &Expected<'_>) -> Option<Cause> {
     Some(Cause::manual(Kind::Certificate, evidence, "Restore the CA file or the certificate from before the change"))
 }
 
-fn listeners(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>) -> Vec<Cause> {
+fn listener_causes(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>) -> Vec<Cause> {
     let mut causes = Vec::new();
     let ClusterMemberRecord { peer_url, client_url, .. } = expected.member;
     for (setting, url) in [("listen-peer-urls", peer_url), ("listen-client-urls", client_url)] {
@@ -238,8 +238,8 @@ fn listeners(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>)
         }
         let current = host.running.as_ref().and_then(|running| running.settings.get(setting));
         let evidence = format!("{setting} in {} does not serve {url}", next.file);
-        match current.filter(|current| accepts(current, url)) {
-            _ if accepts(list, url) => {}
+        match current.filter(|current| listeners_accept(current, url)) {
+            _ if listeners_accept(list, url) => {}
             Some(current) => {
                 causes.push(repair(Kind::Listener, evidence, Repair::Setting(setting, Some(current.clone()))))
             }
@@ -256,13 +256,13 @@ fn listeners(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>)
 }
 
 /// Whether a list of listen URLs accepts connections to `url`.
-fn accepts(list: &str, url: &str) -> bool {
+fn listeners_accept(list: &str, url: &str) -> bool {
     let Ok((host, port)) = split_url(url) else { return true };
     list.split(',').map(str::trim).any(|listen| {
         let Ok((address, listen_port)) = split_url(listen) else { return false };
-        let by_name = host.parse::<IpAddr>().is_err() && (!is_local_url(listen) || is_local_url(url));
+        let matches_by_name = host.parse::<IpAddr>().is_err() && (!is_local_url(listen) || is_local_url(url));
         let same_scheme = listen.starts_with("https:") == url.starts_with("https:");
-        same_scheme && listen_port == port && (address == host || is_wildcard(&address) || by_name)
+        same_scheme && listen_port == port && (address == host || is_wildcard(&address) || matches_by_name)
     })
 }
 
@@ -285,7 +285,7 @@ fn unavailable_socket(host: &MemberInspection, url: &str) -> Option<Cause> {
     host.running.is_none().then_some(cause)
 }
 
-/// The general rule: a difference between the running member and its next start is suspect.
+/// Reports differences between the running member and its next start, because any such change can break a restart.
 fn pending_changes(running: &Process, next: &NextStart) -> Option<Cause> {
     let items = |value: Option<&String>| -> BTreeSet<String> {
         value.iter().flat_map(|list| list.split(',')).map(|item| item.trim().trim_end_matches('/').to_owned()).collect()
@@ -295,14 +295,14 @@ fn pending_changes(running: &Process, next: &NextStart) -> Option<Cause> {
         // etcd reads the bootstrap settings only when it has no data.
         let ignored = name.starts_with("initial-") || name.starts_with("discovery") || *name == "force-new-cluster";
         // etcd logs its default for a setting that is missing or 0.
-        let comparable = running.all_settings_known || (before.is_some() && after.is_some_and(|value| value != "0"));
-        comparable && !ignored && after.is_none_or(|value| !value.contains("$(")) && items(before) != items(after)
+        let is_comparable = running.all_settings_known || (before.is_some() && after.is_some_and(|value| value != "0"));
+        is_comparable && !ignored && after.is_none_or(|value| !value.contains("$(")) && items(before) != items(after)
     };
     let names: BTreeSet<&String> = running.settings.keys().chain(next.settings.keys()).filter(differs).collect();
     let affects_identity =
         |name: &&String| *name == "name" || ["-urls", "-dir", "-file", "-auth"].iter().any(|end| name.ends_with(end));
     let mut severity = if names.iter().any(affects_identity) { Severity::Warning } else { Severity::Advice };
-    // Only the names, because reading the values needs the operator role.
+    // List only the setting names, because reading the values requires the operator role.
     let mut changes: Vec<String> = names.into_iter().cloned().collect();
     if let Some((before, after)) = running.version.zip(next.version).filter(|(before, after)| before != after) {
         changes.push(format!("the version ({before} to {after})"));
@@ -316,7 +316,7 @@ fn pending_changes(running: &Process, next: &NextStart) -> Option<Cause> {
 }
 
 /// Explains a member that is down although no rule found a fault on its host.
-fn failure(host: &MemberInspection) -> Cause {
+fn unexplained_failure(host: &MemberInspection) -> Cause {
     let warning = |cause: Cause| cause.with_severity(Severity::Warning);
     if host.running.is_some() && !host.unreachable_peers.is_empty() {
         let evidence = format!("etcd is running, but cannot connect to {}", host.unreachable_peers.join(", "));
@@ -333,7 +333,7 @@ fn failure(host: &MemberInspection) -> Cause {
         Some(line) if log::reports_damaged_data(&line) => {
             Cause::new(Kind::DataDamaged, format!("its data is damaged: “{line}”"), Remedy::Replace)
         }
-        Some(line) if !changed && !CHECKED_ERRORS.iter().any(|error| line.contains(error)) => {
+        Some(line) if !changed && !ERRORS_WITH_HOST_CHECKS.iter().any(|error| line.contains(error)) => {
             Cause::manual(Kind::Unknown, format!("etcd exits with “{line}”"), "Correct this error on the host")
         }
         _ => warning(Cause::new(Kind::Stopped, "etcd is stopped", Remedy::Start)),

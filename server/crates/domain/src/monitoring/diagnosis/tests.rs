@@ -60,14 +60,14 @@ fn diagnose(host: &MemberInspection) -> Vec<Cause> {
     causes(host, &expected)
 }
 
-fn with_next(change: impl Fn(&mut NextStart)) -> Vec<(Kind, Severity)> {
+fn diagnose_next_start(change: impl Fn(&mut NextStart)) -> Vec<(Kind, Severity)> {
     let mut host = healthy_host();
     change(host.next.as_mut().unwrap());
     diagnose(&host).into_iter().map(|cause| (cause.kind, cause.severity)).collect()
 }
 
 #[test]
-fn next_start_is_judged_by_the_setting_that_changed() {
+fn severity_of_a_pending_change_depends_on_the_setting() {
     for (name, value, expected) in [
         ("initial-cluster", "m1=http://10.0.0.1:2380", None),
         ("force-new-cluster", "false", None),
@@ -78,7 +78,7 @@ fn next_start_is_judged_by_the_setting_that_changed() {
         ("listen-peer-urls", "http://0.0.0.0:2380", Some((Kind::PendingChange, Severity::Warning))),
         ("a-setting-that-no-rule-knows", "1", Some((Kind::PendingChange, Severity::Advice))),
     ] {
-        let causes = with_next(|next| drop(next.settings.insert(name.into(), value.into())));
+        let causes = diagnose_next_start(|next| drop(next.settings.insert(name.into(), value.into())));
         assert_eq!(causes, Vec::from_iter(expected), "{name}={value}");
     }
 }
@@ -92,7 +92,7 @@ fn binary_may_be_at_most_one_minor_version_ahead() {
         (Some(Version::new(3, 7, 0)), (Kind::PendingChange, Severity::Warning)),
         (Some(Version::new(3, 6, 5)), (Kind::PendingChange, Severity::Advice)),
     ] {
-        assert_eq!(with_next(|next| next.version = version), [expected], "{version:?}");
+        assert_eq!(diagnose_next_start(|next| next.version = version), [expected], "{version:?}");
     }
 }
 

@@ -15,14 +15,14 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     let hazard = |member| hazard(member, diagnosis.member(&member_name(member))?);
     let mut findings: Vec<Finding> = working.filter_map(hazard).collect();
     findings.extend(diagnosis.console.iter().filter(|cause| cause.kind == CauseKind::Login).map(|cause| {
-        let evidence = sentences("The console cannot log in", &[cause]);
+        let evidence = format_causes("The console cannot log in", &[cause]);
         Finding { cause: Some(cause.kind), ..Finding::new(Code::LoginFailed, Severity::Critical, evidence) }
     }));
     findings
 }
 
 fn hazard(member: &MemberView, diagnosis: &MemberDiagnosis) -> Option<Finding> {
-    // Expiry has a finding of its own, and an inspection from before the member started is outdated.
+    // Certificate expiry has a separate finding, and an inspection from before the member started is outdated.
     let causes =
         diagnosis.causes.iter().filter(|cause| diagnosis.running && cause.kind != CauseKind::CertificateExpired);
     let causes: Vec<&Cause> = causes.collect();
@@ -31,13 +31,14 @@ fn hazard(member: &MemberView, diagnosis: &MemberDiagnosis) -> Option<Finding> {
         CauseKind::PendingChange => (Code::PendingChange, format!("{name} differs from its files")),
         _ => (Code::UnsafeRestart, format!("{name} is working, but a restart or reboot is not safe")),
     };
-    let finding = Finding::new(code, worst.severity, sentences(&lead, &causes)).with_subject(name);
+    let finding = Finding::new(code, worst.severity, format_causes(&lead, &causes)).with_subject(name);
     Some(with_member_fix(finding, member, diagnosis))
 }
 
-/// Replaces the symptom of a member that is down with its causes. `effect` is the effect on quorum.
+/// Returns the finding for a member that is down, with the diagnosed causes as evidence. `effect` describes the effect
+/// on quorum.
 pub(super) fn member_down(member: &MemberView, diagnosis: &MemberDiagnosis, effect: &str) -> Option<Finding> {
-    let evidence = format!("{} {effect}", explain(diagnosis)?);
+    let evidence = format!("{} {effect}", describe_causes(diagnosis)?);
     let code = if diagnosis.running && !diagnosis.is_up() { Code::SplitCluster } else { Code::MemberDown };
     let critical = code == Code::SplitCluster || diagnosis.has(CauseKind::HarmfulSetting);
     let severity = if critical { Severity::Critical } else { Severity::Warning };
@@ -48,11 +49,11 @@ pub(super) fn member_down(member: &MemberView, diagnosis: &MemberDiagnosis, effe
 fn with_member_fix(finding: Finding, member: &MemberView, diagnosis: &MemberDiagnosis) -> Finding {
     let finding = Finding { cause: diagnosis.causes.first().map(|cause| cause.kind), ..finding };
     let needs = |remedy: Remedy| diagnosis.causes.iter().any(|cause| cause.remedy == remedy);
-    let needs_a_person = diagnosis.blockers().any(|cause| cause.remedy == Remedy::Manual);
+    let needs_manual_fix = diagnosis.blockers().any(|cause| cause.remedy == Remedy::Manual);
     let repair = json!({"members": [member.id]});
     if diagnosis.has(CauseKind::HarmfulSetting) {
         finding.fixed_with(Kind::RepairDrift, repair)
-    } else if needs_a_person {
+    } else if needs_manual_fix {
         finding
     } else if diagnosis.blockers().any(|cause| matches!(cause.remedy, Remedy::Repair(_))) {
         finding.fixed_with(Kind::RepairDrift, repair)
@@ -77,7 +78,7 @@ fn certificate_fix(causes: &[&Cause]) -> Option<Kind> {
     fixes.into_iter().find(|(remedy, _)| causes.iter().any(|cause| cause.remedy == *remedy)).map(|(_, kind)| kind)
 }
 
-/// Explains an outage, and offers recovery only if no quorum can come back in another way.
+/// Adds the causes to an outage finding. Offers quorum recovery only if no other fix can restore quorum.
 pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosis) -> Finding {
     let voters = view.members.iter().filter(|member| member.role == MemberRole::Voter);
     let voters: Vec<&MemberDiagnosis> = voters.filter_map(|member| diagnosis.member(&member_name(member))).collect();
@@ -86,14 +87,14 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
     }
     let mut causes: Vec<&Cause> = voters.iter().flat_map(|voter| &voter.causes).chain(&diagnosis.console).collect();
     causes.sort_by_key(|cause| (!cause.prevents_start(), cause.kind == CauseKind::Unknown));
-    // A running member without a fault only waits for the others, unless all are running.
+    // A running member without a fault is only waiting for quorum, so it is not reported unless all voters are running.
     let all_up = voters.iter().all(|voter| voter.is_up());
     let is_waiting = |voter: &MemberDiagnosis| voter.causes.iter().all(|cause| cause.kind == CauseKind::Unknown);
     let mut evidence = vec![summary.evidence.clone()];
-    evidence.extend(diagnosis.console.iter().map(|cause| sentences("The console cannot connect", &[cause])));
+    evidence.extend(diagnosis.console.iter().map(|cause| format_causes("The console cannot connect", &[cause])));
     for voter in voters.iter().filter(|voter| all_up || !voter.running || !is_waiting(voter)) {
         let uninspected = || format!("{} cannot be inspected: {}.", voter.member, voter.problem.trim_end_matches('.'));
-        evidence.extend(explain(voter).or_else(|| (!voter.problem.is_empty()).then(uninspected)));
+        evidence.extend(describe_causes(voter).or_else(|| (!voter.problem.is_empty()).then(uninspected)));
     }
     let cause = causes.first().map(|cause| cause.kind);
     let finding = Finding { evidence: evidence.join(" "), cause, ..summary.clone() };
@@ -108,7 +109,7 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
     if diagnosis.console.as_ref().is_some_and(|cause| cause.remedy == Remedy::Manual) {
         finding
     } else if !is_quorum(&has_data) {
-        recovery(finding, &voters)
+        with_recovery_fix(finding, &voters)
     } else if let Some(kind) = certificate_fix(&causes).filter(|_| !is_quorum(&startable) || all_up) {
         finding.fixed_by(kind)
     } else if is_quorum(&MemberDiagnosis::is_up) {
@@ -123,7 +124,7 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
     }
 }
 
-fn recovery(mut finding: Finding, voters: &[&MemberDiagnosis]) -> Finding {
+fn with_recovery_fix(mut finding: Finding, voters: &[&MemberDiagnosis]) -> Finding {
     // Unmanaged members may still form a quorum that the console cannot see.
     if voters.iter().any(|voter| !voter.problem.is_empty() && !voter.host_unreachable) {
         return finding.fixed_by_form(Kind::RescueCluster);
@@ -137,13 +138,13 @@ fn recovery(mut finding: Finding, voters: &[&MemberDiagnosis]) -> Finding {
 }
 
 /// The causes of a member that is down, in full sentences.
-fn explain(diagnosis: &MemberDiagnosis) -> Option<String> {
+fn describe_causes(diagnosis: &MemberDiagnosis) -> Option<String> {
     let cannot_start = !diagnosis.running && diagnosis.causes.first()?.prevents_start();
     let lead = format!("{} {}", diagnosis.member, if cannot_start { "cannot start" } else { "is down" });
-    (!diagnosis.causes.is_empty()).then(|| sentences(&lead, &diagnosis.causes.iter().collect::<Vec<_>>()))
+    (!diagnosis.causes.is_empty()).then(|| format_causes(&lead, &diagnosis.causes.iter().collect::<Vec<_>>()))
 }
 
-fn sentences(lead: &str, causes: &[&Cause]) -> String {
+fn format_causes(lead: &str, causes: &[&Cause]) -> String {
     let evidence: Vec<&str> = causes.iter().map(|cause| cause.evidence.trim_end_matches('.')).collect();
     let advice = causes.iter().filter(|cause| !cause.advice.is_empty()).map(|cause| format!(" {}.", cause.advice));
     format!("{lead}: {}.{}", evidence.join("; "), advice.collect::<String>())

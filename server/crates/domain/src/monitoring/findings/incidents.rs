@@ -5,15 +5,16 @@ use crate::Timestamp;
 
 /// Returns two delays in seconds: how long a finding must last before its alert fires, and how long it must be absent
 /// before the alert resolves.
-fn delays(code: Code) -> (u64, u64) {
+fn alert_delays(code: Code) -> (u64, u64) {
     match code {
-        // Longer than a leader election.
+        // The alert delay is longer than a leader election.
         Code::NoQuorum => (5, 3),
         Code::Unreachable => (10, 3),
-        // Longer than a member restart, and longer than the interval between host failures in a single power outage.
+        // The alert delay is longer than a member restart, and longer than the interval between host failures in a
+        // single power outage.
         Code::MemberDown => (20, 10),
         Code::SplitCluster | Code::LoginFailed => (3, 10),
-        // Longer than a configuration tool needs between writing a file and restarting etcd.
+        // The alert delay is longer than a configuration tool needs between writing a file and restarting etcd.
         Code::UnsafeRestart => (30, 10),
         Code::Corrupt | Code::NoSpace | Code::Unfenced => (3, 3),
         Code::BackupFailed | Code::BackupOverdue | Code::DrillFailed | Code::DrillOverdue => (3, 3),
@@ -22,7 +23,7 @@ fn delays(code: Code) -> (u64, u64) {
         Code::OperationPaused => (30, 10),
         Code::JobStopped => (120, 60),
         Code::SlowFsync | Code::SlowCommit | Code::SlowPeers => (300, 300),
-        // Time to finish setting up a cluster that was just adopted.
+        // The alert delay leaves time to finish setting up a cluster that was just adopted.
         Code::NotRestorable
         | Code::ZoneRisk
         | Code::NoBackup
@@ -101,7 +102,7 @@ impl Incidents {
             }
             match status {
                 Some(status) => changes.extend(incident.observe(status, labels, now)),
-                None if incident.is_over(now) => {
+                None if incident.is_resolved(now) => {
                     let Some(alert) = &incident.alert else { return false };
                     changes.push(Alert { resolved_at: Some(now), ..alert.clone() });
                 }
@@ -132,7 +133,7 @@ impl Incident {
             Some(alert) => {
                 (finding.severity > alert.finding.severity).then(|| Alert { finding: finding.clone(), ..alert.clone() })
             }
-            None => (lasted >= delays(finding.code).0 * 1000).then(|| Alert {
+            None => (lasted >= alert_delays(finding.code).0 * 1000).then(|| Alert {
                 id: 0,
                 cluster: status.cluster.clone(),
                 cluster_name: status.cluster_name.clone(),
@@ -144,9 +145,9 @@ impl Incident {
         }
     }
 
-    fn is_over(&mut self, now: Timestamp) -> bool {
+    fn is_resolved(&mut self, now: Timestamp) -> bool {
         let code = self.finding.code;
-        let seconds = if self.since.is_none() && needs_warm_up(code) { WARM_UP_SECONDS } else { delays(code).1 };
+        let seconds = if self.since.is_none() && needs_warm_up(code) { WARM_UP_SECONDS } else { alert_delays(code).1 };
         now.since(*self.absent_since.get_or_insert(now)) >= seconds * 1000
     }
 }

@@ -16,9 +16,9 @@ const HOUR_SECONDS: u64 = 3600;
 pub(super) fn findings(observed: &ClusterObservation<'_>) -> impl Iterator<Item = Finding> + use<> {
     let limits = observed.thresholds;
     let rules = [
-        quota(observed),
+        quota_finding(observed),
         fragmentation_finding(observed),
-        elections(observed),
+        elections_finding(observed),
         latency_finding(observed, Code::SlowFsync, "WAL fsync", limits.fsync_millis, |member| member.fsync_micros),
         latency_finding(observed, Code::SlowCommit, "Backend commit", limits.commit_millis, |member| {
             member.commit_micros
@@ -40,7 +40,7 @@ fn members<'a>(
     responding.filter_map(|member| Some((member, member.status.as_ref()?, sample(member.id)))).collect()
 }
 
-fn quota(observed: &ClusterObservation<'_>) -> Option<Finding> {
+fn quota_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
     let limits = observed.thresholds;
     let candidates = members(observed).into_iter().filter_map(|(member, status, recent)| {
         let quota = recent.and_then(|recent| recent.quota).or(observed.view.quota.map(|quota| quota.0))?;
@@ -59,14 +59,14 @@ fn quota(observed: &ClusterObservation<'_>) -> Option<Finding> {
         let mut evidence =
             format!("The database on {} uses {percent}% of its {} quota.", member_name(member), format_bytes(quota));
         if let Some(seconds) = seconds_left {
-            evidence += &format!(" At its current growth, it is full in about {}.", time_left(seconds));
+            evidence += &format!(" At its current growth, it is full in about {}.", format_time_left(seconds));
         }
         Some((percent, Finding::new(Code::QuotaUsage, severity, evidence).fixed_by(OperationKind::ReclaimSpace)))
     });
     candidates.max_by_key(|(percent, _)| *percent).map(|(_, finding)| finding)
 }
 
-fn time_left(seconds: u64) -> String {
+fn format_time_left(seconds: u64) -> String {
     match seconds / HOUR_SECONDS {
         0 | 1 => pluralize(seconds.div_ceil(60), "minute"),
         hours @ 2..48 => pluralize(hours, "hour"),
@@ -88,7 +88,7 @@ fn fragmentation_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
     })
 }
 
-fn elections(observed: &ClusterObservation<'_>) -> Option<Finding> {
+fn elections_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
     let count = observed.recent.elections;
     (count >= observed.thresholds.elections_per_hour).then(|| {
         let evidence = format!("{} in the last hour.", pluralize(count.into(), "leader election"));

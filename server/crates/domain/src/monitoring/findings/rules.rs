@@ -11,10 +11,10 @@ use crate::operations::{OperationKind, OperationState, OperationSummary};
 use crate::plural::pluralize;
 use serde_json::json;
 
-/// The time after which an operation that awaits confirmation counts as forgotten.
-const FORGOTTEN_MILLIS: u64 = 15 * 60_000;
+/// The time after which an operation's pending confirmation is overdue.
+const CONFIRMATION_OVERDUE_MILLIS: u64 = 15 * 60_000;
 
-/// Everything that is known about a cluster.
+/// The inputs of the finding rules for one cluster.
 #[derive(Clone, Copy)]
 pub struct ClusterObservation<'a> {
     pub view: &'a ClusterView,
@@ -42,7 +42,7 @@ pub struct Evaluation {
 /// The findings of one cluster.
 pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     let ClusterObservation { view, operation, now, .. } = *observed;
-    let outage = outage(view, observed.diagnosis);
+    let outage = outage_finding(view, observed.diagnosis);
     let mut undecided = Vec::new();
     if outage.is_some() || !view.is_polled() {
         // Suspend the other alerts, so that an outage fires only one alert. Unreachable members also report nothing
@@ -67,8 +67,8 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
             down.chain(causes::findings(observed)).collect()
         }
     };
-    findings.extend(alarm(view, CORRUPT));
-    findings.extend(alarm(view, NOSPACE));
+    findings.extend(alarm_finding(view, CORRUPT));
+    findings.extend(alarm_finding(view, NOSPACE));
     findings.extend(view.unfenced.iter().map(String::as_str).map(unfenced));
     findings.extend(operation.and_then(|operation| paused_operation(operation, now)));
     findings.extend(resources::findings(observed));
@@ -76,7 +76,7 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
 
     let mut hidden = operation.map(|operation| expected_findings(operation, view)).unwrap_or_default();
     if view.is_polled() && hidden.contains(&Code::NoQuorum) {
-        // No alert reports a planned outage, so a forgotten confirmation must still fire its own alert.
+        // A planned outage fires no alert, so an overdue confirmation must still fire its own alert.
         undecided.retain(|code| *code != Code::OperationPaused);
     }
     if findings.iter().any(|finding| finding.code == Code::NoSpace) {
@@ -99,15 +99,15 @@ fn expected_findings(operation: &OperationSummary, view: &ClusterView) -> Vec<Co
     }
     let mut codes = vec![Code::MemberDown, Code::SlowFsync, Code::SlowCommit, Code::SlowPeers, Code::Drift];
     codes.extend([Code::SplitCluster, Code::UnsafeRestart, Code::PendingChange, Code::LoginFailed]);
-    let stops_all = kind.traits().blocks_snapshots || matches!(kind, K::InstallCluster | K::UninstallCluster);
+    let stops_all_members = kind.traits().blocks_snapshots || matches!(kind, K::InstallCluster | K::UninstallCluster);
     // With one or two voters, every restart stops writes.
-    if stops_all || view.tolerance.voters <= 2 {
+    if stops_all_members || view.tolerance.voters <= 2 {
         codes.extend([Code::NoQuorum, Code::Unreachable]);
     }
     codes
 }
 
-fn outage(view: &ClusterView, diagnosis: Option<&Diagnosis>) -> Option<Finding> {
+fn outage_finding(view: &ClusterView, diagnosis: Option<&Diagnosis>) -> Option<Finding> {
     let (code, summary) = match view.health_reason() {
         HealthReason::NoQuorum => (Code::NoQuorum, "The cluster has no quorum, so writes and consistent reads fail"),
         HealthReason::Unreachable => (Code::Unreachable, "The console cannot reach a quorum of the members"),
@@ -160,7 +160,7 @@ fn member_down(view: &ClusterView, member: &MemberView, diagnosis: Option<&Diagn
 }
 
 /// Returns a single finding for `alarm`, even if several members raised it.
-fn alarm(view: &ClusterView, alarm: &str) -> Option<Finding> {
+fn alarm_finding(view: &ClusterView, alarm: &str) -> Option<Finding> {
     // The last status of an unreachable member can contain an alarm that was disarmed since.
     let statuses =
         view.members.iter().filter(|member| !member.poll_failed()).filter_map(|member| member.status.as_ref());
@@ -197,7 +197,7 @@ pub fn paused_operation(operation: &OperationSummary, now: Timestamp) -> Option<
     let (severity, evidence) = match operation.state {
         OperationState::Stuck => (Severity::Warning, format!("“{title}” stopped at “{current}”: {reason}")),
         OperationState::Waiting => {
-            let forgotten = now.since(operation.updated_at) >= FORGOTTEN_MILLIS;
+            let forgotten = now.since(operation.updated_at) >= CONFIRMATION_OVERDUE_MILLIS;
             let severity = if forgotten { Severity::Warning } else { Severity::Advice };
             (severity, format!("“{title}” needs a confirmation for “{current}”."))
         }

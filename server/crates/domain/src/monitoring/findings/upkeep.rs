@@ -57,7 +57,8 @@ impl Inspection {
         });
     }
 
-    /// Keeps the expiry of the certificates that could be read, and the last known expiry of the others.
+    /// Updates the expiry times of the certificates that could be read. Unreadable certificates keep their last known
+    /// expiry time.
     pub fn set_certificates(&mut self, all: &[CertificateStatus]) {
         let expiry = |status: &CertificateStatus| {
             let label = status.label();
@@ -86,10 +87,10 @@ impl CertificateStatus {
 pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     let mut findings = observed.backups.map(backups).unwrap_or_default();
     if let Some(inspection) = observed.inspection {
-        findings.extend(low_disk(observed, &inspection.disks));
+        findings.extend(low_disk_finding(observed, &inspection.disks));
         findings.extend(expiring_certificates(inspection, observed.thresholds.certificate_days, observed.now));
         findings.extend(inspection.not_restorable.clone());
-        findings.extend(drift(inspection));
+        findings.extend(drift_finding(inspection));
         findings.extend((!inspection.critical_zones.is_empty()).then(|| {
             let zones = inspection.critical_zones.join(" or ");
             let evidence =
@@ -97,7 +98,7 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
             Finding::new(Code::ZoneRisk, Severity::Warning, evidence)
         }));
     }
-    findings.extend(version_issues(observed.view));
+    findings.extend(version_issues_finding(observed.view));
     findings
 }
 
@@ -129,7 +130,7 @@ fn backups(health: &BackupHealth) -> Vec<Finding> {
     findings
 }
 
-fn low_disk(observed: &ClusterObservation<'_>, disks: &[Disk]) -> Option<Finding> {
+fn low_disk_finding(observed: &ClusterObservation<'_>, disks: &[Disk]) -> Option<Finding> {
     let sizes = observed.view.members.iter().filter_map(|member| member.status.as_ref());
     let database = sizes.map(|status| status.db_size.0).max().unwrap_or(0);
     let low = |disk: &&Disk| {
@@ -164,7 +165,7 @@ pub fn expiring_certificates(inspection: &Inspection, days: u32, now: Timestamp)
 }
 
 /// Returns the drift finding. It lists only setting names, because viewing the values requires the operator role.
-fn drift(inspection: &Inspection) -> Option<Finding> {
+fn drift_finding(inspection: &Inspection) -> Option<Finding> {
     let members: Vec<String> =
         inspection.drift.iter().map(|(member, settings)| format!("{member} ({})", settings.join(", "))).collect();
     (!members.is_empty()).then(|| {
@@ -174,7 +175,7 @@ fn drift(inspection: &Inspection) -> Option<Finding> {
     })
 }
 
-fn version_issues(view: &ClusterView) -> Option<Finding> {
+fn version_issues_finding(view: &ClusterView) -> Option<Finding> {
     let running = view.members.iter().filter_map(|member| member.status.as_ref()?.version.parse::<Version>().ok());
     let issues = running.flat_map(|running| running.known_issues().into_iter().map(move |issue| (running, issue)));
     let (running, worst) = issues

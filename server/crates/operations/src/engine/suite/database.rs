@@ -8,11 +8,11 @@ use std::os::unix::fs::PermissionsExt;
 use tempfile::TempDir;
 use tokio::sync::OnceCell;
 
-static TEMPLATE: OnceCell<Vec<(OsString, Vec<u8>)>> = OnceCell::const_new();
+static TEMPLATE_FILES: OnceCell<Vec<(OsString, Vec<u8>)>> = OnceCell::const_new();
 
 pub(super) async fn empty_store() -> (TempDir, Store) {
     let dir = tempfile::tempdir().expect("a directory");
-    for (name, bytes) in TEMPLATE.get_or_init(create_template).await {
+    for (name, bytes) in TEMPLATE_FILES.get_or_init(create_template).await {
         let path = dir.path().join(name);
         fs::write(&path, bytes).expect("written");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("permissions set");

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Attempts per page or batch; enough to outlast a leader election.
+/// The maximum number of attempts per page or batch; enough to outlast a leader election.
 const MAX_ATTEMPTS: u32 = 12;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -91,7 +91,7 @@ impl BulkRun<'_> {
     async fn back_off(&mut self, error: &EtcdError, attempt: u32) -> Result<(), CallError> {
         if attempt >= MAX_ATTEMPTS || !(error.is_transient() || error.may_have_happened() || error.is_lease_not_found())
         {
-            return Err(explain(error).into());
+            return Err(explain_etcd_error(error).into());
         }
         // The member may be the only one that is partitioned, so reconnect to any responding member.
         if error.is_unresponsive() || matches!(error, EtcdError::NoLeader | EtcdError::NoMajority { .. }) {
@@ -113,7 +113,7 @@ impl BulkRun<'_> {
     }
 }
 
-fn explain(error: &EtcdError) -> String {
+fn explain_etcd_error(error: &EtcdError) -> String {
     if error.is_compacted() {
         return "the reviewed revision has been compacted. Roll back and create a new plan".into();
     }

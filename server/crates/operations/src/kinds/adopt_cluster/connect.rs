@@ -44,7 +44,7 @@ pub(super) async fn first_member(
     // If a host is selected, a loopback URL refers to that host and not to the console's machine.
     if params.reach == ConnectionMode::Direct && !(params.host.is_some() && urls.iter().any(|url| is_local_url(url))) {
         target.members = urls.iter().map(|url| seed(url, None)).collect();
-        match first_responding(planner, &target).await {
+        match first_responding_member(planner, &target).await {
             Ok(connected) => return Ok(connected),
             Err(error) => direct_error = Some(error),
         }
@@ -54,7 +54,7 @@ pub(super) async fn first_member(
     target.members = urls.iter().zip(hosts).map(|(url, host)| seed(url, host)).collect();
     target.reach = ConnectionMode::Ssh;
     let has_host = target.members.iter().any(|member| member.host.is_some());
-    first_responding(planner, &target).await.map_err(|error| match direct_error {
+    first_responding_member(planner, &target).await.map_err(|error| match direct_error {
         Some(direct) if has_host && direct.to_string() != error.to_string() => {
             CallError::context(format!("{direct}. Through the SSH tunnel"), error)
         }
@@ -64,7 +64,7 @@ pub(super) async fn first_member(
 }
 
 /// Prefers the earliest endpoint in the list, not the fastest, so that plans are reproducible.
-async fn first_responding(planner: &Planner, target: &ClusterTarget) -> Result<(MemberClient, StatusReply), CallError> {
+async fn first_responding_member(planner: &Planner, target: &ClusterTarget) -> Result<(MemberClient, StatusReply), CallError> {
     let attempts = join_all(target.members.iter().map(|seed| try_connect(planner, target, seed))).await;
     let mut errors = Vec::new();
     for (seed, attempt) in target.members.iter().zip(attempts) {

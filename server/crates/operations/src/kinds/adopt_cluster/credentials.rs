@@ -21,9 +21,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The settings and variables that name a CA file, in order of preference.
-const CAS: [&str; 3] = ["ETCDCTL_CACERT", "trusted-ca-file", "peer-trusted-ca-file"];
+const CA_SETTINGS: [&str; 3] = ["ETCDCTL_CACERT", "trusted-ca-file", "peer-trusted-ca-file"];
 /// The settings and variables that name a certificate and its key, in order of preference.
-const PAIRS: [(&str, &str); 5] = [
+const KEY_PAIR_SETTINGS: [(&str, &str); 5] = [
     ("ETCDCTL_CERT", "ETCDCTL_KEY"),
     ("client-cert-file", "client-key-file"),
     ("peer-client-cert-file", "peer-client-key-file"),
@@ -31,7 +31,7 @@ const PAIRS: [(&str, &str); 5] = [
     ("cert-file", "key-file"),
 ];
 
-/// The imports of a plan. Contains no key.
+/// The TLS files that an adoption plan imports. Contains no private key.
 #[derive(Default)]
 pub(super) struct Imports {
     pub steps: Vec<Step>,
@@ -79,7 +79,7 @@ pub(super) async fn prepare(
         let actions = ReversibleActions { actions: vec![work.into()], undo: Vec::new() };
         imports.steps.push(step("credentials", "Store the TLS credentials from the host", &seed.host, actions));
         imports.access = Some(id);
-        planner.secrets = Arc::new(InMemory(access.with_login_of(&entered)));
+        planner.secrets = Arc::new(InMemoryCredentials(access.with_login_of(&entered)));
     }
     if params.import_ca_key {
         let (work, ca) = Box::pin(ca_key(&planner, seed)).await.map_err(|error| {
@@ -103,7 +103,7 @@ fn step(key: &str, title: &str, host: &HostSummary, actions: ReversibleActions) 
 
 async fn credentials(planner: &Planner, seed: &Seed) -> Result<(CredentialFiles, Access), CallError> {
     let host = planner.connect(&seed.host.id, &seed.host.name).await?;
-    let files = find_files(&host, seed, planner.environment.now()).await?;
+    let files = find_tls_files(&host, seed, planner.environment.now()).await?;
     let access = files.read(&host).await?.access().map_err(|invalid| invalid.message)?;
     Ok((files, access))
 }
@@ -111,7 +111,7 @@ async fn credentials(planner: &Planner, seed: &Seed) -> Result<(CredentialFiles,
 /// Looks for the key beside the CA certificate, under the names that OpenSSL, kubeadm and cfssl use.
 async fn ca_key(planner: &Planner, seed: &Seed) -> Result<(PkiWork, CertificateInfo), CallError> {
     let (host, now) = (planner.connect(&seed.host.id, &seed.host.name).await?, planner.environment.now());
-    let certificate = find_files(&host, seed, now).await?.ca;
+    let certificate = find_tls_files(&host, seed, now).await?.ca;
     let stem = certificate.trim_end_matches(".pem").trim_end_matches(".crt").to_owned();
     let mut errors = Vec::new();
     for key in [format!("{stem}.key"), format!("{stem}-key.pem")] {
@@ -127,12 +127,12 @@ async fn ca_key(planner: &Planner, seed: &Seed) -> Result<(PkiWork, CertificateI
     Err(errors.join("; ").into())
 }
 
-async fn find_files(host: &Host, seed: &Seed, now: Timestamp) -> Result<CredentialFiles, CallError> {
+async fn find_tls_files(host: &Host, seed: &Seed, now: Timestamp) -> Result<CredentialFiles, CallError> {
     let config = seed.server.config.as_ref().ok_or_else(|| seed.server.layout.unmanaged_reason.clone())?;
-    let names: Vec<&str> = [CAS.to_vec(), PAIRS.map(|pair| pair.0).to_vec()].concat();
+    let names: Vec<&str> = [CA_SETTINGS.to_vec(), KEY_PAIR_SETTINGS.map(|pair| pair.0).to_vec()].concat();
     let (mut certificates, mut errors) = (BTreeMap::new(), BTreeMap::new());
     for name in names {
-        let Some(path) = path_of(config, name) else { continue };
+        let Some(path) = setting_path(config, name) else { continue };
         if certificates.contains_key(&path) || errors.contains_key(&path) {
             continue;
         }
@@ -142,38 +142,38 @@ async fn find_files(host: &Host, seed: &Seed, now: Timestamp) -> Result<Credenti
             Err(error) => _ = errors.insert(path, error),
         }
     }
-    choose(config, &certificates, now)
+    choose_tls_files(config, &certificates, now)
         .ok_or_else(|| errors.into_values().next().unwrap_or_else(|| "etcd's configuration names no CA file".into()))
 }
 
-fn path_of(config: &MemberConfig, name: &str) -> Option<String> {
+fn setting_path(config: &MemberConfig, name: &str) -> Option<String> {
     config.path(name).or_else(|| config.etcdctl_path(name))
 }
 
 /// Chooses among `certificates`, which maps paths to PEM. Prefers files that work now, and otherwise files with the
 /// right issuer, which have probably expired. `None` if there is no CA file.
-fn choose(config: &MemberConfig, certificates: &BTreeMap<String, String>, now: Timestamp) -> Option<CredentialFiles> {
-    let file = |name: &str| certificates.get_key_value(&path_of(config, name)?);
+fn choose_tls_files(config: &MemberConfig, certificates: &BTreeMap<String, String>, now: Timestamp) -> Option<CredentialFiles> {
+    let file = |name: &str| certificates.get_key_value(&setting_path(config, name)?);
     let rank = |cas: &str, chain: &str| {
         let issuers: Vec<String> = inspect_each(chain).into_iter().map(|info| info.issuer).collect();
         let works = trusts(cas, chain, now) && check_dates(chain, now).is_ok();
         (!works, !inspect_each(cas).iter().any(|ca| issuers.contains(&ca.subject)))
     };
     let server = file("cert-file").map_or("", |(_, pem)| pem.as_str());
-    let (ca, ca_pem) = CAS.into_iter().filter_map(file).min_by_key(|(_, pem)| rank(pem, server))?;
+    let (ca, ca_pem) = CA_SETTINGS.into_iter().filter_map(file).min_by_key(|(_, pem)| rank(pem, server))?;
     let accepted = file("trusted-ca-file").map_or(ca_pem, |(_, pem)| pem);
-    let pairs = PAIRS.into_iter().filter_map(|(certificate, key)| {
+    let pairs = KEY_PAIR_SETTINGS.into_iter().filter_map(|(certificate, key)| {
         let (path, pem) = file(certificate).filter(|(_, pem)| allows_client_auth(pem))?;
-        Some((rank(accepted, pem), (path.clone(), path_of(config, key)?)))
+        Some((rank(accepted, pem), (path.clone(), setting_path(config, key)?)))
     });
     Some(CredentialFiles { ca: ca.clone(), client: pairs.min_by_key(|pair| pair.0).map(|pair| pair.1) })
 }
 
 /// Credentials that are not stored yet.
-struct InMemory(Access);
+struct InMemoryCredentials(Access);
 
 #[async_trait]
-impl CredentialStore for InMemory {
+impl CredentialStore for InMemoryCredentials {
     async fn credentials(&self, _id: &SecretId) -> Result<Access, CallError> {
         Ok(self.0.clone())
     }
@@ -189,7 +189,7 @@ mod tests {
     use quorate_pki::Authority;
 
     const NOW: Timestamp = Timestamp(1_800_000_000_000);
-    const YEAR: i64 = 365 * 86_400_000;
+    const YEAR_MILLIS: i64 = 365 * 86_400_000;
 
     #[test]
     fn prefers_the_configured_client_certificate_if_etcd_accepts_it() {
@@ -204,12 +204,12 @@ mod tests {
                 ("/m.pem".to_owned(), ca.issue_member("m", &["db1".into()], NOW).expect("issued").certificate),
                 ("/admin.pem".to_owned(), admin_ca.issue_client("admin", "root", NOW).expect("issued").certificate),
             ]);
-            choose(&config, &certificates, now).expect("a CA").client.expect("a pair").1
+            choose_tls_files(&config, &certificates, now).expect("a CA").client.expect("a pair").1
         };
-        for now in [NOW, NOW.plus_millis(2 * YEAR)] {
+        for now in [NOW, NOW.plus_millis(2 * YEAR_MILLIS)] {
             assert_eq!(chosen_key(&ca, now), "/admin.key");
             assert_eq!(chosen_key(&other, now), "/m.key");
         }
-        assert_eq!(choose(&config, &BTreeMap::new(), NOW), None);
+        assert_eq!(choose_tls_files(&config, &BTreeMap::new(), NOW), None);
     }
 }

@@ -98,7 +98,8 @@ pub(super) async fn inspect_cluster(
     }
     let (imports, planner) = Box::pin(credentials::prepare(planner, &seed, params)).await?;
     let planner = &planner;
-    // Restored below, because the imported credentials are not stored yet when the plan is created again.
+    // `params.access` is restored below, because the imported credentials are not stored yet when the plan is created
+    // again.
     let entered_access = params.access.clone();
     params.access = imports.access.clone().or(params.access.take());
     let Membership { client, version, members: list, offline } =
@@ -212,7 +213,7 @@ async fn membership(
     Ok(Membership { client: None, version, members, offline: Some((source, error)) })
 }
 
-/// Also returns the URL that responded.
+/// Reads the member list from a running member. Also returns the URL that responded.
 async fn live_membership(
     planner: &Planner,
     locator: &mut Locator<'_>,

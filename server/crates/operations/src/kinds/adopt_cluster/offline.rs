@@ -26,7 +26,7 @@ pub(super) async fn members(
     let stored = survivor::stored_members(&host, &seed.server.data_dir).await;
     let configured = seed.server.config.as_ref().and_then(|config| Some((config.get("initial-cluster")?, config)));
     let (mut members, source) = match (stored, configured) {
-        (Ok(stored), _) if !stored.is_empty() => (stored.into_iter().map(listed).collect::<Vec<_>>(), database),
+        (Ok(stored), _) if !stored.is_empty() => (stored.into_iter().map(to_listed_member).collect::<Vec<_>>(), database),
         (_, Some((peers, config))) => {
             (initial_members(peers, &seed.server.token), format!("initial-cluster in {}", config.main_file().path))
         }
@@ -64,7 +64,7 @@ pub(super) async fn version(planner: &Planner, seed: &Seed) -> Result<String, Ca
     }
 }
 
-fn listed(stored: StoredMember) -> ListedMember {
+fn to_listed_member(stored: StoredMember) -> ListedMember {
     let StoredMember { id, name, mut peer_urls, mut client_urls, learner } = stored;
     // etcd's member list is sorted, and the inventory records the first URL.
     peer_urls.sort();
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn stored_member_keeps_its_id_and_name() {
         let json = r#"{"id":18446744073709551615,"peerURLs":["http://db1:2380"],"name":"a"}"#;
-        let member = listed(serde_json::from_str(json).expect("a member"));
+        let member = to_listed_member(serde_json::from_str(json).expect("a member"));
         assert_eq!((member.id, member.name.as_str()), (MemberId(u64::MAX), "a"));
     }
 }

@@ -8,7 +8,7 @@ use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::adopt::{AdoptParams, client_urls};
 
-/// The member from which adoption by host starts.
+/// The member on the selected host, from which adoption discovers the rest of the cluster.
 pub(super) struct Seed {
     pub host: HostSummary,
     pub server: EtcdServer,
@@ -34,7 +34,7 @@ pub(super) async fn find(
     if !servers.iter().any(|server| endpoint.is_empty() || serves(server, endpoint)) {
         let connection = planner.connect(&host.id, &host.name).await?;
         for installed in discover::installed_servers(&connection).await? {
-            if !is_alias(&installed) && servers.iter().all(|server| server.layout.unit != installed.layout.unit) {
+            if !is_unit_alias(&installed) && servers.iter().all(|server| server.layout.unit != installed.layout.unit) {
                 servers.push(installed);
             }
         }
@@ -45,26 +45,26 @@ pub(super) async fn find(
     let name = &host.name;
     match servers.as_slice() {
         [] => Err(format!("{name} has no etcd process or unit. Choose another host or enter an endpoint").into()),
-        [server] => Ok(Seed { host: host.clone(), server: server.clone(), url: url_of(server) }),
+        [server] => Ok(Seed { host: host.clone(), server: server.clone(), url: server_client_url(server) }),
         several => {
-            let urls: Vec<String> = several.iter().map(url_of).collect();
+            let urls: Vec<String> = several.iter().map(server_client_url).collect();
             Err(format!("{name} has several etcd servers. Enter one of these endpoints: {}", urls.join(", ")).into())
         }
     }
 }
 
-fn url_of(server: &EtcdServer) -> String {
+fn server_client_url(server: &EtcdServer) -> String {
     client_url(&server.client_urls, &server.peer_urls, None).unwrap_or_default()
 }
 
 fn serves(server: &EtcdServer, endpoints: &str) -> bool {
-    let Ok(address) = split_url(&url_of(server)) else { return false };
+    let Ok(address) = split_url(&server_client_url(server)) else { return false };
     let urls = client_urls(endpoints, Scheme::Http).unwrap_or_default();
     urls.iter().any(|url| split_url(url).is_ok_and(|other| other == address))
 }
 
-/// Whether the unit is another name of a unit, as Debian's `etcd2.service` is.
-fn is_alias(server: &EtcdServer) -> bool {
+/// Whether the server's unit is an alias of another unit, such as Debian's `etcd2.service`.
+fn is_unit_alias(server: &EtcdServer) -> bool {
     let unit_file = server.config.as_ref().and_then(|config| config.files().first());
     unit_file.is_some_and(|file| !file.loaded_as.ends_with(&format!("/{}", server.layout.unit)))
 }

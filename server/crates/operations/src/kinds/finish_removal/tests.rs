@@ -18,7 +18,7 @@ fn task() -> HostTask {
     }
 }
 
-fn leftover(conf: Option<&str>, has_data: bool) -> Result<LeftoverState, CallError> {
+fn leftover_state(conf: Option<&str>, has_data: bool) -> Result<LeftoverState, CallError> {
     let (config, earlier_tokens) = (conf.map(MemberConfig::from_yaml), Vec::new());
     Ok(LeftoverState { config, has_data, serving: false, held: false, earlier_tokens })
 }
@@ -38,7 +38,7 @@ fn plan_for_task(
 }
 
 pub(crate) fn sample_plan() -> Plan {
-    plan_for(&leftover(Some(CONF), true), &MembershipStatus::NotMember)
+    plan_for(&leftover_state(Some(CONF), true), &MembershipStatus::NotMember)
 }
 
 #[test]
@@ -62,15 +62,15 @@ fn rejects_an_etcd_that_may_belong_to_another_cluster() {
     let other_url = CONF.replace("10.77.0.13", "10.77.0.99");
     let other_dir = CONF.replace("/var/lib/etcd", "/srv/etcd");
     for conf in [&other_name, &other_url, &other_dir] {
-        assert!(!plan_for(&leftover(Some(conf), true), &MembershipStatus::NotMember).can_start(), "{conf}");
+        assert!(!plan_for(&leftover_state(Some(conf), true), &MembershipStatus::NotMember).can_start(), "{conf}");
     }
-    assert!(!plan_for(&leftover(None, true), &MembershipStatus::NotMember).can_start(), "data of an unknown member");
-    assert!(plan_for(&leftover(None, false), &MembershipStatus::NotMember).can_start(), "a reinstalled host");
+    assert!(!plan_for(&leftover_state(None, true), &MembershipStatus::NotMember).can_start(), "data of an unknown member");
+    assert!(plan_for(&leftover_state(None, false), &MembershipStatus::NotMember).can_start(), "a reinstalled host");
     assert!(!plan_for(&Err("no route to the host".into()), &MembershipStatus::NotMember).can_start());
-    let mut serving = leftover(Some(CONF), true).expect("a host state");
+    let mut serving = leftover_state(Some(CONF), true).expect("a host state");
     serving.serving = true;
     assert!(!plan_for(&Ok(serving), &MembershipStatus::NotMember).can_start(), "a serving member was not removed");
-    let state = leftover(Some(&format!("{CONF}initial-cluster-token: 'new'\n")), true);
+    let state = leftover_state(Some(&format!("{CONF}initial-cluster-token: 'new'\n")), true);
     let (params, task_with_token) =
         (FinishRemovalParams { task: task().id }, |token: &str| HostTask { cluster_token: token.into(), ..task() });
     let plan = |token| plan_for_task(&params, &task_with_token(token), &state, &MembershipStatus::NotMember);
@@ -82,7 +82,7 @@ fn fencing_stops_a_serving_etcd_only_if_it_is_the_excluded_member() {
     let fence = HostTask { fences_member: true, cluster_token: "old".into(), ..task() };
     let params = FinishRemovalParams { task: task().id };
     let plan = |conf: &str, membership: &MembershipStatus| {
-        let state = leftover(Some(conf), true).map(|state| LeftoverState { serving: true, ..state });
+        let state = leftover_state(Some(conf), true).map(|state| LeftoverState { serving: true, ..state });
         plan_for_task(&params, &fence, &state, membership)
     };
     let own_conf = format!("{CONF}initial-cluster-token: 'old'\n");
@@ -99,7 +99,7 @@ fn fencing_accepts_only_the_clusters_earlier_tokens() {
     let fence = HostTask { fences_member: true, cluster_token: "second".into(), ..task() };
     let params = FinishRemovalParams { task: task().id };
     let plan = |token: &str| {
-        let state = leftover(Some(&format!("{CONF}initial-cluster-token: '{token}'\n")), true);
+        let state = leftover_state(Some(&format!("{CONF}initial-cluster-token: '{token}'\n")), true);
         let state = state.map(|state| LeftoverState { earlier_tokens: vec!["first".into()], ..state });
         plan_for_task(&params, &fence, &state, &MembershipStatus::NotMember)
     };
@@ -110,7 +110,7 @@ fn fencing_accepts_only_the_clusters_earlier_tokens() {
 #[test]
 fn removes_the_start_block_from_the_removed_members_unit() {
     let plan = |held| {
-        plan_for(&leftover(Some(CONF), true).map(|state| LeftoverState { held, ..state }), &MembershipStatus::NotMember)
+        plan_for(&leftover_state(Some(CONF), true).map(|state| LeftoverState { held, ..state }), &MembershipStatus::NotMember)
     };
     let lifts = |plan: &Plan| serde_json::to_string(&plan.steps[0]).expect("json").contains("quorate-hold");
     assert!(lifts(&plan(true)) && !lifts(&plan(false)));
@@ -121,14 +121,14 @@ fn only_a_member_that_a_recovery_excluded_is_fenced() {
     let params = FinishRemovalParams { task: task().id };
     for fences_member in [false, true] {
         let task = HostTask { fences_member, ..task() };
-        let plan = plan_for_task(&params, &task, &leftover(Some(CONF), true), &MembershipStatus::NotMember);
+        let plan = plan_for_task(&params, &task, &leftover_state(Some(CONF), true), &MembershipStatus::NotMember);
         assert_eq!(serde_json::to_string(&plan.steps).expect("json").contains("quorate-fence.conf"), fences_member);
     }
 }
 
 #[test]
 fn rejoined_member_is_left_running() {
-    let state = || leftover(Some(CONF), true);
+    let state = || leftover_state(Some(CONF), true);
     assert!(!plan_for(&state(), &MembershipStatus::Rejoined).can_start());
     assert!(!plan_for(&state(), &MembershipStatus::Unknown("no quorum".into())).can_start());
     let unmanaged = plan_for(&state(), &MembershipStatus::Unmanaged);

@@ -12,7 +12,7 @@ use quorate_domain::etcd::conf::{CONF_PATH, EtcdConf, InitialState, Setting};
 use quorate_domain::operations::install::InstallParams;
 use quorate_domain::pki::CaSlot;
 
-const AGREE_SECONDS: u32 = 60;
+const LEADER_WAIT_SECONDS: u32 = 60;
 
 pub(super) fn build(params: &InstallParams, hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
     let mut steps = hosts.preparation_steps();
@@ -21,7 +21,7 @@ pub(super) fn build(params: &InstallParams, hosts: &Provision<'_>, target: &Clus
     steps.extend(start(hosts, target));
     steps.push(agreement_step(target));
     steps.push(hosts.step("state_existing", "Set initial-cluster-state to existing", |member_host| {
-        member_host.lane(set_state_existing(member_host, params, target))
+        member_host.lane(set_cluster_state_existing(member_host, params, target))
     }));
     steps.push(verify_step(&hosts.hosts, params, target));
     steps.extend(hosts.remove_archives());
@@ -34,7 +34,7 @@ pub(in crate::kinds) fn agreement_step(target: &ClusterTarget) -> Step {
 }
 
 pub(in crate::kinds) fn register_step(params: &InstallParams, target: &ClusterTarget) -> Step {
-    let mut step = cluster_step("register", "Add the cluster to the console", target, register(params, target));
+    let mut step = cluster_step("register", "Add the cluster to the console", target, register_action(params, target));
     for lane in &mut step.lanes {
         lane.undo = vec![Effect::ForgetCluster { name: params.name.clone() }.into()];
     }
@@ -148,10 +148,10 @@ fn render_conf(
 
 fn wait_for_agreement(target: &ClusterTarget) -> Action {
     let condition = Condition::MembersAgree { cluster: target.clone(), down: Vec::new() };
-    Effect::Wait { condition, deadline_seconds: AGREE_SECONDS }.into()
+    Effect::Wait { condition, deadline_seconds: LEADER_WAIT_SECONDS }.into()
 }
 
-fn set_state_existing(
+fn set_cluster_state_existing(
     member_host: &ProvisionHost<'_>,
     params: &InstallParams,
     target: &ClusterTarget,
@@ -180,7 +180,7 @@ pub(in crate::kinds) fn verify_step(
     Step::new("verify", "Write a test key, read it from every member, and verify that the units are enabled", lanes)
 }
 
-fn register(params: &InstallParams, target: &ClusterTarget) -> Action {
+fn register_action(params: &InstallParams, target: &ClusterTarget) -> Action {
     Effect::RegisterCluster(NewCluster {
         name: params.name.clone(),
         scheme: params.scheme,

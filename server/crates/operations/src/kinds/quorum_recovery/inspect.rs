@@ -45,7 +45,7 @@ pub(super) struct SurvivorReport {
     pub membership: MembershipDifference,
     /// Usable snapshots, in the order in which they are offered.
     pub snapshots: Vec<Snapshot>,
-    /// The cluster revisions that the console has recorded over time, oldest first.
+    /// The cluster's revision samples, oldest first.
     pub marks: Vec<(Timestamp, JsonU64)>,
     pub now: Timestamp,
 }
@@ -113,7 +113,7 @@ pub(super) async fn inspect_survivors(
     let off_names: Vec<String> =
         hosts.iter().filter(|(_, host)| off.contains(host)).map(|(name, _)| (*name).clone()).collect();
     let contacts = join_all(hosts.iter().map(async |(name, host)| {
-        let error = contact(planner, host, name, off.contains(host)).await.err()?;
+        let error = check_host_reachable(planner, host, name, off.contains(host)).await.err()?;
         Some(((*host).clone(), error))
     }));
     let (probe, contacts) = tokio::join!(planner.probe_quorum(&target, &off_names), contacts);
@@ -150,7 +150,7 @@ pub(super) async fn inspect_survivors(
 
 /// Tests reachability with a single command, so that an unreachable host causes only one timeout. Connecting is not
 /// enough, because a pooled connection can appear open after the host has gone down.
-async fn contact(planner: &Planner, host: &HostId, name: &str, declared_off: bool) -> Result<(), CallError> {
+async fn check_host_reachable(planner: &Planner, host: &HostId, name: &str, declared_off: bool) -> Result<(), CallError> {
     let run = async {
         let connection = planner.connect(host, name).await?;
         connection.run(Command::new(["true"]).deadline(DEADLINE)).await.map(drop).map_err(CallError::from)
@@ -246,7 +246,7 @@ async fn read_status_and_data(
     }
     let wal = member_host.inspection.as_ref().ok().and_then(|inspection| inspection.wal_dir.as_deref());
     let mut data = survivor::inspect_data_dir(&host, &member.data_dir, wal).await;
-    // Only a few pages of the database were read. etcd's own failure shows damage in the others.
+    // Only a few database pages were read. etcd's own startup error reveals damage in the other pages.
     if let Ok(DataDirState::Present(data)) = &mut data
         && data.db_problem.is_empty()
         && data.log_end != WalState::Damaged
@@ -275,7 +275,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     /// Starts a mirror that serves only the SHA256SUMS of these versions.
-    async fn mirror(available: &'static [Version]) -> String {
+    async fn start_mirror(available: &'static [Version]) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let base = format!("http://{}/", listener.local_addr().expect("an address"));
         tokio::spawn(async move {
@@ -299,12 +299,12 @@ mod tests {
 
     #[tokio::test]
     async fn picks_the_newest_available_patch_of_the_same_minor_version() {
-        const AVAILABLE: [Version; 3] = [Version::new(3, 5, 16), Version::new(3, 5, 30), Version::new(3, 6, 14)];
-        let base = mirror(&AVAILABLE).await;
+        const AVAILABLE_VERSIONS: [Version; 3] = [Version::new(3, 5, 16), Version::new(3, 5, 30), Version::new(3, 6, 14)];
+        let base = start_mirror(&AVAILABLE_VERSIONS).await;
         let newest = async |version: Version| {
             newest_patch(&base, version, Arch::Amd64).await.map(|release| (release.version, release.sha256))
         };
-        assert_eq!(newest(AVAILABLE[0]).await, Some((AVAILABLE[1], "ab".repeat(32))));
+        assert_eq!(newest(AVAILABLE_VERSIONS[0]).await, Some((AVAILABLE_VERSIONS[1], "ab".repeat(32))));
         assert_eq!(newest(Version::new(3, 5, 33)).await, None, "an older patch release is never used");
         assert_eq!(newest(Version::new(3, 4, 23)).await, None, "another minor version is never used");
     }

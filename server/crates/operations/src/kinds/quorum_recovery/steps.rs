@@ -29,7 +29,7 @@ pub(super) enum DataSource<'a> {
     DatabaseAndWal { host: HostId, temp_etcd: RecoveryEtcd<'a> },
     /// This host's database file, without its WAL.
     Database { host: HostId },
-    /// A snapshot from a vault. `has_checksum` says whether it ends with etcd's checksum.
+    /// A snapshot from backup storage. `has_checksum` says whether it ends with etcd's checksum.
     Vault { snapshot: SnapshotRef, has_checksum: bool },
 }
 

@@ -69,13 +69,13 @@ fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
 }
 
 #[derive(Default)]
-struct Request {
+struct RecoveryRequest {
     source: Option<RecoverySource>,
     unfenced: Vec<HostId>,
     left_out: Vec<HostId>,
 }
 
-fn plan_for(record: &ClusterRecord, report: &SurvivorReport, request: Request) -> Plan {
+fn plan_for(record: &ClusterRecord, report: &SurvivorReport, request: RecoveryRequest) -> Plan {
     let source = request.source.map_or_else(|| best_source(report), Ok).expect("a recovery source");
     let release = matches!(source, RecoverySource::Survivor { .. }).then(|| Release {
         version: Version::new(3, 5, 33),
@@ -101,7 +101,7 @@ fn host_ids(from: u8, to: u8) -> Vec<HostId> {
 
 pub(crate) fn sample_plan() -> Plan {
     let (record, report) = survivor_report(3, 1);
-    plan_for(&record, &report, Request { unfenced: host_ids(2, 3), ..Request::default() })
+    plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(2, 3), ..RecoveryRequest::default() })
 }
 
 fn keys(plan: &Plan) -> Vec<&str> {
@@ -168,7 +168,7 @@ fn force_new_cluster_never_touches_live_data_or_member_config() {
     for (size, up) in [(3, 1), (5, 2)] {
         let (record, report) = survivor_report(size, up);
         let scratch_dir = "/var/lib/etcd/.rescue-20261125-ab12cd34";
-        let plan = plan_for(&record, &report, Request { unfenced: host_ids(up + 1, size), ..Request::default() });
+        let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(up + 1, size), ..RecoveryRequest::default() });
         let [(path, content)] = force_new_cluster_files(&plan).try_into().expect("one file");
         assert_eq!(path, format!("{scratch_dir}/etcd.conf"));
         assert!(content.contains(&format!("data-dir: '{scratch_dir}/data'")), "{content}");
@@ -184,7 +184,7 @@ fn force_new_cluster_never_touches_live_data_or_member_config() {
             let plan = plan_for(
                 &record,
                 &report,
-                Request { source: Some(source), unfenced: host_ids(up + 1, size), ..Request::default() },
+                RecoveryRequest { source: Some(source), unfenced: host_ids(up + 1, size), ..RecoveryRequest::default() },
             );
             assert_eq!(force_new_cluster_files(&plan), []);
         }
@@ -194,7 +194,7 @@ fn force_new_cluster_never_touches_live_data_or_member_config() {
 #[test]
 fn both_survivors_restore_from_the_longest_wal() {
     let (record, report) = survivor_report(5, 2);
-    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() });
     assert!(plan.can_start(), "{:?}", plan.checks);
     assert!(plan.title.contains("lab2"), "{}", plan.title);
     assert_eq!(step(&plan, "take").lanes.len(), 1);
@@ -211,7 +211,7 @@ fn both_survivors_restore_from_the_longest_wal() {
 fn only_receiving_hosts_need_staging_space() {
     let (record, mut report) = survivor_report(5, 2);
     let failed = |report: &SurvivorReport| -> Vec<String> {
-        let plan = plan_for(&record, report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+        let plan = plan_for(&record, report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() });
         plan.checks.iter().filter(|c| c.verdict == Verdict::Fail).map(|c| format!("{} {}", c.name, c.subject)).collect()
     };
     report.member_hosts[1].inspection.as_mut().expect("found").staging_free_bytes = Some(0);
@@ -224,7 +224,7 @@ fn only_receiving_hosts_need_staging_space() {
 fn database_and_snapshot_sources_need_no_temporary_etcd() {
     let (record, report) = survivor_report(3, 1);
     let plan_from = |plan_from| {
-        plan_for(&record, &report, Request { source: Some(plan_from), unfenced: host_ids(2, 3), ..Request::default() })
+        plan_for(&record, &report, RecoveryRequest { source: Some(plan_from), unfenced: host_ids(2, 3), ..RecoveryRequest::default() })
     };
     let database = plan_from(RecoverySource::Database { host: host(1).id });
     assert!(!keys(&database).contains(&"take"));
@@ -245,7 +245,7 @@ fn unmet_recovery_preconditions_are_failed_checks() {
         let plan = plan_for(
             &record,
             &report,
-            Request { source: Some(RecoverySource::Survivor { host: host(1).id }), unfenced, ..Request::default() },
+            RecoveryRequest { source: Some(RecoverySource::Survivor { host: host(1).id }), unfenced, ..RecoveryRequest::default() },
         );
         plan.checks.iter().filter(|c| c.verdict == Verdict::Fail).map(|c| c.name.clone()).collect()
     };
@@ -271,7 +271,7 @@ fn unmet_recovery_preconditions_are_failed_checks() {
 fn hold_and_stop_steps_first_verify_that_there_is_no_quorum() {
     let (record, mut report) = survivor_report(5, 2);
     report.member_hosts[0].inspection.as_mut().expect("found").etcdutl_version = None;
-    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() });
     for key in ["hold", "stop"] {
         for lane in &step(&plan, key).lanes {
             let Effect::Guard { condition: Condition::NoQuorum { cluster, .. }, .. } = &lane.actions[0].effect else {
@@ -316,7 +316,7 @@ fn advises_starting_members_if_that_restores_quorum() {
     let (record, mut report) = survivor_report(3, 2);
     let second = report.survivors.iter_mut().find(|s| s.member == "lab2").expect("lab2");
     second.state = SurvivorState::Stopped;
-    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
+    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 3), ..RecoveryRequest::default() });
     let refused = plan.checks.iter().find(|check| check.name == "no_quorum").expect("a check");
     assert_eq!(refused.verdict, Verdict::Fail);
     assert!(refused.advice.starts_with("Start etcd on lab2"), "{}", refused.advice);
@@ -326,7 +326,7 @@ fn advises_starting_members_if_that_restores_quorum() {
 fn excluded_reachable_host_is_stopped_and_keeps_its_data() {
     let (record, mut report) = survivor_report(5, 2);
     report.member_hosts[0].inspection.as_mut().expect("found").etcdutl_version = None;
-    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() });
     assert!(plan.can_start(), "{:?}", plan.checks);
     let lanes_of = |key: &str| -> Vec<&Lane> {
         step(&plan, key).lanes.iter().filter(|lane| lane.location == LaneLocation::for_host(&host(1))).collect()
@@ -344,7 +344,7 @@ fn excluded_reachable_host_is_stopped_and_keeps_its_data() {
 fn runbook_with_a_host_to_host_copy_is_valid_shell() {
     let (record, report) = survivor_report(5, 2);
     let script =
-        crate::runbook::render(&plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() }));
+        crate::runbook::render(&plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() }));
     let check = std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs");
     assert!(check.success(), "{script}");
     assert!(script.contains("carried=$(mktemp)") && script.contains("Open to clients"), "{script}");
@@ -356,7 +356,7 @@ fn member_with_an_unregistered_host_blocks_the_recovery() {
     report.member_hosts.retain(|member_host| member_host.member.name != "lab3");
     let third = report.survivors.iter_mut().find(|s| s.member == "lab3").expect("lab3");
     (third.host, third.state) = (None, SurvivorState::Unknown);
-    let plan = plan_for(&record, &report, Request { unfenced: host_ids(2, 2), ..Request::default() });
+    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(2, 2), ..RecoveryRequest::default() });
     let failed: Vec<&Check> = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail).collect();
     assert_eq!(failed.len(), 1, "{:?}", plan.checks);
     assert_eq!((failed[0].name.as_str(), failed[0].subject.as_str()), ("fenced", "lab3"));
@@ -368,7 +368,7 @@ fn unreadable_data_is_not_copied_and_is_reported_as_unreadable() {
     let (record, mut report) = survivor_report(5, 2);
     let second = report.survivors.iter_mut().find(|s| s.member == "lab2").expect("lab2");
     (second.data, second.problem, second.state) = (None, "Input/output error".into(), SurvivorState::Failed);
-    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() });
     assert!(plan.can_start(), "{:?}", plan.checks);
     let check = |name: &str, subject: &str| {
         let matching =
@@ -393,7 +393,7 @@ fn unreadable_data_is_not_copied_and_is_reported_as_unreadable() {
 fn excluded_member_is_verified_to_be_stopped() {
     let (record, mut report) = survivor_report(5, 2);
     report.member_hosts[0].inspection.as_mut().expect("found").etcdutl_version = None;
-    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() });
     let stop = |n: u8| {
         let lane = step(&plan, "stop")
             .lanes
@@ -419,7 +419,7 @@ fn recovery_accepts_start_blocked_hosts_and_rollback_keeps_the_block() {
             survivor.state = SurvivorState::Held;
         }
     }
-    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
+    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 3), ..RecoveryRequest::default() });
     assert!(plan.can_start(), "{:?}", plan.checks);
     let majority = plan.checks.iter().find(|check| check.name == "no_quorum").expect("a check");
     assert!(majority.verdict == Verdict::Warn && majority.message.contains("lab2"), "{majority:?}");
@@ -428,7 +428,7 @@ fn recovery_accepts_start_blocked_hosts_and_rollback_keeps_the_block() {
     assert!(to_json(&step(&plan, "start").lanes).contains("quorate-hold"), "the start step removes the block");
     // The rollback also keeps the start block of an excluded member.
     report.member_hosts[0].inspection.as_mut().expect("found").etcdutl_version = None;
-    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
+    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 3), ..RecoveryRequest::default() });
     assert!(step(&plan, "hold").lanes.iter().all(|lane| lane.undo.is_empty()), "{:?}", step(&plan, "hold"));
 }
 
@@ -441,7 +441,7 @@ fn host_to_host_copy_deadline_scales_with_the_size() {
             inspection.data_free_bytes = Some(1 << 40);
         }
     });
-    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() });
     let prepare = to_json(&step(&plan, "prepare").lanes);
     assert!(prepare.contains("\"deadline_seconds\":10300}"), "{prepare}");
 }
@@ -451,7 +451,7 @@ fn snapshot_content_is_verified_at_the_initial_revision() {
     let (record, report) = survivor_report(3, 1);
     let source = RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() };
     let plan =
-        plan_for(&record, &report, Request { source: Some(source), unfenced: host_ids(2, 3), ..Request::default() });
+        plan_for(&record, &report, RecoveryRequest { source: Some(source), unfenced: host_ids(2, 3), ..RecoveryRequest::default() });
     assert!(to_json(step(&plan, "content")).contains("\"revision\":\"1001000\""));
 }
 

@@ -13,7 +13,7 @@ use quorate_domain::operations::install::{BinarySource, InstallParams};
 use quorate_domain::operations::plan::Verdict;
 
 /// Replaces the binary `$1` with the one that the process `$2` runs.
-const COPY_RUNNING_SCRIPT: &str = r#"set -eu; install -m 0755 "/proc/$2/exe" "$1.quorate-new"
+const COPY_RUNNING_BINARY_SCRIPT: &str = r#"set -eu; install -m 0755 "/proc/$2/exe" "$1.quorate-new"
 "$1.quorate-new" --version | grep -qxF "etcd Version: $3"; sync "$1.quorate-new"; mv -T "$1.quorate-new" "$1""#;
 
 /// The actions that remove a member's repairable causes. The error says why that is not possible.
@@ -32,9 +32,9 @@ pub(super) async fn actions(
                 changes.push((*name, value.clone()));
                 continue;
             }
-            Repair::DataOwner => give_data(config()?),
+            Repair::DataOwner => fix_data_ownership(config()?),
             Repair::FileOwner(path) => run(&["chown", &config()?.user, path]).then(run(&["chmod", "u+r", path])),
-            Repair::Binary(version) => reinstall(host, config()?, *version, download_url, token).await?,
+            Repair::Binary(version) => reinstall_binaries(host, config()?, *version, download_url, token).await?,
             Repair::Enable => {
                 let service = service::of(&member.record.layout);
                 ReversibleActions { actions: vec![service.unmask()], undo: Vec::new() }.then(service.enable())
@@ -45,7 +45,7 @@ pub(super) async fn actions(
     if changes.is_empty() {
         return Ok(work);
     }
-    // First, because writing a file restores the owner that it had at planning time.
+    // Write the configuration first, because writing a file restores the owner that it had at planning time.
     Ok(config()?.with(&changes)?.write(config()?, token).then(work))
 }
 
@@ -53,7 +53,7 @@ fn run(argv: &[&str]) -> ReversibleActions {
     ReversibleActions::run(Run::new(argv.iter().copied()).with_timeout(120))
 }
 
-fn give_data(config: &MemberConfig) -> ReversibleActions {
+fn fix_data_ownership(config: &MemberConfig) -> ReversibleActions {
     let (owner, data_dir) = (format!("{}:{}", config.user, config.group), settings::data_dir(config));
     let top = run(&["chown", &owner, &data_dir]).then(run(&["chmod", "u+rwx", &data_dir]));
     let trees = [Some(format!("{data_dir}/member")), settings::wal_dir(config).map(|dir| format!("{dir}/"))];
@@ -64,7 +64,7 @@ fn give_data(config: &MemberConfig) -> ReversibleActions {
 }
 
 /// Installs the release, so that the tools match too. Without a release archive, copies the running binary.
-async fn reinstall(
+async fn reinstall_binaries(
     host: &InspectedHost,
     config: &MemberConfig,
     version: Version,
@@ -88,7 +88,7 @@ async fn reinstall(
             let exists = facts.tools.iter().any(|tool| tool == "etcd");
             let backup = if exists { files::back_up(binary, token) } else { ReversibleActions::default() };
             let (pid, version) = (pid.to_string(), version.to_string());
-            return Ok(backup.then(run(&["/bin/sh", "-c", COPY_RUNNING_SCRIPT, "sh", binary, &pid, &version])));
+            return Ok(backup.then(run(&["/bin/sh", "-c", COPY_RUNNING_BINARY_SCRIPT, "sh", binary, &pid, &version])));
         }
     }
     Err(format!("etcd {version} is not available at {download_url}"))

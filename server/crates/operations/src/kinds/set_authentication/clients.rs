@@ -31,8 +31,8 @@ impl Clients {
     pub fn checks(&self, auth: &EtcdAuth, etcd: Version) -> Vec<Check> {
         let mut checks = Vec::new();
         for (scope, nodes) in &self.patroni {
-            checks.push(patroni_login(scope, nodes, auth));
-            checks.extend(patroni_version(scope, nodes, etcd));
+            checks.push(patroni_login_check(scope, nodes, auth));
+            checks.extend(patroni_version_check(scope, nodes, etcd));
         }
         checks.extend(self.kubernetes.then(|| {
             let message = format!(
@@ -46,7 +46,7 @@ impl Clients {
     }
 }
 
-fn patroni_login(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdAuth) -> Check {
+fn patroni_login_check(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdAuth) -> Check {
     let prefix = scope.prefix();
     let nodes = if nodes.is_empty() { "no running nodes".to_owned() } else { describe_nodes(nodes) };
     let message =
@@ -63,7 +63,7 @@ fn patroni_login(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdAuth) -
     Check::new("patroni_login", scope.name(), Verdict::Warn, message, advice)
 }
 
-fn patroni_version(scope: &PatroniScope, nodes: &[PatroniNode], etcd: Version) -> Option<Check> {
+fn patroni_version_check(scope: &PatroniScope, nodes: &[PatroniNode], etcd: Version) -> Option<Check> {
     let old = describe_nodes(nodes.iter().filter(|node| node.skips_login()));
     let message = if etcd_requires_login(etcd) {
         format!("{old}: too old for authentication on etcd {etcd}. The primary will be demoted, even with a login")
@@ -83,11 +83,11 @@ mod tests {
         let node = |name: &str, version: &str| PatroniNode { name: name.into(), version: version.parse().ok() };
         let nodes = [node("pg1", "3.0.2"), node("pg2", "4.1.5")];
         let message = |nodes: &[PatroniNode], patch| {
-            patroni_version(&scope, nodes, Version::new(3, 5, patch)).map(|check| check.message)
+            patroni_version_check(&scope, nodes, Version::new(3, 5, patch)).map(|check| check.message)
         };
         assert!(message(&nodes, 36).is_some_and(|text| text.starts_with("pg1 (Patroni 3.0.2): too old")));
         assert!(message(&nodes, 16).is_some_and(|text| text.contains("works with authentication on etcd 3.5.16")));
         assert_eq!(message(&nodes[1..], 36), None);
-        assert!(patroni_login(&scope, &nodes, &EtcdAuth::default()).advice.contains("prefix /service/pg/."));
+        assert!(patroni_login_check(&scope, &nodes, &EtcdAuth::default()).advice.contains("prefix /service/pg/."));
     }
 }

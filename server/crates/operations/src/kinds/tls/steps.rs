@@ -7,7 +7,7 @@ use crate::steps::{ReversibleActions, files, start_marker};
 use quorate_domain::pki::CaSlot;
 
 /// How long to wait for a member to serve a new certificate, including the time to start a stopped member.
-const SERVE_SECONDS: u32 = 60;
+const CERTIFICATE_WAIT_SECONDS: u32 = 60;
 
 pub fn console_step(key: &str, title: &str, actions: Vec<Action>, undo: Vec<Action>) -> Step {
     Step::new(key, title, vec![Lane::new(LaneLocation::Console, ReversibleActions { actions, undo })])
@@ -57,7 +57,7 @@ pub fn write_and_verify_lane(node: &Node, cluster: &ClusterTarget, mut files: Re
     {
         let Some(path) = node.config.path(setting).filter(|_| url.starts_with("https:")) else { continue };
         let condition = Condition::Serves { cluster: cluster.clone(), member: node.member.clone(), peer, path };
-        files.actions.push(Effect::Wait { condition, deadline_seconds: SERVE_SECONDS }.into());
+        files.actions.push(Effect::Wait { condition, deadline_seconds: CERTIFICATE_WAIT_SECONDS }.into());
     }
     Lane { diagnose: vec![service.log_tail()], ..Lane::new(node.location(), files) }
 }

@@ -42,7 +42,7 @@ fn keys(plan: &Plan) -> Vec<&str> {
     plan.steps.iter().map(|s| s.key.as_str()).collect()
 }
 
-fn failed(plan: &Plan) -> Vec<&str> {
+fn failed_check_names(plan: &Plan) -> Vec<&str> {
     plan.checks.iter().filter(|c| c.verdict == Verdict::Fail).map(|c| c.name.as_str()).collect()
 }
 
@@ -125,14 +125,14 @@ fn rollback_reverts_peer_url_then_file_then_restart() {
 #[test]
 fn rejects_unchanged_or_unsafe_url_changes() {
     let unchanged = plan_for(sample::context(3, &[]), 2, 2380, 0).expect("a plan");
-    assert_eq!((failed(&unchanged), keys(&unchanged).len()), (vec!["urls"], 0));
+    assert_eq!((failed_check_names(&unchanged), keys(&unchanged).len()), (vec!["urls"], 0));
     let unreachable = plan_for(sample::context(3, &[2]), 2, 2390, 0).expect("a plan");
-    assert_eq!(failed(&unreachable), ["etcd_conf"], "the configuration must be writable");
+    assert_eq!(failed_check_names(&unreachable), ["etcd_conf"], "the configuration must be writable");
     let quorum_loss = plan_for(sample::context(3, &[3]), 2, 2390, 0).expect("a plan");
-    assert_eq!(failed(&quorum_loss), ["quorum"]);
+    assert_eq!(failed_check_names(&quorum_loss), ["quorum"]);
     let mut several = sample::context(3, &[]);
     several.members[1].listed.peer_urls.push("http://10.77.0.12:5000".into());
-    assert_eq!(failed(&plan_for(several, 2, 2390, 0).expect("a plan")), ["urls"]);
+    assert_eq!(failed_check_names(&plan_for(several, 2, 2390, 0).expect("a plan")), ["urls"]);
     let refused = plan_for(sample::context(3, &[]), 2, 2379, 0).expect_err("refused");
     let PlanError::Invalid(fields) = refused else { panic!("{refused}") };
     assert_eq!(fields[0].field, "peer_url");
@@ -141,7 +141,7 @@ fn rejects_unchanged_or_unsafe_url_changes() {
 #[test]
 fn rejects_a_learner_peer_url_change_on_old_etcd() {
     let old = plan_for(sample::with_learner(3, "3.5.16"), 3, 2390, 0).expect("a plan");
-    assert_eq!(failed(&old), ["learner"]);
+    assert_eq!(failed_check_names(&old), ["learner"]);
     assert!(plan_for(sample::with_learner(3, "3.5.31"), 3, 2390, 0).expect("a plan").can_start());
     assert!(plan_for(sample::with_learner(3, "3.5.16"), 3, 0, 2389).expect("a plan").can_start());
 }

@@ -30,9 +30,9 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
     let stops = upgrade::intermediate_releases(from, to).map_err(|reason| PlanError::field("version", reason))?;
     let offers: Vec<Option<Packages>> = nodes.iter().map(offered_packages).collect();
     let packaged = shared_releases(offers.iter().map(Option::as_ref));
-    let packaged_stop =
+    let packaged_intermediate =
         |stop: &Version| packaged.iter().copied().find(|v| v.major_minor() == stop.major_minor() && v >= stop);
-    let packaged_via: Option<Vec<Version>> = stops.iter().map(packaged_stop).collect();
+    let packaged_via: Option<Vec<Version>> = stops.iter().map(packaged_intermediate).collect();
     let source = params.source.clone().unwrap_or(match packaged_via {
         Some(_) if packaged.contains(&to) => BinarySource::Package,
         _ => BinarySource::Download,

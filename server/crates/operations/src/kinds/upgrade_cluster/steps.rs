@@ -16,9 +16,9 @@ use quorate_domain::operations::install::BinarySource;
 use quorate_domain::operations::plan::{Check, Verdict};
 
 /// How long to wait for a new cluster version. The leader updates it every 4 s.
-const CLUSTER_VERSION_SECONDS: u32 = 60;
+const CLUSTER_VERSION_WAIT_SECONDS: u32 = 60;
 /// The first minor version without the v2 store.
-const WITHOUT_V2: (u16, u16) = (3, 6);
+const FIRST_WITHOUT_V2_STORE: (u16, u16) = (3, 6);
 
 struct PlannedMember<'a> {
     node: &'a Node<'a>,
@@ -79,7 +79,7 @@ pub(super) fn add_steps(
     for &release in &releases.path {
         builder.add_release_steps(release, v2);
     }
-    builder.finish(to, releases.source == BinarySource::Package);
+    builder.add_final_steps(to, releases.source == BinarySource::Package);
 }
 
 impl StepBuilder<'_> {
@@ -168,9 +168,9 @@ impl StepBuilder<'_> {
         // The cluster version is the minor version of the oldest member.
         let oldest = self.members.iter().map(PlannedMember::version).min().unwrap_or(to);
         let cancel = (oldest >= Version::OLDEST_MANAGED).then(|| self.downgrade(None));
-        let reset_actions: Vec<Action> = cancel.into_iter().chain([self.cluster_version(oldest, false)]).collect();
+        let reset_actions: Vec<Action> = cancel.into_iter().chain([self.wait_for_cluster_version(oldest, false)]).collect();
         if !self.is_upgrade {
-            let enable = vec![self.downgrade(Some(to)), self.cluster_version(to, true)];
+            let enable = vec![self.downgrade(Some(to)), self.wait_for_cluster_version(to, true)];
             let title = format!("Enable the downgrade to {}", minor_version(to));
             return self.cluster_step(format!("enable_downgrade_{}", minor_version(to)), title, enable, reset_actions);
         }
@@ -179,17 +179,17 @@ impl StepBuilder<'_> {
             let title = format!("Verify that the cluster version is {}", minor_version(oldest));
             self.cluster_step("cluster_version".into(), title, reset_actions, Vec::new());
         }
-        if to.major_minor() == WITHOUT_V2 {
+        if to.major_minor() == FIRST_WITHOUT_V2_STORE {
             // etcd before 3.5.20 leaves promoted members as learners in the v3 store, and 3.6 does not start with two.
             // A later 3.5 corrects an entry only when that member restarts or is updated.
             let save = vec![Effect::SaveMembers { cluster: self.target.clone() }.into()];
             self.cluster_step("save_members".into(), "Write the member list to the v3 store".into(), save, Vec::new());
-            self.remove_v2(v2);
+            self.add_v2_removal_steps(v2);
         }
     }
 
-    fn remove_v2(&mut self, v2: &V2Data) {
-        let has_v2 = |member: &PlannedMember| member.version().major_minor() < WITHOUT_V2;
+    fn add_v2_removal_steps(&mut self, v2: &V2Data) {
+        let has_v2 = |member: &PlannedMember| member.version().major_minor() < FIRST_WITHOUT_V2_STORE;
         for index in self.leader_last(has_v2) {
             let member = self.members[index].node.member;
             match v2.disable_step(self.context, member, &mut self.members[index].config, self.token) {
@@ -226,7 +226,7 @@ impl StepBuilder<'_> {
                  the snapshot returns the cluster to an earlier minor version."
             ));
         }
-        let (wait, title) = (vec![self.cluster_version(to, false)], format!("Wait for cluster version {minor}"));
+        let (wait, title) = (vec![self.wait_for_cluster_version(to, false)], format!("Wait for cluster version {minor}"));
         self.cluster_step(format!("cluster_version_{minor}"), title, wait, Vec::new());
     }
 
@@ -242,7 +242,7 @@ impl StepBuilder<'_> {
         let translation = translate(planned.config.settings(), from, to);
         let mut changes: Vec<SettingChange> =
             translation.changes.iter().map(|(name, value)| (name.as_str(), value.clone())).collect();
-        if from.major_minor() < WITHOUT_V2 && to.major_minor() == WITHOUT_V2 {
+        if from.major_minor() < FIRST_WITHOUT_V2_STORE && to.major_minor() == FIRST_WITHOUT_V2_STORE {
             changes.extend(v2.settings());
         }
         let config = planned.config.with(&changes)?;
@@ -305,7 +305,7 @@ impl StepBuilder<'_> {
         Ok(())
     }
 
-    fn finish(&mut self, to: Version, packaged: bool) {
+    fn add_final_steps(&mut self, to: Version, packaged: bool) {
         self.plan.steps.push(membership::verify_step(&self.target, &[], &self.context.learner_names(), self.token));
         let (new, old) = (ClusterUpdate::version(to), ClusterUpdate::version(self.context.record.version));
         self.cluster_step("record".into(), "Record the version in the inventory".into(), vec![new], vec![old]);
@@ -333,9 +333,9 @@ impl StepBuilder<'_> {
         Effect::Downgrade { cluster: self.target.clone(), to }.into()
     }
 
-    fn cluster_version(&self, version: Version, storage: bool) -> Action {
+    fn wait_for_cluster_version(&self, version: Version, storage: bool) -> Action {
         let condition = VersionState::Cluster { version, storage }.into_condition(&self.target);
-        Effect::Wait { condition, deadline_seconds: CLUSTER_VERSION_SECONDS }.into()
+        Effect::Wait { condition, deadline_seconds: CLUSTER_VERSION_WAIT_SECONDS }.into()
     }
 
     fn guard(&self, state: VersionState, otherwise: String) -> Action {

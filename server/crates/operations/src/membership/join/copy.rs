@@ -13,7 +13,7 @@ use quorate_domain::hosts::EtcdFacts;
 use quorate_domain::operations::install::Footprint;
 use std::collections::BTreeMap;
 
-const LISTENERS: [&str; 4] =
+const LISTENER_SETTINGS: [&str; 4] =
     ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub(super) struct NewFile {
 }
 
 impl NewFile {
-    /// Writes the file. `before` is the text that the review compares it with.
+    /// The action that writes the file. `before` is the old content for the plan's diff.
     pub fn put(&self, before: Option<&str>) -> Action {
         let Self { path, ownership: Ownership { owner, group, mode }, text } = self.clone();
         Effect::PutFile { path, owner, group, mode, content: text, before: before.map(str::to_owned) }.into()
@@ -59,7 +59,7 @@ impl Template {
         ];
         changes.extend(existing_cluster_settings(initial_cluster));
         changes.extend(config.discovery().into_iter().map(|name| (name, None)));
-        for name in LISTENERS {
+        for name in LISTENER_SETTINGS {
             changes.extend(config.get(name).map(|urls| (name, Some(translation.listeners(urls)))));
         }
         let data_dir = self.translate_path(translation, &self.data_dir);

@@ -56,7 +56,7 @@ impl Translation {
     /// The URL that the new member advertises in place of `url`. A wildcard address is not copied, because no client
     /// can connect to it.
     pub fn advertised(&self, url: &str) -> String {
-        with_host(url, |host| match self.dns.get(host) {
+        replace_url_host(url, |host| match self.dns.get(host) {
             Some(name) => name.clone(),
             None if is_loopback(host) => host.to_owned(),
             None => self.address(host),
@@ -66,7 +66,7 @@ impl Translation {
     /// The new member's version of a comma-separated list of listen URLs.
     pub fn listeners(&self, urls: &str) -> String {
         let translate =
-            |url| if is_local_url(url) { String::from(url) } else { with_host(url, |host| self.address(host)) };
+            |url| if is_local_url(url) { String::from(url) } else { replace_url_host(url, |host| self.address(host)) };
         distinct(urls.split(',').map(str::trim).map(translate)).join(",")
     }
 
@@ -83,7 +83,7 @@ fn short_hostname(hostname: &str) -> &str {
     hostname.split('.').next().unwrap_or(hostname)
 }
 
-fn with_host(url: &str, host: impl FnOnce(&str) -> String) -> String {
+fn replace_url_host(url: &str, host: impl FnOnce(&str) -> String) -> String {
     match (url.split_once("://"), split_url(url)) {
         (Some((scheme @ ("http" | "https"), _)), Ok((old, port))) if !old.is_empty() => {
             format!("{scheme}://{}:{port}", url_host(&host(&old)))

@@ -38,7 +38,7 @@ pub(crate) async fn inspect_hosts(
         Ok(template) => template,
         Err(reason) => return Ok(joining.without_template(&reason.to_string())),
     };
-    fill_names(context, &mut joining, request.leaving);
+    fill_member_names(context, &mut joining, request.leaving);
     let facts = fill_defaults(planner, &mut joining, &template, &request).await;
     request.members.clone_from(&joining.params.members);
     *request.source = Some(joining.params.source.clone());
@@ -64,7 +64,7 @@ pub(crate) async fn inspect_hosts(
     checks.extend(template_checks(&template));
     let pki = planner.secrets.pki(&context.record.id).await.map_err(|reason| PlanError::field("cluster", reason))?;
     for (new, surveyed) in joining.new_members.iter_mut().zip(&joining.survey.hosts) {
-        let present = present_certificates(&template, new, surveyed).await;
+        let present = existing_certificates(&template, new, surveyed).await;
         let sources = Sources { pki: &pki, present: &present, now: planner.environment.now() };
         new.certificates = template.certificates(&new.translation, &new.config, &sources);
         checks.extend(member_checks(&template, new, surveyed));
@@ -75,7 +75,7 @@ pub(crate) async fn inspect_hosts(
 }
 
 /// Fills in the members' names. This must precede the host survey, because a member's paths depend on its name.
-fn fill_names(context: &PlanningContext, joining: &mut JoinPlan, leaving: &[&ClusterMember]) {
+fn fill_member_names(context: &PlanningContext, joining: &mut JoinPlan, leaving: &[&ClusterMember]) {
     let names: Vec<String> = context.members.iter().map(ClusterMember::name).collect();
     let named_after_hosts = context.members.iter().all(|member| {
         let name = member.name();
@@ -132,7 +132,8 @@ async fn fill_defaults(
     facts
 }
 
-/// The package if the members use it and every host offers it, otherwise existing binaries, otherwise a download.
+/// Chooses the source of the binaries: the package if the members use it and every host offers it, otherwise existing
+/// binaries, otherwise a download.
 pub(super) fn default_source(packaged: bool, version: Version, hosts: &[Option<HostFacts>]) -> BinarySource {
     let all = |predicate: &dyn Fn(&HostFacts) -> bool| hosts.iter().all(|facts| facts.as_ref().is_some_and(predicate));
     if packaged && all(&|facts| facts.packages.as_ref().is_some_and(|packages| packages.for_release(version).is_some()))
@@ -236,7 +237,7 @@ async fn peer_port_checks(context: &PlanningContext, joining: &JoinPlan) -> Vec<
 }
 
 /// The certificates that are already on the new host, for example from a failed member that ran there.
-async fn present_certificates(template: &Template, new: &NewMember, surveyed: &SurveyedHost) -> TlsFiles {
+async fn existing_certificates(template: &Template, new: &NewMember, surveyed: &SurveyedHost) -> TlsFiles {
     let Some(host) = surveyed.connection.as_ref().filter(|_| !template.tls.pairs.is_empty()) else {
         return TlsFiles::default();
     };

@@ -176,7 +176,7 @@ fn is_dns_name(host: &str) -> bool {
     host.parse::<IpAddr>().is_err() && check_address(host).is_ok()
 }
 
-/// The IP address behind the name that the member advertises to peers; empty if it is unknown.
+/// The IP address that the member's advertised peer host name resolves to; empty if it is unknown.
 async fn peer_address(host: &Host, template: &Template) -> String {
     let listeners = template.config.get("listen-peer-urls").unwrap_or_default().split(',').map(str::trim);
     let mut candidates = distinct(listeners.filter(|url| !is_local_url(url)).map(url_address));

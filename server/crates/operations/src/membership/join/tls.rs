@@ -67,7 +67,7 @@ impl Template {
                     let write = PkiWork::WriteCertificate {
                         issuer,
                         common_name: requirements.common_name(translation.rename(&pair.info.common_name)),
-                        names: requirements.all_names(translation, config, &pair.info),
+                        names: requirements.subject_alt_names(translation, config, &pair.info),
                         lifetime_days: None,
                         certificate,
                         key,
@@ -76,7 +76,7 @@ impl Template {
                     };
                     planned.actions.push(write.into());
                 }
-                Err(_) if present.is_some_and(|pair| requirements.met_by(&pair.info, &self.tls, sources.now)) => {
+                Err(_) if present.is_some_and(|pair| requirements.are_met_by(&pair.info, &self.tls, sources.now)) => {
                     let message = format!("keeps the certificate in {certificate}, which the members trust");
                     planned.checks.push(Check::new("certificate", requirements.member, Verdict::Pass, message, ""));
                 }
@@ -114,21 +114,21 @@ impl<'a> CertificateRequirements<'a> {
         Self { member, names: distinct(names), allowed_common_names: allowed }
     }
 
-    fn allows(&self, common_name: &str) -> bool {
+    fn allows_common_name(&self, common_name: &str) -> bool {
         self.allowed_common_names.is_empty() || self.allowed_common_names.contains(&common_name)
     }
 
     fn common_name(&self, preferred: String) -> String {
         self.allowed_common_names
             .first()
-            .filter(|_| !self.allows(&preferred))
+            .filter(|_| !self.allows_common_name(&preferred))
             .map_or(preferred, |name| (*name).to_owned())
     }
 
     fn issuer(&self, pki: &ClusterPki, peers: &TlsFiles, now: Timestamp) -> Result<Issuer, Check> {
         let issuer = certificates::issuer(pki, self.member, &self.names, peers, now)?;
         match (&issuer, pki.supplied.get(self.member)) {
-            (Issuer::Supplied { .. }, Some(info)) if !self.allows(&info.common_name) => {
+            (Issuer::Supplied { .. }, Some(info)) if !self.allows_common_name(&info.common_name) => {
                 let message = format!("peer-cert-allowed-cn rejects the uploaded certificate \"{}\"", info.subject);
                 let advice =
                     format!("Upload a certificate with the Common Name {}", self.allowed_common_names.join(" or "));
@@ -139,14 +139,14 @@ impl<'a> CertificateRequirements<'a> {
     }
 
     /// Whether a certificate already on the host meets the requirements, using the rules for an uploaded certificate.
-    fn met_by(&self, info: &CertificateInfo, peers: &TlsFiles, now: Timestamp) -> bool {
+    fn are_met_by(&self, info: &CertificateInfo, peers: &TlsFiles, now: Timestamp) -> bool {
         let supplied = [(self.member.to_owned(), info.clone())].into();
         self.issuer(&ClusterPki { supplied, ..ClusterPki::default() }, peers, now).is_ok()
     }
 
     /// The subject alternative names for a new certificate. They include the translated names of the template's
     /// certificate, which can list a load balancer.
-    fn all_names(&self, translation: &Translation, config: &MemberConfig, model: &CertificateInfo) -> Vec<String> {
+    fn subject_alt_names(&self, translation: &Translation, config: &MemberConfig, model: &CertificateInfo) -> Vec<String> {
         let listeners = list_setting(config, "listen-client-urls")
             .filter(|url| !is_local_url(url) || is_loopback(&url_address(url)));
         let inherited = model.names.iter().filter(|name| !translation.from.addresses.contains(name));

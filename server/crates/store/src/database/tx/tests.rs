@@ -24,7 +24,7 @@ fn audit_entry(bytes: usize) -> NewAudit {
     }
 }
 
-async fn write(store: &Store, bytes: usize) -> Result<(), StoreError> {
+async fn write_audit_entry(store: &Store, bytes: usize) -> Result<(), StoreError> {
     let mut tx = store.begin().await?;
     tx.insert_audit(&audit_entry(bytes)).await?;
     tx.commit().await
@@ -33,7 +33,7 @@ async fn write(store: &Store, bytes: usize) -> Result<(), StoreError> {
 #[tokio::test]
 async fn full_disk_aborts_the_transaction_and_the_store_recovers() {
     let (_dir, store) = open_store().await;
-    write(&store, 10).await.unwrap();
+    write_audit_entry(&store, 10).await.unwrap();
     store.writer().execute("PRAGMA max_page_count = 1").await.unwrap();
     for _ in 0..3 {
         let mut tx = store.begin().await.unwrap();
@@ -49,7 +49,7 @@ async fn full_disk_aborts_the_transaction_and_the_store_recovers() {
     }
     assert_eq!(store.audit_page(None, 10).await.unwrap().len(), 1);
     store.writer().execute("PRAGMA max_page_count = 1000000").await.unwrap();
-    write(&store, 100_000).await.unwrap();
+    write_audit_entry(&store, 100_000).await.unwrap();
     assert_eq!(store.audit_page(None, 10).await.unwrap().len(), 2);
 }
 
@@ -62,7 +62,7 @@ async fn writer_survives_a_rollback_by_sqlite() {
     tx.execute_raw("ROLLBACK", "testing").await.unwrap();
     let error = tx.commit().await.unwrap_err();
     assert!(matches!(error, StoreError::Driver { .. }), "{error:?}");
-    write(&store, 10).await.unwrap();
+    write_audit_entry(&store, 10).await.unwrap();
     assert_eq!(store.audit_page(None, 10).await.unwrap().len(), 1);
 }
 
@@ -70,11 +70,11 @@ async fn writer_survives_a_rollback_by_sqlite() {
 async fn read_only_database_is_reported_and_the_store_recovers() {
     let (_dir, store) = open_store().await;
     store.writer().execute("PRAGMA query_only = ON").await.unwrap();
-    let error = write(&store, 10).await.unwrap_err();
+    let error = write_audit_entry(&store, 10).await.unwrap_err();
     assert!(matches!(error, StoreError::ReadOnly), "{error:?}");
     assert!(store.audit_page(None, 10).await.unwrap().is_empty());
     store.writer().execute("PRAGMA query_only = OFF").await.unwrap();
-    write(&store, 10).await.unwrap();
+    write_audit_entry(&store, 10).await.unwrap();
 }
 
 #[tokio::test]
@@ -84,10 +84,10 @@ async fn locked_database_is_reported_as_busy() {
     let second_store = Store::open(dir.path(), key).await.unwrap();
     let tx = store.begin().await.unwrap();
     second_store.writer().execute("PRAGMA busy_timeout = 10").await.unwrap();
-    let error = write(&second_store, 10).await.unwrap_err();
+    let error = write_audit_entry(&second_store, 10).await.unwrap_err();
     assert!(matches!(error, StoreError::Busy), "{error:?}");
     tx.rollback().await.unwrap();
-    write(&second_store, 10).await.unwrap();
+    write_audit_entry(&second_store, 10).await.unwrap();
 }
 
 #[tokio::test]

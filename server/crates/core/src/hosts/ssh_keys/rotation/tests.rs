@@ -78,7 +78,7 @@ async fn rotation_keeps_the_previous_key_while_hosts_still_use_it() {
     console.stop().await;
     let console = start_console(&dir).await;
     assert_eq!(console_fingerprint(&console), second);
-    let own = console.hosts.own_keys().await.expect("read");
+    let own = console.hosts.load_console_keys().await.expect("read");
     assert_eq!(
         own.previous.iter().map(|(_, key)| key.fingerprint()).collect::<Vec<_>>(),
         [first],
@@ -108,7 +108,7 @@ async fn rollback_restores_the_old_key_and_keeps_the_new_key_for_new_hosts() {
         console.hosts.run_rotation_step(&operation, None, SshKeyWork::Revert).await.expect("done");
         assert_eq!(console_fingerprint(&console), first);
         assert_eq!(recorded_key(&console, &known).await, None);
-        let previous = console.hosts.own_keys().await.expect("read").previous;
+        let previous = console.hosts.load_console_keys().await.expect("read").previous;
         assert_eq!(previous.iter().map(|(_, key)| key.fingerprint()).collect::<Vec<_>>(), [second.as_str()]);
         assert_eq!(recorded_key(&console, &added_later).await, Some(previous[0].0.clone()));
     }
@@ -135,7 +135,7 @@ async fn rotation_retries_a_host_whose_connection_drops() {
     console.hosts.run_rotation_step(&operation, None, SshKeyWork::Renew).await.expect("done");
     let connections = Arc::new(AtomicU32::new(0));
     let counter = connections.clone();
-    // An sshd with too many pending logins closes connections like this.
+    // Close each connection immediately, as sshd does when it has too many pending logins.
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             counter.fetch_add(1, Ordering::Relaxed);

@@ -21,7 +21,7 @@ const DIFFERENT_HISTORY: &str =
 type RankedOption = (Option<JsonU64>, RecoveryOption);
 
 /// Returns all recovery options for `cluster`, least data loss first: each survivor's WAL, each survivor's database,
-/// and the snapshots. `marks` are the revisions that the console observed, oldest first.
+/// and the snapshots. `marks` are the revision samples that the console recorded, oldest first.
 pub fn recovery_options(
     cluster: &ClusterId,
     members: &[Survivor],
@@ -90,7 +90,7 @@ impl RecoveryContext<'_> {
             let source = RecoverySource::Survivor { host: survivor.host.clone()? };
             let option =
                 RecoveryOption { source, from: survivor.member.clone(), data_loss: self.wal_loss(data), refused };
-            Some((data.estimated_revision().filter(|_| self.is_current(data)), option))
+            Some((data.estimated_revision().filter(|_| self.is_current_history(data)), option))
         };
         self.member_options(SurvivingData::committed, source)
     }
@@ -102,7 +102,7 @@ impl RecoveryContext<'_> {
                 (RecoverySource::Database { host: survivor.host.clone()? }, data.db_problem.clone());
             let option =
                 RecoveryOption { source, from: survivor.member.clone(), data_loss: self.database_loss(data), refused };
-            Some((data.revision.filter(|_| self.is_current(data)), option))
+            Some((data.revision.filter(|_| self.is_current_history(data)), option))
         };
         self.member_options(|data| data.consistent_index, source)
     }
@@ -134,7 +134,7 @@ impl RecoveryContext<'_> {
     }
 
     /// Whether the data belongs to the current history. An unknown cluster ID counts as current.
-    fn is_current(&self, data: &SurvivingData) -> bool {
+    fn is_current_history(&self, data: &SurvivingData) -> bool {
         data.etcd_cluster.is_empty() || self.etcd_cluster_id.is_none_or(|etcd_id| etcd_id == data.etcd_cluster)
     }
 
@@ -143,8 +143,9 @@ impl RecoveryContext<'_> {
         snapshot.cluster.as_ref() == Some(self.cluster) && self.etcd_cluster_id == Some(snapshot.etcd_cluster.as_str())
     }
 
-    /// Returns the newest revision in a snapshot or a mark, and the start of a sentence that names that source.
-    fn newest_observed(&self) -> Option<(JsonU64, String)> {
+    /// Returns the newest revision in a snapshot or a revision sample, and the start of a sentence that names that
+    /// source.
+    fn newest_observed_revision(&self) -> Option<(JsonU64, String)> {
         let from_snapshots = self.snapshots.iter().filter(|snapshot| self.is_current_snapshot(snapshot));
         let from_snapshots =
             from_snapshots.filter_map(|snapshot| Some((snapshot.revision?, format!("Snapshot {} has", snapshot.name))));
@@ -157,10 +158,10 @@ impl RecoveryContext<'_> {
 
     /// Describes the observed revisions that the member's data lacks, if there are any.
     fn revision_loss(&self, data: &SurvivingData, reached: Option<JsonU64>) -> Option<String> {
-        if !self.is_current(data) {
+        if !self.is_current_history(data) {
             return Some(DIFFERENT_HISTORY.to_owned());
         }
-        let (reached, (newest, evidence)) = (reached?, self.newest_observed()?);
+        let (reached, (newest, evidence)) = (reached?, self.newest_observed_revision()?);
         (newest > reached).then(|| {
             let missing = pluralize(newest.0 - reached.0, "revision");
             format!(
@@ -172,11 +173,11 @@ impl RecoveryContext<'_> {
     /// Returns the number of entries after `index` that other members know to be committed. Logs of different histories
     /// are not compared.
     fn missing_entries(&self, data: &SurvivingData, index: JsonU64) -> u64 {
-        if !self.is_current(data) {
+        if !self.is_current_history(data) {
             return 0;
         }
         let others = self.members.iter().filter_map(|member| member.data.as_ref());
-        let commits = others.filter(|other| self.is_current(other)).filter_map(SurvivingData::committed);
+        let commits = others.filter(|other| self.is_current_history(other)).filter_map(SurvivingData::committed);
         commits.max().unwrap_or_default().0.saturating_sub(index.0)
     }
 
@@ -265,11 +266,11 @@ impl RecoveryContext<'_> {
         if different_history { format!("{loss} {DIFFERENT_HISTORY}") } else { loss }
     }
 
-    /// Returns the newest revision in any surviving data, snapshot or mark.
+    /// Returns the newest revision in any surviving data, snapshot or revision sample.
     fn newest_revision(&self) -> Option<JsonU64> {
         let data = self.members.iter().filter_map(|member| member.data.as_ref());
-        let revisions = data.filter(|data| self.is_current(data)).filter_map(|data| data.revision);
-        revisions.chain(self.newest_observed().map(|(revision, _)| revision)).max()
+        let revisions = data.filter(|data| self.is_current_history(data)).filter_map(|data| data.revision);
+        revisions.chain(self.newest_observed_revision().map(|(revision, _)| revision)).max()
     }
 }
 

@@ -52,7 +52,7 @@ fn fencing_needs_confirmation_and_no_quorum_among_the_excluded() {
 fn no_fencing_if_all_members_are_included() {
     let (record, mut report) = survivor_report(3, 3);
     report.survivors.iter_mut().for_each(|survivor| survivor.state = SurvivorState::Failed);
-    let plan = plan_for(&record, &report, Request::default());
+    let plan = plan_for(&record, &report, RecoveryRequest::default());
     assert!(!keys(&plan).contains(&"alone") && !keys(&plan).contains(&"fence"), "{:?}", keys(&plan));
     let first = plan.steps.iter().position(|step| step.confirmation.is_some()).expect("a confirmation step");
     assert!(plan.steps[first].key.starts_with("open_") && plan.point_of_no_return == u32::try_from(first).ok());
@@ -67,7 +67,7 @@ fn unmounted_disk_must_be_mounted_or_its_host_excluded() {
     (second.data, second.state, second.problem) = (None, SurvivorState::Failed, "/var/lib/etcd is not mounted".into());
     second.unmounted = "/var/lib/etcd".into();
     let refused = |left_out: Vec<HostId>| -> Vec<(String, String)> {
-        let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), left_out, ..Request::default() });
+        let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 3), left_out, ..RecoveryRequest::default() });
         assert!(!to_json(&step(&plan, "prepare").lanes).contains("\"lab2\""), "lab2 is not restored");
         let failed = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail);
         failed.map(|check| (check.name.clone(), check.subject.clone())).collect()
@@ -89,7 +89,7 @@ fn only_the_source_hosts_copy_must_be_complete() {
         let plan = plan_for(
             &record,
             &report,
-            Request { source: Some(source), unfenced: host_ids(3, 5), ..Request::default() },
+            RecoveryRequest { source: Some(source), unfenced: host_ids(3, 5), ..RecoveryRequest::default() },
         );
         let lanes = step(&plan, "copy").lanes.iter();
         lanes.map(|lane| !to_json(lane).contains("the original stays in place until it is moved aside")).collect()
@@ -116,7 +116,7 @@ fn warns_about_data_that_an_earlier_operation_moved_aside() {
     let second = report.survivors.iter_mut().find(|survivor| survivor.member == "lab2").expect("lab2");
     (second.data, second.state, second.moved_data_path) =
         (None, SurvivorState::Stopped, "/var/lib/etcd/aside-t/member".into());
-    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
+    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 3), ..RecoveryRequest::default() });
     let check = plan.checks.iter().find(|check| check.name == "survivor" && check.subject == "lab2").expect("a check");
     assert!(check.verdict == Verdict::Warn && check.message.contains("moved to /var/lib/etcd/aside-t"), "{check:?}");
     let source_check = plan.checks.iter().find(|check| check.name == "way").expect("a check");
