@@ -114,7 +114,11 @@ mod tests {
     #[test]
     fn encodings_are_chosen_by_name_and_weight() {
         assert!(accepts_encoding("gzip, deflate, br", "br") && accepts_encoding("br;q=0.5", "br"));
-        assert!(!accepts_encoding("gzip, deflate", "br") && !accepts_encoding("br;q=0, gzip", "br") && !accepts_encoding("", "gzip"));
+        assert!(
+            !accepts_encoding("gzip, deflate", "br")
+                && !accepts_encoding("br;q=0, gzip", "br")
+                && !accepts_encoding("", "gzip")
+        );
     }
 
     #[test]

@@ -55,7 +55,8 @@ async fn start(State(state): State<AppState>, Query(query): Query<StartQuery>, p
     let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let url = &state.peer_policy.public_url;
     if !query.redirected && !url.is_host(host) {
-        return Redirect::to(&format!("{url}{LOGIN_START_PATH}?moved=true&next={}", percent_encoded(next))).into_response();
+        return Redirect::to(&format!("{url}{LOGIN_START_PATH}?moved=true&next={}", percent_encoded(next)))
+            .into_response();
     }
     redirect_to_provider(&state, &parts, None, next).await
 }
@@ -66,7 +67,9 @@ async fn reauthenticate(State(state): State<AppState>, parts: Parts) -> Response
 }
 
 async fn redirect_to_provider(state: &AppState, parts: &Parts, reauth_actor: Option<&Actor>, next: &str) -> Response {
-    let Some(session) = SessionHandle::from_parts(parts, state.console.clone()) else { return missing_session_response() };
+    let Some(session) = SessionHandle::from_parts(parts, state.console.clone()) else {
+        return missing_session_response();
+    };
     let login = async {
         let login = state.console.auth.start_oidc(reauth_actor, next, &client_address(&parts.extensions)).await?;
         session.store_attempt(&login.attempt).await?;
@@ -79,7 +82,9 @@ async fn redirect_to_provider(state: &AppState, parts: &Parts, reauth_actor: Opt
 }
 
 async fn callback(State(state): State<AppState>, Query(response): Query<OidcCallback>, parts: Parts) -> Response {
-    let Some(session) = SessionHandle::from_parts(&parts, state.console.clone()) else { return missing_session_response() };
+    let Some(session) = SessionHandle::from_parts(&parts, state.console.clone()) else {
+        return missing_session_response();
+    };
     let attempt = match session.take_attempt(&response.state).await {
         Ok(attempt) => attempt,
         Err(problem) => return redirect_with_error(&session, &problem, false, "").await,

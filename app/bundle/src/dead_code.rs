@@ -249,7 +249,8 @@ mod tests {
 
     #[test]
     fn keeps_a_function_that_live_code_calls() {
-        let error = strip_dead_code(&sample_module(true), Path::new("x.wasm")).expect_err("nothing to empty").to_string();
+        let error =
+            strip_dead_code(&sample_module(true), Path::new("x.wasm")).expect_err("nothing to empty").to_string();
         assert!(error.contains("was it stripped"), "{error}");
     }
 }

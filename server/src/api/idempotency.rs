@@ -28,7 +28,12 @@ pub struct IdempotencyCache(Arc<Mutex<SlotsByKey>>);
 impl IdempotencyCache {
     /// Locks the slot for `actor`'s `key` until the guard is dropped. Rejects a key that is empty or longer than 200
     /// characters.
-    pub async fn lock(&self, actor: &str, key: &str, now: Timestamp) -> Result<OwnedMutexGuard<IdempotencySlot>, Problem> {
+    pub async fn lock(
+        &self,
+        actor: &str,
+        key: &str,
+        now: Timestamp,
+    ) -> Result<OwnedMutexGuard<IdempotencySlot>, Problem> {
         if key.is_empty() || key.len() > 200 {
             return Err(Problem::new(ProblemKind::Invalid, "Idempotency-Key must be 1 to 200 characters long"));
         }

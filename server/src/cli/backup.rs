@@ -162,7 +162,9 @@ impl RestoreArgs {
             None => MasterKey::load(&data_dir, external_key.as_deref()),
         };
         if self.key.is_none() && external_key.is_none() && !data_dir.join(KEY_FILE).exists() {
-            return Err(refused_error("the backup's secrets are encrypted; pass your copy of master.key with --key FILE"));
+            return Err(refused_error(
+                "the backup's secrets are encrypted; pass your copy of master.key with --key FILE",
+            ));
         }
         // Load the key first, so that a bad key fails before the backup is read.
         let master_key = load_key()?;

@@ -56,7 +56,8 @@ async fn readiness_status(address: SocketAddr) -> std::io::Result<u16> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
     let config = config.map_err(std::io::Error::other)?.dangerous();
-    let config = config.with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider))).with_no_client_auth();
+    let config =
+        config.with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider))).with_no_client_auth();
     let stream = TcpStream::connect(address).await?;
     request_status(TlsConnector::from(Arc::new(config)).connect(ServerName::from(address.ip()), stream).await?, address)
         .await

@@ -124,7 +124,8 @@ fn access_table() -> Vec<AccessRule> {
         row("import_cluster_ca", "PUT /clusters/c-none/ca", Admin).with_body(pair.clone()),
         row("upload_member_certificate", "PUT /clusters/c-none/member-certificates/m1", Admin).with_body(pair),
         row("delete_member_certificate", "DELETE /clusters/c-none/member-certificates/m1", Admin),
-        row("issue_client_certificate", "POST /clusters/c-none/client-certificates", Admin).with_body(json!({"name": "x"})),
+        row("issue_client_certificate", "POST /clusters/c-none/client-certificates", Admin)
+            .with_body(json!({"name": "x"})),
         row("list_cluster_certificates", "GET /clusters/c-none/certificates", Viewer),
         row("set_certificate_auto_renew", "PUT /clusters/c-none/auto-renew", Admin).with_body(json!({"enabled": true})),
         row("list_backups", "GET /backups", Viewer),
@@ -227,7 +228,8 @@ fn access_table() -> Vec<AccessRule> {
         row("list_host_tasks", "GET /hosts/h-none/tasks", Viewer),
         row("forget_host_task", "DELETE /hosts/h-none/tasks/ht-none", Admin),
         row("list_host_cas", "GET /host-cas", Admin),
-        row("add_host_ca", "POST /host-cas", Admin).with_body(json!({"name": "x", "patterns": "*", "public_key": "none"})),
+        row("add_host_ca", "POST /host-cas", Admin)
+            .with_body(json!({"name": "x", "patterns": "*", "public_key": "none"})),
         row("remove_host_ca", "DELETE /host-cas/ca-none", Admin),
         row("paste_known_hosts", "POST /hosts/known-hosts", Admin).with_body(json!({"known_hosts": ""})),
         row("list_ssh_keys", "GET /ssh-keys", Viewer),

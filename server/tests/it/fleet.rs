@@ -131,7 +131,8 @@ async fn maintenance_window_blocks_other_users_until_it_ends() {
 #[tokio::test(flavor = "multi_thread")]
 async fn scheduled_maintenance_window_starts_on_time() {
     let fixture = ClusterFixture::new(1).await;
-    let planned = json!({"from": fixture.now() + HOUR_MILLIS, "until": fixture.now() + 2 * HOUR_MILLIS, "reason": "kernel"});
+    let planned =
+        json!({"from": fixture.now() + HOUR_MILLIS, "until": fixture.now() + 2 * HOUR_MILLIS, "reason": "kernel"});
     assert_eq!(fixture.set_maintenance(Role::Operator, planned).await.0, StatusCode::OK);
     assert_eq!(fixture.try_operation().await.0, StatusCode::ACCEPTED);
     until("the operation has ended", async || fixture.get("", &[]).await["operation"].is_null()).await;

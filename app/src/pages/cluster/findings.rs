@@ -141,7 +141,9 @@ fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
     let finding = status.finding.clone();
     let (tone, state) = status_label(status);
     let is_explained = finding.cause.is_some() && finding.fix.as_deref() != Some(OperationKind::RescueCluster.name());
-    let hint = troubleshooting_hint(finding.code).filter(|_| !is_explained).map(|hint| view! { <p class="muted">{hint}</p> }.boxed());
+    let hint = troubleshooting_hint(finding.code)
+        .filter(|_| !is_explained)
+        .map(|hint| view! { <p class="muted">{hint}</p> }.boxed());
     let visible = finding.code != FindingCode::Drift || actions.may(Action::CheckHosts);
     let details =
         details(status).filter(|_| visible).map(|(href, label)| link_button(ButtonVariant::Bare, href, label));

@@ -110,7 +110,9 @@ fn node_box(node: &Node) -> AnyView {
         svg_text("map-name".to_owned(), (x, first_row), shorten_label(&node.name)),
         svg_text(tone.to_owned(), (x, first_row + 15), node.status.to_owned()),
     ];
-    parts.extend(node.zone.as_ref().map(|zone| svg_text("map-zone".to_owned(), (x, first_row + 30), shorten_label(zone))));
+    parts.extend(
+        node.zone.as_ref().map(|zone| svg_text("map-zone".to_owned(), (x, first_row + 30), shorten_label(zone))),
+    );
     parts.into_any()
 }
 

@@ -25,7 +25,11 @@ pub(crate) fn CompareSnapshot() -> AnyView {
 }
 
 /// The comparison targets: the snapshot's own cluster, then other clusters, then other snapshots, newest first.
-fn target_options(source: &Snapshot, clusters: Vec<(ClusterId, String)>, snapshots: &[Snapshot]) -> Vec<(String, String)> {
+fn target_options(
+    source: &Snapshot,
+    clusters: Vec<(ClusterId, String)>,
+    snapshots: &[Snapshot],
+) -> Vec<(String, String)> {
     let (own, rest): (Vec<_>, Vec<_>) = clusters.into_iter().partition(|(id, _)| Some(id) == source.cluster.as_ref());
     let own = own.into_iter().map(|(id, name)| (id.to_string(), format!("{name} (live)")));
     let rest = rest.into_iter().map(|(id, name)| (id.to_string(), name));

@@ -235,7 +235,8 @@ impl SearchState {
         // Create the checkbox once and update only its label, so that it keeps the focus when unchecking it changes the
         // folder.
         let has_folder = memo(move || self.folder.with(|folder| !folder.is_empty()));
-        let label = Signal::derive(move || self.folder.with(|folder| format!("Only in {}", shorten_folder_name(folder))));
+        let label =
+            Signal::derive(move || self.folder.with(|folder| format!("Only in {}", shorten_folder_name(folder))));
         let folder_checkbox =
             move || has_folder.get().then(|| view! { <CheckBox label=label name="inside" value=self.in_folder/> });
         let pattern_error = self.task.field_error("pattern");

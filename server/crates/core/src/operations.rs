@@ -201,10 +201,18 @@ impl Operations {
     ) -> Result<OperationSummary, CoreError> {
         let row = match required_permission(choice) {
             quorate_domain::Action::ControlOperations => {
-                self.load_permitted_operation(&self.auth.permit_operation::<act::ControlOperations>(actor, id).await?, id).await?
+                self.load_permitted_operation(
+                    &self.auth.permit_operation::<act::ControlOperations>(actor, id).await?,
+                    id,
+                )
+                .await?
             }
             _ => {
-                self.load_permitted_operation(&self.auth.permit_operation::<act::OverrideOperations>(actor, id).await?, id).await?
+                self.load_permitted_operation(
+                    &self.auth.permit_operation::<act::OverrideOperations>(actor, id).await?,
+                    id,
+                )
+                .await?
             }
         };
         if matches!(choice, OperationAction::Undo | OperationAction::Proceed) {
@@ -248,7 +256,11 @@ impl Operations {
     }
 
     /// Loads an operation. Returns `NotFound` if the permit does not cover it.
-    async fn load_permitted_operation<A: Act>(&self, permit: &Permit<A>, id: &OperationId) -> Result<OperationRow, CoreError> {
+    async fn load_permitted_operation<A: Act>(
+        &self,
+        permit: &Permit<A>,
+        id: &OperationId,
+    ) -> Result<OperationRow, CoreError> {
         let row = self.operation_row(id).await?;
         permit.ensure_covers(row.cluster.as_ref(), || CoreError::not_found("operation", id))?;
         Ok(row)

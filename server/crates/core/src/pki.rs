@@ -140,7 +140,8 @@ impl Pki {
         let record = self.clusters.record_of(permit.cluster()?).await?;
         let mut tx = self.store.begin().await?;
         tx.set_auto_renew(&record.id, enabled).await?;
-        let audit = audit_draft(permit.actor(), "cluster.auto_renew", &record).detail(if enabled { "on" } else { "off" });
+        let audit =
+            audit_draft(permit.actor(), "cluster.auto_renew", &record).detail(if enabled { "on" } else { "off" });
         self.commit(tx, audit, &record).await
     }
 

@@ -124,7 +124,8 @@ impl MemberClient {
             for old in before {
                 // A grant for the same range has replaced the old access already.
                 let range = (old.key().to_vec(), old.range_end().to_vec());
-                let keep = desired.contains(&permission_from_wire(&old)) || desired.iter().any(|new| new.range() == range);
+                let keep =
+                    desired.contains(&permission_from_wire(&old)) || desired.iter().any(|new| new.range() == range);
                 if !keep {
                     let end = RoleRevokePermissionOptions::new().with_range_end(range.1);
                     auth.role_revoke_permission(role, range.0, Some(end)).await?;

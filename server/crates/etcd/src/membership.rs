@@ -68,11 +68,15 @@ impl EtcdError {
     /// up, or a leader change.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Refused { message, .. } => {
-                [UNHEALTHY_CLUSTER_ERROR, LEARNER_NOT_IN_SYNC_ERROR, "not leader", "leader changed", "too many requests"]
-                    .iter()
-                    .any(|pattern| message.contains(pattern))
-            }
+            Self::Refused { message, .. } => [
+                UNHEALTHY_CLUSTER_ERROR,
+                LEARNER_NOT_IN_SYNC_ERROR,
+                "not leader",
+                "leader changed",
+                "too many requests",
+            ]
+            .iter()
+            .any(|pattern| message.contains(pattern)),
             Self::NoLeader | Self::NoMajority { .. } => true,
             other => other.is_unresponsive(),
         }

@@ -52,7 +52,8 @@ impl MemberClient {
                 self.range(&range, deadline).await.map(|mut reply| reply.pairs.pop().map(|pair| pair.value))
             };
             let config = value("config").await?.unwrap_or_default();
-            let PatroniConfig { ttl, retry_timeout, failsafe_mode } = serde_json::from_slice(&config).unwrap_or_default();
+            let PatroniConfig { ttl, retry_timeout, failsafe_mode } =
+                serde_json::from_slice(&config).unwrap_or_default();
             let leader = value("leader").await?.map(|name| String::from_utf8_lossy(&name).into_owned());
             let (namespace, scope) = (namespace.to_owned(), scope.to_owned());
             scopes.push(PatroniScope {
@@ -154,7 +155,8 @@ fn split_scope_directory<'a>(
         .into_iter()
         .flatten()
         .find(|(namespace, ..)| known_prefixes.iter().any(|k| k == namespace));
-    known_namespace_match.or_else(|| initialized.then(|| grouped.filter(|(namespace, ..)| *namespace != "/").unwrap_or(plain)))
+    known_namespace_match
+        .or_else(|| initialized.then(|| grouped.filter(|(namespace, ..)| *namespace != "/").unwrap_or(plain)))
 }
 
 #[cfg(test)]

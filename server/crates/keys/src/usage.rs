@@ -20,7 +20,8 @@ pub async fn prefix_usage(
     visible: &VisibleKeys,
     time_limit: Duration,
 ) -> Result<KeyUsage, EtcdError> {
-    let (mut reader, mut tally) = (RangeReader::new(visible.ranges_under(b""), None, false), UsageAccumulator::default());
+    let (mut reader, mut tally) =
+        (RangeReader::new(visible.ranges_under(b""), None, false), UsageAccumulator::default());
     let deadline = Instant::now() + time_limit;
     while !reader.is_done() && Instant::now() < deadline {
         let page = reader.fetch_page(client, PAGE_DEADLINE).await?;

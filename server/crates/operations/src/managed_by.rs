@@ -73,7 +73,9 @@ fn member_changes(plan: &Plan, before: &[ClusterMemberRecord], after: &[ClusterM
     for new in after {
         match before.iter().find(|old| same(old, new)) {
             None => changes.push(format!("add {} ({})", describe_member(plan, new), urls(new))),
-            Some(old) if urls(old) != urls(new) => changes.push(format!("give {} {}", describe_member(plan, new), urls(new))),
+            Some(old) if urls(old) != urls(new) => {
+                changes.push(format!("give {} {}", describe_member(plan, new), urls(new)))
+            }
             Some(_) => {}
         }
     }

@@ -41,7 +41,13 @@ pub(crate) async fn patroni_checks(
         }
         Err(error) => {
             let message = format!("cannot read Patroni's keys: {error}");
-            vec![Check::new(PATRONI_VERSION_CHECK, "", Verdict::Warn, message, format!("If you use Patroni: {LOGIN_FIX}"))]
+            vec![Check::new(
+                PATRONI_VERSION_CHECK,
+                "",
+                Verdict::Warn,
+                message,
+                format!("If you use Patroni: {LOGIN_FIX}"),
+            )]
         }
     }
 }

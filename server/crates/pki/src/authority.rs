@@ -112,7 +112,8 @@ impl Authority {
 
         let (signer, algorithm) = self.signer()?;
         let key = rcgen::KeyPair::generate().map_err(creation_error)?;
-        let draft = params.signed_by(&key, &Issuer::new(issuer, PlaceholderSigner(algorithm))).map_err(creation_error)?;
+        let draft =
+            params.signed_by(&key, &Issuer::new(issuer, PlaceholderSigner(algorithm))).map_err(creation_error)?;
         let leaf = sign(draft.der(), cas[0].subject().as_raw(), signer.as_ref())?;
 
         let intermediates = cas.iter().zip(&self.0.chain).filter(|(ca, _)| ca.subject() != ca.issuer());

@@ -9,7 +9,8 @@ use std::process::Command;
 const DAY_MILLIS: i64 = 86_400_000;
 const P256_KEYGEN_ARGS: &str = "ecparam -genkey -name prime256v1";
 const CA_EXTENSIONS: &str = "-addext basicConstraints=critical,CA:TRUE -addext keyUsage=keyCertSign";
-const MEMBER_EXTENSIONS: &str = "-addext basicConstraints=CA:FALSE -addext subjectAltName=IP:10.0.0.1,DNS:*.example.com";
+const MEMBER_EXTENSIONS: &str =
+    "-addext basicConstraints=CA:FALSE -addext subjectAltName=IP:10.0.0.1,DNS:*.example.com";
 
 struct OpensslDir(tempfile::TempDir);
 
@@ -139,7 +140,8 @@ fn an_unsuitable_ca_is_refused_with_the_reason() {
 #[test]
 fn name_constraints_are_enforced_when_issuing() {
     let files = OpensslDir::new();
-    let options = format!("{CA_EXTENSIONS} -addext nameConstraints=permitted;DNS:example.com,permitted;IP:10.0.0.0/255.0.0.0");
+    let options =
+        format!("{CA_EXTENSIONS} -addext nameConstraints=permitted;DNS:example.com,permitted;IP:10.0.0.0/255.0.0.0");
     let (certificate, key) = files.create("ca", P256_KEYGEN_ARGS, &options);
     let now = shortly_after_creation(&certificate);
     let ca = Authority::import(&certificate, &key, now).unwrap();

@@ -46,7 +46,8 @@ impl Host {
         let command =
             Command::new(["/bin/sh", "-c", TRUNCATE_SCRIPT, "journal", &max_bytes, "journalctl", "--unit", unit]);
         // Without `--all`, fields over 4 KiB are omitted, and panic messages are longer than that.
-        let command = command.args(["--output", "json", "--all", "--no-pager", "--quiet", "--output-fields", JOURNAL_FIELDS]);
+        let command =
+            command.args(["--output", "json", "--all", "--no-pager", "--quiet", "--output-fields", JOURNAL_FIELDS]);
         let command = match from {
             JournalStart::Last(lines) => command.args(["--reverse", "--lines"]).arg(lines.to_string()),
             JournalStart::After(cursor) => command.arg(format!("--after-cursor={cursor}")),

@@ -162,7 +162,8 @@ impl Lab {
 
     /// Installs Debian packages that the base image lacks. The first use downloads them.
     pub async fn install(&self, host: &LabHost, packages: &[&str]) {
-        self.run_lab_sh_on("install", host, &packages.iter().map(|package| (*package).to_owned()).collect::<Vec<_>>()).await;
+        self.run_lab_sh_on("install", host, &packages.iter().map(|package| (*package).to_owned()).collect::<Vec<_>>())
+            .await;
     }
 
     /// Powers the host off abruptly. Its disk is kept.
@@ -243,7 +244,8 @@ impl Lab {
 
     /// Makes the next lease wipe the host's current disk.
     fn mark_used(&self, host: &LabHost) {
-        fs::write(used_marker_path(host.number), self.host_keys(host).join("\n")).expect("the lease folder is writable");
+        fs::write(used_marker_path(host.number), self.host_keys(host).join("\n"))
+            .expect("the lease folder is writable");
     }
 
     /// Whether an earlier lease used the host's current disk. Each disk has new host keys, so the keys in the marker

@@ -101,7 +101,8 @@ struct ReleaseFixture {
 
 impl ReleaseFixture {
     async fn new(release: &Path) -> Self {
-        let mut expected: ExpectedData = serde_json::from_slice(&fs::read(release.join("expected.json")).unwrap()).unwrap();
+        let mut expected: ExpectedData =
+            serde_json::from_slice(&fs::read(release.join("expected.json")).unwrap()).unwrap();
         let directory = tempfile::Builder::new().prefix("q").tempdir().unwrap();
         // Rewrite the expected paths, because the console must relocate backup storage to the new data directory.
         let relocated_path = |path: &Path| directory.path().join(path.strip_prefix(&expected.directory).unwrap());

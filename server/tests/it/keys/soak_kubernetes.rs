@@ -178,7 +178,8 @@ async fn decoded_kubernetes_objects_match_the_kube_apiserver_api() {
         fixture.admin.get(&format!("/opened-snapshots/{id}")).await["phase"] == "open"
     })
     .await;
-    let read_from_snapshot = async |key| fixture.admin.get(&format!("/clusters/{id}/keys/value?form=yaml&key={key}")).await;
+    let read_from_snapshot =
+        async |key| fixture.admin.get(&format!("/clusters/{id}/keys/value?form=yaml&key={key}")).await;
     assert_eq!(read_from_snapshot(key).await["text"], before["text"]);
     assert_eq!(read_from_snapshot("/registry/secrets/shop/db").await["masked"], true);
 }

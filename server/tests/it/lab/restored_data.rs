@@ -76,7 +76,9 @@ async fn soak_nospace_is_cleared_by_a_restore_to_a_new_cluster_and_by_recovery()
 
     cluster.add_unstarted_voter().await;
     let recovery = json!({"cluster": cluster.id, "bump": {"by": "not"}});
-    assert!(warning_text(&cluster.plan("rescue_cluster", recovery.clone()).await, "inherited_alarms").contains("NOSPACE"));
+    assert!(
+        warning_text(&cluster.plan("rescue_cluster", recovery.clone()).await, "inherited_alarms").contains("NOSPACE")
+    );
     cluster.run_and_proceed("rescue_cluster", recovery).await;
     assert_eq!(cluster.exec(0, "etcdctl alarm list; etcdctl put a b").await, "OK\n");
 }

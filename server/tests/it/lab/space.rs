@@ -146,7 +146,9 @@ async fn check_maintenance(layout: &str) {
     }
     cluster.apply_fix("corrupt").await;
     cluster.assert_writable_and_intact(3 << 20).await;
-    env.lab.exec(&env.lab.hosts()[CORRUPTED_HOST], &format!("grep -qa {ALTERED_VALUE} {data_dir}/aside-*/member/snap/db")).await;
+    env.lab
+        .exec(&env.lab.hosts()[CORRUPTED_HOST], &format!("grep -qa {ALTERED_VALUE} {data_dir}/aside-*/member/snap/db"))
+        .await;
     env.lab.exec(&env.lab.hosts()[CORRUPTED_HOST], "systemctl is-enabled etcd").await;
     cluster.wait_healthy(3).await;
 }

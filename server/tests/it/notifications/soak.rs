@@ -175,7 +175,8 @@ async fn prometheus_discovers_the_members_and_evaluates_the_rules() {
     let (_reservation, address) = reserve_address();
     let mut command = Command::new("prometheus");
     command.current_dir(dir.path()).arg(format!("--web.listen-address={address}"));
-    let _server = start_server(command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb"]), address).await;
+    let _server =
+        start_server(command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb"]), address).await;
     let expect = async |series: usize, query: &str| {
         let url = format!("http://{address}/api/v1/query?query={query}");
         let has_series =

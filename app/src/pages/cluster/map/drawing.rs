@@ -154,6 +154,9 @@ mod tests {
 
     #[test]
     fn long_names_keep_both_ends() {
-        assert_eq!([shorten_label("eu-central-1a"), shorten_label("etcd-production-01")], ["eu-central-1a", "etcd-p…ion-01"]);
+        assert_eq!(
+            [shorten_label("eu-central-1a"), shorten_label("etcd-production-01")],
+            ["eu-central-1a", "etcd-p…ion-01"]
+        );
     }
 }

@@ -103,8 +103,9 @@ fn renewal_switch(pki: Fetched<ClusterPki>) -> AnyView {
 
 fn uploaded_certificates(pki: Fetched<ClusterPki>, admin: bool) -> AnyView {
     let (clock, deleting) = (Clock::get(), RwSignal::new(None));
-    let rows =
-        memo(move || pki.value.with(|p| p.as_ref().map(|p| uploaded_certificate_rows(p, clock.now(), admin)).unwrap_or_default()));
+    let rows = memo(move || {
+        pki.value.with(|p| p.as_ref().map(|p| uploaded_certificate_rows(p, clock.now(), admin)).unwrap_or_default())
+    });
     let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));
     let on_delete = Callback::new(move |(member, _): (String, &'static str)| deleting.set(Some(member)));
     let delete = move |member: String| async move {

@@ -89,7 +89,11 @@ impl AwsChain {
             match source.provide_credential_dyn(&self.context).await {
                 Ok(None) => {}
                 Ok(Some(credential))
-                    if credential.session_token.iter().chain([&credential.access_key_id]).all(|v| is_valid_header_value(v)) =>
+                    if credential
+                        .session_token
+                        .iter()
+                        .chain([&credential.access_key_id])
+                        .all(|v| is_valid_header_value(v)) =>
                 {
                     return Ok(credential);
                 }

@@ -16,7 +16,8 @@ const CREDENTIAL_CODES: [&str; 6] = [
     "AuthorizationHeaderMalformed",
     "NotSignedUp",
 ];
-const STORAGE_FULL_CODES: [&str; 4] = ["XMinioStorageFull", "QuotaExceeded", "InsufficientStorage", "XAmzQuotaExceeded"];
+const STORAGE_FULL_CODES: [&str; 4] =
+    ["XMinioStorageFull", "QuotaExceeded", "InsufficientStorage", "XAmzQuotaExceeded"];
 const WRONG_REGION_CODES: [&str; 3] = ["PermanentRedirect", "IllegalLocationConstraintException", "InvalidRegion"];
 const BUSY_CODES: [&str; 5] =
     ["SlowDown", "ServiceUnavailable", "InternalError", "RequestTimeout", "XMinioServerNotInitialized"];
@@ -80,10 +81,12 @@ pub(crate) fn classify(error: &Error, request: RequestContext<'_>) -> VaultError
             VaultError::Setting { field: "checksums", message }
         }
         _ if STORAGE_FULL_CODES.contains(&code) => VaultError::Full { location, detail: summary },
-        _ if WRONG_REGION_CODES.contains(&code) || text.contains("incorrectly configured region") => VaultError::Setting {
-            field: "region",
-            message: "The bucket is in another region; enter the region that the object store shows for it".into(),
-        },
+        _ if WRONG_REGION_CODES.contains(&code) || text.contains("incorrectly configured region") => {
+            VaultError::Setting {
+                field: "region",
+                message: "The bucket is in another region; enter the region that the object store shows for it".into(),
+            }
+        }
         _ if BUSY_CODES.contains(&code) => VaultError::Unreachable { location, detail: summary },
         _ => classify_by_kind(error, request, &summary),
     }

@@ -52,7 +52,11 @@ pub(super) fn for_each_file(
             return Err(invalid("a checksum in the zip file does not match; create the archive again"));
         }
     }
-    if signature == CENTRAL_DIRECTORY_SIGNATURE { Ok(()) } else { Err(invalid("the zip file is damaged; create the archive again")) }
+    if signature == CENTRAL_DIRECTORY_SIGNATURE {
+        Ok(())
+    } else {
+        Err(invalid("the zip file is damaged; create the archive again"))
+    }
 }
 
 /// Reads a data descriptor. Returns its checksum and the next signature.

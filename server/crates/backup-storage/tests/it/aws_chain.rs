@@ -133,7 +133,8 @@ async fn the_environment_precedes_profiles_and_a_changed_profile_takes_effect() 
     let chain = aws.chain(&[("AWS_ACCESS_KEY_ID", ""), ("AWS_SECRET_ACCESS_KEY", "")]);
     let error = aws.probe(&chain).await.unwrap_err();
     assert!(error.field() == Some("credentials") && error.to_string().contains("SignatureDoesNotMatch"), "{error}");
-    let saved_on_windows = format!("\u{feff}[default]\n# comment\n{}", profile_keys(SECRET_ACCESS_KEY)).replace('\n', "\r\n");
+    let saved_on_windows =
+        format!("\u{feff}[default]\n# comment\n{}", profile_keys(SECRET_ACCESS_KEY)).replace('\n', "\r\n");
     aws.file(".aws/credentials", &saved_on_windows);
     aws.probe(&chain).await.unwrap();
     assert_eq!(aws.take_requested_paths(), [""; 0]);
@@ -143,8 +144,10 @@ async fn the_environment_precedes_profiles_and_a_changed_profile_takes_effect() 
 async fn a_named_profile_can_hold_keys_or_a_credential_process() {
     let aws = AwsFixture::start().await;
     let output = aws.file("output.json", &credentials(FUTURE_EXPIRY));
-    let config =
-        format!("[profile keys]\n{}[profile process]\ncredential_process = cat {output}\n", profile_keys(SECRET_ACCESS_KEY));
+    let config = format!(
+        "[profile keys]\n{}[profile process]\ncredential_process = cat {output}\n",
+        profile_keys(SECRET_ACCESS_KEY)
+    );
     let config = aws.file("config", &config);
     for profile in ["keys", "process"] {
         aws.probe(&aws.chain(&[("AWS_CONFIG_FILE", &config), ("AWS_PROFILE", profile)])).await.expect(profile);

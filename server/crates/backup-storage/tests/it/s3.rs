@@ -95,7 +95,8 @@ async fn upload_is_retried_after_a_cut_connection() {
 async fn store_outage_during_an_upload_leaves_no_object() {
     let server = Server::start().await;
     let proxy = CuttingProxy::start(server.address, 12_000_000, false).await;
-    let error = put(&s3_vault(proxy.address, BUCKET, SECRET_ACCESS_KEY).unwrap(), &noise(OBJECT_BYTES)).await.unwrap_err();
+    let error =
+        put(&s3_vault(proxy.address, BUCKET, SECRET_ACCESS_KEY).unwrap(), &noise(OBJECT_BYTES)).await.unwrap_err();
     assert!(proxy.was_cut() && matches!(error, VaultError::Unreachable { .. }), "{error}");
     assert_eq!(listed_names(&open_vault(&server)).await, [""; 0]);
     // The failed upload does not block the object name.

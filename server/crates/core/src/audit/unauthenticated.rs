@@ -36,7 +36,8 @@ impl RecordLimit {
         let mut budget = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let refill = (now.0 - budget.refilled_at.0).max(0) / REFILL_INTERVAL_MILLIS;
         if refill > 0 {
-            budget.remaining = u32::try_from(refill).unwrap_or(BURST_RECORDS).saturating_add(budget.remaining).min(BURST_RECORDS);
+            budget.remaining =
+                u32::try_from(refill).unwrap_or(BURST_RECORDS).saturating_add(budget.remaining).min(BURST_RECORDS);
             budget.refilled_at = now;
         }
         if budget.remaining == 0 {

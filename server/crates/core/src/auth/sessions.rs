@@ -74,7 +74,9 @@ impl LoginOutcome {
 
 impl Auth {
     pub(crate) fn start_session_expiry_job(&self, jobs: &Jobs) {
-        jobs.every("session_expiry", SESSION_EXPIRY_INTERVAL, self, |service| async move { service.purge_expired_sessions().await });
+        jobs.every("session_expiry", SESSION_EXPIRY_INTERVAL, self, |service| async move {
+            service.purge_expired_sessions().await
+        });
     }
 
     /// Verifies a user name and password, and audits the result.

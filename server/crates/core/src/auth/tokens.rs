@@ -182,8 +182,7 @@ impl Auth {
             return Ok(Err(inactive.problem(&presented.token)));
         }
         let now = self.clock.now();
-        let recently_recorded =
-            presented.token.last_used.is_some_and(|used| now.since(used) < LAST_USE_UPDATE_MILLIS);
+        let recently_recorded = presented.token.last_used.is_some_and(|used| now.since(used) < LAST_USE_UPDATE_MILLIS);
         if !recently_recorded || !presented.token.last_rejection.is_empty() {
             self.record_token_use(&presented.token.id, source).await;
         }

@@ -218,7 +218,8 @@ impl Backups {
     async fn evaluate_drill(&self, snapshot: &Snapshot, restored: &ContentAt) -> Result<String, CoreError> {
         // Reload the snapshot: its first content check may have finished after the drill started.
         let Some(row) = self.store.snapshot(&snapshot.id).await? else { return Ok(String::new()) };
-        let mismatch = row.content.as_ref().map(|expected| content_difference(expected, &restored.content)).unwrap_or_default();
+        let mismatch =
+            row.content.as_ref().map(|expected| content_difference(expected, &restored.content)).unwrap_or_default();
         // Store the restored key count and checksum if no earlier content check has succeeded.
         let is_first_success = row.content.is_none() || row.rejected_by_etcd;
         if is_first_success
@@ -255,7 +256,8 @@ impl Backups {
     /// Returns the specification for restarting an interrupted drill. Returns `None` if its snapshot or host is gone,
     /// or if the drill was itself a restart.
     async fn restart_spec(&self, drill: &Drill) -> Result<Option<DrillSpec>, CoreError> {
-        let drills = self.store.drills(drill.cluster.as_ref(), &ClusterVisibility::default(), MAX_LISTED_DRILLS).await?;
+        let drills =
+            self.store.drills(drill.cluster.as_ref(), &ClusterVisibility::default(), MAX_LISTED_DRILLS).await?;
         let previous = drills.iter().find(|other| other.snapshot == drill.snapshot && other.id != drill.id);
         let snapshot = self.store.snapshot(&drill.snapshot).await?.filter(|row| row.unreadable_reason().is_none());
         let host = drill.host.clone().map(|id| (id, drill.host_name.clone()));

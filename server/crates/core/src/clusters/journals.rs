@@ -75,7 +75,12 @@ impl Clusters {
         self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))
     }
 
-    async fn follow_member_journal(self, cluster: ClusterId, member: ClusterMemberRecord, sender: mpsc::Sender<LiveMessage>) {
+    async fn follow_member_journal(
+        self,
+        cluster: ClusterId,
+        member: ClusterMemberRecord,
+        sender: mpsc::Sender<LiveMessage>,
+    ) {
         let mut from = JournalStart::Last(INITIAL_LINES);
         let mut last_problem = None;
         loop {

@@ -72,7 +72,9 @@ impl Clusters {
             let client = MemberClient::connect(&endpoint).map_err(|error| error.to_string())?;
             client.metrics(METRICS_TIMEOUT).await.map_err(|error| error.to_string())
         };
-        timeout(METRICS_TIMEOUT, read).await.unwrap_or_else(|_| Err(EtcdError::Deadline { deadline: METRICS_TIMEOUT }.to_string()))
+        timeout(METRICS_TIMEOUT, read)
+            .await
+            .unwrap_or_else(|_| Err(EtcdError::Deadline { deadline: METRICS_TIMEOUT }.to_string()))
     }
 
     async fn read_links(&self, view: &ClusterView) -> Result<ClusterLinks, CoreError> {

@@ -146,7 +146,9 @@ fn write_health(text: &mut MetricsWriter, clusters: &[ClusterMetricsInput<'_>], 
         "Whether a maintenance window is active and silences the cluster's alarms.",
         &|v| bool_to_gauge(v.is_silenced(now)),
     );
-    gauge("quorate_cluster_view_age_seconds", "Age of the latest cluster status.", &|v| millis_to_seconds(now.since(v.taken_at)));
+    gauge("quorate_cluster_view_age_seconds", "Age of the latest cluster status.", &|v| {
+        millis_to_seconds(now.since(v.taken_at))
+    });
     text.family("quorate_cluster_health", "Cluster health: 1 for the current level, 0 for the others.");
     for cluster in clusters {
         let current = cluster.view.health().level;

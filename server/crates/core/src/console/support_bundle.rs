@@ -68,7 +68,8 @@ impl Console {
         for config in configs {
             let directory = format!("members/{}/config", safe_path_component(&config.member));
             for (path, text) in config.files {
-                let path: Vec<String> = path.split('/').filter(|name| !name.is_empty()).map(safe_path_component).collect();
+                let path: Vec<String> =
+                    path.split('/').filter(|name| !name.is_empty()).map(safe_path_component).collect();
                 parts.push((format!("{directory}/{}", path.join("/")), Ok(redaction::config_text(&text))));
             }
             if !config.problem.is_empty() {

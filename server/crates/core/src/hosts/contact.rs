@@ -83,7 +83,8 @@ impl Hosts {
     /// Returns the hosts in `ids` that respond over SSH now. A host's record has only the result of its last check.
     pub async fn reachable(&self, _permit: &Permit<act::CheckHosts>, ids: &[HostId]) -> Vec<HostId> {
         let results =
-            join_all(ids.iter().take(MAX_PINGED_HOSTS).map(|id| timeout(PING_TIMEOUT, self.responds_over_ssh(id)))).await;
+            join_all(ids.iter().take(MAX_PINGED_HOSTS).map(|id| timeout(PING_TIMEOUT, self.responds_over_ssh(id))))
+                .await;
         ids.iter().zip(results).filter(|(_, result)| *result == Ok(true)).map(|(id, _)| id.clone()).collect()
     }
 

@@ -159,8 +159,11 @@ mod tests {
 
     #[test]
     fn pasted_cas_get_unique_names() {
-        const ED25519_PUBLIC_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl";
-        let text = format!("@cert-authority * {ED25519_PUBLIC_KEY} corp\n@cert-authority a {ED25519_PUBLIC_KEY} our ca\n@cert-authority b {ED25519_PUBLIC_KEY}\n");
+        const ED25519_PUBLIC_KEY: &str =
+            "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl";
+        let text = format!(
+            "@cert-authority * {ED25519_PUBLIC_KEY} corp\n@cert-authority a {ED25519_PUBLIC_KEY} our ca\n@cert-authority b {ED25519_PUBLIC_KEY}\n"
+        );
         let lines = KnownHosts::parse(&text).unwrap_or_else(|errors| panic!("{errors:?}"));
         let mut cas = Vec::new();
         for line in lines.lines().iter().chain(&lines.lines()[..1]) {

@@ -239,6 +239,9 @@ mod tests {
             &none,
             &presented_keys(&["a"], CertificateStatus::Invalid("it has expired".into())),
         );
-        assert_eq!((&never_trusted.trust, never_trusted.warning.as_deref()), (&waiting_trust("a"), Some("it has expired")));
+        assert_eq!(
+            (&never_trusted.trust, never_trusted.warning.as_deref()),
+            (&waiting_trust("a"), Some("it has expired"))
+        );
     }
 }

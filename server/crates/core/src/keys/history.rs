@@ -287,7 +287,8 @@ mod tests {
             |value, revision, before| WatchedEvent { pair: pair(value, revision, 2), deleted: false, previous: before };
         let events = [event("b", 8, Some(pair("a", 3, 1))), event("c", 9, Some(pair("b", 8, 2)))];
         let entries = || events.iter().map(|event| HistoryEntry::from_event(event, false)).collect();
-        let revisions = |limit| entries_newest_first(entries(), limit).iter().map(|entry| entry.revision).collect::<Vec<_>>();
+        let revisions =
+            |limit| entries_newest_first(entries(), limit).iter().map(|entry| entry.revision).collect::<Vec<_>>();
         assert_eq!((revisions(5), revisions(2)), (vec![9, 8, 3], vec![9, 8]));
     }
 }

@@ -123,8 +123,10 @@ impl Keys {
         let readable = may_access_key(actor, Action::ReadValues, cluster, key.as_bytes());
         let masked = !readable || self.key_settings_of(cluster).await?.masks(key.as_bytes());
         let key = key.clone();
-        run_blocking(move || to_value_view(&key, &pair, revision, DisplayOptions { form: None, untruncated: false, masked }))
-            .await
+        run_blocking(move || {
+            to_value_view(&key, &pair, revision, DisplayOptions { form: None, untruncated: false, masked })
+        })
+        .await
     }
 
     /// Returns whether the value stays masked. Revealing a masked value is audited here, before it is read.

@@ -35,7 +35,8 @@ impl PeerReading {
 
     /// Adds a line. Returns `None` if the line is not about a peer.
     pub(super) fn parse_line(&mut self, line: &str) -> Option<()> {
-        let name = [ACTIVE_PEERS_METRIC, RTT_SUM_METRIC, RTT_COUNT_METRIC].into_iter().find(|name| line.starts_with(name))?;
+        let name =
+            [ACTIVE_PEERS_METRIC, RTT_SUM_METRIC, RTT_COUNT_METRIC].into_iter().find(|name| line.starts_with(name))?;
         let id = |label: &str| line.split_once(label)?.1.split_once('"')?.0.parse::<MemberId>().ok();
         let value = line.rsplit_once(' ')?.1.parse::<f64>().ok().filter(|value| value.is_finite())?;
         let peer = self.peers.entry(id(if name == ACTIVE_PEERS_METRIC { "Remote=\"" } else { "To=\"" })?).or_default();

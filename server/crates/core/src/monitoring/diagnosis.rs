@@ -98,7 +98,8 @@ impl Diagnoses {
         let has_fault = diagnosis.members.iter().any(|member| member.blockers().next().is_some());
         let watch =
             symptoms.operation.is_none() && (!symptoms.down.is_empty() || has_fault || diagnosis.console.is_some());
-        *entry = DiagnosisEntry { symptoms, result: Some(diagnosis), due: watch.then(|| Instant::now() + retry), retry };
+        *entry =
+            DiagnosisEntry { symptoms, result: Some(diagnosis), due: watch.then(|| Instant::now() + retry), retry };
     }
 }
 

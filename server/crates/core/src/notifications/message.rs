@@ -68,7 +68,8 @@ fn to_inline_code(text: &str) -> String {
 }
 
 pub(super) fn slack(messages: &[Message]) -> Value {
-    let block = |m: &Message| format!("{} <{}|Open in Quorate>\n{}", to_inline_code(&m.title), m.link, to_inline_code(&m.text));
+    let block =
+        |m: &Message| format!("{} <{}|Open in Quorate>\n{}", to_inline_code(&m.title), m.link, to_inline_code(&m.text));
     json!({"text": messages.iter().map(block).collect::<Vec<_>>().join("\n\n"), "unfurl_links": false})
 }
 

@@ -204,7 +204,12 @@ impl Operations {
     }
 
     /// Plans the request again, and checks that both the requester and the approver may run the plan.
-    async fn plan_for_both_users(&self, requester: &Actor, permit: &RunPermit, row: &ApprovalRow) -> Result<Plan, CoreError> {
+    async fn plan_for_both_users(
+        &self,
+        requester: &Actor,
+        permit: &RunPermit,
+        row: &ApprovalRow,
+    ) -> Result<Plan, CoreError> {
         let (request, params) = (&row.request, parse_stored_json::<Value>(&row.params)?);
         let scope = Scope::Cluster(request.cluster.clone());
         let requester_permit = RunPermit::on_behalf_of(requester, request.class, scope)

@@ -50,7 +50,8 @@ impl Operations {
         };
         let (material, replaced) = merge_credentials(stored, supplied.clone());
         let access = material.access().map_err(|invalid| Problem::field(invalid.field, invalid.message))?;
-        self.verify_connection(&ClusterRecord { reach: connection_mode, access: None, ..record.clone() }, &access).await?;
+        self.verify_connection(&ClusterRecord { reach: connection_mode, access: None, ..record.clone() }, &access)
+            .await?;
 
         let (mut tx, now) = (self.store.begin().await?, self.clock.now());
         let mut secret = None;

@@ -41,7 +41,8 @@ impl Pki {
         let pki = self.stored(cluster).await?;
         let mut cluster_cas = Vec::new();
         for slot in cas {
-            cluster_cas.extend(inspect_each(&pki.ca(*slot).ok_or_else(|| missing_ca_error(*slot))?.pem).into_iter().next());
+            cluster_cas
+                .extend(inspect_each(&pki.ca(*slot).ok_or_else(|| missing_ca_error(*slot))?.pem).into_iter().next());
         }
         Ok(bundle(cluster_cas.iter().map(|ca| ca.pem.as_str()).chain([also])))
     }

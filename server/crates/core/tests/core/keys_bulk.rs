@@ -194,7 +194,8 @@ async fn key_file_downloads_without_masked_values_and_can_be_deleted() {
         let (keys, left_out) = (download.keys.0, download.omitted.0);
         let parts: Vec<Vec<u8>> = download.parts.map(|part| part.unwrap()).collect().await;
         assert!(!String::from_utf8_lossy(&parts.concat()).contains("\"line\""), "a download has no line numbers");
-        let names: Vec<String> = parse_records(&parts.concat()).into_iter().map(|record| record.key.to_string()).collect();
+        let names: Vec<String> =
+            parse_records(&parts.concat()).into_iter().map(|record| record.key.to_string()).collect();
         (names, keys, left_out)
     };
     assert_eq!(download_as(&Actor::cli(), false).await, (vec!["/app/a".into(), "/other/b".into()], 2, 1));

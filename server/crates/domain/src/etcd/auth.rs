@@ -190,7 +190,8 @@ impl EtcdAuth {
     /// The user does not exist, or the console or etcd depends on it.
     pub fn check_delete_user(&self, name: &str) -> Result<(), Problem> {
         self.user(name).ok_or_else(|| Problem::new(ProblemKind::NotFound, format!("etcd user {name} not found")))?;
-        self.dependency_reason(name).map_or(Ok(()), |reason| Err(conflict(format!("Cannot delete the user {name}: {reason}"))))
+        self.dependency_reason(name)
+            .map_or(Ok(()), |reason| Err(conflict(format!("Cannot delete the user {name}: {reason}"))))
     }
 
     /// Checks that a role may be deleted.

@@ -7,7 +7,8 @@ use super::read::Sink;
 use quorate_domain::keys::{MAX_DOCUMENT_BYTES, ParseWarningKind};
 use std::io::{BufRead, Read as _};
 
-const AMBIGUITY_ADVICE: &str = "Plain etcdctl output is ambiguous if a value contains a line break. Use etcdctl get -w json.";
+const AMBIGUITY_ADVICE: &str =
+    "Plain etcdctl output is ambiguous if a value contains a line break. Use etcdctl get -w json.";
 
 pub(super) fn read(input: impl BufRead, sink: &mut Sink<'_>) -> Result<(), ImportError> {
     let mut lines = Lines { input, number: 0, crlf: false };
@@ -36,7 +37,8 @@ pub(super) fn read(input: impl BufRead, sink: &mut Sink<'_>) -> Result<(), Impor
                 return Err(ambiguous("expected a key, but the line may continue the previous value"));
             }
             if !plausible || !sorted {
-                let message = format!("the line was read as a key but may continue the previous value. {AMBIGUITY_ADVICE}");
+                let message =
+                    format!("the line was read as a key but may continue the previous value. {AMBIGUITY_ADVICE}");
                 sink.warn(ParseWarningKind::Ambiguous, Some(line), &message);
             }
         }

@@ -85,7 +85,13 @@ pub(super) fn flatten(entries: &[(Rc<Node<'_>>, Rc<Node<'_>>)], sink: &mut Sink<
     Ok(())
 }
 
-fn flatten_node(parent: &[u8], name: &[u8], line: u64, node: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+fn flatten_node(
+    parent: &[u8],
+    name: &[u8],
+    line: u64,
+    node: &Node<'_>,
+    sink: &mut Sink<'_>,
+) -> Result<(), ImportError> {
     let path = [parent.strip_suffix(b"/").unwrap_or(parent), name.strip_prefix(b"/").unwrap_or(name)].join(&b'/');
     if path.len() > MAX_KEY_BYTES {
         return Err(ImportError::at(line, format!("the key is longer than {MAX_KEY_BYTES} bytes.")));

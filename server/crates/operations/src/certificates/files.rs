@@ -46,7 +46,8 @@ const KEY_PAIR_SETTINGS: [(Side, &str, &str); 4] = [
     (Side::Peer, "peer-cert-file", "peer-key-file"),
     (Side::Peer, "peer-client-cert-file", "peer-client-key-file"),
 ];
-const TRUSTED_CA_SETTINGS: [(Side, &str); 2] = [(Side::Client, "trusted-ca-file"), (Side::Peer, "peer-trusted-ca-file")];
+const TRUSTED_CA_SETTINGS: [(Side, &str); 2] =
+    [(Side::Client, "trusted-ca-file"), (Side::Peer, "peer-trusted-ca-file")];
 
 /// Prints the ownership and certificates of each file. Only certificate blocks are printed, because a certificate file
 /// can also contain the private key.
@@ -60,7 +61,8 @@ done"#;
 impl TlsFiles {
     /// Reads the certificates that `config` names, in one round trip.
     pub async fn read(host: &Host, config: &MemberConfig) -> Result<Self, CallError> {
-        let settings = KEY_PAIR_SETTINGS.iter().map(|pair| pair.1).chain(TRUSTED_CA_SETTINGS.iter().map(|trust| trust.1));
+        let settings =
+            KEY_PAIR_SETTINGS.iter().map(|pair| pair.1).chain(TRUSTED_CA_SETTINGS.iter().map(|trust| trust.1));
         let mut paths: Vec<String> = settings.filter_map(|name| config.path(name)).collect();
         paths.sort();
         paths.dedup();

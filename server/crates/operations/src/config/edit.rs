@@ -66,7 +66,8 @@ impl MemberConfig {
             format!("cannot change {name} in {} without affecting other settings. Change it manually", main.path)
         })?;
         // Writing such a file back would replace the bytes that could not be decoded.
-        let has_undecodable_bytes = |file: &&ConfigFile| file.text.contains('\u{fffd}') && self.file(&file.path) != Some(*file);
+        let has_undecodable_bytes =
+            |file: &&ConfigFile| file.text.contains('\u{fffd}') && self.file(&file.path) != Some(*file);
         match after.files.iter().find(has_undecodable_bytes) {
             Some(file) => Err(format!("cannot edit {}: it is not valid UTF-8. Convert it with iconv", file.path)),
             None => Ok(after),

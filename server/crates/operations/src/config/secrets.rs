@@ -57,7 +57,10 @@ impl MemberConfig {
     }
 
     fn without_private_values(&self, file: &ConfigFile) -> String {
-        self.private_values(file).into_iter().rev().fold(file.text.clone(), |shown, (_, value)| hide_range(&shown, value))
+        self.private_values(file)
+            .into_iter()
+            .rev()
+            .fold(file.text.clone(), |shown, (_, value)| hide_range(&shown, value))
     }
 
     /// The text of `file` for another host, without passwords and private variables.

@@ -60,12 +60,16 @@ fn debian_settings_are_overridden_in_the_defaults_file() {
     assert_eq!(config.main_file().path, DEFAULTS_PATH);
     let expected = "# ETCD_NAME=\"default\"\nETCD_NAME=\"n1\"\nETCD_DATA_DIR=\"\"\n";
     assert_eq!(edited_files(&config, &[("name", "n1"), ("data-dir", "")]), single_file(DEFAULTS_PATH, expected));
-    assert_eq!(edited_files(&member(&[(PACKAGED_UNIT_PATH, DEBIAN_UNIT)]), &[("name", "n1")]), single_file(DEFAULTS_PATH, "ETCD_NAME=\"n1\"\n"));
+    assert_eq!(
+        edited_files(&member(&[(PACKAGED_UNIT_PATH, DEBIAN_UNIT)]), &[("name", "n1")]),
+        single_file(DEFAULTS_PATH, "ETCD_NAME=\"n1\"\n")
+    );
 }
 
 #[test]
 fn flags_in_daemon_args_are_edited_in_place() {
-    let config = member(&[(PACKAGED_UNIT_PATH, DEBIAN_UNIT), (DEFAULTS_PATH, "DAEMON_ARGS=\"--log-level info --enable-v2\"")]);
+    let config =
+        member(&[(PACKAGED_UNIT_PATH, DEBIAN_UNIT), (DEFAULTS_PATH, "DAEMON_ARGS=\"--log-level info --enable-v2\"")]);
     let changes = [("log-level", "warn"), ("snapshot-count", "5"), ("enable-v2", ""), ("wal-dir", "/my wal")];
     let expected = "DAEMON_ARGS=\"--log-level warn --snapshot-count=5 --wal-dir='/my wal'\"";
     assert_eq!(edited_files(&config, &changes), single_file(DEFAULTS_PATH, expected));
@@ -74,7 +78,8 @@ fn flags_in_daemon_args_are_edited_in_place() {
 #[test]
 fn flag_that_references_a_variable_is_changed_by_editing_the_variable() {
     let conf = "/etc/etcd/etcd.conf";
-    let config = member(&[(PACKAGED_UNIT_PATH, RPM_UNIT), (conf, "#[Member]\r\nETCD_DATA_DIR=\"a.etcd\"\r\nETCD_NAME=\"a\"")]);
+    let config =
+        member(&[(PACKAGED_UNIT_PATH, RPM_UNIT), (conf, "#[Member]\r\nETCD_DATA_DIR=\"a.etcd\"\r\nETCD_NAME=\"a\"")]);
     assert_eq!(config.path("data-dir").as_deref(), Some("/var/lib/etcd/a.etcd"));
     assert_eq!(config.conflicts(), ["data-dir", "name"]);
     let expected = "#[Member]\r\nETCD_DATA_DIR=\"a.etcd\"\r\nETCD_NAME=\"b\"\r\nETCD_LOG_LEVEL=\"warn\"\r\n";
@@ -85,7 +90,10 @@ fn flag_that_references_a_variable_is_changed_by_editing_the_variable() {
 fn variable_shared_by_two_flags_is_not_changed() {
     let unit = "[Service]\nEnvironment=URL=http://a:1\nExecStart=/bin/etcd --listen-peer-urls=${URL} --x=${URL}\n";
     let expected = unit.replace("urls=${URL}", "urls=http://b:1");
-    assert_eq!(edited_files(&member(&[(LOCAL_UNIT_PATH, unit)]), &[("listen-peer-urls", "http://b:1")]), single_file(LOCAL_UNIT_PATH, &expected));
+    assert_eq!(
+        edited_files(&member(&[(LOCAL_UNIT_PATH, unit)]), &[("listen-peer-urls", "http://b:1")]),
+        single_file(LOCAL_UNIT_PATH, &expected)
+    );
 }
 
 #[test]
@@ -125,7 +133,10 @@ fn flags_are_edited_in_a_local_unit_and_overridden_for_a_packaged_unit() {
     let command = "ExecStart=/opt/etcd/etcd \\\n  --name n2 \\\n  # --log-level=debug \\\n  --client-cert-auth=false \\\n  \
                    --log-level=warn\n";
     let expected = format!("[Service]\n{command}Restart=always\n[Install]\nWantedBy=multi-user.target\n");
-    assert_eq!(edited_files(&member(&[(LOCAL_UNIT_PATH, UNIT_WITH_FLAGS)]), &changes), single_file(LOCAL_UNIT_PATH, &expected));
+    assert_eq!(
+        edited_files(&member(&[(LOCAL_UNIT_PATH, UNIT_WITH_FLAGS)]), &changes),
+        single_file(LOCAL_UNIT_PATH, &expected)
+    );
     let overridden = edited_files(&member(&[(PACKAGED_UNIT_PATH, UNIT_WITH_FLAGS)]), &changes);
     assert_eq!((overridden.len(), overridden[0].0.as_str()), (1, OVERRIDE_PATH));
     assert!(overridden[0].1.ends_with(&format!("[Service]\nExecStart=\n{command}")), "{overridden:?}");
@@ -136,7 +147,12 @@ fn drop_ins_apply_in_name_order_and_environment_files_take_precedence() {
     let late = ("/etc/systemd/system/etcd.service.d/20.conf", "[Service]\nEnvironment=ETCD_NAME=late ETCD_A=1\n");
     let reset =
         ("/usr/lib/systemd/system/etcd.service.d/10.conf", "[Service]\nEnvironment=\nUnsetEnvironment=ETCD_B\n");
-    let config = member(&[(PACKAGED_UNIT_PATH, DEBIAN_UNIT), late, reset, (DEFAULTS_PATH, "ETCD_NAME=file\nETCD_B=1\nexport ETCD_C=1\n")]);
+    let config = member(&[
+        (PACKAGED_UNIT_PATH, DEBIAN_UNIT),
+        late,
+        reset,
+        (DEFAULTS_PATH, "ETCD_NAME=file\nETCD_B=1\nexport ETCD_C=1\n"),
+    ]);
     assert_eq!(*config.settings(), BTreeMap::from([("a".to_owned(), "1".to_owned()), ("name".into(), "file".into())]));
     assert_eq!(edited_files(&config, &[("a", "2")]), single_file(late.0, &late.1.replace("A=1", "A=2")));
 }
@@ -183,7 +199,8 @@ fn private_variables_are_omitted_from_actions_and_preserved_on_disk() {
 #[test]
 fn discovery_passwords_are_omitted_from_pages_plans_and_copies() {
     let unit = "[Service]\nExecStart=/bin/etcd \\\n  --discovery-password=s3cret \\\n  --name=a\n";
-    for before in [MemberConfig::from_yaml("discovery-password: s3cret\nname: a\n"), member(&[(LOCAL_UNIT_PATH, unit)])] {
+    for before in [MemberConfig::from_yaml("discovery-password: s3cret\nname: a\n"), member(&[(LOCAL_UNIT_PATH, unit)])]
+    {
         let after = before.with(&[("name", Some("b".into()))]).expect("the change applies");
         let texts: Vec<_> = after.files().iter().map(|f| (after.public_text(f), after.portable_text(f))).collect();
         let shown = format!("{:?} {texts:?}", after.write(&before, "tok"));

@@ -40,7 +40,9 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     let top: Option<BTreeMap<String, Value>> = yaml_serde::from_str(text).map_err(|error| error.to_string())?;
     let top = top.unwrap_or_default();
     // etcd ignores a TLS setting outside its section.
-    let flat = top.iter().filter(|(key, _)| ![CLIENT_TLS_SECTION, PEER_TLS_SECTION].contains(&key.as_str()) && nested_key(key).is_none());
+    let flat = top.iter().filter(|(key, _)| {
+        ![CLIENT_TLS_SECTION, PEER_TLS_SECTION].contains(&key.as_str()) && nested_key(key).is_none()
+    });
     let mut settings: BTreeMap<String, String> = flat.map(|(key, value)| (key.clone(), flatten(value))).collect();
     if let Some(value) = settings.remove(CATCH_UP_ENTRIES.0) {
         settings.insert(CATCH_UP_ENTRIES.1.into(), value);

@@ -257,7 +257,11 @@ fn next_start(config: &MemberConfig, records: &Records, tls: &TlsFiles, changed:
         data_dir: settings::data_dir(config),
         inaccessible_data: inaccessible.map(|(owner, path)| to_owned_pair((path, owner))),
         unreadable_files,
-        mismatched_keys: records.all("mismatch").filter_map(|paths| paths.split_once('\n')).map(to_owned_pair).collect(),
+        mismatched_keys: records
+            .all("mismatch")
+            .filter_map(|paths| paths.split_once('\n'))
+            .map(to_owned_pair)
+            .collect(),
         certificates: tls.pairs.iter().map(|pair| (pair.certificate.clone(), pair.info.clone())).collect(),
         authorities: tls.trust.iter().filter_map(newest_ca).collect(),
         tls_problem: untrusting.map(|(ca, _)| format!("its peer certificate is not signed by a CA in {}", ca.path)),

@@ -48,7 +48,8 @@ impl StepExecutor {
             state = JobState::Absent;
         }
         if matches!(state, JobState::Absent) {
-            let spec = JobSpec { unit: unit.clone(), argv: run.argv.clone(), deadline, use_proxy: is_download_job(run) };
+            let spec =
+                JobSpec { unit: unit.clone(), argv: run.argv.clone(), deadline, use_proxy: is_download_job(run) };
             host.start_job(&spec).await.map_err(host_error)?;
         }
         let mut output = line_buffer::LineBuffer::default();

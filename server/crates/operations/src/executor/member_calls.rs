@@ -105,7 +105,8 @@ impl StepExecutor {
         let chosen = healthy.max_by_key(|m| Some(m.id) == observation.roster.leader);
         let listed =
             chosen.and_then(|m| observation.list.members.iter().find(|l| l.id == m.id)).ok_or(EtcdError::NoLeader)?;
-        let target = observation.targets.get(&listed.id).cloned().unwrap_or_else(|| listed_member_target(cluster, listed));
+        let target =
+            observation.targets.get(&listed.id).cloned().unwrap_or_else(|| listed_member_target(cluster, listed));
         let client = self.planner.client(cluster, &target).await;
         client.map_err(|reason| EtcdError::BadUrl { url: target.client_url, reason: reason.into() })
     }

@@ -109,8 +109,9 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
         true => membership::agreement_step(&target, &down),
         false => membership::verify_step(&target, &down, &context.learner_names(), &params.token),
     });
-    let risks =
-        RISKY_SETTINGS.iter().filter(|(name, value, _)| params.settings.flags.get(*name).is_some_and(|new| new == value));
+    let risks = RISKY_SETTINGS
+        .iter()
+        .filter(|(name, value, _)| params.settings.flags.get(*name).is_some_and(|new| new == value));
     plan.warnings.extend(risks.map(|(_, _, risk)| (*risk).to_owned()));
     plan.confirm = outage.then(|| context.record.name.clone());
     plan.expected_seconds = 4 * u32::try_from(context.members.len()).unwrap_or(1);

@@ -25,8 +25,9 @@ const KIND: OperationKind = OperationKind::RestoreNew;
 
 pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Result<Plan, PlanError> {
     let snapshot = restoring::load_snapshot(planner, &params.snapshot).await?;
-    let inspection =
-        install_cluster::inspect(planner, params.install).await.map_err(|error| prefix_error_fields("install", error))?;
+    let inspection = install_cluster::inspect(planner, params.install)
+        .await
+        .map_err(|error| prefix_error_fields("install", error))?;
     restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, snapshot.cluster.as_ref(), None).await?;
     params.install = inspection.params.clone();
     let clusters = planner.clusters.all_clusters().await?;

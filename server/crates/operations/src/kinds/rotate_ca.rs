@@ -162,7 +162,8 @@ impl CaRotation<'_> {
     }
 
     fn trust_next_ca(&self, file: &TrustFile, extra_pem: &str) -> ReversibleActions {
-        let write = ReversibleActions { actions: vec![write_trust_file(file, CaSlot::Next, extra_pem)], undo: Vec::new() };
+        let write =
+            ReversibleActions { actions: vec![write_trust_file(file, CaSlot::Next, extra_pem)], undo: Vec::new() };
         files::back_up(&file.path, self.token).then(write)
     }
 

@@ -69,7 +69,8 @@ pub(super) fn start_steps(record: &ClusterRecord, all: &[InspectedMember], start
         if has_quorum {
             // Another running member can be partitioned, so wait only for this member to join.
             let others = all.iter().map(|other| other.record.name.clone()).filter(|name| *name != member.record.name);
-            actions.push(Effect::Wait { condition: service.is_ready(), deadline_seconds: START_TIMEOUT_SECONDS }.into());
+            actions
+                .push(Effect::Wait { condition: service.is_ready(), deadline_seconds: START_TIMEOUT_SECONDS }.into());
             actions.push(membership::wait_for_agreement(&target, &others.collect::<Vec<_>>()));
         }
         let location = LaneLocation::for_host(&member.host.as_ref()?.summary);

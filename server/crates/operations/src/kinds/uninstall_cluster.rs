@@ -298,7 +298,11 @@ pub(crate) mod tests {
         assert_eq!(stopped([own_list(), partly_restored, None]), ["lab1", "lab2"], "an unfinished restore");
         assert_eq!(stopped([own_list(), foreign_member_list(0), None]), ["lab1"]);
         assert_eq!(stopped([None, foreign_member_list(2), None]), ["lab1"], "no other member responds");
-        assert_eq!(stopped([None, foreign_member_list(0), None]), ["lab1", "lab2"], "lab2 may be this cluster's last member");
+        assert_eq!(
+            stopped([None, foreign_member_list(0), None]),
+            ["lab1", "lab2"],
+            "lab2 may be this cluster's last member"
+        );
         let checks = plan_for([own_list(), foreign_member_list(2), None]).checks;
         assert!(
             checks.iter().any(|check| check.message.contains("another cluster (members: lab2, lab8, lab9)")),

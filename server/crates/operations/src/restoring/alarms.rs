@@ -47,7 +47,8 @@ impl InheritedAlarms {
             |verdict, message: String, advice: &str| Check::new("inherited_alarms", "", verdict, message, advice);
         let mut checks = Vec::new();
         if self.has_alarm(NOSPACE) || self.bytes >= self.quota {
-            let cause = if self.has_alarm(NOSPACE) { "the data has a NOSPACE alarm" } else { "the data exceeds the quota" };
+            let cause =
+                if self.has_alarm(NOSPACE) { "the data has a NOSPACE alarm" } else { "the data exceeds the quota" };
             let message =
                 format!("{cause}; the database is {} MiB, the quota {} MiB", self.bytes >> 20, self.quota >> 20);
             let advice = "The alarm is disarmed before clients connect. If the database is above 90% of the quota, its history is \

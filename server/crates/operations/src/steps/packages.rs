@@ -83,7 +83,8 @@ pub fn replace(manager: PackageManager, pins: &[PinnedPackage]) -> Vec<Action> {
         PackageManager::Apt => (vec![repair_dpkg()], [&APT_GET[..], &["--allow-downgrades"], &APT_INSTALL].concat()),
         PackageManager::Dnf => (Vec::new(), DNF_INSTALL.to_vec()),
     };
-    let install = run(&args, pins.iter().map(|pin| package_spec(manager, pin))).with_timeout(INSTALL_TIMEOUT_SECONDS).as_job();
+    let install =
+        run(&args, pins.iter().map(|pin| package_spec(manager, pin))).with_timeout(INSTALL_TIMEOUT_SECONDS).as_job();
     [release, prepare, vec![install.into()], hold].concat()
 }
 

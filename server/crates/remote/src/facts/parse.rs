@@ -43,8 +43,10 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
     let machine = first("machine").ok_or("the machine type is missing")?.to_owned();
     let etcd_ports: Vec<u16> =
         first("ports").unwrap_or_default().split_whitespace().filter_map(|port| port.parse().ok()).collect();
-    let mut ports_in_use: Vec<PortInUse> =
-        values("listen").filter_map(parse_ss_listener).chain(values("proc_tcp").filter_map(parse_proc_listener)).collect();
+    let mut ports_in_use: Vec<PortInUse> = values("listen")
+        .filter_map(parse_ss_listener)
+        .chain(values("proc_tcp").filter_map(parse_proc_listener))
+        .collect();
     ports_in_use.retain(|used| etcd_ports.contains(&used.port));
     ports_in_use.sort_by_key(|used| (used.port, used.process.is_none()));
     ports_in_use.dedup_by_key(|used| used.port);
@@ -291,7 +293,8 @@ end=1
         assert_eq!(offset(1_510_000_000), 500);
         assert_eq!(offset(10_000_000), -1000);
         let slow_offset = |nanos| {
-            ClockSample { host_nanos: Some(nanos), uncertainty: Duration::from_millis(600), ..CLOCK_SAMPLE }.offset_millis()
+            ClockSample { host_nanos: Some(nanos), uncertainty: Duration::from_millis(600), ..CLOCK_SAMPLE }
+                .offset_millis()
         };
         assert_eq!([slow_offset(1_510_000_000), slow_offset(510_000_000), slow_offset(2_010_000_000)], [0, 0, 400]);
     }

@@ -248,7 +248,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const RESPONSE_HEADERS: &[u8] = b"HTTP/1.1 302 Found\r\nContent-Length: 9\r\n\r\nHTTP/2 200 \r\ncontent-length: 5\r\n\r\n";
+    const RESPONSE_HEADERS: &[u8] =
+        b"HTTP/1.1 302 Found\r\nContent-Length: 9\r\n\r\nHTTP/2 200 \r\ncontent-length: 5\r\n\r\n";
 
     #[test]
     fn explains_curl_exit_codes() {

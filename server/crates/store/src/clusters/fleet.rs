@@ -155,8 +155,11 @@ impl Tx {
             "INSERT INTO saved_filters (user, name, query) VALUES (?, ?, ?)
              ON CONFLICT (user, name) DO UPDATE SET name = excluded.name, query = excluded.query",
         );
-        self.execute(query.bind(user.as_str()).bind(filter.name.clone()).bind(filter.query.clone()), UPDATE_FILTERS_ACTION)
-            .await?;
+        self.execute(
+            query.bind(user.as_str()).bind(filter.name.clone()).bind(filter.query.clone()),
+            UPDATE_FILTERS_ACTION,
+        )
+        .await?;
         Ok(())
     }
 

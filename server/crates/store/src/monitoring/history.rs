@@ -77,7 +77,14 @@ impl MetricStore {
         );
         self.write(insert.bind(cluster.as_str()).bind(MINUTE_SECONDS).bind(cells::json("samples", &rows)?)).await?;
         let hours = downsample!("INSERT OR REPLACE INTO samples SELECT ?1, ?4,");
-        self.write(hours.bind(cluster.as_str()).bind(MINUTE_SECONDS).bind(first / HOUR_SECONDS * HOUR_SECONDS).bind(HOUR_SECONDS)).await
+        self.write(
+            hours
+                .bind(cluster.as_str())
+                .bind(MINUTE_SECONDS)
+                .bind(first / HOUR_SECONDS * HOUR_SECONDS)
+                .bind(HOUR_SECONDS),
+        )
+        .await
     }
 
     /// One sample for each member and interval of the range that has data.
@@ -158,9 +165,13 @@ mod tests {
     async fn samples_are_downsampled_survive_a_restart_and_expire() {
         let (dir, cluster) = (tempfile::tempdir().expect("a directory"), ClusterId::from_random([1; 10]));
         let store = MetricStore::open(dir.path()).await.expect("open");
-        let distinct = Sample { values: std::array::from_fn(|index| Some(index as f64 + 0.5)), ..sample_at_minute(120, None) };
+        let distinct =
+            Sample { values: std::array::from_fn(|index| Some(index as f64 + 0.5)), ..sample_at_minute(120, None) };
         store
-            .save(&cluster, &[sample_at_minute(60, Some(9.0)), sample_at_minute(60, Some(4.0)), sample_at_minute(61, None)])
+            .save(
+                &cluster,
+                &[sample_at_minute(60, Some(9.0)), sample_at_minute(60, Some(4.0)), sample_at_minute(61, None)],
+            )
             .await
             .expect("save");
         store.save(&cluster, &[sample_at_minute(62, Some(2.0)), distinct.clone()]).await.expect("save");
@@ -169,7 +180,10 @@ mod tests {
         let store = MetricStore::open(dir.path()).await.expect("open again");
         let now = Timestamp(120 * 60_000);
         let read = async |range| store.samples(&cluster, range, now).await.expect("read");
-        assert_eq!(read(MetricRange::Hour).await, [sample_at_minute(61, None), sample_at_minute(62, Some(2.0)), distinct.clone()]);
+        assert_eq!(
+            read(MetricRange::Hour).await,
+            [sample_at_minute(61, None), sample_at_minute(62, Some(2.0)), distinct.clone()]
+        );
         let mut summary = sample_at_minute(60, Some(4.0));
         summary.values[Metric::RequestsPerSecond as usize] = Some(3.0);
         let summaries = [summary, distinct];

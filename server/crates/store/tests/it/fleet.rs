@@ -74,7 +74,10 @@ async fn batch_backup_status_matches_the_per_cluster_queries() {
     let (demo, other) = (cluster_id("demo"), cluster_id("other"));
     let in_other_cluster =
         |n: u8, row: Snapshot| Snapshot { cluster: Some(other.clone()), name: format!("{n}-other.db"), ..row };
-    let drill = |n: u8, in_other_cluster: &quorate_domain::ClusterId| Drill { cluster: Some(in_other_cluster.clone()), ..drill(n) };
+    let drill = |n: u8, in_other_cluster: &quorate_domain::ClusterId| Drill {
+        cluster: Some(in_other_cluster.clone()),
+        ..drill(n)
+    };
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("other", &[])).await.unwrap();
     tx.insert_cluster(&cluster("bare", &[])).await.unwrap();

@@ -71,8 +71,9 @@ async fn cluster_related_events_respect_cluster_visibility() {
     add_event(&f, &a, 10, HostEventKind::Machine, "kernel").await;
     add_event(&f, &a, 20, HostEventKind::Etcd, "etcd of demo").await;
     f.insert_operation(&operation("one", "demo", std::slice::from_ref(&a))).await;
-    let visible =
-        async |visibility: ClusterVisibility| texts(&history_page(&f, &a, HistoryCursor::END, 9, &visibility).await).join(", ");
+    let visible = async |visibility: ClusterVisibility| {
+        texts(&history_page(&f, &a, HistoryCursor::END, 9, &visibility).await).join(", ")
+    };
     assert_eq!(visible(ClusterVisibility::default()).await, "Install demo, etcd of demo, kernel");
     assert_eq!(visible(ClusterVisibility::AllExcept(vec![cluster_id("demo")])).await, "kernel");
     assert_eq!(visible(ClusterVisibility::Only(vec![cluster_id("other")])).await, "kernel");

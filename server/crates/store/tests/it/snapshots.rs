@@ -262,7 +262,8 @@ async fn snapshot_is_found_by_operation_and_outlives_its_cluster() {
     let f = fixture_with_vault().await;
     let origin = SnapshotOrigin::Operation { operation: operation_id("restore") };
     let mut tx = f.store.begin().await.unwrap();
-    let snapshot_of_member = |n, member: &str| Snapshot { origin: origin.clone(), member: member.into(), ..good_snapshot(n) };
+    let snapshot_of_member =
+        |n, member: &str| Snapshot { origin: origin.clone(), member: member.into(), ..good_snapshot(n) };
     tx.insert_snapshot(&snapshot_of_member(1, "m0")).await.unwrap();
     tx.insert_snapshot(&Snapshot { state: SnapshotState::Failed, ..snapshot_of_member(2, "m1") }).await.unwrap();
     tx.commit().await.unwrap();

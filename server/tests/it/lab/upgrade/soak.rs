@@ -9,7 +9,8 @@ use quorate_testkit::json::ValueExt;
 use serde_json::json;
 use tokio::process::Command;
 
-const PACKAGE_STATE_SCRIPT: &str = "dpkg-query --show --showformat '${Version} ${db:Status-Abbrev}\n' etcd-server etcd-client";
+const PACKAGE_STATE_SCRIPT: &str =
+    "dpkg-query --show --showformat '${Version} ${db:Status-Abbrev}\n' etcd-server etcd-client";
 
 /// Upgrades from 3.5.16 to 3.7 and downgrades again. `setting` is a script that enables the initial corruption check.
 async fn upgrade_and_downgrade(layout: &str, setting: &str) -> LabCluster {
@@ -40,7 +41,8 @@ async fn soak_flags_layout_with_tls_and_authentication_is_upgraded_to_3_7_and_do
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_debian_package_is_held_and_replaced_by_archives() {
-    let cluster = upgrade_and_downgrade("debian", "echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/default/etcd").await;
+    let cluster =
+        upgrade_and_downgrade("debian", "echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/default/etcd").await;
     assert_eq!(cluster.exec_on_all(PACKAGE_STATE_SCRIPT).await, ["3.5.16-4 hi \n3.5.16-4 hi \n"; 3]);
 }
 

@@ -133,7 +133,8 @@ impl Provider {
         let http = ProviderHttpClient::new()?;
         let issuer = IssuerUrl::new(settings.issuer.clone())
             .map_err(|_| OidcError::invalid_provider("the issuer URL is invalid"))?;
-        let metadata = OidcMetadata::discover_async(issuer, &http).await.map_err(|error| OidcError::discovery(&error))?;
+        let metadata =
+            OidcMetadata::discover_async(issuer, &http).await.map_err(|error| OidcError::discovery(&error))?;
         let redirect = RedirectUrl::new(redirect_uri.to_owned())
             .map_err(|_| OidcError::invalid_provider("the console's redirect URI is invalid"))?;
         let secret = secret.map(|secret| ClientSecret::new(secret.expose_secret().to_owned()));

@@ -101,7 +101,11 @@ mod tests {
         for (seconds, code) in
             [(59, "287082"), (1_111_111_109, "081804"), (1_234_567_890, "005924"), (20_000_000_000, "353130")]
         {
-            assert_eq!(matching_step(&rfc_key(), code, timestamp_at(seconds)).expect("a key"), Some(seconds / 30), "{seconds}");
+            assert_eq!(
+                matching_step(&rfc_key(), code, timestamp_at(seconds)).expect("a key"),
+                Some(seconds / 30),
+                "{seconds}"
+            );
         }
     }
 

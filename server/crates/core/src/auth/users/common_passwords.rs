@@ -326,7 +326,8 @@ fn repeated_unit(text: &str) -> Option<&str> {
 
 fn is_sequence(text: &str) -> bool {
     let backwards: String = text.chars().rev().collect();
-    text.len() >= 6 && CHARACTER_SEQUENCES.iter().any(|sequence| sequence.contains(text) || sequence.contains(&backwards))
+    text.len() >= 6
+        && CHARACTER_SEQUENCES.iter().any(|sequence| sequence.contains(text) || sequence.contains(&backwards))
 }
 
 #[cfg(test)]

@@ -173,7 +173,12 @@ fn normalize_name(name: &str) -> String {
     name.chars().take(64).flat_map(char::to_lowercase).collect()
 }
 
-fn increment_counter(table: &mut HashMap<CounterKey, AttemptCounter>, key: CounterKey, rule: ThrottleRule, now: Timestamp) {
+fn increment_counter(
+    table: &mut HashMap<CounterKey, AttemptCounter>,
+    key: CounterKey,
+    rule: ThrottleRule,
+    now: Timestamp,
+) {
     if !table.contains_key(&key) && table.len() >= MAX_ENTRIES {
         table.retain(|_, entry| entry.expires_at > now);
         // Evict the entry with the fewest attempts. Otherwise an attacker could flush the targeted name by submitting

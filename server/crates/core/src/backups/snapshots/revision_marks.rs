@@ -21,16 +21,21 @@ fn current_revision(view: &ClusterView) -> Option<JsonU64> {
 
 impl Backups {
     pub(crate) fn start_revision_mark_job(&self, jobs: &Jobs) {
-        jobs.every_after("revision_mark", REVISION_SAMPLE_INTERVAL, REVISION_SAMPLE_INTERVAL, self, |service| async move {
-            service.mark_revisions().await
-        });
+        jobs.every_after(
+            "revision_mark",
+            REVISION_SAMPLE_INTERVAL,
+            REVISION_SAMPLE_INTERVAL,
+            self,
+            |service| async move { service.mark_revisions().await },
+        );
     }
 
     /// Records the current revision of every cluster that has a quorum. A job calls this every minute.
     pub async fn mark_revisions(&self) -> Result<(), CoreError> {
         let now = self.clock.now();
         let revisions: Vec<_> = self.live()?.views();
-        let revisions: Vec<_> = revisions.iter().filter_map(|view| Some((view.id.clone(), current_revision(view)?))).collect();
+        let revisions: Vec<_> =
+            revisions.iter().filter_map(|view| Some((view.id.clone(), current_revision(view)?))).collect();
         if revisions.is_empty() {
             return Ok(());
         }

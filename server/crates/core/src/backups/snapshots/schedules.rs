@@ -143,7 +143,11 @@ impl Backups {
         Ok((schedule, draft))
     }
 
-    async fn load_permitted_schedule(&self, permit: &Permit<act::ManageSnapshots>, id: &ScheduleId) -> Result<Schedule, CoreError> {
+    async fn load_permitted_schedule(
+        &self,
+        permit: &Permit<act::ManageSnapshots>,
+        id: &ScheduleId,
+    ) -> Result<Schedule, CoreError> {
         let cluster = permit.cluster()?;
         let schedule = self.store.schedule(id).await?.filter(|schedule| schedule.cluster == *cluster);
         schedule.ok_or_else(|| CoreError::not_found("schedule", id))

@@ -95,7 +95,11 @@ async fn fencing_operation_is_retried_only_when_paused() {
     tx.insert_operation(&row).await.expect("accepted");
     tx.append_log(&row.id, 0, LogKind::Started, "", Timestamp(1)).await.expect("log entry appended");
     tx.commit().await.expect("commits");
-    assert_eq!(console.operations.paused_fence_operation(&fence).await.expect("read"), None, "the operation is still running");
+    assert_eq!(
+        console.operations.paused_fence_operation(&fence).await.expect("read"),
+        None,
+        "the operation is still running"
+    );
     let mut tx = store.begin().await.expect("begins");
     tx.append_log(&row.id, 0, LogKind::Failed, "a full disk", Timestamp(2)).await.expect("log entry appended");
     tx.commit().await.expect("commits");

@@ -401,7 +401,11 @@ mod tests {
     #[test]
     fn add_learner_is_refused_with_another_learner_or_with_a_voter_down_before_3_5_30() {
         assert!(
-            roster(&[HEALTHY_VOTER, LEARNER]).evaluate(&MembershipChange::AddLearner).refused.expect("refused").contains("m2")
+            roster(&[HEALTHY_VOTER, LEARNER])
+                .evaluate(&MembershipChange::AddLearner)
+                .refused
+                .expect("refused")
+                .contains("m2")
         );
         let mut down = roster(&[HEALTHY_VOTER, HEALTHY_VOTER, DOWN_VOTER]);
         assert_eq!(down.evaluate(&MembershipChange::AddLearner).refused, None);
@@ -416,13 +420,25 @@ mod tests {
 
     #[test]
     fn verdict_describes_promotion_removal_and_restart() {
-        let verdict = roster(&[HEALTHY_VOTER, HEALTHY_VOTER, HEALTHY_VOTER, LEARNER]).evaluate(&MembershipChange::Promote(MemberId(4)));
+        let verdict = roster(&[HEALTHY_VOTER, HEALTHY_VOTER, HEALTHY_VOTER, LEARNER])
+            .evaluate(&MembershipChange::Promote(MemberId(4)));
         assert_eq!(verdict.summary(), "3 of 3 voters healthy, can lose 1; after this step 3 of 4 needed, can lose 1");
         assert!(!verdict.loses_fault_tolerance());
-        assert!(roster(&[HEALTHY_VOTER, HEALTHY_VOTER, HEALTHY_VOTER]).evaluate(&MembershipChange::Remove(MemberId(1))).loses_fault_tolerance());
-        let restart = roster(&[HEALTHY_VOTER, HEALTHY_VOTER, HEALTHY_VOTER]).evaluate(&MembershipChange::Restart(MemberId(1))).restart_summary();
+        assert!(
+            roster(&[HEALTHY_VOTER, HEALTHY_VOTER, HEALTHY_VOTER])
+                .evaluate(&MembershipChange::Remove(MemberId(1)))
+                .loses_fault_tolerance()
+        );
+        let restart = roster(&[HEALTHY_VOTER, HEALTHY_VOTER, HEALTHY_VOTER])
+            .evaluate(&MembershipChange::Restart(MemberId(1)))
+            .restart_summary();
         assert_eq!(restart, "3 of 3 voters healthy, can lose 1; during the restart 2 of 3 needed, no fault tolerance");
-        assert!(roster(&[HEALTHY_VOTER, (false, false)]).evaluate(&MembershipChange::Promote(MemberId(2))).refused.is_some());
+        assert!(
+            roster(&[HEALTHY_VOTER, (false, false)])
+                .evaluate(&MembershipChange::Promote(MemberId(2)))
+                .refused
+                .is_some()
+        );
         assert!(
             roster(&[HEALTHY_VOTER, HEALTHY_VOTER]).evaluate(&MembershipChange::Promote(MemberId(2))).refused.is_some(),
             "the member is already a voter"
@@ -438,7 +454,10 @@ mod tests {
                 .expect("refused")
                 .contains("uninstall")
         );
-        assert_eq!(roster(&[HEALTHY_VOTER, (false, false)]).evaluate(&MembershipChange::Remove(MemberId(2))).refused, None);
+        assert_eq!(
+            roster(&[HEALTHY_VOTER, (false, false)]).evaluate(&MembershipChange::Remove(MemberId(2))).refused,
+            None
+        );
     }
 
     #[test]

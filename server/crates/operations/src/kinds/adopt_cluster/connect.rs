@@ -64,7 +64,10 @@ pub(super) async fn first_member(
 }
 
 /// Prefers the earliest endpoint in the list, not the fastest, so that plans are reproducible.
-async fn first_responding_member(planner: &Planner, target: &ClusterTarget) -> Result<(MemberClient, StatusReply), CallError> {
+async fn first_responding_member(
+    planner: &Planner,
+    target: &ClusterTarget,
+) -> Result<(MemberClient, StatusReply), CallError> {
     let attempts = join_all(target.members.iter().map(|seed| try_connect(planner, target, seed))).await;
     let mut errors = Vec::new();
     for (seed, attempt) in target.members.iter().zip(attempts) {

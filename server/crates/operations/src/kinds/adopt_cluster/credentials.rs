@@ -152,7 +152,11 @@ fn setting_path(config: &MemberConfig, name: &str) -> Option<String> {
 
 /// Chooses among `certificates`, which maps paths to PEM. Prefers files that work now, and otherwise files with the
 /// right issuer, which have probably expired. `None` if there is no CA file.
-fn choose_tls_files(config: &MemberConfig, certificates: &BTreeMap<String, String>, now: Timestamp) -> Option<CredentialFiles> {
+fn choose_tls_files(
+    config: &MemberConfig,
+    certificates: &BTreeMap<String, String>,
+    now: Timestamp,
+) -> Option<CredentialFiles> {
     let file = |name: &str| certificates.get_key_value(&setting_path(config, name)?);
     let rank = |cas: &str, chain: &str| {
         let issuers: Vec<String> = inspect_each(chain).into_iter().map(|info| info.issuer).collect();

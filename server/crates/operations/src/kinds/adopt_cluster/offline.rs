@@ -26,7 +26,9 @@ pub(super) async fn members(
     let stored = survivor::stored_members(&host, &seed.server.data_dir).await;
     let configured = seed.server.config.as_ref().and_then(|config| Some((config.get("initial-cluster")?, config)));
     let (mut members, source) = match (stored, configured) {
-        (Ok(stored), _) if !stored.is_empty() => (stored.into_iter().map(to_listed_member).collect::<Vec<_>>(), database),
+        (Ok(stored), _) if !stored.is_empty() => {
+            (stored.into_iter().map(to_listed_member).collect::<Vec<_>>(), database)
+        }
         (_, Some((peers, config))) => {
             (initial_members(peers, &seed.server.token), format!("initial-cluster in {}", config.main_file().path))
         }

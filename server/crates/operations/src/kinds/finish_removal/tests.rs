@@ -64,7 +64,10 @@ fn rejects_an_etcd_that_may_belong_to_another_cluster() {
     for conf in [&other_name, &other_url, &other_dir] {
         assert!(!plan_for(&leftover_state(Some(conf), true), &MembershipStatus::NotMember).can_start(), "{conf}");
     }
-    assert!(!plan_for(&leftover_state(None, true), &MembershipStatus::NotMember).can_start(), "data of an unknown member");
+    assert!(
+        !plan_for(&leftover_state(None, true), &MembershipStatus::NotMember).can_start(),
+        "data of an unknown member"
+    );
     assert!(plan_for(&leftover_state(None, false), &MembershipStatus::NotMember).can_start(), "a reinstalled host");
     assert!(!plan_for(&Err("no route to the host".into()), &MembershipStatus::NotMember).can_start());
     let mut serving = leftover_state(Some(CONF), true).expect("a host state");
@@ -110,7 +113,10 @@ fn fencing_accepts_only_the_clusters_earlier_tokens() {
 #[test]
 fn removes_the_start_block_from_the_removed_members_unit() {
     let plan = |held| {
-        plan_for(&leftover_state(Some(CONF), true).map(|state| LeftoverState { held, ..state }), &MembershipStatus::NotMember)
+        plan_for(
+            &leftover_state(Some(CONF), true).map(|state| LeftoverState { held, ..state }),
+            &MembershipStatus::NotMember,
+        )
     };
     let lifts = |plan: &Plan| serde_json::to_string(&plan.steps[0]).expect("json").contains("quorate-hold");
     assert!(lifts(&plan(true)) && !lifts(&plan(false)));

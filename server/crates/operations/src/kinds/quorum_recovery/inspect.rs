@@ -175,7 +175,12 @@ pub(super) async fn inspect_survivors(
 
 /// Tests reachability with a single command, so that an unreachable host causes only one timeout. Connecting is not
 /// enough, because a pooled connection can appear open after the host has gone down.
-async fn check_host_reachable(planner: &Planner, host: &HostId, name: &str, declared_off: bool) -> Result<(), CallError> {
+async fn check_host_reachable(
+    planner: &Planner,
+    host: &HostId,
+    name: &str,
+    declared_off: bool,
+) -> Result<(), CallError> {
     let run = async {
         let connection = planner.connect(host, name).await?;
         connection.run(Command::new(["true"]).deadline(DEADLINE)).await.map(drop).map_err(CallError::from)
@@ -333,7 +338,8 @@ mod tests {
 
     #[tokio::test]
     async fn picks_the_newest_available_patch_of_the_same_minor_version() {
-        const AVAILABLE_VERSIONS: [Version; 3] = [Version::new(3, 5, 16), Version::new(3, 5, 30), Version::new(3, 6, 14)];
+        const AVAILABLE_VERSIONS: [Version; 3] =
+            [Version::new(3, 5, 16), Version::new(3, 5, 30), Version::new(3, 6, 14)];
         let base = start_mirror(&AVAILABLE_VERSIONS).await;
         let newest = async |version: Version| {
             newest_patch(&base, version, Arch::Amd64).await.map(|release| (release.version, release.sha256))

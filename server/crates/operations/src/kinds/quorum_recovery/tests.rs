@@ -171,7 +171,11 @@ fn force_new_cluster_never_touches_live_data_or_member_config() {
     for (size, up) in [(3, 1), (5, 2)] {
         let (record, report) = survivor_report(size, up);
         let scratch_dir = "/var/lib/etcd/.rescue-20261125-ab12cd34";
-        let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(up + 1, size), ..RecoveryRequest::default() });
+        let plan = plan_for(
+            &record,
+            &report,
+            RecoveryRequest { unfenced: host_ids(up + 1, size), ..RecoveryRequest::default() },
+        );
         let [(path, content)] = force_new_cluster_files(&plan).try_into().expect("one file");
         assert_eq!(path, format!("{scratch_dir}/etcd.conf"));
         assert!(content.contains(&format!("data-dir: '{scratch_dir}/data'")), "{content}");
@@ -187,7 +191,11 @@ fn force_new_cluster_never_touches_live_data_or_member_config() {
             let plan = plan_for(
                 &record,
                 &report,
-                RecoveryRequest { source: Some(source), unfenced: host_ids(up + 1, size), ..RecoveryRequest::default() },
+                RecoveryRequest {
+                    source: Some(source),
+                    unfenced: host_ids(up + 1, size),
+                    ..RecoveryRequest::default()
+                },
             );
             assert_eq!(force_new_cluster_files(&plan), []);
         }
@@ -214,7 +222,8 @@ fn both_survivors_restore_from_the_longest_wal() {
 fn only_receiving_hosts_need_staging_space() {
     let (record, mut report) = survivor_report(5, 2);
     let failed = |report: &SurvivorReport| -> Vec<String> {
-        let plan = plan_for(&record, report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() });
+        let plan =
+            plan_for(&record, report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() });
         plan.checks.iter().filter(|c| c.verdict == Verdict::Fail).map(|c| format!("{} {}", c.name, c.subject)).collect()
     };
     report.member_hosts[1].inspection.as_mut().expect("found").staging_free_bytes = Some(0);
@@ -227,7 +236,11 @@ fn only_receiving_hosts_need_staging_space() {
 fn database_and_snapshot_sources_need_no_temporary_etcd() {
     let (record, report) = survivor_report(3, 1);
     let plan_from = |plan_from| {
-        plan_for(&record, &report, RecoveryRequest { source: Some(plan_from), unfenced: host_ids(2, 3), ..RecoveryRequest::default() })
+        plan_for(
+            &record,
+            &report,
+            RecoveryRequest { source: Some(plan_from), unfenced: host_ids(2, 3), ..RecoveryRequest::default() },
+        )
     };
     let database = plan_from(RecoverySource::Database { host: host(1).id });
     assert!(!keys(&database).contains(&"take"));
@@ -248,7 +261,11 @@ fn unmet_recovery_preconditions_are_failed_checks() {
         let plan = plan_for(
             &record,
             &report,
-            RecoveryRequest { source: Some(RecoverySource::Survivor { host: host(1).id }), unfenced, ..RecoveryRequest::default() },
+            RecoveryRequest {
+                source: Some(RecoverySource::Survivor { host: host(1).id }),
+                unfenced,
+                ..RecoveryRequest::default()
+            },
         );
         plan.checks.iter().filter(|c| c.verdict == Verdict::Fail).map(|c| c.name.clone()).collect()
     };
@@ -346,8 +363,11 @@ fn excluded_reachable_host_is_stopped_and_keeps_its_data() {
 #[test]
 fn runbook_with_a_host_to_host_copy_is_valid_shell() {
     let (record, report) = survivor_report(5, 2);
-    let script =
-        crate::runbook::render(&plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() }));
+    let script = crate::runbook::render(&plan_for(
+        &record,
+        &report,
+        RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() },
+    ));
     let check = std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs");
     assert!(check.success(), "{script}");
     assert!(script.contains("carried=$(mktemp)") && script.contains("Open to clients"), "{script}");
@@ -453,8 +473,11 @@ fn host_to_host_copy_deadline_scales_with_the_size() {
 fn snapshot_content_is_verified_at_the_initial_revision() {
     let (record, report) = survivor_report(3, 1);
     let source = RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() };
-    let plan =
-        plan_for(&record, &report, RecoveryRequest { source: Some(source), unfenced: host_ids(2, 3), ..RecoveryRequest::default() });
+    let plan = plan_for(
+        &record,
+        &report,
+        RecoveryRequest { source: Some(source), unfenced: host_ids(2, 3), ..RecoveryRequest::default() },
+    );
     assert!(to_json(step(&plan, "content")).contains("\"revision\":\"1001000\""));
 }
 

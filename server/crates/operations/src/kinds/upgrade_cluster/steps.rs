@@ -168,7 +168,8 @@ impl StepBuilder<'_> {
         // The cluster version is the minor version of the oldest member.
         let oldest = self.members.iter().map(PlannedMember::version).min().unwrap_or(to);
         let cancel = (oldest >= Version::OLDEST_MANAGED).then(|| self.downgrade(None));
-        let reset_actions: Vec<Action> = cancel.into_iter().chain([self.wait_for_cluster_version(oldest, false)]).collect();
+        let reset_actions: Vec<Action> =
+            cancel.into_iter().chain([self.wait_for_cluster_version(oldest, false)]).collect();
         if !self.is_upgrade {
             let enable = vec![self.downgrade(Some(to)), self.wait_for_cluster_version(to, true)];
             let title = format!("Enable the downgrade to {}", minor_version(to));
@@ -226,7 +227,8 @@ impl StepBuilder<'_> {
                  the snapshot returns the cluster to an earlier minor version."
             ));
         }
-        let (wait, title) = (vec![self.wait_for_cluster_version(to, false)], format!("Wait for cluster version {minor}"));
+        let (wait, title) =
+            (vec![self.wait_for_cluster_version(to, false)], format!("Wait for cluster version {minor}"));
         self.cluster_step(format!("cluster_version_{minor}"), title, wait, Vec::new());
     }
 

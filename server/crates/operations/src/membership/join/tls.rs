@@ -166,7 +166,12 @@ impl<'a> CertificateRequirements<'a> {
 
     /// The subject alternative names for a new certificate. They include the translated names of the template's
     /// certificate, which can list a load balancer.
-    fn subject_alt_names(&self, translation: &Translation, config: &MemberConfig, model: &CertificateInfo) -> Vec<String> {
+    fn subject_alt_names(
+        &self,
+        translation: &Translation,
+        config: &MemberConfig,
+        model: &CertificateInfo,
+    ) -> Vec<String> {
         let listeners = list_setting(config, "listen-client-urls")
             .filter(|url| !is_local_url(url) || is_loopback(&url_address(url)));
         let inherited = model.names.iter().filter(|name| !translation.from.addresses.contains(name));

@@ -67,7 +67,11 @@ fn unmounted_disk_must_be_mounted_or_its_host_excluded() {
     (second.data, second.state, second.problem) = (None, SurvivorState::Failed, "/var/lib/etcd is not mounted".into());
     second.unmounted = "/var/lib/etcd".into();
     let refused = |left_out: Vec<HostId>| -> Vec<(String, String)> {
-        let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 3), left_out, ..RecoveryRequest::default() });
+        let plan = plan_for(
+            &record,
+            &report,
+            RecoveryRequest { unfenced: host_ids(3, 3), left_out, ..RecoveryRequest::default() },
+        );
         assert!(!to_json(&step(&plan, "prepare").lanes).contains("\"lab2\""), "lab2 is not restored");
         let failed = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail);
         failed.map(|check| (check.name.clone(), check.subject.clone())).collect()
