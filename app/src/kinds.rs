@@ -24,7 +24,7 @@ pub(crate) fn entry_point(kind: OperationKind) -> (EntryPoint, Option<&'static s
         K::AddMember => (EntryPoint::ClusterForm(routes::add_member), Some("add members")),
         K::EditSettings => (EntryPoint::ClusterForm(routes::cluster_settings), Some("change settings")),
         K::ImportKeys => (
-            EntryPoint::ClusterForm(|id| routes::bulk_keys(id, routes::BulkPage::Import, &Key::default())),
+            EntryPoint::ClusterForm(|id| routes::bulk_keys(id, routes::BulkKeyPage::Import, &Key::default())),
             Some("import keys"),
         ),
         K::RescueCluster => (EntryPoint::ClusterForm(routes::rescue), None),

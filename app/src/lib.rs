@@ -28,7 +28,7 @@ mod wizards;
 pub use parts::PartFiles;
 #[cfg(feature = "hydrate")]
 pub use parts::hydrate;
-pub use routes::{after_login, safe_next};
+pub use routes::{path_after_login, safe_redirect_path};
 
 use components::layout::Toasts;
 use components::layout::shell::AppShell;

@@ -68,7 +68,7 @@ pub(crate) fn path_id() -> Memo<String> {
 }
 
 /// Fetches the data for the ID in the current route. An invalid ID is reported as "No such `resource`".
-pub(crate) fn path_data<Id, T, F>(
+pub(crate) fn load_by_path_id<Id, T, F>(
     resource: &'static str,
     fetch: impl Fn(Id) -> F + Send + Sync + 'static,
 ) -> PageData<T>

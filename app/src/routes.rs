@@ -24,7 +24,7 @@ pub(crate) const SIGN_ON: &str = "/settings/single-sign-on";
 pub(crate) const SSH_KEY: &str = "/settings/ssh-key";
 pub(crate) const ROTATE_SSH_KEY: &str = "/settings/ssh-key/rotate";
 /// The page that finishes an SSH key rotation on the hosts that were skipped.
-pub(crate) const FINISH_SSH_KEY: &str = "/settings/ssh-key/rotate?finish=yes";
+pub(crate) const FINISH_SSH_KEY_ROTATION: &str = "/settings/ssh-key/rotate?finish=yes";
 pub(crate) const NOTIFICATIONS: &str = "/settings/notifications";
 pub(crate) const CONSOLE_BACKUPS: &str = "/settings/backups";
 pub(crate) const LOGIN: &str = "/login";
@@ -103,7 +103,7 @@ pub(crate) fn cluster_key(id: &ClusterId, key: &Key) -> String {
 
 /// The pages for bulk key operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BulkPage {
+pub(crate) enum BulkKeyPage {
     Import,
     Copy,
     Compare,
@@ -111,12 +111,12 @@ pub(crate) enum BulkPage {
 }
 
 /// The path of a bulk operation page for the keys that start with `prefix`.
-pub(crate) fn bulk_keys(id: &ClusterId, page: BulkPage, prefix: &Key) -> String {
+pub(crate) fn bulk_keys(id: &ClusterId, page: BulkKeyPage, prefix: &Key) -> String {
     let page = match page {
-        BulkPage::Import => "import-keys",
-        BulkPage::Copy => "copy-keys",
-        BulkPage::Compare => "compare-keys",
-        BulkPage::Delete => "delete-keys",
+        BulkKeyPage::Import => "import-keys",
+        BulkKeyPage::Copy => "copy-keys",
+        BulkKeyPage::Compare => "compare-keys",
+        BulkKeyPage::Delete => "delete-keys",
     };
     format!("/clusters/{id}/{page}?prefix={}", escape(&prefix.to_string()))
 }
@@ -159,7 +159,7 @@ pub(crate) fn import_stored_file(id: &ClusterId, file: &KeyFileId) -> String {
 
 /// The wizard that copies keys between clusters.
 pub(crate) fn copy_keys_to(from: &ClusterId, to: &ClusterId, prefix: &Key) -> String {
-    format!("{}&to={to}", bulk_keys(from, BulkPage::Copy, prefix))
+    format!("{}&to={to}", bulk_keys(from, BulkKeyPage::Copy, prefix))
 }
 
 /// Percent-encodes a query value (RFC 3986). `/` and `:` are allowed in a query and stay readable.
@@ -259,14 +259,14 @@ pub(crate) fn is_standalone(path: &str) -> bool {
 }
 
 /// Returns the redirect target after login. It is always a local path, to prevent open redirects.
-pub fn safe_next(next: &str) -> &str {
+pub fn safe_redirect_path(next: &str) -> &str {
     let is_local = next.starts_with('/') && !next.starts_with("//") && !next.contains(['\\', '\r', '\n', '\t']);
     if is_local && !is_standalone(next) { next } else { FLEET }
 }
 
 /// Returns the path to redirect to after the password is verified.
-pub fn after_login(step: LoginStep, next: &str) -> String {
-    let next = safe_next(next);
+pub fn path_after_login(step: LoginStep, next: &str) -> String {
+    let next = safe_redirect_path(next);
     match step {
         LoginStep::Done => next.to_owned(),
         LoginStep::Code => format!("{LOGIN_CODE}?next={}", escape(next)),
@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn escapes_a_key_prefix_in_the_query() {
-        let path = bulk_keys(&ClusterId::from_random([1; 10]), BulkPage::Delete, &Key(b"/a b+\xff/".to_vec()));
+        let path = bulk_keys(&ClusterId::from_random([1; 10]), BulkKeyPage::Delete, &Key(b"/a b+\xff/".to_vec()));
         assert!(path.ends_with("/delete-keys?prefix=/a%20b%2B%5Cxff/"), "{path}");
     }
 
@@ -325,11 +325,11 @@ mod tests {
 
     #[test]
     fn login_never_redirects_to_another_site() {
-        assert_eq!(safe_next("/hosts?x=1"), "/hosts?x=1");
+        assert_eq!(safe_redirect_path("/hosts?x=1"), "/hosts?x=1");
         for bad in ["", "https://evil.example", "//evil.example", "/\\evil.example", "/\t/evil.example", "/login"] {
-            assert_eq!(safe_next(bad), "/", "{bad:?}");
-            assert_eq!(after_login(LoginStep::Code, bad), "/login/code?next=/", "{bad:?}");
+            assert_eq!(safe_redirect_path(bad), "/", "{bad:?}");
+            assert_eq!(path_after_login(LoginStep::Code, bad), "/login/code?next=/", "{bad:?}");
         }
-        assert_eq!(after_login(LoginStep::Enrol, "/hosts?x=1"), "/login/enrol?next=/hosts%3Fx%3D1");
+        assert_eq!(path_after_login(LoginStep::Enrol, "/hosts?x=1"), "/login/enrol?next=/hosts%3Fx%3D1");
     }
 }

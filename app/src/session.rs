@@ -132,14 +132,14 @@ impl Session {
     /// or if the session ID was rotated while a request was in flight.
     pub(crate) fn recheck(self) {
         spawn_local(async move {
-            self.confirm_ended().await;
+            self.confirm_session_ended().await;
         });
     }
 
     /// Asks the server whether the session has ended and, if so, marks it as ended. A failed request counts as not
     /// ended.
-    pub(crate) async fn confirm_ended(self) -> bool {
-        let ended = self.query_ended().await;
+    pub(crate) async fn confirm_session_ended(self) -> bool {
+        let ended = self.query_session_ended().await;
         // A page without a user has no session to end.
         if ended && self.info.with_untracked(Option::is_some) {
             let _ = self.ended.try_set(true);
@@ -148,7 +148,7 @@ impl Session {
     }
 
     /// Checks whether the session has ended or now belongs to another user, without updating the page.
-    pub(crate) async fn query_ended(self) -> bool {
+    pub(crate) async fn query_session_ended(self) -> bool {
         let Some(user) = self.info.with_untracked(|s| s.as_ref().map(|s| s.user.clone())) else { return true };
         let current = rpc::access::current_session().await;
         current.is_ok_and(|current| current.is_none_or(|current| current.user != user))
@@ -170,7 +170,7 @@ mod request {
     use crate::error::AppError;
     use leptos::prelude::*;
     use quorate_core::actor::Actor;
-    use quorate_core::{Console, KnownBrowser, LoggedIn, LoginOutcome, PendingLogin};
+    use quorate_core::{AuthenticatedUser, Console, KnownBrowser, LoginOutcome, PendingLogin};
     use quorate_domain::auth::users::LoginStep;
     use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp};
     use std::sync::Arc;
@@ -179,7 +179,7 @@ mod request {
     #[async_trait::async_trait]
     pub trait SessionPort: Send + Sync {
         /// Starts a session under a new ID.
-        async fn log_in(&self, user: LoggedIn) -> Result<(), Problem>;
+        async fn log_in(&self, user: AuthenticatedUser) -> Result<(), Problem>;
         /// Stores a login that still needs its second factor, under a new session ID.
         async fn set_pending_login(&self, pending: PendingLogin) -> Result<(), Problem>;
         /// Returns the login that is waiting for its second factor, if any.

@@ -27,7 +27,7 @@ use crate::components::forms::{Button, ButtonVariant, Field, Select, prevent_def
 use crate::components::operations::plan_review::PlanReview;
 use crate::data::{Boxed, PageData, memo};
 use crate::error::AppError;
-use crate::pages::{page_head, path_data};
+use crate::pages::{load_by_path_id, page_head};
 use crate::rpc;
 use leptos::prelude::*;
 use leptos_router::hooks::{use_params_map, use_query_map};
@@ -137,7 +137,7 @@ fn form_footer(task: Task) -> AnyView {
 
 /// Loads the cluster in the URL path and all hosts.
 fn cluster_and_hosts() -> PageData<(ClusterView, Vec<HostSummary>)> {
-    path_data("cluster", |id: ClusterId| async move {
+    load_by_path_id("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id).await?;
         Ok((page.view, rpc::hosts::hosts().await?))
     })
@@ -154,7 +154,7 @@ fn running_versions(cluster: &ClusterView) -> Vec<Version> {
 
 /// Loads the cluster in the URL path.
 fn load_cluster() -> PageData<ClusterView> {
-    path_data("cluster", |id: ClusterId| async move { Ok(rpc::clusters::cluster(id).await?.view) })
+    load_by_path_id("cluster", |id: ClusterId| async move { Ok(rpc::clusters::cluster(id).await?.view) })
 }
 
 /// Returns the signal for a wizard's plan, and reloads the page when a path parameter changes.

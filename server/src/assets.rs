@@ -76,7 +76,7 @@ fn is_content_hashed(key: &str) -> bool {
 
 /// Returns the files under `/pkg/` that the lazily loaded wasm module `part` needs, from the manifest that `app/bundle`
 /// writes. Empty if the wasm bundle was not split.
-pub fn part_files(part: &str) -> Vec<String> {
+pub fn wasm_part_files(part: &str) -> Vec<String> {
     let manifest = EmbeddedSite::get("pkg/parts.json").and_then(|manifest| serde_json::from_slice(&manifest.data).ok());
     manifest.and_then(|mut manifest: HashMap<String, Vec<String>>| manifest.remove(part)).unwrap_or_default()
 }

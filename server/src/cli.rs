@@ -249,7 +249,7 @@ fn run_command(cli: Cli) -> Result<ExitCode, StartError> {
     // the same time.
     let lock = match &command {
         Command::Serve(_) => {
-            settings.check_exposure()?;
+            settings.check_transport_security()?;
             Some(serve::lock(&settings.data_dir)?)
         }
         Command::Restore(_) => Some(serve::lock(&settings.data_dir)?),

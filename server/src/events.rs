@@ -367,7 +367,7 @@ fn required_action(message: &LiveMessage) -> Action {
 }
 
 fn into_response(event_stream: EventStream) -> Response {
-    let gauge_guard = crate::metrics::OpenStream::new();
+    let gauge_guard = crate::metrics::StreamGaugeGuard::new();
     let events = stream::unfold((event_stream, gauge_guard), |(mut event_stream, gauge_guard)| async move {
         let shared = event_stream.next().await?;
         let event = event_stream.delta(&shared).unwrap_or_else(|| sse_event(&shared));

@@ -52,16 +52,16 @@ pub(crate) async fn count_request(request: Request, next: Next) -> Response {
 }
 
 /// A guard that counts one event stream in the `quorate_event_streams` gauge until the guard is dropped.
-pub(crate) struct OpenStream(());
+pub(crate) struct StreamGaugeGuard(());
 
-impl OpenStream {
+impl StreamGaugeGuard {
     pub fn new() -> Self {
         metrics().event_streams += 1;
         Self(())
     }
 }
 
-impl Drop for OpenStream {
+impl Drop for StreamGaugeGuard {
     fn drop(&mut self) {
         metrics().event_streams -= 1;
     }

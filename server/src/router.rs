@@ -185,7 +185,7 @@ async fn login_redirect(
         CODE_PAGE | ENROL_PAGE => {
             (pending_page != Some(path)).then(|| if logged_in { "/" } else { "/login" }.to_owned())
         }
-        "/invite" | sign_on::LOGIN_START_PATH | sign_on::CALLBACK => None,
+        "/invite" | sign_on::LOGIN_START_PATH | sign_on::SSO_CALLBACK_PATH => None,
         _ if logged_in => None,
         "/" => Some("/login".to_owned()),
         _ => Some(format!("/login?next={}", percent_encoded(uri.path_and_query().map_or(path, |pq| pq.as_str())))),

@@ -99,7 +99,7 @@ pub fn key_file(settings: &Settings) -> Option<PathBuf> {
 }
 
 /// Opens the database without migrating it, so that it can be backed up before an upgrade.
-pub(crate) async fn open_unmigrated(settings: &Settings) -> Result<Store, StartError> {
+pub(crate) async fn open_store_unmigrated(settings: &Settings) -> Result<Store, StartError> {
     let key = MasterKey::load(&settings.data_dir, key_file(settings).as_deref())?;
     Ok(Store::open_without_migrating(&settings.data_dir, key).await?)
 }

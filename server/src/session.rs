@@ -22,7 +22,7 @@ use jar::{CookieKind, Jar};
 use quorate_core::actor::Actor;
 use quorate_core::auth::sessions::describe_user_agent;
 use quorate_core::error::CoreError;
-use quorate_core::{Console, KnownBrowser, LoggedIn, OidcAttempt, PendingLogin};
+use quorate_core::{AuthenticatedUser, Console, KnownBrowser, OidcAttempt, PendingLogin};
 use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, UserId};
 use serde::{Deserialize, Serialize};
 use store::DbSessionStore;
@@ -187,7 +187,7 @@ async fn actor_of(console: &Console, login: &Login, source: &str) -> Result<Opti
 /// Whether a stream's session is still valid, even after ID rotation, and its user still has the rights of
 /// `original_actor`.
 pub async fn is_still_valid(console: &Console, session: &SessionId, original_actor: &Actor) -> Result<bool, CoreError> {
-    let Some(data) = console.auth.listed_session(session).await? else { return Ok(false) };
+    let Some(data) = console.auth.session_by_public_id(session).await? else { return Ok(false) };
     let Some(login) = store::decode_login(&data) else { return Ok(false) };
     let current = actor_of(console, &login, &original_actor.source).await?;
     Ok(current.is_some_and(|current| current.rights == original_actor.rights))
@@ -246,7 +246,7 @@ impl SessionHandle {
 
     /// Stores a single sign-on attempt in a cookie until the provider's callback. Fails if the attempt is too large for
     /// a cookie.
-    pub async fn store_attempt(&self, attempt: &OidcAttempt) -> Result<(), Problem> {
+    pub async fn store_sso_attempt(&self, attempt: &OidcAttempt) -> Result<(), Problem> {
         self.jar.remove(CookieKind::SsoError);
         if self.jar.store(&self.console, CookieKind::SsoAttempt, attempt).await? {
             return Ok(());
@@ -255,7 +255,7 @@ impl SessionHandle {
     }
 
     /// Removes and returns the attempt that matches `state`, so that it can be used only once.
-    pub async fn take_attempt(&self, state: &str) -> Result<Option<OidcAttempt>, Problem> {
+    pub async fn take_sso_attempt(&self, state: &str) -> Result<Option<OidcAttempt>, Problem> {
         let stored: Option<OidcAttempt> = self.jar.read(&self.console, CookieKind::SsoAttempt).await?;
         let attempt = stored.filter(|attempt| attempt.matches_state(state));
         if attempt.is_some() {
@@ -284,10 +284,10 @@ impl SessionHandle {
 
     /// Starts a session under a new ID, which invalidates the ID that the browser sent. Also marks the browser as known
     /// for later logins.
-    pub async fn start(&self, logged_in: LoggedIn) -> Result<(), Problem> {
+    pub async fn start(&self, logged_in: AuthenticatedUser) -> Result<(), Problem> {
         let now = self.console.now();
         let browser_cookie = self.console.auth.remember_browser(&logged_in).await?;
-        let LoggedIn { user, auth_epoch } = logged_in;
+        let AuthenticatedUser { user, auth_epoch } = logged_in;
         let (source, browser) = (self.source.clone(), self.browser.clone());
         let (public_id, reauthenticated_until) = (store::new_public_id(), None);
         let login = Login {

@@ -203,7 +203,7 @@ impl Settings {
 
     /// Checks that no password would cross the network unencrypted, and that the TLS options are consistent. Only
     /// `serve` needs this.
-    pub fn check_exposure(&self) -> Result<(), SettingsError> {
+    pub fn check_transport_security(&self) -> Result<(), SettingsError> {
         let url = self.public_url();
         if self.tls()?.is_some() {
             if !url.is_https() {
@@ -236,7 +236,7 @@ impl Settings {
     /// Returns the configured public URL. The default is derived from the listen address.
     pub fn public_url(&self) -> PublicUrl {
         let https = matches!(self.tls(), Ok(Some(_)));
-        self.public_url.clone().unwrap_or_else(|| PublicUrl::from_listen(self.listen, https))
+        self.public_url.clone().unwrap_or_else(|| PublicUrl::from_listen_address(self.listen, https))
     }
 
     /// Returns the audit log destinations, after reading their secret and CA files.
@@ -317,13 +317,13 @@ mod tests {
     #[test]
     fn plain_http_requires_loopback_or_a_trusted_proxy() {
         let mut settings = Settings::default();
-        assert!(settings.check_exposure().is_ok());
+        assert!(settings.check_transport_security().is_ok());
         settings.listen = "0.0.0.0:3000".parse().expect("address");
-        assert!(settings.check_exposure().is_err());
+        assert!(settings.check_transport_security().is_err());
         settings.trusted_proxy = vec!["10.0.0.1".parse().expect("address")];
-        assert!(settings.check_exposure().is_err());
+        assert!(settings.check_transport_security().is_err());
         settings.public_url = Some("https://quorate.example.net".parse().expect("url"));
-        assert!(settings.check_exposure().is_ok());
+        assert!(settings.check_transport_security().is_ok());
     }
 
     #[test]
@@ -331,17 +331,17 @@ mod tests {
         let mut settings = Settings { tls_self_signed: true, ..Settings::default() };
         assert_eq!(settings.public_url().to_string(), "https://127.0.0.1:3000");
         settings.listen = "0.0.0.0:443".parse().expect("address");
-        assert!(matches!(settings.check_exposure(), Err(SettingsError::MissingPublicUrl(_))));
+        assert!(matches!(settings.check_transport_security(), Err(SettingsError::MissingPublicUrl(_))));
         settings.public_url = Some("http://quorate.example.net".parse().expect("url"));
-        assert!(matches!(settings.check_exposure(), Err(SettingsError::PlainUrl(_))));
+        assert!(matches!(settings.check_transport_security(), Err(SettingsError::PlainUrl(_))));
         settings.public_url = Some("https://quorate.example.net".parse().expect("url"));
-        assert!(settings.check_exposure().is_ok());
+        assert!(settings.check_transport_security().is_ok());
         settings.tls_cert = Some("cert.pem".into());
-        assert!(matches!(settings.check_exposure(), Err(SettingsError::InvalidTlsOptions)));
+        assert!(matches!(settings.check_transport_security(), Err(SettingsError::InvalidTlsOptions)));
         settings.tls_self_signed = false;
-        assert!(matches!(settings.check_exposure(), Err(SettingsError::InvalidTlsOptions)));
+        assert!(matches!(settings.check_transport_security(), Err(SettingsError::InvalidTlsOptions)));
         settings.tls_key = Some("key.pem".into());
-        assert!(settings.check_exposure().is_ok());
+        assert!(settings.check_transport_security().is_ok());
     }
 
     #[test]

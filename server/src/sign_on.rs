@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::{Router, routing};
 use http::request::Parts;
 use http::{StatusCode, header};
-use quorate_app::{after_login, safe_next};
+use quorate_app::{path_after_login, safe_redirect_path};
 use quorate_core::{Actor, LoginOutcome, OidcAttempt, OidcCallback, OidcOutcome};
 use quorate_domain::Problem;
 use serde::Deserialize;
@@ -21,9 +21,9 @@ use serde::Deserialize;
 /// The path that starts a single sign-on login.
 pub const LOGIN_START_PATH: &str = "/login/oidc";
 /// The path that starts reauthentication for a logged-in user. `http::csrf` blocks cross-site requests to this path.
-pub const REAUTH: &str = "/login/oidc/again";
+pub const REAUTH_PATH: &str = "/login/oidc/again";
 /// The redirect URI that the provider returns to.
-pub const CALLBACK: &str = quorate_core::auth::oidc::CALLBACK_PATH;
+pub const SSO_CALLBACK_PATH: &str = quorate_core::auth::oidc::CALLBACK_PATH;
 
 /// The page that shows the result of a reauthentication.
 const REAUTH_RESULT_PATH: &str = "/login/again";
@@ -41,20 +41,20 @@ struct StartQuery {
 pub fn router(state: &AppState) -> Router {
     Router::new()
         .route(LOGIN_START_PATH, routing::get(start))
-        .route(REAUTH, routing::get(reauthenticate))
-        .route(CALLBACK, routing::get(callback))
+        .route(REAUTH_PATH, routing::get(reauthenticate))
+        .route(SSO_CALLBACK_PATH, routing::get(callback))
         .with_state(state.clone())
 }
 
 async fn start(State(state): State<AppState>, Query(query): Query<StartQuery>, parts: Parts) -> Response {
-    let next = safe_next(&query.next);
+    let next = safe_redirect_path(&query.next);
     if actor(&parts).is_some() {
         return Redirect::to(next).into_response();
     }
     // The provider returns only to the public URL, so the cookie must be set on that host.
     let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let url = &state.peer_policy.public_url;
-    if !query.redirected && !url.is_host(host) {
+    if !query.redirected && !url.matches_host_header(host) {
         return Redirect::to(&format!("{url}{LOGIN_START_PATH}?moved=true&next={}", percent_encoded(next)))
             .into_response();
     }
@@ -72,7 +72,7 @@ async fn redirect_to_provider(state: &AppState, parts: &Parts, reauth_actor: Opt
     };
     let login = async {
         let login = state.console.auth.start_oidc(reauth_actor, next, &client_address(&parts.extensions)).await?;
-        session.store_attempt(&login.attempt).await?;
+        session.store_sso_attempt(&login.attempt).await?;
         Ok::<_, Problem>(login.url)
     };
     match login.await {
@@ -85,7 +85,7 @@ async fn callback(State(state): State<AppState>, Query(response): Query<OidcCall
     let Some(session) = SessionHandle::from_parts(&parts, state.console.clone()) else {
         return missing_session_response();
     };
-    let attempt = match session.take_attempt(&response.state).await {
+    let attempt = match session.take_sso_attempt(&response.state).await {
         Ok(attempt) => attempt,
         Err(problem) => return redirect_with_error(&session, &problem, false, "").await,
     };
@@ -97,7 +97,7 @@ async fn callback(State(state): State<AppState>, Query(response): Query<OidcCall
         let outcome = state.console.auth.finish_oidc(attempt, response, actor.as_ref(), &source).await?;
         Ok::<_, Problem>(match outcome {
             OidcOutcome::Login(login) => {
-                let to = after_login(login.step(), &next);
+                let to = path_after_login(login.step(), &next);
                 match login {
                     LoginOutcome::Complete(user) => session.start(user).await?,
                     LoginOutcome::Pending(pending) => session.start_pending_login(pending).await?,

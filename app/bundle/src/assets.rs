@@ -2,7 +2,7 @@
 //!
 //! Files are replaced by rename and never written in place, so a running console never reads a partial file.
 
-use crate::stamp::{Stamps, files_below, fingerprint};
+use crate::stamp::{Stamps, fingerprint, list_files_recursively};
 use anyhow::{Context, Result, ensure};
 use brotli::enc::BrotliEncoderParams;
 use brotli::enc::backward_references::BrotliEncoderMode;
@@ -103,7 +103,7 @@ impl SiteDir {
 
     /// Removes stale files, saves the input fingerprints and prints the size of each file.
     pub fn finish(self, started: Instant) -> Result<()> {
-        for file in files_below(&self.root)? {
+        for file in list_files_recursively(&self.root)? {
             let path = file.strip_prefix(&self.root)?.to_string_lossy().into_owned();
             if !self.files.contains(&path) {
                 fs::remove_file(&file).with_context(|| format!("removing {}", file.display()))?;
@@ -124,7 +124,7 @@ impl SiteDir {
 /// Reads all files under `folder`, except hidden ones, as assets with relative paths.
 pub fn read_folder(folder: &Path) -> Result<Vec<Asset>> {
     let mut assets = Vec::new();
-    for file in files_below(folder)? {
+    for file in list_files_recursively(folder)? {
         let path = file.strip_prefix(folder)?.to_string_lossy().into_owned();
         if !path.split('/').any(|name| name.starts_with('.')) {
             let bytes = fs::read(&file).with_context(|| format!("reading {}", file.display()))?;

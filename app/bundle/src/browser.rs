@@ -31,7 +31,7 @@ pub fn bindings(wasm: &Path) -> Result<Vec<Asset>> {
         .with_context(|| format!("binding {}", wasm.display()))?;
 
     let mut assets = parts.assets;
-    assets.push(Asset::new(format!("pkg/{NAME}.js"), without_indentation(output.js()).into_bytes()));
+    assets.push(Asset::new(format!("pkg/{NAME}.js"), strip_indentation(output.js()).into_bytes()));
     assets.push(Asset::new(format!("pkg/{NAME}.wasm"), output.wasm_mut().emit_wasm()));
     for (package, texts) in output.snippets() {
         for (index, text) in texts.iter().enumerate() {
@@ -45,6 +45,6 @@ pub fn bindings(wasm: &Path) -> Result<Vec<Asset>> {
 }
 
 /// Strips the generated module's deep indentation to reduce its size.
-pub fn without_indentation(js: &str) -> String {
+pub fn strip_indentation(js: &str) -> String {
     js.lines().map(str::trim).filter(|line| !line.is_empty()).flat_map(|line| [line, "\n"]).collect()
 }

@@ -52,7 +52,7 @@ pub fn split(wasm: &[u8]) -> Result<SplitWasm> {
         .collect();
     ensure!(!files.is_empty(), "the browser half has no parts");
     assets.push(Asset::new("pkg/parts.json".to_owned(), serde_json::to_vec(&files)?));
-    assets.push(Asset::new(format!("pkg/{loader}"), crate::browser::without_indentation(&script).into_bytes()));
+    assets.push(Asset::new(format!("pkg/{loader}"), crate::browser::strip_indentation(&script).into_bytes()));
     Ok(SplitWasm { main_module: fs::read(&main_path)?, assets })
 }
 

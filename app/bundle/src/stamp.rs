@@ -53,7 +53,7 @@ pub fn fingerprint(inputs: &[&Path]) -> Result<String> {
     let executable = std::env::current_exe()?;
     hash_file(&mut hash, &executable)?;
     for input in inputs {
-        for file in files_below(input)? {
+        for file in list_files_recursively(input)? {
             hash_file(&mut hash, &file)?;
         }
     }
@@ -61,13 +61,13 @@ pub fn fingerprint(inputs: &[&Path]) -> Result<String> {
 }
 
 /// All files at or below a path, in a stable order.
-pub fn files_below(path: &Path) -> Result<Vec<PathBuf>> {
+pub fn list_files_recursively(path: &Path) -> Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(if path.exists() { vec![path.to_owned()] } else { Vec::new() });
     }
     let mut files = Vec::new();
     for entry in fs::read_dir(path).with_context(|| format!("reading {}", path.display()))? {
-        files.extend(files_below(&entry?.path())?);
+        files.extend(list_files_recursively(&entry?.path())?);
     }
     files.sort();
     Ok(files)

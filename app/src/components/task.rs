@@ -51,7 +51,7 @@ impl Task {
     }
 
     /// Returns a callback that starts the request for the item in `selected`, if there is one.
-    pub(crate) fn callback_for<T, F>(
+    pub(crate) fn callback_for_selected<T, F>(
         self,
         selected: RwSignal<Option<T>>,
         request: impl FnOnce(T) -> F + Copy + Send + Sync + 'static,

@@ -121,7 +121,7 @@ pub(super) fn retry(live: Live) {
     set_timeout(
         move || {
             spawn_local(async move {
-                if live.session.query_ended().await && live.session.confirm_ended().await {
+                if live.session.query_session_ended().await && live.session.confirm_session_ended().await {
                     live.state.set(StreamState::Ended);
                 } else if is_tab_hidden() {
                     live.state.set(StreamState::Paused);

@@ -40,7 +40,7 @@ use crate::live::{ClusterSignal, Live, StreamState, stale_since};
 use crate::navigate::Navigator;
 use crate::pages::operations::approvals::pending_panel;
 use crate::pages::operations::operation_rows;
-use crate::pages::{not_found_error, path_data, tab_title};
+use crate::pages::{load_by_path_id, not_found_error, tab_title};
 use crate::rpc::clusters::ClusterPage;
 use crate::session::Session;
 use crate::{kinds, routes, rpc};
@@ -61,13 +61,13 @@ const REMOVED_MESSAGE: &str = "Cluster removed from the console. Its members wer
 
 #[component]
 pub(crate) fn Overview() -> AnyView {
-    load(path_data("cluster", rpc::clusters::cluster), overview)
+    load(load_by_path_id("cluster", rpc::clusters::cluster), overview)
 }
 
 /// The cluster's Operations tab.
 #[component]
 pub(crate) fn Operations() -> AnyView {
-    let data = path_data("cluster", |id: ClusterId| async move {
+    let data = load_by_path_id("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id.clone()).await?;
         let requests = rpc::approvals::approvals(Some(id.clone())).await?;
         Ok((page, requests, rpc::operations::operations(Some(id)).await?))
@@ -81,7 +81,7 @@ pub(crate) fn Operations() -> AnyView {
 
 /// Renders a cluster tab: the header, followed by `content`.
 fn tab_page(content: fn(ClusterSignal) -> AnyView) -> AnyView {
-    load(path_data("cluster", rpc::clusters::cluster), move |page| cluster_tab(page, |_, view| content(view)))
+    load(load_by_path_id("cluster", rpc::clusters::cluster), move |page| cluster_tab(page, |_, view| content(view)))
 }
 
 /// Renders the header of a loaded cluster, followed by `content`.

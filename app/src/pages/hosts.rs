@@ -55,7 +55,7 @@ fn add_button() -> Option<AnyView> {
 
 fn hosts(page: HostsPage) -> AnyView {
     let (all_hosts, params, sweep) =
-        (live_hosts(page.hosts), HostListParams::new(), bulk_actions::live_sweep(page.sweep));
+        (live_hosts(page.hosts), HostListParams::new(), bulk_actions::live_check_progress(page.sweep));
     let evaluated = memo(move || all_hosts.with(|hosts| evaluate(hosts)));
     let visible = memo(move || evaluated.with(|evaluated| params.matching(evaluated)));
     let row_limit = RwSignal::new(INITIAL_ROWS);

@@ -139,7 +139,7 @@ fn panel(channels: Vec<Channel>) -> AnyView {
 fn confirm_removal(deleting: RwSignal<Option<Channel>>, on_change: Callback<()>) -> AnyView {
     let (open, task, toasts) = (open_while_some(deleting), Task::new(), Toasts::get());
     let title = Signal::derive(move || deleting.get().map(|c| format!("Remove {}?", c.name)).unwrap_or_default());
-    let remove = task.callback_for(deleting, move |channel| async move {
+    let remove = task.callback_for_selected(deleting, move |channel| async move {
         rpc::notifications::delete_channel(channel.id).await?;
         toasts.show("Channel removed");
         let _ = deleting.try_set(None);

@@ -71,7 +71,7 @@ pub(crate) async fn log_in(
     let outcome =
         context.console.auth.login(&name, password.into_secret(), &context.source, known_browser.as_ref()).await?;
     let step = context.apply_login(outcome).await?;
-    redirect_form(&crate::routes::after_login(step, &next));
+    redirect_form(&crate::routes::path_after_login(step, &next));
     Ok(step)
 }
 
@@ -82,7 +82,7 @@ pub(crate) async fn redeem_invite(code: SecretInput, password: SecretInput) -> R
     let code = code.into_secret();
     let outcome = context.console.auth.redeem_invite(&code, password.into_secret(), &context.source).await?;
     let step = context.apply_login(outcome).await?;
-    redirect_form(&crate::routes::after_login(step, ""));
+    redirect_form(&crate::routes::path_after_login(step, ""));
     Ok(step)
 }
 

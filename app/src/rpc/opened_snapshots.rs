@@ -28,14 +28,14 @@ pub(crate) async fn opened_snapshots() -> Result<Vec<snapshots::OpenedSnapshot>,
 #[server(prefix = "/rpc", endpoint = "opened_snapshot", protocol = Wire)]
 pub(crate) async fn opened_snapshot(id: ClusterId) -> Result<snapshots::OpenedSnapshot, AppError> {
     let (console, actor) = caller()?;
-    let permit = console.auth.permit_opened::<act::ReadSnapshots>(&actor, &id).await?;
+    let permit = console.auth.permit_opened_snapshot::<act::ReadSnapshots>(&actor, &id).await?;
     Ok(console.keys.opened_snapshot(&permit, &id).await?)
 }
 
 #[server(prefix = "/rpc", endpoint = "close_snapshot", protocol = Wire)]
 pub(crate) async fn close_snapshot(id: ClusterId) -> Result<(), AppError> {
     let (console, actor) = caller()?;
-    let permit = console.auth.permit_opened::<act::ReadSnapshots>(&actor, &id).await?;
+    let permit = console.auth.permit_opened_snapshot::<act::ReadSnapshots>(&actor, &id).await?;
     Ok(console.keys.close_snapshot(&permit, &id).await?)
 }
 
@@ -47,7 +47,7 @@ pub(crate) async fn keys_from_snapshot(
 ) -> Result<keys::KeyFile, AppError> {
     let (console, actor) = caller()?;
     // An ID is recognized as an opened snapshot only while that snapshot is open.
-    console.auth.permit_opened::<act::ReadSnapshots>(&actor, &id).await?;
+    console.auth.permit_opened_snapshot::<act::ReadSnapshots>(&actor, &id).await?;
     let from = console.auth.permit::<act::ReadValues>(&actor, Scope::Keys(id, take.prefix.0.clone())).await?;
     let to = console.auth.permit::<act::WriteKeys>(&actor, Scope::Cluster(take.cluster.clone())).await?;
     Ok(console.keys.keys_from_snapshot(&from, &to, &take).await?)

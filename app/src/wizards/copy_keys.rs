@@ -3,7 +3,7 @@
 use crate::components::Task;
 use crate::components::forms::{Field, Select};
 use crate::pages::keys::{KEY_HINT, parse_prefix};
-use crate::pages::{load_page, path_data};
+use crate::pages::{load_by_path_id, load_page};
 use crate::rpc;
 use crate::wizards::{
     empty_prefix_warning, option, plan_request, plan_signal, prefix_from_query, query_param, request_plan, wizard_form,
@@ -20,7 +20,7 @@ use quorate_domain::problem::FieldError;
 #[component]
 pub(crate) fn CopyKeys() -> AnyView {
     let (plan, prefix, to) = (plan_signal(), prefix_from_query(), query_param("to"));
-    let data = path_data("cluster", |id: ClusterId| async move {
+    let data = load_by_path_id("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id).await?;
         Ok((page.view, rpc::keys::copy_targets().await?))
     });

@@ -10,7 +10,7 @@ use crate::components::forms::{Button, ButtonVariant, Select, Upload, prevent_de
 use crate::components::{Task, keyed};
 use crate::data::{Boxed, memo};
 use crate::pages::keys::file_size_text;
-use crate::pages::{load_page, path_data};
+use crate::pages::{load_by_path_id, load_page};
 use crate::wizards::{form_footer, option, plan_request, query_param, request_plan, wizard_stages};
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -25,7 +25,7 @@ use quorate_domain::{ClusterId, KeyFileId, Problem, ProblemKind};
 #[component]
 pub(crate) fn ImportKeys() -> AnyView {
     let requested = query_param("file").parse::<KeyFileId>().ok();
-    let data = path_data("cluster", |id: ClusterId| async move {
+    let data = load_by_path_id("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id.clone()).await?;
         Ok((page.view, rpc::keys::key_files(id).await?))
     });

@@ -222,7 +222,7 @@ impl RecoveryWizard {
         if source.is_none() {
             errors.push(FieldError { field: "way".into(), message: "Select a recovery source".into() });
         }
-        let unfenced = unreachable_hosts::confirmed_unfenced(&report.members, &self.unfenced.read_untracked());
+        let unfenced = unreachable_hosts::confirmed_unfenced_hosts(&report.members, &self.unfenced.read_untracked());
         let unfenced = unfenced.map_err(|error| errors.push(error)).ok();
         let bump = self.bump.bump().map_err(|error| errors.push(error)).ok();
         let (Some(source), Some(unfenced), Some(bump)) = (source, unfenced, bump) else { return Err(errors) };

@@ -181,7 +181,7 @@ fn snapshot_summary(snapshot: &Snapshot) -> String {
 /// Describes the writes that a restore would lose. `live` is the target cluster's current revision, if the cluster is
 /// reachable and the snapshot was taken from that cluster.
 pub(super) fn data_loss_message(snapshot: &Snapshot, live: Option<u64>) -> String {
-    let after = snapshot.lost_after();
+    let after = snapshot.data_loss_period();
     match (snapshot.revision, live) {
         (Some(snapshot_revision), Some(live)) if live > snapshot_revision.0 => {
             format!(
@@ -197,7 +197,7 @@ pub(super) fn data_loss_message(snapshot: &Snapshot, live: Option<u64>) -> Strin
 }
 
 /// The empty state that replaces the form if there is no snapshot to restore.
-pub(super) fn no_snapshot(cluster: Option<&quorate_domain::ClusterId>) -> AnyView {
+pub(super) fn no_snapshot_view(cluster: Option<&quorate_domain::ClusterId>) -> AnyView {
     let path = cluster.map_or_else(|| routes::BACKUPS.to_owned(), routes::cluster_backups);
     let action = link_button(ButtonVariant::Primary, path, "View backups");
     empty_state_with_action(

@@ -2,7 +2,7 @@
 //!
 //! The outage and the data loss are shown next to the selection, before a plan is created.
 
-use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot};
+use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot_view};
 use crate::components::Task;
 use crate::components::clusters::fleet_rows;
 use crate::components::display::{Icon, Note, Tone};
@@ -17,7 +17,7 @@ use quorate_domain::backups::snapshots::{RestoreInPlaceParams, Snapshot, Snapsho
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
-use quorate_domain::plural::all_members_stop;
+use quorate_domain::plural::all_members_stop_text;
 use quorate_domain::problem::FieldError;
 use quorate_domain::{ClusterId, SnapshotId};
 
@@ -43,7 +43,7 @@ pub(crate) fn RestoreInPlace() -> AnyView {
 fn wizard(view: ClusterView, snapshots: Vec<Snapshot>, requested: Option<Snapshot>) -> AnyView {
     let picker = SnapshotPicker::new(snapshots, requested);
     if picker.is_empty() {
-        return no_snapshot(Some(&view.id));
+        return no_snapshot_view(Some(&view.id));
     }
     let form = RestoreForm {
         cluster: StoredValue::new(view.id.clone()),
@@ -94,7 +94,7 @@ impl RestoreForm {
         let outage = format!(
             "{}, and {} is unavailable until you open it to clients. Until then, you can roll back to the \
              current data.",
-            all_members_stop(view.members.len()),
+            all_members_stop_text(view.members.len()),
             view.name
         );
         let token = self.task.field_error("token");

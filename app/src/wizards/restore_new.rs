@@ -7,7 +7,7 @@ use super::install_cluster;
 use super::restore_fields::BumpFields;
 use crate::components::display::{Tone, problem_view, text_note, time};
 use crate::error::AppError;
-use crate::pages::{load_page, path_data};
+use crate::pages::{load_by_path_id, load_page};
 use crate::wizards::{plan_request, wizard_stages};
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -23,7 +23,7 @@ const INSTALL_FIELD_PREFIX: &str = "install.";
 
 #[component]
 pub(crate) fn RestoreNew() -> AnyView {
-    let data = path_data("snapshot", |id: SnapshotId| async move {
+    let data = load_by_path_id("snapshot", |id: SnapshotId| async move {
         let snapshot = rpc::snapshots::snapshot(id).await?;
         Ok((snapshot, rpc::hosts::hosts().await?))
     });
@@ -105,7 +105,7 @@ fn snapshot_section(snapshot: &Snapshot, bump: BumpFields, form: install_cluster
             <h2>"Snapshot"</h2>
             <p><bdi class="snapshot-name">{snapshot.name.clone()}</bdi></p>
             <p class="muted">{time::ago(snapshot.at)}{revision}" · "{format::bytes(snapshot.bytes.0)}{version}</p>
-            <p>{format!("The new cluster does not contain data written {}.", snapshot.lost_after())}</p>
+            <p>{format!("The new cluster does not contain data written {}.", snapshot.data_loss_period())}</p>
             {original_note.map(|text| text_note(Tone::Info, text))}
         </section>
         {bump.view(form.task)}

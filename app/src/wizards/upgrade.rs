@@ -13,7 +13,7 @@ use crate::wizards::{
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterView;
-use quorate_domain::etcd::version::{DATA_DATE, OFFERED, Version};
+use quorate_domain::etcd::version::{DATA_DATE, OFFERED_VERSIONS, Version};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
 use quorate_domain::operations::upgrade::UpgradeParams;
@@ -45,7 +45,7 @@ fn targets(kind: OperationKind, running: &[Version]) -> Vec<Version> {
     let reachable = |target: &Version| {
         running.iter().all(|version| in_direction(target, version)) && running.iter().any(|version| version != target)
     };
-    let mut targets: Vec<Version> = OFFERED.into_iter().filter(reachable).collect();
+    let mut targets: Vec<Version> = OFFERED_VERSIONS.into_iter().filter(reachable).collect();
     crate::sorting::sort_by_key(&mut targets, |target| std::cmp::Reverse(*target));
     targets
 }
@@ -151,11 +151,11 @@ impl UpgradeForm {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::etcd::version::NEWEST;
+    use quorate_domain::etcd::version::LATEST_RELEASES;
 
     #[test]
     fn suggests_the_newest_release_of_the_nearest_minor_version() {
-        let [_, v5, v6, v7] = NEWEST;
+        let [_, v5, v6, v7] = LATEST_RELEASES;
         let up = |running: &[Version]| {
             suggested_target(OperationKind::UpgradeCluster, &targets(OperationKind::UpgradeCluster, running))
         };

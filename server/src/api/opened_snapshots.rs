@@ -54,7 +54,7 @@ pub async fn get_opened_snapshot(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<OpenedSnapshot>, ApiProblem> {
-    let permit = state.console.auth.permit_opened::<act::ReadSnapshots>(&caller.0, &id).await?;
+    let permit = state.console.auth.permit_opened_snapshot::<act::ReadSnapshots>(&caller.0, &id).await?;
     Ok(Json(state.console.keys.opened_snapshot(&permit, &id).await?))
 }
 
@@ -66,7 +66,7 @@ pub async fn close_snapshot(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<StatusCode, ApiProblem> {
-    let permit = state.console.auth.permit_opened::<act::ReadSnapshots>(&caller.0, &id).await?;
+    let permit = state.console.auth.permit_opened_snapshot::<act::ReadSnapshots>(&caller.0, &id).await?;
     state.console.keys.close_snapshot(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -84,7 +84,7 @@ pub async fn take_keys_of_snapshot(
     Body(request): Body<ExtractKeysRequest>,
 ) -> Result<(StatusCode, Json<KeyFile>), ApiProblem> {
     // An ID is recognized as an opened snapshot only while that snapshot is open.
-    state.console.auth.permit_opened::<act::ReadSnapshots>(&caller.0, &id).await?;
+    state.console.auth.permit_opened_snapshot::<act::ReadSnapshots>(&caller.0, &id).await?;
     let from =
         state.console.auth.permit::<act::ReadValues>(&caller.0, Scope::Keys(id, request.prefix.0.clone())).await?;
     let to = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(request.cluster.clone())).await?;

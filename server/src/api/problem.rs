@@ -99,7 +99,7 @@ pub fn plan_changed(plan: Box<PlanView>) -> Response {
 }
 
 /// Returns 409 with the current plan, for a plan that has changed since approval was requested.
-pub fn request_outdated(plan: Box<PlanView>) -> Response {
+pub fn request_outdated_response(plan: Box<PlanView>) -> Response {
     let problem = Problem::new(ProblemKind::Conflict, OUTDATED_REQUEST_TITLE)
         .with_detail("Nothing was started. The requester must create a new plan and request approval again.");
     problem_response(problem, Some(plan))

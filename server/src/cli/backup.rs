@@ -7,7 +7,7 @@
 use crate::serve::{self, StartError};
 use crate::settings::Settings;
 use clap::Args;
-use quorate_core::AfterRestore;
+use quorate_core::RestoreReport;
 use quorate_core::clock::{Clock, SystemClock};
 use quorate_domain::backups::console_backup::ConsoleBackup;
 use quorate_domain::backups::snapshots::SnapshotState;
@@ -66,7 +66,7 @@ impl BackupArgs {
                 "cannot write a binary backup to a terminal; redirect standard output or use --to FILE",
             ));
         }
-        let store = serve::open_unmigrated(settings).await?;
+        let store = serve::open_store_unmigrated(settings).await?;
         let console = serve::console(store, settings, Arc::new(SystemClock));
         if let Some(target) = &self.to {
             let copy = console.backups.copy_database().await?;
@@ -205,7 +205,7 @@ impl RestoreArgs {
     }
 }
 
-fn print_next_steps(outcome: &AfterRestore, data_dir: &Path) {
+fn print_next_steps(outcome: &RestoreReport, data_dir: &Path) {
     let taken_at = outcome.backup_time.to_utc_text();
     let release = if outcome.release.is_empty() { String::new() } else { format!(" by release {}", outcome.release) };
     println!("The backup was taken at {taken_at}{release}. Later changes are not included:");

@@ -36,7 +36,7 @@ fn is_page_load(method: &Method, path: &str) -> bool {
         && !path.starts_with("/rpc/")
         && !path.starts_with("/transfers/")
         && path != "/events"
-        && path != sign_on::REAUTH
+        && path != sign_on::REAUTH_PATH
 }
 
 /// Whether `Sec-Fetch-Site` and `Origin` show that the request is same-origin. Non-browser clients send neither header

@@ -17,13 +17,13 @@ pub struct PublicUrl {
 
 impl PublicUrl {
     /// The URL of a console that users reach at its listen address.
-    pub fn from_listen(listen: SocketAddr, https: bool) -> Self {
+    pub fn from_listen_address(listen: SocketAddr, https: bool) -> Self {
         Self { https, authority: normalize(&listen.to_string(), https) }
     }
 
-    /// Like `from_listen`, for plain HTTP.
+    /// Like `from_listen_address`, for plain HTTP.
     pub fn plain(listen: SocketAddr) -> Self {
-        Self::from_listen(listen, false)
+        Self::from_listen_address(listen, false)
     }
 
     /// The host name or address, without the port.
@@ -45,13 +45,13 @@ impl PublicUrl {
     }
 
     /// Whether a `Host` header matches this URL.
-    pub fn is_host(&self, host: &str) -> bool {
+    pub fn matches_host_header(&self, host: &str) -> bool {
         normalize(host, self.https) == self.authority
     }
 
     /// Whether a `Host` header matches this URL or is a loopback name. Any other name could be a DNS rebinding attack.
     pub fn accepts_host(&self, host: &str) -> bool {
-        self.is_host(host) || is_loopback_name(host)
+        self.matches_host_header(host) || is_loopback_name(host)
     }
 }
 

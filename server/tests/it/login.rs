@@ -58,7 +58,7 @@ async fn pages_redirect_to_setup_or_login() {
 async fn unknown_name_and_wrong_password_get_the_same_response() {
     let app = App::with_users().await;
     let disabled = app.user_id("viewer").await;
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     app.console.auth.set_disabled(&permit, &disabled, true).await.expect("disabled");
     let mut responses = Vec::new();
     for (name, password) in [("admin", "wrong password 1"), ("nobody", PASSWORD), ("viewer", PASSWORD)] {
@@ -229,7 +229,7 @@ async fn sessions_end_when_idle_or_after_twelve_hours() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_end_on_a_password_or_role_change_or_a_disabled_account() {
     let app = App::with_users().await;
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     let (first, second) = (app.logged_in("operator").await, app.logged_in("operator").await);
     let change = json!({"current": PASSWORD, "new": "river glass mint oak"});
     assert_eq!(first.call("change_password", change).await, StatusCode::OK);
@@ -249,7 +249,7 @@ async fn sessions_end_on_a_password_or_role_change_or_a_disabled_account() {
 #[tokio::test(flavor = "multi_thread")]
 async fn last_admin_cannot_be_demoted_or_disabled() {
     let app = App::with_users().await;
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     let admin = app.user_id("admin").await;
     assert!(app.console.auth.set_role(&permit, &admin, Role::Operator).await.is_err());
     assert!(app.console.auth.set_disabled(&permit, &admin, true).await.is_err());
@@ -280,11 +280,11 @@ async fn reauthentication_is_valid_for_five_minutes() {
         actor.expect("read").expect("actor")
     };
     let fresh = session(None).await;
-    assert!(app.console.auth.check_dangerous(&fresh, "x").await.is_err());
+    assert!(app.console.auth.check_dangerous_action(&fresh, "x").await.is_err());
     assert!(app.console.auth.reauthenticate(&fresh, SecretString::from("wrong password 1"), None).await.is_err());
     let until = app.console.auth.reauthenticate(&fresh, SecretString::from(PASSWORD), None).await.expect("until");
     let reauthenticated = session(Some(until)).await;
-    assert!(app.console.auth.check_dangerous(&reauthenticated, "x").await.is_ok());
+    assert!(app.console.auth.check_dangerous_action(&reauthenticated, "x").await.is_ok());
     app.clock.advance(5 * 60 * 1000);
-    assert!(app.console.auth.check_dangerous(&reauthenticated, "x").await.is_err());
+    assert!(app.console.auth.check_dangerous_action(&reauthenticated, "x").await.is_err());
 }

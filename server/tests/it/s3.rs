@@ -40,7 +40,8 @@ fn storage_body(scheme: &str, server: &Server) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_token_is_stored_with_its_key_and_never_returned() {
     const TOKEN: &str = "temporary-token";
-    let server = Server::requiring(Requirements { session_token: Some(TOKEN), ..Requirements::default() }).await;
+    let server =
+        Server::start_with_requirements(Requirements { session_token: Some(TOKEN), ..Requirements::default() }).await;
     let ((app, api), mut body) = (app_with_allowed_buckets(&[]).await, storage_body("http", &server));
     assert!(api.storage_error(&body, "session_token").await.contains("InvalidToken"));
     body["session_token"] = json!("two\u{1}parts");
@@ -61,7 +62,7 @@ async fn a_session_token_is_stored_with_its_key_and_never_returned() {
 async fn an_endpoint_with_a_private_ca_is_trusted_only_with_its_certificate() {
     let (pki, other_ca) = (Pki::new("storage CA"), Pki::new("other CA").ca_pem());
     let tls = Some(pki.member(&["127.0.0.1"]));
-    let server = Server::requiring(Requirements { tls, ..Requirements::default() }).await;
+    let server = Server::start_with_requirements(Requirements { tls, ..Requirements::default() }).await;
     let ((_app, api), mut body) = (app_with_allowed_buckets(&[]).await, storage_body("https", &server));
     for (pem, expected) in [
         ("", "unknown CA"),
@@ -81,7 +82,7 @@ async fn an_endpoint_with_a_private_ca_is_trusted_only_with_its_certificate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_with_object_lock_accepts_uploads_with_checksums() {
-    let server = Server::requiring(Requirements { object_lock: true, ..Requirements::default() }).await;
+    let server = Server::start_with_requirements(Requirements { object_lock: true, ..Requirements::default() }).await;
     let ((_app, api), mut body) = (app_with_allowed_buckets(&[]).await, storage_body("http", &server));
     assert!(api.storage_error(&body, "checksums").await.contains("requires upload checksums"));
     body["place"]["checksums"] = json!(true);

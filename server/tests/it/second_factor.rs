@@ -55,7 +55,7 @@ async fn enter_code(browser: &Browser<'_>, key: &str, steps: i64) -> StatusCode 
 }
 
 pub async fn require_second_factor(app: &App, required_for: TwoFactorRequirement) {
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     app.console.auth.set_login_policy(&permit, LoginPolicy { second_factor: required_for }).await.expect("set");
 }
 
@@ -146,7 +146,7 @@ async fn pending_login_ends_on_timeout_revocation_or_a_disabled_account() {
     let late = pending_login(&app, "operator", "code").await;
     app.clock.advance(10 * 60 * 1000);
     assert_eq!(enter_code(&late, &key, 0).await, StatusCode::UNAUTHORIZED, "timed out");
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     let user = app.user_id("operator").await;
     let revoked = pending_login(&app, "operator", "code").await;
     app.console.auth.end_sessions(&permit, &user).await.expect("ended");

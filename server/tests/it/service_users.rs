@@ -101,7 +101,7 @@ async fn admin_service_user_does_not_count_as_the_last_admin() {
     let app = App::with_users().await;
     let api = app.api_as(Role::Admin, true).await;
     api.create_service_user("bot", "admin").await;
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     let admin = app.user_id("admin").await;
     for result in [
         app.console.auth.set_disabled(&permit, &admin, true).await.map(drop),
@@ -115,7 +115,7 @@ async fn admin_service_user_does_not_count_as_the_last_admin() {
 #[tokio::test(flavor = "multi_thread")]
 async fn service_user_does_not_complete_the_initial_setup() {
     let app = App::start().await;
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     app.console.auth.add_service_account(&permit, "bot", Role::Admin).await.expect("added");
     assert!(app.console.auth.setup_needed().await.expect("read"), "setup needs a user who can log in");
     let code = app.console.auth.issue_setup_code().await.expect("read").expect("code").code;

@@ -144,7 +144,7 @@ async fn concurrent_removal_of_the_last_two_admins_leaves_one_admin() {
         let app = App::start().await;
         app.add_user("anna", Role::Admin).await;
         app.add_user("otto", Role::Admin).await;
-        let permit = app.manage_users().await;
+        let permit = app.manage_users_permit().await;
         let (anna, otto) = (app.user_id("anna").await, app.user_id("otto").await);
         let (first, second) = tokio::join!(
             remove_admin(&app.console, &permit, removal, &anna),
@@ -211,7 +211,7 @@ async fn login_flood_for_one_user_does_not_throttle_other_users_or_known_browser
     assert_eq!(known_browser.log_in("admin", PASSWORD).await.status(), StatusCode::OK, "known browser");
 
     // A user without a known browser can be unlocked from the console's machine.
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     app.console.auth.unlock_user(&permit, &app.user_id("admin").await).await.expect("unlocked");
     assert_eq!(app.browser().log_in("admin", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
     assert_eq!(new_browser_login().await, StatusCode::OK);

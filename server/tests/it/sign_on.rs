@@ -37,7 +37,7 @@ pub async fn save_oidc_settings(app: &App, settings: OidcSettings) {
 }
 
 async fn save_oidc_secret(app: &App, settings: OidcSettings, secret: &str) {
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     app.console.auth.set_oidc(&permit, settings, Some(SecretString::from(secret))).await.expect("set");
 }
 
@@ -56,7 +56,7 @@ pub fn oidc_settings(issuer: &str) -> OidcSettings {
 
 /// Starts a provider, and a console with an admin who logs in by password. The console's clock is set to the real time,
 /// which the provider uses.
-pub async fn with_provider() -> (App, Provider) {
+pub async fn app_with_provider() -> (App, Provider) {
     let app = App::start().await;
     app.clock.advance(SystemClock.now().0 - app.console.now().0);
     app.add_user("admin", Role::Admin).await;
@@ -83,7 +83,7 @@ async fn session_count(app: &App) -> i64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unfinished_sign_ons_create_no_sessions_and_do_not_block_logins() {
-    let (app, mut provider) = with_provider().await;
+    let (app, mut provider) = app_with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["ops"]}})).await;
     for n in 0..60 {
         let auth_url = location(&app.browser().page("/login/oidc").await);
@@ -107,7 +107,7 @@ async fn unfinished_sign_ons_create_no_sessions_and_do_not_block_logins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sign_on_creates_a_user_with_the_role_of_their_groups() {
-    let (app, mut provider) = with_provider().await;
+    let (app, mut provider) = app_with_provider().await;
     let users =
         json!({"anna": {"groups": ["ops", "people"], "sub": "7"}, "otto": {"groups": ["dba"], "idToken": true}});
     provider.set_users(users).await;
@@ -151,7 +151,7 @@ async fn sign_on_creates_a_user_with_the_role_of_their_groups() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejected_sign_on_shows_the_reason_and_is_audited() {
-    let (app, mut provider) = with_provider().await;
+    let (app, mut provider) = app_with_provider().await;
     let groups = |groups: Value| json!({"anna": {"groups": groups}, "admin": {"groups": ["dba"]}, "nora": {}});
     provider.set_users(groups(json!(["ops"]))).await;
     let first = app.browser();
@@ -181,7 +181,7 @@ async fn rejected_sign_on_shows_the_reason_and_is_audited() {
     assert!(first.user_name().await.is_none());
 
     provider.set_users(groups(json!(["ops"]))).await;
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     let anna = app.user_id("anna").await;
     app.console.auth.set_disabled(&permit, &anna, true).await.expect("disabled");
     assert_eq!(sign_on(&browser, "anna").await, REJECTED_URL);
@@ -213,7 +213,7 @@ async fn rejected_sign_on_shows_the_reason_and_is_audited() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn callback_is_single_use_bound_to_its_browser_and_expires() {
-    let (app, mut provider) = with_provider().await;
+    let (app, mut provider) = app_with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["ops"]}})).await;
     let start_sign_on = async |browser: &Browser<'_>| {
         UserAgent::default().log_in(&location(&browser.page("/login/oidc").await), "anna").await
@@ -250,7 +250,7 @@ async fn callback_is_single_use_bound_to_its_browser_and_expires() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_provider_and_wrong_client_secret_are_reported() {
-    let (app, mut provider) = with_provider().await;
+    let (app, mut provider) = app_with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["ops"]}})).await;
     let token = app.token(Role::Admin, true).await;
     let test_settings = async |settings: &OidcSettings, secret: Option<&str>| {
@@ -294,10 +294,10 @@ async fn unreachable_provider_and_wrong_client_secret_are_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn provider_groups_cannot_demote_the_last_admin_with_a_password() {
-    let (app, mut provider) = with_provider().await;
+    let (app, mut provider) = app_with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["dba"]}})).await;
     assert_eq!(sign_on(&app.browser(), "anna").await, "/hosts");
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     let admin = app.user_id("admin").await;
     assert!(app.console.auth.set_disabled(&permit, &admin, true).await.is_err(), "anna has no password");
     assert!(app.console.auth.set_role(&permit, &admin, Role::Viewer).await.is_err());
@@ -318,9 +318,9 @@ async fn provider_groups_cannot_demote_the_last_admin_with_a_password() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn password_login_can_be_limited_to_admins_and_sso_skips_the_2fa_policy() {
-    let (app, mut provider) = with_provider().await;
+    let (app, mut provider) = app_with_provider().await;
     app.add_user("local", Role::Operator).await;
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     require_second_factor(&app, TwoFactorRequirement::Everyone).await;
     provider.set_users(json!({"anna": {"groups": ["ops"]}})).await;
     let browser = app.browser();
@@ -402,7 +402,7 @@ async fn sso_settings_need_reauthentication_and_never_return_the_secret() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sign_on_from_another_host_name_redirects_to_the_public_url_first() {
-    let (app, provider) = with_provider().await;
+    let (app, provider) = app_with_provider().await;
     let port = app.address.port();
     let request = app.browser().get("/login/oidc?next=/hosts").header("host", format!("localhost:{port}"));
     let target = location(&request.send().await.expect("response"));

@@ -1,7 +1,7 @@
 //! Re-authentication without a password: at the provider, or with a TOTP code.
 
 use crate::second_factor::totp_code;
-use crate::sign_on::{assert_sign_on_error, location, oidc_settings, save_oidc_settings, sign_on, with_provider};
+use crate::sign_on::{app_with_provider, assert_sign_on_error, location, oidc_settings, save_oidc_settings, sign_on};
 use crate::support::Browser;
 use quorate_testkit::json::ValueExt;
 use quorate_testkit::oidc_provider::UserAgent;
@@ -21,7 +21,7 @@ pub async fn start_reauthentication(browser: &Browser<'_>) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fresh_login_at_the_provider_counts_as_reauthentication() {
-    let (app, mut provider) = with_provider().await;
+    let (app, mut provider) = app_with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["dba"]}, "otto": {"groups": ["dba"]}})).await;
     let (browser, person) = (app.browser(), UserAgent::default());
     let auth_url = location(&browser.page("/login/oidc").await);
@@ -67,7 +67,7 @@ async fn fresh_login_at_the_provider_counts_as_reauthentication() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_factor_is_required_after_sso_and_suffices_for_reauthentication() {
-    let (app, mut provider) = with_provider().await;
+    let (app, mut provider) = app_with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["ops"]}})).await;
     let browser = app.browser();
     assert_eq!(sign_on(&browser, "anna").await, "/hosts");
@@ -106,7 +106,7 @@ async fn second_factor_is_required_after_sso_and_suffices_for_reauthentication()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reauthentication_is_rejected_for_an_account_not_linked_to_the_provider() {
-    let (app, mut provider) = with_provider().await;
+    let (app, mut provider) = app_with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["ops"]}})).await;
     let browser = app.logged_in("admin").await;
     assert_eq!(start_reauthentication(&browser).await, "/login/again?refused=1");

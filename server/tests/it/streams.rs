@@ -37,7 +37,7 @@ enum SessionEnd {
 }
 
 async fn end_session(app: &App, end: SessionEnd, name: &str, browser: &Browser<'_>) {
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     let user = app.user_id(name).await;
     match end {
         SessionEnd::Logout => assert_eq!(browser.form("logout", &[]).await.status(), StatusCode::OK),

@@ -147,7 +147,7 @@ impl App {
     }
 
     /// Returns the command line's permit to manage users.
-    pub async fn manage_users(&self) -> Permit<act::ManageUsers> {
+    pub async fn manage_users_permit(&self) -> Permit<act::ManageUsers> {
         self.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit")
     }
 

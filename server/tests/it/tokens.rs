@@ -40,7 +40,7 @@ async fn token_is_capped_by_its_owners_role_and_rejected_when_the_owner_is_disab
     app.add_user("second", Role::Admin).await;
     let token = app.token(Role::Admin, false).await;
     assert_eq!(get_status(&app, &token, "/users").await, StatusCode::OK);
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     let owner = app.user_id("admin").await;
     app.console.auth.set_role(&permit, &owner, Role::Viewer).await.expect("role");
     assert_eq!(get_status(&app, &token, "/users").await, StatusCode::FORBIDDEN);
@@ -120,7 +120,7 @@ async fn dangerous_operation_requires_a_destructive_token() {
     for (destructive, allowed) in [(false, false), (true, true)] {
         let token = app.token(Role::Admin, destructive).await;
         let actor = app.console.auth.actor_for_token(&token, "").await.expect("read").expect("actor");
-        assert_eq!(app.console.auth.check_dangerous(&actor, "x").await.is_ok(), allowed);
+        assert_eq!(app.console.auth.check_dangerous_action(&actor, "x").await.is_ok(), allowed);
     }
 }
 
@@ -166,7 +166,7 @@ async fn expired_token_is_rejected_and_its_use_is_audited_once() {
 async fn token_use_is_audited_once_each_time_its_owner_is_disabled() {
     let app = App::with_users().await;
     let token = app.token(Role::Viewer, false).await;
-    let permit = app.manage_users().await;
+    let permit = app.manage_users_permit().await;
     let owner = app.user_id("viewer").await;
     for times in 1..=2 {
         assert_eq!(status_and_title(&app, &token).await.0, StatusCode::OK);

@@ -11,7 +11,7 @@ use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, 
 use std::convert::identity;
 
 /// Returns a signal that starts at `initial` and is reloaded whenever findings change.
-pub(crate) fn reload_on_findings<T, F>(initial: T, load: impl Fn() -> F + Send + Sync + 'static) -> RwSignal<T>
+pub(crate) fn reload_on_findings_change<T, F>(initial: T, load: impl Fn() -> F + Send + Sync + 'static) -> RwSignal<T>
 where
     T: Send + Sync + 'static,
     F: Future<Output = Result<T, AppError>> + 'static,
@@ -67,7 +67,7 @@ pub(crate) fn details(status: &FindingStatus) -> Option<(String, &'static str)> 
 
 /// The findings of all clusters that need attention; nothing if there are none.
 pub(crate) fn fleet_panel(initial: FleetFindings) -> AnyView {
-    let fleet = reload_on_findings(initial, rpc::findings::fleet_findings);
+    let fleet = reload_on_findings_change(initial, rpc::findings::fleet_findings);
     let fleet = memo(move || fleet.get());
     let sections = move || {
         let FleetFindings { findings, more } = fleet.get();

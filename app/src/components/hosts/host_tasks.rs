@@ -35,7 +35,7 @@ pub(crate) fn host_tasks(tasks: Memo<Vec<HostTask>>, reload: Callback<()>) -> An
     let (can_retry, can_discard) = (session.can(Action::RunDangerous), session.can(Action::ManageHosts));
     let task = Task::new();
     let toasts = Toasts::get();
-    let discard = task.callback_for(selected, move |HostTask { host, id, .. }| async move {
+    let discard = task.callback_for_selected(selected, move |HostTask { host, id, .. }| async move {
         rpc::hosts::forget_host_task(host, id).await?;
         toasts.show("Task discarded. The host was not changed.");
         // The page may have been unmounted by now.

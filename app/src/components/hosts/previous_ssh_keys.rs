@@ -30,7 +30,7 @@ pub(crate) fn previous_key_notice(keys: &[SshKey]) -> AnyView {
     view! {
         <Note tone=tone title=title>
             <p>{text}</p>
-            {can_finish.then(|| link_button(ButtonVariant::Plain, routes::FINISH_SSH_KEY, "Finish rotation…"))}
+            {can_finish.then(|| link_button(ButtonVariant::Plain, routes::FINISH_SSH_KEY_ROTATION, "Finish rotation…"))}
         </Note>
     }
     .boxed()

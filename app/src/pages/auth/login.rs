@@ -33,7 +33,7 @@ pub(crate) fn Login() -> AnyView {
         let password = SecretInput::new(password.get_untracked());
         task.run(move || async move {
             let step = rpc::access::log_in(name, password, next.clone()).await?;
-            navigate_with_reload(&routes::after_login(step, &next));
+            navigate_with_reload(&routes::path_after_login(step, &next));
             Ok(())
         });
     };
@@ -125,7 +125,7 @@ pub(crate) fn Invite() -> AnyView {
         let (code, password) = (SecretInput::new(code.get_untracked()), SecretInput::new(password.get_untracked()));
         task.run(move || async move {
             let step = rpc::access::redeem_invite(code, password).await?;
-            navigate_with_reload(&routes::after_login(step, ""));
+            navigate_with_reload(&routes::path_after_login(step, ""));
             Ok(())
         });
     };
@@ -174,7 +174,7 @@ fn plain_card(title: &'static str, content: AnyView) -> AnyView {
 /// The path to open after login.
 fn next_page() -> Memo<String> {
     let query = use_query_map();
-    memo(move || query.with(|q| routes::safe_next(q.get_str("next").unwrap_or_default()).to_owned()))
+    memo(move || query.with(|q| routes::safe_redirect_path(q.get_str("next").unwrap_or_default()).to_owned()))
 }
 
 /// Creates a task that starts with the error of a form that was posted without WebAssembly, if there is one.

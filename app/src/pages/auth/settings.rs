@@ -71,7 +71,7 @@ fn password_panel(on_change: Callback<()>) -> AnyView {
                 field.set(String::new());
             }
             if step != LoginStep::Done {
-                navigate_with_reload(&routes::after_login(step, routes::SETTINGS));
+                navigate_with_reload(&routes::path_after_login(step, routes::SETTINGS));
                 return Ok(());
             }
             on_change.try_run(());

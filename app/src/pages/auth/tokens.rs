@@ -123,7 +123,7 @@ fn token_list(page: TokensPage, reload: Callback<()>) -> AnyView {
         selected.with(|token| token.as_ref().map_or(String::new(), |token| format!("Revoke the token {}?", token.name)))
     });
     let (task, toasts) = (Task::new(), Toasts::get());
-    let revoke = task.callback_for(selected, move |token| async move {
+    let revoke = task.callback_for_selected(selected, move |token| async move {
         rpc::tokens::revoke_token(token.id).await?;
         toasts.show("Token revoked");
         let _ = open.try_set(false);

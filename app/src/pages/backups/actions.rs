@@ -296,7 +296,7 @@ impl SnapshotDialogs {
     fn delete_dialog(self) -> AnyView {
         let (open, task) = (open_while_some(self.deleting), Task::new());
         let name = memo(move || self.deleting.with(|s| s.as_ref().map_or(String::new(), |s| s.name.clone())));
-        let delete = task.callback_for(self.deleting, move |deleted| async move {
+        let delete = task.callback_for_selected(self.deleting, move |deleted| async move {
             rpc::snapshots::delete_snapshot(deleted.id.clone(), self.record_only.get_untracked()).await?;
             let _ = self.snapshots.try_update(|snapshots| snapshots.retain(|snapshot| snapshot.id != deleted.id));
             self.toasts.show("The snapshot was deleted");

@@ -131,7 +131,7 @@ fn delete_dialog(
     on_change: Callback<()>,
 ) -> AnyView {
     let (open, task, toasts) = (open_while_some(deleting), Task::new(), Toasts::get());
-    let delete = task.callback_for(deleting, move |schedule| async move {
+    let delete = task.callback_for_selected(deleting, move |schedule| async move {
         rpc::snapshots::delete_schedule(cluster.get_value(), schedule.id.clone()).await?;
         let _ = schedules.try_update(|schedules| schedules.retain(|existing| existing.id != schedule.id));
         toasts.show("The schedule was deleted. Its snapshots are kept");

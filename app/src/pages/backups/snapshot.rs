@@ -13,7 +13,7 @@ use crate::components::load;
 use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
-use crate::pages::{path_data, tab_title};
+use crate::pages::{load_by_path_id, tab_title};
 use crate::session::Session;
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -25,7 +25,7 @@ use quorate_domain::{Action, SnapshotId};
 
 #[component]
 pub(crate) fn SnapshotPage() -> AnyView {
-    let data = path_data("snapshot", |id: SnapshotId| async move {
+    let data = load_by_path_id("snapshot", |id: SnapshotId| async move {
         let snapshot = rpc::snapshots::snapshot(id).await?;
         let drills = rpc::opened_snapshots::drills(snapshot.cluster.clone()).await?;
         Ok((snapshot, rpc::vaults::vaults().await?, drills))

@@ -152,7 +152,7 @@ fn remove_dialog(deleting: RwSignal<Option<Vault>>, on_change: Callback<()>) -> 
     let title = Signal::derive(move || {
         deleting.with(|v| v.as_ref().map_or(String::new(), |v| format!("Remove {} from the console?", v.name)))
     });
-    let remove = task.callback_for(deleting, move |vault| async move {
+    let remove = task.callback_for_selected(deleting, move |vault| async move {
         rpc::vaults::delete_vault(vault.id).await?;
         toasts.show("The backup storage was removed from the console. Its files were not deleted");
         let _ = deleting.try_set(None);

@@ -3,14 +3,14 @@
 use super::cluster_tab;
 use crate::components::load;
 use crate::pages::backups::cluster_backups_view;
-use crate::pages::path_data;
+use crate::pages::load_by_path_id;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
 
 #[component]
 pub(crate) fn Backups() -> AnyView {
-    let data = path_data("cluster", |id: ClusterId| async move {
+    let data = load_by_path_id("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id.clone()).await?;
         let backups = rpc::snapshots::backups(id.clone()).await?;
         Ok((page, backups, rpc::opened_snapshots::drills(Some(id)).await?))

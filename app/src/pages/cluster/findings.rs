@@ -3,7 +3,7 @@
 mod thresholds;
 
 use super::capabilities::Capabilities;
-use crate::components::clusters::findings::{details, reload_on_findings, status_label, title};
+use crate::components::clusters::findings::{details, reload_on_findings_change, status_label, title};
 use crate::components::display::{ProblemBox, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::layout::Dialog;
@@ -26,7 +26,7 @@ impl Findings {
     /// Provides the findings as page context, starting with `initial`, and keeps them current.
     pub(super) fn provide(id: &ClusterId, initial: Vec<FindingStatus>) {
         let id = id.clone();
-        provide_context(Self(reload_on_findings(initial, move || rpc::findings::cluster_findings(id.clone()))));
+        provide_context(Self(reload_on_findings_change(initial, move || rpc::findings::cluster_findings(id.clone()))));
     }
 
     /// Returns the findings from the current page's context.

@@ -27,8 +27,8 @@ pub(crate) fn Security() -> AnyView {
 fn panels(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     let is_admin = Session::get().can_in(Some(&id), Action::RunDangerous);
-    let pki = Fetched::new(&id, rpc::security::stored_pki);
-    let served = Fetched::new(&id, rpc::security::certificates);
+    let pki = FetchedData::new(&id, rpc::security::stored_pki);
+    let served = FetchedData::new(&id, rpc::security::certificates);
     view! {
         {certificates::panel(view.clone(), served, is_admin)}
         {authority::panel(view.clone(), pki, served.reload, is_admin)}
@@ -39,22 +39,22 @@ fn panels(view: ClusterSignal) -> AnyView {
 }
 
 /// Cluster data that the browser requests after hydration.
-pub(super) struct Fetched<T: 'static> {
+pub(super) struct FetchedData<T: 'static> {
     pub(super) cluster: StoredValue<ClusterId>,
     pub(super) value: RwSignal<Option<T>>,
     pub(super) task: Task,
     reload: Callback<()>,
 }
 
-impl<T> Clone for Fetched<T> {
+impl<T> Clone for FetchedData<T> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<T> Copy for Fetched<T> {}
+impl<T> Copy for FetchedData<T> {}
 
-impl<T: Send + Sync + 'static> Fetched<T> {
+impl<T: Send + Sync + 'static> FetchedData<T> {
     pub(super) fn new<F: Future<Output = Result<T, AppError>> + 'static>(
         id: &ClusterId,
         request: fn(ClusterId) -> F,
@@ -77,7 +77,7 @@ fn confirm_deletion<F: Future<Output = Result<(), AppError>> + 'static>(
 ) -> AnyView {
     let (open, task, toasts) = (open_while_some(target), Task::new(), Toasts::get());
     let title = Signal::derive(move || format!("Delete {kind} {}?", target.get().unwrap_or_default()));
-    let on_confirm = task.callback_for(target, move |name| async move {
+    let on_confirm = task.callback_for_selected(target, move |name| async move {
         delete(name.clone()).await?;
         let _ = open.try_set(false);
         toasts.show(format!("Deleted {kind} {name}"));

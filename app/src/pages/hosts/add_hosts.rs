@@ -63,7 +63,7 @@ pub(crate) fn AddHosts() -> AnyView {
         <section class="panel" aria-label="Console SSH key">
             <h2>"1. Authorize the console's SSH key"</h2>
             <p>"Run this command on each host as the SSH user that the console will use:"</p>
-            {load(key, key_box)}
+            {load(key, console_key_box)}
         </section>
         <section class="panel" aria-label="Hosts to add">
             <h2>"2. Enter the hosts"</h2>
@@ -74,7 +74,7 @@ pub(crate) fn AddHosts() -> AnyView {
 }
 
 /// Shows the command that authorizes the console's SSH key, and the public keys.
-pub(crate) fn key_box(key: ConsoleKey) -> AnyView {
+pub(crate) fn console_key_box(key: ConsoleKey) -> AnyView {
     view! {
         <CopyBox text=key.one_liner label="Command"/>
         <p class="muted">

@@ -32,7 +32,7 @@ fn result_text(sweep: BulkCheckProgress) -> String {
 }
 
 /// Returns a signal that follows the bulk check's progress.
-pub(super) fn live_sweep(initial: BulkCheckProgress) -> RwSignal<BulkCheckProgress> {
+pub(super) fn live_check_progress(initial: BulkCheckProgress) -> RwSignal<BulkCheckProgress> {
     let (sweep, toasts) = (RwSignal::new(initial), Toasts::get());
     let update = move |updated: BulkCheckProgress| {
         let before = sweep.try_get_untracked().unwrap_or_default();

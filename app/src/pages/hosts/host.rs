@@ -18,7 +18,7 @@ use crate::navigate::Navigator;
 use crate::pages::hosts::host_edit::EditDialog;
 use crate::pages::hosts::host_state;
 use crate::pages::hosts::install_key::InstallKeyDialog;
-use crate::pages::{path_data, tab_title};
+use crate::pages::{load_by_path_id, tab_title};
 use crate::rpc::hosts::{ConnectionOptions, HostPage};
 use crate::session::Session;
 use crate::{format, routes, rpc};
@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 #[component]
 pub(crate) fn Host() -> AnyView {
-    load(path_data("host", rpc::hosts::host), page)
+    load(load_by_path_id("host", rpc::hosts::host), page)
 }
 
 fn page(initial: HostPage) -> AnyView {

@@ -10,7 +10,7 @@ use crate::components::layout::Toasts;
 use crate::components::{Task, load};
 use crate::data::{Boxed, PageData};
 use crate::pages::auth::settings;
-use crate::pages::hosts::add_hosts::key_box;
+use crate::pages::hosts::add_hosts::console_key_box;
 use crate::pages::hosts::host_cas;
 use crate::session::{SecretInput, Session};
 use crate::{routes, rpc};
@@ -29,7 +29,7 @@ pub(crate) fn SshKeys() -> AnyView {
         <section class="panel" aria-label="SSH key">
             <h2>"Console SSH key"</h2>
             <p>"Run this command on each host as the SSH user that the console will use:"</p>
-            {load(console_key, key_box)}
+            {load(console_key, console_key_box)}
             {Session::get().can(Action::RunDangerous).then(|| view! {
                 <p class="muted">"Rotate the key if it may be compromised, or as your policy requires. A new key replaces it on \
                  every host."</p>

@@ -165,7 +165,7 @@ impl KeyBrowser {
                 return;
             }
             let from_url = self.location.get_untracked();
-            let location = match location::load_stored(&self.path()) {
+            let location = match location::load_stored_location(&self.path()) {
                 Some(stored) if from_url == BrowserLocation::default() => stored,
                 _ => from_url.clone(),
             };
@@ -270,7 +270,7 @@ impl KeyBrowser {
 
     /// Reloads the rows and views that show a key that was edited on this page.
     pub(crate) fn on_key_changed(self, key: &Key) {
-        self.reload_around(key);
+        self.reload_around_key(key);
         self.edit_count.update(|n| *n += 1);
     }
 
@@ -290,7 +290,7 @@ impl KeyBrowser {
     }
 
     /// Reloads the entries around a key. A long list keeps its length and scroll position.
-    pub(crate) fn reload_around(self, key: &Key) {
+    pub(crate) fn reload_around_key(self, key: &Key) {
         // Return early if an edit's response arrives after the page has closed. `select` and `force_select` do the
         // same.
         let Some(descending) = self.location.try_with_untracked(|location| location.descending) else { return };

@@ -13,7 +13,7 @@ use crate::components::keys::key_difference::{DiffLoader, diff_loader, key_diffe
 use crate::components::keys::snapshot_opener::open_and_wait;
 use crate::components::{Task, keyed};
 use crate::data::{Boxed, memo};
-use crate::pages::{load_page, path_data};
+use crate::pages::{load_by_path_id, load_page};
 use crate::session::Session;
 use crate::wizards::prefix_from_query;
 use crate::{format, routes, rpc};
@@ -61,7 +61,7 @@ impl CompareSource {
 #[component]
 pub(crate) fn CompareKeys() -> AnyView {
     let prefix = prefix_from_query();
-    let data = path_data("cluster", |id: ClusterId| async move {
+    let data = load_by_path_id("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id).await?;
         let clusters = rpc::clusters::fleet().await?;
         Ok((page.view, clusters.into_iter().map(|view| (view.id, view.name)).collect::<Vec<_>>()))

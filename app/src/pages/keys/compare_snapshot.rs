@@ -3,7 +3,7 @@
 
 use super::compare::{CompareSource, CompareState};
 use crate::components::keys::snapshot_opener::SnapshotOpener;
-use crate::pages::{load_page, path_data};
+use crate::pages::{load_by_path_id, load_page};
 use crate::rpc;
 use crate::wizards::prefix_from_query;
 use leptos::prelude::*;
@@ -13,7 +13,7 @@ use quorate_domain::{ClusterId, SnapshotId};
 #[component]
 pub(crate) fn CompareSnapshot() -> AnyView {
     let prefix = prefix_from_query();
-    let data = path_data("snapshot", |id: SnapshotId| async move {
+    let data = load_by_path_id("snapshot", |id: SnapshotId| async move {
         let snapshot = rpc::snapshots::snapshot(id).await?;
         let clusters = rpc::clusters::fleet().await?.into_iter().map(|view| (view.id, view.name)).collect::<Vec<_>>();
         let others = rpc::snapshots::list_snapshots(snapshot.cluster.clone(), Some(SnapshotState::Good), None).await?;

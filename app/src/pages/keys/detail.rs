@@ -47,7 +47,7 @@ pub(super) fn detail(browser: KeyBrowser, key: Key) -> AnyView {
     Effect::new(move |was_missing: Option<bool>| {
         let missing = selected.is_missing.get();
         if was_missing.is_some_and(|was_missing| was_missing != missing) {
-            browser.reload_around(&selected.name());
+            browser.reload_around_key(&selected.name());
         }
         missing
     });

@@ -15,7 +15,7 @@ use crate::components::forms::{Button, ButtonVariant, Field, prevent_default};
 use crate::components::{Task, keyed, load};
 use crate::data::{Boxed, memo};
 use crate::pages::cluster::cluster_tab;
-use crate::pages::path_data;
+use crate::pages::load_by_path_id;
 use crate::session::Session;
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -29,7 +29,7 @@ const MAX_TTL: i64 = 9_000_000_000;
 
 #[component]
 pub(crate) fn Leases() -> AnyView {
-    let data = path_data("cluster", |id: ClusterId| async move {
+    let data = load_by_path_id("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id.clone()).await?;
         Ok((page, rpc::keys::leases(id, None).await))
     });

@@ -111,7 +111,7 @@ pub(crate) fn store(path: &str, location: &BrowserLocation) {
 }
 
 /// The location that this browser tab last stored for the page at `path`.
-pub(crate) fn load_stored(path: &str) -> Option<BrowserLocation> {
+pub(crate) fn load_stored_location(path: &str) -> Option<BrowserLocation> {
     let query = tab_session_storage()?.get_item(&storage_key(path)).ok()??;
     (!query.is_empty()).then(|| BrowserLocation::parse(&query))
 }

@@ -12,7 +12,7 @@ use crate::components::{Task, load};
 use crate::data::Boxed;
 use crate::error::AppError;
 use crate::navigate::Navigator;
-use crate::pages::{path_data, tab_title};
+use crate::pages::{load_by_path_id, tab_title};
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -27,7 +27,7 @@ type LoadedSnapshot = (OpenedSnapshot, Result<KeyPage, Problem>);
 #[component]
 pub(crate) fn SnapshotKeys() -> AnyView {
     let location = use_location().search.with_untracked(|query| BrowserLocation::parse(query.trim_start_matches('?')));
-    let data = path_data("snapshot", rpc::snapshots::snapshot);
+    let data = load_by_path_id("snapshot", rpc::snapshots::snapshot);
     load(data, move |snapshot| page(&snapshot, location.clone()))
 }
 

@@ -13,7 +13,7 @@ use crate::components::operations::steps::{LiveOperation, OperationSignals, step
 use crate::components::{Task, load};
 use crate::data::{Boxed, PageData, memo};
 use crate::live::{Live, Subscription};
-use crate::pages::{path_data, tab_title};
+use crate::pages::{load_by_path_id, tab_title};
 use crate::session::Session;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -24,7 +24,7 @@ use quorate_domain::{Action, ClusterId, OperationId, Role};
 
 #[component]
 pub(crate) fn Operation() -> AnyView {
-    let data = path_data("operation", rpc::operations::operation);
+    let data = load_by_path_id("operation", rpc::operations::operation);
     load(data, move |detail| operation(detail, Callback::new(move |()| data.refetch())))
 }
 

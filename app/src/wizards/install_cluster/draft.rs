@@ -4,7 +4,7 @@
 
 use crate::wizards::{self, MIB};
 use quorate_domain::clusters::Scheme;
-use quorate_domain::etcd::version::{OFFERED, Version};
+use quorate_domain::etcd::version::{OFFERED_VERSIONS, Version};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::install::{InstallMember, InstallParams};
 use quorate_domain::operations::plan::PlanRequest;
@@ -38,7 +38,7 @@ impl InstallDraft {
         Self {
             name: defaults.name,
             members: Vec::new(),
-            version: OFFERED.first().copied().unwrap_or(defaults.version).to_string(),
+            version: OFFERED_VERSIONS.first().copied().unwrap_or(defaults.version).to_string(),
             source: "download".into(),
             download_url: defaults.download_url,
             data_dir: defaults.data_dir,
@@ -118,7 +118,7 @@ mod tests {
     fn install_defaults_are_valid_and_use_the_newest_version() {
         let params = draft().params().expect("valid");
         assert_eq!((params.name.as_str(), params.members.len()), ("demo", 3));
-        assert_eq!(Some(&params.version), OFFERED.first());
+        assert_eq!(Some(&params.version), OFFERED_VERSIONS.first());
         let defaults = InstallParams::new("demo", params.members.clone());
         let expected = InstallParams { version: params.version, daily_backup: true, scheme: Scheme::Https, ..defaults };
         assert_eq!(params, expected, "everything else is the domain's default");

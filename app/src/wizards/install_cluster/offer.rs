@@ -9,7 +9,7 @@ use crate::wizards::SourceFields;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::HostId;
-use quorate_domain::etcd::version::{OFFERED, Version, suggested_version};
+use quorate_domain::etcd::version::{OFFERED_VERSIONS, Version, suggested_version};
 use quorate_domain::hosts::packages::shared_releases;
 use quorate_domain::operations::install::{BinarySource, check_download_url};
 use std::time::Duration;
@@ -53,7 +53,7 @@ impl VersionOffer {
 
     /// Returns the selectable versions. Empty if the hosts have no package version in common.
     pub(super) fn versions(self) -> Vec<Version> {
-        self.packaged.get().unwrap_or_else(|| OFFERED.to_vec())
+        self.packaged.get().unwrap_or_else(|| OFFERED_VERSIONS.to_vec())
     }
 
     pub(super) fn is_recommended(self, version: Version) -> bool {

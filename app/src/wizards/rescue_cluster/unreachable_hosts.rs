@@ -24,7 +24,7 @@ fn unregistered_members(members: &[Survivor]) -> Vec<String> {
 
 /// Returns the unreachable hosts if the user has confirmed all of them, or else an error for the field `unfenced`.
 /// Confirmations for hosts that have become reachable are ignored.
-pub(super) fn confirmed_unfenced(members: &[Survivor], confirmed: &[HostId]) -> Result<Vec<HostId>, FieldError> {
+pub(super) fn confirmed_unfenced_hosts(members: &[Survivor], confirmed: &[HostId]) -> Result<Vec<HostId>, FieldError> {
     let invalid = |message: String| Err(FieldError { field: "unfenced".into(), message });
     let unregistered = unregistered_members(members);
     if !unregistered.is_empty() {
@@ -80,7 +80,7 @@ fn unreachable_section(
     // Hide the error once every host is confirmed, because validation runs again only on the next submit.
     let visible_error = move || {
         let missing = |report: &SurvivorSummary| {
-            wizard.unfenced.with(|hosts| confirmed_unfenced(&report.members, hosts).is_err())
+            wizard.unfenced.with(|hosts| confirmed_unfenced_hosts(&report.members, hosts).is_err())
         };
         error.get().filter(|_| wizard.report.with(|report| report.as_ref().is_some_and(missing)))
     };
@@ -193,15 +193,19 @@ mod tests {
             survivor(2, SurvivorState::Unreachable),
             survivor(3, SurvivorState::Stopped),
         ];
-        let error = confirmed_unfenced(&members, &[]).expect_err("lab2 is not confirmed");
+        let error = confirmed_unfenced_hosts(&members, &[]).expect_err("lab2 is not confirmed");
         assert!(
             error.field == "unfenced" && error.message.starts_with("Confirm that each unreachable host"),
             "{error:?}"
         );
-        assert_eq!(confirmed_unfenced(&members, &[host(3), host(2)]), Ok(vec![host(2)]), "lab3 is reachable again");
+        assert_eq!(
+            confirmed_unfenced_hosts(&members, &[host(3), host(2)]),
+            Ok(vec![host(2)]),
+            "lab3 is reachable again"
+        );
         let unregistered = Survivor { host: None, ..survivor(4, SurvivorState::Unknown) };
         let members = [members[0].clone(), members[1].clone(), unregistered];
-        let error = confirmed_unfenced(&members, &[host(2)]).expect_err("lab4 has no registered host");
+        let error = confirmed_unfenced_hosts(&members, &[host(2)]).expect_err("lab4 has no registered host");
         assert!(error.message.starts_with("Add the hosts of lab4 first"), "{error:?}");
     }
 

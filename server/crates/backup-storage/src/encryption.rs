@@ -36,7 +36,7 @@ pub(crate) fn parse_identity(text: &SecretString) -> Result<Identity, VaultError
     })
 }
 
-pub fn recipient_of(text: &SecretString) -> Result<String, VaultError> {
+pub fn recipient_of_identity(text: &SecretString) -> Result<String, VaultError> {
     Ok(parse_identity(text)?.to_public().to_string())
 }
 

@@ -16,7 +16,7 @@ impl Vault {
     ///
     /// The data is first written to a `.part` file. A crash leaves that file behind, and the next fetch replaces it.
     pub async fn fetch(&self, name: &str, sha256: &str, to: &Path) -> Result<FileSummary, VaultError> {
-        let mut source = self.read_plain(name).await?;
+        let mut source = self.read_decrypted(name).await?;
         let path = to.to_owned();
         let sink = spawn_blocking(move || LocalDir::sink_at(&path)).await;
         let sink = sink.unwrap_or_else(|_| Err(VaultError::aborted(name)))?;
@@ -36,7 +36,7 @@ impl Vault {
 
     pub async fn verify(&self, name: &str, sha256: &str) -> Result<FileSummary, VaultError> {
         let stored_bytes = self.size(name).await?;
-        let mut source = self.read_plain(name).await?;
+        let mut source = self.read_decrypted(name).await?;
         let mut verifier = StreamVerifier::new(ContentKind::Other);
         while let Some(chunk) = source.try_next().await? {
             verifier.update(&chunk);

@@ -30,7 +30,7 @@ impl Vault {
                 let bucket = bucket.fail_fast();
                 // List first: it changes nothing, and its error identifies a missing bucket or a wrong key.
                 bucket.list().await?;
-                bucket.try_upload(&name, content.clone()).await?;
+                bucket.probe_multipart_upload(&name, content.clone()).await?;
                 let result = async {
                     let read: Vec<u8> =
                         bucket.read(&name, None).await?.stream.map_ok(|bytes| bytes.to_vec()).try_concat().await?;

@@ -97,7 +97,7 @@ impl Bucket {
     }
 
     /// Writes a small object as a multipart upload, to test the permissions that snapshots need.
-    pub(crate) async fn try_upload(&self, name: &str, bytes: Vec<u8>) -> Result<(), VaultError> {
+    pub(crate) async fn probe_multipart_upload(&self, name: &str, bytes: Vec<u8>) -> Result<(), VaultError> {
         let attempt = async {
             let mut upload = self.store.put_multipart(&self.path_of(name)).await?;
             let put = upload.put_part(bytes.into()).await;

@@ -44,12 +44,12 @@ pub async fn unpack(mut upload: Chunks) -> io::Result<Unpacked> {
         BlockingUpload { upload: StreamReader::new(upload.fuse()), runtime: Handle::current(), output: sender.clone() };
     let thread = spawn_blocking(move || {
         let mut send = |output| sender.blocking_send(output).map_err(|_| io::ErrorKind::BrokenPipe.into());
-        archive::extract(format, BufReader::with_capacity(archive::CHUNK, source), Limits::DEFAULT, &mut send)
+        archive::extract(format, BufReader::with_capacity(archive::CHUNK_BYTES, source), Limits::DEFAULT, &mut send)
     });
     let finished = async move { thread.await.map_err(io::Error::other)? };
     let Some(Output { bytes, size }) = receiver.recv().await else {
         finished.await?;
-        return Err(archive::no_database());
+        return Err(archive::no_database_error());
     };
     let chunks =
         stream::iter([bytes]).chain(stream::poll_fn(move |cx| receiver.poll_recv(cx).map(|next| Some(next?.bytes))));

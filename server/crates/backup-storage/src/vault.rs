@@ -194,7 +194,7 @@ impl Vault {
         if size > MAX_JSON_BYTES {
             return Err(corrupt("the file exceeds the size limit for metadata".into()));
         }
-        let stream = self.read_plain(name).await?;
+        let stream = self.read_decrypted(name).await?;
         let bytes: Vec<u8> = stream
             .try_fold(Vec::new(), async |mut buffer, chunk| {
                 buffer.extend_from_slice(&chunk);
@@ -245,7 +245,7 @@ impl Vault {
     }
 
     /// Reads a file, decrypting it if its name ends in `.age`.
-    pub async fn read_plain(&self, name: &str) -> Result<ByteStream, VaultError> {
+    pub async fn read_decrypted(&self, name: &str) -> Result<ByteStream, VaultError> {
         let identity = match (names::is_encrypted(name), &self.identity) {
             (false, _) => None,
             (true, Some(identity)) => Some(identity),

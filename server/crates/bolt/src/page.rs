@@ -8,7 +8,7 @@ pub(crate) const META_BYTES: usize = 64;
 pub(crate) const ELEMENT_BYTES: usize = 16;
 pub(crate) const BRANCH: u16 = 0x01;
 pub(crate) const LEAF: u16 = 0x02;
-pub(crate) const IS_BUCKET: u32 = 0x01;
+pub(crate) const BUCKET_FLAG: u32 = 0x01;
 pub(crate) const MAGIC: u32 = 0xED0C_DAED;
 pub(crate) const VERSION: u32 = 2;
 pub(crate) const KEY_BUCKET: &[u8] = b"key";
@@ -159,7 +159,7 @@ pub(crate) enum Bucket<'a> {
 
 impl<'a> Bucket<'a> {
     pub(crate) fn from_value(value: &Value<'a>) -> Option<Self> {
-        if value.flags & IS_BUCKET == 0 {
+        if value.flags & BUCKET_FLAG == 0 {
             return None;
         }
         match u64_at(value.data, 0)? {

@@ -3,7 +3,7 @@
 use crate::ReadAt;
 use crate::alarms::{ALARM_BUCKET, Alarms};
 use crate::page::{
-    BRANCH, Bucket, HEADER_BYTES, IS_BUCKET, KEY_BUCKET, LEAF, META_BUCKET, META_BYTES, Meta, Page, parse_meta,
+    BRANCH, BUCKET_FLAG, Bucket, HEADER_BYTES, KEY_BUCKET, LEAF, META_BUCKET, META_BYTES, Meta, Page, parse_meta,
     parse_revision,
 };
 
@@ -144,7 +144,7 @@ impl<'a, P: ReadAt> Tree<'a, P> {
     async fn bucket(&self, name: &[u8], key: Option<&[u8]>) -> Result<Option<Vec<u8>>, String> {
         let leaf = self.leaf(self.root, Some(name)).await?;
         let Some(value) = Page(&leaf).get(name) else { return Ok(None) };
-        if value.flags & IS_BUCKET == 0 {
+        if value.flags & BUCKET_FLAG == 0 {
             return Err(CORRUPT_MESSAGE.into());
         }
         match Bucket::from_value(&value).ok_or(CORRUPT_MESSAGE)? {

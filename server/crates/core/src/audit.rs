@@ -59,7 +59,7 @@ impl AuditDraft {
         }
     }
 
-    pub(crate) fn same_actor(&self, action: &str, object: &str) -> Self {
+    pub(crate) fn with_same_actor(&self, action: &str, object: &str) -> Self {
         Self::by_name(&self.actor, &self.source, action, object)
     }
 
@@ -90,7 +90,7 @@ fn sanitize(text: &str) -> String {
 
 area! {
     Audit { opened: Arc<dyn OpenedSnapshots> }
-    state { unauthenticated: unauthenticated::RecordLimit }
+    state { unauthenticated: unauthenticated::AuditRateLimiter }
 }
 
 impl Audit {
@@ -139,7 +139,7 @@ impl Audit {
         let next = events.last().map(|event| event.seq).filter(|_| has_more);
         let (newest, head) = self.store.audit_head().await?.unwrap_or_default();
         let head = if redaction.is_some() { String::new() } else { head };
-        Ok(AuditPage { events, next, head, shipping: self.shipping_status(newest).await? })
+        Ok(AuditPage { events, next, head, shipping: self.forwarding_statuses(newest).await? })
     }
 
     /// Verifies the hash chain of the entire audit log. `anchor` is empty, or a chain head or record hash that was

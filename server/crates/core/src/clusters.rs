@@ -39,7 +39,7 @@ impl Clusters {
         self.live()?.view(cluster).ok_or_else(|| CoreError::not_found("cluster", cluster))
     }
 
-    pub(crate) async fn record_of(&self, cluster: &ClusterId) -> Result<ClusterRecord, CoreError> {
+    pub(crate) async fn load_cluster_record(&self, cluster: &ClusterId) -> Result<ClusterRecord, CoreError> {
         self.store.cluster(cluster).await?.ok_or_else(|| CoreError::not_found("cluster", cluster))
     }
 
@@ -85,13 +85,13 @@ impl Clusters {
 
     pub(crate) fn watch_cluster(&self, record: ClusterRecord) -> Result<(), CoreError> {
         self.live()?.add(record.clone());
-        self.poll_units_soon(&record);
-        self.publish_notes_soon(&record.id);
+        self.spawn_unit_poll(&record);
+        self.spawn_notes_publish(&record.id);
         Ok(())
     }
 
     /// Polls the systemd units immediately, because a user is likely to open the cluster's page next.
-    pub(crate) fn poll_units_soon(&self, record: &ClusterRecord) {
+    pub(crate) fn spawn_unit_poll(&self, record: &ClusterRecord) {
         let (service, id) = (self.clone(), record.id.clone());
         let units = units(record);
         tokio::spawn(async move { service.poll_units(&id, units).await });

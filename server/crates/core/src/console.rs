@@ -8,7 +8,7 @@ mod support_bundle;
 
 #[cfg(test)]
 pub(crate) use self::metrics::job_metrics;
-pub use self::restored::AfterRestore;
+pub use self::restored::RestoreReport;
 pub use self::support_bundle::SupportBundle;
 
 use crate::audit::Audit;
@@ -104,13 +104,13 @@ impl Console {
     /// Starts SSH, the pollers, the background jobs and the engine, and resumes unfinished work. Call it once per
     /// process.
     pub async fn start(&self) -> Result<(), CoreError> {
-        let key = self.hosts.own_ssh_key().await?;
+        let key = self.hosts.console_ssh_key().await?;
         let pool = HostPool::new(&self.runtime_dir(), &key).await;
         self.hosts.set_pool(pool.map_err(|e| CoreError::caused("cannot start the SSH connection pool", e))?)?;
         let clusters = Arc::new(self.clusters.clone());
-        self.set_live(Live::new(&self.config.version, self.clock.clone(), clusters.clone(), clusters))?;
+        self.set_cluster_monitor(Live::new(&self.config.version, self.clock.clone(), clusters.clone(), clusters))?;
         self.operations.start_engine()?;
-        self.hosts.offer_own_keys().await?;
+        self.hosts.load_keys_into_pool().await?;
         // This must run before anything acts on the outdated rows of a restored database.
         let restored = self.prepare_restored_database().await?;
         if let Some(after) = &restored {
@@ -129,7 +129,7 @@ impl Console {
         self.clusters.watch_all_clusters().await?;
         self.hosts.scan_new_hosts().await?;
         self.start_jobs();
-        self.operations.publish_unfinished().await?;
+        self.operations.publish_unfinished_operations().await?;
         let resumed = self.operations.engine()?.recover().await?;
         if resumed > 0 {
             tracing::info!(resumed, "resumed unfinished operations");
@@ -139,13 +139,13 @@ impl Console {
 
     fn start_jobs(&self) {
         let jobs = &self.jobs;
-        self.audit.start_shipping_jobs(jobs);
+        self.audit.start_forwarding_jobs(jobs);
         self.auth.start_session_expiry_job(jobs);
         self.clusters.start_unit_state_job(jobs);
         self.clusters.start_maintenance_expiry_job(jobs);
         self.history.start_history_jobs(jobs);
         self.backups.start_snapshot_schedule_job(jobs);
-        self.backups.start_revision_mark_job(jobs);
+        self.backups.start_revision_sample_job(jobs);
         self.backups.start_drill_job(jobs);
         self.backups.start_drill_cleanup_job(jobs);
         self.backups.start_console_backup_job(jobs);

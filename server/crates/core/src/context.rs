@@ -34,8 +34,8 @@ impl Context {
         random::bytes()
     }
 
-    pub(crate) fn set_live(&self, live: Live) -> Result<(), CoreError> {
-        start_once(&self.live, live)
+    pub(crate) fn set_cluster_monitor(&self, live: Live) -> Result<(), CoreError> {
+        init_component(&self.live, live)
     }
 
     pub(crate) fn live(&self) -> Result<&Live, CoreError> {
@@ -61,7 +61,7 @@ pub(crate) fn started<T>(part: &OnceLock<T>) -> Result<&T, CoreError> {
 }
 
 /// Initializes a component that is created by `Console::start`.
-pub(crate) fn start_once<T>(part: &OnceLock<T>, value: T) -> Result<(), CoreError> {
+pub(crate) fn init_component<T>(part: &OnceLock<T>, value: T) -> Result<(), CoreError> {
     part.set(value).map_err(|_| CoreError::internal("the console was started twice"))
 }
 

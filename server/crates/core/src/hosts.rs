@@ -21,7 +21,7 @@ pub(crate) use history::record_changes;
 
 use crate::actor::Actor;
 use crate::audit::{Audit, AuditDraft};
-use crate::context::{area, start_once, started};
+use crate::context::{area, init_component, started};
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::clusters::live::LiveMessage;
@@ -57,7 +57,7 @@ area! {
 
 impl Hosts {
     pub(crate) fn set_pool(&self, pool: HostPool) -> Result<(), CoreError> {
-        start_once(&self.pool, pool)
+        init_component(&self.pool, pool)
     }
 
     pub(crate) fn pool(&self) -> Result<&HostPool, CoreError> {
@@ -149,7 +149,7 @@ impl Hosts {
         let SshTarget { user, address, port } = target;
         let HostEdit { name, jump, key, elevation, .. } = edit;
         // Keep a previous console key even if the address changed, because the host may still be the same machine.
-        let key = self.effective_host_key(&row, key).await?;
+        let key = self.effective_login_key(&row, key).await?;
         let changed = HostAddress { name, address, port, user, jump, key, elevation };
         let mut tx = self.store.begin().await?;
         let all_hosts = tx.hosts().await?;

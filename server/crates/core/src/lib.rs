@@ -31,10 +31,10 @@ mod webhook;
 
 pub use actor::{Actor, AuthMethod};
 pub use auth::oidc::{OidcAttempt, OidcCallback, OidcOutcome};
-pub use auth::sessions::{LoggedIn, LoginOutcome, PendingLogin};
+pub use auth::sessions::{AuthenticatedUser, LoginOutcome, PendingLogin};
 pub use auth::users::{KNOWN_BROWSER_TTL_SECONDS, KnownBrowser};
 pub use config::Config;
-pub use console::{AfterRestore, Console};
+pub use console::{Console, RestoreReport};
 pub use error::CoreError;
 pub use hosts::HostEdit;
 pub use permit::{Permit, RunPermit, act};

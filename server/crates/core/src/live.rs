@@ -216,7 +216,7 @@ impl Live {
     }
 
     /// Sets the hosts that a quorum recovery excluded and that are not fenced yet, and publishes a view immediately.
-    pub fn set_unfenced(&self, cluster: &ClusterId, hosts: Vec<String>) {
+    pub fn set_unfenced_hosts(&self, cluster: &ClusterId, hosts: Vec<String>) {
         self.update_inputs(cluster, |inputs| inputs.unfenced = hosts);
     }
 

@@ -58,9 +58,11 @@ impl Monitoring {
         });
         // Delay the first inspection until after the first poll, because drift is read only from clusters with quorum.
         self.jobs.every_after("inspection", INSPECT_INTERVAL, INSPECT_INTERVAL, self, |service| async move {
-            service.inspect_due().await
+            service.inspect_due_clusters().await
         });
-        self.jobs.every("diagnosis", EVALUATE_INTERVAL, self, |service| async move { service.diagnose_due().await });
+        self.jobs.every("diagnosis", EVALUATE_INTERVAL, self, |service| async move {
+            service.diagnose_due_clusters().await
+        });
         self.jobs.every("findings", EVALUATE_INTERVAL, self, |service| async move { service.evaluate().await });
     }
 
@@ -134,7 +136,7 @@ impl Monitoring {
         permit: &Permit<act::ConfigureClusters>,
         change: impl FnOnce(&mut FindingSettings),
     ) -> Result<FindingSettings, CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         let mut evaluator = self.evaluator().await?;
         let mut settings = evaluator.settings.get(&record.id).cloned().unwrap_or_default();
         change(&mut settings);

@@ -19,11 +19,11 @@ use crate::audit::Audit;
 use crate::auth::Auth;
 use crate::backups::Backups;
 use crate::clusters::Clusters;
-use crate::context::{area, start_once, started};
+use crate::context::{area, init_component, started};
 use crate::hosts::Hosts;
 use crate::keys::Keys;
 use crate::pki::Pki;
-use authorize::named_cluster;
+use authorize::cluster_in_params;
 use quorate_operations::{Engine, Planner};
 pub(crate) use redaction::redact;
 pub(crate) use start::{AuthorizedStart, StartedBy, run_detached};
@@ -76,8 +76,11 @@ impl Operations {
     pub(crate) fn start_engine(&self) -> Result<(), CoreError> {
         let inventory = Arc::new(inventory::ConsoleInventory::new(self.clone()));
         let planner = Planner::new(inventory, self.hosts.pool()?.clone());
-        let events = Arc::new(progress::Broadcast::new(self.clone()));
-        start_once(&self.engine, Engine::new(self.store.clone(), planner, events, self.config.abort_after_log_entries))
+        let events = Arc::new(progress::ProgressPublisher::new(self.clone()));
+        init_component(
+            &self.engine,
+            Engine::new(self.store.clone(), planner, events, self.config.abort_after_log_entries),
+        )
     }
 
     pub(crate) fn engine(&self) -> Result<&Engine, CoreError> {
@@ -92,7 +95,13 @@ impl Operations {
         kind: &str,
         params: &serde_json::Value,
     ) -> Result<RunPermit, CoreError> {
-        self.auth.permit_class(actor, parse_kind(kind)?.traits().class, scope_of(named_cluster(params).as_ref())).await
+        self.auth
+            .permit_operation_class(
+                actor,
+                parse_kind(kind)?.traits().class,
+                scope_of(cluster_in_params(params).as_ref()),
+            )
+            .await
     }
 
     /// Plans an operation from the current state. Changes nothing.
@@ -108,7 +117,7 @@ impl Operations {
         kind: &str,
         params: &serde_json::Value,
     ) -> Result<quorate_domain::operations::OperationParams, CoreError> {
-        let cluster = named_cluster(params);
+        let cluster = cluster_in_params(params);
         let params = parse_kind(kind)?.params(params).map_err(PlanError::from)?;
         self.keys.check_keys(permit.actor(), &params).await?;
         self.check_references(permit, cluster.as_ref(), params.references()).await?;
@@ -216,7 +225,7 @@ impl Operations {
             }
         };
         if matches!(choice, OperationAction::Undo | OperationAction::Proceed) {
-            self.auth.check_dangerous(actor, &row.title).await?;
+            self.auth.check_dangerous_action(actor, &row.title).await?;
         }
         if let Some(cluster) = row
             .cluster

@@ -17,7 +17,7 @@ use quorate_domain::pki::{CaSlot, ClientCertificate, ClusterPki, ImportCa, Membe
 use quorate_domain::{ClusterId, Problem};
 use quorate_etcd::RawCredentials;
 use quorate_pki::{Authority, KeyPair, PkiError, bundle, inspect, inspect_each, trusts};
-use quorate_store::{CLUSTER_ACCESS, CertificateName, Tx};
+use quorate_store::{CLUSTER_ACCESS_PURPOSE, CertificateName, Tx};
 use secrecy::ExposeSecret;
 
 /// The longest Common Name that RFC 5280 allows.
@@ -48,7 +48,7 @@ impl Pki {
             }
         }
         if let Some(access) = self.store.cluster(cluster).await?.and_then(|record| record.access)
-            && let Some(text) = self.store.secret(&access, CLUSTER_ACCESS).await?
+            && let Some(text) = self.store.secret(&access, CLUSTER_ACCESS_PURPOSE).await?
         {
             let material = RawCredentials::from_text(&text).map_err(CoreError::internal)?;
             pki.console = inspect(&material.certificate).ok();
@@ -58,7 +58,7 @@ impl Pki {
     }
 
     pub async fn cluster_pki(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterPki, CoreError> {
-        self.stored(&self.clusters.record_of(permit.cluster()?).await?.id).await
+        self.stored(&self.clusters.load_cluster_record(permit.cluster()?).await?.id).await
     }
 
     /// Stores a CA with its key, without changing any host.
@@ -124,7 +124,7 @@ impl Pki {
         permit: &Permit<act::RunDangerous>,
         member: &str,
     ) -> Result<ClusterPki, CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         let mut tx = self.begin_tx_if_idle(&record).await?;
         if !tx.delete_certificate(&record.id, &CertificateName::Member(member.into())).await? {
             return Err(CoreError::not_found("uploaded certificate of", member));
@@ -137,7 +137,7 @@ impl Pki {
         permit: &Permit<act::RunDangerous>,
         enabled: bool,
     ) -> Result<ClusterPki, CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         let mut tx = self.store.begin().await?;
         tx.set_auto_renew(&record.id, enabled).await?;
         let audit =
@@ -191,7 +191,7 @@ impl Pki {
         permit: &Permit<act::RunDangerous>,
         action: &str,
     ) -> Result<(ClusterRecord, AuditDraft), CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         self.auth.require_reauthentication(permit.actor(), action, &record.name).await?;
         let audit = audit_draft(permit.actor(), action, &record);
         Ok((record, audit))

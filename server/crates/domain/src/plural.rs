@@ -6,7 +6,7 @@ pub fn pluralize(n: u64, noun: &str) -> String {
 }
 
 /// Returns `All 3 members stop`, or the singular form for one member.
-pub fn all_members_stop(members: usize) -> String {
+pub fn all_members_stop_text(members: usize) -> String {
     if members == 1 { "The only member stops".to_owned() } else { format!("All {members} members stop") }
 }
 
@@ -36,6 +36,6 @@ mod tests {
     #[test]
     fn uses_the_singular_for_a_count_of_one() {
         assert_eq!([0, 1, 2].map(|n| pluralize(n, "key")), ["0 keys", "1 key", "2 keys"]);
-        assert_eq!([1, 3].map(all_members_stop), ["The only member stops", "All 3 members stop"]);
+        assert_eq!([1, 3].map(all_members_stop_text), ["The only member stops", "All 3 members stop"]);
     }
 }

@@ -20,7 +20,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 const PAGE_SIZE: PageSize = PageSize { bytes: 4 << 20, max_growth: 8, max_keys: 10_000 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ContentAt {
+pub struct ContentAtRevision {
     pub revision: JsonU64,
     pub content: ContentSummary,
 }
@@ -28,7 +28,7 @@ pub struct ContentAt {
 /// Hashes all live keys at `revision`, or at the current revision. This uses one core for a few seconds per gigabyte.
 ///
 /// Callers can check the error with [`EtcdError::is_compacted`] and [`EtcdError::is_denied`].
-pub async fn content(client: &MemberClient, revision: Option<JsonU64>) -> Result<ContentAt, EtcdError> {
+pub async fn content(client: &MemberClient, revision: Option<JsonU64>) -> Result<ContentAtRevision, EtcdError> {
     content_with_page_size(client, revision, PAGE_SIZE).await
 }
 
@@ -36,7 +36,7 @@ pub async fn content_with_page_size(
     client: &MemberClient,
     revision: Option<JsonU64>,
     size: PageSize,
-) -> Result<ContentAt, EtcdError> {
+) -> Result<ContentAtRevision, EtcdError> {
     let revision = revision.map_or(0, |revision| i64::try_from(revision.0).unwrap_or(i64::MAX));
     let (mut limit, mut end) = (INITIAL_LIMIT, RangeEnd::Last);
     let mut reply = read_page(client, Range { revision, end: end.clone(), ..Range::default() }, &mut limit).await?;
@@ -53,7 +53,7 @@ pub async fn content_with_page_size(
         let (added, next_reply) = tokio::join!(hasher.add(reply), read_page(client, next, &mut limit));
         (hasher, reply) = (added?, next_reply?);
     }
-    Ok(ContentAt {
+    Ok(ContentAtRevision {
         revision: JsonU64(u64::try_from(revision).unwrap_or_default()),
         content: hasher.add(reply).await?.finish(),
     })

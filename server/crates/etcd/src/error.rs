@@ -43,7 +43,7 @@ impl EtcdError {
     }
 
     /// Whether the request may have been applied although its response was lost.
-    pub fn may_have_happened(&self) -> bool {
+    pub fn may_have_been_applied(&self) -> bool {
         match self {
             Self::Unreachable { reason, .. } => !NEVER_SENT_REASONS.contains(&reason.as_str()),
             Self::Deadline { .. } | Self::NoMajority { .. } | Self::Malformed(_) => true,
@@ -132,7 +132,9 @@ impl EtcdError {
     /// Prefers the more specific error of a probe connection, unless it would report a possibly applied request as
     /// never sent.
     pub(crate) fn or_probe_error(self, probe_error: Option<Self>) -> Self {
-        probe_error.filter(|probe_error| probe_error.may_have_happened() || !self.may_have_happened()).unwrap_or(self)
+        probe_error
+            .filter(|probe_error| probe_error.may_have_been_applied() || !self.may_have_been_applied())
+            .unwrap_or(self)
     }
 
     pub(crate) fn unreachable(source: Box<dyn Error + Send + Sync>) -> Self {
@@ -257,22 +259,22 @@ mod tests {
     #[test]
     fn write_to_a_stopping_member_may_have_been_applied() {
         let error = EtcdError::from(Status::new(Code::Unavailable, "etcdserver: server stopped"));
-        assert!(error.may_have_happened() && error.is_unresponsive(), "{error:?}");
+        assert!(error.may_have_been_applied() && error.is_unresponsive(), "{error:?}");
     }
 
     #[test]
     fn probe_error_never_marks_a_sent_request_as_unsent() {
         use io::ErrorKind::{BrokenPipe, ConnectionRefused};
         let sent = connection_error(BrokenPipe).or_probe_error(Some(connection_error(ConnectionRefused)));
-        assert!(sent.may_have_happened(), "{sent}");
+        assert!(sent.may_have_been_applied(), "{sent}");
         let unsent = connection_error(ConnectionRefused).or_probe_error(Some(connection_error(ConnectionRefused)));
-        assert!(!unsent.may_have_happened(), "{unsent}");
+        assert!(!unsent.may_have_been_applied(), "{unsent}");
         let tls_error = EtcdError::Unreachable { reason: "its certificate has expired".into(), source: "tls".into() };
         assert_eq!(
             connection_error(BrokenPipe).or_probe_error(Some(tls_error)).to_string(),
             "its certificate has expired"
         );
-        assert!(connection_error(BrokenPipe).or_probe_error(None).may_have_happened());
+        assert!(connection_error(BrokenPipe).or_probe_error(None).may_have_been_applied());
     }
 
     #[test]

@@ -223,7 +223,7 @@ impl MemberClient {
     }
 
     /// Runs a guarded transaction. It is retried only if etcd rejected it for lack of a login. After an error, check
-    /// [`EtcdError::may_have_happened`].
+    /// [`EtcdError::may_have_been_applied`].
     pub async fn guarded_txn(&self, change: &GuardedTxn, deadline: Duration) -> Result<TxnOutcome, EtcdError> {
         self.call(deadline, async |etcd| {
             let guards = change

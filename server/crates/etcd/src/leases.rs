@@ -37,7 +37,7 @@ impl MemberClient {
         .await
     }
 
-    /// Grants a lease and returns its ID. After an error for which [`EtcdError::may_have_happened`] is true, a lease
+    /// Grants a lease and returns its ID. After an error for which [`EtcdError::may_have_been_applied`] is true, a lease
     /// may still have been granted and will exist until it expires.
     pub async fn grant_lease(&self, ttl: i64, deadline: Duration) -> Result<i64, EtcdError> {
         self.call(deadline, async |etcd| Ok(etcd.lease_client().grant(ttl, None).await?.id())).await

@@ -32,7 +32,7 @@ mod wire;
 
 pub use access::{Access, InvalidCredentials, RawCredentials};
 pub use client::MemberClient;
-pub use content::{ContentAt, content, content_with_page_size};
+pub use content::{ContentAtRevision, content, content_with_page_size};
 pub use endpoint::{MemberEndpoint, Via};
 pub use error::EtcdError;
 pub use etcd_client;

@@ -43,7 +43,7 @@ impl MemberClient {
 
     /// Updates a member with its current peer URLs, which makes every member write that member's record to the v3 store
     /// again.
-    pub async fn save_member(&self, member: &ListedMember, deadline: Duration) -> Result<(), EtcdError> {
+    pub async fn rewrite_member_record(&self, member: &ListedMember, deadline: Duration) -> Result<(), EtcdError> {
         let (id, urls) = (member.id.0, member.peer_urls.clone());
         let request = self.call(deadline, async move |etcd| {
             etcd.cluster_client().member_update(id, urls).await?;

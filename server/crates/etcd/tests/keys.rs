@@ -123,7 +123,7 @@ async fn put_succeeds_below_the_request_size_limit_and_fails_above() {
     put(&client, "large", &vec![b'x'; 1_400_000]).await;
     let change = GuardedTxn { guards: vec![], writes: vec![write("large", &vec![b'x'; 1_600_000], PutLease::None)] };
     let error = client.guarded_txn(&change, CALL_TIMEOUT).await.expect_err("too large");
-    assert!(error.is_too_large() && !error.may_have_happened(), "{error}");
+    assert!(error.is_too_large() && !error.may_have_been_applied(), "{error}");
     for n in 0..5 {
         put(&client, &format!("large{n}"), &vec![b'x'; 1_400_000]).await;
     }
@@ -152,7 +152,7 @@ async fn put_can_keep_a_lease_and_revocation_deletes_attached_keys() {
     assert_eq!(client.lease(lease, false, CALL_TIMEOUT).await.expect("a response").ttl, -1);
     assert!(client.keep_lease_alive(lease, CALL_TIMEOUT).await.expect("a response") <= 0);
     let error = client.guarded_txn(&writes(PutLease::Id(lease)), CALL_TIMEOUT).await.expect_err("no such lease");
-    assert!(error.is_lease_not_found() && !error.may_have_happened(), "{error}");
+    assert!(error.is_lease_not_found() && !error.may_have_been_applied(), "{error}");
     let error = client.revoke_lease(lease, CALL_TIMEOUT).await.expect_err("no such lease");
     assert!(error.is_lease_not_found(), "{error}");
 }
@@ -273,7 +273,7 @@ async fn granted_ranges_match_the_roles_of_the_user() {
     assert!(error.is_denied(), "{error}");
     let change = GuardedTxn { guards: vec![], writes: vec![write("/a/x", b"1", PutLease::None)] };
     let error = anna.guarded_txn(&change, CALL_TIMEOUT).await.expect_err("the range is read-only");
-    assert!(error.is_denied() && !error.may_have_happened(), "{error}");
+    assert!(error.is_denied() && !error.may_have_been_applied(), "{error}");
     let bert = login("bert");
     assert_eq!(bert.granted_ranges(CALL_TIMEOUT).await.expect("bert"), Some(Vec::new()), "a user without rights");
     assert!(bert.range(&prefix_range, CALL_TIMEOUT).await.expect_err("permission denied").is_denied());

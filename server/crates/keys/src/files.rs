@@ -145,7 +145,7 @@ impl From<io::Error> for ImportError {
 }
 
 /// Prefixes `reason` with the record's `number`, unless that equals its `line` number.
-pub fn at_record(number: u64, line: u64, reason: &str) -> String {
+pub fn with_record_number(number: u64, line: u64, reason: &str) -> String {
     if number == line { reason.to_owned() } else { format!("record {number}: {reason}") }
 }
 

@@ -15,7 +15,7 @@ pub use check::check;
 pub use excerpt::{excerpt, preview};
 
 pub(crate) use gzip::decompress;
-pub(crate) use hex::{hex, prefix_for as hex_prefix};
+pub(crate) use hex::{hex, rows_that_fit as hex_prefix};
 
 use crate::kubernetes;
 use base64::Engine as _;

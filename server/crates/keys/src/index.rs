@@ -12,7 +12,7 @@ mod search;
 mod times;
 
 pub(crate) use changes::IndexChange;
-pub(crate) use child::{Child, child, skip_after};
+pub(crate) use child::{Child, child, key_after_entry};
 pub(crate) use search::{IncrementalSearch, MetaFilter, hit_limit, join_notes};
 pub use times::{ChangedSince, changed_since};
 

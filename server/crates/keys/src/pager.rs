@@ -10,7 +10,7 @@ mod search;
 
 pub use search::{scan_sizes, search_keys, search_values};
 
-use crate::index::{meta_of, skip_after};
+use crate::index::{key_after_entry, meta_of};
 use crate::visible::{KeyRange, VisibleKeys, clip};
 use quorate_domain::keys::{Key, KeyEntry, KeyQuery, MAX_PAGE_SIZE};
 use quorate_etcd::{EtcdError, MemberClient};
@@ -51,7 +51,7 @@ pub async fn page(
     let mut ranges = visible.ranges_under(prefix);
     let mut page = PartialPage { keys: query.after.is_none().then_some(0), ..PartialPage::default() };
     if let Some(after) = &query.after {
-        ranges = match skip_after(after, prefix, separator) {
+        ranges = match key_after_entry(after, prefix, separator) {
             Some(from) => ranges.iter().filter_map(|range| clip(range, &from, None)).collect(),
             None => Vec::new(),
         };

@@ -17,7 +17,7 @@ use quorate_domain::operations::{OperationKind, format_thousands};
 use quorate_etcd::MemberClient;
 use quorate_keys::RangeReader;
 use quorate_keys::bulk::{self, decide, invalid_reason, oversized};
-use quorate_keys::files::{KeyRecord, at_record};
+use quorate_keys::files::{KeyRecord, with_record_number};
 use secrecy::ExposeSecret;
 use serde_json::Value;
 use std::collections::{BTreeSet, VecDeque};
@@ -69,7 +69,11 @@ pub(crate) enum RecordOrigin {
 impl Planner {
     /// Returns a client for a responding voter, preferably one that has a leader. A partitioned member responds too,
     /// but cannot serve reads or writes.
-    pub async fn any_member(&self, cluster: &ClusterTarget, timeout: Duration) -> Result<MemberClient, CallError> {
+    pub async fn any_voter_client(
+        &self,
+        cluster: &ClusterTarget,
+        timeout: Duration,
+    ) -> Result<MemberClient, CallError> {
         let (mut problems, mut leaderless) = (Vec::new(), None);
         for member in &cluster.members {
             let problem = match self.client(cluster, member).await {
@@ -98,7 +102,7 @@ impl Planner {
         revision: Option<u64>,
         only_unchanged: bool,
     ) -> Result<PrefixScan, CallError> {
-        let client = self.any_member(cluster, PROBE_TIMEOUT).await?;
+        let client = self.any_voter_client(cluster, PROBE_TIMEOUT).await?;
         let mut reader =
             RangeReader::new(vec![(prefix.0.clone(), prefix.prefix_end().map(|end| end.0))], revision, false);
         let (mut scan, mut leases) = (PrefixScan::default(), BTreeSet::new());
@@ -134,7 +138,7 @@ impl Planner {
     }
 
     pub(crate) async fn revision(&self, cluster: &ClusterTarget) -> Result<u64, CallError> {
-        let client = self.any_member(cluster, PROBE_TIMEOUT).await?;
+        let client = self.any_voter_client(cluster, PROBE_TIMEOUT).await?;
         let status = client.status(PROBE_TIMEOUT).await?;
         Ok(status.status.revision.0)
     }
@@ -147,7 +151,7 @@ impl Planner {
         mode: ImportMode,
         revision: Option<u64>,
     ) -> Result<ImportForecast, CallError> {
-        let client = self.any_member(cluster, PROBE_TIMEOUT).await?;
+        let client = self.any_voter_client(cluster, PROBE_TIMEOUT).await?;
         let mut records = RecordBatches::open(self, origin).await?;
         let mut forecast = ImportForecast { records: records.count, ..ImportForecast::default() };
         let deadline = Instant::now() + MAX_SCAN_TIME;
@@ -243,7 +247,7 @@ impl PrefixScan {
 
 fn record_error(record: &KeyRecord, number: u64, reason: &str) -> String {
     match record.line {
-        Some(JsonU64(line)) => format!("line {line}: {}", at_record(number, line, reason)),
+        Some(JsonU64(line)) => format!("line {line}: {}", with_record_number(number, line, reason)),
         None => format!("record {number}: {reason}"),
     }
 }
@@ -288,7 +292,7 @@ impl<'a> RecordBatches<'a> {
                 (BatchSource::File { id, next: 0, parts: stored.parts }, stored.file.keys.0)
             }
             RecordOrigin::Range(cluster, prefix, revision, to) => {
-                let client = planner.any_member(cluster, PROBE_TIMEOUT).await?;
+                let client = planner.any_voter_client(cluster, PROBE_TIMEOUT).await?;
                 let range = (prefix.0.clone(), prefix.prefix_end().map(|end| end.0));
                 (
                     BatchSource::Range {

@@ -207,7 +207,10 @@ pub(crate) fn process_settings(
         None => {
             let variables = variables.iter().filter(|(variable, _)| resolve::is_setting(variable));
             let flags = command::flags(arguments.iter().cloned()).unwrap_or_default();
-            variables.map(|(variable, value)| (resolve::flag_of(variable), value.clone())).chain(flags).collect()
+            variables
+                .map(|(variable, value)| (resolve::variable_to_flag(variable), value.clone()))
+                .chain(flags)
+                .collect()
         }
     };
     settings.retain(|_, value| !value.is_empty());

@@ -144,7 +144,7 @@ pub trait SnapshotStore: Send + Sync {
         None
     }
 
-    fn vault_scratch_dir(&self) -> PathBuf;
+    fn snapshot_scratch_dir(&self) -> PathBuf;
 }
 
 #[async_trait]

@@ -208,7 +208,7 @@ impl Engine {
         let progress = self.progress(&row).await?;
         match progress.state {
             OperationState::Undoing => {
-                let step = progress.next_undo().unwrap_or(0);
+                let step = progress.next_rollback_step().unwrap_or(0);
                 self.log(id, step, LogKind::UndoStarted, "").await?;
                 self.log(id, step, LogKind::UndoFailed, reason).await?;
             }
@@ -313,7 +313,7 @@ impl Engine {
         row: &OperationRow,
         progress: &Progress,
     ) -> Result<PassOutcome, OperationError> {
-        let Some(step) = progress.next_undo() else { return Ok(PassOutcome::Idle) };
+        let Some(step) = progress.next_rollback_step() else { return Ok(PassOutcome::Idle) };
         let plan = parse_plan(row)?;
         self.log(&row.id, step, LogKind::UndoStarted, "").await?;
         let lanes = &plan.steps[step].lanes;

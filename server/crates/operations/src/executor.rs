@@ -115,7 +115,7 @@ impl StepExecutor {
         let mut outage = outage::Outage::default();
         loop {
             match self.run_once(location, work).await {
-                Err(error) if error.is_transient() => self.before_retry(location, &mut outage, error).await?,
+                Err(error) if error.is_transient() => self.wait_before_retry(location, &mut outage, error).await?,
                 result => return result,
             }
         }
@@ -152,7 +152,7 @@ impl StepExecutor {
                 self.clear_finished_job(location, &action.effect, action_index).await?;
                 continue;
             }
-            self.effect_with_retries(location, &action.effect, action_index).await?;
+            self.run_effect_with_retries(location, &action.effect, action_index).await?;
         }
         Ok(())
     }
@@ -206,13 +206,13 @@ impl StepExecutor {
             Effect::ClearAlarms { cluster, quota, corrupt } => {
                 self.clear_alarms(location, cluster, quota.0, *corrupt).await
             }
-            Effect::Keys { cluster, call } => self.keys_call(location, cluster, call).await,
-            Effect::Auth { cluster, call } => self.auth_call(location, cluster, call).await,
-            Effect::Space { cluster, call } => self.space_call(location, cluster, call).await,
+            Effect::Keys { cluster, call } => self.run_keys_call(location, cluster, call).await,
+            Effect::Auth { cluster, call } => self.run_auth_call(location, cluster, call).await,
+            Effect::Space { cluster, call } => self.run_space_call(location, cluster, call).await,
             Effect::SaveMembers { cluster } => self.save_members(location, cluster).await,
             Effect::Downgrade { cluster, to: destination } => self.set_downgrade(location, cluster, *destination).await,
             Effect::Snapshot(work) => self.snapshot_work(location, work).await,
-            Effect::Pki(work) => self.pki_work(location, work).await,
+            Effect::Pki(work) => self.run_pki_work(location, work).await,
             Effect::SshKey(work) => {
                 let host = if let LaneLocation::Host { id, .. } = location { Some(id) } else { None };
                 let result = self.planner.hosts.run_ssh_key_work(&self.task.operation, host, *work).await;
@@ -220,7 +220,7 @@ impl StepExecutor {
                 Ok(())
             }
             Effect::Member { cluster, call, deadline_seconds } => {
-                self.member_call(location, cluster, call, seconds(*deadline_seconds)).await
+                self.run_member_call(location, cluster, call, seconds(*deadline_seconds)).await
             }
             Effect::RegisterCluster(_)
             | Effect::ForgetCluster { .. }

@@ -14,11 +14,11 @@ pub(crate) mod sample;
 
 pub(crate) use alarms::{agreement_step, all_alarms_match, allow_despite_alarms};
 pub(crate) use conf::{
-    endpoints, existing_cluster_settings, initial_cluster, settings_actions, settings_lane, update_others,
+    endpoints, existing_cluster_settings, initial_cluster, plan_initial_cluster_update, settings_actions, settings_lane,
 };
 pub(crate) use hosts::{addresses_of, has_address, host_of, is_loopback_url};
 pub(crate) use planning_context::{ClusterMember, PlanningContext, load_record, quorum_check};
-pub(crate) use reconfigure::{guarded_restart, while_running, write_and_restart};
+pub(crate) use reconfigure::{guarded_restart, skip_if_member_down, write_and_restart};
 
 use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, MemberCall};
 use crate::plan::{Lane, Step};
@@ -37,7 +37,7 @@ const CATCH_UP_SECONDS: u32 = 3600;
 const MEMBER_RETRY_SECONDS: u32 = 30;
 const LEADER_WAIT_SECONDS: u32 = 60;
 
-pub(crate) fn call_step(
+pub(crate) fn member_call_step(
     key: &str,
     title: &str,
     target: &ClusterTarget,
@@ -45,13 +45,13 @@ pub(crate) fn call_step(
     undo: Option<MemberCall>,
 ) -> Step {
     let actions = ReversibleActions {
-        actions: vec![self::call_action(target, call)],
-        undo: undo.into_iter().map(|undo| self::call_action(target, undo)).collect(),
+        actions: vec![self::member_call_action(target, call)],
+        undo: undo.into_iter().map(|undo| self::member_call_action(target, undo)).collect(),
     };
     Step::new(key, title, vec![Lane::new(target.location(), actions)])
 }
 
-pub(crate) fn call_action(target: &ClusterTarget, call: MemberCall) -> Action {
+pub(crate) fn member_call_action(target: &ClusterTarget, call: MemberCall) -> Action {
     Effect::Member { cluster: target.clone(), call, deadline_seconds: MEMBER_RETRY_SECONDS }.into()
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn before_restart(target: &ClusterTarget, member: &ClusterMember, out
     let mut actions = Vec::new();
     // A single member has no other member to transfer leadership to.
     if target.members.iter().any(|m| m.name != member_ref.name) {
-        actions.push(call_action(target, MemberCall::StepDown(member_ref.clone())));
+        actions.push(member_call_action(target, MemberCall::StepDown(member_ref.clone())));
     }
     if !outage || !is_voter(member) {
         let guard = Effect::Guard {

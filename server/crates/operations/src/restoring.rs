@@ -8,13 +8,13 @@ pub(crate) mod settings;
 mod steps;
 
 pub(crate) use alarms::{InheritedAlarms, smallest_quota};
-pub(crate) use member_checks::{members_check, unregistered_host_check, unusable_config};
+pub(crate) use member_checks::{members_check, unregistered_host_check, unusable_config_check};
 pub(crate) use steps::{MemberRestore, RestorePlanBuilder, content_guard, ports};
 
 use crate::context::Planner;
 use crate::effect::SnapshotRef;
 use crate::error::PlanError;
-use quorate_domain::backups::snapshots::{RevisionBump, Snapshot, V2_OMITTED, calculate_bump};
+use quorate_domain::backups::snapshots::{RevisionBump, Snapshot, V2_DATA_WARNING, calculate_bump};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
@@ -102,12 +102,12 @@ pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
 }
 
 pub(crate) fn v2_check(subject: &str, finding: &str) -> Check {
-    Check::new("v2_data", subject, Verdict::Warn, finding, V2_OMITTED)
+    Check::new("v2_data", subject, Verdict::Warn, finding, V2_DATA_WARNING)
 }
 
 /// Returns a message if the snapshot is from a newer minor version than `etcd`. `None` if it is compatible or its
 /// version is unknown.
-pub(crate) fn too_new_message(snapshot: &Snapshot, etcd: Version) -> Option<String> {
+pub(crate) fn snapshot_too_new_message(snapshot: &Snapshot, etcd: Version) -> Option<String> {
     let snapshot_version = snapshot
         .version
         .filter(|snapshot_version| (snapshot_version.major, snapshot_version.minor) > (etcd.major, etcd.minor));
@@ -121,12 +121,15 @@ fn version_message(snapshot: &Snapshot, etcd: Version) -> String {
 pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, bump: RevisionBump) -> Check {
     let newer = snapshot.version.filter(|snapshot_version| *snapshot_version > etcd);
     let (verdict, message, advice) = match (snapshot.version, newer) {
-        _ if too_new_message(snapshot, etcd).is_some() => {
+        _ if snapshot_too_new_message(snapshot, etcd).is_some() => {
             (Verdict::Fail, version_message(snapshot, etcd), "Install the snapshot's etcd version or a later one")
         }
-        _ if etcd < Version::FIRST_WITH_BUMP && bump != RevisionBump::Disabled => (
+        _ if etcd < Version::FIRST_WITH_REVISION_BUMP && bump != RevisionBump::Disabled => (
             Verdict::Fail,
-            format!("etcd {etcd} does not support a revision bump; {} or later is required", Version::FIRST_WITH_BUMP),
+            format!(
+                "etcd {etcd} does not support a revision bump; {} or later is required",
+                Version::FIRST_WITH_REVISION_BUMP
+            ),
             "Restore without a revision bump, and restart all clients that watch keys",
         ),
         (_, Some(_)) => (
@@ -199,7 +202,7 @@ pub(crate) fn bump_warning(bump: RevisionBump) -> Option<String> {
 }
 
 pub(crate) fn data_loss_warning(snapshot: &Snapshot, live_revision: Option<JsonU64>) -> String {
-    let after = snapshot.lost_after();
+    let after = snapshot.data_loss_period();
     match (snapshot.revision, live_revision) {
         (Some(snapshot_revision), Some(live_revision)) if live_revision > snapshot_revision => format!(
             "Everything written {after} is lost: {}. The snapshot is at revision {snapshot_revision}; the cluster is at {live_revision}.",

@@ -34,7 +34,7 @@ pub(crate) async fn free_bytes(host: &Host, directory: &str) -> Result<u64, Call
 }
 
 /// The disk space for a second copy of a database.
-pub(crate) fn space_for_copy(size: u64) -> u64 {
+pub(crate) fn space_for_database_copy(size: u64) -> u64 {
     size + size / 10
 }
 
@@ -105,7 +105,7 @@ pub(crate) fn step(context: &PlanningContext, key: &str, title: &str, calls: Vec
 }
 
 fn wait_for_healthy_members(context: &PlanningContext) -> Action {
-    let condition = Condition::MembersAgree { cluster: context.target(), down: context.down_names() };
+    let condition = Condition::MembersAgree { cluster: context.target(), down: context.down_member_names() };
     Effect::Wait { condition, deadline_seconds: HEALTH_WAIT_SECONDS }.into()
 }
 
@@ -152,7 +152,7 @@ pub(crate) fn defragment(
             fragmentation(size, in_use)
         );
         plan.checks.push(Check::new("fragmentation", &name, Verdict::Pass, message, ""));
-        plan.checks.push(disk_check(member, disks, space_for_copy(in_use), low_disk));
+        plan.checks.push(disk_check(member, disks, space_for_database_copy(in_use), low_disk));
         if let Some(reason) =
             context.roster.evaluate(&MembershipChange::Restart(member.listed.id)).refused.filter(|_| !full && !outage)
         {

@@ -59,7 +59,7 @@ pub const HOST_DIR: &str = "/var/lib/quorate-host";
 pub(crate) const LEGACY_HOST_DIR: &str = "/var/lib/quorate";
 
 /// The current and legacy locations of `path`, which is below [`HOST_DIR`].
-pub fn current_and_legacy(path: &str) -> [String; 2] {
+pub fn current_and_legacy_paths(path: &str) -> [String; 2] {
     [path.to_owned(), path.replacen(HOST_DIR, LEGACY_HOST_DIR, 1)]
 }
 

@@ -65,11 +65,11 @@ impl Authority {
     /// # Errors
     /// A name is invalid, or the CA's constraints forbid it.
     pub fn issue_member(&self, common_name: &str, names: &[String], now: Timestamp) -> Result<KeyPair, PkiError> {
-        self.issue_member_for(common_name, names, now, None)
+        self.issue_member_with_lifetime(common_name, names, now, None)
     }
 
     /// Like [`Self::issue_member`], valid for `days` if given.
-    pub fn issue_member_for(
+    pub fn issue_member_with_lifetime(
         &self,
         common_name: &str,
         names: &[String],

@@ -20,11 +20,11 @@ const DEADLINE: Duration = Duration::from_secs(20);
 /// Gathers the facts of `host`. `ports` are the ports that etcd would use, and `now` is the console's current time. If
 /// sudo fails, returns the facts that the login user can see, with `root` set to false.
 pub async fn gather(host: &Host, data_dir: &str, ports: &[u16], now: Timestamp) -> Result<HostFacts, RemoteError> {
-    gather_for(host, &Footprint::new(data_dir), ports, now).await
+    gather_for_footprint(host, &Footprint::new(data_dir), ports, now).await
 }
 
 /// Like [`gather`], for a member whose paths, systemd unit or user differ from the installation defaults.
-pub async fn gather_for(
+pub async fn gather_for_footprint(
     host: &Host,
     footprint: &Footprint,
     ports: &[u16],

@@ -119,7 +119,7 @@ impl Host {
     }
 
     /// Returns the free bytes in [`STAGING_DIR`], which may be on a different disk than a file's destination.
-    pub async fn staging_free(&self) -> Result<u64, RemoteError> {
+    pub async fn staging_dir_free_bytes(&self) -> Result<u64, RemoteError> {
         let output = self.run_ok(Command::new(["df", "--output=avail", "--block-size=1", "--", STAGING_DIR])).await?;
         let text = output.text();
         let free = text.lines().last().and_then(|line| line.trim().parse().ok());
@@ -173,7 +173,7 @@ impl Host {
     /// `/var/tmp`.
     pub(crate) async fn unstage(&self, file: &str) {
         if let Some(directory) = file.strip_suffix("/data").filter(|d| d.starts_with(STAGING_DIR))
-            && let Err(error) = self.run_plain(&["rm", "-rf", "--", directory], Duration::from_secs(5)).await
+            && let Err(error) = self.run_helper_command(&["rm", "-rf", "--", directory], Duration::from_secs(5)).await
         {
             tracing::debug!(host = self.name(), %error, "cannot remove a staging directory");
         }

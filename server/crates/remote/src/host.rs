@@ -10,7 +10,7 @@ use crate::command::{Command, Input, Output, wrap};
 use crate::connection::{Connection, SharedConnection, SshRuntime};
 use crate::error::RemoteError;
 use crate::root_shell::{RootShellError, RootShells};
-use crate::scan::{scan_keys, scan_through, verify_host_key};
+use crate::scan::{scan_keys, scan_via_jump_host, verify_host_key};
 use crate::target::Target;
 use crate::tunnel::Tunnels;
 use quorate_domain::HostId;
@@ -115,7 +115,7 @@ impl Host {
     pub(crate) async fn scan_host_keys(&self, deadline: Duration) -> Result<Vec<HostKey>, RemoteError> {
         match self.jump_connection().await? {
             None => scan_keys(&self.target.address, self.target.port, deadline).await,
-            Some(jump) => scan_through(&self.runtime, &self.target, &jump, deadline).await,
+            Some(jump) => scan_via_jump_host(&self.runtime, &self.target, &jump, deadline).await,
         }
     }
 
@@ -290,7 +290,7 @@ impl Host {
     }
 
     /// Runs an internal helper command as the login user. It needs no staging, so it cannot recurse.
-    pub(crate) async fn run_plain(&self, argv: &[&str], deadline: Duration) -> Result<Output, RemoteError> {
+    pub(crate) async fn run_helper_command(&self, argv: &[&str], deadline: Duration) -> Result<Output, RemoteError> {
         let command = Command::new(argv.iter().copied()).deadline(deadline);
         let argv = wrap(&command.argv, Elevation::Root, deadline, &Input::Channel);
         self.with_timeout(deadline, &command.name(), async {

@@ -6,7 +6,7 @@
 mod digests;
 mod fetch;
 
-pub use fetch::{Release, fetch_digest, fetch_release, is_available, newest_available};
+pub use fetch::{Release, fetch_digest, fetch_release, is_available, newest_available_version};
 
 use quorate_domain::etcd::version::{Arch, Version};
 
@@ -36,7 +36,7 @@ pub fn sums_url(base: &str, version: Version) -> String {
 }
 
 /// Returns the built-in hex digest of the official archive.
-pub fn shipped_digest(version: Version, arch: Arch) -> Option<&'static str> {
+pub fn built_in_digest(version: Version, arch: Arch) -> Option<&'static str> {
     let (_, amd64, arm64) = digests::DIGESTS.iter().find(|(known, ..)| *known == version)?;
     Some(match arch {
         Arch::Amd64 => amd64,
@@ -46,7 +46,7 @@ pub fn shipped_digest(version: Version, arch: Arch) -> Option<&'static str> {
 
 /// Returns the built-in digest only if `base` is the official URL, because a mirror may repackage archives.
 pub fn expected_digest(base: &str, version: Version, arch: Arch) -> Option<&'static str> {
-    (base.trim_end_matches('/') == OFFICIAL_BASE).then(|| shipped_digest(version, arch)).flatten()
+    (base.trim_end_matches('/') == OFFICIAL_BASE).then(|| built_in_digest(version, arch)).flatten()
 }
 
 /// Parses a SHA256SUMS file into file names and hex digests. Invalid lines are skipped.
@@ -71,7 +71,7 @@ mod tests {
     fn shipped_digests_are_sha256_for_both_architectures() {
         for (version, ..) in digests::DIGESTS {
             for arch in [Arch::Amd64, Arch::Arm64] {
-                let digest = shipped_digest(version, arch).expect("digest");
+                let digest = built_in_digest(version, arch).expect("digest");
                 assert!(digest.len() == 64 && digest.bytes().all(|b| b.is_ascii_hexdigit()), "{version}");
             }
         }

@@ -64,7 +64,7 @@ const SCANNED_ALGORITHMS: [&str; 3] =
 
 /// Fetches the host keys of `target` through `jump`, because ssh-keyscan can only connect directly. No key or password
 /// is offered, and the temporary `known_hosts` files are deleted.
-pub(crate) async fn scan_through(
+pub(crate) async fn scan_via_jump_host(
     runtime: &SshRuntime,
     target: &Target,
     jump: &SharedConnection,

@@ -18,8 +18,8 @@ use quorate_domain::audit::{AuditEvent, AuditFilter, AuditOutcome, AuditVerdict}
 use sqlx::sqlite::SqliteRow;
 
 const BATCH_ROWS: i64 = 2000;
-const READING: &str = "reading the audit log";
-const WRITING: &str = "writing the audit log";
+const READ_ACTION: &str = "reading the audit log";
+const WRITE_ACTION: &str = "writing the audit log";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewAudit {
@@ -63,12 +63,12 @@ async fn highest_seq(db: &mut impl Db) -> Result<i64> {
         "SELECT max(COALESCE((SELECT seq FROM sqlite_sequence WHERE name = 'audit'), 0),
              COALESCE((SELECT max(seq) FROM audit), 0)) AS seq",
     );
-    db.optional(query, READING).await?.map_or(Ok(0), |row| row.cell("seq"))
+    db.optional(query, READ_ACTION).await?.map_or(Ok(0), |row| row.cell("seq"))
 }
 
 async fn newest_entry(db: &mut impl Db) -> Result<Option<(i64, Option<String>)>> {
     let query = sqlx::query("SELECT seq, hash FROM audit ORDER BY seq DESC LIMIT 1");
-    db.optional(query, READING).await?.map(|row| Ok((row.cell("seq")?, row.cell("hash")?))).transpose()
+    db.optional(query, READ_ACTION).await?.map(|row| Ok((row.cell("seq")?, row.cell("hash")?))).transpose()
 }
 
 impl Store {
@@ -89,7 +89,7 @@ impl Store {
         let highest_seq = highest_seq(&mut self.reader()).await?;
         let mut verifier = ChainVerifier::new(anchor);
         loop {
-            let rows = self.reader().all(select_batch_after(verifier.last_seq()), READING).await?;
+            let rows = self.reader().all(select_batch_after(verifier.last_seq()), READ_ACTION).await?;
             for row in &rows {
                 if let Some(verdict) = verifier.verify_next(&event_from_row(row)?, row.cell("form")?) {
                     return Ok(verdict);
@@ -145,7 +145,7 @@ impl Tx {
     async fn backfill_hashes(&mut self) -> Result<String> {
         let (mut previous_hash, mut last) = (String::new(), 0);
         loop {
-            let rows = self.all(select_batch_after(last), READING).await?;
+            let rows = self.all(select_batch_after(last), READ_ACTION).await?;
             for row in &rows {
                 let row = event_from_row(row)?;
                 last = row.seq;
@@ -155,7 +155,7 @@ impl Tx {
                 }
                 previous_hash = chain::hash(&previous_hash, &row);
                 let query = sqlx::query("UPDATE audit SET form = ?, hash = ? WHERE seq = ?");
-                self.execute(query.bind(HASH_FORMAT).bind(previous_hash.clone()).bind(last), WRITING).await?;
+                self.execute(query.bind(HASH_FORMAT).bind(previous_hash.clone()).bind(last), WRITE_ACTION).await?;
             }
             if (rows.len() as i64) < BATCH_ROWS {
                 return Ok(previous_hash);
@@ -190,7 +190,7 @@ impl Tx {
         .bind(new.detail.clone())
         .bind(HASH_FORMAT)
         .bind(row.hash.clone());
-        match self.execute(query, WRITING).await? {
+        match self.execute(query, WRITE_ACTION).await? {
             1 => Ok(row),
             _ => Err(StoreError::Corrupt { detail: "an audit log entry was not written".into() }),
         }

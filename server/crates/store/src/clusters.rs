@@ -28,7 +28,7 @@ macro_rules! select {
     };
 }
 
-const READING: &str = "reading clusters";
+const READ_ACTION: &str = "reading clusters";
 
 fn cluster_from_row(row: &SqliteRow) -> Result<ClusterRecord> {
     Ok(ClusterRecord {
@@ -47,11 +47,11 @@ fn cluster_from_row(row: &SqliteRow) -> Result<ClusterRecord> {
 }
 
 async fn fetch_all(db: &mut impl Db) -> Result<Vec<ClusterRecord>> {
-    db.all(select!("ORDER BY name"), READING).await?.iter().map(cluster_from_row).collect()
+    db.all(select!("ORDER BY name"), READ_ACTION).await?.iter().map(cluster_from_row).collect()
 }
 
 async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<ClusterRecord>> {
-    db.optional(query, READING).await?.as_ref().map(cluster_from_row).transpose()
+    db.optional(query, READ_ACTION).await?.as_ref().map(cluster_from_row).transpose()
 }
 
 fn select_by_id(id: &ClusterId) -> Query {
@@ -96,7 +96,7 @@ impl Tx {
     ///
     /// Fails with `Conflict` on `name`, `host` or `members`, or with `NotFound` if a host is not registered.
     pub async fn insert_cluster(&mut self, new: &ClusterRecord) -> Result<bool> {
-        if self.optional(select_by_id(&new.id), READING).await?.is_some() {
+        if self.optional(select_by_id(&new.id), READ_ACTION).await?.is_some() {
             return Ok(false);
         }
         self.savepoint().await?;
@@ -149,7 +149,7 @@ impl Tx {
 
     /// Replaces the expected members. Fails with `Conflict` on `host` or `members`.
     pub async fn set_cluster_members(&mut self, id: &ClusterId, members: &[ClusterMemberRecord]) -> Result<()> {
-        if self.optional(select_by_id(id), READING).await?.is_none() {
+        if self.optional(select_by_id(id), READ_ACTION).await?.is_none() {
             return Err(StoreError::not_found("cluster", id));
         }
         self.savepoint().await?;

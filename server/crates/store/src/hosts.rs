@@ -37,7 +37,7 @@ macro_rules! select {
     };
 }
 
-const READING: &str = "reading hosts";
+const READ_ACTION: &str = "reading hosts";
 
 fn host_from_row(row: &SqliteRow) -> Result<HostSummary> {
     let port = row.unsigned("port")?;
@@ -62,11 +62,11 @@ fn host_from_row(row: &SqliteRow) -> Result<HostSummary> {
 }
 
 async fn fetch_all(db: &mut impl Db) -> Result<Vec<HostSummary>> {
-    db.all(select!("ORDER BY name"), READING).await?.iter().map(host_from_row).collect()
+    db.all(select!("ORDER BY name"), READ_ACTION).await?.iter().map(host_from_row).collect()
 }
 
 async fn fetch_by_id(db: &mut impl Db, id: &HostId) -> Result<Option<HostSummary>> {
-    db.optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?.as_ref().map(host_from_row).transpose()
+    db.optional(select!("WHERE id = ?").bind(id.as_str()), READ_ACTION).await?.as_ref().map(host_from_row).transpose()
 }
 
 /// The encryption context of a sudo password. The password cannot be decrypted for another host.
@@ -86,7 +86,7 @@ impl Store {
 
     pub async fn host_password(&self, id: &HostId) -> Result<Option<SecretString>> {
         let query = sqlx::query("SELECT sudo_secret FROM hosts WHERE id = ? AND sudo_secret IS NOT NULL");
-        match self.reader().optional(query.bind(id.as_str()), READING).await? {
+        match self.reader().optional(query.bind(id.as_str()), READ_ACTION).await? {
             Some(row) => self.secret(&row.parsed("sudo_secret")?, &password_purpose(id)).await,
             None => Ok(None),
         }

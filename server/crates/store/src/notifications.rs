@@ -12,7 +12,7 @@ use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
 const PURPOSE: &str = "notification channel";
-const READING: &str = "reading notification channels";
+const READ_ACTION: &str = "reading notification channels";
 
 macro_rules! select {
     ($tail:literal) => {
@@ -43,11 +43,11 @@ fn channel_not_found(id: &ChannelId) -> StoreError {
 
 impl Store {
     pub async fn channels(&self) -> Result<Vec<Channel>> {
-        self.reader().all(select!("ORDER BY name"), READING).await?.iter().map(channel_from_row).collect()
+        self.reader().all(select!("ORDER BY name"), READ_ACTION).await?.iter().map(channel_from_row).collect()
     }
 
     pub async fn channel(&self, id: &ChannelId) -> Result<(Channel, SecretString)> {
-        let row = self.reader().optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?;
+        let row = self.reader().optional(select!("WHERE id = ?").bind(id.as_str()), READ_ACTION).await?;
         let row = row.ok_or_else(|| channel_not_found(id))?;
         let secret: SecretId = row.parsed("secret")?;
         Ok((channel_from_row(&row)?, self.secret(&secret, PURPOSE).await?.ok_or_else(|| channel_not_found(id))?))
@@ -104,7 +104,7 @@ impl Tx {
     }
 
     pub async fn enqueue_notifications(&mut self, alert: &Alert, now: Timestamp) -> Result<()> {
-        for row in self.all(sqlx::query("SELECT id, settings FROM notification_channels"), READING).await? {
+        for row in self.all(sqlx::query("SELECT id, settings FROM notification_channels"), READ_ACTION).await? {
             if row.json::<ChannelSettings>("settings")?.accepts(alert) {
                 let query = sqlx::query("INSERT INTO notification_queue (channel, alert, at) VALUES (?, ?, ?)")
                     .bind(row.cell::<String>("id")?)

@@ -78,7 +78,7 @@ macro_rules! select {
 }
 use select;
 
-const READING: &str = "reading operations";
+const READ_ACTION: &str = "reading operations";
 
 fn state_from_row(row: &SqliteRow) -> Result<OperationState> {
     let text: String = row.cell("state")?;
@@ -111,7 +111,11 @@ fn operation_from_row(row: &SqliteRow) -> Result<OperationRow> {
 }
 
 async fn fetch_by_id(db: &mut impl Db, id: &OperationId) -> Result<Option<OperationRow>> {
-    db.optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?.as_ref().map(operation_from_row).transpose()
+    db.optional(select!("WHERE id = ?").bind(id.as_str()), READ_ACTION)
+        .await?
+        .as_ref()
+        .map(operation_from_row)
+        .transpose()
 }
 
 impl Store {
@@ -121,7 +125,7 @@ impl Store {
 
     pub async fn operation_state(&self, id: &OperationId) -> Result<Option<OperationState>> {
         let query = sqlx::query("SELECT state FROM operations WHERE id = ?").bind(id.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(state_from_row).transpose()
+        self.reader().optional(query, READ_ACTION).await?.as_ref().map(state_from_row).transpose()
     }
 }
 
@@ -143,7 +147,7 @@ impl Tx {
             "SELECT id FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over') AND instr(plan_json, ?) > 0
              LIMIT 1",
         );
-        let row = self.optional(query.bind(text.to_owned()), READING).await?;
+        let row = self.optional(query.bind(text.to_owned()), READ_ACTION).await?;
         row.map(|row| row.parsed("id")).transpose()
     }
 
@@ -182,7 +186,7 @@ impl Tx {
             "SELECT id FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over') AND cluster_name = '' AND kind = ?
                  AND id NOT IN (SELECT operation FROM operation_hosts) LIMIT 1",
         );
-        self.optional(query.bind(kind.to_owned()), READING).await?.map(|row| row.parsed("id")).transpose()
+        self.optional(query.bind(kind.to_owned()), READ_ACTION).await?.map(|row| row.parsed("id")).transpose()
     }
 
     /// The unfinished operation on a cluster, matched by ID or by name.
@@ -193,7 +197,7 @@ impl Tx {
         )
         .bind(id.map(ClusterId::as_str))
         .bind(name);
-        self.optional(query, READING).await?.map(|row| row.parsed("id")).transpose()
+        self.optional(query, READ_ACTION).await?.map(|row| row.parsed("id")).transpose()
     }
 
     async fn insert_operation_inner(&mut self, new: &NewOperation) -> Result<()> {
@@ -227,7 +231,7 @@ impl Tx {
     }
 
     /// Records whether the cluster stayed healthy during the 30 s soak period after the operation reached `done`.
-    pub async fn set_soaked(&mut self, id: &OperationId, stayed_healthy: bool) -> Result<()> {
+    pub async fn set_soak_result(&mut self, id: &OperationId, stayed_healthy: bool) -> Result<()> {
         let query = sqlx::query("UPDATE operations SET soaked = ? WHERE id = ?").bind(stayed_healthy);
         self.update_operation(id, query).await
     }

@@ -12,7 +12,7 @@ use secrecy::SecretString;
 
 pub(crate) const PURPOSE: &str = "private key of a certificate";
 const MEMBER_PREFIX: &str = "member:";
-const READING: &str = "reading certificates";
+const READ_ACTION: &str = "reading certificates";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertificateName {
@@ -56,7 +56,7 @@ impl Store {
     /// The certificates of a cluster in PEM, without their keys.
     pub async fn certificates(&self, cluster: &ClusterId) -> Result<Vec<(CertificateName, String)>> {
         let query = sqlx::query("SELECT name, certificate FROM cluster_certificates WHERE cluster = ?");
-        let rows = self.reader().all(query.bind(cluster.as_str()), READING).await?;
+        let rows = self.reader().all(query.bind(cluster.as_str()), READ_ACTION).await?;
         rows.iter()
             .map(|row| Ok((CertificateName::parse(&row.cell::<String>("name")?), row.cell("certificate")?)))
             .collect()
@@ -68,14 +68,14 @@ impl Store {
         name: &CertificateName,
     ) -> Result<Option<(String, SecretString)>> {
         let (query, row_id) = select_certificate(cluster, name);
-        let Some(row) = self.reader().optional(query, READING).await? else { return Ok(None) };
+        let Some(row) = self.reader().optional(query, READ_ACTION).await? else { return Ok(None) };
         Ok(Some((row.cell("certificate")?, self.decrypt(encryption_context(&row_id), &encrypted_from_row(&row)?)?)))
     }
 
     /// Whether a cluster's certificates are renewed automatically. True for a cluster that is not registered yet.
     pub async fn auto_renew(&self, cluster: &ClusterId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM clusters WHERE id = ? AND NOT auto_renew").bind(cluster.as_str());
-        Ok(self.reader().optional(query, READING).await?.is_none())
+        Ok(self.reader().optional(query, READ_ACTION).await?.is_none())
     }
 }
 
@@ -87,7 +87,7 @@ impl Tx {
         name: &CertificateName,
     ) -> Result<Option<(String, SecretString)>> {
         let (query, row_id) = select_certificate(cluster, name);
-        let Some(row) = self.optional(query, READING).await? else { return Ok(None) };
+        let Some(row) = self.optional(query, READ_ACTION).await? else { return Ok(None) };
         Ok(Some((row.cell("certificate")?, self.decrypt(encryption_context(&row_id), &encrypted_from_row(&row)?)?)))
     }
 

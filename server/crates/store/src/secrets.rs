@@ -13,7 +13,7 @@ use quorate_domain::{SecretId, Timestamp};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
-pub const CLUSTER_ACCESS: &str = "access to a cluster";
+pub const CLUSTER_ACCESS_PURPOSE: &str = "access to a cluster";
 
 fn encryption_context<'a>(id: &'a SecretId, purpose: &'a str) -> EncryptionContext<'a> {
     EncryptionContext { table: "secrets", row: id.as_str(), purpose }

@@ -10,7 +10,7 @@ use secrecy::SecretString;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-const READING: &str = "reading a setting";
+const READ_ACTION: &str = "reading a setting";
 
 pub(crate) const PURPOSE: &str = "setting";
 
@@ -23,7 +23,7 @@ fn select_encrypted(name: &str) -> Query {
 }
 
 async fn fetch_plain_setting<T: DeserializeOwned>(db: &mut impl Db, name: &str) -> Result<Option<T>> {
-    let row = db.optional(sqlx::query("SELECT value FROM settings WHERE name = ?").bind(name), READING).await?;
+    let row = db.optional(sqlx::query("SELECT value FROM settings WHERE name = ?").bind(name), READ_ACTION).await?;
     row.map(|row| row.json("value")).transpose()
 }
 
@@ -35,7 +35,7 @@ impl Store {
 
     /// A decrypted setting, or `None` if it was never set.
     pub async fn encrypted_setting(&self, name: &str) -> Result<Option<SecretString>> {
-        match self.reader().optional(select_encrypted(name), READING).await? {
+        match self.reader().optional(select_encrypted(name), READ_ACTION).await? {
             Some(row) => self.decrypt(encryption_context(name), &encrypted_from_row(&row)?).map(Some),
             None => Ok(None),
         }
@@ -68,7 +68,7 @@ impl Tx {
     /// Reads an encrypted setting within the transaction. Call this before generating a value, so that two processes
     /// that start at once use the same value.
     pub async fn encrypted_setting(&mut self, name: &str) -> Result<Option<SecretString>> {
-        match self.optional(select_encrypted(name), READING).await? {
+        match self.optional(select_encrypted(name), READ_ACTION).await? {
             Some(row) => self.decrypt(encryption_context(name), &encrypted_from_row(&row)?).map(Some),
             None => Ok(None),
         }

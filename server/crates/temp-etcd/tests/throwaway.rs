@@ -2,7 +2,7 @@
 
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
-use quorate_etcd::{Access, ContentAt, GuardedTxn, MemberClient, PutLease, Range, RangeEnd, Write, content};
+use quorate_etcd::{Access, ContentAtRevision, GuardedTxn, MemberClient, PutLease, Range, RangeEnd, Write, content};
 use quorate_temp_etcd::{Binaries, ScratchDir, TempEtcd, TempEtcdError, clean_up_leftovers};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd, VERSION, etcd_binary};
 use quorate_testkit::until::until;
@@ -58,7 +58,7 @@ async fn wait_until_clean(parent: &TempDir) {
     until(SETTLE_TIMEOUT, "all files and processes are removed", is_clean).await;
 }
 
-async fn content_of(etcd: &TempEtcd) -> ContentAt {
+async fn content_of(etcd: &TempEtcd) -> ContentAtRevision {
     content(etcd.client(), Some(etcd.revision())).await.expect("content")
 }
 

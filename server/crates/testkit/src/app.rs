@@ -251,7 +251,7 @@ impl App {
 
     /// Waits until an operation pauses or ends, asserts its state, and returns its details.
     pub async fn wait_state(&self, operation: &str, state: &str) -> Value {
-        let detail = self.wait_idle(operation, OPERATION_TIMEOUT).await;
+        let detail = self.wait_until_paused_or_ended(operation, OPERATION_TIMEOUT).await;
         let output: Vec<&Value> = detail["output"].items().map(|line| &line["text"]).collect();
         let last = &output[output.len().saturating_sub(45)..];
         assert_eq!(detail["summary"]["state"], state, "{}\n{last:#?}", detail["summary"]);
@@ -303,7 +303,7 @@ impl App {
     }
 
     /// Waits until an operation pauses or ends, and returns its details.
-    pub async fn wait_idle(&self, operation: &str, deadline: Duration) -> Value {
+    pub async fn wait_until_paused_or_ended(&self, operation: &str, deadline: Duration) -> Value {
         let mut detail = Value::Null;
         until(deadline, "the operation pauses or ends", async || {
             // Each response renders the whole plan, so polling without a delay would occupy a core in a debug build.
@@ -317,7 +317,7 @@ impl App {
 
     /// Waits for an operation to finish, and asserts that it succeeded.
     pub async fn wait_done(&self, operation: &str, deadline: Duration) -> Value {
-        let detail = self.wait_idle(operation, deadline).await;
+        let detail = self.wait_until_paused_or_ended(operation, deadline).await;
         let output = detail["output"].as_array().map(|l| l[l.len().saturating_sub(15)..].to_vec());
         assert_eq!(detail["summary"]["state"], "done", "{}\n{output:#?}", detail["summary"]["reason"]);
         detail

@@ -69,11 +69,11 @@ pub struct Server {
 impl Server {
     /// Starts a server with an empty bucket.
     pub async fn start() -> Self {
-        Self::requiring(Requirements::default()).await
+        Self::start_with_requirements(Requirements::default()).await
     }
 
     /// Like [`Self::start`], with additional requirements.
-    pub async fn requiring(requirements: Requirements) -> Self {
+    pub async fn start_with_requirements(requirements: Requirements) -> Self {
         let root = tempfile::tempdir().expect("a root");
         std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
         let mut service = S3ServiceBuilder::new(s3s_fs::FileSystem::new(root.path()).expect("a file system"));

@@ -238,7 +238,7 @@ async fn cluster_role_limits_the_ui_and_invalid_roles_are_reported() {
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY);
     let fields: Vec<&str> = problem["fields"].items().map(|f| f["field"].expect_str()).collect();
     assert_eq!(fields, ["roles.1.cluster", "roles.2.cluster"]);
-    let permit = fixture.app.manage_users().await;
+    let permit = fixture.app.manage_users_permit().await;
     fixture.app.console.auth.set_role(&permit, &user, Role::Admin).await.expect("role");
     let login = fixture.app.browser();
     assert_eq!(login.log_in("operator", PASSWORD).await.status(), StatusCode::OK);

@@ -113,7 +113,7 @@ async fn soak_enabling_authentication_survives_console_crashes_and_a_host_power_
         cluster.env.app.launch_without_abort().await;
         let operation = cluster.env.newest_operation(KIND).await;
         if abort_point == 3 {
-            let paused = cluster.env.app.wait_idle(&operation, TIMEOUT).await;
+            let paused = cluster.env.app.wait_until_paused_or_ended(&operation, TIMEOUT).await;
             assert!(text(&paused["summary"]["reason"]).contains(&victim.name), "{}", paused["summary"]);
             assert_eq!(cluster.get("/etcd-auth").await["enabled"], true);
             cluster.env.lab.start(&victim).await;

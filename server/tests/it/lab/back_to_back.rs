@@ -42,7 +42,7 @@ async fn add_snapshot_restore_and_recovery_run_back_to_back() {
     assert!(verdict.await, "adding a member must not fail the install's soak period");
 
     lab.kill(&lab.hosts()[1]).await;
-    cluster.recover_without(1).await;
+    cluster.recover_quorum_without(1).await;
     assert_eq!(cluster.assert_healthy_now(1).await["unfenced"], json!([lab.hosts()[1].name]));
     assert_eq!(cluster.exec(0, "etcdctl get app/3 --print-value-only").await, "value-3\n");
 }

@@ -84,7 +84,7 @@ impl LabCluster {
 
     /// Runs a quorum recovery that excludes the hosts with an index of `first_lost` or higher. Those hosts must be
     /// down.
-    pub(super) async fn recover_without(&self, first_lost: usize) {
+    pub(super) async fn recover_quorum_without(&self, first_lost: usize) {
         let params = json!({"cluster": self.id, "unfenced": &self.env.host_ids[first_lost..]});
         self.run_and_proceed("rescue_cluster", params).await;
     }
@@ -176,7 +176,7 @@ impl LabCluster {
     }
 
     /// Asserts that `initial-cluster` on each of `hosts` lists exactly those hosts.
-    pub(super) async fn assert_configurations(&self, hosts: &[&LabHost]) {
+    pub(super) async fn assert_initial_cluster(&self, hosts: &[&LabHost]) {
         for host in hosts {
             let line = self.env.lab.exec(host, "grep ^initial-cluster: /etc/etcd/etcd.conf").await;
             for other in self.env.lab.hosts() {

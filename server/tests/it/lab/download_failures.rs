@@ -25,12 +25,12 @@ async fn corrupt_missing_or_truncated_archive_pauses_the_install_until_fixed() {
     let mirror = Mirror::start(&env.lab, faults[0].0).await;
     let params = env.install_params_with(&json!({"download_url": mirror.url()}));
     let operation = env.app.start_operation("install_cluster", params).await;
-    let paused = env.app.wait_idle(&operation, TIMEOUT).await;
+    let paused = env.app.wait_until_paused_or_ended(&operation, TIMEOUT).await;
     assert_paused(&env, &paused, faults[0].1).await;
     for (fault, expected) in &faults[1..] {
         mirror.set_fault(*fault);
         env.app.apply_action(&operation, "retry").await;
-        let paused = env.app.wait_idle(&operation, TIMEOUT).await;
+        let paused = env.app.wait_until_paused_or_ended(&operation, TIMEOUT).await;
         assert_paused(&env, &paused, expected).await;
     }
     mirror.set_fault(Fault::None);

@@ -77,7 +77,7 @@ async fn soak_a_tls_install_that_loses_a_host_is_rolled_back_or_retried() {
         env.app.wait_for_exit(TIMEOUT).await;
         env.lab.kill(&victim).await;
         env.app.launch_without_abort().await;
-        let paused = env.app.wait_idle(&operation, TIMEOUT).await;
+        let paused = env.app.wait_until_paused_or_ended(&operation, TIMEOUT).await;
         assert!(text(&paused["summary"]["reason"]).contains(&victim.name), "{}", paused["summary"]);
         env.lab.start(&victim).await;
         env.app.apply_action(&operation, choice).await;

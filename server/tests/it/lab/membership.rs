@@ -18,7 +18,7 @@ async fn member_is_added_elected_restarted_removed_and_added_again() {
     let added = cluster.run("add_member", cluster.add_params(2)).await;
     assert!(added["log"].items().all(|e| e["kind"] != "failed"), "{}", added["log"]);
     cluster.env.assert_installed().await;
-    cluster.assert_configurations(&[&hosts[0], &hosts[1], &hosts[2]]).await;
+    cluster.assert_initial_cluster(&[&hosts[0], &hosts[1], &hosts[2]]).await;
     cluster.wait_healthy(3).await;
     let new_member = cluster.member(&hosts[2]).await.expect("member");
     assert_eq!(text(&new_member["role"]), "voter");
@@ -40,7 +40,7 @@ async fn member_is_added_elected_restarted_removed_and_added_again() {
     let id = cluster.member_id(&leader).await;
     cluster.run("remove_member", json!({"cluster": cluster.id, "member": id})).await;
     cluster.wait_healthy(2).await;
-    cluster.assert_configurations(&remaining).await;
+    cluster.assert_initial_cluster(&remaining).await;
     let host_state = cluster.env.lab.exec(&leader, "systemctl is-active etcd; systemctl is-enabled etcd; true").await;
     assert_eq!(host_state, "inactive\ndisabled\n");
     let moved_data = cluster.env.lab.exec(&leader, "ls /var/lib/etcd; ls /var/lib/etcd/aside-*/member").await;
@@ -125,7 +125,7 @@ async fn a_member_that_lost_its_data_is_replaced_on_its_own_host() {
     cluster.wait_healthy(3).await;
     cluster.env.assert_installed().await;
     assert_ne!(cluster.member_id(broken).await, id);
-    cluster.assert_configurations(&[&hosts[0], &hosts[1], &hosts[2]]).await;
+    cluster.assert_initial_cluster(&[&hosts[0], &hosts[1], &hosts[2]]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -92,7 +92,7 @@ async fn soak_rollback_removes_the_packages_and_restores_replaced_files() {
     // Stop right after the package step, before the console writes its own unit.
     env.app.wait_for_step(&operation, 1, TIMEOUT).await;
     env.app.apply_action(&operation, "cancel").await;
-    let stopped = env.app.wait_idle(&operation, TIMEOUT).await;
+    let stopped = env.app.wait_until_paused_or_ended(&operation, TIMEOUT).await;
     assert_eq!(stopped["steps"][1], "done", "{}", stopped["steps"]);
     assert_eq!(stopped["steps"][2], "waiting", "{}", stopped["steps"]);
     for host in env.lab.hosts() {

@@ -94,7 +94,7 @@ impl Patroni {
         self.launch(endpoints, Some(LOGIN));
         self.wait_for_lock_renewal().await;
         self.patronictl("resume");
-        self.assert_undisturbed().await;
+        self.assert_primary_uninterrupted().await;
     }
 
     fn patronictl(&self, action: &str) {
@@ -108,7 +108,7 @@ impl Patroni {
         until(TIMEOUT, "Patroni holds the leader lock", async || cycles() >= expected).await;
     }
 
-    pub(super) async fn assert_undisturbed(&mut self) {
+    pub(super) async fn assert_primary_uninterrupted(&mut self) {
         let before = self.query("select count(*) from commits");
         self.wait_for_lock_renewal().await;
         assert!(!self.log().to_lowercase().contains("demot"), "the primary was demoted");

@@ -30,7 +30,7 @@ async fn soak_lost_members_that_boot_after_a_quorum_recovery_are_fenced() {
     assert_eq!(survivors["comes_back"], Value::Null, "{survivors}");
     assert_eq!(survivors["ways"][0]["way"]["from"], "survivor", "{survivors}");
     assert_eq!(survivors["ways"][0]["refused"], "", "{survivors}");
-    cluster.recover_without(1).await;
+    cluster.recover_quorum_without(1).await;
     cluster.wait_healthy(1).await;
 
     let tasks = async |host_index: usize| app.get(&format!("/hosts/{}/tasks", cluster.env.host_ids[host_index])).await;
@@ -110,7 +110,7 @@ impl LabCluster {
 
     /// Asserts that the first member runs alone with its data, and that the operation left no files or units on its
     /// host.
-    pub(super) async fn assert_rescued(&self) {
+    pub(super) async fn assert_quorum_recovered(&self) {
         self.wait_healthy(1).await;
         let lab = &self.env.lab;
         let first = &lab.hosts()[0];
@@ -132,5 +132,5 @@ async fn soak_quorum_recovery_survives_sigkill_in_every_step() {
     let (mut cluster, params) = LabCluster::without_quorum().await;
     let operation = cluster.env.app.start_operation("rescue_cluster", params).await;
     sigkill_in_every_step(&mut cluster.env, &operation).await;
-    cluster.assert_rescued().await;
+    cluster.assert_quorum_recovered().await;
 }

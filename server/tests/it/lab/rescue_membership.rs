@@ -70,7 +70,7 @@ async fn soak_two_of_four_voters_are_recoverable_while_running_or_stopped() {
             .await;
     }
     cluster.assert_recoverable().await;
-    cluster.recover_without(2).await;
+    cluster.recover_quorum_without(2).await;
     assert_eq!(cluster.exec(0, "etcdctl member list").await.lines().count(), 2);
     assert_eq!(cluster.exec(0, "etcdctl get app/3 --print-value-only").await, "value-3\n");
 }

@@ -92,7 +92,7 @@ async fn soak_restore_of_live_data_above_the_quota_pauses_and_can_be_rolled_back
     let script = format!("sed -i 's/^quota-backend-bytes:.*/quota-backend-bytes: {SMALL_QUOTA}/' /etc/etcd/etcd.conf");
     cluster.exec(0, &script).await;
     let operation = app.start_operation("restore_in_place", restore).await;
-    let paused = app.wait_idle(&operation, TIMEOUT).await;
+    let paused = app.wait_until_paused_or_ended(&operation, TIMEOUT).await;
     assert!(text(&paused["summary"]["reason"]).contains("raise quota-backend-bytes"), "{}", paused["summary"]);
     app.roll_back(&operation).await;
 }
@@ -129,7 +129,7 @@ async fn soak_a_database_of_two_and_a_half_gib_is_restored_and_recovered() {
     cluster.exec(0, &write).await;
     let run_and_proceed = async |kind: &str, params: Value| {
         let operation = app.start_operation(kind, params).await;
-        let waiting = app.wait_idle(&operation, timeout).await;
+        let waiting = app.wait_until_paused_or_ended(&operation, timeout).await;
         assert_eq!(waiting["summary"]["state"], "waiting", "{}", waiting["summary"]);
         app.apply_action(&operation, "proceed").await;
         app.wait_done(&operation, timeout).await;

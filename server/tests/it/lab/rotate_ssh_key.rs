@@ -120,7 +120,7 @@ async fn rollback_restores_the_old_ssh_key_after_hosts_removed_it() {
     env.app.wait_for_step(&operation, 2, TIMEOUT).await;
     env.app.apply_action(&operation, "cancel").await;
     env.lab.exec(host, "touch /var/tmp/continue").await;
-    let stopped = env.app.wait_idle(&operation, TIMEOUT).await;
+    let stopped = env.app.wait_until_paused_or_ended(&operation, TIMEOUT).await;
     assert_eq!((&stopped["summary"]["state"], &stopped["steps"][2]), (&json!("stuck"), &json!("done")), "{stopped}");
     assert_eq!(env.count_authorized_keys(host, logins::SUDO, [&old_key]).await, [0]);
     let (status, _) =

@@ -60,7 +60,7 @@ impl LabEnv {
         self.app.wait_for_exit(TIMEOUT).await;
         self.app.launch_without_abort().await;
         let operation = self.newest_operation(kind).await;
-        if self.app.wait_idle(&operation, TIMEOUT).await["summary"]["state"] == "waiting" {
+        if self.app.wait_until_paused_or_ended(&operation, TIMEOUT).await["summary"]["state"] == "waiting" {
             self.app.apply_action(&operation, "proceed").await;
         }
         self.app.wait_done(&operation, TIMEOUT).await;
@@ -89,7 +89,7 @@ async fn soak_quorum_recovery_survives_a_crash_after_each_log_entry() {
         abort_after += 1;
         let (mut cluster, params) = LabCluster::without_quorum().await;
         entries = cluster.env.run_with_abort(abort_after, "rescue_cluster", params).await;
-        cluster.assert_rescued().await;
+        cluster.assert_quorum_recovered().await;
     }
 }
 

@@ -125,7 +125,7 @@ impl Campaign {
         sleep(if fault == Fault::ConsoleKill { duration / 5 } else { duration }).await;
         // A write must succeed during the fault. If the console was restarting another member, that member must start
         // again without manual action.
-        self.writer.next_write("a write during the fault").await;
+        self.writer.wait_for_next_write("a write during the fault").await;
         let outage = Outage::of_fault(victim, started_at);
         match fault {
             Fault::ConsoleKill => app.launch().await,
@@ -147,7 +147,7 @@ impl Campaign {
         let app = &self.cluster.env.app;
         let mut reasons = Vec::new();
         while reasons.len() < 3 {
-            let summary = app.wait_idle(operation, 2 * TIMEOUT).await["summary"].take();
+            let summary = app.wait_until_paused_or_ended(operation, 2 * TIMEOUT).await["summary"].take();
             let choice = match text(&summary["state"]).as_str() {
                 "stuck" => "retry",
                 "waiting" => "proceed",

@@ -192,7 +192,7 @@ async fn soak_live_data_above_the_quota_keeps_the_alarm_until_the_quota_is_raise
     let app = &cluster.env.app;
     cluster.fill_to_nospace().await;
     let operation = app.start_operation("reclaim_space", cluster.params()).await;
-    let paused = app.wait_idle(&operation, TIMEOUT).await;
+    let paused = app.wait_until_paused_or_ended(&operation, TIMEOUT).await;
     let reason = paused["summary"]["reason"].to_string();
     assert!(reason.contains("the live data") && reason.contains("raise the quota"), "{}", paused["summary"]);
     assert!(cluster.env.etcdctl(0, "alarm list").await.contains("NOSPACE"));

@@ -12,9 +12,15 @@ async fn enable_tls_serves_plain_and_tls_clients_and_then_only_tls() {
     let cluster = LabCluster::adopted("rpm", 3, 3).await;
     let operation = cluster.start_until_waiting("enable_tls").await;
     cluster.issue_client("new").await;
-    assert_eq!([cluster.count_accepting(None).await, cluster.count_accepting(Some("new")).await], [3, 3]);
+    assert_eq!(
+        [cluster.count_accepting_members(None).await, cluster.count_accepting_members(Some("new")).await],
+        [3, 3]
+    );
     cluster.env.app.finish_with(&operation, "proceed").await;
-    assert_eq!([cluster.count_accepting(None).await, cluster.count_accepting(Some("new")).await], [0, 3]);
+    assert_eq!(
+        [cluster.count_accepting_members(None).await, cluster.count_accepting_members(Some("new")).await],
+        [0, 3]
+    );
     let members = cluster.exec(0, &format!("{} member list", cluster.etcdctl_as(Some("new"), 0))).await;
     assert_eq!(members.matches("https://").count(), 6, "{members}");
     cluster.wait_healthy(3).await;
@@ -35,11 +41,17 @@ async fn renewal_needs_no_restart_and_rotation_rejects_the_old_ca() {
     cluster.issue_client("old").await;
     let operation = cluster.start_until_waiting("rotate_ca").await;
     cluster.issue_client("new").await;
-    assert_eq!([cluster.count_accepting(Some("old")).await, cluster.count_accepting(Some("new")).await], [3, 3]);
+    assert_eq!(
+        [cluster.count_accepting_members(Some("old")).await, cluster.count_accepting_members(Some("new")).await],
+        [3, 3]
+    );
     cluster.env.app.finish_with(&operation, "proceed").await;
     // Make the old client trust the new CA, so that a failure can only mean that the members reject its certificate.
     cluster.exec(0, "cp /root/new/ca /root/old/ca").await;
-    assert_eq!([cluster.count_accepting(Some("old")).await, cluster.count_accepting(Some("new")).await], [0, 3]);
+    assert_eq!(
+        [cluster.count_accepting_members(Some("old")).await, cluster.count_accepting_members(Some("new")).await],
+        [0, 3]
+    );
     cluster.wait_healthy(3).await;
 }
 
@@ -82,7 +94,7 @@ impl LabCluster {
     }
 
     /// How many members accept a write from this client.
-    async fn count_accepting(&self, client: Option<&str>) -> usize {
+    async fn count_accepting_members(&self, client: Option<&str>) -> usize {
         let put = |host| format!("({} put probe x >/dev/null && echo accepted) &\n", self.etcdctl_as(client, host));
         let script: String = (0..self.env.lab.hosts().len()).map(put).collect();
         self.exec(0, &format!("{script}wait")).await.matches("accepted").count()

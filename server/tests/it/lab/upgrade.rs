@@ -15,7 +15,7 @@ const FILES: &str = "find /etc/etcd* /etc/default/etcd /etc/systemd/system/etcd.
 
 impl LabCluster {
     /// Adopts a cluster on all leased hosts, and writes the key `kept`.
-    async fn with_kept_key(layout: &str, members: usize) -> Self {
+    async fn adopt_with_test_data(layout: &str, members: usize) -> Self {
         let cluster = Self::adopted(layout, members, members).await;
         cluster.env.etcdctl(0, "put kept yes").await;
         cluster
@@ -25,7 +25,7 @@ impl LabCluster {
         json!({"cluster": self.id, "version": version, "download_url": self.env.lab.mirror()})
     }
 
-    async fn exec_on_all(&self, script: &str) -> Vec<String> {
+    async fn exec_on_all_hosts(&self, script: &str) -> Vec<String> {
         let lab = &self.env.lab;
         join_all(lab.hosts().iter().map(|host| lab.exec(host, script))).await
     }
@@ -55,12 +55,13 @@ impl LabCluster {
             env.etcdctl(host, "--command-timeout=30s put written yes").await;
             assert_eq!(env.etcdctl(host, "get kept --print-value-only").await, "yes\n", "host {host}");
         }
-        let staged = self.exec_on_all("ls -d /usr/bin/.quorate-* /usr/local/bin/.quorate-* 2>/dev/null; true").await;
+        let staged =
+            self.exec_on_all_hosts("ls -d /usr/bin/.quorate-* /usr/local/bin/.quorate-* 2>/dev/null; true").await;
         assert_eq!(staged.concat(), "");
     }
 
     /// Makes the member on `host` fail to start if its binary is `version`.
-    async fn break_on(&self, host: usize, version: &str) {
+    async fn fail_start_on_version(&self, host: usize, version: &str) {
         let check = format!("! PATH=/usr/local/bin:/usr/bin etcd --version | grep -qF {version}");
         let script = format!(
             "echo '{check}' >/etc/refuse; mkdir -p /run/systemd/system/etcd.service.d
@@ -82,11 +83,11 @@ impl LabCluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_upgrade_step_is_retried_and_a_setting_survives_a_downgrade() {
-    let cluster = LabCluster::with_kept_key(&format!("env-tls+fast+login+v{ETCD_3_5}"), 3).await;
+    let cluster = LabCluster::adopt_with_test_data(&format!("env-tls+fast+login+v{ETCD_3_5}"), 3).await;
     let app = &cluster.env.app;
-    cluster.exec_on_all("echo 'ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=\"true\"' >>/etc/etcd/etcd.conf").await;
-    let (before, leader) = (cluster.exec_on_all(FILES).await, cluster.leader_index().await);
-    cluster.break_on(leader, ETCD_3_6).await;
+    cluster.exec_on_all_hosts("echo 'ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=\"true\"' >>/etc/etcd/etcd.conf").await;
+    let (before, leader) = (cluster.exec_on_all_hosts(FILES).await, cluster.leader_index().await);
+    cluster.fail_start_on_version(leader, ETCD_3_6).await;
 
     let operation = cluster.run_until_failure("upgrade_cluster", ETCD_3_6).await;
     assert_eq!(cluster.running_versions(leader).await["etcdserver"], ETCD_3_5);
@@ -104,5 +105,5 @@ async fn failed_upgrade_step_is_retried_and_a_setting_survives_a_downgrade() {
     params["source"] = json!({"from": "push"});
     cluster.run("downgrade_cluster", params).await;
     cluster.assert_version(ETCD_3_5).await;
-    assert_eq!(cluster.exec_on_all(FILES).await, before);
+    assert_eq!(cluster.exec_on_all_hosts(FILES).await, before);
 }

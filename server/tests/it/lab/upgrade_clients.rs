@@ -122,7 +122,7 @@ async fn soak_current_patroni_keeps_committing_during_an_upgrade_to_3_7() {
     let (cluster, mut patroni) = cluster_with_patroni(|cluster| Patroni::pypi_bin_dir(&cluster.env.lab)).await;
     cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
     assert_all_run_version(&cluster, 3, ETCD_3_7).await;
-    patroni.assert_undisturbed().await;
+    patroni.assert_primary_uninterrupted().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,5 +136,5 @@ async fn soak_outdated_debian_patroni_blocks_the_upgrade_plan() {
     let plan = cluster.plan("upgrade_cluster", params).await;
     let check = plan["checks"].items().find(|check| check["name"] == "patroni_version");
     assert_eq!(check.map(|check| text(&check["verdict"])).as_deref(), Some("warn"));
-    patroni.assert_undisturbed().await;
+    patroni.assert_primary_uninterrupted().await;
 }

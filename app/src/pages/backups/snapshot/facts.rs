@@ -4,7 +4,7 @@ use super::super::list::origin_cell;
 use crate::components::display::{Cell, Tone, fact_list, text_note};
 use crate::{format, routes};
 use leptos::prelude::*;
-use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, V2_OMITTED, Vault, VaultLocation};
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, V2_DATA_WARNING, Vault, VaultLocation};
 
 /// Formats the progress, such as `Uploading: 12 MiB of 40 MiB`.
 pub(super) fn progress_text(snapshot: &Snapshot) -> String {
@@ -73,7 +73,7 @@ fn etcd_checksum_status(snapshot: &Snapshot) -> &'static str {
 /// Warnings for a restore from this snapshot: alarms that were active when it was taken, and omitted v2 data.
 fn restore_warnings(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let alarm = |name| format!("Taken during a {name} alarm. The restore plan shows how the alarm is cleared.");
-    let v2 = snapshot.omits_v2_data.then(|| V2_OMITTED.to_owned());
+    let v2 = snapshot.omits_v2_data.then(|| V2_DATA_WARNING.to_owned());
     snapshot.alarms.iter().flatten().map(alarm).chain(v2)
 }
 

@@ -1,6 +1,6 @@
 //! The defragmentation schedule and its form.
 
-use super::super::security::Fetched;
+use super::super::security::FetchedData;
 use super::parse_number;
 use crate::components::Task;
 use crate::components::display::{Cell, ProblemBox, fact_list, panel_head};
@@ -14,11 +14,11 @@ use leptos::prelude::*;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
 
-type FetchedSchedule = Fetched<Option<DefragSchedule>>;
+type FetchedSchedule = FetchedData<Option<DefragSchedule>>;
 
 pub(super) fn panel(view: &ClusterSignal, operator: bool) -> AnyView {
     let stored: FetchedSchedule =
-        Fetched::new(&view.with_untracked(|v| v.id.clone()), rpc::maintenance::get_defrag_schedule);
+        FetchedData::new(&view.with_untracked(|v| v.id.clone()), rpc::maintenance::get_defrag_schedule);
     let exists = memo(move || stored.value.with(|value| value.as_ref().map(Option::is_some)));
     let (editing, deleting, task) = (RwSignal::new(false), RwSignal::new(false), Task::new());
     let buttons = move || {

@@ -1,7 +1,7 @@
 //! The cluster's CA, automatic renewal, and uploaded member certificates from an external CA.
 
 use super::certificates::{date, status_cell};
-use super::{Fetched, confirm_deletion};
+use super::{FetchedData, confirm_deletion};
 use crate::clock::Clock;
 use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, fact_list, panel_head};
@@ -29,7 +29,12 @@ const COLUMNS: [Column; 5] = [
 const KEY_HINT: &str = "Unencrypted PEM, RSA or ECDSA. The console stores it encrypted and never shows it.";
 
 /// Renders the CA panel. `on_import` runs after a CA is imported.
-pub(super) fn panel(view: ClusterSignal, pki: Fetched<ClusterPki>, on_import: Callback<()>, admin: bool) -> AnyView {
+pub(super) fn panel(
+    view: ClusterSignal,
+    pki: FetchedData<ClusterPki>,
+    on_import: Callback<()>,
+    admin: bool,
+) -> AnyView {
     let tls = memo(move || view.with(|v| v.scheme == Scheme::Https));
     let (importing, uploading) = (RwSignal::new(false), RwSignal::new(false));
     let rotate = kinds::path(&pki.cluster.get_value(), OperationKind::RotateCa, None);
@@ -82,7 +87,7 @@ fn summary(pki: &ClusterPki, tls: bool) -> AnyView {
     .boxed()
 }
 
-fn renewal_switch(pki: Fetched<ClusterPki>) -> AnyView {
+fn renewal_switch(pki: FetchedData<ClusterPki>) -> AnyView {
     let task = Task::new();
     let state = memo(move || pki.value.with(|p| p.as_ref().filter(|p| p.current.is_some()).map(|p| p.auto_renew)));
     let (shown, is_enabled) = (memo(move || state.get().is_some()), move || state.get() == Some(true));
@@ -101,7 +106,7 @@ fn renewal_switch(pki: Fetched<ClusterPki>) -> AnyView {
     .boxed()
 }
 
-fn uploaded_certificates(pki: Fetched<ClusterPki>, admin: bool) -> AnyView {
+fn uploaded_certificates(pki: FetchedData<ClusterPki>, admin: bool) -> AnyView {
     let (clock, deleting) = (Clock::get(), RwSignal::new(None));
     let rows = memo(move || {
         pki.value.with(|p| p.as_ref().map(|p| uploaded_certificate_rows(p, clock.now(), admin)).unwrap_or_default())
@@ -141,7 +146,7 @@ fn uploaded_certificate_rows(pki: &ClusterPki, now: Timestamp, admin: bool) -> V
     pki.supplied.iter().map(row).collect()
 }
 
-fn import_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>, on_import: Callback<()>) -> AnyView {
+fn import_form(pki: FetchedData<ClusterPki>, open: RwSignal<bool>, on_import: Callback<()>) -> AnyView {
     let (certificate, key, rotation) =
         (RwSignal::new(String::new()), RwSignal::new(String::new()), RwSignal::new(false));
     let (task, toasts) = (Task::new(), Toasts::get());
@@ -162,7 +167,7 @@ fn import_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>, on_import: Callba
     form(task, submit, fields.into_any(), dialog_buttons("Import", task, open))
 }
 
-fn upload_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>) -> AnyView {
+fn upload_form(pki: FetchedData<ClusterPki>, open: RwSignal<bool>) -> AnyView {
     let [member, certificate, key] = [(); 3].map(|()| RwSignal::new(String::new()));
     let (task, toasts) = (Task::new(), Toasts::get());
     let submit = task.callback(move || async move {

@@ -1,6 +1,6 @@
 //! The members' certificates and the console's client certificate, with their expiry dates.
 
-use super::Fetched;
+use super::FetchedData;
 use crate::clock::Clock;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone, text_note};
 use crate::components::forms::{Button, ButtonVariant, link_button};
@@ -23,7 +23,7 @@ const COLUMNS: [Column; 6] = [
     Column::unsorted("Valid for"),
 ];
 
-pub(super) fn panel(view: ClusterSignal, served: Fetched<Vec<CertificateStatus>>, admin: bool) -> AnyView {
+pub(super) fn panel(view: ClusterSignal, served: FetchedData<Vec<CertificateStatus>>, admin: bool) -> AnyView {
     let id = served.cluster;
     let ports = memo(move || view.with(plain_http_ports));
     let link =

@@ -1,7 +1,7 @@
 //! etcd's roles and their permissions.
 
-use super::users::{DELETE, EDIT, dialog_title, name_taken};
-use super::{Fetched, confirm_deletion};
+use super::users::{DELETE, EDIT, dialog_title, name_taken_error};
+use super::{FetchedData, confirm_deletion};
 use crate::components::display::{Cell, Column, DataTable, Row};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts, open_while_some};
@@ -16,7 +16,7 @@ use quorate_domain::keys::Key;
 
 const COLUMNS: [Column; 3] = [Column::text("Role"), Column::unsorted("Permissions"), Column::actions()];
 
-pub(super) fn panel(auth: Fetched<EtcdAuth>) -> AnyView {
+pub(super) fn panel(auth: FetchedData<EtcdAuth>) -> AnyView {
     // An empty name means that a new role is being added.
     let (editing, deleting) = (RwSignal::new(None::<String>), RwSignal::new(None));
     let open = open_while_some(editing);
@@ -114,7 +114,7 @@ impl PermissionDraft {
     }
 }
 
-fn role_form(auth: Fetched<EtcdAuth>, existing: String, open: RwSignal<bool>) -> AnyView {
+fn role_form(auth: FetchedData<EtcdAuth>, existing: String, open: RwSignal<bool>) -> AnyView {
     let is_new = existing.is_empty();
     let initial: Vec<PermissionDraft> = match auth.value.get_untracked().unwrap_or_default().role(&existing) {
         Some(role) => {
@@ -135,7 +135,7 @@ fn role_form(auth: Fetched<EtcdAuth>, existing: String, open: RwSignal<bool>) ->
     let submit = task.callback(move || async move {
         let name = if is_new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
         if is_new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.role(&name).is_some())) {
-            return Err(name_taken("role"));
+            return Err(name_taken_error("role"));
         }
         let permissions: Result<Vec<_>, _> = drafts.get_untracked().iter().map(PermissionDraft::permission).collect();
         let permissions = permissions.map_err(|message| AppError(Problem::field("permissions", message)))?;

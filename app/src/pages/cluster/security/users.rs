@@ -1,6 +1,6 @@
 //! The panels that enable or disable etcd authentication and manage etcd users.
 
-use super::{Fetched, confirm_deletion, roles};
+use super::{FetchedData, confirm_deletion, roles};
 use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, dialog_buttons, form, link_button};
@@ -18,7 +18,7 @@ pub(super) const EDIT: RowAction = RowAction { id: "edit", label: "Edit…" };
 pub(super) const DELETE: RowAction = RowAction { id: "delete", label: "Delete…" };
 
 pub(super) fn panels(id: &ClusterId) -> AnyView {
-    let auth = Fetched::new(id, rpc::security::etcd_users);
+    let auth = FetchedData::new(id, rpc::security::etcd_users);
     let enabled = memo(move || auth.value.with(|auth| auth.as_ref().map(|auth| auth.enabled)));
     let loaded = memo(move || enabled.get().is_some());
     let switch = move |enabled: bool| {
@@ -59,7 +59,7 @@ pub(super) fn panels(id: &ClusterId) -> AnyView {
     .boxed()
 }
 
-fn users(auth: Fetched<EtcdAuth>) -> AnyView {
+fn users(auth: FetchedData<EtcdAuth>) -> AnyView {
     // An empty name means that a new user is being added.
     let (editing, deleting) = (RwSignal::new(None::<String>), RwSignal::new(None));
     let open = open_while_some(editing);
@@ -100,7 +100,7 @@ pub(super) fn dialog_title(kind: &str, name: String) -> String {
 
 /// The error for a duplicate name. The API overwrites an object with the same name, so a creation form must reject
 /// existing names itself.
-pub(super) fn name_taken(kind: &str) -> AppError {
+pub(super) fn name_taken_error(kind: &str) -> AppError {
     AppError(Problem::field("name", format!("A {kind} with this name exists already")))
 }
 
@@ -117,7 +117,7 @@ fn rows(auth: &EtcdAuth) -> Vec<Row> {
     auth.users.iter().map(row).collect()
 }
 
-fn user_form(auth: Fetched<EtcdAuth>, existing: String, open: RwSignal<bool>) -> AnyView {
+fn user_form(auth: FetchedData<EtcdAuth>, existing: String, open: RwSignal<bool>) -> AnyView {
     let state = auth.value.get_untracked().unwrap_or_default();
     let is_new = existing.is_empty();
     let granted = state.user(&existing).map(|user| user.roles.clone()).unwrap_or_default();
@@ -140,7 +140,7 @@ fn user_form(auth: Fetched<EtcdAuth>, existing: String, open: RwSignal<bool>) ->
     let submit = task.callback(move || async move {
         let name = if is_new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
         if is_new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.user(&name).is_some())) {
-            return Err(name_taken("user"));
+            return Err(name_taken_error("user"));
         }
         let password = Some(password.get_untracked()).filter(|text| !text.is_empty()).map(SecretInput::new);
         let checked = choices.get_value().into_iter().filter(|(_, checked)| checked.get_untracked());

@@ -18,7 +18,7 @@ pub(crate) fn dialog(selected: SelectedKey, open: RwSignal<bool>, task: Task) ->
             let _ = open.try_set(false);
             match response.outcome {
                 EditOutcome::Done => {
-                    if selected.is_shown() {
+                    if selected.is_still_selected() {
                         selected.browser.force_select(None);
                     }
                     selected.on_edited(&delete.key, format!("Deleted {}.", delete.key), &response);

@@ -25,7 +25,7 @@ pub(crate) fn deleted_key_banner(selected: SelectedKey) -> AnyView {
             match restore(selected, revision, JsonU64(0)).await? {
                 EditOutcome::Done => Ok(()),
                 EditOutcome::Conflict => {
-                    if selected.is_shown() {
+                    if selected.is_still_selected() {
                         selected.reload();
                     }
                     Err(conflict_error("it was not restored", "The key has been recreated. Review its current value."))

@@ -67,7 +67,7 @@ fn send_move(selected: SelectedKey, request: MoveKey, open: RwSignal<bool>, task
         let browser = selected.browser;
         let verb = if keep { "copied to" } else { "renamed to" };
         let _ = open.try_set(false);
-        if selected.is_shown() {
+        if selected.is_still_selected() {
             browser.force_select(Some(to.clone()));
         }
         selected.on_edited(&from, format!("{from} was {verb} {to}."), &response);

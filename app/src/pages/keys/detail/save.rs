@@ -80,7 +80,7 @@ pub(crate) fn save(selected: SelectedKey, draft: ValueDraft, task: Task, syntax:
                 on_saved(selected, draft, sent_input, response.revision);
                 selected.on_edited(&key, message, &response);
             }
-            EditOutcome::Conflict if selected.is_shown() => on_conflict(selected, draft, &response).await?,
+            EditOutcome::Conflict if selected.is_still_selected() => on_conflict(selected, draft, &response).await?,
             // The user discarded the draft by selecting another key.
             EditOutcome::Conflict => {}
         }

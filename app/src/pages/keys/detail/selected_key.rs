@@ -85,7 +85,7 @@ impl SelectedKey {
 
     /// Whether this key is still selected. A response may arrive after another key or page was opened. This key's
     /// signals are disposed by then, and the new selection must not be changed.
-    pub(crate) fn is_shown(self) -> bool {
+    pub(crate) fn is_still_selected(self) -> bool {
         self.key.try_with_value(|key| self.browser.is_selected(key)) == Some(true)
     }
 

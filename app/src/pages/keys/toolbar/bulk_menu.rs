@@ -53,7 +53,7 @@ impl BulkMenu {
     }
 
     fn menu_view(self, allowed: BulkPermissions, current_folder: Memo<Key>) -> AnyView {
-        let link_to = |page: routes::BulkPage| {
+        let link_to = |page: routes::BulkKeyPage| {
             MenuAction::Link(Signal::derive(move || {
                 current_folder.with(|current_folder| routes::bulk_keys(&self.browser.cluster(), page, current_folder))
             }))
@@ -68,7 +68,7 @@ impl BulkMenu {
             Some(id) => MenuAction::Link(Signal::derive(move || {
                 current_folder.with(|current_folder| routes::compare_snapshot(&id, current_folder))
             })),
-            None => link_to(routes::BulkPage::Compare),
+            None => link_to(routes::BulkKeyPage::Compare),
         };
         let entries: Vec<_> = [
             (snapshot.is_some(), "Restore to a cluster…", restore),
@@ -76,10 +76,10 @@ impl BulkMenu {
             (self.may_watch(&Key::default()), "Watch all keys", watch_all),
             (allowed.read, "Scan value sizes", scan),
             (allowed.read, "Export…", open_dialog(self.export_open)),
-            (allowed.import, "Import…", link_to(routes::BulkPage::Import)),
-            (allowed.copy, "Copy to another cluster…", link_to(routes::BulkPage::Copy)),
+            (allowed.import, "Import…", link_to(routes::BulkKeyPage::Import)),
+            (allowed.copy, "Copy to another cluster…", link_to(routes::BulkKeyPage::Copy)),
             (allowed.read, "Compare…", compare),
-            (allowed.delete, "Delete by prefix…", link_to(routes::BulkPage::Delete)),
+            (allowed.delete, "Delete by prefix…", link_to(routes::BulkKeyPage::Delete)),
             (allowed.saved_files, "Saved files…", open_dialog(self.saved_files_open)),
         ]
         .into_iter()
@@ -128,9 +128,9 @@ impl BulkMenu {
             let scan = Callback::new(move |()| self.scan.start(scanned.clone()));
             view! { <Button label="Scan sizes" on_press=scan/> }
         });
-        let copy = allowed.copy.then(|| link_button(ButtonVariant::Plain, path(routes::BulkPage::Copy), "Copy…"));
+        let copy = allowed.copy.then(|| link_button(ButtonVariant::Plain, path(routes::BulkKeyPage::Copy), "Copy…"));
         let delete =
-            allowed.delete.then(|| link_button(ButtonVariant::Danger, path(routes::BulkPage::Delete), "Delete…"));
+            allowed.delete.then(|| link_button(ButtonVariant::Danger, path(routes::BulkKeyPage::Delete), "Delete…"));
         view! {
             <section class="key-folder" aria-label="Folder">
                 <h2><bdi><code>{current_folder.to_string()}</code></bdi></h2>

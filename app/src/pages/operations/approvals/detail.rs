@@ -12,7 +12,7 @@ use crate::components::{Task, load};
 use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
-use crate::pages::{path_data, tab_title};
+use crate::pages::{load_by_path_id, tab_title};
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -84,7 +84,7 @@ impl ApprovalPageState {
 
 #[component]
 pub(crate) fn Approval() -> AnyView {
-    let data = path_data("request", rpc::approvals::approval);
+    let data = load_by_path_id("request", rpc::approvals::approval);
     load(data, page)
 }
 

@@ -6,7 +6,7 @@ use flate2::bufread::MultiGzDecoder;
 use quorate_bolt as bolt;
 use std::io::{self, BufRead, Read};
 
-pub(super) const CHUNK: usize = 256 * 1024;
+pub(super) const CHUNK_BYTES: usize = 256 * 1024;
 
 #[derive(Clone, Copy)]
 pub(super) enum Format {
@@ -71,7 +71,7 @@ pub(super) fn extract(
             match Format::detect(&head) {
                 Ok(Some(Format::Tar)) => extractor.tar(head.as_slice().chain(content)),
                 _ if bolt::min_file_size(&head).is_some() => extractor.file(&mut head.as_slice().chain(content)),
-                _ => Err(no_database()),
+                _ => Err(no_database_error()),
             }
         }
     }
@@ -115,7 +115,7 @@ impl Extractor<'_> {
                 )));
             }
             (self.send)(Output { bytes: chunk.into(), size })?;
-            chunk = read_up_to(content, CHUNK)?;
+            chunk = read_up_to(content, CHUNK_BYTES)?;
         }
         Ok(())
     }
@@ -139,7 +139,7 @@ pub(super) fn read_up_to(source: &mut dyn Read, length: usize) -> io::Result<Vec
     Ok(bytes)
 }
 
-pub(super) fn no_database() -> io::Error {
+pub(super) fn no_database_error() -> io::Error {
     invalid("the archive contains no etcd database; upload the file from `etcdctl snapshot save`")
 }
 

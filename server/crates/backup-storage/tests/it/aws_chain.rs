@@ -65,7 +65,9 @@ impl AwsFixture {
             respond(request)
         });
         tokio::spawn(async move { axum::serve(listener, services).await });
-        let s3 = Server::requiring(Requirements { session_token: Some(TOKEN), ..Requirements::default() }).await;
+        let s3 =
+            Server::start_with_requirements(Requirements { session_token: Some(TOKEN), ..Requirements::default() })
+                .await;
         let home = tempfile::tempdir().unwrap();
         std::fs::create_dir(home.path().join(".aws")).unwrap();
         Self { s3, url, requests, home }

@@ -6,7 +6,7 @@ use crate::support::{
 };
 use age::secrecy::ExposeSecret;
 use age::x25519::Identity;
-use quorate_backup_storage::{ContentKind, VaultError, names, recipient_of};
+use quorate_backup_storage::{ContentKind, VaultError, names, recipient_of_identity};
 
 const NAME: &str = "20261123-181702-billing-etcd-backup.db.age";
 
@@ -19,7 +19,7 @@ fn age_key_pair() -> (String, String) {
 async fn encrypted_file_is_readable_only_with_its_identity() {
     let dir = private_dir();
     let (recipient, identity) = age_key_pair();
-    assert_eq!(recipient_of(&format!("# made today\n\n{identity}\n").into()).unwrap(), recipient);
+    assert_eq!(recipient_of_identity(&format!("# made today\n\n{identity}\n").into()).unwrap(), recipient);
     let vault = local_vault_with_keys(dir.path(), Some(&recipient), Some(&identity)).unwrap();
     assert!(vault.encrypts() && vault.can_decrypt());
     let bytes = noise(1_000_003);
@@ -27,11 +27,11 @@ async fn encrypted_file_is_readable_only_with_its_identity() {
     assert!(written.stored_bytes > written.bytes);
     let stored = std::fs::read(dir.path().join(NAME)).unwrap();
     assert_eq!((stored.len() as u64, stored.starts_with(b"age-encryption.org/v1")), (written.stored_bytes, true));
-    assert!(read_to_end(vault.read_plain(NAME).await.unwrap()).await.unwrap() == bytes);
+    assert!(read_to_end(vault.read_decrypted(NAME).await.unwrap()).await.unwrap() == bytes);
     assert_eq!(vault.verify(NAME, &written.sha256).await.unwrap(), written);
     let wrong = local_vault_with_keys(dir.path(), None, Some(&age_key_pair().1)).unwrap();
-    assert!(matches!(wrong.read_plain(NAME).await, Err(VaultError::WrongIdentity { .. })));
-    let error = local_vault(dir.path()).read_plain(NAME).await.err().expect("no identity");
+    assert!(matches!(wrong.read_decrypted(NAME).await, Err(VaultError::WrongIdentity { .. })));
+    let error = local_vault(dir.path()).read_decrypted(NAME).await.err().expect("no identity");
     assert!(matches!(error, VaultError::NoIdentity { .. }) && error.field() == Some("identity"));
     assert!(
         vault.writer("plain.db", ContentKind::Other, None).await.is_err(),
@@ -94,7 +94,7 @@ async fn encrypted_snapshot_round_trips_through_a_bucket() {
     let bytes = noise(9_000_000);
     let written = vault.put(NAME, ContentKind::Other, None, chunks(&bytes, 32 * 1024)).await.unwrap();
     assert_eq!(vault.size(NAME).await.unwrap(), written.stored_bytes);
-    assert!(read_to_end(vault.read_plain(NAME).await.unwrap()).await.unwrap() == bytes);
+    assert!(read_to_end(vault.read_decrypted(NAME).await.unwrap()).await.unwrap() == bytes);
 }
 
 #[tokio::test]

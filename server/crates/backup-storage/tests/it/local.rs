@@ -55,7 +55,7 @@ async fn names_are_unique_and_a_dropped_writer_leaves_no_file() {
     until(SETTLE_TIMEOUT, "the dropped file is gone", async || files(dir.path()).is_empty()).await;
     put(&vault, NAME, b"once").await.unwrap();
     assert!(matches!(put(&vault, NAME, b"twice").await, Err(VaultError::AlreadyExists { .. })));
-    assert_eq!(read_to_end(vault.read_plain(NAME).await.unwrap()).await.unwrap(), b"once");
+    assert_eq!(read_to_end(vault.read_decrypted(NAME).await.unwrap()).await.unwrap(), b"once");
     assert_eq!(files(dir.path()), [NAME]);
 }
 

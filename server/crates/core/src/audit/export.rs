@@ -96,7 +96,7 @@ async fn write_chunks(
         Vec::new()
     };
     loop {
-        let rows = store.audit_after(filter, redaction, (after, last_seq), ROWS_PER_CHUNK).await?;
+        let rows = store.audit_entries_after(filter, redaction, (after, last_seq), ROWS_PER_CHUNK).await?;
         chunk.extend(encode_rows(&rows, format).map_err(write_error)?);
         let has_more = rows.len() == ROWS_PER_CHUNK as usize;
         after = rows.last().map_or(after, |row| row.seq);

@@ -29,7 +29,7 @@ enum SinkClient {
 
 impl Audit {
     /// Starts one forwarding job per sink, so that a failing sink does not delay the others.
-    pub(crate) fn start_shipping_jobs(&self, jobs: &Jobs) {
+    pub(crate) fn start_forwarding_jobs(&self, jobs: &Jobs) {
         for (index, sink) in self.config.audit_sinks.iter().enumerate() {
             let sender = match sink {
                 AuditSink::Syslog { .. } => Ok(SinkClient::Syslog),
@@ -59,7 +59,7 @@ impl Audit {
         let mut cursor = self.load_cursor(sink).await?;
         loop {
             let window = (cursor.shipped, i64::MAX);
-            let rows = self.store.audit_after(&AuditFilter::default(), None, window, BATCH_SIZE).await;
+            let rows = self.store.audit_entries_after(&AuditFilter::default(), None, window, BATCH_SIZE).await;
             let rows = rows.map_err(|error| database_problem(&error.into()))?;
             let Some(last) = rows.last().map(|row| row.seq) else { return Ok(()) };
             let now = self.clock.now();
@@ -99,7 +99,7 @@ impl Audit {
         Ok(())
     }
 
-    pub(super) async fn shipping_status(&self, newest_seq: i64) -> Result<Vec<AuditShipping>, CoreError> {
+    pub(super) async fn forwarding_statuses(&self, newest_seq: i64) -> Result<Vec<AuditShipping>, CoreError> {
         let mut statuses = Vec::new();
         for sink in &self.config.audit_sinks {
             let AuditCursor { shipped, shipped_at: at, problem, failing_since } =

@@ -13,7 +13,7 @@ const REFILL_INTERVAL_MILLIS: i64 = 60_000;
 
 /// A token bucket for audit records caused by unauthenticated clients.
 #[derive(Debug)]
-pub(crate) struct RecordLimit(Mutex<Budget>);
+pub(crate) struct AuditRateLimiter(Mutex<Budget>);
 
 #[derive(Debug)]
 struct Budget {
@@ -23,13 +23,13 @@ struct Budget {
     dropped: u64,
 }
 
-impl Default for RecordLimit {
+impl Default for AuditRateLimiter {
     fn default() -> Self {
         Self(Mutex::new(Budget { remaining: BURST_RECORDS, refilled_at: Timestamp(0), dropped: 0 }))
     }
 }
 
-impl RecordLimit {
+impl AuditRateLimiter {
     /// Consumes budget for one record. Returns the number of records dropped before it, or `None` if it must be dropped
     /// too.
     fn take(&self, now: Timestamp) -> Option<u64> {
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn allows_a_burst_then_one_record_per_minute_with_the_drop_count() {
-        let limit = RecordLimit::default();
+        let limit = AuditRateLimiter::default();
         let now = Timestamp(1_795_000_000_000);
         assert_eq!((0..150).filter(|_| limit.take(now).is_some()).count(), 100);
         assert_eq!(limit.take(now.plus_millis(REFILL_INTERVAL_MILLIS)), Some(50));

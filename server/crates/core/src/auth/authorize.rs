@@ -25,7 +25,7 @@ impl Auth {
             Ok(permit) => return Ok(permit),
             Err(reason) => reason,
         };
-        let object = self.denial_object(actor, &scope).await;
+        let object = self.denial_object_name(actor, &scope).await;
         self.audit.record_denial(actor, &action_name(A::ACTION), &object, &reason).await;
         Err(hidden_cluster_error(actor, A::ACTION, &scope)
             .unwrap_or_else(|| Problem::new(ProblemKind::Forbidden, reason).into()))
@@ -60,20 +60,20 @@ impl Auth {
     pub async fn permit_decision(&self, actor: &Actor, id: &ApprovalId) -> Result<RunPermit, CoreError> {
         let request = self.store.approval_request(id).await?;
         match request.filter(|request| actor.rights.can_see(&request.cluster)) {
-            Some(request) => self.permit_class(actor, request.class, Scope::Cluster(request.cluster)).await,
-            None => self.permit_class(actor, OperationClass::Guarded, Scope::Global).await,
+            Some(request) => self.permit_operation_class(actor, request.class, Scope::Cluster(request.cluster)).await,
+            None => self.permit_operation_class(actor, OperationClass::Guarded, Scope::Global).await,
         }
     }
 
     /// Authorizes an action on an opened snapshot, in the scope of its cluster. `id` is the ID under which it was
     /// opened.
-    pub async fn permit_opened<A: Act>(&self, actor: &Actor, id: &ClusterId) -> Result<Permit<A>, CoreError> {
+    pub async fn permit_opened_snapshot<A: Act>(&self, actor: &Actor, id: &ClusterId) -> Result<Permit<A>, CoreError> {
         let cluster_id = self.opened.source(id).and_then(|(_, cluster)| cluster);
         self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
     /// Authorizes `actor` to plan and start operations of `class` in `scope`.
-    pub async fn permit_class(
+    pub async fn permit_operation_class(
         &self,
         actor: &Actor,
         class: OperationClass,
@@ -88,7 +88,7 @@ impl Auth {
     /// The final check before an operation starts. A dangerous operation requires a re-authentication in the last five
     /// minutes (session) or the `destructive` scope (token). If the plan requires the user to type a name, `typed` must
     /// equal `expected`. `title` identifies the operation in the audit record of a denial.
-    pub async fn check_start(
+    pub async fn check_operation_start(
         &self,
         permit: &RunPermit,
         title: &str,
@@ -96,7 +96,7 @@ impl Auth {
         typed: Option<&str>,
     ) -> Result<(), CoreError> {
         if permit.class() == OperationClass::Dangerous {
-            self.check_dangerous(permit.actor(), title).await?;
+            self.check_dangerous_action(permit.actor(), title).await?;
         }
         match expected {
             Some(name) if typed != Some(name) => {
@@ -106,9 +106,9 @@ impl Auth {
         }
     }
 
-    /// Performs the actor checks of [`Auth::check_start`], for dangerous actions that are not operations. Returns
+    /// Performs the actor checks of [`Auth::check_operation_start`], for dangerous actions that are not operations. Returns
     /// `Reauthenticate` for a session or `Forbidden` for a token, and audits the denial.
-    pub async fn check_dangerous(&self, actor: &Actor, title: &str) -> Result<(), CoreError> {
+    pub async fn check_dangerous_action(&self, actor: &Actor, title: &str) -> Result<(), CoreError> {
         if let AuthMethod::Token { destructive: false, name, .. } = &actor.auth_method {
             let reason = format!("The token {name} is not allowed to start destructive operations");
             self.audit.record_denial(actor, "operation.start", title, &reason).await;
@@ -155,10 +155,10 @@ impl Auth {
 
     /// Returns the object name for a denial record. A hidden cluster appears only as its ID, because the actor can read
     /// their own records.
-    pub(crate) async fn denial_object(&self, actor: &Actor, scope: &Scope) -> String {
+    pub(crate) async fn denial_object_name(&self, actor: &Actor, scope: &Scope) -> String {
         match scope {
             Scope::Cluster(cluster) | Scope::Keys(cluster, _) if !actor.rights.can_see(cluster) => cluster.to_string(),
-            _ => self.audit.scope_object(scope).await,
+            _ => self.audit.audit_scope_object(scope).await,
         }
     }
 }

@@ -54,7 +54,7 @@ impl Auth {
         secret: Option<SecretString>,
     ) -> Result<(), CoreError> {
         validate::validate(&settings)?;
-        self.check_dangerous(permit.actor(), "single sign-on").await?;
+        self.check_dangerous_action(permit.actor(), "single sign-on").await?;
         let before = self.oidc_settings().await?;
         self.client_secret_for(&before, &settings, secret.as_ref()).await?;
         let mut tx = self.store.begin().await?;

@@ -6,7 +6,7 @@ mod totp;
 use crate::actor::{Actor, AuthMethod};
 use crate::audit::AuditDraft;
 use crate::auth::Auth;
-use crate::auth::sessions::{LoggedIn, PENDING_LOGIN_TTL_MILLIS, PendingLogin};
+use crate::auth::sessions::{AuthenticatedUser, PENDING_LOGIN_TTL_MILLIS, PendingLogin};
 use crate::auth::users::load_user;
 use crate::auth::users::throttle::Attempt;
 use crate::error::CoreError;
@@ -30,12 +30,12 @@ impl Auth {
         pending: &PendingLogin,
         code: &SecretString,
         source: &str,
-    ) -> Result<LoggedIn, CoreError> {
+    ) -> Result<AuthenticatedUser, CoreError> {
         let row = self.pending_login_user(pending, false).await?;
         let failure_record = AuditDraft::by_name(&row.name, source, "session.login", &row.name);
         let code_kind = self.verify_code((&row.id, &row.name), code, failure_record).await?;
         self.record_login(&row, source, &format!("with a {code_kind}")).await?;
-        Ok(LoggedIn { user: row.id, auth_epoch: row.auth_epoch })
+        Ok(AuthenticatedUser { user: row.id, auth_epoch: row.auth_epoch })
     }
 
     /// Starts the enrollment that a pending login requires. The second factor stays inactive until a code confirms it.
@@ -50,12 +50,12 @@ impl Auth {
         pending: &PendingLogin,
         code: &SecretString,
         source: &str,
-    ) -> Result<(LoggedIn, RecoveryCodes), CoreError> {
+    ) -> Result<(AuthenticatedUser, RecoveryCodes), CoreError> {
         let row = self.pending_login_user(pending, true).await?;
         let draft = |action: &str| AuditDraft::by_name(&row.name, source, action, &row.name);
         let codes = self.confirm_enrollment((&row.id, &row.name), code, draft("second_factor.enrol")).await?;
         self.record_login(&row, source, "with newly set up two-factor authentication").await?;
-        Ok((LoggedIn { user: row.id, auth_epoch: row.auth_epoch }, codes))
+        Ok((AuthenticatedUser { user: row.id, auth_epoch: row.auth_epoch }, codes))
     }
 
     pub async fn own_second_factor(&self, actor: &Actor) -> Result<TwoFactorStatus, CoreError> {
@@ -129,7 +129,7 @@ impl Auth {
             return Err(CoreError::conflict(format!("{} has not set up two-factor authentication", row.name)));
         }
         tx.increment_epoch(user).await?;
-        tx.delete_sessions_of(user).await?;
+        tx.delete_user_sessions(user).await?;
         let draft = AuditDraft::by(permit.actor(), "second_factor.reset", &row.name);
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;

@@ -27,7 +27,7 @@ const SESSION_EXPIRY_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// A fully authenticated user, for whom the server creates a new session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LoggedIn {
+pub struct AuthenticatedUser {
     pub user: UserId,
     /// The session ends when the user's `auth_epoch` no longer equals this value.
     pub auth_epoch: i64,
@@ -50,7 +50,7 @@ pub const PENDING_LOGIN_TTL_MILLIS: i64 = 10 * 60 * 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LoginOutcome {
-    Complete(LoggedIn),
+    Complete(AuthenticatedUser),
     Pending(PendingLogin),
 }
 
@@ -158,7 +158,7 @@ impl Auth {
         if is_enrolled || enrol {
             return Ok(LoginOutcome::Pending(PendingLogin { user, auth_epoch, at: self.clock.now(), enrol }));
         }
-        Ok(LoginOutcome::Complete(LoggedIn { user, auth_epoch }))
+        Ok(LoginOutcome::Complete(AuthenticatedUser { user, auth_epoch }))
     }
 
     pub(crate) async fn record_login(&self, row: &UserRow, source: &str, detail: &str) -> Result<(), CoreError> {
@@ -263,7 +263,7 @@ impl Auth {
 
     /// Returns the data of a session by its public ID, which stays the same when the cookie changes. Returns `None` if
     /// the session has ended.
-    pub async fn listed_session(&self, id: &SessionId) -> Result<Option<Vec<u8>>, CoreError> {
+    pub async fn session_by_public_id(&self, id: &SessionId) -> Result<Option<Vec<u8>>, CoreError> {
         Ok(self.store.session_data_by_public_id(id, self.clock.now()).await?)
     }
 

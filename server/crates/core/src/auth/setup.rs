@@ -3,7 +3,7 @@
 
 use crate::audit::AuditDraft;
 use crate::auth::Auth;
-use crate::auth::sessions::{LoggedIn, LoginMethod, LoginOutcome};
+use crate::auth::sessions::{AuthenticatedUser, LoginMethod, LoginOutcome};
 use crate::auth::users::passwords;
 use crate::error::CoreError;
 use crate::random;
@@ -39,9 +39,9 @@ impl Auth {
         name: &str,
         password: SecretString,
         source: &str,
-    ) -> Result<LoggedIn, CoreError> {
+    ) -> Result<AuthenticatedUser, CoreError> {
         check_user_name(name).map_err(|reason| Problem::field("name", reason))?;
-        passwords::check_new(name, &password)?;
+        passwords::check_new_password(name, &password)?;
         let slot = self.login.limiter.acquire(source).await?;
         let hash = self.login.passwords.hash(&password, Some(slot)).await?;
         let now = self.clock.now();
@@ -58,7 +58,7 @@ impl Auth {
         tx.insert_user(&user).await?;
         AuditDraft::by_name(name, source, "setup.redeem", name).detail("first admin").write(&mut tx, now).await?;
         tx.commit().await?;
-        Ok(LoggedIn { user: user.id, auth_epoch: user.auth_epoch })
+        Ok(AuthenticatedUser { user: user.id, auth_epoch: user.auth_epoch })
     }
 
     /// Sets the password of an invited user, or of a user whose password was reset. A second factor is still required.
@@ -69,7 +69,7 @@ impl Auth {
         password: SecretString,
         source: &str,
     ) -> Result<LoginOutcome, CoreError> {
-        passwords::check_new("", &password)?;
+        passwords::check_new_password("", &password)?;
         let slot = self.login.limiter.acquire(source).await?;
         let hash = self.login.passwords.hash(&password, Some(slot)).await?;
         let now = self.clock.now();
@@ -86,7 +86,7 @@ impl Auth {
             drop(tx);
             return Err(self.reject_code("invite.redeem", source).await?);
         };
-        passwords::check_new(&user.name, &password)?;
+        passwords::check_new_password(&user.name, &password)?;
         if !self.is_password_login_allowed(user.role).await? {
             let title = "This invitation cannot be used, because only admins can log in with a password";
             let advice = "Log in with single sign-on. If a user with your name already exists, ask an admin to withdraw the \
@@ -108,7 +108,7 @@ impl Auth {
 
     /// Creates an invitation code for `user`, which replaces any earlier codes.
     pub(crate) async fn new_invite(&self, tx: &mut Tx, user: &UserId) -> Result<OneTimeCode, CoreError> {
-        tx.delete_codes_of(user).await?;
+        tx.delete_user_codes(user).await?;
         self.new_code(tx, CodePurpose::Invite, Some(user.clone())).await
     }
 

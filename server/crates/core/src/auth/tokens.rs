@@ -121,7 +121,7 @@ impl Auth {
         let actor = permit.actor();
         let owner = self.resolve_token_owner(actor, request.owner.as_ref()).await?;
         if request.destructive {
-            self.check_dangerous(actor, &format!("destructive token {}", request.name)).await?;
+            self.check_dangerous_action(actor, &format!("destructive token {}", request.name)).await?;
         } else if request.role > Role::Viewer
             || request.expires == TokenExpiry::Never
             || self.rights_of(&owner).await?.can_write_as_viewer()
@@ -337,7 +337,7 @@ impl Auth {
     async fn record_token_use(&self, token: &TokenId, source: &str) {
         let write = async {
             let mut tx = self.store.begin().await?;
-            tx.set_token_used(token, source, self.clock.now()).await?;
+            tx.mark_token_used(token, source, self.clock.now()).await?;
             tx.commit().await
         };
         if let Err(error) = write.await {
@@ -354,7 +354,7 @@ impl Auth {
         }
         let write = async {
             let mut tx = self.store.begin().await?;
-            if tx.set_token_refused(&token.id, inactive.as_str()).await? {
+            if tx.mark_token_rejected(&token.id, inactive.as_str()).await? {
                 let draft =
                     AuditDraft::by_name(&token_label(&token.name, &owner.name), source, "token.use", &token.name);
                 let draft = draft.outcome(AuditOutcome::Denied).detail(&inactive.problem(token).title);

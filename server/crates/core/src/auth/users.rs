@@ -16,7 +16,7 @@ use crate::actor::Actor;
 use crate::audit::AuditDraft;
 use crate::auth::Auth;
 use crate::auth::oidc::{EnrollmentWindows, UsedAttempts};
-use crate::auth::sessions::{LoggedIn, LoginMethod, LoginOutcome};
+use crate::auth::sessions::{AuthenticatedUser, LoginMethod, LoginOutcome};
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use crate::random;
@@ -119,7 +119,7 @@ impl Auth {
         if row.id == permit.actor().user {
             return Err(CoreError::conflict("Change your own password under Settings instead"));
         }
-        if row.password_hash.is_none() && tx.identity_of(user).await?.is_some() {
+        if row.password_hash.is_none() && tx.identity_by_user(user).await?.is_some() {
             let title = format!("{} logs in with single sign-on and has no password", row.name);
             return Err(CoreError::conflict(title));
         }
@@ -134,7 +134,7 @@ impl Auth {
             tx.set_user_state(user, UserState::Invited).await?;
         }
         tx.set_user_password(user, None).await?;
-        tx.delete_sessions_of(user).await?;
+        tx.delete_user_sessions(user).await?;
         let code = self.new_invite(&mut tx, user).await?;
         let draft = AuditDraft::by(permit.actor(), "user.reset_password", &row.name);
         draft.write(&mut tx, self.clock.now()).await?;
@@ -160,7 +160,7 @@ impl Auth {
                 self.ensure_not_last_admin(&mut tx, &row).await?;
             }
             tx.set_user_role(user, role).await?;
-            tx.delete_sessions_of(user).await?;
+            tx.delete_user_sessions(user).await?;
             let detail = format!("{} to {role}", row.role);
             let draft = AuditDraft::by(permit.actor(), "user.set_role", &row.name).detail(&detail);
             draft.write(&mut tx, self.clock.now()).await?;
@@ -182,7 +182,7 @@ impl Auth {
         }
         let mut tx = self.store.begin().await?;
         let row = load_user(&mut tx, user).await?;
-        let has_credentials = row.password_hash.is_some() || tx.identity_of(user).await?.is_some();
+        let has_credentials = row.password_hash.is_some() || tx.identity_by_user(user).await?.is_some();
         let state = match (disabled, has_credentials) {
             (true, _) => UserState::Disabled,
             (false, false) if row.kind == UserKind::Person => UserState::Invited,
@@ -193,7 +193,7 @@ impl Auth {
                 self.ensure_not_last_admin(&mut tx, &row).await?;
             }
             tx.set_user_state(user, state).await?;
-            tx.delete_sessions_of(user).await?;
+            tx.delete_user_sessions(user).await?;
             let action = if disabled { "user.disable" } else { "user.enable" };
             AuditDraft::by(permit.actor(), action, &row.name).write(&mut tx, self.clock.now()).await?;
         }
@@ -210,7 +210,7 @@ impl Auth {
         code: Option<SecretString>,
         new: SecretString,
     ) -> Result<LoginOutcome, CoreError> {
-        passwords::check_new(&actor.name, &new)?;
+        passwords::check_new_password(&actor.name, &new)?;
         let (row, code_kind) =
             self.verify_credentials(actor, &current, code, "user.change_password", "current").await?;
         let hash = self.login.passwords.hash(&new, None).await?;
@@ -220,19 +220,19 @@ impl Auth {
             return Err(CoreError::conflict("Your account was just modified; log in again"));
         }
         let auth_epoch = tx.set_user_password(&actor.user, Some(&hash)).await?;
-        tx.delete_sessions_of(&actor.user).await?;
+        tx.delete_user_sessions(&actor.user).await?;
         let draft = AuditDraft::by(actor, "user.change_password", &actor.name).detail(code_kind);
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         if code_kind.is_empty() {
             return self.login_outcome(&UserRow { auth_epoch, ..row }, LoginMethod::Password).await;
         }
-        Ok(LoginOutcome::Complete(LoggedIn { user: row.id, auth_epoch }))
+        Ok(LoginOutcome::Complete(AuthenticatedUser { user: row.id, auth_epoch }))
     }
 
     pub async fn add_user(&self, name: &str, role: Role, password: SecretString) -> Result<UserId, CoreError> {
         check_user_name(name).map_err(|reason| Problem::field("name", reason))?;
-        passwords::check_new(name, &password)?;
+        passwords::check_new_password(name, &password)?;
         let hash = self.login.passwords.hash(&password, None).await?;
         let row = self.new_user(name, role, UserState::Active, Some(hash));
         let mut tx = self.store.begin().await?;
@@ -260,14 +260,14 @@ impl Auth {
     pub async fn set_password(&self, name: &str, password: SecretString) -> Result<(), CoreError> {
         let row = self.store.user_by_name(name).await?.ok_or_else(|| CoreError::not_found("user", name))?;
         service_accounts::reject_service_account(&row)?;
-        passwords::check_new(&row.name, &password)?;
+        passwords::check_new_password(&row.name, &password)?;
         let hash = self.login.passwords.hash(&password, None).await?;
         let mut tx = self.store.begin().await?;
         tx.set_user_password(&row.id, Some(&hash)).await?;
         if row.state == UserState::Invited {
             tx.set_user_state(&row.id, UserState::Active).await?;
         }
-        tx.delete_sessions_of(&row.id).await?;
+        tx.delete_user_sessions(&row.id).await?;
         AuditDraft::by(&Actor::cli(), "user.set_password", &row.name).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         Ok(())
@@ -320,7 +320,7 @@ impl Auth {
         let clusters = self.store.cluster_roles(user).await?;
         let second_factor = self.has_second_factor(user).await?;
         let tokens = self.store.count_tokens(self.clock.now()).await?.get(user).copied().unwrap_or_default();
-        let provider = self.store.identity_of(user).await?.is_some();
+        let provider = self.store.identity_by_user(user).await?.is_some();
         Ok(UserSummary { clusters, second_factor, provider, tokens, ..summary(row) })
     }
 

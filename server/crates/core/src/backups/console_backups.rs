@@ -113,7 +113,7 @@ impl Backups {
         })?;
         let actor = Actor::cli();
         let draft = AuditDraft::by(&actor, "console.backup", AUDIT_OBJECT);
-        self.run_console_backup(self.at_current_location(vault).await?, actor.label(), draft, None).await
+        self.run_console_backup(self.with_current_location(vault).await?, actor.label(), draft, None).await
     }
 
     /// Creates a verified copy of the database in the same directory. The caller writes the copy to its destination.
@@ -258,7 +258,9 @@ impl Backups {
                 return Ok(());
             };
             let storage = self.open_storage(vault).await?;
-            for old in self.store.console_backups_in(&settings.vault).await?.into_iter().skip(settings.keep as usize) {
+            for old in
+                self.store.console_backups_in_vault(&settings.vault).await?.into_iter().skip(settings.keep as usize)
+            {
                 delete_backup_files(&storage, &old.name).await?;
                 let mut tx = self.store.begin().await?;
                 tx.delete_console_backup(&old.id).await?;

@@ -16,7 +16,7 @@ use quorate_domain::ids::{DrillId, SnapshotId};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, ClusterVisibility, HostId, Problem};
-use quorate_etcd::{ContentAt, content};
+use quorate_etcd::{ContentAtRevision, content};
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,7 @@ struct DrillSpec {
 }
 
 struct RestoredContent {
-    content_at: ContentAt,
+    content_at: ContentAtRevision,
     /// The time from fetching the snapshot until etcd responded.
     recovery_time: Duration,
 }
@@ -55,7 +55,7 @@ impl Backups {
         id: &SnapshotId,
         request: &NewDrill,
     ) -> Result<Drill, CoreError> {
-        let snapshot = self.good_snapshot_for(permit, id).await?;
+        let snapshot = self.load_good_snapshot(permit, id).await?;
         let id = DrillId::from_random(self.random());
         let host = match &request.host {
             None => None,
@@ -215,7 +215,7 @@ impl Backups {
 
     /// Compares the restored content with the recorded content. Returns the difference, or an empty string if they
     /// match.
-    async fn evaluate_drill(&self, snapshot: &Snapshot, restored: &ContentAt) -> Result<String, CoreError> {
+    async fn evaluate_drill(&self, snapshot: &Snapshot, restored: &ContentAtRevision) -> Result<String, CoreError> {
         // Reload the snapshot: its first content check may have finished after the drill started.
         let Some(row) = self.store.snapshot(&snapshot.id).await? else { return Ok(String::new()) };
         let mismatch =
@@ -235,7 +235,7 @@ impl Backups {
     /// bad snapshot. A drill is not restarted twice, since the drill itself may be crashing the console. Nothing is
     /// restarted if the database was restored from a console backup.
     pub(crate) async fn recover_interrupted_drills(&self, is_restored_database: bool) -> Result<(), CoreError> {
-        for mut drill in self.store.drills_running().await? {
+        for mut drill in self.store.running_drills().await? {
             let restart = if is_restored_database { None } else { self.restart_spec(&drill).await? };
             (drill.cancelled, drill.problem) =
                 (true, if restart.is_some() { RESTARTED_MESSAGE } else { INTERRUPTED_MESSAGE }.to_owned());
@@ -281,7 +281,7 @@ impl Backups {
                 continue;
             }
             // The drill stays due and starts when the maintenance window ends.
-            if self.clusters.maintenance_of(&schedule.cluster).await?.is_some() {
+            if self.clusters.active_maintenance(&schedule.cluster).await?.is_some() {
                 continue;
             }
             // Without a snapshot, the drill stays due and eventually raises an overdue alarm. Uploaded snapshots do not

@@ -107,7 +107,7 @@ impl Backups {
 
     async fn backup_health_of(&self, cluster: &ClusterId) -> Result<BackupHealth, CoreError> {
         let store = &self.store;
-        let schedules = store.schedules_of(cluster).await?;
+        let schedules = store.schedules_of_cluster(cluster).await?;
         let last_good = store.newest_snapshot(cluster, Some(SnapshotState::Good)).await?;
         let newest = store.newest_snapshot(cluster, None).await?;
         let last_good_drill = store.newest_drill(cluster, true).await?;
@@ -172,14 +172,14 @@ impl Backups {
         let storage = self.open_storage(&vault).await?;
         // If the backup storage is not mounted, nothing would be deleted, and the files would later reappear without a
         // record.
-        self.require_vault_of(row, &vault.vault, &storage).await?;
+        self.require_snapshot_storage(row, &vault.vault, &storage).await?;
         // An open local file stays readable after it is unlinked, so readers need not block the deletion.
         let is_local = matches!(vault.vault.location, VaultLocation::Local { .. });
         // Register the deletion before checking the record. Readers also register first, so a concurrent read and
         // deletion always detect the conflict.
         let _guard = self.lock_for_deletion(row, is_local)?;
         self.mark_deleting(row, draft).await?;
-        if let Err(error) = budget::delete_own_files(&storage, &row.id, &row.name).await {
+        if let Err(error) = budget::delete_snapshot_files_if_owned(&storage, &row.id, &row.name).await {
             self.set_vault_problem(&row.vault, &error.to_string()).await?;
             return Err(vault_problem(error));
         }
@@ -236,7 +236,7 @@ impl Backups {
 
     /// Removes the scratch files of a finished operation. An operation that was finished manually never ran its own
     /// cleanup step.
-    pub(crate) async fn clear_scratch_of(&self, operation: &OperationId) -> io::Result<()> {
+    pub(crate) async fn remove_scratch_files(&self, operation: &OperationId) -> io::Result<()> {
         let mut entries = match tokio::fs::read_dir(self.scratch_dir()).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             entries => entries?,

@@ -48,12 +48,12 @@ impl Backups {
         secrets: NewVaultSecrets,
     ) -> Result<Vault, CoreError> {
         let row = VaultRow { vault: self.new_vault_record(new)?, secret: None, identity: None };
-        let secrets = secrets.for_storage(&row.vault.location)?;
+        let secrets = secrets.into_stored_form(&row.vault.location)?;
         let overlap_check = self.check_no_overlap(&row.vault).await?;
         let storage = self.open_and_test(&row, &merge_secrets(&secrets, &VaultSecrets::default())).await?;
         let (row, now) = (self.with_secret_ids(row, &secrets), self.clock.now());
         let mut tx = self.store.begin().await?;
-        overlap_check.ensure_current(&mut tx).await?;
+        overlap_check.ensure_locations_unchanged(&mut tx).await?;
         self.store_secrets(&mut tx, &row, &secrets).await?;
         tx.insert_vault(&row).await?;
         let draft = AuditDraft::by(permit.actor(), "vault.create", &row.vault.name);
@@ -74,7 +74,7 @@ impl Backups {
     ) -> Result<Vault, CoreError> {
         let old = self.vault_row(id).await?;
         let vault = Vault { id: old.vault.id.clone(), at: old.vault.at, ..self.new_vault_record(new)? };
-        let secrets = secrets.for_storage(&vault.location)?;
+        let secrets = secrets.into_stored_form(&vault.location)?;
         if old.vault.snapshots > 0 && !same_location(&old.vault.location, &vault.location) {
             let title = format!(
                 "Cannot change the location of {}: it contains {}",
@@ -85,7 +85,8 @@ impl Backups {
                 .with_detail("Add backup storage for the new location, and delete this storage when it is empty.")
                 .into());
         }
-        if !same_location(&old.vault.location, &vault.location) && !self.store.console_backups_in(id).await?.is_empty()
+        if !same_location(&old.vault.location, &vault.location)
+            && !self.store.console_backups_in_vault(id).await?.is_empty()
         {
             let title = format!("Cannot change the location of {}: it contains console backups", old.vault.name);
             return Err(Problem::new(ProblemKind::Conflict, title)
@@ -103,7 +104,7 @@ impl Backups {
         let row = self.with_secret_ids(row, &secrets);
         let mut tx = self.store.begin().await?;
         if let Some(overlap_check) = overlap_check {
-            overlap_check.ensure_current(&mut tx).await?;
+            overlap_check.ensure_locations_unchanged(&mut tx).await?;
         }
         self.store_secrets(&mut tx, &row, &secrets).await?;
         tx.update_vault(&row).await?;
@@ -123,7 +124,7 @@ impl Backups {
 
     /// Writes the marker file to a location that a user has just configured and that passed its test.
     async fn mark_new_vault(&self, vault: &Vault, storage: &Storage) {
-        if let Err(error) = self.mark_vault(vault, storage).await {
+        if let Err(error) = self.write_storage_marker(vault, storage).await {
             // The marker is written at the first use instead.
             tracing::warn!(vault = vault.name, error = chain(&error), "cannot write the marker file to backup storage");
         }

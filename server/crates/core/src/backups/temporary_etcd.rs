@@ -132,7 +132,7 @@ impl Backups {
     }
 
     /// Loads a snapshot that the permit covers. Returns `Conflict` if it is not good or cannot be decrypted.
-    pub(crate) async fn good_snapshot_for<A: Act>(
+    pub(crate) async fn load_good_snapshot<A: Act>(
         &self,
         permit: &Permit<A>,
         id: &SnapshotId,
@@ -178,7 +178,7 @@ impl Backups {
         let releases_to_try = compatible_releases(version);
         let available = match releases_to_try.len() {
             1 => None,
-            _ => releases::newest_available(&self.config.etcd_download_url, &releases_to_try, arch).await,
+            _ => releases::newest_available_version(&self.config.etcd_download_url, &releases_to_try, arch).await,
         };
         available.or(releases_to_try.first().copied()).unwrap_or(Version::OLDEST_MANAGED)
     }

@@ -8,7 +8,7 @@ use crate::permit::{Permit, act};
 use quorate_domain::{Problem, SecretId};
 use quorate_etcd::{Access, RawCredentials};
 use quorate_operations::CallError;
-use quorate_store::CLUSTER_ACCESS;
+use quorate_store::CLUSTER_ACCESS_PURPOSE;
 
 impl Clusters {
     /// Encrypts and stores the credentials of a cluster that is about to be adopted. Returns their ID for the plan.
@@ -25,7 +25,7 @@ impl Clusters {
         let kinds = [("certificates", !material.ca.trim().is_empty()), ("login", !material.user.trim().is_empty())];
         let kinds: Vec<&str> = kinds.into_iter().filter(|(_, present)| *present).map(|(kind, _)| kind).collect();
         let mut tx = self.store.begin().await?;
-        tx.put_secret(&id, CLUSTER_ACCESS, &material.to_text(), now).await?;
+        tx.put_secret(&id, CLUSTER_ACCESS_PURPOSE, &material.to_text(), now).await?;
         let draft = AuditDraft::by(permit.actor(), "credentials.keep", id.as_str()).detail(&kinds.join(", "));
         draft.write(&mut tx, now).await?;
         tx.commit().await?;
@@ -34,7 +34,7 @@ impl Clusters {
 
     /// Loads and decrypts stored credentials.
     pub(crate) async fn load_credentials(&self, id: &SecretId) -> Result<Access, CallError> {
-        let text = self.store.secret(id, CLUSTER_ACCESS).await.map_err(|error| crate::error::chain(&error))?;
+        let text = self.store.secret(id, CLUSTER_ACCESS_PURPOSE).await.map_err(|error| crate::error::chain(&error))?;
         let text =
             text.ok_or("the cluster's credentials are no longer stored: enter them under Actions → Connection")?;
         Ok(RawCredentials::from_text(&text)?.access().map_err(|invalid| invalid.message)?)

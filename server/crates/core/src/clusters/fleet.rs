@@ -59,7 +59,7 @@ impl Clusters {
         labels: &[String],
     ) -> Result<Vec<String>, CoreError> {
         let id = permit.cluster()?;
-        let record = self.record_of(id).await?;
+        let record = self.load_cluster_record(id).await?;
         let labels = normalize_labels(labels).map_err(|reason| Problem::field("labels", reason))?;
         let mut tx = self.store.begin().await?;
         tx.set_labels(id, &labels).await?;
@@ -81,7 +81,7 @@ impl Clusters {
         tool: &str,
     ) -> Result<String, CoreError> {
         let id = permit.cluster()?;
-        let record = self.record_of(id).await?;
+        let record = self.load_cluster_record(id).await?;
         let tool = normalize_managed_by(tool).map_err(|reason| Problem::field("managed_by", reason))?;
         let mut tx = self.store.begin().await?;
         tx.set_managed_by(id, &tool).await?;
@@ -165,7 +165,7 @@ impl Clusters {
     }
 
     /// Loads and publishes the labels and maintenance window of a newly polled cluster in the background.
-    pub(crate) fn publish_notes_soon(&self, id: &ClusterId) {
+    pub(crate) fn spawn_notes_publish(&self, id: &ClusterId) {
         let (service, id) = (self.clone(), id.clone());
         tokio::spawn(async move {
             match service.store.notes_of(&id).await {

@@ -78,7 +78,7 @@ impl Clusters {
     }
 
     async fn read_links(&self, view: &ClusterView) -> Result<ClusterLinks, CoreError> {
-        let (record, taken_at) = (self.record_of(&view.id).await?, self.now());
+        let (record, taken_at) = (self.load_cluster_record(&view.id).await?, self.now());
         let zones = self.zones(view).await?;
         let texts = join_all(view.members.iter().map(|member| self.member_metrics(&record, member))).await;
         let (mut members, mut reports) = (Vec::new(), BTreeMap::new());

@@ -32,7 +32,7 @@ impl Clusters {
         new: NewMaintenance,
     ) -> Result<Maintenance, CoreError> {
         let id = permit.cluster()?;
-        let record = self.record_of(id).await?;
+        let record = self.load_cluster_record(id).await?;
         let (actor, now) = (permit.actor(), self.clock.now());
         let maintenance = new.into_window(actor.label(), actor.user.clone(), now).map_err(Problem::invalid)?;
         let mut tx = self.store.begin().await?;
@@ -54,7 +54,7 @@ impl Clusters {
     /// Ends the maintenance window of the permit's cluster, even if another user set it.
     pub async fn end_maintenance(&self, permit: &Permit<act::ConfigureClusters>) -> Result<(), CoreError> {
         let id = permit.cluster()?;
-        let record = self.record_of(id).await?;
+        let record = self.load_cluster_record(id).await?;
         let draft = AuditDraft::by(permit.actor(), "maintenance.end", &record.name);
         if !self.end_maintenance_if(id, draft, |_| true).await? {
             return Err(
@@ -84,7 +84,7 @@ impl Clusters {
     }
 
     /// Returns the cluster's maintenance window if it is active now.
-    pub(crate) async fn maintenance_of(&self, id: &ClusterId) -> Result<Option<Maintenance>, CoreError> {
+    pub(crate) async fn active_maintenance(&self, id: &ClusterId) -> Result<Option<Maintenance>, CoreError> {
         let now = self.clock.now();
         Ok(self.store.notes_of(id).await?.maintenance.filter(|m| m.phase(now) == MaintenancePhase::Active))
     }
@@ -92,7 +92,7 @@ impl Clusters {
     /// Returns `Conflict` if another user's maintenance window prevents `user` from starting or resuming an operation
     /// on the cluster.
     pub(crate) async fn check_maintenance(&self, id: &ClusterId, name: &str, user: &UserId) -> Result<(), CoreError> {
-        match self.maintenance_of(id).await? {
+        match self.active_maintenance(id).await? {
             Some(other) if other.user != *user => Err(maintenance_conflict(name, &other).into()),
             _ => Ok(()),
         }

@@ -4,7 +4,7 @@ use crate::clusters::Clusters;
 use crate::error::CoreError;
 use quorate_domain::{ClusterId, SecretId};
 use quorate_etcd::RawCredentials;
-use quorate_store::CLUSTER_ACCESS;
+use quorate_store::CLUSTER_ACCESS_PURPOSE;
 
 impl Clusters {
     /// Changes or creates the credentials `id` of `cluster`, and reconnects its poller. Other clusters that were
@@ -16,7 +16,7 @@ impl Clusters {
         change: impl FnOnce(&mut RawCredentials) -> Result<(), CoreError> + Send,
     ) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        let before = tx.secret(id, CLUSTER_ACCESS).await?;
+        let before = tx.secret(id, CLUSTER_ACCESS_PURPOSE).await?;
         let before = before
             .as_ref()
             .map(RawCredentials::from_text)
@@ -31,11 +31,11 @@ impl Clusters {
         others.retain(|other| other.id != *cluster && other.access.as_ref() == Some(id));
         for other in &mut others {
             let copy = SecretId::from_random(self.random());
-            tx.put_secret(&copy, CLUSTER_ACCESS, &before.to_text(), self.now()).await?;
+            tx.put_secret(&copy, CLUSTER_ACCESS_PURPOSE, &before.to_text(), self.now()).await?;
             tx.set_cluster_tls(&other.id, None, Some(&copy)).await?;
             other.access = Some(copy);
         }
-        tx.put_secret(id, CLUSTER_ACCESS, &after.to_text(), self.now()).await?;
+        tx.put_secret(id, CLUSTER_ACCESS_PURPOSE, &after.to_text(), self.now()).await?;
         tx.commit().await?;
 
         let live = self.live()?;

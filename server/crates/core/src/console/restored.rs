@@ -25,7 +25,7 @@ const VOID_REASON: &str = "the console was restored from a console backup";
 
 /// Describes a restored console backup and the work that a user must review.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AfterRestore {
+pub struct RestoreReport {
     pub backup_time: Timestamp,
     /// The console release that took the backup. Empty if unknown.
     pub release: String,
@@ -37,7 +37,7 @@ pub struct AfterRestore {
 impl Console {
     /// Makes a restored database safe to run: pauses unfinished operations, holds host tasks for review, recalculates
     /// schedules and ends all sessions. Returns `None` if the database was not restored from a backup.
-    pub async fn prepare_restored_database(&self) -> Result<Option<AfterRestore>, CoreError> {
+    pub async fn prepare_restored_database(&self) -> Result<Option<RestoreReport>, CoreError> {
         let store = &self.store;
         let Some(stamp) = store.backup_stamp().await? else { return Ok(None) };
         let now = self.clock.now();
@@ -71,7 +71,8 @@ impl Console {
         tx.delete_all_codes().await?;
         // Some recovery codes may have been used since the backup was taken.
         tx.delete_all_recovery_codes().await?;
-        let after = AfterRestore { backup_time: stamp.at, release: stamp.release, operations, host_tasks: tasks.len() };
+        let after =
+            RestoreReport { backup_time: stamp.at, release: stamp.release, operations, host_tasks: tasks.len() };
         let restored = ConsoleRestore { at: now, backup_of: stamp.at };
         tx.set_setting(RESTORED_SETTING, &RestoreMarker { restored, host_tasks: tasks }).await?;
         let detail = format!(

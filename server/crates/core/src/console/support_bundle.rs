@@ -42,7 +42,7 @@ impl Console {
         if permit.cluster()? != &view.id {
             return Err(CoreError::internal("the permits are for different clusters"));
         }
-        let (record, now) = (self.clusters.record_of(&view.id).await?, self.now());
+        let (record, now) = (self.clusters.load_cluster_record(&view.id).await?, self.now());
         let (links, configs, logs, metrics) = tokio::join!(
             self.clusters.links(viewer),
             self.backups.member_files(&record),

@@ -8,7 +8,7 @@ use quorate_domain::backups::snapshots::Schedule;
 impl Hosts {
     /// Fails while a drill is running on the host.
     pub(crate) async fn ensure_no_running_drill(&self, host: &HostId, name: &str) -> Result<(), CoreError> {
-        let is_running = self.store.drills_running().await?.iter().any(|drill| drill.host.as_ref() == Some(host));
+        let is_running = self.store.running_drills().await?.iter().any(|drill| drill.host.as_ref() == Some(host));
         let title = || format!("A restore drill is running on {name}: wait until it ends, or cancel it");
         if is_running { Err(CoreError::conflict(title())) } else { Ok(()) }
     }

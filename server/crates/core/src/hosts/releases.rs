@@ -5,7 +5,7 @@ use crate::hosts::Hosts;
 use crate::permit::{Permit, act};
 use futures::future::join_all;
 use quorate_domain::Problem;
-use quorate_domain::etcd::version::{Arch, OFFERED, Version, VersionOffer};
+use quorate_domain::etcd::version::{Arch, OFFERED_VERSIONS, Version, VersionOffer};
 use quorate_domain::operations::install::check_download_url;
 use quorate_remote::releases;
 use std::time::Duration;
@@ -25,8 +25,10 @@ impl Hosts {
     ) -> Result<Vec<VersionOffer>, CoreError> {
         let base = if base.is_empty() { self.config.etcd_download_url.as_str() } else { base };
         check_download_url(base).map_err(|reason| Problem::field("download_url", reason))?;
-        Ok(join_all(OFFERED.map(|version| async move { VersionOffer::new(version, has_release(base, version).await) }))
-            .await)
+        Ok(join_all(
+            OFFERED_VERSIONS.map(|version| async move { VersionOffer::new(version, has_release(base, version).await) }),
+        )
+        .await)
     }
 }
 

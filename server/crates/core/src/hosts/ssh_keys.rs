@@ -105,7 +105,7 @@ impl Hosts {
         if let SshKeyKind::Imported(public_key) = &row.kind {
             self.pool()?.remove_key(&public_key.fingerprint);
         }
-        self.offer_own_keys().await
+        self.load_keys_into_pool().await
     }
 
     /// Returns the SSH credentials for a host.

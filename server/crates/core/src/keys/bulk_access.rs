@@ -57,13 +57,13 @@ impl Keys {
         for (number, location) in locations.iter().enumerate() {
             let prefix =
                 if action == "key.import" { audited_folder(&location.prefix) } else { location.prefix.clone() };
-            let audited_name = self.audit.key_object(&location.cluster, &prefix).await?;
+            let audited_name = self.audit.audit_key_object(&location.cluster, &prefix).await?;
             match number {
                 0 => object = audited_name,
                 _ => detail = format!("{detail}, from {audited_name}"),
             }
         }
-        Ok(Some(start.same_actor(action, &object).detail(&detail)))
+        Ok(Some(start.with_same_actor(action, &object).detail(&detail)))
     }
 
     /// Checks that `actor` has the key permissions that the operation needs, and audits a denial. A new operation kind
@@ -141,7 +141,7 @@ impl Keys {
                 // The audit record omits the key, which can be a secret if the file was parsed in the wrong format.
                 let message = format!("File {file} has keys that your key rules do not allow you to write");
                 self.audit
-                    .record_denial(actor, "key.import", &self.audit.cluster_object(cluster).await?, &message)
+                    .record_denial(actor, "key.import", &self.audit.audit_cluster_object(cluster).await?, &message)
                     .await;
                 return Err(Problem::new(ProblemKind::Forbidden, message).into());
             }

@@ -116,7 +116,7 @@ impl Keys {
     pub(super) async fn key_source_name(&self, cluster: &ClusterId) -> Result<String, CoreError> {
         match self.opened.source(cluster) {
             Some((name, _)) => Ok(name),
-            None => Ok(self.clusters.record_of(cluster).await?.name),
+            None => Ok(self.clusters.load_cluster_record(cluster).await?.name),
         }
     }
 
@@ -132,7 +132,7 @@ impl Keys {
         if let Some(client) = selected {
             return Ok(client);
         }
-        let record = self.clusters.record_of(cluster).await?;
+        let record = self.clusters.load_cluster_record(cluster).await?;
         let mut problems = Vec::new();
         for member in voters_by_preference(&view, avoid).into_iter().take(MAX_ATTEMPTS) {
             let problem = match self.member_key_client(&record, member).await {

@@ -137,8 +137,8 @@ impl Keys {
             return Err(masked_problem());
         }
         let (left, right) = tokio::try_join!(
-            self.pair_at(cluster, key, query.revision),
-            self.pair_at(other, other_key, query.other_revision)
+            self.pair_at_revision(cluster, key, query.revision),
+            self.pair_at_revision(other, other_key, query.other_revision)
         )?;
         let value = |pair: Option<Pair>| pair.map(|pair| pair.value);
         match (value(right.0), value(left.0)) {

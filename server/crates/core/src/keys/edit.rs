@@ -143,7 +143,7 @@ impl Keys {
             RevisionCheck::Conflict(conflict) => return Ok(*conflict),
         };
         self.check_key_absent(cluster, name).await?;
-        let edit = move_edit(actor, cluster, pair, name, r#move.keep, self.audit.key_in_audit(cluster, name).await?);
+        let edit = move_edit(actor, cluster, pair, name, r#move.keep, self.audit.audit_key_name(cluster, name).await?);
         let result = self.send_edit(edit).await?;
         if result.outcome == EditOutcome::Conflict {
             self.check_key_absent(cluster, name).await?;
@@ -160,7 +160,7 @@ impl Keys {
     ) -> Result<(), CoreError> {
         if !may_access_key(actor, Action::ReadValues, cluster, key.as_bytes()) {
             let message = "Renaming a key requires permission to read its value";
-            let object = self.audit.key_object(cluster, key).await?;
+            let object = self.audit.audit_key_object(cluster, key).await?;
             self.audit.record_denial(actor, "key.move", &object, message).await;
             return Err(Problem::new(ProblemKind::Forbidden, message).into());
         }

@@ -101,7 +101,7 @@ impl Keys {
     /// # Errors
     /// `NotFound`, `Unreachable`, or `Conflict` if the console's etcd user lacks the role `root`.
     pub async fn etcd_auth(&self, permit: &Permit<act::ManageKeys>) -> Result<EtcdAuth, CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         let client = self.key_client(&record.id).await?;
         client.member().auth_state().await.map_err(|error| etcd_auth_problem(&client, error))
     }
@@ -117,8 +117,10 @@ impl Keys {
         name: String,
         change: EtcdChange,
     ) -> Result<(), CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
-        self.auth.check_dangerous(permit.actor(), &format!("{}: change etcd users and roles", record.name)).await?;
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
+        self.auth
+            .check_dangerous_action(permit.actor(), &format!("{}: change etcd users and roles", record.name))
+            .await?;
         let (action, detail) = change.audit_entry(&name);
         let (service, draft) = (self.clone(), AuditDraft::by(permit.actor(), action, &record.name).detail(&detail));
         // Spawn a task, so that the password is stored and the change is audited even if the caller disconnects.
@@ -143,7 +145,7 @@ impl Keys {
         };
         if let Err(error) = change.send(name, &auth, etcd).await {
             self.audit.record(draft.outcome(AuditOutcome::Failed)).await?;
-            if own_password.is_some() && error.may_have_happened() {
+            if own_password.is_some() && error.may_have_been_applied() {
                 let advice = "If the console can no longer log in, enter the new password under Actions → Connection.";
                 let title = format!("etcd did not confirm the new password: {error}");
                 return Err(Problem::new(ProblemKind::Unreachable, title).with_detail(advice).into());

@@ -71,7 +71,8 @@ impl Keys {
         let keys = self.count_keys(cluster, &ranges, revision).await?;
         let readable_keys = self.count_keys(cluster, &readable.ranges_under(prefix), revision).await?;
         let header = self.header(cluster, query.format, revision).await?;
-        let draft = AuditDraft::by(permit.actor(), "key.export", &self.audit.key_object(cluster, &query.prefix).await?);
+        let draft =
+            AuditDraft::by(permit.actor(), "key.export", &self.audit.audit_key_object(cluster, &query.prefix).await?);
         let masked_note = if query.reveal && exported != &unmasked { ", with masked values" } else { "" };
         let key_count = plural::pluralize(keys, "key");
         let detail = format!("{key_count} at revision {revision}, {}{masked_note}", query.format.as_str());

@@ -17,7 +17,7 @@ use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, KeyFileId, Problem, ProblemKind};
 use quorate_keys::bulk::{self, PartWriter};
 use quorate_keys::files::{ExportError, KeyRecord, read};
-use quorate_store::UPLOADED;
+use quorate_store::UPLOADED_REASON;
 use secrecy::SecretString;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
@@ -46,10 +46,10 @@ impl Keys {
         body: impl Stream<Item = Result<B, E>> + Unpin,
     ) -> Result<KeyFile, CoreError> {
         let cluster = permit.cluster()?;
-        let object = self.clusters.record_of(cluster).await?.name;
+        let object = self.clusters.load_cluster_record(cluster).await?.name;
         let full_name = name.to_owned();
         let name = name.chars().filter(|c| !c.is_control()).take(MAX_NAME_CHARS).collect();
-        let file = self.new_key_file(permit.actor(), cluster, name, UPLOADED.into());
+        let file = self.new_key_file(permit.actor(), cluster, name, UPLOADED_REASON.into());
         self.start_key_file(&file).await?;
         let (to_reader, from_body) = mpsc::channel(CHANNEL_CAPACITY);
         let (to_store, parts) = mpsc::channel(CHANNEL_CAPACITY);

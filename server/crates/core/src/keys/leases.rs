@@ -58,7 +58,7 @@ impl Keys {
             return Err(Problem::field("ttl", format!("The TTL must be between 1 and {MAX_LEASE_TTL} seconds")).into());
         }
         let client = self.key_client(cluster).await?;
-        let (object, detail) = (self.audit.cluster_object(cluster).await?, format!("{} s", grant.ttl));
+        let (object, detail) = (self.audit.audit_cluster_object(cluster).await?, format!("{} s", grant.ttl));
         self.audit.record(AuditDraft::by(actor, "lease.grant", &object).detail(&detail)).await?;
         match client.member().grant_lease(grant.ttl, REQUEST_TIMEOUT).await {
             Ok(id) => {
@@ -77,7 +77,7 @@ impl Keys {
         let (cluster, actor) = (permit.cluster()?, permit.actor());
         let visible = self.listable_keys(actor, cluster).await?;
         let lease = self.read_lease(cluster, id).await?.ok_or_else(|| lease_not_found(id))?;
-        let (object, detail) = (self.audit.cluster_object(cluster).await?, format!("lease {id}"));
+        let (object, detail) = (self.audit.audit_cluster_object(cluster).await?, format!("lease {id}"));
         if let Some(reason) = denial_reason(actor, Action::WriteKeys, cluster, &lease) {
             self.audit.record_denial(actor, "lease.keep_alive", &object, &format!("{detail}: {reason}")).await;
             return Err(Problem::new(ProblemKind::Forbidden, reason).into());
@@ -111,7 +111,7 @@ impl Keys {
         let mut lease = self.read_lease(cluster, id).await?.ok_or_else(|| lease_not_found(id))?;
         // etcd returns the keys in no particular order.
         lease.keys.sort_unstable();
-        let object = self.audit.cluster_object(cluster).await?;
+        let object = self.audit.audit_cluster_object(cluster).await?;
         let draft = || AuditDraft::by(actor, "lease.revoke", &object);
         if let Some(reason) = denial_reason(actor, Action::DeleteKeys, cluster, &lease) {
             self.audit.record_denial(actor, "lease.revoke", &object, &format!("lease {id}: {reason}")).await;
@@ -132,10 +132,12 @@ impl Keys {
         }
         // If the response was lost, read the lease to learn the outcome. A lease that no longer exists counts as
         // success.
-        if error.is_lease_not_found() || (error.may_have_happened() && self.read_lease(cluster, id).await?.is_none()) {
+        if error.is_lease_not_found()
+            || (error.may_have_been_applied() && self.read_lease(cluster, id).await?.is_none())
+        {
             return Ok(());
         }
-        let may_be_revoked = error.may_have_happened();
+        let may_be_revoked = error.may_have_been_applied();
         let problem = self.record_failure(draft().detail(&detail), error).await?;
         self.abort_revoke(backup.filter(|_| !may_be_revoked), problem).await
     }
@@ -169,7 +171,7 @@ impl Keys {
         };
         let reason = format!("before lease {id} was revoked");
         let file = self.new_key_file(actor, cluster, format!("lease-{id}.ndjson"), reason);
-        let names = self.audit.keys_in_audit(cluster, &lease.keys).await?;
+        let names = self.audit.audit_key_names(cluster, &lease.keys).await?;
         let detail = format!("lease {id}, {key_count} attached, saved as {}: {names}", file.id);
         let file = self.back_up_values(file, &lease.keys, draft.detail(&detail)).await?;
         Ok((Some(file), detail))

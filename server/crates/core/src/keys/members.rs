@@ -35,7 +35,7 @@ impl Keys {
             _ => Key::default(),
         };
         let (cluster, key) = permitted_key(permit, &requested)?;
-        let (view, record) = (self.clusters.latest_view(cluster)?, self.clusters.record_of(cluster).await?);
+        let (view, record) = (self.clusters.latest_view(cluster)?, self.clusters.load_cluster_record(cluster).await?);
         let at = self.clock.now();
         // A secret salt lets the digest of a masked value show whether members agree, without revealing the value.
         let masked = self.key_settings_of(cluster).await?.masks(key.as_bytes());

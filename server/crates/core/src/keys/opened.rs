@@ -190,7 +190,7 @@ impl Keys {
         permit: &Permit<act::ReadSnapshots>,
         id: &SnapshotId,
     ) -> Result<OpenedSnapshot, CoreError> {
-        let snapshot = self.backups.good_snapshot_for(permit, id).await?;
+        let snapshot = self.backups.load_good_snapshot(permit, id).await?;
         let now = self.now();
         let new = OpenedSnapshot {
             id: ClusterId::from_random(self.random()),

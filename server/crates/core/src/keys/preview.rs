@@ -14,7 +14,7 @@ use crate::permit::{Permit, act};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{FileCursor, ImportAction, ImportChange, ImportPreview, Key, PreviewQuery, ValueDiff};
 use quorate_domain::{Action, KeyFileId};
-use quorate_keys::files::{KeyRecord, at_record};
+use quorate_keys::files::{KeyRecord, with_record_number};
 use quorate_keys::{bulk, diff};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -99,7 +99,7 @@ impl Keys {
         for part in 0..stored.parts {
             let records = self.key_file_records(id, part).await?;
             if let Some(record) = records.into_iter().find(|record| record.key == *key) {
-                let current = self.pair_at(cluster, key, None).await?.0;
+                let current = self.pair_at_revision(cluster, key, None).await?.0;
                 let value = current.map(|pair| pair.value).unwrap_or_default();
                 return run_blocking(move || diff(&value, &record.value)).await;
             }
@@ -140,7 +140,7 @@ impl PreviewBuilder {
         self.count_scanned_record(record);
         if self.result.problems.len() < MAX_LISTED_ITEMS {
             let line = record_line(position, record);
-            self.result.problems.push((JsonU64(line), at_record(record_number(position), line, reason)));
+            self.result.problems.push((JsonU64(line), with_record_number(record_number(position), line, reason)));
         }
     }
 

@@ -70,7 +70,7 @@ impl Keys {
         // A temporary etcd is queried with the credentials that opened it. Their restrictions were reported when it was
         // opened.
         let opened = self.opened.source(cluster).is_some();
-        if opened || self.clusters.record_of(cluster).await?.access.is_none() {
+        if opened || self.clusters.load_cluster_record(cluster).await?.access.is_none() {
             return Ok(VisibleKeys::all());
         }
         let caches = &self.caches;
@@ -126,7 +126,7 @@ impl Keys {
         if !(Rights { clusters, ..Rights::from_role(account.role) }).is_admin_everywhere() {
             // As for a role change, end the sessions: open streams still filter keys by the old rules.
             tx.increment_epoch(user).await?;
-            tx.delete_sessions_of(user).await?;
+            tx.delete_user_sessions(user).await?;
         }
         let draft = AuditDraft::by(permit.actor(), "user.key_rules", &account.name).detail(&describe_rules(rules));
         draft.write(&mut tx, self.clock.now()).await?;

@@ -29,7 +29,7 @@ impl Keys {
         settings: &KeySettings,
     ) -> Result<(), CoreError> {
         let cluster = permit.cluster()?;
-        let record = self.clusters.record_of(cluster).await?;
+        let record = self.clusters.load_cluster_record(cluster).await?;
         if let Some((field, message)) = settings.validation_error() {
             return Err(Problem::field(field, message).into());
         }

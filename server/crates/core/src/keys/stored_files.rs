@@ -76,7 +76,7 @@ impl Keys {
                 has_masked |= filter.is_masked(record);
             }
         }
-        let name = self.clusters.record_of(cluster).await?.name;
+        let name = self.clusters.load_cluster_record(cluster).await?.name;
         let masked_note = if has_masked { ", with masked values" } else { "" };
         let draft = AuditDraft::by(permit.actor(), "key.download", &name);
         self.audit.record(draft.detail(&format!("{id}: {}{masked_note}", pluralize(keys, "key")))).await?;
@@ -129,7 +129,7 @@ impl Keys {
         let cluster = permit.cluster()?;
         let stored = self.key_file_of(cluster, id).await?;
         self.check_file_writable(permit.actor(), cluster, id).await?;
-        let name = self.clusters.record_of(cluster).await?.name;
+        let name = self.clusters.load_cluster_record(cluster).await?.name;
         let mut tx = self.store.begin().await?;
         if tx.key_file_is_needed(id).await? {
             tx.rollback().await?;

@@ -37,7 +37,7 @@ impl Keys {
     pub async fn value(&self, permit: &Permit<act::ReadValues>, query: &ValueQuery) -> Result<ValueView, CoreError> {
         let (cluster, key) = permitted_key(permit, &query.key)?;
         let masked = self.check_masked(permit, cluster, key, query.reveal).await?;
-        let (pair, revision) = self.pair_at(cluster, key, query.revision).await?;
+        let (pair, revision) = self.pair_at_revision(cluster, key, query.revision).await?;
         let pair = pair.ok_or_else(|| key_not_found(key, query.revision))?;
         let options = DisplayOptions { form: query.form, untruncated: query.all, masked };
         let (lease, owned_key) = (pair.lease, key.clone());
@@ -73,7 +73,7 @@ impl Keys {
         if self.check_masked(permit, cluster, key, query.reveal).await? {
             return Err(masked_problem());
         }
-        let (pair, _) = self.pair_at(cluster, key, query.revision).await?;
+        let (pair, _) = self.pair_at_revision(cluster, key, query.revision).await?;
         Ok(pair.ok_or_else(|| key_not_found(key, query.revision))?.value)
     }
 
@@ -88,8 +88,10 @@ impl Keys {
         if self.check_masked(permit, cluster, key, query.reveal).await? {
             return Err(masked_problem());
         }
-        let (from, to) =
-            tokio::try_join!(self.pair_at(cluster, key, Some(query.from)), self.pair_at(cluster, key, query.to))?;
+        let (from, to) = tokio::try_join!(
+            self.pair_at_revision(cluster, key, Some(query.from)),
+            self.pair_at_revision(cluster, key, query.to)
+        )?;
         let value = |pair: Option<Pair>| pair.map(|pair| pair.value);
         match (value(from.0), value(to.0)) {
             (None, None) => Err(key_not_found(key, Some(query.from))),
@@ -141,14 +143,14 @@ impl Keys {
             return Ok(false);
         }
         if reveal {
-            let object = self.audit.key_object(cluster, key).await?;
+            let object = self.audit.audit_key_object(cluster, key).await?;
             self.audit.record(AuditDraft::by(permit.actor(), "key.reveal", &object)).await?;
         }
         Ok(!reveal)
     }
 
     /// Returns the key at a revision (the latest if `None`) and the revision of the read.
-    pub(super) async fn pair_at(
+    pub(super) async fn pair_at_revision(
         &self,
         cluster: &ClusterId,
         key: &Key,

@@ -36,7 +36,7 @@ pub(super) fn has_polled_members(view: &ClusterView) -> bool {
 
 /// Whether `next` names a new leader in the term of the previous leader. etcd reports the term of the last applied
 /// entry, so a new leader is visible shortly before its term is.
-pub(super) fn term_lags(previous: &ClusterView, next: &ClusterView) -> bool {
+pub(super) fn is_term_lagging(previous: &ClusterView, next: &ClusterView) -> bool {
     let leaders = last_leader(previous).zip(leader(&next.members));
     previous.cluster_id_hex == next.cluster_id_hex
         && leaders.is_some_and(|((old, old_term), (id, term))| term == old_term && old != id)

@@ -14,7 +14,7 @@ pub(super) const MAX_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The number of clusters above which an open browser tab no longer shortens the poll interval, because polling would
 /// use more than one CPU core.
-pub(super) const LARGE_FLEET: usize = 400;
+pub(super) const LARGE_FLEET_SIZE: usize = 400;
 /// The time between the first polls of two clusters at start-up. It is reduced so that all first polls fit in
 /// `FIRST_POLL_SPREAD`.
 const FIRST_POLL_GAP: Duration = Duration::from_millis(5);
@@ -63,13 +63,13 @@ pub(super) fn poll_interval(
 /// large fleet. Otherwise an overloaded console would see timeouts everywhere, poll 20 times as often, and never
 /// recover.
 pub(super) fn throttled_interval(tick: Duration, fast_pollers: usize, clusters: usize) -> Duration {
-    let per_second = if clusters > LARGE_FLEET { 50.0 } else { 400.0 };
+    let per_second = if clusters > LARGE_FLEET_SIZE { 50.0 } else { 400.0 };
     tick.max(Duration::from_secs_f64(fast_pollers as f64 / per_second).min(IDLE_INTERVAL))
 }
 
 /// The maximum age of a cached member list, as long as no status response contradicts it.
 pub(super) fn max_member_list_age(clusters: usize) -> Duration {
-    Duration::from_secs(if clusters > LARGE_FLEET { 30 } else { 3 })
+    Duration::from_secs(if clusters > LARGE_FLEET_SIZE { 30 } else { 3 })
 }
 
 /// Returns when the tick that started at `started` ends. The end is aligned to the cluster's offset, by at most half a

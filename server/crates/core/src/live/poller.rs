@@ -8,11 +8,12 @@ mod metrics;
 mod tests;
 
 use super::assemble::{KnownMember, Leadership, NOT_POLLED, PolledMember, StatusProbe, ViewContext, assemble, leader};
-use super::events::{events_between, has_polled_members, term_lags};
+use super::events::{events_between, has_polled_members, is_term_lagging};
 use super::hub::Hub;
 use super::link::MemberLink;
 use super::poll_schedule::{
-    IDLE_INTERVAL, LARGE_FLEET, WATCHED_INTERVAL, max_member_list_age, next_poll_at, poll_interval, throttled_interval,
+    IDLE_INTERVAL, LARGE_FLEET_SIZE, WATCHED_INTERVAL, max_member_list_age, next_poll_at, poll_interval,
+    throttled_interval,
 };
 use super::recorder::EventBatch;
 use super::sampler::Sampler;
@@ -480,13 +481,13 @@ impl Poller {
 
     fn is_watched(&self) -> bool {
         let watchers = *self.watchers.borrow();
-        watchers > 0 && (self.hub.cluster_count() <= LARGE_FLEET || self.inputs.borrow().operation.is_some())
+        watchers > 0 && (self.hub.cluster_count() <= LARGE_FLEET_SIZE || self.inputs.borrow().operation.is_some())
     }
 
     fn publish_with_events(&mut self, view: ClusterView, at: Timestamp) {
         let view = Arc::new(view);
         // Without this delay, one election is reported twice: with the previous term, and then with its own.
-        let lags = self.event_baseline.as_ref().is_some_and(|before| term_lags(before, &view));
+        let lags = self.event_baseline.as_ref().is_some_and(|before| is_term_lagging(before, &view));
         self.term_lags_since = if lags { self.term_lags_since.or(Some(Instant::now())) } else { None };
         let deferred = self.term_lags_since.is_some_and(|since| since.elapsed() < TERM_WAIT);
         let before =

@@ -108,7 +108,7 @@ impl Monitoring {
         self.diagnoses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) async fn diagnose_due(&self) -> Result<(), CoreError> {
+    pub(super) async fn diagnose_due_clusters(&self) -> Result<(), CoreError> {
         let due = self.diagnoses().due(self.live()?.views());
         let runs: Vec<_> = due.into_iter().map(|view| self.diagnose_cluster(view)).collect();
         let results: Vec<_> = stream::iter(runs).buffer_unordered(CONCURRENCY).collect().await;

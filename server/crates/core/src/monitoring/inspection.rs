@@ -81,9 +81,9 @@ impl Inspections {
 }
 
 impl Monitoring {
-    pub(super) async fn inspect_due(&self) -> Result<(), CoreError> {
+    pub(super) async fn inspect_due_clusters(&self) -> Result<(), CoreError> {
         let seen = self.inspections().operations_seen;
-        let changed = self.store.clusters_operated_after(seen).await?;
+        let changed = self.store.operation_end_times_after(seen).await?;
         let due = self.inspections().due(self.live()?.views(), changed);
         let inspections: Vec<_> = due.into_iter().map(|(view, full)| self.inspect(view, full)).collect();
         let results: Vec<_> = stream::iter(inspections).buffer_unordered(CONCURRENCY).collect().await;

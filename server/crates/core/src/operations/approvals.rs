@@ -98,7 +98,7 @@ impl Operations {
         ensure_open(&request.clone().as_of(self.clock.now()))?;
         self.check_approver(actor, &row).await?;
         let reason = normalize_reason(reason).map_err(|message| Problem::field("reason", message))?;
-        self.auth.check_dangerous(actor, &request.title).await?;
+        self.auth.check_dangerous_action(actor, &request.title).await?;
         let (approver_access, requester_access) =
             (self.approver_access(actor).await?, self.requester_access_or_void(request, row.token.as_ref()).await?);
         let approval = ApprovalContext {
@@ -113,7 +113,7 @@ impl Operations {
             return Ok(ApprovalOutcome::SwitchedOff);
         }
         let plan = self.plan_for_both_users(&requester_access.actor, permit, &row).await?;
-        let ready = self.ready_to_start(&plan, matches_reviewed_plan(&plan, &row)?, &request.user).await;
+        let ready = self.check_start_conditions(&plan, matches_reviewed_plan(&plan, &row)?, &request.user).await;
         if !matches!(ready, Ok(Some(_))) {
             // The start may be blocked by the operation that another approver has just started. In that case, report
             // that the request is already approved.

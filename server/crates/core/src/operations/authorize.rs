@@ -82,7 +82,7 @@ impl Operations {
     async fn authorize_scope(&self, permit: &RunPermit, scope: &Scope) -> Result<(), CoreError> {
         let result = permit.ensure_covers(scope);
         if let Err(CoreError::Problem(problem)) = &result {
-            let object = self.auth.denial_object(permit.actor(), scope).await;
+            let object = self.auth.denial_object_name(permit.actor(), scope).await;
             self.audit.record_denial(permit.actor(), "operation.plan", &object, &problem.title).await;
         }
         result
@@ -90,6 +90,6 @@ impl Operations {
 }
 
 /// Returns the cluster ID in the parameters, if any.
-pub(super) fn named_cluster(params: &Value) -> Option<ClusterId> {
+pub(super) fn cluster_in_params(params: &Value) -> Option<ClusterId> {
     params.get("cluster").and_then(|id| id.as_str()?.parse().ok())
 }

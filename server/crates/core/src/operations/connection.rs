@@ -14,7 +14,7 @@ use quorate_domain::clusters::{
 use quorate_domain::{ClusterId, HostId, Problem, ProblemKind, Scope, SecretId};
 use quorate_etcd::{Access, EtcdError, MemberClient, RawCredentials};
 use quorate_operations::CallError;
-use quorate_store::CLUSTER_ACCESS;
+use quorate_store::CLUSTER_ACCESS_PURPOSE;
 use secrecy::{ExposeSecret, SecretString};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -25,7 +25,7 @@ impl Operations {
     /// Which kinds of operations can run on the permit's cluster.
     pub async fn capabilities(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<Capability>, CoreError> {
         let id = permit.cluster()?;
-        let mut record = self.clusters.record_of(id).await?;
+        let mut record = self.clusters.load_cluster_record(id).await?;
         let view = self.clusters.latest_view(id)?;
         let running = view.members.iter().filter_map(|member| member.status.as_ref()?.version.parse().ok());
         record.version = running.max().unwrap_or(record.version);
@@ -41,11 +41,11 @@ impl Operations {
         supplied: RawCredentials,
     ) -> Result<(), CoreError> {
         let id = permit.cluster()?;
-        let record = self.clusters.record_of(id).await?;
-        self.auth.check_dangerous(permit.actor(), &record.name).await?;
+        let record = self.clusters.load_cluster_record(id).await?;
+        self.auth.check_dangerous_action(permit.actor(), &record.name).await?;
         let connection_mode = connection_mode.unwrap_or(record.reach);
         let stored = match &record.access {
-            Some(secret) => self.store.secret(secret, CLUSTER_ACCESS).await?,
+            Some(secret) => self.store.secret(secret, CLUSTER_ACCESS_PURPOSE).await?,
             None => None,
         };
         let (material, replaced) = merge_credentials(stored, supplied.clone());
@@ -59,7 +59,7 @@ impl Operations {
             // Read the credentials again, because a certificate renewal may have changed them during the connection
             // test.
             let stored = match &record.access {
-                Some(secret) => tx.secret(secret, CLUSTER_ACCESS).await?,
+                Some(secret) => tx.secret(secret, CLUSTER_ACCESS_PURPOSE).await?,
                 None => None,
             };
             let (material, _) = merge_credentials(stored, supplied);
@@ -67,7 +67,7 @@ impl Operations {
             let shared = tx.clusters().await?.iter().any(|other| other.id != *id && other.access == record.access);
             let reusable_id = record.access.clone().filter(|_| !shared);
             let id = secret.insert(reusable_id.unwrap_or_else(|| SecretId::from_random(self.random())));
-            tx.put_secret(id, CLUSTER_ACCESS, &material.to_text(), now).await?;
+            tx.put_secret(id, CLUSTER_ACCESS_PURPOSE, &material.to_text(), now).await?;
         }
         tx.set_cluster_connection(id, connection_mode, secret.as_ref()).await?;
         let mode = if connection_mode == ConnectionMode::Ssh { "SSH tunnel" } else { "direct" };
@@ -132,13 +132,13 @@ impl Operations {
         host: Option<HostId>,
     ) -> Result<ClusterMemberRecord, CoreError> {
         let id = permit.cluster()?;
-        let (record, view) = (self.clusters.record_of(id).await?, self.clusters.latest_view(id)?);
+        let (record, view) = (self.clusters.load_cluster_record(id).await?, self.clusters.latest_view(id)?);
         let listed = view.members.iter().find(|listed| listed.name == member || listed.id.to_string() == member);
         let listed = listed.ok_or_else(|| CoreError::not_found("member", member))?;
         if host.is_some() && !record.members.iter().any(|member| member.host == host) {
             self.auth.permit::<act::RunDangerous>(permit.actor(), Scope::Global).await?;
         }
-        self.auth.check_dangerous(permit.actor(), &record.name).await?;
+        self.auth.check_dangerous_action(permit.actor(), &record.name).await?;
         let is_same = |member: &ClusterMemberRecord| {
             listed.peer_urls.contains(&member.peer_url) || (member.name == listed.name && !listed.name.is_empty())
         };
@@ -184,8 +184,8 @@ impl Operations {
 
     /// Reconnects to a cluster and waits for a status that was read through the new connections.
     async fn reconnect(&self, id: &ClusterId) -> Result<(), CoreError> {
-        let (live, record) = (self.live()?, self.clusters.record_of(id).await?);
-        self.clusters.poll_units_soon(&record);
+        let (live, record) = (self.live()?, self.clusters.load_cluster_record(id).await?);
+        self.clusters.spawn_unit_poll(&record);
         live.set_record(record);
         live.reconnect(id);
         live.synchronize(id).await;

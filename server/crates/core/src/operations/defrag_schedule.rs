@@ -58,7 +58,7 @@ impl Operations {
         &self,
         permit: &Permit<act::ViewClusters>,
     ) -> Result<Option<DefragSchedule>, CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         Ok(self.store.defrag_schedule(&record.id).await?)
     }
 
@@ -68,7 +68,7 @@ impl Operations {
         permit: &Permit<act::RunGuarded>,
         settings: DefragSettings,
     ) -> Result<DefragSchedule, CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         let DefragSettings { cron, time_zone, min_percent, min_bytes } = &settings;
         let mut errors = calendar::validate_cron(cron, time_zone);
         if !(1..=99).contains(min_percent) {
@@ -90,7 +90,7 @@ impl Operations {
 
     /// Deletes the schedule of the permit's cluster.
     pub async fn delete_defrag_schedule(&self, permit: &Permit<act::RunGuarded>) -> Result<(), CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         let mut tx = self.store.begin().await?;
         if !tx.delete_defrag_schedule(&record.id).await? {
             let title = format!("{} has no defragmentation schedule", record.name);

@@ -163,7 +163,7 @@ impl Operations {
         tx.delete_host_task(&task.id).await?;
         draft.detail(&detail).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
-        self.tasks_changed(&task.host).await;
+        self.publish_task_changes(&task.host).await;
         Ok(())
     }
 
@@ -174,13 +174,13 @@ impl Operations {
             let is_pending_fence = |task: &&HostTask| task.fences_member && task.cluster == view.id;
             let hosts: Vec<String> = tasks.iter().filter(is_pending_fence).map(|task| task.host_name.clone()).collect();
             if hosts != view.unfenced {
-                live.set_unfenced(&view.id, hosts);
+                live.set_unfenced_hosts(&view.id, hosts);
             }
         }
     }
 
     /// Publishes the unfenced hosts and a host update after a task was added or removed.
-    pub(crate) async fn tasks_changed(&self, host: &HostId) {
+    pub(crate) async fn publish_task_changes(&self, host: &HostId) {
         match self.store.host_tasks().await {
             Ok(tasks) => self.publish_unfenced_hosts(&tasks),
             Err(error) => tracing::warn!(error = chain(&error), "cannot read host tasks"),
@@ -237,7 +237,7 @@ impl Operations {
 
     async fn try_task(&self, task: &HostTask) -> Result<TaskOutcome, CoreError> {
         // Fencing protects data, so it ignores maintenance windows.
-        if !task.fences_member && self.clusters.maintenance_of(&task.cluster).await?.is_some() {
+        if !task.fences_member && self.clusters.active_maintenance(&task.cluster).await?.is_some() {
             self.set_task_problem(task, "Waiting for the cluster's maintenance window to end").await?;
             return Ok(TaskOutcome::Blocked);
         }

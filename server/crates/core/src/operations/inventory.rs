@@ -148,7 +148,7 @@ impl ClusterStore for ConsoleInventory {
         }
         tx.commit().await?;
         let record = current().await?;
-        self.0.clusters.poll_units_soon(&record);
+        self.0.clusters.spawn_unit_poll(&record);
         live.set_record(record);
         if access.is_some() {
             live.reconnect(id);
@@ -269,7 +269,7 @@ impl SnapshotStore for ConsoleInventory {
         }
     }
 
-    fn vault_scratch_dir(&self) -> PathBuf {
+    fn snapshot_scratch_dir(&self) -> PathBuf {
         self.0.backups.scratch_dir()
     }
 }
@@ -313,7 +313,7 @@ impl HostTaskStore for ConsoleInventory {
         let mut tx = self.0.store.begin().await?;
         tx.insert_host_task(&task).await?;
         tx.commit().await?;
-        self.0.tasks_changed(&task.host).await;
+        self.0.publish_task_changes(&task.host).await;
         Ok(())
     }
 
@@ -321,7 +321,7 @@ impl HostTaskStore for ConsoleInventory {
         let mut tx = self.0.store.begin().await?;
         tx.close_host_task(&part.host, &part.data_dir, &part.token).await?;
         tx.commit().await?;
-        self.0.tasks_changed(&part.host).await;
+        self.0.publish_task_changes(&part.host).await;
         Ok(())
     }
 }
@@ -465,13 +465,13 @@ mod tests {
             assert_eq!(serde_json::to_value(&new).expect("JSON").get("daily_backup").is_some(), daily_backup);
             inventory.register_cluster(&id, &new).await.expect("registered");
             inventory.register_cluster(&id, &new).await.expect("retried");
-            let schedules = console.store.schedules_of(&id).await.expect("schedules");
+            let schedules = console.store.schedules_of_cluster(&id).await.expect("schedules");
             assert_eq!(schedules.len(), usize::from(daily_backup));
             assert!(
                 schedules.iter().all(|schedule| schedule.settings.cron == "0 2 * * *" && schedule.next_at.is_some())
             );
             inventory.unregister_cluster(&id).await.expect("rolled back");
-            assert!(console.store.schedules_of(&id).await.expect("schedules").is_empty());
+            assert!(console.store.schedules_of_cluster(&id).await.expect("schedules").is_empty());
         }
         console.stop().await;
     }

@@ -9,12 +9,12 @@ use quorate_operations::EngineEvents;
 use tokio::sync::mpsc;
 
 /// Publishes engine events to open tabs, in order.
-pub(crate) struct Broadcast {
+pub(crate) struct ProgressPublisher {
     service: Operations,
     sender: mpsc::UnboundedSender<(OperationId, Option<LogEntry>, Vec<StepState>)>,
 }
 
-impl Broadcast {
+impl ProgressPublisher {
     /// Must be called inside a Tokio runtime. The task ends when the engine is dropped.
     pub(crate) fn new(service: Operations) -> Self {
         let (sender, mut receiver) = mpsc::unbounded_channel();
@@ -28,7 +28,7 @@ impl Broadcast {
     }
 }
 
-impl EngineEvents for Broadcast {
+impl EngineEvents for ProgressPublisher {
     fn progress_changed(&self, operation: &OperationId, entry: Option<&LogEntry>, progress: &Progress) {
         // The receiver stops only when the process exits.
         let _ = self.sender.send((operation.clone(), entry.cloned(), progress.steps.clone()));
@@ -41,7 +41,7 @@ impl EngineEvents for Broadcast {
 
 impl Operations {
     /// Publishes all unfinished operations at startup, including paused ones.
-    pub(crate) async fn publish_unfinished(&self) -> Result<(), CoreError> {
+    pub(crate) async fn publish_unfinished_operations(&self) -> Result<(), CoreError> {
         for row in self.store.unfinished_operations().await? {
             let summary = self.operation_summary(&row.id).await?;
             self.update_cluster_view(&summary);
@@ -58,7 +58,7 @@ impl Operations {
             Ok(summary) => {
                 self.update_cluster_view(&summary);
                 if !summary.state.is_unfinished() {
-                    if let Err(error) = self.backups.clear_scratch_of(id).await {
+                    if let Err(error) = self.backups.remove_scratch_files(id).await {
                         tracing::warn!(operation = %id, %error, "cannot remove the temporary snapshot files of an operation");
                     }
                     self.poll_cluster_units(summary.cluster.as_ref()).await;
@@ -87,7 +87,7 @@ impl Operations {
     async fn poll_cluster_units(&self, cluster: Option<&ClusterId>) {
         let Some(id) = cluster else { return };
         match self.store.cluster(id).await {
-            Ok(Some(record)) => self.clusters.poll_units_soon(&record),
+            Ok(Some(record)) => self.clusters.spawn_unit_poll(&record),
             Ok(None) => {}
             Err(error) => {
                 tracing::warn!(cluster = %id, error = chain(&error), "cannot refresh the state of systemd units")

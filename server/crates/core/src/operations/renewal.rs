@@ -42,7 +42,7 @@ impl Operations {
 
     async fn renew_if_due(&self, cluster: &ClusterRecord) -> Result<(), CoreError> {
         let pki = self.pki.stored(&cluster.id).await?;
-        if !pki.auto_renew || pki.current.is_none() || self.clusters.maintenance_of(&cluster.id).await?.is_some() {
+        if !pki.auto_renew || pki.current.is_none() || self.clusters.active_maintenance(&cluster.id).await?.is_some() {
             return Ok(());
         }
         let (kind, now) = (OperationKind::RenewCertificates.name(), self.clock.now());

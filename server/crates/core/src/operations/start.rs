@@ -40,8 +40,8 @@ impl Operations {
     pub async fn start(&self, permit: &RunPermit, request: StartRequest) -> Result<StartOutcome, CoreError> {
         let StartRequest { kind, params, digest, confirm, reason } = request;
         let (plan, actor) = (self.make_plan(permit, &kind, params.clone()).await?, permit.actor());
-        self.auth.check_start(permit, &plan.title, plan.confirm.as_deref(), confirm.as_deref()).await?;
-        let Some(superseded) = self.ready_to_start(&plan, plan.digest() == digest, &actor.user).await? else {
+        self.auth.check_operation_start(permit, &plan.title, plan.confirm.as_deref(), confirm.as_deref()).await?;
+        let Some(superseded) = self.check_start_conditions(&plan, plan.digest() == digest, &actor.user).await? else {
             return Ok(StartOutcome::PlanChanged { plan: Box::new(self.plan_view(&plan).await?) });
         };
         if self.needs_approval(&plan).await? {
@@ -70,7 +70,7 @@ impl Operations {
     /// Checks claims, the plan's checks and maintenance windows just before a start. `user` is the requester, even if
     /// another user approved. Returns the operations that the plan supersedes, or `None` if the plan no longer matches
     /// the `reviewed` one.
-    pub(crate) async fn ready_to_start(
+    pub(crate) async fn check_start_conditions(
         &self,
         plan: &Plan,
         reviewed: bool,
@@ -146,7 +146,7 @@ impl Operations {
             let (entry, progress) =
                 engine.apply_action(&mut tx, &other, OperationAction::FinishManually, actor).await?;
             let reason = format!("{}, taken over by {id}", other.id);
-            draft.same_actor("operation.hand_over", &other.title).detail(&reason).write(&mut tx, now).await?;
+            draft.with_same_actor("operation.hand_over", &other.title).detail(&reason).write(&mut tx, now).await?;
             ended.push((other.id, entry, progress));
         }
         let request = match started_by {

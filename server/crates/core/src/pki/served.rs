@@ -19,7 +19,7 @@ impl Pki {
     /// Lists the certificates on each member's client and peer port, the console's client certificate, and the CAs. An
     /// unreachable port is listed with its error.
     pub async fn certificates(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<CertificateStatus>, CoreError> {
-        self.certificates_of(&self.clusters.record_of(permit.cluster()?).await?).await
+        self.certificates_of(&self.clusters.load_cluster_record(permit.cluster()?).await?).await
     }
 
     pub(crate) async fn certificates_of(&self, record: &ClusterRecord) -> Result<Vec<CertificateStatus>, CoreError> {

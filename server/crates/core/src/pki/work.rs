@@ -19,7 +19,7 @@ impl Pki {
         lifetime_days: Option<u32>,
     ) -> Result<KeyPair, CoreError> {
         match issuer {
-            Issuer::Ca(slot) => Ok(self.authority(cluster, *slot).await?.issue_member_for(
+            Issuer::Ca(slot) => Ok(self.authority(cluster, *slot).await?.issue_member_with_lifetime(
                 common_name,
                 names,
                 self.now(),

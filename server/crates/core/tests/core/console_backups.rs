@@ -87,7 +87,7 @@ async fn console_backup_is_verified_has_a_manifest_and_is_not_a_snapshot() {
 async fn console_backup_to_an_encrypting_vault_is_encrypted() {
     let fixture = Fixture::without_cluster().await;
     let identity = SecretString::from(IDENTITY);
-    let recipient = quorate_backup_storage::recipient_of(&identity).unwrap();
+    let recipient = quorate_backup_storage::recipient_of_identity(&identity).unwrap();
     let new_vault =
         NewVault { recipient: Some(recipient), ..local_vault("sealed", &fixture.dir.path().join("sealed")) };
     let secrets = NewVaultSecrets { identity: Some(identity), ..NewVaultSecrets::default() };

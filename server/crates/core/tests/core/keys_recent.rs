@@ -33,9 +33,9 @@ async fn recent_changes_are_found_from_recorded_revision_samples() {
     };
     // Backdate the first revision sample.
     let first = (started_at.plus_millis(-72 * HOUR), JsonU64(1));
-    fixture.commit(async |tx| tx.mark_revision(id, first.0, first.1).await).await;
+    fixture.commit(async |tx| tx.insert_revision_sample(id, first.0, first.1).await).await;
     let old = write("/old").await;
-    console.backups.mark_revisions().await.unwrap();
+    console.backups.record_revision_samples().await.unwrap();
     assert_eq!(store.revision_marks(id).await.unwrap(), [first, (started_at, old)]);
     clock.advance(5 * HOUR);
     write("/new").await;

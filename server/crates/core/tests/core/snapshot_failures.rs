@@ -58,7 +58,7 @@ async fn scheduled_run_fails_after_ten_minutes_without_a_member() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_snapshot_result_is_stored_once_the_database_is_unlocked() {
     let fixture = Fixture::with_data(1, LARGE_DB_MIB).await;
-    let row = fixture.start_transfer().await;
+    let row = fixture.start_snapshot_transfer().await;
     let options = SqliteConnectOptions::new().filename(fixture.store.path());
     let mut lock_holder = SqliteConnection::connect_with(&options).await.unwrap();
     lock_holder.execute("BEGIN IMMEDIATE").await.unwrap();

@@ -41,7 +41,7 @@ async fn snapshot_is_intact_private_and_has_a_manifest() {
 #[tokio::test]
 async fn member_crash_fails_the_snapshot_and_leaves_no_files() {
     let mut fixture = Fixture::with_data(1, LARGE_DB_MIB).await;
-    let row = fixture.start_transfer().await;
+    let row = fixture.start_snapshot_transfer().await;
     fixture.etcd.member_mut(0).kill();
     let row = fixture.wait_for_snapshot(&row.id).await;
     assert_eq!(row.state, SnapshotState::Failed);
@@ -55,7 +55,7 @@ async fn member_crash_fails_the_snapshot_and_leaves_no_files() {
 #[tokio::test]
 async fn soak_cancelled_snapshot_is_reported_and_leaves_no_files() {
     let fixture = Fixture::with_data(1, LARGE_DB_MIB).await;
-    let row = fixture.start_transfer().await;
+    let row = fixture.start_snapshot_transfer().await;
     fixture.console.backups.cancel_snapshot(&fixture.permit().await, &row.id).await.unwrap();
     let row = fixture.wait_for_snapshot(&row.id).await;
     assert_eq!((row.state, row.problem.as_str()), (SnapshotState::Failed, "The snapshot was cancelled"));

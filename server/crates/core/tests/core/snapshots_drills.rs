@@ -42,7 +42,7 @@ async fn insert_running_drill(fixture: &Fixture, n: u8, snapshot: &Snapshot) -> 
 async fn drill_of_an_encrypted_snapshot_requires_the_age_identity() {
     let fixture = Fixture::with_data(1, 0).await;
     let identity = SecretString::from(IDENTITY);
-    let recipient = Some(quorate_backup_storage::recipient_of(&identity).unwrap());
+    let recipient = Some(quorate_backup_storage::recipient_of_identity(&identity).unwrap());
     let Vault { id, name, location, .. } = fixture.vault().await;
     let encrypted_vault = NewVault { name, location, budget: None, recipient };
     fixture.edit_vault(&id, encrypted_vault.clone(), NewVaultSecrets::default()).await.unwrap();

@@ -33,7 +33,7 @@ use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The warning for a cluster that has keys in the v2 store.
-pub const V2_OMITTED: &str = "The cluster has etcd v2 data, which snapshots, restores and quorum recovery do not preserve. \
+pub const V2_DATA_WARNING: &str = "The cluster has etcd v2 data, which snapshots, restores and quorum recovery do not preserve. \
     Move its clients to the v3 API (Patroni: the etcd3 section).";
 
 /// The state of a snapshot.
@@ -199,7 +199,7 @@ impl Snapshot {
     }
 
     /// Describes which writes a restore loses, such as `after 2026-11-23 18:17:02 UTC`.
-    pub fn lost_after(&self) -> String {
+    pub fn data_loss_period(&self) -> String {
         match (self.taken_at(), self.revision) {
             (Some(at), _) => format!("after {}", at.to_utc_text()),
             (None, Some(revision)) => format!("after revision {revision}"),

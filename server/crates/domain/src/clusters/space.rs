@@ -150,7 +150,7 @@ impl ConsistencyReport {
     }
 
     /// Whether the members that are not in `names` form a majority and all have the same hash.
-    pub fn agrees_except(&self, names: &[String]) -> bool {
+    pub fn majority_agrees_without(&self, names: &[String]) -> bool {
         let others: Vec<_> = self.members.iter().filter(|member| !names.contains(&member.name)).collect();
         let same = |member: &&MemberHash| member.hash.is_some() && member.state() == others[0].state();
         others.len() > self.members.len() / 2 && others.iter().all(same)

@@ -10,7 +10,7 @@ pub use value::{Value, is_true};
 
 use crate::clusters::config::Settings;
 use crate::etcd::version::Version;
-use table::{GATES, SETTINGS};
+use table::{GATE_VERSIONS, SETTINGS};
 
 /// The setting that switches features on and off from etcd 3.6 on.
 pub const FEATURE_GATES: &str = "feature-gates";
@@ -64,7 +64,7 @@ pub fn editable(version: Version) -> Vec<&'static Setting> {
 
 /// The feature gates of `version`.
 pub fn feature_gates(version: Version) -> impl Iterator<Item = &'static str> {
-    GATES.into_iter().filter(move |(_, first_minor)| *first_minor <= version.minor).map(|(gate, _)| gate)
+    GATE_VERSIONS.into_iter().filter(move |(_, first_minor)| *first_minor <= version.minor).map(|(gate, _)| gate)
 }
 
 /// Validates a change by `edit_settings`. An empty value removes the setting, even if `version` no longer has it.

@@ -19,7 +19,7 @@ impl Version {
     /// The oldest release whose members the console changes.
     pub const OLDEST_MANAGED: Self = Self::new(3, 5, 0);
     /// The first release whose etcdutl can bump the revision.
-    pub const FIRST_WITH_BUMP: Self = Self::new(3, 5, 10);
+    pub const FIRST_WITH_REVISION_BUMP: Self = Self::new(3, 5, 10);
 
     /// Whether this release omits a learner's promotion from the v3 store, which 3.6 reads (CHANGELOG-3.5).
     pub fn loses_learner_promotions(self) -> bool {
@@ -42,7 +42,7 @@ impl Version {
 
     /// Returns the latest known patch release of this minor version, or `None` if the minor version is unknown.
     pub fn latest_patch(self) -> Option<Self> {
-        NEWEST.into_iter().find(|newest| newest.major_minor() == self.major_minor())
+        LATEST_RELEASES.into_iter().find(|newest| newest.major_minor() == self.major_minor())
     }
 
     /// Returns the known releases of this minor version, newest first.
@@ -199,14 +199,14 @@ pub enum IssueSeverity {
 pub const DATA_DATE: &str = "2026-11-14";
 
 /// The latest known release of each minor version, oldest first.
-pub const NEWEST: [Version; 4] =
+pub const LATEST_RELEASES: [Version; 4] =
     [Version::new(3, 4, 45), Version::new(3, 5, 36), Version::new(3, 6, 17), Version::new(3, 7, 4)];
 
 /// The versions that the install wizard offers, the default first. Other versions can be entered.
-pub const OFFERED: [Version; 7] = [
-    NEWEST[1],
-    NEWEST[2],
-    NEWEST[3],
+pub const OFFERED_VERSIONS: [Version; 7] = [
+    LATEST_RELEASES[1],
+    LATEST_RELEASES[2],
+    LATEST_RELEASES[3],
     Version::new(3, 6, 14),
     Version::new(3, 5, 33),
     Version::new(3, 5, 30),
@@ -309,7 +309,7 @@ mod tests {
     #[test]
     fn suggests_the_latest_patch_of_the_oldest_minor_version() {
         let v = |minor, patch| Version::new(3, minor, patch);
-        assert_eq!(suggested_version(&OFFERED), Some(OFFERED[0]));
+        assert_eq!(suggested_version(&OFFERED_VERSIONS), Some(OFFERED_VERSIONS[0]));
         assert_eq!(suggested_version(&[v(6, 14), v(5, 16), v(4, 23)]), Some(v(5, 16)));
         assert_eq!(suggested_version(&[v(7, 4), v(6, 14), v(6, 17)]), Some(v(6, 17)));
         assert_eq!(suggested_version(&[v(4, 23)]), None);
@@ -328,8 +328,8 @@ mod tests {
 
     #[test]
     fn only_known_supported_releases_have_no_issues() {
-        assert!(NEWEST[1..].iter().all(|newest| newest.known_issues().is_empty()));
-        assert_eq!(NEWEST[0].known_issues(), [END_OF_LIFE]);
+        assert!(LATEST_RELEASES[1..].iter().all(|newest| newest.known_issues().is_empty()));
+        assert_eq!(LATEST_RELEASES[0].known_issues(), [END_OF_LIFE]);
         for unknown in [Version::new(3, 5, 99), Version::new(3, 8, 0), Version::new(4, 5, 1)] {
             assert_eq!(unknown.known_issues(), [UNKNOWN_RELEASE], "{unknown}");
         }
@@ -338,7 +338,7 @@ mod tests {
     #[test]
     fn patch_releases_are_listed_newest_first() {
         let releases = Version::new(3, 7, 0).patch_releases();
-        assert_eq!((releases.first(), releases.last()), (Some(&NEWEST[3]), Some(&Version::new(3, 7, 0))));
+        assert_eq!((releases.first(), releases.last()), (Some(&LATEST_RELEASES[3]), Some(&Version::new(3, 7, 0))));
         assert_eq!(Version::new(3, 8, 0).patch_releases(), []);
     }
 }

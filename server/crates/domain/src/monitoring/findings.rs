@@ -161,15 +161,15 @@ impl Finding {
 
     /// Sets the fix to an operation whose only parameter is the cluster. `evaluate` adds the cluster ID.
     fn fixed_by(self, kind: OperationKind) -> Self {
-        self.fixed_with(kind, json!({}))
+        self.with_fix_params(kind, json!({}))
     }
 
-    fn fixed_with(self, kind: OperationKind, params: Value) -> Self {
-        Self { fix_params: Some(params), ..self.fixed_by_form(kind) }
+    fn with_fix_params(self, kind: OperationKind, params: Value) -> Self {
+        Self { fix_params: Some(params), ..self.with_form_fix(kind) }
     }
 
     /// Offers an operation whose parameters a user must choose.
-    fn fixed_by_form(self, kind: OperationKind) -> Self {
+    fn with_form_fix(self, kind: OperationKind) -> Self {
         Self { fix: Some(kind.name().to_owned()), ..self }
     }
 

@@ -21,14 +21,14 @@ impl Progress {
     }
 
     /// Returns the next step to roll back: the last that has started and is not rolled back yet.
-    pub fn next_undo(&self) -> Option<usize> {
+    pub fn next_rollback_step(&self) -> Option<usize> {
         self.steps.iter().rposition(|s| !matches!(s, StepState::Waiting | StepState::Undone))
     }
 
     /// Returns the step to record in an entry about the whole operation: the next step to run or to roll back.
     pub fn current_step(&self) -> usize {
         let rolling_back = self.state == OperationState::Undoing;
-        if rolling_back { self.next_undo() } else { self.next_step() }.unwrap_or(0)
+        if rolling_back { self.next_rollback_step() } else { self.next_step() }.unwrap_or(0)
     }
 
     /// Applies one log entry. An entry in an invalid order returns an error and changes nothing.
@@ -78,7 +78,7 @@ impl Progress {
             (K::Retried, O::Stuck, S::UndoFailed) => (S::Undoing, O::Undoing),
             (K::Retried, O::Stuck, s) if !self.steps.contains(&S::UndoFailed) => (s, O::Running),
             (K::UndoRequested, O::Stuck | O::Waiting, s) => (s, O::Undoing),
-            (K::UndoStarted, O::Undoing, s) if s != S::Undone && self.next_undo() == Some(step) => {
+            (K::UndoStarted, O::Undoing, s) if s != S::Undone && self.next_rollback_step() == Some(step) => {
                 (S::Undoing, O::Undoing)
             }
             (K::UndoFinished, O::Undoing, S::Undoing) => {
@@ -88,7 +88,7 @@ impl Progress {
             }
             (K::UndoFailed, O::Undoing, S::Undoing) => (S::UndoFailed, O::Stuck),
             // Always pause after a console restore: the operation may have continued or ended since the backup.
-            (K::Restored, O::Undoing, s) if s != S::Undone && self.next_undo() == Some(step) => {
+            (K::Restored, O::Undoing, s) if s != S::Undone && self.next_rollback_step() == Some(step) => {
                 (S::UndoFailed, O::Stuck)
             }
             (K::Restored, O::Running | O::Cancelling, S::Running) => (S::Stopped, O::Stuck),
@@ -99,7 +99,7 @@ impl Progress {
         self.steps[step] = new_step;
         self.state = new_state;
         // If no step has started, the rollback is complete at once.
-        if kind == K::UndoRequested && self.next_undo().is_none() {
+        if kind == K::UndoRequested && self.next_rollback_step().is_none() {
             self.state = O::RolledBack;
         }
         Ok(())

@@ -8,7 +8,7 @@ use quorate_domain::ids::LeaseId;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, ParseWarningKind};
 
-pub(super) const SHAPE_ERROR: &str = "expected a record with the fields \"key\" and \"value\".";
+pub(super) const INVALID_RECORD_ERROR: &str = "expected a record with the fields \"key\" and \"value\".";
 const FIELD_NAMES: [&str; 8] =
     ["key", "value", "value_base64", "lease", "create_revision", "mod_revision", "version", "line"];
 
@@ -56,12 +56,12 @@ impl Fields {
             return Err("the record has the same field twice.".into());
         }
         let [key, value, value_base64, lease, create_revision, mod_revision, version, _] = self.known;
-        let key = key.ok_or(SHAPE_ERROR)?;
+        let key = key.ok_or(INVALID_RECORD_ERROR)?;
         let base64 = |part: &str, encoded: Vec<u8>| {
             STANDARD.decode(encoded).map_err(|_| format!("the {part} is not valid base64."))
         };
         let value = match (dialect, value, value_base64) {
-            (Dialect::Quorate, None, None) => return Err(SHAPE_ERROR.into()),
+            (Dialect::Quorate, None, None) => return Err(INVALID_RECORD_ERROR.into()),
             (Dialect::Quorate, value, Some(encoded)) if !encoded.is_empty() => {
                 if value.is_some_and(|value| !value.is_empty()) {
                     return Err("the record has both \"value\" and \"value_base64\". Remove one.".into());

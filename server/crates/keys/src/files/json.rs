@@ -2,7 +2,7 @@
 //! where each record ends, so that one record is in memory at a time. serde_json parses the record.
 
 use super::ImportError;
-use super::fields::{Dialect, Fields, SHAPE_ERROR};
+use super::fields::{Dialect, Fields, INVALID_RECORD_ERROR};
 use super::input::{line_breaks, utf8};
 use super::read::Sink;
 use crate::forms::json::parse;
@@ -50,7 +50,7 @@ impl Position {
     /// are replaced.
     pub fn error(self, error: &serde_json::Error) -> ImportError {
         if error.is_data() {
-            return ImportError::at(self.line, SHAPE_ERROR);
+            return ImportError::at(self.line, INVALID_RECORD_ERROR);
         }
         let message = error.to_string();
         let reason = message.split(" at line ").next().unwrap_or_default();

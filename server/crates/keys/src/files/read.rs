@@ -1,7 +1,7 @@
 //! Reads an import file: chooses the parser, then decodes, bounds and inspects the records that the parser finds.
 
 use super::fields::Dialect;
-use super::{ImportError, KeyRecord, assignments, at_record, detect, input, json, plain, table, tree, yaml};
+use super::{ImportError, KeyRecord, assignments, detect, input, json, plain, table, tree, with_record_number, yaml};
 use crate::bulk;
 use crate::forms::plain_text;
 use base64::Engine as _;
@@ -82,7 +82,10 @@ impl Sink<'_> {
     /// the record number.
     pub fn invalid(&self, line: u64, reason: &str) -> ImportError {
         let minified = line == 1 && self.records > 0;
-        ImportError::at(line, if minified { at_record(self.records + 1, line, reason) } else { reason.to_owned() })
+        ImportError::at(
+            line,
+            if minified { with_record_number(self.records + 1, line, reason) } else { reason.to_owned() },
+        )
     }
 
     pub fn warn(&mut self, kind: ParseWarningKind, line: Option<u64>, message: &str) {

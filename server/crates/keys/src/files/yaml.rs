@@ -2,7 +2,7 @@
 //! target is never copied.
 
 use super::ImportError;
-use super::fields::{Dialect, Fields, SHAPE_ERROR};
+use super::fields::{Dialect, Fields, INVALID_RECORD_ERROR};
 use super::read::{Sink, decode, expansion_error};
 use super::tree::{self, Content, Node};
 use crate::forms::yaml::{events, reason};
@@ -154,7 +154,7 @@ fn document(root: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
 }
 
 fn record(item: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
-    let Content::Map(entries) = &item.content else { return Err(sink.invalid(item.line, SHAPE_ERROR)) };
+    let Content::Map(entries) = &item.content else { return Err(sink.invalid(item.line, INVALID_RECORD_ERROR)) };
     let mut fields = Fields::default();
     for (name, node) in entries {
         let content = match &node.content {

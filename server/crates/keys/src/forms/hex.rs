@@ -6,7 +6,7 @@ const BYTES_PER_ROW: usize = 16;
 const ROW_WIDTH: usize = 79;
 
 /// Returns the longest run of complete rows whose dump fits in `max_bytes`.
-pub(crate) fn prefix_for(bytes: &[u8], max_bytes: usize) -> &[u8] {
+pub(crate) fn rows_that_fit(bytes: &[u8], max_bytes: usize) -> &[u8] {
     &bytes[..bytes.len().min(max_bytes / ROW_WIDTH * BYTES_PER_ROW)]
 }
 

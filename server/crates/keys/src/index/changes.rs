@@ -75,7 +75,7 @@ impl KeyIndex {
         let (mut old, mut new) = (DecodedKeys::default(), DecodedKeys::default());
         let mut remaining = changes;
         while let Some(first) = remaining.first() {
-            let block = self.block_of(key(first));
+            let block = self.block_for_key(key(first));
             let in_block = match self.blocks.get(block + 1) {
                 Some(next) => remaining.partition_point(|change| key(change) < next.first()),
                 None => remaining.len(),

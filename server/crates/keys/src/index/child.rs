@@ -28,7 +28,7 @@ pub(crate) fn child<'a>(key: &'a [u8], prefix: &[u8], separator: &[u8]) -> Child
 }
 
 /// Returns the smallest key that can follow an entry, or `None` if no key can.
-pub(crate) fn skip_after(name: &Key, prefix: &[u8], separator: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn key_after_entry(name: &Key, prefix: &[u8], separator: &[u8]) -> Option<Vec<u8>> {
     match child(name.as_bytes(), prefix, separator) {
         Child::Folder(_) => name.prefix_end().map(|end| end.0),
         Child::Key => Some(name.successor().0),
@@ -63,8 +63,8 @@ mod tests {
 
     #[test]
     fn skip_after_skips_the_content_of_a_folder() {
-        assert_eq!(skip_after(&Key::raw("/a/b/"), b"/a/", b"/"), Some(b"/a/b0".to_vec()));
-        assert_eq!(skip_after(&Key::raw("/a/b"), b"/a/", b"/"), Some(b"/a/b\0".to_vec()));
-        assert_eq!(skip_after(&Key(vec![0xff, 0xff]), b"", b"\xff"), None);
+        assert_eq!(key_after_entry(&Key::raw("/a/b/"), b"/a/", b"/"), Some(b"/a/b0".to_vec()));
+        assert_eq!(key_after_entry(&Key::raw("/a/b"), b"/a/", b"/"), Some(b"/a/b\0".to_vec()));
+        assert_eq!(key_after_entry(&Key(vec![0xff, 0xff]), b"", b"\xff"), None);
     }
 }

@@ -21,7 +21,7 @@ pub struct IndexCursor<'a> {
 
 impl KeyIndex {
     /// Returns the block that contains `key`, or would contain it.
-    pub(super) fn block_of(&self, key: &[u8]) -> usize {
+    pub(super) fn block_for_key(&self, key: &[u8]) -> usize {
         self.blocks.partition_point(|block| block.first() <= key).saturating_sub(1)
     }
 
@@ -68,7 +68,7 @@ impl<'a> IndexCursor<'a> {
 
     /// Moves to the first key that is not less than `key`.
     pub fn seek(&mut self, key: &[u8]) {
-        let block = self.index.block_of(key);
+        let block = self.index.block_for_key(key);
         self.load_block(block);
         let offset = if block < self.index.blocks.len() { self.keys.lower_bound(key) } else { 0 };
         self.move_to(IndexPosition { block, offset });

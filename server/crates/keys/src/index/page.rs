@@ -2,7 +2,7 @@
 //! and their keys are counted per block. Keys that are not visible are neither listed nor counted.
 
 use super::cursor::IndexCursor;
-use super::{Child, KeyIndex, child, skip_after};
+use super::{Child, KeyIndex, child, key_after_entry};
 use crate::visible::{KeyRange, VisibleKeys, clip};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeyEntry, KeyQuery, MAX_PAGE_SIZE};
@@ -42,7 +42,7 @@ impl PageBuilder<'_> {
     fn fill_ascending(&mut self) -> bool {
         let KeyQuery { prefix, separator, after, .. } = self.query;
         let (prefix, separator) = (prefix.as_bytes(), separator.as_bytes());
-        let mut from = match after.as_ref().map(|after| skip_after(after, prefix, separator)) {
+        let mut from = match after.as_ref().map(|after| key_after_entry(after, prefix, separator)) {
             None => Vec::new(),
             Some(Some(from)) => from,
             Some(None) => return false,

@@ -4,7 +4,7 @@
 
 use super::PartialPage;
 use super::range_client::RangeClient;
-use crate::index::{Child, child, meta_of, skip_after};
+use crate::index::{Child, child, key_after_entry, meta_of};
 use crate::visible::{KeyRange, clip};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeyEntry, KeyQuery};
@@ -62,7 +62,7 @@ pub async fn fill(
                 // The rest of this folder is skipped.
                 entry.keys = None;
             }
-            match skip_after(&entry.name, prefix, separator) {
+            match key_after_entry(&entry.name, prefix, separator) {
                 Some(next) => from = next,
                 None => return Ok(()),
             }

@@ -2,7 +2,7 @@
 //! exactly the requested settings is used, so precedence and quoting are decided by the same code that reads a
 //! configuration.
 
-use super::resolve::variable_of;
+use super::resolve::flag_to_variable;
 use super::{ConfigFile, FileRole, MemberConfig, SettingChange, env_file, inline, text, unit, yaml};
 
 /// The name of the console's override drop-in. It sorts after other drop-ins, so that it overrides them.
@@ -75,7 +75,7 @@ impl MemberConfig {
     }
 
     fn candidates_to_set(&self, name: &str, value: &str) -> Vec<Candidate> {
-        let variable = variable_of(name);
+        let variable = flag_to_variable(name);
         let mut candidates = Vec::new();
         if let Some(written) = self.inline_name(name) {
             for (file, occurrence) in self.occurrences(&[written]) {
@@ -97,7 +97,7 @@ impl MemberConfig {
     }
 
     fn candidates_to_unset(&self, name: &str) -> Vec<Candidate> {
-        let variable = variable_of(name);
+        let variable = flag_to_variable(name);
         let without_flag = self.inline_name(name).and_then(|written| {
             self.occurrences(&[written]).into_iter().find_map(|(file, occurrence)| {
                 let after =
@@ -116,7 +116,7 @@ impl MemberConfig {
 
     /// The name of the flag or variable that sets `name` on the command line, if any.
     fn inline_name(&self, name: &str) -> Option<&str> {
-        let variable = variable_of(name);
+        let variable = flag_to_variable(name);
         self.resolved.inline.iter().find(|written| *written == name || **written == variable).map(String::as_str)
     }
 

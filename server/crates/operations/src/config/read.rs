@@ -4,7 +4,7 @@ use super::resolve::{Context, Unresolved, resolve};
 use super::write::absent_marker;
 use super::{ConfigFile, FileRole, MemberConfig};
 use crate::error::CallError;
-use crate::steps::current_and_legacy;
+use crate::steps::current_and_legacy_paths;
 use crate::steps::files::{Ownership, backup_path};
 use quorate_domain::etcd::conf::FENCE_DROP_IN;
 use quorate_remote::{Command, Host, RemoteError};
@@ -119,7 +119,7 @@ impl MemberConfig {
         // Release 0.1.0 stored backups in another directory, and its early builds named a backup after the symbolic
         // link instead of the link's target.
         let backup_paths = |file: &ConfigFile| {
-            [&file.path, &file.loaded_as].map(|path| current_and_legacy(&backup_path(path, token))).concat()
+            [&file.path, &file.loaded_as].map(|path| current_and_legacy_paths(&backup_path(path, token))).concat()
         };
         let mut paths: Vec<String> = self.files.iter().flat_map(backup_paths).collect();
         paths.extend(self.files.iter().map(|file| absent_marker(&file.path, token)));

@@ -52,11 +52,11 @@ pub(super) enum Unresolved {
     Unsupported(String),
 }
 
-pub(super) fn variable_of(name: &str) -> String {
+pub(super) fn flag_to_variable(name: &str) -> String {
     format!("ETCD_{}", name.to_uppercase().replace('-', "_"))
 }
 
-pub(super) fn flag_of(variable: &str) -> String {
+pub(super) fn variable_to_flag(variable: &str) -> String {
     variable.trim_start_matches("ETCD_").to_lowercase().replace('_', "-")
 }
 
@@ -219,9 +219,9 @@ fn not_found(path: &str) -> Unresolved {
 impl Resolved {
     /// Without a YAML file, etcd takes its settings from both variables and flags.
     fn merge(&mut self, variables: BTreeMap<String, String>, flags: BTreeMap<String, String>, files: &[ConfigFile]) {
-        self.conflicts = flags.keys().filter(|flag| variables.contains_key(&variable_of(flag))).cloned().collect();
+        self.conflicts = flags.keys().filter(|flag| variables.contains_key(&flag_to_variable(flag))).cloned().collect();
         for (variable, value) in variables {
-            let name = flag_of(&variable);
+            let name = variable_to_flag(&variable);
             let file = self.assigned_in.get(&variable).unwrap_or(&self.command_file).clone();
             self.sources.insert(name.clone(), Source { file, is_flag: false });
             self.settings.insert(name, value);

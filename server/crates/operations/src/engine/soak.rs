@@ -62,7 +62,7 @@ impl Engine {
 
     async fn store_soak_result(&self, id: &OperationId, healthy: bool) -> Result<(), OperationError> {
         let mut tx = self.0.store.begin().await?;
-        tx.set_soaked(id, healthy).await?;
+        tx.set_soak_result(id, healthy).await?;
         tx.commit().await?;
         if let Some(row) = self.0.store.operation(id).await? {
             self.0.events.progress_changed(id, None, &self.progress(&row).await?);

@@ -29,7 +29,7 @@ impl From<EtcdError> for AttemptError {
 }
 
 impl StepExecutor {
-    pub(super) async fn auth_call(
+    pub(super) async fn run_auth_call(
         &self,
         location: &LaneLocation,
         cluster: &ClusterTarget,

@@ -36,7 +36,7 @@ struct BulkRun<'a> {
 
 impl StepExecutor {
     /// Runs a bulk key call, skipping completed writes. Can be cancelled between batches.
-    pub(super) async fn keys_call(
+    pub(super) async fn run_keys_call(
         &self,
         location: &LaneLocation,
         cluster: &ClusterTarget,

@@ -19,7 +19,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 impl StepExecutor {
     /// Applies `call` unless it is already applied.
-    pub(super) async fn member_call(
+    pub(super) async fn run_member_call(
         &self,
         location: &LaneLocation,
         cluster: &ClusterTarget,

@@ -15,7 +15,7 @@ pub(super) struct Outage {
 impl StepExecutor {
     /// Waits before the next attempt. Returns `error` if the outage has lasted too long, or `Cancelled` if the user
     /// cancelled the operation.
-    pub(super) async fn before_retry(
+    pub(super) async fn wait_before_retry(
         &self,
         location: &LaneLocation,
         outage: &mut Outage,
@@ -41,7 +41,7 @@ impl StepExecutor {
     }
 
     /// Runs one effect, and repeats it while it fails only because a member is down.
-    pub(super) async fn effect_with_retries(
+    pub(super) async fn run_effect_with_retries(
         &self,
         location: &LaneLocation,
         effect: &Effect,
@@ -50,7 +50,9 @@ impl StepExecutor {
         let mut outage = Outage::default();
         loop {
             match self.run_effect(location, effect, action_index).await {
-                Err(error @ OperationError::MemberDown(_)) => self.before_retry(location, &mut outage, error).await?,
+                Err(error @ OperationError::MemberDown(_)) => {
+                    self.wait_before_retry(location, &mut outage, error).await?
+                }
                 result => return result,
             }
         }

@@ -32,7 +32,7 @@ if command -v restorecon >/dev/null 2>&1; then restorecon -- "$1" "$2"; fi
 "#;
 
 impl StepExecutor {
-    pub(super) async fn pki_work(&self, location: &LaneLocation, work: &PkiWork) -> Result<(), OperationError> {
+    pub(super) async fn run_pki_work(&self, location: &LaneLocation, work: &PkiWork) -> Result<(), OperationError> {
         let (Some(store), Some(cluster)) = (self.planner.secrets.certificate_store(), &self.task.cluster) else {
             return Err(OperationError::Verify("the operation has no cluster with certificates".into()));
         };

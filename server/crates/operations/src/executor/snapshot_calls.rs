@@ -57,7 +57,7 @@ impl StepExecutor {
             }
             SnapshotWork::CopyFromHost { from, from_name, source, path, deadline_seconds } => {
                 let from = LaneLocation::Host { id: from.clone(), name: from_name.clone() };
-                let local = self.planner.snapshots.vault_scratch_dir().join(format!(
+                let local = self.planner.snapshots.snapshot_scratch_dir().join(format!(
                     "{}-{}.part",
                     self.task.operation,
                     location.name()
@@ -98,7 +98,7 @@ impl StepExecutor {
         let local_error =
             |error| OperationError::Verify(format!("Cannot store the file on the console for the transfer: {error}"));
         let size = from.run_ok(Command::new(["stat", "-c", "%s", "--", source]).root()).await.map_err(source_error)?;
-        let scratch = self.planner.snapshots.vault_scratch_dir();
+        let scratch = self.planner.snapshots.snapshot_scratch_dir();
         let unreadable = |_| OperationError::Verify(format!("{from_name}: stat printed no size for {source}"));
         ensure_free_space(&scratch, size.text().trim().parse().map_err(unreadable)?).map_err(local_error)?;
         let mut file = std::io::BufWriter::new(std::fs::File::create(local).map_err(local_error)?);
@@ -128,7 +128,7 @@ impl StepExecutor {
     }
 
     fn fetched_path(&self, snapshot: &SnapshotRef) -> PathBuf {
-        self.planner.snapshots.vault_scratch_dir().join(format!("{}-{}.db", self.task.operation, snapshot.id))
+        self.planner.snapshots.snapshot_scratch_dir().join(format!("{}-{}.db", self.task.operation, snapshot.id))
     }
 
     async fn fetch(&self, snapshot: &SnapshotRef) -> Result<PathBuf, OperationError> {

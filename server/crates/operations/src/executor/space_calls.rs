@@ -17,7 +17,7 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_QUOTA: u64 = 8 << 30;
 
 impl StepExecutor {
-    pub(super) async fn space_call(
+    pub(super) async fn run_space_call(
         &self,
         location: &LaneLocation,
         cluster: &ClusterTarget,
@@ -32,7 +32,7 @@ impl StepExecutor {
             SpaceCall::CheckHeadroom { quota } => self.check_headroom(location, cluster, quota.0).await,
             SpaceCall::CompareHashes { except } => {
                 let report = self.planner.compare_hashes(cluster).await.map_err(OperationError::MemberDown)?;
-                if !report.agrees_except(except) {
+                if !report.majority_agrees_without(except) {
                     let incomplete = report.verdict == ConsistencyVerdict::Incomplete;
                     let error = if incomplete { OperationError::MemberDown } else { OperationError::Call };
                     return Err(error(format!("{}. No alarm was disarmed", report.summary()).into()));
@@ -92,7 +92,7 @@ impl StepExecutor {
             let host = self.planner.connect(id, name).await?;
             let free = space::free_bytes(&host, data_dir).await;
             let free = free.map_err(|reason| OperationError::MemberDown(CallError::context(name, reason)))?;
-            let needed = space::space_for_copy(before.db_size_in_use.0);
+            let needed = space::space_for_database_copy(before.db_size_in_use.0);
             if free < needed {
                 return Err(OperationError::Verify(format!(
                     "{name}: the defragmentation needs {} in {data_dir}, but only {} is free. Free some disk space, then retry",
@@ -188,7 +188,7 @@ fn etcd_error(member: &MemberTarget, action: &str) -> impl Fn(EtcdError) -> Oper
 
 /// Converts a defragmentation error. A request that etcd may have received is not retried.
 fn defragment_failure(member: &MemberTarget, error: EtcdError) -> OperationError {
-    if !error.may_have_happened() {
+    if !error.may_have_been_applied() {
         return etcd_error(member, "defragment the database")(error);
     }
     OperationError::Verify(format!(

@@ -82,7 +82,7 @@ impl StepExecutor {
                 location,
                 format!("$ etcdctl member update {} --peer-urls={}", member.id, member.peer_urls.join(",")),
             );
-            client.save_member(member, DEADLINE).await.map_err(retryable_error)?;
+            client.rewrite_member_record(member, DEADLINE).await.map_err(retryable_error)?;
         }
         Ok(())
     }

@@ -53,7 +53,8 @@ fn build_plan(context: &PlanningContext, params: &AddMemberParams, joining: &Joi
     plan.steps = joining.steps(context, params.leave_as_learner);
     let (new_count, new_hosts) = (params.members.len(), joining.hosts());
     let initial_cluster = joining.initial_cluster(context, new_count);
-    let (update_step, checks, hosts) = membership::update_others(context, &[], &initial_cluster, &params.token);
+    let (update_step, checks, hosts) =
+        membership::plan_initial_cluster_update(context, &[], &initial_cluster, &params.token);
     plan.checks.extend(checks);
     plan.steps.extend(update_step);
     plan.hosts = new_hosts.iter().map(|h| h.id.clone()).chain(hosts).collect();
@@ -64,7 +65,7 @@ fn build_plan(context: &PlanningContext, params: &AddMemberParams, joining: &Joi
         let reachable =
             context.leader_last(|_| true).into_iter().filter_map(|member| Some((member, member.location()?)));
         for (member, location) in reachable {
-            plan.steps.push(membership::restart_step(&target, &context.down_names(), member, location, outage));
+            plan.steps.push(membership::restart_step(&target, &context.down_member_names(), member, location, outage));
         }
         if outage {
             plan.warnings.push(
@@ -79,7 +80,7 @@ fn build_plan(context: &PlanningContext, params: &AddMemberParams, joining: &Joi
     if params.leave_as_learner {
         learners.extend(names.iter().map(|name| (*name).to_owned()));
     }
-    plan.steps.push(membership::verify_step(&target, &context.down_names(), &learners, &params.token));
+    plan.steps.push(membership::verify_step(&target, &context.down_member_names(), &learners, &params.token));
     plan.logins.extend(new_hosts.iter().map(login));
     plan.expected_seconds = 10 + 5 * u32::try_from(new_count).unwrap_or(1);
     Ok(plan)

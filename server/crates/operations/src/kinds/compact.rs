@@ -49,7 +49,7 @@ fn build_plan(context: &PlanningContext, params: &mut CompactParams) -> Result<P
     let title = format!("Compact the history to revision {revision}");
     plan.steps = vec![
         space::step(context, "compact", &title, vec![SpaceCall::Compact { revision: Some(revision) }]),
-        space::verify_step(context, &context.down_names(), "compact"),
+        space::verify_step(context, &context.down_member_names(), "compact"),
     ];
     plan.point_of_no_return = Some(0);
     plan.warnings.push(format!(

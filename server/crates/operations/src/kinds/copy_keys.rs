@@ -1,7 +1,7 @@
 //! Copies keys from another prefix or cluster. The keys are first exported at one revision to an encrypted file, which
 //! is then imported.
 
-use super::import_keys::{add_forecast, forecast_at, put_steps};
+use super::import_keys::{add_forecast, forecast_at_revision, put_steps};
 use crate::bulk::{self, ImportForecast, PrefixScan, RecordOrigin};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, KeyFileRef, KeysCall};
@@ -33,9 +33,14 @@ pub(super) async fn plan(planner: &Planner, mut params: CopyKeysParams) -> Resul
         Ok(scan) => {
             let range =
                 RecordOrigin::Range(source, params.prefix.clone(), scan.revision, params.destination_prefix().clone());
-            let forecast =
-                forecast_at(planner, &ClusterTarget::from(&to), &range, params.mode, &mut params.destination_revision)
-                    .await;
+            let forecast = forecast_at_revision(
+                planner,
+                &ClusterTarget::from(&to),
+                &range,
+                params.mode,
+                &mut params.destination_revision,
+            )
+            .await;
             Ok(CopyPreview { source: scan, forecast })
         }
         Err(reason) => Err(reason),

@@ -33,7 +33,7 @@ fn build_plan(context: &PlanningContext, params: &DefragmentParams, disks: &Free
     let mut plan = super::base_plan(KIND, context, format!("{}: defragment {subject}", context.record.name), params)?;
     space::relax_checks(&mut plan, context, &[NOSPACE]);
     space::defragment(&mut plan, context, &members, disks, Verdict::Fail);
-    plan.steps.push(space::verify_step(context, &context.down_names(), "defragment"));
+    plan.steps.push(space::verify_step(context, &context.down_member_names(), "defragment"));
     if space::has_alarm(context, NOSPACE) {
         plan.warnings.push("The NOSPACE alarm stays raised. Use Reclaim space to disarm it.".into());
     }

@@ -52,7 +52,8 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
         let endpoints = membership::endpoints(context, &[], &[]);
         membership::allow_despite_alarms(&mut plan, reason, "After all members have restarted", &endpoints);
     }
-    let (target, down, outage) = (context.target(), context.down_names(), membership::restart_is_an_outage(context, 0));
+    let (target, down, outage) =
+        (context.target(), context.down_member_names(), membership::restart_is_an_outage(context, 0));
     let (mut lanes, mut restarts) = (Vec::new(), Vec::new());
     for member in context.leader_last(|_| true) {
         let member_changes = match &member.config {

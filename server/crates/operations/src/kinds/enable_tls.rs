@@ -220,7 +220,7 @@ impl TlsMigration<'_> {
             let update = |to: &str, records: &[ClusterMemberRecord]| {
                 let call =
                     MemberCall::UpdatePeer { member: member_ref.clone(), to: to.into(), outage: self.survey.outage() };
-                vec![membership::call_action(&self.target, call), ClusterUpdate::members(records.to_vec())]
+                vec![membership::member_call_action(&self.target, call), ClusterUpdate::members(records.to_vec())]
             };
             let etcd_changes = ReversibleActions {
                 actions: update(&url, &records),

@@ -24,7 +24,7 @@ pub(super) async fn plan(planner: &Planner, mut params: ImportKeysParams) -> Res
     params.prefix = Some(stored.prefix);
     let target = ClusterTarget::from(&record);
     let file = RecordOrigin::File(params.file.clone());
-    let forecast = forecast_at(planner, &target, &file, params.mode, &mut params.revision).await;
+    let forecast = forecast_at_revision(planner, &target, &file, params.mode, &mut params.revision).await;
     let mut plan = build_plan(&record, &params, forecast)?;
     if let Some(report) = stored.file.parsed {
         plan.checks.push(Check::new("format", "", Verdict::Pass, report.summary(), ""));
@@ -48,7 +48,7 @@ fn build_plan(
 }
 
 /// Forecasts the import against `revision`. If that is `None`, uses the current revision and stores it in `revision`.
-pub(super) async fn forecast_at(
+pub(super) async fn forecast_at_revision(
     planner: &Planner,
     target: &ClusterTarget,
     origin: &RecordOrigin,

@@ -221,7 +221,7 @@ pub(crate) mod tests {
         let params = InstallParams { token: "demo-1".into(), scheme, source, ..InstallParams::new("demo", members) };
         let survey = hosts.iter().map(|host| HostFacts { packages: packages.clone(), ..facts(host) });
         let survey = Survey::from_facts(survey.collect());
-        let release = ResolvedRelease::of_archive(&params, Arch::Amd64, "ab12");
+        let release = ResolvedRelease::from_archive(&params, Arch::Amd64, "ab12");
         let target = target(&params);
         Plan {
             cluster_name: params.name.clone(),

@@ -38,14 +38,14 @@ fn build_plan(context: &PlanningContext, mut params: MemberParams) -> Result<Pla
     ));
     let current_leader = context.members.iter().find(|s| Some(s.listed.id) == context.roster.leader);
     plan.steps = vec![
-        membership::call_step(
+        membership::member_call_step(
             "move_leader",
             &format!("Transfer leadership to {}", member.name()),
             &target,
             MemberCall::MoveLeader(member.member_ref()),
             current_leader.map(|member| MemberCall::MoveLeader(member.member_ref())),
         ),
-        membership::verify_step(&target, &context.down_names(), &context.learner_names(), "move-leader"),
+        membership::verify_step(&target, &context.down_member_names(), &context.learner_names(), "move-leader"),
     ];
     plan.expected_seconds = 2;
     Ok(plan)

@@ -37,14 +37,14 @@ fn build_plan(context: &PlanningContext, params: &MemberParams) -> Result<Plan, 
     plan.steps = vec![
         membership::catch_up_step(&target, &member_ref),
         // There is no rollback: a voter can only be removed, which is a separate operation.
-        membership::call_step(
+        membership::member_call_step(
             "promote",
             &format!("Promote {} to a voting member", member_ref.name),
             &target,
             MemberCall::Promote(member_ref),
             None,
         ),
-        membership::verify_step(&target, &context.down_names(), &learners, "promote-member"),
+        membership::verify_step(&target, &context.down_member_names(), &learners, "promote-member"),
     ];
     plan.point_of_no_return = Some(1);
     Ok(plan)

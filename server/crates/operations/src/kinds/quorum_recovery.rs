@@ -15,7 +15,9 @@ use crate::plan::Plan;
 use crate::provision::login;
 use crate::restoring::inspect::{HostInspection, MemberHost};
 use crate::restoring::settings::open_and_closed_configs;
-use crate::restoring::{self, InheritedAlarms, MemberRestore, RestorePlanBuilder, smallest_quota, unusable_config};
+use crate::restoring::{
+    self, InheritedAlarms, MemberRestore, RestorePlanBuilder, smallest_quota, unusable_config_check,
+};
 use crate::service::{PriorState, STOP_WITHOUT_QUORUM_SECONDS};
 use crate::steps::binaries::Release;
 use crate::steps::rescue::RecoveryEtcd;
@@ -217,7 +219,7 @@ fn build_plan(
                             spec,
                         });
                     }
-                    Err(reason) => checks.push(unusable_config(&member.name, reason)),
+                    Err(reason) => checks.push(unusable_config_check(&member.name, reason)),
                 }
             }
             MemberDisposition::Excluded(member_host, _) => {

@@ -48,7 +48,12 @@ fn build_plan(
     plan.steps.extend([
         Step { skippable: true, ..step("headroom", "Check that every database is below 90% of its quota", headroom) },
         step("disarm", "Disarm the NOSPACE alarm", SpaceCall::Disarm { alarms: vec![NOSPACE.into()] }),
-        membership::verify_step(&context.target(), &context.down_names(), &context.learner_names(), "reclaim-space"),
+        membership::verify_step(
+            &context.target(),
+            &context.down_member_names(),
+            &context.learner_names(),
+            "reclaim-space",
+        ),
     ]);
     for learner in context.learner_names() {
         plan.warnings.push(format!(

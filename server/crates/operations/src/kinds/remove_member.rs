@@ -61,7 +61,8 @@ pub(super) fn plan_removal(
     plan.hosts = removal.hosts;
     plan.steps = removal.steps;
     let initial_cluster = membership::initial_cluster(context, &leaving_ids, &[]);
-    let (update_step, checks, hosts) = membership::update_others(context, &leaving_ids, &initial_cluster, token);
+    let (update_step, checks, hosts) =
+        membership::plan_initial_cluster_update(context, &leaving_ids, &initial_cluster, token);
     plan.checks.extend(checks);
     plan.hosts.extend(hosts);
     plan.steps.extend(update_step);
@@ -70,7 +71,7 @@ pub(super) fn plan_removal(
     let remaining = context.target_without(&leaving_ids);
     plan.steps.push(membership::verify_step(
         &remaining,
-        &exclude_removed_members(context.down_names()),
+        &exclude_removed_members(context.down_member_names()),
         &exclude_removed_members(context.learner_names()),
         token,
     ));
@@ -112,7 +113,7 @@ pub(super) fn removal(context: &PlanningContext, leaving: &[&ClusterMember], tok
     for member in leaving {
         if Some(member.listed.id) == context.roster.leader {
             let title = format!("Transfer leadership away from {}", member.name());
-            steps.push(membership::call_step(
+            steps.push(membership::member_call_step(
                 "step_aside",
                 &title,
                 &target,
@@ -123,7 +124,7 @@ pub(super) fn removal(context: &PlanningContext, leaving: &[&ClusterMember], tok
         point_of_no_return.get_or_insert(steps.len());
         let title = format!("Remove {} from the cluster", member.name());
         let key = format!("remove_{}", member.name());
-        steps.push(membership::call_step(&key, &title, &target, MemberCall::Remove(member.member_ref()), None));
+        steps.push(membership::member_call_step(&key, &title, &target, MemberCall::Remove(member.member_ref()), None));
     }
     let point_of_no_return = u32::try_from(point_of_no_return.unwrap_or_default()).unwrap_or(u32::MAX);
     let hosts = leaving.iter().filter_map(|member| Some(member.host.as_ref()?.id.clone())).collect();

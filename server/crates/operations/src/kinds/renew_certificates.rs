@@ -133,7 +133,7 @@ fn members_staying_down(survey: &TlsSurvey) -> Vec<String> {
         return survey.unreadable.iter().map(|(name, _)| name.clone()).collect();
     }
     let expired = |name: &String| survey.nodes.iter().any(|node| node.name() == name && node.has_expired(survey.now));
-    survey.context.down_names().into_iter().filter(|name| !expired(name)).collect()
+    survey.context.down_member_names().into_iter().filter(|name| !expired(name)).collect()
 }
 
 /// The source of a replacement certificate that every verifier of `pair` accepts.
@@ -199,7 +199,7 @@ fn renew_console_step(survey: &TlsSurvey, certificate: &CertificateInfo) -> Resu
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::kinds::tls::sample::{NOW, YEAR, failure_text, keys, secured, unreachable_after};
+    use crate::kinds::tls::sample::{NOW, YEAR, failure_text, keys, secured, unreachable_after_years};
 
     fn plan_for(survey: &TlsSurvey, only_due: bool) -> Plan {
         let params = RenewParams {
@@ -240,10 +240,10 @@ pub(crate) mod tests {
 
     #[test]
     fn unreachable_cluster_is_renewed_only_if_expired_with_a_valid_ca() {
-        assert!(failure_text(&plan_for(&unreachable_after(0), false)).contains("no response"));
-        let plan = plan_for(&unreachable_after(2), false);
+        assert!(failure_text(&plan_for(&unreachable_after_years(0), false)).contains("no response"));
+        let plan = plan_for(&unreachable_after_years(2), false);
         assert_eq!((failure_text(&plan).as_str(), plan.logins.len()), ("", 3));
-        assert!(failure_text(&plan_for(&unreachable_after(11), false)).contains("rotate_ca"));
+        assert!(failure_text(&plan_for(&unreachable_after_years(11), false)).contains("rotate_ca"));
     }
 
     #[test]

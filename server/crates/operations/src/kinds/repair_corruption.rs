@@ -78,11 +78,16 @@ fn build_plan(
     if let Some(source) = sources.min_by_key(|member| Some(member.listed.id) != context.roster.leader) {
         let size = space::status(context, source).map_or(0, |status| status.db_size.0);
         for (index, member) in members.iter().enumerate() {
-            plan.checks.push(space::disk_check(member, disks, space::space_for_copy(size) + WAL_BYTES, Verdict::Fail));
+            plan.checks.push(space::disk_check(
+                member,
+                disks,
+                space::space_for_database_copy(size) + WAL_BYTES,
+                Verdict::Fail,
+            ));
             // The leader sends its database to the new member, so the leader must have the majority's data.
             let prepare = vec![
                 call(SpaceCall::CompareHashes { except: names[index..].to_vec() }),
-                membership::call_action(&target, MemberCall::MoveLeader(source.member_ref())),
+                membership::member_call_action(&target, MemberCall::MoveLeader(source.member_ref())),
             ];
             let title = format!("Verify the majority's hashes, and make sure that {} is the leader", source.name());
             plan.steps.push(step(&format!("prepare_{}", member.name()), &title, prepare));
@@ -111,7 +116,7 @@ fn build_plan(
     disarmed.extend((!space::has_alarm(context, NOSPACE)).then(|| NOSPACE.to_owned()));
     let finish = [SpaceCall::CompareHashes { except: Vec::new() }, SpaceCall::Disarm { alarms: disarmed }];
     let title = "Verify that all members have the same hash, then disarm the CORRUPT alarm";
-    let down: Vec<String> = context.down_names().into_iter().filter(|name| !names.contains(name)).collect();
+    let down: Vec<String> = context.down_member_names().into_iter().filter(|name| !names.contains(name)).collect();
     let actions = std::iter::once(membership::wait_for_agreement(&target, &down)).chain(finish.map(call)).collect();
     plan.point_of_no_return.get_or_insert(0);
     plan.steps.extend([step("disarm", title, actions), space::verify_step(context, &down, &params.token)]);
@@ -123,7 +128,7 @@ fn hash_check(context: &PlanningContext, report: &ConsistencyReport, rebuilt: &[
         _ if rebuilt.is_empty() && report.verdict == ConsistencyVerdict::Consistent => {
             (!space::has_alarm(context, CORRUPT)).then_some("There is nothing to repair")
         }
-        _ if report.agrees_except(rebuilt) => None,
+        _ if report.majority_agrees_without(rebuilt) => None,
         ConsistencyVerdict::Consistent | ConsistencyVerdict::NoMajority => {
             Some("No majority with the same data is available to rebuild from. Restore a snapshot")
         }
@@ -167,7 +172,8 @@ fn add_rebuild_steps(
     let (name, old) = (member.name(), member.member_ref());
     let new = MemberRef { id: None, ..old.clone() };
     let key = |verb: &str| format!("{verb}_{name}");
-    let request = |verb: &str, title: String, call| membership::call_step(&key(verb), &title, target, call, None);
+    let request =
+        |verb: &str, title: String, call| membership::member_call_step(&key(verb), &title, target, call, None);
     let on_host = |verb: &str, title: String, actions| {
         let lane = Lane::new(location.clone(), ReversibleActions { actions, undo: Vec::new() });
         Step::new(key(verb), title, vec![Lane { diagnose: vec![config.service().log_tail()], ..lane }])

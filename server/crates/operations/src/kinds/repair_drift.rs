@@ -133,7 +133,7 @@ fn add_drift_steps(plan: &mut Plan, inspection: &DriftInspection, params: &Repai
     let target = context.target();
     plan.steps = vec![
         Step::new("repair", "Write the expected configuration files", lanes),
-        membership::verify_step(&target, &context.down_names(), &context.learner_names(), &params.token),
+        membership::verify_step(&target, &context.down_member_names(), &context.learner_names(), &params.token),
     ];
     plan.warnings.push("Members read their configuration only at startup. Run a rolling restart afterwards.".into());
 }

@@ -85,7 +85,7 @@ fn build_plan(
     plan.steps.extend(joining.steps(context, false));
     let initial_cluster = joining.initial_cluster(context, 1);
     let (update_step, checks, hosts) =
-        membership::update_others(context, &leaving_ids, &initial_cluster, &params.token);
+        membership::plan_initial_cluster_update(context, &leaving_ids, &initial_cluster, &params.token);
     plan.checks.extend(checks);
     plan.steps.extend(update_step);
     plan.hosts = removal.hosts;
@@ -94,7 +94,7 @@ fn build_plan(
     plan.hosts.dedup();
     let target = joining.target(context, 1);
     let stays = |name: &String| !leaving.iter().any(|member| member.name() == *name);
-    let down: Vec<String> = context.down_names().into_iter().filter(stays).collect();
+    let down: Vec<String> = context.down_member_names().into_iter().filter(stays).collect();
     plan.steps.push(match corrupt {
         true => membership::agreement_step(&target, &down),
         false => membership::verify_step(&target, &down, &context.learner_names(), &params.token),

@@ -12,7 +12,7 @@ use crate::provision::login;
 use crate::restoring::inspect::{self, LiveStatus, MemberHost};
 use crate::restoring::{
     self, InheritedAlarms, MemberRestore, RestorePlanBuilder, members_check, settings, smallest_quota,
-    unregistered_host_check, unusable_config,
+    unregistered_host_check, unusable_config_check,
 };
 use crate::service::STOP_SECONDS;
 use quorate_domain::backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot};
@@ -20,7 +20,7 @@ use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::clusters::quorum::Tolerance;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
-use quorate_domain::plural::all_members_stop;
+use quorate_domain::plural::all_members_stop_text;
 
 const KIND: OperationKind = OperationKind::RestoreInPlace;
 
@@ -74,7 +74,7 @@ fn build_plan(
                     spec,
                 });
             }
-            Err(reason) => checks.push(unusable_config(&member_host.member.name, reason)),
+            Err(reason) => checks.push(unusable_config_check(&member_host.member.name, reason)),
         }
     }
     let (snapshot_ref, has_checksum) = restoring::snapshot_ref(snapshot);
@@ -177,7 +177,7 @@ fn warnings(
     let mut warnings = vec![
         format!(
             "{}: {} is unavailable until you open it to clients again.",
-            all_members_stop(record.members.len()),
+            all_members_stop_text(record.members.len()),
             record.name
         ),
         restoring::data_loss_warning(snapshot, live.revision),

@@ -56,7 +56,7 @@ async fn source_login<'c>(
 /// Checks the host's free space for the snapshot upload. Returns `None` for an unreachable host, which another check
 /// reports.
 async fn staging_check(host: &HostSummary, surveyed: &SurveyedHost, snapshot: &Snapshot) -> Option<Check> {
-    let free = surveyed.connection.as_ref()?.staging_free().await.ok();
+    let free = surveyed.connection.as_ref()?.staging_dir_free_bytes().await.ok();
     Some(restoring::staging_check(&host.name, snapshot.bytes.0, free))
 }
 
@@ -258,7 +258,7 @@ pub(crate) mod tests {
         });
         let install = InstallParams { token: "copy-1".into(), ..InstallParams::new("copy", members.collect()) };
         let survey = Survey::from_facts(hosts.iter().map(facts).collect());
-        let release = ResolvedRelease::of_archive(&install, Arch::Amd64, "ab12");
+        let release = ResolvedRelease::from_archive(&install, Arch::Amd64, "ab12");
         let snapshot = restoring::tests::sample();
         let params = RestoreNewParams { snapshot: snapshot.id.clone(), bump: RevisionBump::Disabled, install };
         build_plan(&params, &hosts, &survey, &release, &snapshot, others, None).expect("a plan")

@@ -12,13 +12,13 @@ use crate::restoring::inspect::{self, HostInspection, LiveStatus, MemberHost};
 use crate::restoring::{members_check, ports, unregistered_host_check};
 use crate::service::{self, Service};
 use crate::steps::restore::{self, RestoreSpec};
-use crate::steps::{ReversibleActions, current_and_legacy, restored_revision_path};
+use crate::steps::{ReversibleActions, current_and_legacy_paths, restored_revision_path};
 use futures::future::join_all;
 use quorate_domain::backups::snapshots::RevertRestoreParams;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
-use quorate_domain::plural::{all_members_stop, pluralize};
+use quorate_domain::plural::{all_members_stop_text, pluralize};
 
 const KIND: OperationKind = OperationKind::ReturnFromRestore;
 
@@ -61,7 +61,7 @@ async fn read_saved_state(planner: &Planner, member_host: &MemberHost, restore_t
         let file = host.read_file(&path, 64, true).await.ok()??;
         String::from_utf8_lossy(&file.bytes).trim().parse::<u64>().ok()
     };
-    let revision = join_all(current_and_legacy(&restored_revision_path(restore_token)).map(&read))
+    let revision = join_all(current_and_legacy_paths(&restored_revision_path(restore_token)).map(&read))
         .await
         .into_iter()
         .flatten()
@@ -174,7 +174,7 @@ fn warnings(record: &ClusterRecord, live: &LiveStatus, revision: Option<u64>) ->
         _ => "All writes since the restore will be lost.".to_owned(),
     };
     vec![
-        format!("{}: {} is unavailable during the revert.", all_members_stop(record.members.len()), record.name),
+        format!("{}: {} is unavailable during the revert.", all_members_stop_text(record.members.len()), record.name),
         data_loss,
         "The revision returns to its pre-restore value. Restart all clients that watch keys (Kubernetes, \
          Patroni, caches)."

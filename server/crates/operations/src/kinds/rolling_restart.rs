@@ -26,7 +26,8 @@ fn build_plan(context: &PlanningContext, params: &RestartParams) -> Result<Plan,
         _ => format!("{} members, one at a time", members.len()),
     };
     let mut plan = super::base_plan(KIND, context, format!("{}: restart {subject}", context.record.name), params)?;
-    let (target, down, outage) = (context.target(), context.down_names(), membership::restart_is_an_outage(context, 0));
+    let (target, down, outage) =
+        (context.target(), context.down_member_names(), membership::restart_is_an_outage(context, 0));
     for member in &members {
         plan.checks.push(membership::restart_check(context, member));
         if let Some(location) = member.location() {

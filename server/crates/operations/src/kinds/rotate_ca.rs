@@ -34,7 +34,8 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
     plan.checks.extend(survey.nodes.iter().filter_map(trust_check));
     let rotation = CaRotation { survey, target: survey.target(), token: &params.token };
     // With an expired CA, a restarted member cannot reconnect to the others.
-    let simultaneous = survey.locked_out() || survey.nodes.iter().any(|node| node.expired_trust(survey.now).is_some());
+    let simultaneous =
+        survey.is_locked_out() || survey.nodes.iter().any(|node| node.expired_trust(survey.now).is_some());
     plan.steps.extend(create_ca(survey, CaSlot::Next));
     if simultaneous {
         plan.steps.extend(rotation.simultaneous_steps());
@@ -199,7 +200,7 @@ fn write_trust_file(file: &TrustFile, ca: CaSlot, extra_pem: &str) -> Action {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::kinds::tls::sample::{failure_text, keys, secured, unreachable_after};
+    use crate::kinds::tls::sample::{failure_text, keys, secured, unreachable_after_years};
 
     fn plan_for(survey: &TlsSurvey) -> Plan {
         build_plan(survey, &TlsParams { cluster: survey.context.record.id.clone(), token: "tok".into() })
@@ -222,7 +223,7 @@ pub(crate) mod tests {
 
     #[test]
     fn expired_ca_is_replaced_on_all_members_at_once_by_a_valid_ca() {
-        let mut survey = unreachable_after(11);
+        let mut survey = unreachable_after_years(11);
         let plan = plan_for(&survey);
         assert_eq!(keys(&plan), "create_ca certificates activate restart verify");
         assert!(plan.can_start() && plan.confirm.is_some(), "{:?}", plan.checks);

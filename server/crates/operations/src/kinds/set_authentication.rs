@@ -116,7 +116,7 @@ fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFact
             vec![Lane::new(LaneLocation::Console, ReversibleActions { actions: store, undo: Vec::new() })],
         ),
         Step::new("enable", "Create the users and enable authentication", vec![Lane::new(target.location(), switch)]),
-        membership::verify_step(&target, &context.down_names(), &context.learner_names(), token),
+        membership::verify_step(&target, &context.down_member_names(), &context.learner_names(), token),
     ];
     plan.confirm = Some(context.record.name.clone());
     plan.checks.push(root_user_check(auth));
@@ -168,7 +168,7 @@ fn add_disable_steps(plan: &mut Plan, context: &PlanningContext, token: &str) {
     };
     plan.steps = vec![
         Step::new("disable", "Disable authentication", vec![Lane::new(target.location(), switch)]),
-        membership::verify_step(&target, &context.down_names(), &context.learner_names(), token),
+        membership::verify_step(&target, &context.down_member_names(), &context.learner_names(), token),
     ];
     plan.warnings.push("Every client that can connect to the cluster gets full access to all keys and users.".into());
     plan.notes

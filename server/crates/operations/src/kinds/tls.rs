@@ -103,7 +103,7 @@ impl TlsSurvey {
     }
 
     /// Whether etcd is unreachable and a certificate of the console or of a member has expired.
-    pub fn locked_out(&self) -> bool {
+    pub fn is_locked_out(&self) -> bool {
         let console = self.pki.console.as_ref().is_some_and(|certificate| has_expired(certificate, self.now));
         self.context.observation.is_err() && (console || self.nodes.iter().any(|node| node.has_expired(self.now)))
     }
@@ -116,7 +116,7 @@ impl TlsSurvey {
         if self.context.observation.is_err() {
             plan.logins = self.nodes.iter().map(|node| login(&node.host)).collect();
         }
-        if self.locked_out() {
+        if self.is_locked_out() {
             let message = "etcd does not respond, and certificates have expired";
             let advice = "The console uses SSH and the members in its inventory";
             plan.checks = vec![Check::new("members_confirmed", "", Verdict::Warn, message, advice)];

@@ -23,7 +23,7 @@ use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::UninstallParams;
 use quorate_domain::operations::plan::{Check, Verdict};
-use quorate_domain::plural::all_members_stop;
+use quorate_domain::plural::all_members_stop_text;
 use quorate_etcd::{Consistency, MemberList};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -98,7 +98,11 @@ fn build_plan(
         steps,
         checks: host_checks.chain(unregistered.iter().map(unregistered_host_check)).collect(),
         warnings: vec![
-            format!("{}: {} becomes unavailable to all clients.", all_members_stop(record.members.len()), record.name),
+            format!(
+                "{}: {} becomes unavailable to all clients.",
+                all_members_stop_text(record.members.len()),
+                record.name
+            ),
             "The data is moved aside on each host, not deleted. Binaries and configuration are kept. If \
                  etcd is a Debian package, do not purge it: purging deletes /var/lib/etcd."
                 .into(),

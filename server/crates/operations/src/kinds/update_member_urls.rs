@@ -91,7 +91,7 @@ fn build_plan(
     if change.changes_peer_url() {
         let initial_cluster = change.initial_cluster(context);
         let (update_step, checks, hosts) =
-            membership::update_others(context, &[member.listed.id], &initial_cluster, &params.token);
+            membership::plan_initial_cluster_update(context, &[member.listed.id], &initial_cluster, &params.token);
         plan.checks.extend(checks);
         plan.steps.extend(update_step);
         plan.hosts.extend(hosts);
@@ -150,7 +150,7 @@ impl<'p> UrlChange<'p> {
     /// The members that need not respond after the restart. This member must respond, even if its old URL made it
     /// unreachable.
     fn down_after_restart(&self, context: &PlanningContext) -> Vec<String> {
-        context.down_names().into_iter().filter(|name| *name != self.member_ref.name).collect()
+        context.down_member_names().into_iter().filter(|name| *name != self.member_ref.name).collect()
     }
 
     fn checks(&self, context: &PlanningContext) -> Vec<Check> {
@@ -224,7 +224,7 @@ impl<'p> UrlChange<'p> {
 
     fn update_peer_url(&self, target: &ClusterTarget, to: &str) -> Action {
         let call = MemberCall::UpdatePeer { member: self.member_ref.clone(), to: to.to_owned(), outage: self.outage };
-        membership::call_action(target, call)
+        membership::member_call_action(target, call)
     }
 
     /// Transfers leadership if necessary, then updates the peer URL in etcd.
@@ -233,7 +233,7 @@ impl<'p> UrlChange<'p> {
         if context.roster.leader == Some(self.member.listed.id) && context.voter_count() > 1 {
             let title = format!("Transfer leadership away from {}", member_ref.name);
             let call = MemberCall::StepDown(member_ref.clone());
-            steps.push(membership::call_step("step_aside", &title, &self.before, call, None));
+            steps.push(membership::member_call_step("step_aside", &title, &self.before, call, None));
         }
         let actions = ReversibleActions {
             actions: vec![self.update_peer_url(&self.before, &self.params.peer_url)],
@@ -255,7 +255,7 @@ impl<'p> UrlChange<'p> {
             |actions: Vec<Action>| actions.into_iter().map(|action| action.unless(never_restarted.clone())).collect();
         let on_rollback = |undo| ReversibleActions { actions: Vec::new(), undo };
         let marker = marker.then(on_rollback(restart_marker.undo));
-        let mut restart = membership::restart_actions(&self.before, &context.down_names(), self.member);
+        let mut restart = membership::restart_actions(&self.before, &context.down_member_names(), self.member);
         let work = if self.outage {
             // There is no quorum until the member listens on the peer URL in the member list, so the rollback restarts
             // it first.

@@ -30,7 +30,7 @@ pub(crate) fn endpoints(context: &PlanningContext, without: &[MemberId], new: &[
 
 /// Plans the `initial-cluster` update on the remaining members. Returns the step, warnings for the members that cannot
 /// be updated, and the affected hosts.
-pub(crate) fn update_others(
+pub(crate) fn plan_initial_cluster_update(
     context: &PlanningContext,
     without: &[MemberId],
     initial_cluster: &str,

@@ -36,7 +36,7 @@ pub(crate) fn host_of<'h>(hosts: &'h [HostSummary], urls: &[String]) -> Option<&
 
 /// Treats a host as free if its member is no longer in the cluster, as after `etcdctl member remove` or a removal that
 /// was finished manually. Otherwise the host could never join again. The usual host checks still apply.
-pub(super) fn release_if_removed(context: &PlanningContext, host: &mut HostSummary) {
+pub(super) fn free_host_if_member_removed(context: &PlanningContext, host: &mut HostSummary) {
     let has_member =
         context.members.iter().any(|member| member.host.as_ref().is_some_and(|member_host| member_host.id == host.id));
     if context.observation.is_ok() && !has_member && host.cluster.as_ref() == Some(&context.record.id) {
@@ -56,7 +56,7 @@ mod tests {
         let (cluster_id, host) = (context.record.id.clone(), context.members[2].host.clone().expect("a host"));
         let is_free = |context: &PlanningContext, cluster: &ClusterId| {
             let mut host = HostSummary { cluster: Some(cluster.clone()), ..host.clone() };
-            release_if_removed(context, &mut host);
+            free_host_if_member_removed(context, &mut host);
             host.cluster.is_none()
         };
         assert!(!is_free(&context, &cluster_id), "the host has a member");

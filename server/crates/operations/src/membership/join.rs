@@ -177,7 +177,7 @@ impl JoinPlan {
             let (before, after) = (self.target(context, i), self.target(context, i + 1));
             let title = format!("Add {name} as a learner");
             let add = MemberCall::AddLearner(member_ref.clone());
-            let mut add = super::call_step(&format!("add_{name}"), &title, &before, add, remove());
+            let mut add = super::member_call_step(&format!("add_{name}"), &title, &before, add, remove());
             let lane = add.lanes.remove(0);
             add.lanes.push(self.with_inventory_update(context, i, lane));
             steps.push(add);
@@ -189,7 +189,7 @@ impl JoinPlan {
             if !leave_as_learner {
                 let promote = MemberCall::Promote(member_ref.clone());
                 let title = format!("Promote {name} to a voting member");
-                steps.push(super::call_step(&format!("promote_{name}"), &title, &after, promote, remove()));
+                steps.push(super::member_call_step(&format!("promote_{name}"), &title, &after, promote, remove()));
             }
         }
         steps.extend(self.update_initial_cluster_step(&provision));

@@ -185,7 +185,7 @@ impl PlanningContext {
         self.roster.members.iter().filter(|m| m.role == MemberRole::Voter).count()
     }
 
-    pub fn down_names(&self) -> Vec<String> {
+    pub fn down_member_names(&self) -> Vec<String> {
         self.members.iter().filter(|member| !member.state.healthy).map(ClusterMember::name).collect()
     }
 

@@ -12,14 +12,14 @@ pub(crate) fn guarded_restart(context: &PlanningContext, member: &ClusterMember)
     let guard = super::before_restart(&target, member, super::restart_is_an_outage(context, 0));
     (
         guard,
-        [vec![member.service().reset_failure()], super::restart_actions(&target, &context.down_names(), member)]
+        [vec![member.service().reset_failure()], super::restart_actions(&target, &context.down_member_names(), member)]
             .concat(),
     )
 }
 
 /// Skips `guard` if `member` is down. The guard needs quorum, and a two-member cluster has no quorum until that member
 /// is back.
-pub(crate) fn while_running(guard: &[Action], member: &ClusterMember) -> Vec<Action> {
+pub(crate) fn skip_if_member_down(guard: &[Action], member: &ClusterMember) -> Vec<Action> {
     let down = member.service().is_not_ready();
     guard.iter().map(|action| action.clone().unless(down.clone())).collect()
 }
@@ -39,7 +39,7 @@ pub(crate) fn write_and_restart(
         location: member.location().ok_or("host not reachable")?,
         unless: None,
         actions: [guard.clone(), marker.actions, files.actions, restart.clone()].concat(),
-        undo: [files.undo, while_running(&guard, member), restart, marker.undo].concat(),
+        undo: [files.undo, skip_if_member_down(&guard, member), restart, marker.undo].concat(),
         rolls_back: true,
         undo_unless: Some(not_started),
         diagnose: vec![member.service().log_tail()],

@@ -25,7 +25,7 @@ pub(crate) struct ResolvedRelease {
 
 impl ResolvedRelease {
     #[cfg(test)]
-    pub(crate) fn of_archive(params: &InstallParams, arch: Arch, sha256: &str) -> Self {
+    pub(crate) fn from_archive(params: &InstallParams, arch: Arch, sha256: &str) -> Self {
         Self { releases: vec![release(params, arch, sha256)], ..Self::default() }
     }
 

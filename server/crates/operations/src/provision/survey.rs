@@ -5,7 +5,7 @@ use super::{Blueprint, connectivity};
 use crate::context::Planner;
 use crate::error::CallError;
 use crate::steps::files::Ownership;
-use crate::steps::{current_and_legacy, undo_dir};
+use crate::steps::{current_and_legacy_paths, undo_dir};
 use futures::future::join_all;
 use quorate_domain::etcd::conf;
 use quorate_domain::hosts::{DEFAULT_DATA_DIR, HostFacts, HostSummary, preflight};
@@ -98,7 +98,7 @@ pub(crate) async fn gather(
     let target = planner.hosts.target(&host.id).await?;
     let connection = planner.pool.host(&target).await?;
     let ports = [params.client_port, params.peer_port];
-    let gathered = facts::gather_for(&connection, footprint, &ports, planner.environment.now()).await;
+    let gathered = facts::gather_for_footprint(&connection, footprint, &ports, planner.environment.now()).await;
     let mut facts = gathered?;
     // Reuse the disk benchmark from the last host check; measuring again could change the verdict between review and
     // start.
@@ -124,7 +124,7 @@ async fn try_survey_host(
     paths.extend(blueprint.files.iter().cloned());
     // An empty token is generated later, so it cannot be in use yet.
     if !params.token.is_empty() {
-        paths.extend(current_and_legacy(&undo_dir(&params.token)));
+        paths.extend(current_and_legacy_paths(&undo_dir(&params.token)));
     }
     let ownership = ownership(&connection, paths).await?;
     Ok((connection, facts, ownership))
@@ -166,7 +166,8 @@ impl Survey {
     pub(crate) fn checks(&self, params: &InstallParams, hosts: &[HostSummary]) -> Vec<Check> {
         let mut checks = Vec::new();
         for ((surveyed, host), member) in self.hosts.iter().zip(hosts).zip(&params.members) {
-            if current_and_legacy(&undo_dir(&params.token)).iter().any(|dir| surveyed.ownership.contains_key(dir)) {
+            if current_and_legacy_paths(&undo_dir(&params.token)).iter().any(|dir| surveyed.ownership.contains_key(dir))
+            {
                 checks.push(Check {
                     name: "token_used".into(),
                     subject: host.name.clone(),

@@ -211,7 +211,7 @@ async fn inspect_host(
         etcdutl: field("etcdutl").to_owned(),
         etcdutl_version: field("etcdutl_version").parse().ok(),
         data_free_bytes: field("free").parse().ok(),
-        staging_free_bytes: connection.staging_free().await.ok(),
+        staging_free_bytes: connection.staging_dir_free_bytes().await.ok(),
         owner: field("owner").to_owned(),
         token_used: fields.contains_key("used"),
         has_aside_data: fields.contains_key("kept"),

@@ -4,7 +4,7 @@ use super::inspect::LiveStatus;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::operations::plan::{Check, Verdict};
 
-pub(crate) fn unusable_config(member: &str, reason: String) -> Check {
+pub(crate) fn unusable_config_check(member: &str, reason: String) -> Check {
     let advice = "Repair the member's configuration first. The member page shows the drift";
     Check::new("etcd_conf", member, Verdict::Fail, reason, advice)
 }

@@ -56,7 +56,7 @@ pub(crate) fn open_and_closed_configs(
     }
     changes.push(("initial-cluster-token", Some(token.to_owned())));
     let open = config.with(&changes)?;
-    let local = |key: &'static str| Some((key, Some(on_loopback(config.get(key)?))));
+    let local = |key: &'static str| Some((key, Some(to_loopback_urls(config.get(key)?))));
     let local: Vec<SettingChange<'_>> =
         ["listen-client-urls", "listen-client-http-urls"].into_iter().filter_map(local).collect();
     let closed = open.with(&local)?;
@@ -64,7 +64,7 @@ pub(crate) fn open_and_closed_configs(
 }
 
 /// Rewrites listen URLs to loopback and removes duplicates. Unix sockets are already local and stay unchanged.
-pub(crate) fn on_loopback(urls: &str) -> String {
+pub(crate) fn to_loopback_urls(urls: &str) -> String {
     let mut local: Vec<String> = Vec::new();
     for url in urls.split(',').map(str::trim) {
         let loopback_url = match (url.split_once("://"), split_url(url)) {

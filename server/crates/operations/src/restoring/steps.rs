@@ -198,7 +198,7 @@ impl RestorePlanBuilder<'_> {
             let mut actions = restore.open_config.overwrite(&restore.closed_config);
             let member_ref = restore.member_ref();
             if self.members.len() > 1 {
-                actions.push(membership::call_action(
+                actions.push(membership::member_call_action(
                     &self.partly_open_target(i),
                     MemberCall::StepDown(member_ref.clone()),
                 ));

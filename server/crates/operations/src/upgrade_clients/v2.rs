@@ -147,7 +147,7 @@ impl V2Data {
         let (guard, restart) = membership::guarded_restart(context, member);
         let run = |argv: &[&str]| vec![Action::from(Run::new(argv.iter().copied()))];
         let restore =
-            [files.undo, membership::while_running(&guard, member), restart.clone(), run(&["rm", "-f", &marker])]
+            [files.undo, membership::skip_if_member_down(&guard, member), restart.clone(), run(&["rm", "-f", &marker])]
                 .concat();
         let verify = Effect::Guard {
             condition: Condition::succeeds(check),

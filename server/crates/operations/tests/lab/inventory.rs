@@ -159,7 +159,7 @@ impl SnapshotStore for FakeInventory {
         let target = cluster.members.iter().find(|m| m.name == member).ok_or("no member")?;
         content(&planner.client(cluster, target).await?, revision).await
     }
-    fn vault_scratch_dir(&self) -> PathBuf {
+    fn snapshot_scratch_dir(&self) -> PathBuf {
         self.dir.clone()
     }
 }

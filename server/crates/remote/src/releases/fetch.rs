@@ -42,7 +42,7 @@ pub async fn is_available(base: &str, version: Version, arch: Arch) -> bool {
 }
 
 /// The first of `candidates` that the source has. `None` also if the source does not respond in time.
-pub async fn newest_available(base: &str, candidates: &[Version], arch: Arch) -> Option<Version> {
+pub async fn newest_available_version(base: &str, candidates: &[Version], arch: Arch) -> Option<Version> {
     let search = async {
         for batch in candidates.chunks(CONCURRENT_PROBES) {
             let probes = batch.iter().map(async |&version| is_available(base, version, arch).await.then_some(version));

@@ -131,7 +131,7 @@ async fn full_disk_is_reported_and_the_old_file_is_kept() {
     assert_eq!(stdout_of(&host, sh("cat /srv/small/file; ls -A /srv/small")).await, "old\nfile");
     // A full staging directory gives the same error.
     stdout_of(&host, sh("umount /srv/small; mount -t tmpfs -o size=256k,mode=1777 none /var/tmp")).await;
-    assert!(host.staging_free().await.expect("df") <= 256 << 10);
+    assert!(host.staging_dir_free_bytes().await.expect("df") <= 256 << 10);
     let to = FileDestination { path: "/srv/file", owner: "root", group: "root", mode: 0o644 };
     let full = host.push_file(&archive(), &to, 60 * SECOND, &mut |_| {}).await.expect_err("full");
     assert!(matches!(&full, RemoteError::DiskFull { .. }), "{full}");

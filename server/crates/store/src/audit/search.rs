@@ -78,7 +78,7 @@ impl Store {
     }
 
     /// Matching entries after `after` and up to `last`, oldest first.
-    pub async fn audit_after(
+    pub async fn audit_entries_after(
         &self,
         filter: &AuditFilter,
         redaction: Option<&AuditRedaction>,

@@ -18,8 +18,8 @@ pub enum RoleInheritance {
     RestrictionsOnly,
 }
 
-const READING: &str = "reading cluster roles";
-const UPDATING: &str = "updating cluster roles";
+const READ_ACTION: &str = "reading cluster roles";
+const UPDATE_ACTION: &str = "updating cluster roles";
 
 fn role_from_row(row: &SqliteRow) -> Result<RoleAssignment> {
     Ok(RoleAssignment { cluster: row.parsed("cluster")?, role: row.parsed("role")? })
@@ -31,13 +31,13 @@ fn select_by_user(user: &UserId) -> Query {
 
 impl Store {
     pub async fn cluster_roles(&self, user: &UserId) -> Result<Vec<RoleAssignment>> {
-        self.reader().all(select_by_user(user), READING).await?.iter().map(role_from_row).collect()
+        self.reader().all(select_by_user(user), READ_ACTION).await?.iter().map(role_from_row).collect()
     }
 
     pub async fn all_cluster_roles(&self) -> Result<BTreeMap<UserId, Vec<RoleAssignment>>> {
         let query = sqlx::query("SELECT user, cluster, role FROM cluster_roles ORDER BY user, cluster");
         let mut all: BTreeMap<UserId, Vec<RoleAssignment>> = BTreeMap::new();
-        for row in self.reader().all(query, READING).await? {
+        for row in self.reader().all(query, READ_ACTION).await? {
             all.entry(row.parsed("user")?).or_default().push(role_from_row(&row)?);
         }
         Ok(all)
@@ -52,7 +52,12 @@ impl Store {
              WHERE cluster_name = ? COLLATE NOCASE AND cluster IS NOT NULL AND cluster NOT IN (SELECT id FROM clusters)
              GROUP BY cluster ORDER BY max(seq) DESC",
         );
-        self.reader().all(query.bind(name.to_owned()), READING).await?.iter().map(|row| row.parsed("cluster")).collect()
+        self.reader()
+            .all(query.bind(name.to_owned()), READ_ACTION)
+            .await?
+            .iter()
+            .map(|row| row.parsed("cluster"))
+            .collect()
     }
 }
 
@@ -80,13 +85,13 @@ impl Tx {
         ];
         for statement in STATEMENTS {
             let query = sqlx::query(statement).bind(successor.as_str().to_owned()).bind(from.as_str().to_owned());
-            self.execute(query.bind(inheritance == RoleInheritance::All), UPDATING).await?;
+            self.execute(query.bind(inheritance == RoleInheritance::All), UPDATE_ACTION).await?;
         }
         Ok(())
     }
 
     pub async fn cluster_roles(&mut self, user: &UserId) -> Result<Vec<RoleAssignment>> {
-        self.all(select_by_user(user), READING).await?.iter().map(role_from_row).collect()
+        self.all(select_by_user(user), READ_ACTION).await?.iter().map(role_from_row).collect()
     }
 
     /// Replaces a user's cluster roles and increments the user's epoch, which ends all of the user's sessions.
@@ -99,13 +104,13 @@ impl Tx {
     async fn set_cluster_roles_inner(&mut self, user: &UserId, roles: &[RoleAssignment]) -> Result<()> {
         self.increment_epoch(user).await?;
         let delete = sqlx::query("DELETE FROM cluster_roles WHERE user = ?").bind(user.as_str());
-        self.execute(delete, UPDATING).await?;
+        self.execute(delete, UPDATE_ACTION).await?;
         for assignment in roles {
             let query = sqlx::query("INSERT INTO cluster_roles (user, cluster, role) VALUES (?, ?, ?)")
                 .bind(user.as_str())
                 .bind(assignment.cluster.as_str().to_owned())
                 .bind(assignment.role.as_str());
-            self.execute(query, UPDATING).await?;
+            self.execute(query, UPDATE_ACTION).await?;
         }
         Ok(())
     }

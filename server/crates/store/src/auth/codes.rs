@@ -64,7 +64,7 @@ impl Tx {
         self.execute(sqlx::query("DELETE FROM codes"), "deleting one-time codes").await
     }
 
-    pub async fn delete_codes_of(&mut self, user: &UserId) -> Result<u64> {
+    pub async fn delete_user_codes(&mut self, user: &UserId) -> Result<u64> {
         self.execute(sqlx::query("DELETE FROM codes WHERE user = ?").bind(user.as_str()), "deleting one-time codes")
             .await
     }

@@ -7,7 +7,7 @@ use crate::{Result, Store, Tx};
 use quorate_domain::{Timestamp, UserId};
 use sqlx::sqlite::SqliteRow;
 
-const READING: &str = "reading identities";
+const READ_ACTION: &str = "reading identities";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdentityRow {
@@ -32,26 +32,26 @@ fn select_by_user(user: &UserId) -> Query {
 }
 
 impl Store {
-    pub async fn identity_of(&self, user: &UserId) -> Result<Option<IdentityRow>> {
-        self.reader().optional(select_by_user(user), READING).await?.as_ref().map(identity_from_row).transpose()
+    pub async fn identity_by_user(&self, user: &UserId) -> Result<Option<IdentityRow>> {
+        self.reader().optional(select_by_user(user), READ_ACTION).await?.as_ref().map(identity_from_row).transpose()
     }
 
     pub async fn users_with_identity(&self) -> Result<Vec<UserId>> {
         let query = sqlx::query("SELECT user FROM identities");
-        self.reader().all(query, READING).await?.iter().map(|row| row.parsed("user")).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(|row| row.parsed("user")).collect()
     }
 }
 
 impl Tx {
-    pub async fn identity_of(&mut self, user: &UserId) -> Result<Option<IdentityRow>> {
-        self.optional(select_by_user(user), READING).await?.as_ref().map(identity_from_row).transpose()
+    pub async fn identity_by_user(&mut self, user: &UserId) -> Result<Option<IdentityRow>> {
+        self.optional(select_by_user(user), READ_ACTION).await?.as_ref().map(identity_from_row).transpose()
     }
 
     pub async fn identity(&mut self, issuer: &str, subject: &str) -> Result<Option<IdentityRow>> {
         let query = sqlx::query("SELECT issuer, subject, user, at FROM identities WHERE issuer = ? AND subject = ?")
             .bind(issuer.to_owned())
             .bind(subject.to_owned());
-        self.optional(query, READING).await?.as_ref().map(identity_from_row).transpose()
+        self.optional(query, READ_ACTION).await?.as_ref().map(identity_from_row).transpose()
     }
 
     /// Links an identity to a user. Fails with `Conflict` if either is already linked.

@@ -10,8 +10,8 @@ use quorate_domain::{Timestamp, UserId};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
-const READING: &str = "reading a second factor";
-const UPDATING: &str = "changing a second factor";
+const READ_ACTION: &str = "reading a second factor";
+const UPDATE_ACTION: &str = "changing a second factor";
 const CONSUMING: &str = "marking a code as used";
 
 /// A user's second factor. Does not implement `Debug`, because it contains the key.
@@ -49,7 +49,7 @@ fn second_factor_from_row(row: &SqliteRow, key: SecretString) -> Result<SecondFa
 impl Store {
     /// A user's second factor, even if it is unconfirmed.
     pub async fn second_factor(&self, user: &UserId) -> Result<Option<SecondFactorRow>> {
-        match self.reader().optional(select(user), READING).await? {
+        match self.reader().optional(select(user), READ_ACTION).await? {
             Some(row) => Ok(Some(second_factor_from_row(
                 &row,
                 self.decrypt(encryption_context(user), &encrypted_from_row(&row)?)?,
@@ -60,18 +60,18 @@ impl Store {
 
     pub async fn has_second_factor(&self, user: &UserId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM second_factors WHERE user = ? AND confirmed_at IS NOT NULL");
-        Ok(self.reader().optional(query.bind(user.as_str()), READING).await?.is_some())
+        Ok(self.reader().optional(query.bind(user.as_str()), READ_ACTION).await?.is_some())
     }
 
     pub async fn users_with_second_factor(&self) -> Result<Vec<UserId>> {
         let query = sqlx::query("SELECT user FROM second_factors WHERE confirmed_at IS NOT NULL");
-        self.reader().all(query, READING).await?.iter().map(|row| row.parsed("user")).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(|row| row.parsed("user")).collect()
     }
 }
 
 impl Tx {
     pub async fn second_factor(&mut self, user: &UserId) -> Result<Option<SecondFactorRow>> {
-        match self.optional(select(user), READING).await? {
+        match self.optional(select(user), READ_ACTION).await? {
             Some(row) => Ok(Some(second_factor_from_row(
                 &row,
                 self.decrypt(encryption_context(user), &encrypted_from_row(&row)?)?,
@@ -92,7 +92,7 @@ impl Tx {
         .bind(user.as_str())
         .bind(encrypted.key_id)
         .bind(encrypted.bytes);
-        Ok(self.execute(query, UPDATING).await? > 0)
+        Ok(self.execute(query, UPDATE_ACTION).await? > 0)
     }
 
     /// Confirms the second factor with the code of the TOTP time step `step`. Returns `false` if there is nothing to
@@ -102,7 +102,7 @@ impl Tx {
             "UPDATE second_factors SET confirmed_at = ?, last_step = ? WHERE user = ? AND confirmed_at IS NULL",
         );
         let query = query.bind(at.0).bind(step).bind(user.as_str());
-        Ok(self.execute(query, UPDATING).await? > 0)
+        Ok(self.execute(query, UPDATE_ACTION).await? > 0)
     }
 
     /// Consumes the code of the TOTP time step `step`. Returns `false` if a code of this or a later step was already
@@ -127,24 +127,26 @@ impl Tx {
     }
 
     async fn set_recovery_codes_inner(&mut self, user: &UserId, hashes: &[String]) -> Result<()> {
-        self.execute(sqlx::query("DELETE FROM recovery_codes WHERE user = ?").bind(user.as_str()), UPDATING).await?;
+        self.execute(sqlx::query("DELETE FROM recovery_codes WHERE user = ?").bind(user.as_str()), UPDATE_ACTION)
+            .await?;
         for hash in hashes {
             let query = sqlx::query("INSERT INTO recovery_codes (user, hash) VALUES (?, ?)");
-            self.execute(query.bind(user.as_str()).bind(hash.clone()), UPDATING).await?;
+            self.execute(query.bind(user.as_str()).bind(hash.clone()), UPDATE_ACTION).await?;
         }
         Ok(())
     }
 
     pub async fn delete_all_recovery_codes(&mut self) -> Result<()> {
-        self.execute(sqlx::query("DELETE FROM recovery_codes"), UPDATING).await?;
+        self.execute(sqlx::query("DELETE FROM recovery_codes"), UPDATE_ACTION).await?;
         Ok(())
     }
 
     /// Deletes a user's second factor and recovery codes. Returns whether a confirmed second factor existed.
     pub async fn delete_second_factor(&mut self, user: &UserId) -> Result<bool> {
         let query = sqlx::query("DELETE FROM second_factors WHERE user = ? RETURNING confirmed_at");
-        let deleted = self.optional(query.bind(user.as_str()), UPDATING).await?;
-        self.execute(sqlx::query("DELETE FROM recovery_codes WHERE user = ?").bind(user.as_str()), UPDATING).await?;
+        let deleted = self.optional(query.bind(user.as_str()), UPDATE_ACTION).await?;
+        self.execute(sqlx::query("DELETE FROM recovery_codes WHERE user = ?").bind(user.as_str()), UPDATE_ACTION)
+            .await?;
         match deleted {
             Some(row) => Ok(row.timestamp_opt("confirmed_at")?.is_some()),
             None => Ok(false),

@@ -153,7 +153,7 @@ impl Tx {
     }
 
     /// Deletes all of a user's sessions. Returns the number deleted.
-    pub async fn delete_sessions_of(&mut self, user: &UserId) -> Result<u64> {
+    pub async fn delete_user_sessions(&mut self, user: &UserId) -> Result<u64> {
         let query = sqlx::query("DELETE FROM sessions WHERE user = ?").bind(user.as_str());
         self.execute(query, "ending sessions").await
     }

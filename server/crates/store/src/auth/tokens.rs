@@ -136,14 +136,14 @@ impl Tx {
     }
 
     /// Records a successful use and its source, and clears the last rejection.
-    pub async fn set_token_used(&mut self, id: &TokenId, source: &str, now: Timestamp) -> Result<()> {
+    pub async fn mark_token_used(&mut self, id: &TokenId, source: &str, now: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE tokens SET last_used = ?, last_source = ?, refused = '' WHERE id = ?");
         let query = query.bind(now.0).bind(source).bind(id.as_str());
         self.execute_one(query, "recording token use", || StoreError::not_found("token", id)).await
     }
 
     /// Records why a token was rejected. Returns whether the reason differs from the recorded one.
-    pub async fn set_token_refused(&mut self, id: &TokenId, reason: &str) -> Result<bool> {
+    pub async fn mark_token_rejected(&mut self, id: &TokenId, reason: &str) -> Result<bool> {
         let query = sqlx::query("UPDATE tokens SET refused = ?1 WHERE id = ?2 AND refused <> ?1");
         Ok(self.execute(query.bind(reason).bind(id.as_str()), "recording token use").await? > 0)
     }

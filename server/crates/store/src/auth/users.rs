@@ -39,7 +39,7 @@ macro_rules! select {
     };
 }
 
-const READING: &str = "reading users";
+const READ_ACTION: &str = "reading users";
 
 fn user_from_row(row: &SqliteRow) -> Result<UserRow> {
     Ok(UserRow {
@@ -56,11 +56,11 @@ fn user_from_row(row: &SqliteRow) -> Result<UserRow> {
 }
 
 async fn fetch_all(db: &mut impl Db) -> Result<Vec<UserRow>> {
-    db.all(select!("ORDER BY name"), READING).await?.iter().map(user_from_row).collect()
+    db.all(select!("ORDER BY name"), READ_ACTION).await?.iter().map(user_from_row).collect()
 }
 
 async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<UserRow>> {
-    db.optional(query, READING).await?.as_ref().map(user_from_row).transpose()
+    db.optional(query, READ_ACTION).await?.as_ref().map(user_from_row).transpose()
 }
 
 fn select_by_id(id: &UserId) -> Query {

@@ -11,7 +11,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ConsoleBackupId, Timestamp, VaultId};
 use sqlx::sqlite::SqliteRow;
 
-const READING: &str = "reading console backups";
+const READ_ACTION: &str = "reading console backups";
 /// The number of records to keep of failed backups, and of backups that are not in backup storage.
 const MAX_UNMANAGED_RECORDS: i64 = 20;
 
@@ -40,7 +40,7 @@ fn backup_from_row(row: &SqliteRow) -> Result<ConsoleBackup> {
 }
 
 async fn fetch_all(db: &mut impl Db, query: Query) -> Result<Vec<ConsoleBackup>> {
-    db.all(query, READING).await?.iter().map(backup_from_row).collect()
+    db.all(query, READ_ACTION).await?.iter().map(backup_from_row).collect()
 }
 
 impl Store {
@@ -60,7 +60,7 @@ impl Store {
     }
 
     /// The successful backups in the given backup storage, newest first.
-    pub async fn console_backups_in(&self, vault: &VaultId) -> Result<Vec<ConsoleBackup>> {
+    pub async fn console_backups_in_vault(&self, vault: &VaultId) -> Result<Vec<ConsoleBackup>> {
         let query = select!("WHERE vault = ? AND state = 'good' ORDER BY at DESC, rowid DESC").bind(vault.as_str());
         fetch_all(&mut self.reader(), query).await
     }
@@ -68,7 +68,7 @@ impl Store {
     /// The backup schedule, or `None` if it was never configured.
     pub async fn console_schedule(&self) -> Result<Option<ConsoleSchedule>> {
         let query = sqlx::query("SELECT given, next_at, last_at FROM console_schedule");
-        let row = self.reader().optional(query, READING).await?;
+        let row = self.reader().optional(query, READ_ACTION).await?;
         let schedule = |row: SqliteRow| {
             Ok(ConsoleSchedule {
                 settings: row.json("given")?,

@@ -11,7 +11,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ClusterId, ClusterVisibility, HostId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
-const READING: &str = "reading restore drills";
+const READ_ACTION: &str = "reading restore drills";
 
 macro_rules! select {
     ($tail:literal) => {
@@ -46,7 +46,7 @@ fn drill_from_row(row: &SqliteRow) -> Result<Drill> {
 }
 
 async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<Drill>> {
-    db.optional(query, READING).await?.as_ref().map(drill_from_row).transpose()
+    db.optional(query, READ_ACTION).await?.as_ref().map(drill_from_row).transpose()
 }
 
 /// The latest finished, uncancelled drill of each registered cluster.
@@ -58,13 +58,13 @@ pub(crate) async fn newest_per_cluster(db: &mut impl Db, successful_only: bool) 
              ORDER BY d.at DESC, d.rowid DESC LIMIT 1
          ) FROM clusters)"
     );
-    db.all(query.bind(successful_only), READING).await?.iter().map(drill_from_row).collect()
+    db.all(query.bind(successful_only), READ_ACTION).await?.iter().map(drill_from_row).collect()
 }
 
 impl Store {
     pub async fn drill_was_restarted(&self, id: &DrillId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM drills WHERE restarted AND id = ?").bind(id.as_str());
-        Ok(self.reader().optional(query, READING).await?.is_some())
+        Ok(self.reader().optional(query, READ_ACTION).await?.is_some())
     }
 
     /// At most `limit` drills of one cluster or of all visible clusters, newest first.
@@ -81,7 +81,7 @@ impl Store {
         );
         let query = query.bind(cluster.map(|id| id.as_str().to_owned())).bind(limit);
         let query = cells::bind_visibility(query, visibility)?;
-        self.reader().all(query, READING).await?.iter().map(drill_from_row).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(drill_from_row).collect()
     }
 
     pub async fn drill(&self, id: &DrillId) -> Result<Option<Drill>> {
@@ -89,15 +89,15 @@ impl Store {
     }
 
     /// The running drills. At startup, these are the drills that the last shutdown interrupted.
-    pub async fn drills_running(&self) -> Result<Vec<Drill>> {
+    pub async fn running_drills(&self) -> Result<Vec<Drill>> {
         let query = select!("WHERE ended_at IS NULL ORDER BY at, rowid");
-        self.reader().all(query, READING).await?.iter().map(drill_from_row).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(drill_from_row).collect()
     }
 
     /// Finished drills that may have left files on a registered host, oldest first.
     pub async fn drills_with_leftovers(&self) -> Result<Vec<Drill>> {
         let query = select!("WHERE left_there <> 0 AND host IS NOT NULL AND ended_at IS NOT NULL ORDER BY at, rowid");
-        self.reader().all(query, READING).await?.iter().map(drill_from_row).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(drill_from_row).collect()
     }
 
     /// The latest finished, uncancelled drill of a cluster.

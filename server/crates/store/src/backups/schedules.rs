@@ -9,7 +9,7 @@ use quorate_domain::ids::ScheduleId;
 use quorate_domain::{ClusterId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
-const READING: &str = "reading schedules";
+const READ_ACTION: &str = "reading schedules";
 
 macro_rules! select {
     ($tail:literal) => {
@@ -37,7 +37,7 @@ fn schedule_from_row(row: &SqliteRow) -> Result<Schedule> {
 }
 
 async fn fetch_all(db: &mut impl Db, query: Query) -> Result<Vec<Schedule>> {
-    db.all(query, READING).await?.iter().map(schedule_from_row).collect()
+    db.all(query, READ_ACTION).await?.iter().map(schedule_from_row).collect()
 }
 
 impl Store {
@@ -47,13 +47,13 @@ impl Store {
     }
 
     /// The schedules of a cluster, oldest first.
-    pub async fn schedules_of(&self, cluster: &ClusterId) -> Result<Vec<Schedule>> {
+    pub async fn schedules_of_cluster(&self, cluster: &ClusterId) -> Result<Vec<Schedule>> {
         fetch_all(&mut self.reader(), select!("WHERE cluster = ? ORDER BY at, rowid").bind(cluster.as_str())).await
     }
 
     pub async fn schedule(&self, id: &ScheduleId) -> Result<Option<Schedule>> {
         let query = select!("WHERE id = ?").bind(id.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(schedule_from_row).transpose()
+        self.reader().optional(query, READ_ACTION).await?.as_ref().map(schedule_from_row).transpose()
     }
 }
 

@@ -24,7 +24,7 @@ pub struct SnapshotFilter {
     pub visibility: ClusterVisibility,
 }
 
-const READING: &str = "reading snapshots";
+const READ_ACTION: &str = "reading snapshots";
 
 macro_rules! select {
     ($tail:literal) => {
@@ -84,11 +84,11 @@ fn to_i64(value: JsonU64) -> i64 {
 }
 
 async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<Snapshot>> {
-    db.optional(query, READING).await?.as_ref().map(snapshot_from_row).transpose()
+    db.optional(query, READ_ACTION).await?.as_ref().map(snapshot_from_row).transpose()
 }
 
 async fn fetch_all(db: &mut impl Db, query: Query) -> Result<Vec<Snapshot>> {
-    db.all(query, READING).await?.iter().map(snapshot_from_row).collect()
+    db.all(query, READ_ACTION).await?.iter().map(snapshot_from_row).collect()
 }
 
 /// The newest snapshot of each registered cluster, excluding uploads. `good_only` considers only good snapshots that
@@ -129,7 +129,7 @@ impl Store {
     }
 
     /// The snapshot with this name in the given backup storage, in any state.
-    pub async fn snapshot_named(&self, vault: &VaultId, name: &str) -> Result<Option<Snapshot>> {
+    pub async fn snapshot_by_name(&self, vault: &VaultId, name: &str) -> Result<Option<Snapshot>> {
         let query = select!("WHERE vault = ? AND name = ?").bind(vault.as_str()).bind(name.to_owned());
         fetch_optional(&mut self.reader(), query).await
     }
@@ -151,7 +151,7 @@ impl Store {
     }
 
     /// The good snapshots of a schedule, newest first.
-    pub async fn good_snapshots_of(&self, schedule: &ScheduleId) -> Result<Vec<Snapshot>> {
+    pub async fn good_snapshots_by_schedule(&self, schedule: &ScheduleId) -> Result<Vec<Snapshot>> {
         let query =
             select!("WHERE state = 'good' AND json_extract(origin, '$.schedule') = ? ORDER BY at DESC, rowid DESC");
         fetch_all(&mut self.reader(), query.bind(schedule.as_str())).await

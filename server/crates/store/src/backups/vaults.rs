@@ -22,7 +22,7 @@ pub struct VaultRow {
     pub identity: Option<SecretId>,
 }
 
-const READING: &str = "reading backup storage";
+const READ_ACTION: &str = "reading backup storage";
 
 // A snapshot in progress counts with its expected size, so that concurrent snapshots cannot exceed the budget together.
 macro_rules! select {
@@ -61,20 +61,24 @@ fn budget(vault: &Vault) -> Option<i64> {
 }
 
 async fn fetch_by_id(db: &mut impl Db, id: &VaultId) -> Result<Option<VaultRow>> {
-    db.optional(select!("WHERE v.id = ?").bind(id.as_str()), READING).await?.as_ref().map(vault_from_row).transpose()
+    db.optional(select!("WHERE v.id = ?").bind(id.as_str()), READ_ACTION)
+        .await?
+        .as_ref()
+        .map(vault_from_row)
+        .transpose()
 }
 
 impl Store {
     /// All backup storage locations, oldest first.
     pub async fn vaults(&self) -> Result<Vec<VaultRow>> {
-        self.reader().all(select!("ORDER BY v.at, v.rowid"), READING).await?.iter().map(vault_from_row).collect()
+        self.reader().all(select!("ORDER BY v.at, v.rowid"), READ_ACTION).await?.iter().map(vault_from_row).collect()
     }
 
     /// Whether a user ever configured backup storage with this directory, according to the audit log.
     pub async fn vault_directory_was_entered(&self, directory: &str) -> Result<bool> {
         let query =
             sqlx::query("SELECT 1 FROM audit WHERE action IN ('vault.create', 'vault.edit') AND detail = ? LIMIT 1");
-        Ok(self.reader().optional(query.bind(directory.to_owned()), READING).await?.is_some())
+        Ok(self.reader().optional(query.bind(directory.to_owned()), READ_ACTION).await?.is_some())
     }
 
     pub async fn vault(&self, id: &VaultId) -> Result<Option<VaultRow>> {
@@ -84,7 +88,7 @@ impl Store {
 
 impl Tx {
     pub async fn vaults(&mut self) -> Result<Vec<VaultRow>> {
-        self.all(select!("ORDER BY v.at, v.rowid"), READING).await?.iter().map(vault_from_row).collect()
+        self.all(select!("ORDER BY v.at, v.rowid"), READ_ACTION).await?.iter().map(vault_from_row).collect()
     }
 
     pub async fn vault(&mut self, id: &VaultId) -> Result<Option<VaultRow>> {
@@ -145,12 +149,12 @@ impl Tx {
             return Err(StoreError::Conflict { field: "", message });
         }
         let query = sqlx::query("SELECT 1 FROM snapshot_schedules WHERE vault = ? LIMIT 1").bind(id.as_str());
-        if self.optional(query, READING).await?.is_some() {
+        if self.optional(query, READ_ACTION).await?.is_some() {
             let message = format!("a snapshot schedule uses backup storage {}", row.vault.name);
             return Err(StoreError::Conflict { field: "", message });
         }
         let query = sqlx::query("SELECT 1 FROM console_schedule WHERE vault = ?").bind(id.as_str());
-        if self.optional(query, READING).await?.is_some() {
+        if self.optional(query, READ_ACTION).await?.is_some() {
             let message = format!("the console backup schedule uses backup storage {}", row.vault.name);
             return Err(StoreError::Conflict { field: "", message });
         }

@@ -11,8 +11,8 @@ use quorate_domain::{ClusterId, HostId, UserId};
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 
-const READING: &str = "reading cluster metadata";
-const UPDATING: &str = "updating cluster metadata";
+const READ_ACTION: &str = "reading cluster metadata";
+const UPDATE_ACTION: &str = "updating cluster metadata";
 const UPDATE_FILTERS_ACTION: &str = "changing saved filters";
 
 /// The rows that determine the backup status of all clusters. Each list except `schedules` has at most one row per
@@ -54,7 +54,7 @@ macro_rules! select {
 }
 
 async fn notes_of(db: &mut impl Db, id: &ClusterId) -> Result<ClusterNotes> {
-    let row = db.optional(select!("WHERE cluster = ?").bind(id.as_str()), READING).await?;
+    let row = db.optional(select!("WHERE cluster = ?").bind(id.as_str()), READ_ACTION).await?;
     Ok(row.as_ref().map(notes_from_row).transpose()?.unwrap_or_default())
 }
 
@@ -71,7 +71,7 @@ impl Store {
     }
 
     pub async fn all_notes(&self) -> Result<BTreeMap<ClusterId, ClusterNotes>> {
-        let rows = self.reader().all(select!(""), READING).await?;
+        let rows = self.reader().all(select!(""), READ_ACTION).await?;
         rows.iter().map(|row| Ok((row.parsed("cluster")?, notes_from_row(row)?))).collect()
     }
 
@@ -108,7 +108,7 @@ impl Tx {
             "INSERT INTO cluster_notes (cluster, labels) VALUES (?, ?)
              ON CONFLICT (cluster) DO UPDATE SET labels = excluded.labels",
         );
-        self.execute(query.bind(id.as_str()).bind(cells::json("labels", &labels)?), UPDATING).await?;
+        self.execute(query.bind(id.as_str()).bind(cells::json("labels", &labels)?), UPDATE_ACTION).await?;
         Ok(())
     }
 
@@ -117,7 +117,7 @@ impl Tx {
             "INSERT INTO cluster_notes (cluster, managed_by) VALUES (?, ?)
              ON CONFLICT (cluster) DO UPDATE SET managed_by = excluded.managed_by",
         );
-        self.execute(query.bind(id.as_str()).bind(tool.to_owned()), UPDATING).await?;
+        self.execute(query.bind(id.as_str()).bind(tool.to_owned()), UPDATE_ACTION).await?;
         Ok(())
     }
 
@@ -127,7 +127,7 @@ impl Tx {
              ON CONFLICT (cluster) DO UPDATE SET maintenance = excluded.maintenance",
         );
         let text = maintenance.map(|maintenance| cells::json("maintenance", maintenance)).transpose()?;
-        self.execute(query.bind(id.as_str()).bind(text), UPDATING).await?;
+        self.execute(query.bind(id.as_str()).bind(text), UPDATE_ACTION).await?;
         Ok(())
     }
 
@@ -136,12 +136,13 @@ impl Tx {
             "INSERT INTO cluster_notes (cluster, two_persons) VALUES (?, ?)
              ON CONFLICT (cluster) DO UPDATE SET two_persons = excluded.two_persons",
         );
-        self.execute(query.bind(id.as_str()).bind(enabled), UPDATING).await?;
+        self.execute(query.bind(id.as_str()).bind(enabled), UPDATE_ACTION).await?;
         Ok(())
     }
 
     pub(crate) async fn delete_notes_of(&mut self, id: &ClusterId) -> Result<()> {
-        self.execute(sqlx::query("DELETE FROM cluster_notes WHERE cluster = ?").bind(id.as_str()), UPDATING).await?;
+        self.execute(sqlx::query("DELETE FROM cluster_notes WHERE cluster = ?").bind(id.as_str()), UPDATE_ACTION)
+            .await?;
         Ok(())
     }
 

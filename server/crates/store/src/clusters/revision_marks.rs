@@ -7,9 +7,9 @@ use crate::{Result, Store, Tx};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ClusterId, Timestamp};
 
-pub const MARK_DAYS: i64 = 90;
+pub const SAMPLE_RETENTION_DAYS: i64 = 90;
 /// After this many days, only the last revision sample of each hour is kept.
-pub const DENSE_MARK_DAYS: i64 = 2;
+pub const DENSE_SAMPLE_RETENTION_DAYS: i64 = 2;
 
 impl Store {
     /// All revision samples of a cluster, oldest first.
@@ -25,7 +25,12 @@ impl Store {
 }
 
 impl Tx {
-    pub async fn mark_revision(&mut self, cluster: &ClusterId, at: Timestamp, revision: JsonU64) -> Result<()> {
+    pub async fn insert_revision_sample(
+        &mut self,
+        cluster: &ClusterId,
+        at: Timestamp,
+        revision: JsonU64,
+    ) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO revision_marks (cluster, at, revision) VALUES (?, ?, ?)
              ON CONFLICT (cluster, at) DO UPDATE SET revision = excluded.revision",

@@ -7,12 +7,12 @@
 use crate::database::tx::Query;
 use crate::keys::files::DELETE_EXPIRED_FILE;
 use crate::keys::undo::UNDO_QUOTA_BYTES;
-use crate::{DENSE_MARK_DAYS, MARK_DAYS, Result, Store, StoreError};
+use crate::{DENSE_SAMPLE_RETENTION_DAYS, Result, SAMPLE_RETENTION_DAYS, Store, StoreError};
 use quorate_domain::Timestamp;
 use sqlx::{Executor, Row};
 
-pub const EVENT_DAYS: i64 = 90;
-pub const OUTPUT_DAYS: i64 = 30;
+pub const EVENT_RETENTION_DAYS: i64 = 90;
+pub const OUTPUT_RETENTION_DAYS: i64 = 30;
 const DAY_MILLIS: i64 = 24 * 60 * 60 * 1000;
 const BATCH_ROWS: i64 = 2000;
 /// The SQL statement that returns one batch of free 4 KiB pages to the file system.
@@ -38,19 +38,19 @@ impl Store {
     pub async fn prune(&self, now: Timestamp) -> Result<PruneCounts> {
         let days_ago = |days: i64| now.0.saturating_sub(days * DAY_MILLIS);
         let events = self
-            .delete_in_batches(days_ago(EVENT_DAYS), || {
+            .delete_in_batches(days_ago(EVENT_RETENTION_DAYS), || {
                 sqlx::query(
                     "DELETE FROM cluster_events WHERE seq IN (SELECT seq FROM cluster_events WHERE at < ? LIMIT ?)",
                 )
             })
             .await?;
         let host_events = self
-            .delete_in_batches(days_ago(EVENT_DAYS), || {
+            .delete_in_batches(days_ago(EVENT_RETENTION_DAYS), || {
                 sqlx::query("DELETE FROM host_events WHERE seq IN (SELECT seq FROM host_events WHERE at < ? LIMIT ?)")
             })
             .await?;
         let output_lines = self
-            .delete_in_batches(days_ago(OUTPUT_DAYS), || {
+            .delete_in_batches(days_ago(OUTPUT_RETENTION_DAYS), || {
                 sqlx::query(
                     "DELETE FROM operation_output WHERE rowid IN (
                          SELECT o.rowid FROM operation_output o JOIN operations ON operations.id = o.operation
@@ -83,7 +83,7 @@ impl Store {
                 )
             })
             .await?;
-        self.prune_alerts(Timestamp(days_ago(EVENT_DAYS))).await?;
+        self.prune_alerts(Timestamp(days_ago(EVENT_RETENTION_DAYS))).await?;
         self.delete_unused_certificates().await?;
         let key_undos = self
             .delete_in_batches(now.0, || {
@@ -104,14 +104,14 @@ impl Store {
         // Deleted one at a time, because a file can be 256 MiB.
         let key_files = self.delete_in_batches(now.0, || sqlx::query(DELETE_EXPIRED_FILE)).await?;
         let expired_samples = self
-            .delete_in_batches(days_ago(MARK_DAYS), || {
+            .delete_in_batches(days_ago(SAMPLE_RETENTION_DAYS), || {
                 sqlx::query(
                     "DELETE FROM revision_marks WHERE rowid IN (SELECT rowid FROM revision_marks WHERE at < ? LIMIT ?)",
                 )
             })
             .await?;
         let downsampled_samples = self
-            .delete_in_batches(days_ago(DENSE_MARK_DAYS), || {
+            .delete_in_batches(days_ago(DENSE_SAMPLE_RETENTION_DAYS), || {
                 sqlx::query(
                     "DELETE FROM revision_marks WHERE rowid IN (SELECT m.rowid FROM revision_marks m WHERE m.at < ?
                          AND EXISTS (SELECT 1 FROM revision_marks l WHERE l.cluster = m.cluster AND l.at > m.at
@@ -123,7 +123,7 @@ impl Store {
         // A snapshot that was once good has a digest and may still have a file in backup storage, so only a user may
         // delete it.
         let failed_snapshots = self
-            .delete_in_batches(days_ago(EVENT_DAYS), || {
+            .delete_in_batches(days_ago(EVENT_RETENTION_DAYS), || {
                 sqlx::query(
                     "DELETE FROM snapshots WHERE rowid IN (SELECT rowid FROM snapshots
                          WHERE state = 'failed' AND sha256 = '' AND at < ? LIMIT ?)",

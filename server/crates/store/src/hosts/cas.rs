@@ -32,7 +32,7 @@ pub struct PastedKeys {
     pub pasted_by: String,
 }
 
-const READING: &str = "reading host CAs";
+const READ_ACTION: &str = "reading host CAs";
 
 macro_rules! select {
     ($tail:literal) => {
@@ -51,7 +51,7 @@ fn ca_from_row(row: &SqliteRow) -> Result<HostCaRow> {
 }
 
 async fn fetch_all(db: &mut impl Db) -> Result<Vec<HostCaRow>> {
-    db.all(select!("ORDER BY name"), READING).await?.iter().map(ca_from_row).collect()
+    db.all(select!("ORDER BY name"), READ_ACTION).await?.iter().map(ca_from_row).collect()
 }
 
 async fn fetch_pasted_keys(db: &mut impl Db, host: &HostId) -> Result<PastedKeys> {
@@ -67,7 +67,7 @@ impl Store {
 
     pub async fn host_ca(&self, id: &HostCaId) -> Result<Option<HostCaRow>> {
         let query = select!("WHERE id = ?").bind(id.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(ca_from_row).transpose()
+        self.reader().optional(query, READ_ACTION).await?.as_ref().map(ca_from_row).transpose()
     }
 
     /// A host's pasted keys. Empty if the host does not exist.

@@ -27,7 +27,7 @@ pub enum SshKeyKind {
     Agent(String),
 }
 
-const READING: &str = "reading SSH keys";
+const READ_ACTION: &str = "reading SSH keys";
 
 macro_rules! select {
     ($tail:literal) => {
@@ -58,18 +58,18 @@ fn purpose(key: &SshKeyId) -> String {
 
 impl Store {
     pub async fn ssh_keys(&self) -> Result<Vec<SshKeyRow>> {
-        self.reader().all(select!("ORDER BY name"), READING).await?.iter().map(key_from_row).collect()
+        self.reader().all(select!("ORDER BY name"), READ_ACTION).await?.iter().map(key_from_row).collect()
     }
 
     pub async fn ssh_key(&self, id: &SshKeyId) -> Result<Option<SshKeyRow>> {
         let query = select!("WHERE id = ?").bind(id.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(key_from_row).transpose()
+        self.reader().optional(query, READ_ACTION).await?.as_ref().map(key_from_row).transpose()
     }
 
     /// The decrypted private key of an imported key, or `None` for an agent.
     pub async fn private_ssh_key(&self, id: &SshKeyId) -> Result<Option<SecretString>> {
         let query = sqlx::query("SELECT secret FROM ssh_keys WHERE id = ? AND secret IS NOT NULL").bind(id.as_str());
-        match self.reader().optional(query, READING).await? {
+        match self.reader().optional(query, READ_ACTION).await? {
             Some(row) => self.secret(&row.parsed("secret")?, &purpose(id)).await,
             None => Ok(None),
         }
@@ -119,7 +119,7 @@ impl Tx {
     }
 
     /// Sets the SSH key for logging in to a host. `None` selects the console's own key.
-    pub async fn set_host_key(&mut self, host: &HostId, key: Option<&SshKeyId>) -> Result<()> {
+    pub async fn set_host_ssh_key(&mut self, host: &HostId, key: Option<&SshKeyId>) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET login_key = ? WHERE id = ?");
         let query = query.bind(key.map(SshKeyId::as_str)).bind(host.as_str());
         self.execute_one(query, "changing a host", || StoreError::not_found("host", host)).await
@@ -140,7 +140,7 @@ impl Tx {
             let query =
                 sqlx::query("SELECT secret FROM ssh_keys WHERE id = ? AND secret IS NOT NULL").bind(id.as_str());
             let secret: Option<SecretId> =
-                self.optional(query, READING).await?.map(|row| row.parsed("secret")).transpose()?;
+                self.optional(query, READ_ACTION).await?.map(|row| row.parsed("secret")).transpose()?;
             let query = sqlx::query("DELETE FROM ssh_keys WHERE id = ?").bind(id.as_str());
             self.execute_one(query, "removing an SSH key", || StoreError::not_found("SSH key", id)).await?;
             if let Some(secret) = secret {

@@ -24,7 +24,7 @@ macro_rules! select {
     };
 }
 
-const READING: &str = "reading host tasks";
+const READ_ACTION: &str = "reading host tasks";
 
 fn task_from_row(row: &SqliteRow) -> Result<HostTask> {
     Ok(HostTask {
@@ -48,25 +48,30 @@ fn task_from_row(row: &SqliteRow) -> Result<HostTask> {
 }
 
 async fn fetch_by_id(db: &mut impl Db, id: &HostTaskId) -> Result<Option<HostTask>> {
-    db.optional(select!("WHERE t.id = ?").bind(id.as_str()), READING).await?.as_ref().map(task_from_row).transpose()
+    db.optional(select!("WHERE t.id = ?").bind(id.as_str()), READ_ACTION).await?.as_ref().map(task_from_row).transpose()
 }
 
 impl Store {
     /// All tasks, oldest first.
     pub async fn host_tasks(&self) -> Result<Vec<HostTask>> {
-        self.reader().all(select!("ORDER BY t.created_at, t.id"), READING).await?.iter().map(task_from_row).collect()
+        self.reader()
+            .all(select!("ORDER BY t.created_at, t.id"), READ_ACTION)
+            .await?
+            .iter()
+            .map(task_from_row)
+            .collect()
     }
 
     /// The tasks of a host, oldest first.
     pub async fn host_tasks_of(&self, host: &HostId) -> Result<Vec<HostTask>> {
         let query = select!("WHERE t.host = ? ORDER BY t.created_at, t.id").bind(host.as_str());
-        self.reader().all(query, READING).await?.iter().map(task_from_row).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(task_from_row).collect()
     }
 
     /// The tasks left by member removals from a cluster, oldest first.
     pub async fn host_tasks_left_by(&self, cluster: &ClusterId) -> Result<Vec<HostTask>> {
         let query = select!("WHERE t.cluster = ? ORDER BY t.created_at, t.id").bind(cluster.as_str());
-        self.reader().all(query, READING).await?.iter().map(task_from_row).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(task_from_row).collect()
     }
 
     /// The cluster tokens that operations assigned to the task's cluster before the task's own operation, oldest first.

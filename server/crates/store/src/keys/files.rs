@@ -25,9 +25,9 @@ pub struct StoredKeyFile {
     pub prefix: Key,
 }
 
-pub const UPLOADED: &str = "uploaded";
+pub const UPLOADED_REASON: &str = "uploaded";
 
-const READING: &str = "reading key files";
+const READ_ACTION: &str = "reading key files";
 
 /// SQL condition: an unfinished operation imports this file, or saved it before changing keys.
 macro_rules! needed_by_operation {
@@ -108,7 +108,7 @@ impl Store {
     /// The files of a cluster that are available at `now`, newest first.
     pub async fn key_files(&self, cluster: &ClusterId, now: Timestamp, limit: u32) -> Result<Vec<KeyFile>> {
         let query = select!("cluster = ? ORDER BY at DESC, rowid DESC LIMIT ?");
-        let rows = self.reader().all(query.bind(now.0).bind(cluster.as_str()).bind(limit), READING).await?;
+        let rows = self.reader().all(query.bind(now.0).bind(cluster.as_str()).bind(limit), READ_ACTION).await?;
         rows.iter().map(|row| stored_file_from_row(row).map(|stored| stored.file)).collect()
     }
 
@@ -116,13 +116,13 @@ impl Store {
     /// operation.
     pub async fn key_file(&self, id: &KeyFileId, now: Timestamp) -> Result<Option<StoredKeyFile>> {
         let query = select!("id = ?").bind(now.0).bind(id.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(stored_file_from_row).transpose()
+        self.reader().optional(query, READ_ACTION).await?.as_ref().map(stored_file_from_row).transpose()
     }
 
     /// Decrypts one part of a file. Fails with `NotFound` if the file was deleted in the meantime.
     pub async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString> {
         let query = sqlx::query("SELECT key_id, sealed FROM key_file_parts WHERE file = ? AND number = ?");
-        let row = self.reader().optional(query.bind(id.as_str()).bind(number), READING).await?;
+        let row = self.reader().optional(query.bind(id.as_str()).bind(number), READ_ACTION).await?;
         let row = row.ok_or_else(|| StoreError::not_found("key file part", row_id(id, number)))?;
         self.decrypt(encryption_context(&row_id(id, number)), &encrypted_from_row(&row)?)
     }
@@ -147,8 +147,8 @@ impl Tx {
             " AS free FROM key_files
              WHERE cluster = ? AND parts IS NOT NULL AND until > ? AND actor <> ? ORDER BY at, rowid"
         ));
-        let query = query.bind(UPLOADED).bind(cluster.as_str()).bind(now.0).bind(actor.to_owned());
-        let rows = self.all(query, READING).await?;
+        let query = query.bind(UPLOADED_REASON).bind(cluster.as_str()).bind(now.0).bind(actor.to_owned());
+        let rows = self.all(query, READ_ACTION).await?;
         let mut files: Vec<(String, u64, bool)> = Vec::with_capacity(rows.len());
         for row in &rows {
             let bytes = u64::try_from(row.cell::<i64>("bytes")?).unwrap_or_default();
@@ -164,7 +164,7 @@ impl Tx {
 
     pub async fn key_file_is_needed(&mut self, id: &KeyFileId) -> Result<bool> {
         let query = sqlx::query(concat!("SELECT 1 FROM key_files WHERE id = ? AND ", needed_by_operation!()));
-        Ok(self.optional(query.bind(id.as_str()), READING).await?.is_some())
+        Ok(self.optional(query.bind(id.as_str()), READ_ACTION).await?.is_some())
     }
 
     /// Starts a file, replacing an earlier one with the same ID. If it is never finished, it is deleted at `until`.

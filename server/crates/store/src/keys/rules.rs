@@ -8,8 +8,8 @@ use quorate_domain::keys::{Key, KeyRule, KeySettings};
 use quorate_domain::{ClusterId, UserId};
 use sqlx::sqlite::SqliteRow;
 
-const READING: &str = "reading key rules";
-const UPDATING: &str = "updating key rules";
+const READ_ACTION: &str = "reading key rules";
+const UPDATE_ACTION: &str = "updating key rules";
 
 fn rule_from_row(row: &SqliteRow) -> Result<KeyRule> {
     Ok(KeyRule {
@@ -25,7 +25,7 @@ async fn fetch_rules(db: &mut impl Db, user: &UserId) -> Result<Vec<KeyRule>> {
     let query = sqlx::query(
         "SELECT cluster, prefix, can_read, can_write, can_delete FROM key_rules WHERE user = ? ORDER BY position",
     );
-    db.all(query.bind(user.as_str()), READING).await?.iter().map(rule_from_row).collect()
+    db.all(query.bind(user.as_str()), READ_ACTION).await?.iter().map(rule_from_row).collect()
 }
 
 fn select_settings(cluster: &ClusterId) -> Query {
@@ -58,7 +58,7 @@ impl Tx {
 
     async fn set_key_rules_inner(&mut self, user: &UserId, rules: &[KeyRule]) -> Result<()> {
         let delete = sqlx::query("DELETE FROM key_rules WHERE user = ?").bind(user.as_str());
-        self.execute(delete, UPDATING).await?;
+        self.execute(delete, UPDATE_ACTION).await?;
         for (position, rule) in (0_i64..).zip(rules) {
             let query = sqlx::query(
                 "INSERT INTO key_rules (user, position, cluster, prefix, can_read, can_write, can_delete)
@@ -71,7 +71,7 @@ impl Tx {
             .bind(rule.read)
             .bind(rule.write)
             .bind(rule.delete);
-            self.execute(query, UPDATING).await?;
+            self.execute(query, UPDATE_ACTION).await?;
         }
         Ok(())
     }
@@ -79,7 +79,7 @@ impl Tx {
     /// Deletes all users' rules for one cluster. Rules that apply to every cluster are kept, in order.
     pub(crate) async fn delete_key_rules_of(&mut self, cluster: &ClusterId) -> Result<()> {
         let query = sqlx::query("DELETE FROM key_rules WHERE cluster = ?").bind(cluster.as_str());
-        self.execute(query, UPDATING).await?;
+        self.execute(query, UPDATE_ACTION).await?;
         Ok(())
     }
 

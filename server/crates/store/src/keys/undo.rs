@@ -40,7 +40,7 @@ pub(crate) const UNDO_QUOTA_BYTES: i64 = 256 << 20;
 /// later, because enforcement scans all rows.
 const LARGE_VALUE_BYTES: usize = 64 << 10;
 
-const READING: &str = "reading undo records";
+const READ_ACTION: &str = "reading undo records";
 
 macro_rules! columns {
     ($tail:literal) => {
@@ -74,13 +74,13 @@ impl Store {
             " FROM key_undo WHERE cluster = ? AND until > ? ORDER BY at DESC, rowid DESC LIMIT ?"
         ));
         let query = query.bind(cluster.as_str()).bind(now.0).bind(limit);
-        self.reader().all(query, READING).await?.iter().map(undo_from_row).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(undo_from_row).collect()
     }
 
     /// An undo record with its decrypted value, or `None` if it does not exist or has expired.
     pub async fn key_undo(&self, id: &KeyUndoId, now: Timestamp) -> Result<Option<UndoRecord>> {
         let query = sqlx::query(columns!(", key_id, sealed FROM key_undo WHERE id = ? AND until > ?"));
-        let row = self.reader().optional(query.bind(id.as_str()).bind(now.0), READING).await?;
+        let row = self.reader().optional(query.bind(id.as_str()).bind(now.0), READ_ACTION).await?;
         let Some(row) = row else { return Ok(None) };
         let text = self.decrypt(encryption_context(id), &encrypted_from_row(&row)?)?;
         let bytes = BASE64_STANDARD

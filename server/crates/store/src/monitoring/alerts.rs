@@ -7,8 +7,8 @@ use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings};
 use quorate_domain::{ClusterId, ClusterVisibility, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
-const READING: &str = "reading alerts";
-const WRITING: &str = "saving an alert";
+const READ_ACTION: &str = "reading alerts";
+const WRITE_ACTION: &str = "saving an alert";
 
 fn alert_from_row(row: &SqliteRow) -> Result<Alert> {
     Ok(Alert {
@@ -26,7 +26,7 @@ impl Store {
     /// All alerts that have not resolved, oldest first.
     pub async fn firing_alerts(&self) -> Result<Vec<Alert>> {
         let query = sqlx::query("SELECT * FROM alerts WHERE resolved_at IS NULL ORDER BY id");
-        self.reader().all(query, READING).await?.iter().map(alert_from_row).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(alert_from_row).collect()
     }
 
     /// A page of the alerts of the console and of the visible clusters, newest first.
@@ -47,7 +47,7 @@ impl Store {
         let query =
             query.bind(before.unwrap_or(i64::MAX)).bind(cluster.map(ClusterId::as_str)).bind(firing).bind(limit);
         self.reader()
-            .all(cells::bind_visibility(query, visibility)?, READING)
+            .all(cells::bind_visibility(query, visibility)?, READ_ACTION)
             .await?
             .iter()
             .map(alert_from_row)
@@ -91,7 +91,7 @@ impl Tx {
         .bind(cells::json("finding", &alert.finding)?)
         .bind(alert.started_at.0)
         .bind(alert.resolved_at.map(|at| at.0));
-        let rows = self.all(query, WRITING).await?;
+        let rows = self.all(query, WRITE_ACTION).await?;
         rows.first().ok_or_else(|| StoreError::Corrupt { detail: "a saved alert has no ID".into() })?.cell("id")
     }
 

@@ -19,8 +19,8 @@ pub const HISTORY_FILE: &str = "metrics.db";
 const MINUTE_SECONDS: i64 = 60;
 const HOUR_SECONDS: i64 = 3600;
 const DAY_SECONDS: i64 = 24 * HOUR_SECONDS;
-const READING: &str = "reading the metric history";
-const WRITING: &str = "writing the metric history";
+const READ_ACTION: &str = "reading the metric history";
+const WRITE_ACTION: &str = "writing the metric history";
 
 /// The schema of the history database. `step` and `at` are in seconds. The value columns are in the order of
 /// `Metric::ALL`.
@@ -95,7 +95,7 @@ impl MetricStore {
             downsample!("SELECT").bind(cluster.as_str()).bind(step).bind(range.start(now).0 / 1000).bind(interval);
         let rows = query.fetch_all(&self.0).await;
         rows.and_then(|rows| rows.iter().map(sample_from_row).collect())
-            .map_err(|error| StoreError::driver(READING, error))
+            .map_err(|error| StoreError::driver(READ_ACTION, error))
     }
 
     /// Deletes expired samples, including those of removed clusters. Deletes one cluster's samples at a time, so that
@@ -107,7 +107,7 @@ impl MetricStore {
                 "SELECT cluster FROM samples WHERE cluster > ? ORDER BY cluster LIMIT 1",
             );
             let next = next.bind(cluster).fetch_optional(&self.0).await;
-            let Some(next) = next.map_err(|error| StoreError::driver(READING, error))? else { return Ok(()) };
+            let Some(next) = next.map_err(|error| StoreError::driver(READ_ACTION, error))? else { return Ok(()) };
             cluster = next;
             for (step, retention) in [(MINUTE_SECONDS, DAY_SECONDS), (HOUR_SECONDS, 30 * DAY_SECONDS)] {
                 let delete = sqlx::query("DELETE FROM samples WHERE cluster = ? AND step = ? AND at < ?");
@@ -121,7 +121,7 @@ impl MetricStore {
     }
 
     async fn write(&self, query: Query) -> Result<()> {
-        query.execute(&self.0).await.map(drop).map_err(|error| StoreError::driver(WRITING, error))
+        query.execute(&self.0).await.map(drop).map_err(|error| StoreError::driver(WRITE_ACTION, error))
     }
 }
 
@@ -141,7 +141,7 @@ impl Store {
              UNION ALL SELECT started_at, title, id FROM operations WHERE cluster = ?1 AND started_at >= ?2
              ORDER BY 1 DESC LIMIT 200",
         );
-        let rows = self.reader().all(query.bind(cluster.as_str()).bind(from.0), READING).await?;
+        let rows = self.reader().all(query.bind(cluster.as_str()).bind(from.0), READ_ACTION).await?;
         let mark = |row: &SqliteRow| {
             Ok(MetricMark {
                 at: row.timestamp("at")?,

@@ -41,8 +41,8 @@ macro_rules! select {
     };
 }
 
-const READING: &str = "reading approval requests";
-const UPDATING: &str = "updating an approval request";
+const READ_ACTION: &str = "reading approval requests";
+const UPDATE_ACTION: &str = "updating an approval request";
 
 fn request_from_row(row: &SqliteRow) -> Result<ApprovalRequest> {
     Ok(ApprovalRequest {
@@ -81,17 +81,22 @@ fn select_by_id(id: &ApprovalId) -> Query {
 
 impl Store {
     pub async fn approval(&self, id: &ApprovalId) -> Result<Option<ApprovalRow>> {
-        self.reader().optional(select_by_id(id), READING).await?.as_ref().map(request_with_plan_from_row).transpose()
+        self.reader()
+            .optional(select_by_id(id), READ_ACTION)
+            .await?
+            .as_ref()
+            .map(request_with_plan_from_row)
+            .transpose()
     }
 
     pub async fn approval_request(&self, id: &ApprovalId) -> Result<Option<ApprovalRequest>> {
         let query = select!("", "WHERE id = ?").bind(id.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(request_from_row).transpose()
+        self.reader().optional(query, READ_ACTION).await?.as_ref().map(request_from_row).transpose()
     }
 
     pub async fn approval_of_operation(&self, operation: &OperationId) -> Result<Option<ApprovalId>> {
         let query = sqlx::query("SELECT id FROM approvals WHERE operation = ?").bind(operation.as_str());
-        self.reader().optional(query, READING).await?.map(|row| row.parsed("id")).transpose()
+        self.reader().optional(query, READ_ACTION).await?.map(|row| row.parsed("id")).transpose()
     }
 
     /// At most `limit` requests of one cluster or of all visible clusters. Open requests come first, then the newest.
@@ -108,32 +113,32 @@ impl Store {
         );
         let query = query.bind(cluster.map(|id| id.as_str().to_owned())).bind(limit);
         let query = cells::bind_visibility(query, visibility)?;
-        self.reader().all(query, READING).await?.iter().map(request_from_row).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(request_from_row).collect()
     }
 
     /// All open requests, oldest first, each with the API token that made it.
     pub async fn open_approvals(&self) -> Result<Vec<(ApprovalRequest, Option<TokenId>)>> {
         let query = select!(", token", "WHERE state = 'open' ORDER BY seq");
-        let rows = self.reader().all(query, READING).await?;
+        let rows = self.reader().all(query, READ_ACTION).await?;
         rows.iter().map(|row| Ok((request_from_row(row)?, row.parsed_opt("token")?))).collect()
     }
 
     pub async fn clusters_with_two_person_rule(&self) -> Result<Vec<ClusterId>> {
         let query = sqlx::query("SELECT cluster FROM cluster_notes WHERE two_persons = 1");
-        self.reader().all(query, READING).await?.iter().map(|row| row.parsed("cluster")).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(|row| row.parsed("cluster")).collect()
     }
 }
 
 impl Tx {
     pub async fn approval(&mut self, id: &ApprovalId) -> Result<Option<ApprovalRow>> {
-        self.optional(select_by_id(id), READING).await?.as_ref().map(request_with_plan_from_row).transpose()
+        self.optional(select_by_id(id), READ_ACTION).await?.as_ref().map(request_with_plan_from_row).transpose()
     }
 
     /// The open requests of one cluster or of all clusters, oldest first.
     pub async fn open_approvals(&mut self, cluster: Option<&ClusterId>) -> Result<Vec<ApprovalRequest>> {
         let query = select!("", "WHERE state = 'open' AND (?1 IS NULL OR cluster = ?1) ORDER BY seq");
         let query = query.bind(cluster.map(|id| id.as_str().to_owned()));
-        self.all(query, READING).await?.iter().map(request_from_row).collect()
+        self.all(query, READ_ACTION).await?.iter().map(request_from_row).collect()
     }
 
     pub async fn insert_approval(&mut self, new: &ApprovalRow) -> Result<()> {
@@ -159,7 +164,7 @@ impl Tx {
         .bind(request.requested_at.0)
         .bind(request.expires_at.0)
         .bind(cells::variant_name("state", &request.state)?);
-        self.execute(query, UPDATING).await?;
+        self.execute(query, UPDATE_ACTION).await?;
         Ok(())
     }
 
@@ -177,12 +182,12 @@ impl Tx {
         .bind(at.0)
         .bind(operation.map(|id| id.as_str().to_owned()))
         .bind(id.as_str());
-        Ok(self.execute(query, UPDATING).await? > 0)
+        Ok(self.execute(query, UPDATE_ACTION).await? > 0)
     }
 
     pub(crate) async fn delete_open_approvals_of(&mut self, id: &ClusterId) -> Result<()> {
         let query = sqlx::query("DELETE FROM approvals WHERE cluster = ? AND state = 'open'").bind(id.as_str());
-        self.execute(query, UPDATING).await?;
+        self.execute(query, UPDATE_ACTION).await?;
         Ok(())
     }
 }

@@ -7,8 +7,8 @@ use quorate_domain::operations::defrag_schedule::{DefragRun, DefragSchedule, Def
 use quorate_domain::{ClusterId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
-const READING: &str = "reading defragmentation schedules";
-const SAVING: &str = "saving a defragmentation schedule";
+const READ_ACTION: &str = "reading defragmentation schedules";
+const SAVE_ACTION: &str = "saving a defragmentation schedule";
 
 fn schedule_from_row(row: &SqliteRow) -> Result<DefragSchedule> {
     Ok(DefragSchedule {
@@ -21,12 +21,12 @@ fn schedule_from_row(row: &SqliteRow) -> Result<DefragSchedule> {
 impl Store {
     pub async fn defrag_schedule(&self, cluster: &ClusterId) -> Result<Option<DefragSchedule>> {
         let query = sqlx::query("SELECT * FROM defrag_schedules WHERE cluster = ?").bind(cluster.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(schedule_from_row).transpose()
+        self.reader().optional(query, READ_ACTION).await?.as_ref().map(schedule_from_row).transpose()
     }
 
     pub async fn due_defrag_schedules(&self, now: Timestamp) -> Result<Vec<(ClusterId, DefragSchedule)>> {
         let query = sqlx::query("SELECT * FROM defrag_schedules WHERE next_at <= ? ORDER BY next_at").bind(now.0);
-        let rows = self.reader().all(query, READING).await?;
+        let rows = self.reader().all(query, READ_ACTION).await?;
         rows.iter().map(|row| Ok((row.parsed("cluster")?, schedule_from_row(row)?))).collect()
     }
 }
@@ -44,7 +44,7 @@ impl Tx {
              ON CONFLICT (cluster) DO UPDATE SET settings = excluded.settings, next_at = excluded.next_at",
         );
         let query = query.bind(cluster.as_str()).bind(cells::json("settings", settings)?).bind(next_at.map(|at| at.0));
-        self.execute(query, SAVING).await?;
+        self.execute(query, SAVE_ACTION).await?;
         Ok(())
     }
 
@@ -62,7 +62,7 @@ impl Tx {
                 .bind(next_at.map(|at| at.0))
                 .bind(cluster.as_str())
                 .bind(due.0);
-        self.execute(query, SAVING).await?;
+        self.execute(query, SAVE_ACTION).await?;
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! Lists of operations and their claims, newest first unless stated otherwise. Summaries do not load the plans, which
 //! are large.
 
-use super::{OperationRow, READING, operation_from_row, select, state_from_row};
+use super::{OperationRow, READ_ACTION, operation_from_row, select, state_from_row};
 use crate::database::cells::{self, Cells};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store};
@@ -59,7 +59,7 @@ impl Store {
         cluster: Option<&ClusterId>,
     ) -> Result<Vec<OperationRow>> {
         let query = select!("WHERE seq < ?1 AND (?2 IS NULL OR cluster = ?2) ORDER BY seq DESC LIMIT ?3");
-        let rows = self.reader().all(bind_page(query, limit, before, cluster), READING).await?;
+        let rows = self.reader().all(bind_page(query, limit, before, cluster), READ_ACTION).await?;
         rows.iter().map(operation_from_row).collect()
     }
 
@@ -78,23 +78,23 @@ impl Store {
              ORDER BY seq DESC LIMIT ?3"
         );
         let query = cells::bind_visibility(bind_page(query, limit, before, cluster), visibility)?;
-        let rows = self.reader().all(query, READING).await?;
+        let rows = self.reader().all(query, READ_ACTION).await?;
         rows.iter().map(summary_from_row).collect()
     }
 
     /// The summaries of all unfinished operations, oldest first.
     pub async fn unfinished_summaries(&self) -> Result<Vec<OperationSummary>> {
         let query = summaries!("WHERE state NOT IN ('done', 'unwound', 'handed_over') ORDER BY seq");
-        self.reader().all(query, READING).await?.iter().map(summary_from_row).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(summary_from_row).collect()
     }
 
     /// The cluster and time of each operation that ended after `after`.
-    pub async fn clusters_operated_after(&self, after: Timestamp) -> Result<Vec<(ClusterId, Timestamp)>> {
+    pub async fn operation_end_times_after(&self, after: Timestamp) -> Result<Vec<(ClusterId, Timestamp)>> {
         let query = sqlx::query(
             "SELECT cluster, updated_at FROM operations WHERE updated_at > ? AND cluster IS NOT NULL
                  AND state IN ('done', 'unwound', 'handed_over')",
         );
-        let rows = self.reader().all(query.bind(after.0), READING).await?;
+        let rows = self.reader().all(query.bind(after.0), READ_ACTION).await?;
         rows.iter().map(|row| Ok((row.parsed("cluster")?, row.timestamp("updated_at")?))).collect()
     }
 
@@ -105,7 +105,7 @@ impl Store {
              WHERE o.cluster = ? AND o.kind = 'edit_settings' AND o.state = 'done'
                  AND json_extract(step.value, '$.key') = 'record' LIMIT 1",
         );
-        Ok(self.reader().optional(query.bind(cluster.as_str()), READING).await?.is_some())
+        Ok(self.reader().optional(query.bind(cluster.as_str()), READ_ACTION).await?.is_some())
     }
 
     /// The plans that may have removed members from a cluster, newest first: all quorum recoveries, and the removals
@@ -116,12 +116,12 @@ impl Store {
                  OR (kind IN ('remove_member', 'replace_member', 'shrink_cluster') AND updated_at > ?))
                  AND state IN ('done', 'handed_over') ORDER BY seq DESC",
         );
-        let rows = self.reader().all(query.bind(cluster.as_str()).bind(after.0), READING).await?;
+        let rows = self.reader().all(query.bind(cluster.as_str()).bind(after.0), READ_ACTION).await?;
         rows.iter().map(|row| row.cell("plan_json")).collect()
     }
 
     pub async fn operation_summary(&self, id: &OperationId) -> Result<Option<OperationSummary>> {
-        let row = self.reader().optional(summaries!("WHERE id = ?").bind(id.as_str()), READING).await?;
+        let row = self.reader().optional(summaries!("WHERE id = ?").bind(id.as_str()), READ_ACTION).await?;
         row.as_ref().map(summary_from_row).transpose()
     }
 
@@ -134,38 +134,38 @@ impl Store {
                   FROM operation_log l WHERE l.operation = operations.id) AS log, ",
             "WHERE id = ?"
         );
-        let row = self.reader().optional(query.bind(id.as_str()), READING).await?;
+        let row = self.reader().optional(query.bind(id.as_str()), READ_ACTION).await?;
         row.as_ref().map(|row| Ok((summary_from_row(row)?, row.json("log")?))).transpose()
     }
 
     /// The cluster of an operation. `None` if the operation has no cluster or does not exist.
     pub async fn cluster_of_operation(&self, id: &OperationId) -> Result<Option<ClusterId>> {
         let query = sqlx::query("SELECT cluster FROM operations WHERE id = ?").bind(id.as_str());
-        self.reader().optional(query, READING).await?.map_or(Ok(None), |row| row.parsed_opt("cluster"))
+        self.reader().optional(query, READ_ACTION).await?.map_or(Ok(None), |row| row.parsed_opt("cluster"))
     }
 
     /// All unfinished operations, oldest first.
     pub async fn unfinished_operations(&self) -> Result<Vec<OperationRow>> {
         let query = select!("WHERE state NOT IN ('done', 'unwound', 'handed_over') ORDER BY seq");
-        self.reader().all(query, READING).await?.iter().map(operation_from_row).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(operation_from_row).collect()
     }
 
     pub async fn claims_of_hosts(&self) -> Result<Vec<(HostId, OperationId)>> {
         let query = sqlx::query("SELECT host, operation FROM operation_hosts WHERE held = 1 ORDER BY host");
-        let rows = self.reader().all(query, READING).await?;
+        let rows = self.reader().all(query, READ_ACTION).await?;
         rows.iter().map(|row| Ok((row.parsed("host")?, row.parsed("operation")?))).collect()
     }
 
     /// The hosts that an operation claims, or claimed.
     pub async fn hosts_of_operation(&self, id: &OperationId) -> Result<Vec<HostId>> {
         let query = sqlx::query("SELECT host FROM operation_hosts WHERE operation = ?").bind(id.as_str());
-        self.reader().all(query, READING).await?.iter().map(|row| row.parsed("host")).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(|row| row.parsed("host")).collect()
     }
 
     /// Whether any operation has ever claimed `host`.
     pub async fn was_ever_claimed(&self, host: &HostId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM operation_hosts WHERE host = ? LIMIT 1").bind(host.as_str());
-        Ok(self.reader().optional(query, READING).await?.is_some())
+        Ok(self.reader().optional(query, READ_ACTION).await?.is_some())
     }
 
     pub async fn claims_of_clusters(&self) -> Result<Vec<(ClusterId, OperationId)>> {
@@ -173,7 +173,7 @@ impl Store {
             "SELECT cluster, id FROM operations
              WHERE cluster IS NOT NULL AND state NOT IN ('done', 'unwound', 'handed_over') ORDER BY cluster",
         );
-        let rows = self.reader().all(query, READING).await?;
+        let rows = self.reader().all(query, READ_ACTION).await?;
         rows.iter().map(|row| Ok((row.parsed("cluster")?, row.parsed("id")?))).collect()
     }
 }

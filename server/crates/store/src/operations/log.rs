@@ -2,7 +2,7 @@
 //! entry. The operation's state is updated in the same transaction. The database rejects updates and deletes of
 //! entries.
 
-use super::READING;
+use super::READ_ACTION;
 use crate::database::cells::Cells;
 use crate::database::tx::Db;
 use crate::{Result, Store, StoreError, Tx};
@@ -53,7 +53,7 @@ impl Tx {
         at: Timestamp,
     ) -> Result<(LogEntry, Progress)> {
         let query = sqlx::query("SELECT step_count FROM operations WHERE id = ?").bind(id.as_str());
-        let row = self.optional(query, READING).await?.ok_or_else(|| StoreError::not_found("operation", id))?;
+        let row = self.optional(query, READ_ACTION).await?.ok_or_else(|| StoreError::not_found("operation", id))?;
         let log = self.log(id).await?;
         let mut progress = Progress::replay(row.unsigned("step_count")? as usize, &log)
             .map_err(|error| StoreError::Corrupt { detail: format!("log of {id}: {error}") })?;
@@ -93,7 +93,7 @@ fn steps_done(progress: &Progress) -> u32 {
 /// The step to display: the step being rolled back, or else the first unfinished step.
 fn current_step(progress: &Progress) -> u32 {
     let rolling_back = progress.state == OperationState::Undoing || progress.steps.contains(&StepState::UndoFailed);
-    let step = if rolling_back { progress.next_undo() } else { progress.next_step() };
+    let step = if rolling_back { progress.next_rollback_step() } else { progress.next_step() };
     let step = step.unwrap_or(progress.steps.len().saturating_sub(1));
     u32::try_from(step).unwrap_or(u32::MAX)
 }

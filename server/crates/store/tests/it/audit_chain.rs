@@ -184,7 +184,7 @@ async fn audit_search_applies_all_filters_and_redaction() {
     let no_filter = AuditFilter::default();
     let seqs = async |filter: &AuditFilter, redaction: Option<&AuditRedaction>| -> Vec<i64> {
         let descending = f.store.search_audit(filter, redaction, None, 10).await.unwrap();
-        let ascending = f.store.audit_after(filter, redaction, (0, i64::MAX), 10).await.unwrap();
+        let ascending = f.store.audit_entries_after(filter, redaction, (0, i64::MAX), 10).await.unwrap();
         assert!(descending.iter().rev().eq(ascending.iter()), "both orders return the same entries");
         ascending.iter().map(|row| row.seq).collect()
     };

@@ -78,14 +78,14 @@ async fn ssh_key_is_deleted_with_its_secret_only_when_unused() {
     let former_key = SshKeyRow { own_until: Some(Timestamp(9)), ..ssh_key("before") };
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_ssh_key(&former_key, Some((SecretId::from_random([2; 10]), &private))).await.unwrap();
-    tx.set_host_key(&keyed_host.id, Some(&former_key.id)).await.unwrap();
+    tx.set_host_ssh_key(&keyed_host.id, Some(&former_key.id)).await.unwrap();
     tx.delete_ssh_key(&key.id).await.unwrap();
     let error = tx.delete_ssh_key(&former_key.id).await.unwrap_err();
     assert!(error.to_string().contains("this SSH key is used by lab1"), "{error}");
     tx.commit().await.unwrap();
     assert_eq!(f.store.ssh_keys().await.unwrap(), [agent.clone(), former_key.clone()]);
     let mut tx = f.store.begin().await.unwrap();
-    tx.set_host_key(&keyed_host.id, None).await.unwrap();
+    tx.set_host_ssh_key(&keyed_host.id, None).await.unwrap();
     tx.delete_ssh_key(&former_key.id).await.unwrap();
     tx.commit().await.unwrap();
     assert_eq!(f.store.host(&keyed_host.id).await.unwrap().unwrap().key, None);

@@ -279,7 +279,7 @@ async fn backup_records_round_trip_and_old_records_are_pruned() {
         f.store.newest_console_backup(SnapshotState::Failed).await.unwrap(),
         Some(backup_record(58, SnapshotState::Failed, None))
     );
-    assert_eq!(f.store.console_backups_in(&vault.id).await.unwrap(), std::slice::from_ref(&in_vault));
+    assert_eq!(f.store.console_backups_in_vault(&vault.id).await.unwrap(), std::slice::from_ref(&in_vault));
 
     let mut tx = f.store.begin().await.unwrap();
     assert!(

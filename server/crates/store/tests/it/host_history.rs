@@ -4,7 +4,7 @@ use crate::support::{Fixture, cluster, cluster_id, operation, operation_id};
 use quorate_domain::hosts::history::{HistoryCursor, HostEvent, HostEventKind};
 use quorate_domain::operations::{LogKind, OperationState};
 use quorate_domain::{ClusterVisibility, HostId, Timestamp};
-use quorate_store::{EVENT_DAYS, NewHostEvent, NewOperation, PruneCounts};
+use quorate_store::{EVENT_RETENTION_DAYS, NewHostEvent, NewOperation, PruneCounts};
 
 async fn add_event(f: &Fixture, host: &HostId, at: i64, kind: HostEventKind, text: &str) {
     let event = NewHostEvent { at: Timestamp(at), kind, actor: "anna", text };
@@ -90,8 +90,8 @@ async fn host_events_are_pruned_and_deleted_with_their_host() {
     let f = Fixture::new().await;
     let [a] = f.hosts(["lab1"]).await;
     let now = 1000 * DAY_MILLIS;
-    add_event(&f, &a, now - EVENT_DAYS * DAY_MILLIS - 1, HostEventKind::Back, "old").await;
-    add_event(&f, &a, now - EVENT_DAYS * DAY_MILLIS, HostEventKind::Back, "new").await;
+    add_event(&f, &a, now - EVENT_RETENTION_DAYS * DAY_MILLIS - 1, HostEventKind::Back, "old").await;
+    add_event(&f, &a, now - EVENT_RETENTION_DAYS * DAY_MILLIS, HostEventKind::Back, "new").await;
     assert_eq!(f.store.prune(Timestamp(now)).await.unwrap(), PruneCounts { host_events: 1, ..PruneCounts::default() });
     assert_eq!(texts(&history_page(&f, &a, HistoryCursor::END, 9, &ClusterVisibility::default()).await), ["new"]);
     f.commit(async |tx| tx.delete_host(&a).await).await;

@@ -27,7 +27,7 @@ async fn identity_is_unique_and_deleted_with_its_user() {
     tx.insert_identity(&other).await.unwrap();
     assert_eq!(tx.identity(&other.issuer, "s-1").await.unwrap(), Some(other.clone()), "subjects are unique per issuer");
     assert_eq!(tx.identity(&other.issuer, "S-1").await.unwrap(), None, "subjects are case-sensitive");
-    assert_eq!(tx.identity_of(&anna).await.unwrap(), Some(new_identity("s-1", "anna")));
+    assert_eq!(tx.identity_by_user(&anna).await.unwrap(), Some(new_identity("s-1", "anna")));
     tx.commit().await.unwrap();
     let mut linked = f.store.users_with_identity().await.unwrap();
     linked.sort();
@@ -36,7 +36,7 @@ async fn identity_is_unique_and_deleted_with_its_user() {
     assert_eq!(linked, expected);
 
     f.commit(async |tx| tx.delete_user(&anna).await).await;
-    assert_eq!(f.store.identity_of(&anna).await.unwrap(), None);
+    assert_eq!(f.store.identity_by_user(&anna).await.unwrap(), None);
     let mut tx = f.store.begin().await.unwrap();
     assert_eq!(tx.identity("https://login.example.net", "s-1").await.unwrap(), None);
     tx.rollback().await.unwrap();
@@ -56,7 +56,7 @@ async fn migration_to_single_sign_on_leaves_users_unchanged() {
     let (dir, store) = migrated(12, LEGACY_ROWS).await;
     let anna = &store.users().await.unwrap()[0];
     assert_eq!((anna.name.as_str(), anna.password_hash.as_deref(), anna.auth_epoch), ("anna", Some("$argon2id$"), 3));
-    assert_eq!(store.identity_of(&anna.id).await.unwrap(), None);
+    assert_eq!(store.identity_by_user(&anna.id).await.unwrap(), None);
     assert_eq!(store.cluster_roles(&anna.id).await.unwrap().len(), 1);
     assert!(store.has_second_factor(&anna.id).await.unwrap());
     store.close().await;

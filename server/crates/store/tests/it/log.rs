@@ -100,7 +100,7 @@ async fn operation_row_reflects_the_progress_in_the_log() {
 
     let mut tx = f.store.begin().await.unwrap();
     tx.append_log(&id, 1, K::Skipped, "anna", Timestamp(500)).await.unwrap();
-    tx.set_soaked(&id, true).await.unwrap();
+    tx.set_soak_result(&id, true).await.unwrap();
     tx.commit().await.unwrap();
     let row = f.store.operation(&id).await.unwrap().unwrap();
     assert_eq!((row.state, row.soaked, row.reason.as_str()), (OperationState::Done, Some(true), ""));

@@ -235,7 +235,7 @@ async fn migration_treats_old_drills_as_local() {
         |drill: &Drill| drill.host.is_none() && drill.host_name.is_empty() && !drill.needs_cleanup && !drill.cancelled;
     assert!(drills.len() == 2 && drills.iter().all(is_local), "{drills:?}");
     assert_eq!(drills[1].recovered_millis, Some(JsonU64(900)));
-    assert_eq!(store.drills_running().await.unwrap().len(), 1);
+    assert_eq!(store.running_drills().await.unwrap().len(), 1);
     assert_eq!(store.drills_with_leftovers().await.unwrap(), []);
     let settings = &store.schedules().await.unwrap()[0].settings;
     assert_eq!((settings.drill_cron.as_str(), &settings.drill_host), ("0 4 * * 0", &None));

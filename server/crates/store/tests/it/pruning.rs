@@ -6,7 +6,8 @@ use quorate_domain::Timestamp;
 use quorate_domain::clusters::ClusterEventKind;
 use quorate_domain::operations::LogKind;
 use quorate_store::{
-    CodePurpose, CodeRow, DATABASE_FILE, EVENT_DAYS, NewClusterEvent, NewOutput, OUTPUT_DAYS, PruneCounts, SessionRow,
+    CodePurpose, CodeRow, DATABASE_FILE, EVENT_RETENTION_DAYS, NewClusterEvent, NewOutput, OUTPUT_RETENTION_DAYS,
+    PruneCounts, SessionRow,
 };
 
 const DAY_MILLIS: i64 = 24 * 60 * 60 * 1000;
@@ -40,11 +41,14 @@ async fn insert_old_and_recent_rows(f: &Fixture) {
         kind: ClusterEventKind::MemberLost,
         text: "x".repeat(500),
     };
-    let mut events: Vec<_> = (0..5000).map(|_| event(NOW - EVENT_DAYS * DAY_MILLIS - 1)).collect();
-    events.push(event(NOW - EVENT_DAYS * DAY_MILLIS));
+    let mut events: Vec<_> = (0..5000).map(|_| event(NOW - EVENT_RETENTION_DAYS * DAY_MILLIS - 1)).collect();
+    events.push(event(NOW - EVENT_RETENTION_DAYS * DAY_MILLIS));
     f.store.append_cluster_events(&events).await.unwrap();
     for id in ["ended", "stuck"] {
-        let lines = [output(NOW - OUTPUT_DAYS * DAY_MILLIS - 1, "old"), output(NOW - OUTPUT_DAYS * DAY_MILLIS, "new")];
+        let lines = [
+            output(NOW - OUTPUT_RETENTION_DAYS * DAY_MILLIS - 1, "old"),
+            output(NOW - OUTPUT_RETENTION_DAYS * DAY_MILLIS, "new"),
+        ];
         f.store.append_output(&operation_id(id), &lines).await.unwrap();
     }
 }

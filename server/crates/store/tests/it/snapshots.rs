@@ -272,7 +272,7 @@ async fn snapshot_is_found_by_operation_and_outlives_its_cluster() {
     assert!(f.store.snapshot_by_operation(&operation, "m1").await.unwrap().is_none(), "failed snapshots are ignored");
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_schedule(&schedule()).await.unwrap();
-    tx.mark_revision(&cluster_id("demo"), Timestamp(1), JsonU64(5)).await.unwrap();
+    tx.insert_revision_sample(&cluster_id("demo"), Timestamp(1), JsonU64(5)).await.unwrap();
     tx.insert_drill(&drill(1)).await.unwrap();
     tx.delete_cluster(&cluster_id("demo")).await.unwrap();
     tx.commit().await.unwrap();
@@ -336,8 +336,8 @@ async fn scheduled_run_starts_only_once() {
     tx.commit().await.unwrap();
     let row = Schedule { last_at: Some(Timestamp(130)), next_drill_at: Some(Timestamp(7)), ..disabled };
     assert_eq!(f.store.schedule(&id).await.unwrap().as_ref(), Some(&row));
-    assert_eq!(f.store.schedules_of(&cluster_id("demo")).await.unwrap(), [row]);
-    assert_eq!(f.store.schedules_of(&cluster_id("other")).await.unwrap(), []);
+    assert_eq!(f.store.schedules_of_cluster(&cluster_id("demo")).await.unwrap(), [row]);
+    assert_eq!(f.store.schedules_of_cluster(&cluster_id("other")).await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -350,7 +350,7 @@ async fn lists_the_good_and_deleting_snapshots_of_a_schedule() {
     let broken = Snapshot { state: SnapshotState::Failed, problem: "broken".into(), origin, ..good_snapshot(3) };
     tx.insert_snapshot(&broken).await.unwrap();
     tx.commit().await.unwrap();
-    let snapshots = f.store.good_snapshots_of(&schedule().id).await.unwrap();
+    let snapshots = f.store.good_snapshots_by_schedule(&schedule().id).await.unwrap();
     assert_eq!(snapshots.iter().map(|row| &row.id).collect::<Vec<_>>(), [&new_snapshot(1).id]);
     assert_eq!(f.store.unfinished_deletions(&schedule().id).await.unwrap(), []);
     let mut tx = f.store.begin().await.unwrap();
@@ -379,7 +379,7 @@ async fn drill_finishes_once_and_the_newest_successful_drill_is_found() {
     assert_eq!(f.store.newest_drill(&demo, true).await.unwrap(), Some(finished.clone()));
     assert_eq!(f.store.newest_drill(&demo, false).await.unwrap().unwrap().problem, "keys are missing");
     assert_eq!(f.store.drill(&finished.id).await.unwrap(), Some(finished));
-    assert_eq!(f.store.drills_running().await.unwrap(), [drill(3)]);
+    assert_eq!(f.store.running_drills().await.unwrap(), [drill(3)]);
     assert_eq!(f.store.drills(None, &ClusterVisibility::AllExcept(vec![demo.clone()]), 2).await.unwrap(), []);
     assert_eq!(f.store.drills(None, &ClusterVisibility::Only(vec![demo.clone()]), 2).await.unwrap().len(), 2);
     assert_eq!(f.store.drills(Some(&demo), &ClusterVisibility::default(), 2).await.unwrap().len(), 2);
@@ -429,9 +429,9 @@ async fn old_revision_samples_are_downsampled_to_hourly_and_pruned_after_90_days
         now - HOUR + 60_000,
     ];
     for (n, at) in (1..).zip(times) {
-        tx.mark_revision(&cluster_id("demo"), Timestamp(at), JsonU64(n)).await.unwrap();
+        tx.insert_revision_sample(&cluster_id("demo"), Timestamp(at), JsonU64(n)).await.unwrap();
     }
-    tx.mark_revision(&cluster_id("demo"), Timestamp(times[5]), JsonU64(9)).await.unwrap();
+    tx.insert_revision_sample(&cluster_id("demo"), Timestamp(times[5]), JsonU64(9)).await.unwrap();
     tx.commit().await.unwrap();
     let mut tx = f.store.begin().await.unwrap();
     let failed = SnapshotState::Failed;

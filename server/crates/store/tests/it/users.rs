@@ -78,7 +78,7 @@ async fn code_is_valid_only_for_its_purpose_and_until_it_expires() {
     assert_eq!(tx.delete_codes_for_setup().await.unwrap(), 0);
     assert_eq!(tx.redeem_code("h", CodePurpose::Invite, Timestamp(99)).await.unwrap(), Some(code.clone()));
     tx.insert_code(&code).await.unwrap();
-    assert_eq!(tx.delete_codes_of(&anna.id).await.unwrap(), 1);
+    assert_eq!(tx.delete_user_codes(&anna.id).await.unwrap(), 1);
     tx.rollback().await.unwrap();
     assert!(f.store.users().await.unwrap().is_empty());
 }
@@ -106,7 +106,7 @@ async fn session_expiry_is_numeric_and_updates_do_not_recreate_sessions() {
     assert!(f.store.session("d").await.unwrap() == Some(session("d", 2_000)));
 
     let mut tx = f.store.begin().await.unwrap();
-    assert_eq!(tx.delete_sessions_of(&user("anna").id).await.unwrap(), 1);
+    assert_eq!(tx.delete_user_sessions(&user("anna").id).await.unwrap(), 1);
     tx.commit().await.unwrap();
     assert!(f.store.session("d").await.unwrap().is_none());
 }
@@ -136,10 +136,10 @@ async fn token_is_found_by_hash_and_deleted_with_its_owner() {
     assert_not_found(tx.insert_token(&token).await);
     tx.insert_user(&user("anna")).await.unwrap();
     tx.insert_token(&token).await.unwrap();
-    assert!(tx.set_token_refused(&token.id, "expired").await.unwrap());
-    assert!(!tx.set_token_refused(&token.id, "expired").await.unwrap(), "a repeated rejection is not recorded");
-    tx.set_token_used(&token.id, "10.0.0.1", Timestamp(20)).await.unwrap();
-    assert!(tx.set_token_refused(&token.id, "expired").await.unwrap(), "a successful use clears the rejection");
+    assert!(tx.mark_token_rejected(&token.id, "expired").await.unwrap());
+    assert!(!tx.mark_token_rejected(&token.id, "expired").await.unwrap(), "a repeated rejection is not recorded");
+    tx.mark_token_used(&token.id, "10.0.0.1", Timestamp(20)).await.unwrap();
+    assert!(tx.mark_token_rejected(&token.id, "expired").await.unwrap(), "a successful use clears the rejection");
     tx.revoke_token(&token.id, Timestamp(30)).await.unwrap();
     tx.revoke_token(&token.id, Timestamp(40)).await.unwrap();
     tx.commit().await.unwrap();
@@ -180,7 +180,7 @@ async fn own_audit_entries_include_those_of_the_users_tokens() {
     let rows = f.store.search_audit(&no_filter, Some(&redaction), None, 10).await.unwrap();
     assert_eq!(rows.iter().map(|e| e.actor.as_str()).collect::<Vec<_>>(), ["token:ci (anna)", "anna"]);
     assert!(rows.iter().all(|e| e.hash.is_empty()), "a hash would confirm a guessed previous entry");
-    let ascending = f.store.audit_after(&no_filter, Some(&redaction), (0, i64::MAX), 10).await.unwrap();
+    let ascending = f.store.audit_entries_after(&no_filter, Some(&redaction), (0, i64::MAX), 10).await.unwrap();
     assert!(ascending.iter().rev().eq(rows.iter()), "both orders return the same entries");
     let others = AuditFilter { text: "otto".into(), ..no_filter.clone() };
     assert_eq!(

@@ -56,7 +56,7 @@ impl Writer {
     }
 
     /// Waits until etcd acknowledges a write that starts after this call.
-    pub(super) async fn next_write(&self, description: &str) {
+    pub(super) async fn wait_for_next_write(&self, description: &str) {
         let before = self.count();
         until(TIMEOUT, description, async || self.count() > before + 1).await;
     }
@@ -64,7 +64,7 @@ impl Writer {
     /// Asserts that exactly `hosts` vote, and that each runs `version` and has every acknowledged write. Returns the
     /// number of writes.
     pub(super) async fn assert_members(&self, hosts: &[LabHost], version: &str) -> usize {
-        self.next_write("a write after the operation").await;
+        self.wait_for_next_write("a write after the operation").await;
         let acknowledged = self.acknowledged.lock().expect("the keys").clone();
         let expected: BTreeSet<_> = hosts.iter().map(|host| (host.name.clone(), false)).collect();
         let range = Range { end: RangeEnd::of_prefix(PREFIX.as_bytes()), keys_only: true, ..Range::single(PREFIX) };

@@ -103,7 +103,7 @@ async fn tls_operations_survive_a_host_power_loss() {
         let operation = app.start_operation(kind, cluster.params()).await;
         app.wait_for_step(&operation, step, TIMEOUT).await;
         lab.kill(victim).await;
-        let state = app.wait_idle(&operation, TIMEOUT).await["summary"]["state"].clone();
+        let state = app.wait_until_paused_or_ended(&operation, TIMEOUT).await["summary"]["state"].clone();
         lab.start(victim).await;
         // A renewal is so short that it may finish before the host loses power.
         if kind != "renew_certificates" || state != "done" {
@@ -168,9 +168,11 @@ impl LabCluster {
         let members = self.env.lab.hosts().len();
         self.wait_healthy(members).await;
         self.issue_client("new").await;
-        until(TIMEOUT, "every member accepts TLS clients", async || self.count_accepting(Some("new")).await == members)
-            .await;
-        assert_eq!(self.count_accepting(None).await, 0);
+        until(TIMEOUT, "every member accepts TLS clients", async || {
+            self.count_accepting_members(Some("new")).await == members
+        })
+        .await;
+        assert_eq!(self.count_accepting_members(None).await, 0);
     }
 
     /// A cluster that was rotated to an imported CA, which can issue certificates with past dates.

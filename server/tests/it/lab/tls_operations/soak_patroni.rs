@@ -17,19 +17,19 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
     cluster.put("/etcd-users/patroni", json!({"password": LOGIN.1, "roles": ["patroni"]})).await.assert_success();
 
     let operation = cluster.start_until_waiting("enable_tls").await;
-    patroni.assert_undisturbed().await;
+    patroni.assert_primary_uninterrupted().await;
     patroni.switch_endpoints(&endpoints("https"), &cluster.client_certificate("patroni").await).await;
     cluster.env.app.finish_with(&operation, "proceed").await;
-    patroni.assert_undisturbed().await;
+    patroni.assert_primary_uninterrupted().await;
 
     cluster.run("set_authentication", json!({"cluster": cluster.id, "enabled": true})).await;
-    patroni.assert_undisturbed().await;
+    patroni.assert_primary_uninterrupted().await;
     cluster.run("renew_certificates", cluster.params()).await;
-    patroni.assert_undisturbed().await;
+    patroni.assert_primary_uninterrupted().await;
 
     let operation = cluster.start_until_waiting("rotate_ca").await;
-    patroni.assert_undisturbed().await;
+    patroni.assert_primary_uninterrupted().await;
     patroni.switch_endpoints(&endpoints("https"), &cluster.client_certificate("patroni").await).await;
     cluster.env.app.finish_with(&operation, "proceed").await;
-    patroni.assert_undisturbed().await;
+    patroni.assert_primary_uninterrupted().await;
 }

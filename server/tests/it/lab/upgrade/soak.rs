@@ -14,8 +14,8 @@ const PACKAGE_STATE_SCRIPT: &str =
 
 /// Upgrades from 3.5.16 to 3.7 and downgrades again. `setting` is a script that enables the initial corruption check.
 async fn upgrade_and_downgrade(layout: &str, setting: &str) -> LabCluster {
-    let cluster = LabCluster::with_kept_key(layout, 3).await;
-    cluster.exec_on_all(&format!("{setting}; systemctl daemon-reload")).await;
+    let cluster = LabCluster::adopt_with_test_data(layout, 3).await;
+    cluster.exec_on_all_hosts(&format!("{setting}; systemctl daemon-reload")).await;
     let plan = cluster.plan("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
     assert_eq!(plan["params"]["via"], json!([ETCD_3_5, ETCD_3_6]), "{}", plan["checks"]);
     cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
@@ -43,14 +43,14 @@ async fn soak_flags_layout_with_tls_and_authentication_is_upgraded_to_3_7_and_do
 async fn soak_a_debian_package_is_held_and_replaced_by_archives() {
     let cluster =
         upgrade_and_downgrade("debian", "echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/default/etcd").await;
-    assert_eq!(cluster.exec_on_all(PACKAGE_STATE_SCRIPT).await, ["3.5.16-4 hi \n3.5.16-4 hi \n"; 3]);
+    assert_eq!(cluster.exec_on_all_hosts(PACKAGE_STATE_SCRIPT).await, ["3.5.16-4 hi \n3.5.16-4 hi \n"; 3]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_the_other_layouts_are_upgraded() {
     for layout in ["rpm", "env-root", "yaml-tls", "host-names", "any-address"] {
         eprintln!("layout {layout}");
-        let cluster = LabCluster::with_kept_key(&format!("{layout}+v{ETCD_3_5}"), 2).await;
+        let cluster = LabCluster::adopt_with_test_data(&format!("{layout}+v{ETCD_3_5}"), 2).await;
         // Remove etcdutl. The check for v2 data needs it, so the upgrade must supply its own copy.
         cluster.exec(0, "rm -f /usr/bin/etcdutl /usr/local/bin/etcdutl").await;
         cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_6)).await;
@@ -60,12 +60,12 @@ async fn soak_the_other_layouts_are_upgraded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_upgrades_from_3_4_to_3_5_with_packages_and_to_3_7_with_archives() {
-    let cluster = LabCluster::with_kept_key("debian+login+v3.4.23", 3).await;
+    let cluster = LabCluster::adopt_with_test_data("debian+login+v3.4.23", 3).await;
     let plan = cluster.plan("upgrade_cluster", cluster.upgrade_params("3.5.16")).await;
     assert_eq!(plan["params"]["source"], json!({"from": "package"}), "{}", plan["checks"]);
     cluster.run("upgrade_cluster", cluster.upgrade_params("3.5.16")).await;
     cluster.assert_version("3.5.16").await;
-    assert_eq!(cluster.exec_on_all(PACKAGE_STATE_SCRIPT).await, ["3.5.16-4 ii \n3.5.16-4 ii \n"; 3]);
+    assert_eq!(cluster.exec_on_all_hosts(PACKAGE_STATE_SCRIPT).await, ["3.5.16-4 ii \n3.5.16-4 ii \n"; 3]);
     cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
     cluster.assert_version(ETCD_3_7).await;
 }
@@ -91,29 +91,29 @@ async fn soak_an_installed_cluster_with_promoted_learners_survives_a_console_cra
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_partial_upgrade_and_partial_downgrade_are_rolled_back() {
-    let cluster = LabCluster::with_kept_key("yaml", 3).await;
-    cluster.exec_on_all("echo 'experimental-initial-corrupt-check: true' >>/etc/etcd/etcd.conf.yaml").await;
-    let before = cluster.exec_on_all(FILES).await;
-    cluster.break_on(2, ETCD_3_6).await;
+    let cluster = LabCluster::adopt_with_test_data("yaml", 3).await;
+    cluster.exec_on_all_hosts("echo 'experimental-initial-corrupt-check: true' >>/etc/etcd/etcd.conf.yaml").await;
+    let before = cluster.exec_on_all_hosts(FILES).await;
+    cluster.fail_start_on_version(2, ETCD_3_6).await;
     let operation = cluster.run_until_failure("upgrade_cluster", ETCD_3_7).await;
     cluster.env.app.roll_back(&operation).await;
     cluster.assert_version("3.5.16").await;
-    assert_eq!(cluster.exec_on_all(FILES).await, before);
+    assert_eq!(cluster.exec_on_all_hosts(FILES).await, before);
 
-    cluster.exec_on_all(": >/etc/refuse").await;
+    cluster.exec_on_all_hosts(": >/etc/refuse").await;
     cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_6)).await;
-    let before = cluster.exec_on_all(FILES).await;
-    cluster.break_on(cluster.leader_index().await, ETCD_3_5).await;
+    let before = cluster.exec_on_all_hosts(FILES).await;
+    cluster.fail_start_on_version(cluster.leader_index().await, ETCD_3_5).await;
     let operation = cluster.run_until_failure("downgrade_cluster", ETCD_3_5).await;
     cluster.env.app.roll_back(&operation).await;
     cluster.assert_version(ETCD_3_6).await;
-    assert_eq!(cluster.exec_on_all(FILES).await, before);
+    assert_eq!(cluster.exec_on_all_hosts(FILES).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_failed_upgrade_of_a_single_member_is_rolled_back() {
-    let cluster = LabCluster::with_kept_key(&format!("rpm+v{ETCD_3_6}"), 1).await;
-    cluster.break_on(0, ETCD_3_7).await;
+    let cluster = LabCluster::adopt_with_test_data(&format!("rpm+v{ETCD_3_6}"), 1).await;
+    cluster.fail_start_on_version(0, ETCD_3_7).await;
     let operation = cluster.run_until_failure("upgrade_cluster", ETCD_3_7).await;
     cluster.env.app.roll_back(&operation).await;
     cluster.assert_version(ETCD_3_6).await;
@@ -121,8 +121,8 @@ async fn soak_failed_upgrade_of_a_single_member_is_rolled_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_the_runbook_restores_a_failed_member_then_upgrades_and_downgrades() {
-    let cluster = LabCluster::with_kept_key(&format!("env-tls+fast+v{ETCD_3_5}"), 3).await;
-    cluster.exec_on_all("echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/etcd/etcd.conf").await;
+    let cluster = LabCluster::adopt_with_test_data(&format!("env-tls+fast+v{ETCD_3_5}"), 3).await;
+    cluster.exec_on_all_hosts("echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/etcd/etcd.conf").await;
     let run = async |kind: &str, version: &str| {
         let script = tempfile::NamedTempFile::new().expect("file");
         let plan = cluster.plan(kind, cluster.upgrade_params(version)).await;
@@ -136,12 +136,12 @@ async fn soak_the_runbook_restores_a_failed_member_then_upgrades_and_downgrades(
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
     let leader = cluster.leader_index().await;
-    cluster.break_on(leader, ETCD_3_6).await;
+    cluster.fail_start_on_version(leader, ETCD_3_6).await;
     let (succeeded, stderr) = run("upgrade_cluster", ETCD_3_6).await;
     assert!(!succeeded && stderr.contains("Roll back the failed step"), "{stderr}");
     assert_eq!(cluster.running_versions(leader).await["etcdserver"], ETCD_3_5, "{stderr}");
 
-    cluster.exec_on_all(": >/etc/refuse; rm -r /usr/local/bin/.quorate-*").await;
+    cluster.exec_on_all_hosts(": >/etc/refuse; rm -r /usr/local/bin/.quorate-*").await;
     for (kind, version) in [("upgrade_cluster", ETCD_3_6), ("downgrade_cluster", ETCD_3_5)] {
         let (succeeded, stderr) = run(kind, version).await;
         assert!(succeeded, "{kind}: {stderr}");

@@ -111,7 +111,7 @@ impl Auth {
         let _slot =
             if reauthenticating.is_none() { Some(self.login.provider_limiter.acquire(source).await?) } else { None };
         if let Some(actor) = reauthenticating
-            && self.store.identity_of(&actor.user).await?.is_none_or(|identity| identity.issuer != settings.issuer)
+            && self.store.identity_by_user(&actor.user).await?.is_none_or(|identity| identity.issuer != settings.issuer)
         {
             return reject(Problem::new(ProblemKind::Conflict, "This account is not linked to the provider")).await;
         }
@@ -189,7 +189,7 @@ impl Auth {
                 Ok(OidcOutcome::Login(outcome))
             }
             (Some(user), Some(actor)) if *user == actor.user => {
-                let linked = self.store.identity_of(user).await?;
+                let linked = self.store.identity_by_user(user).await?;
                 let is_same_identity =
                     |linked: &IdentityRow| (&linked.issuer, &linked.subject) == (&verified.issuer, &verified.subject);
                 if !linked.as_ref().is_some_and(is_same_identity) {

@@ -60,7 +60,7 @@ impl Auth {
         let Some(role) = role else {
             // A user who may no longer log in also loses all existing sessions.
             tx.increment_epoch(&row.id).await?;
-            tx.delete_sessions_of(&row.id).await?;
+            tx.delete_user_sessions(&row.id).await?;
             return Ok(Err(false));
         };
         if row.role == role {
@@ -77,7 +77,7 @@ impl Auth {
             Err(error) => Err(error),
             Ok(()) => {
                 let auth_epoch = tx.set_user_role(&row.id, role).await?;
-                tx.delete_sessions_of(&row.id).await?;
+                tx.delete_user_sessions(&row.id).await?;
                 draft.detail(&format!("{} to {role}, based on the provider's groups", row.role)).write(tx, now).await?;
                 Ok(Ok(UserRow { role, auth_epoch, ..row }))
             }

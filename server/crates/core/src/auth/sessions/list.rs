@@ -61,7 +61,7 @@ impl Auth {
         let row = load_user(&mut tx, user).await?;
         // Raising the epoch also invalidates pending logins.
         tx.increment_epoch(user).await?;
-        let ended = tx.delete_sessions_of(user).await?;
+        let ended = tx.delete_user_sessions(user).await?;
         let draft = AuditDraft::by(permit.actor(), "session.end_all", &row.name).detail(&ended.to_string());
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;

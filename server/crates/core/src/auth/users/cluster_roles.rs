@@ -51,7 +51,7 @@ impl Auth {
             self.ensure_not_last_admin(&mut tx, &row).await?;
         }
         tx.set_cluster_roles(user, &requested).await?;
-        tx.delete_sessions_of(user).await?;
+        tx.delete_user_sessions(user).await?;
         let detail = describe_roles(&mut tx, &requested).await?;
         let draft = AuditDraft::by(permit.actor(), "user.cluster_roles", &row.name).detail(&detail);
         draft.write(&mut tx, self.clock.now()).await?;

@@ -98,7 +98,7 @@ fn argon2() -> Result<Argon2<'static>, CoreError> {
     Ok(Argon2::new(Algorithm::Argon2id, Version::V0x13, params))
 }
 
-pub(crate) fn check_new(name: &str, password: &SecretString) -> Result<(), CoreError> {
+pub(crate) fn check_new_password(name: &str, password: &SecretString) -> Result<(), CoreError> {
     let password = password.expose_secret();
     check_password_length(password)
         .and_then(|()| common_passwords::check(name, password))
@@ -128,9 +128,9 @@ mod tests {
     #[test]
     fn rejects_short_and_common_passwords() {
         for bad in ["short", "password1234", "correct-anna-horse"] {
-            let error = check_new("anna", &SecretString::from(bad)).expect_err(bad);
+            let error = check_new_password("anna", &SecretString::from(bad)).expect_err(bad);
             assert!(matches!(error, CoreError::Problem(p) if p.message_for("password").is_some()), "{bad}");
         }
-        assert!(check_new("anna", &SecretString::from("tide lamp orbit fig")).is_ok());
+        assert!(check_new_password("anna", &SecretString::from("tide lamp orbit fig")).is_ok());
     }
 }

@@ -2,7 +2,7 @@
 //! values need no database row.
 
 use crate::auth::Auth;
-use crate::auth::sessions::LoggedIn;
+use crate::auth::sessions::AuthenticatedUser;
 use crate::error::CoreError;
 use crate::random;
 use base64::Engine as _;
@@ -42,7 +42,7 @@ impl KnownBrowser {
 }
 
 impl Auth {
-    pub async fn remember_browser(&self, login: &LoggedIn) -> Result<String, CoreError> {
+    pub async fn remember_browser(&self, login: &AuthenticatedUser) -> Result<String, CoreError> {
         let (id, at) = (URL_SAFE_NO_PAD.encode(random::bytes::<12>()), self.clock.now());
         self.sign_cookie(
             KNOWN_BROWSER_PURPOSE,

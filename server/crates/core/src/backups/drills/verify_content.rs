@@ -11,7 +11,7 @@ use quorate_domain::SecretId;
 use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin};
 use quorate_domain::ids::SnapshotId;
 use quorate_domain::operations::OperationState;
-use quorate_etcd::ContentAt;
+use quorate_etcd::ContentAtRevision;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -31,7 +31,7 @@ fn retry_delay(attempts: u32) -> Duration {
 }
 
 impl Backups {
-    pub(crate) fn check_content_soon(&self, id: &SnapshotId) {
+    pub(crate) fn queue_content_check(&self, id: &SnapshotId) {
         if !self.is_running() {
             return;
         }
@@ -58,7 +58,7 @@ impl Backups {
             let due = |row: &&Snapshot| retries.get(&row.id).is_none_or(|(_, at)| *at <= now);
             unverified.iter().filter(due).map(|row| row.id.clone()).collect()
         };
-        due.iter().for_each(|id| self.check_content_soon(id));
+        due.iter().for_each(|id| self.queue_content_check(id));
         Ok(())
     }
 
@@ -114,7 +114,7 @@ impl Backups {
         }
         self.record_content(&snapshot, result.as_ref().map(|result| &result.content_at)).await?;
         // Apply retention again, because it keeps an older snapshot until this snapshot is verified.
-        self.apply_retention_after(&snapshot).await;
+        self.apply_schedule_retention(&snapshot).await;
         Ok(())
     }
 
@@ -132,7 +132,7 @@ impl Backups {
     pub(super) async fn record_content(
         &self,
         snapshot: &Snapshot,
-        result: Result<&ContentAt, &TempEtcdFailure>,
+        result: Result<&ContentAtRevision, &TempEtcdFailure>,
     ) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         match result {

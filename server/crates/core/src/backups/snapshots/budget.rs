@@ -33,7 +33,7 @@ fn mebibytes(bytes: u64) -> u64 {
 
 /// Reads the manifest for `name` if it belongs to this snapshot. Another console, or other backup storage at the same
 /// location, may use the same file name.
-pub(super) async fn own_manifest(
+pub(super) async fn read_manifest_if_owned(
     storage: &Storage,
     id: &SnapshotId,
     name: &str,
@@ -50,7 +50,11 @@ async fn read_manifest(storage: &Storage, name: &str) -> Result<Option<Manifest>
 }
 
 /// Deletes a snapshot's files, unless the manifest shows that they belong to another snapshot with the same name.
-pub(super) async fn delete_own_files(storage: &Storage, id: &SnapshotId, name: &str) -> Result<(), VaultError> {
+pub(super) async fn delete_snapshot_files_if_owned(
+    storage: &Storage,
+    id: &SnapshotId,
+    name: &str,
+) -> Result<(), VaultError> {
     if read_manifest(storage, name).await?.is_some_and(|manifest| manifest.snapshot.id != *id) {
         return Ok(());
     }
@@ -107,7 +111,7 @@ impl Backups {
     ) -> Result<String, CoreError> {
         for offset_seconds in 0..MAX_NAME_ATTEMPTS {
             let name = names::snapshot(at.plus_millis(offset_seconds * 1000), cluster, encrypted);
-            if self.store.snapshot_named(&vault.id, &name).await?.is_none() {
+            if self.store.snapshot_by_name(&vault.id, &name).await?.is_none() {
                 return Ok(name);
             }
         }

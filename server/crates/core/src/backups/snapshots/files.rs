@@ -88,7 +88,7 @@ impl Backups {
         self.snapshot_for(permit, id).await?;
         // Register as a reader before checking the record. A deletion also registers first, so a concurrent read and
         // deletion always detect the conflict.
-        let reading = self.hold_snapshot(id)?;
+        let reading = self.lock_for_reading(id)?;
         let (snapshot, storage) = self.open_good_snapshot(id).await?;
         let bytes = match storage.size(&snapshot.name).await {
             Ok(bytes) => bytes,
@@ -114,7 +114,7 @@ impl Backups {
             return Ok(());
         }
         let to_message = |error: CoreError| Problem::from(error).title;
-        let _reading = self.hold_snapshot(id).map_err(to_message)?;
+        let _reading = self.lock_for_reading(id).map_err(to_message)?;
         let (snapshot, storage) = self.open_good_snapshot(id).await.map_err(to_message)?;
         match storage.fetch(&snapshot.name, &snapshot.sha256, to).await {
             Ok(_) => Ok(()),

@@ -30,7 +30,7 @@ pub(super) fn candidates(view: &ClusterView) -> Result<Vec<&MemberView>, String>
 
 /// Returns the named member if it is reachable, regardless of its state. Before a restore, any snapshot is better than
 /// none.
-pub(super) fn reachable_by_name<'a>(view: &'a ClusterView, name: &str) -> Result<&'a MemberView, String> {
+pub(super) fn reachable_member_by_name<'a>(view: &'a ClusterView, name: &str) -> Result<&'a MemberView, String> {
     let member = view.members.iter().find(|member| member.name == name);
     let member = member.ok_or_else(|| format!("the cluster has no member {name}"))?;
     match &member.reachability {
@@ -120,7 +120,7 @@ mod tests {
     fn without_a_leader_only_a_named_member_is_used() {
         let leaderless = ClusterView { leader: None, ..view(vec![member(1, 10_000)]) };
         assert!(candidates(&leaderless).is_err_and(|reason| reason.contains("leader")));
-        assert_eq!(reachable_by_name(&leaderless, "m1").map(|member| member.id.0), Ok(1));
-        assert!(reachable_by_name(&leaderless, "m9").is_err());
+        assert_eq!(reachable_member_by_name(&leaderless, "m1").map(|member| member.id.0), Ok(1));
+        assert!(reachable_member_by_name(&leaderless, "m9").is_err());
     }
 }

@@ -80,7 +80,7 @@ impl Drop for SnapshotDeleteGuard {
 
 impl Backups {
     /// Marks a snapshot as being read until the guard is dropped. Returns `Conflict` if it is being deleted.
-    pub(crate) fn hold_snapshot(&self, id: &SnapshotId) -> Result<Arc<SnapshotReadGuard>, CoreError> {
+    pub(crate) fn lock_for_reading(&self, id: &SnapshotId) -> Result<Arc<SnapshotReadGuard>, CoreError> {
         if !self.snapshots.readers.start_read(id) {
             return Err(CoreError::conflict("The snapshot is being deleted"));
         }

@@ -48,12 +48,12 @@ impl Backups {
                 )
                 .into());
         }
-        self.require_vault_of(&row, &vault.vault, &storage).await?;
+        self.require_snapshot_storage(&row, &vault.vault, &storage).await?;
         if !locked(&self.snapshots.verifying).insert(id.clone()) {
             return Err(CoreError::conflict(format!("{} is already being verified", row.name)));
         }
         let guard = VerificationGuard(self.clone(), id.clone());
-        let reading = self.hold_snapshot(id)?;
+        let reading = self.lock_for_reading(id)?;
         let mut tx = self.store.begin().await?;
         tx.fail_snapshot(id, VERIFYING_MESSAGE).await?;
         AuditDraft::by(permit.actor(), "snapshot.check", &row.name).write(&mut tx, self.clock.now()).await?;
@@ -104,14 +104,15 @@ impl Backups {
         if result.is_ok() {
             self.rewrite_manifest(&updated, storage).await?;
             if updated.content.is_none() {
-                self.check_content_soon(&updated.id);
+                self.queue_content_check(&updated.id);
             }
         }
         Ok(())
     }
 
     async fn rewrite_manifest(&self, snapshot: &Snapshot, storage: &Storage) -> Result<(), CoreError> {
-        let existing = budget::own_manifest(storage, &snapshot.id, &snapshot.name).await.map_err(vault_problem)?;
+        let existing =
+            budget::read_manifest_if_owned(storage, &snapshot.id, &snapshot.name).await.map_err(vault_problem)?;
         let configurations = existing.and_then(|manifest| manifest.configurations);
         let manifest = Manifest { snapshot: snapshot.clone(), configurations };
         storage.put_json(&names::manifest(&snapshot.name), &manifest).await.map_err(vault_problem)
@@ -119,7 +120,7 @@ impl Backups {
 }
 
 async fn verify_file(row: &Snapshot, storage: &Storage) -> Result<Snapshot, VaultError> {
-    let manifest = budget::own_manifest(storage, &row.id, &row.name).await?.map(|manifest| manifest.snapshot);
+    let manifest = budget::read_manifest_if_owned(storage, &row.id, &row.name).await?.map(|manifest| manifest.snapshot);
     let expected = manifest.filter(Snapshot::is_good).or_else(|| (!row.sha256.is_empty()).then(|| row.clone()));
     let Some(expected) = expected else {
         let detail =

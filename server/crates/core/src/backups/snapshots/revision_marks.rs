@@ -20,18 +20,18 @@ fn current_revision(view: &ClusterView) -> Option<JsonU64> {
 }
 
 impl Backups {
-    pub(crate) fn start_revision_mark_job(&self, jobs: &Jobs) {
+    pub(crate) fn start_revision_sample_job(&self, jobs: &Jobs) {
         jobs.every_after(
             "revision_mark",
             REVISION_SAMPLE_INTERVAL,
             REVISION_SAMPLE_INTERVAL,
             self,
-            |service| async move { service.mark_revisions().await },
+            |service| async move { service.record_revision_samples().await },
         );
     }
 
     /// Records the current revision of every cluster that has a quorum. A job calls this every minute.
-    pub async fn mark_revisions(&self) -> Result<(), CoreError> {
+    pub async fn record_revision_samples(&self) -> Result<(), CoreError> {
         let now = self.clock.now();
         let revisions: Vec<_> = self.live()?.views();
         let revisions: Vec<_> =
@@ -41,7 +41,7 @@ impl Backups {
         }
         let mut tx = self.store.begin().await?;
         for (cluster, revision) in revisions {
-            super::ignore_not_found(tx.mark_revision(&cluster, now, revision).await)?;
+            super::ignore_not_found(tx.insert_revision_sample(&cluster, now, revision).await)?;
         }
         tx.commit().await?;
         Ok(())

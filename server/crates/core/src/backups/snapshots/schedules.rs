@@ -32,7 +32,7 @@ impl Backups {
 
     /// The schedules of the permit's cluster, oldest first.
     pub async fn schedules(&self, permit: &Permit<act::ViewSnapshots>) -> Result<Vec<Schedule>, CoreError> {
-        Ok(self.store.schedules_of(permit.cluster()?).await?)
+        Ok(self.store.schedules_of_cluster(permit.cluster()?).await?)
     }
 
     /// Returns the next occurrences of a cron expression in a time zone, as a preview for the schedule form.
@@ -51,7 +51,7 @@ impl Backups {
         permit: &Permit<act::ManageSnapshots>,
         settings: NewSchedule,
     ) -> Result<Schedule, CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         self.check_schedule(permit, None, &settings).await?;
         let now = self.clock.now();
         let schedule = Schedule {
@@ -80,7 +80,7 @@ impl Backups {
         id: &ScheduleId,
         settings: NewSchedule,
     ) -> Result<Schedule, CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         let old = self.load_permitted_schedule(permit, id).await?;
         self.check_schedule(permit, Some(&old.settings), &settings).await?;
         let now = self.clock.now();
@@ -107,7 +107,7 @@ impl Backups {
         permit: &Permit<act::ManageSnapshots>,
         id: &ScheduleId,
     ) -> Result<(), CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         let old = self.load_permitted_schedule(permit, id).await?;
         let mut tx = self.store.begin().await?;
         tx.delete_schedule(id).await?;
@@ -234,7 +234,7 @@ impl Backups {
         now: Timestamp,
         problem: String,
     ) -> Result<(), CoreError> {
-        let record = self.clusters.record_of(&schedule.cluster).await?;
+        let record = self.clusters.load_cluster_record(&schedule.cluster).await?;
         let vault = self.vault_row(&schedule.settings.vault).await?.vault;
         let origin = SnapshotOrigin::Schedule { schedule: schedule.id.clone() };
         let blank = self.new_snapshot_record(&vault, record.name, now, (CONSOLE_ACTOR.into(), origin)).await?;
@@ -282,7 +282,7 @@ impl Backups {
     /// Returns the good snapshots that exceed a schedule's retention, oldest first. With `including_next`, retention is
     /// evaluated as if the next snapshot existed. The newest snapshot is never returned.
     async fn expired_snapshots(&self, schedule: &Schedule, including_next: bool) -> Result<Vec<Snapshot>, CoreError> {
-        let (mut snapshots, now) = (self.store.good_snapshots_of(&schedule.id).await?, self.clock.now());
+        let (mut snapshots, now) = (self.store.good_snapshots_by_schedule(&schedule.id).await?, self.clock.now());
         let next = including_next.then(|| RetentionCandidate {
             id: SnapshotId::from_random(self.random()),
             at: now,

@@ -21,9 +21,9 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERRUPTED_MESSAGE: &str = "The console stopped while taking the snapshot";
 
 /// Suspends writes to a backup storage location until dropped.
-pub(super) struct CleanupGuard(Backups, VaultId);
+pub(super) struct WriteSuspensionGuard(Backups, VaultId);
 
-impl Drop for CleanupGuard {
+impl Drop for WriteSuspensionGuard {
     fn drop(&mut self) {
         locked(&self.0.snapshots.suspended_vaults).remove(&self.1);
     }
@@ -31,9 +31,9 @@ impl Drop for CleanupGuard {
 
 impl Backups {
     /// Suspends writes to a backup storage location until the guard is dropped.
-    pub(super) fn suspend_vault(&self, vault: &VaultId) -> Result<CleanupGuard, CoreError> {
+    pub(super) fn suspend_vault(&self, vault: &VaultId) -> Result<WriteSuspensionGuard, CoreError> {
         locked(&self.snapshots.suspended_vaults).insert(vault.clone());
-        Ok(CleanupGuard(self.clone(), vault.clone()))
+        Ok(WriteSuspensionGuard(self.clone(), vault.clone()))
     }
 
     /// Recovers or deletes interrupted snapshots. Must run before any snapshot starts. S3 storage is handled in the
@@ -119,7 +119,7 @@ impl Backups {
         if let Some(manifest) = complete_manifest(storage, row).await.map_err(vault_problem)? {
             return self.recover_snapshot(manifest.snapshot).await;
         }
-        budget::delete_own_files(storage, &row.id, &row.name).await.map_err(vault_problem)?;
+        budget::delete_snapshot_files_if_owned(storage, &row.id, &row.name).await.map_err(vault_problem)?;
         self.fail_interrupted_snapshot(row, "").await;
         Ok(())
     }
@@ -141,7 +141,7 @@ impl Backups {
         tx.commit().await?;
         self.snapshots.notify_snapshot_ended();
         let good = self.publish_snapshot(&good.id).await?;
-        self.after_success(&good).await;
+        self.after_snapshot_success(&good).await;
         Ok(())
     }
 
@@ -184,7 +184,7 @@ impl Backups {
 /// Returns the snapshot's manifest if all its files are present. Only the size is checked: the checksums were verified
 /// before the file got its final name, and the manifest was written after that.
 async fn complete_manifest(storage: &Storage, row: &Snapshot) -> Result<Option<Manifest>, VaultError> {
-    let Some(manifest) = budget::own_manifest(storage, &row.id, &row.name).await? else { return Ok(None) };
+    let Some(manifest) = budget::read_manifest_if_owned(storage, &row.id, &row.name).await? else { return Ok(None) };
     let good = &manifest.snapshot;
     let size_if_present = |size: Result<u64, VaultError>| match size {
         Err(VaultError::NotFound { .. }) => Ok(None),

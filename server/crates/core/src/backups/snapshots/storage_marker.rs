@@ -50,17 +50,17 @@ impl Backups {
         let rows = self.store.snapshots(&filter, MAX_MANIFESTS_CHECKED).await?;
         let mut is_present = rows.is_empty() && !was_marked;
         for row in rows {
-            is_present =
-                is_present || budget::own_manifest(storage, &row.id, &row.name).await.map_err(vault_problem)?.is_some();
+            is_present = is_present
+                || budget::read_manifest_if_owned(storage, &row.id, &row.name).await.map_err(vault_problem)?.is_some();
         }
         if is_present {
-            self.mark_vault(vault, storage).await?;
+            self.write_storage_marker(vault, storage).await?;
         }
         Ok(is_present)
     }
 
     /// Writes the marker file to a location that is known to be this backup storage.
-    pub(crate) async fn mark_vault(&self, vault: &Vault, storage: &Storage) -> Result<(), CoreError> {
+    pub(crate) async fn write_storage_marker(&self, vault: &Vault, storage: &Storage) -> Result<(), CoreError> {
         storage.write_marker(&vault.id).await.map_err(vault_problem)?;
         self.store_marker_setting(&vault.id).await
     }
@@ -100,7 +100,7 @@ impl Backups {
     }
 
     /// Like `require_vault`, for one snapshot. Finding that snapshot's manifest is sufficient.
-    pub(super) async fn require_vault_of(
+    pub(super) async fn require_snapshot_storage(
         &self,
         row: &Snapshot,
         vault: &Vault,
@@ -108,7 +108,9 @@ impl Backups {
     ) -> Result<(), CoreError> {
         let is_writable = !locked(&self.snapshots.suspended_vaults).contains(&vault.id);
         if is_writable
-            && budget::own_manifest(storage, &row.id, &row.name).await.is_ok_and(|manifest| manifest.is_some())
+            && budget::read_manifest_if_owned(storage, &row.id, &row.name)
+                .await
+                .is_ok_and(|manifest| manifest.is_some())
         {
             return Ok(());
         }
@@ -135,7 +137,7 @@ impl Backups {
         if matches!(error, VaultError::NotFound { .. } | VaultError::Corrupt { .. }) {
             let mark_failed = async {
                 let vault = self.vault_row(&snapshot.vault).await?.vault;
-                self.require_vault_of(snapshot, &vault, storage).await?;
+                self.require_snapshot_storage(snapshot, &vault, storage).await?;
                 let mut tx = self.store.begin().await?;
                 tx.fail_snapshot(&snapshot.id, &error.to_string()).await?;
                 tx.commit().await?;

@@ -34,7 +34,7 @@ impl SnapshotSource {
         self.first.remaining.saturating_add(self.first.bytes.len() as u64)
     }
 
-    pub(super) fn fill_in(&self, snapshot: &mut Snapshot) {
+    pub(super) fn copy_metadata_to(&self, snapshot: &mut Snapshot) {
         snapshot.member.clone_from(&self.member);
         snapshot.etcd_cluster.clone_from(&self.etcd_cluster);
         snapshot.version = self.version;

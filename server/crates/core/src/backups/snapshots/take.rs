@@ -164,7 +164,7 @@ impl Backups {
         mut request: SnapshotRequest,
         draft: impl FnOnce(&str) -> AuditDraft,
     ) -> Result<(Snapshot, JoinHandle<()>), SnapshotStartError> {
-        let record = self.clusters.record_of(&request.cluster).await?;
+        let record = self.clusters.load_cluster_record(&request.cluster).await?;
         if locked(&self.snapshots.suspended_vaults).contains(&request.vault.vault.id) {
             return Err(SnapshotStartError::Unavailable(self.vault_suspended_error(&request.vault.vault)));
         }
@@ -239,7 +239,7 @@ impl Backups {
         locked(&self.snapshots.running).remove(&id);
         self.snapshots.notify_snapshot_ended();
         match (stored, result) {
-            (Ok(()), Ok(good)) => self.after_success(&good).await,
+            (Ok(()), Ok(good)) => self.after_snapshot_success(&good).await,
             (Ok(()), Err(_)) => {}
             // The record stays in progress until the cleanup at the next start.
             (Err(error), _) => {
@@ -262,7 +262,7 @@ impl Backups {
                 TASK_FAILED_MESSAGE.to_owned()
             }
         };
-        if let Err(error) = budget::delete_own_files(&storage, &id, &name).await {
+        if let Err(error) = budget::delete_snapshot_files_if_owned(&storage, &id, &name).await {
             tracing::warn!(snapshot = name, error = chain(&error), "cannot delete the files of a failed snapshot");
         }
         Err(message)
@@ -303,7 +303,7 @@ impl Backups {
         let to_failure = |error: CoreError| SnapshotFailure::Failed(Problem::from(error).title);
         let SnapshotJob { record, members, vault, storage, mut snapshot } = job;
         let source: SnapshotSource = self.open_snapshot_source(&record, &members, cancel).await?;
-        source.fill_in(&mut snapshot);
+        source.copy_metadata_to(&mut snapshot);
         self.report_progress(&snapshot).await.map_err(to_failure)?;
         let vault_check = cancel.run_until_cancelled(self.require_vault(&vault.vault, &storage)).await;
         vault_check.ok_or(SnapshotFailure::Cancelled)?.map_err(to_failure)?;
@@ -383,12 +383,12 @@ impl Backups {
         *last_report = Instant::now();
     }
 
-    pub(super) async fn after_success(&self, good: &Snapshot) {
-        self.check_content_soon(&good.id);
-        self.apply_retention_after(good).await;
+    pub(super) async fn after_snapshot_success(&self, good: &Snapshot) {
+        self.queue_content_check(&good.id);
+        self.apply_schedule_retention(good).await;
     }
 
-    pub(crate) async fn apply_retention_after(&self, good: &Snapshot) {
+    pub(crate) async fn apply_schedule_retention(&self, good: &Snapshot) {
         if let SnapshotOrigin::Schedule { schedule } = &good.origin
             && let Err(error) = self.apply_retention(schedule).await
         {
@@ -399,7 +399,7 @@ impl Backups {
 
 fn source_members(view: &ClusterView, requested: Option<&str>) -> Result<Vec<MemberView>, CoreError> {
     let result = match requested {
-        Some(name) => member::reachable_by_name(view, name).map(|member| vec![member.clone()]),
+        Some(name) => member::reachable_member_by_name(view, name).map(|member| vec![member.clone()]),
         None => {
             member::candidates(view).map(|candidates| candidates.into_iter().take(MAX_MEMBERS_TRIED).cloned().collect())
         }

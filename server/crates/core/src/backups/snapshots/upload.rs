@@ -74,7 +74,7 @@ impl Backups {
         let missing = || CoreError::not_found("cluster", request.cluster.as_ref().map_or("", ClusterId::as_str));
         permit.ensure_covers(request.cluster.as_ref(), missing)?;
         let cluster_name = match &request.cluster {
-            Some(cluster) => self.clusters.record_of(cluster).await?.name,
+            Some(cluster) => self.clusters.load_cluster_record(cluster).await?.name,
             None if request.name.trim().is_empty() => DEFAULT_NAME.to_owned(),
             None => request.name.chars().filter(|c| !c.is_control()).take(60).collect(),
         };
@@ -103,11 +103,11 @@ impl Backups {
         locked(&self.snapshots.running).remove(&id);
         match result {
             Ok(good) => {
-                self.after_success(&good).await;
+                self.after_snapshot_success(&good).await;
                 Ok(good)
             }
             Err(error) => {
-                if let Err(error) = budget::delete_own_files(&storage, &id, &name).await {
+                if let Err(error) = budget::delete_snapshot_files_if_owned(&storage, &id, &name).await {
                     tracing::warn!(
                         snapshot = name,
                         error = chain(&error),

@@ -9,7 +9,7 @@ use secrecy::{ExposeSecret, SecretString};
 impl NewVaultSecrets {
     /// Validates the secrets for `location`, and appends the session token to `secret_access_key`, which is the stored
     /// format.
-    pub(super) fn for_storage(mut self, location: &VaultLocation) -> Result<Self, Problem> {
+    pub(super) fn into_stored_form(mut self, location: &VaultLocation) -> Result<Self, Problem> {
         let token = self.session_token.take();
         let (key, token) = (secret_text(self.secret_access_key.as_ref()), secret_text(token.as_ref()));
         if key.contains('\n') {

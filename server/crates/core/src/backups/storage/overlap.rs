@@ -19,7 +19,7 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct OverlapCheck(Vec<(VaultId, VaultLocation)>);
 
 impl OverlapCheck {
-    pub(super) async fn ensure_current(&self, tx: &mut Tx) -> Result<(), CoreError> {
+    pub(super) async fn ensure_locations_unchanged(&self, tx: &mut Tx) -> Result<(), CoreError> {
         let current: Vec<_> = tx.vaults().await?.into_iter().map(|row| (row.vault.id, row.vault.location)).collect();
         if current == self.0 {
             return Ok(());

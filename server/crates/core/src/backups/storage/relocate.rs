@@ -51,7 +51,7 @@ impl Backups {
 
     /// Applies the relocation in memory, for CLI commands. The path is not stored, because a running console may see
     /// the same directory under another path.
-    pub(crate) async fn at_current_location(&self, mut row: VaultRow) -> Result<VaultRow, CoreError> {
+    pub(crate) async fn with_current_location(&self, mut row: VaultRow) -> Result<VaultRow, CoreError> {
         if let Some(new_location) = self.relocated_location(&row.vault, &self.former_data_directories().await?).await? {
             row.vault.location = new_location;
         }
@@ -95,7 +95,7 @@ impl Backups {
         let filter =
             SnapshotFilter { vault: Some(vault.id.clone()), state: Some(SnapshotState::Good), ..Default::default() };
         let snapshots = store.snapshots(&filter, 1).await?.into_iter().map(|snapshot| snapshot.name);
-        let backups = store.console_backups_in(&vault.id).await?.into_iter().map(|backup| backup.name);
+        let backups = store.console_backups_in_vault(&vault.id).await?.into_iter().map(|backup| backup.name);
         for name in snapshots.chain(backups) {
             is_default =
                 is_default || fs::metadata(self.config.data_dir.join(DEFAULT_DIRECTORY).join(name)).await.is_ok();

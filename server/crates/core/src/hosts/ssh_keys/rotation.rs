@@ -49,7 +49,7 @@ fn key_error(error: RemoteError) -> CoreError {
 
 impl Hosts {
     /// Returns the console's key, and generates it at the first start.
-    pub(crate) async fn own_ssh_key(&self) -> Result<ConsoleKey, CoreError> {
+    pub(crate) async fn console_ssh_key(&self) -> Result<ConsoleKey, CoreError> {
         if let Some(pem) = self.store.encrypted_setting(SSH_KEY_SETTING).await? {
             return ConsoleKey::from_pem(&pem).map_err(key_error);
         }
@@ -62,7 +62,7 @@ impl Hosts {
     }
 
     /// Gives the connection pool the current key and all previous keys, because a host may still have any of them.
-    pub(crate) async fn offer_own_keys(&self) -> Result<(), CoreError> {
+    pub(crate) async fn load_keys_into_pool(&self) -> Result<(), CoreError> {
         let own = self.load_console_keys().await?;
         let previous: Vec<ConsoleKey> = own.previous.into_iter().map(|(_, key)| key).collect();
         self.pool()?.set_own_key(&own.current, &previous);
@@ -84,13 +84,13 @@ impl Hosts {
                 previous.push((row.id, ConsoleKey::from_pem(&pem).map_err(key_error)?));
             }
         }
-        Ok(ConsoleKeys { current: self.own_ssh_key().await?, previous })
+        Ok(ConsoleKeys { current: self.console_ssh_key().await?, previous })
     }
 
     /// Returns the key ID to store for a host when a user selects `requested`. `None` selects the console's key, which
     /// includes its previous keys. A host that may still have a previous key therefore keeps that key's ID until a
     /// rotation removes the key.
-    pub(crate) async fn effective_host_key(
+    pub(crate) async fn effective_login_key(
         &self,
         host: &HostSummary,
         requested: Option<SshKeyId>,
@@ -141,7 +141,7 @@ impl Hosts {
         let mut tx = self.store.begin().await?;
         if tx.setting::<KeyRotation>(ROTATION_SETTING).await?.is_some_and(|rotation| rotation.operation == *operation) {
             tx.rollback().await?;
-            self.offer_own_keys().await?;
+            self.load_keys_into_pool().await?;
             return Ok("the new key was already generated".into());
         }
         let pem = tx
@@ -152,7 +152,7 @@ impl Hosts {
         let previous = self.store_previous_key(&mut tx, &old, &pem, now).await?;
         // Include untrusted hosts: they may have been trusted before, or a user may have installed the key in advance.
         for host in tx.hosts().await?.iter().filter(|host| host.key.is_none()) {
-            tx.set_host_key(&host.id, Some(&previous)).await?;
+            tx.set_host_ssh_key(&host.id, Some(&previous)).await?;
         }
         tx.set_encrypted_setting(SSH_KEY_SETTING, &new.to_pem().map_err(key_error)?).await?;
         tx.set_setting(ROTATION_SETTING, &KeyRotation { operation: operation.clone(), previous_key: previous }).await?;
@@ -167,7 +167,7 @@ impl Hosts {
             .write(&mut tx, now)
             .await?;
         tx.commit().await?;
-        self.offer_own_keys().await?;
+        self.load_keys_into_pool().await?;
         Ok(format!("the console's key is now {message}"))
     }
 
@@ -179,7 +179,7 @@ impl Hosts {
             tx.setting::<KeyRotation>(ROTATION_SETTING).await?.filter(|rotation| rotation.operation == *operation);
         let Some(KeyRotation { previous_key: previous, .. }) = rotation else {
             tx.rollback().await?;
-            self.offer_own_keys().await?;
+            self.load_keys_into_pool().await?;
             return Ok("the previous key is already the console's key".into());
         };
         let missing_key = || CoreError::internal("the previous SSH key no longer exists");
@@ -193,11 +193,11 @@ impl Hosts {
         if !new_key_only.is_empty() {
             let retained = self.store_previous_key(&mut tx, &new, &pem, now).await?;
             for host in new_key_only {
-                tx.set_host_key(&host.id, Some(&retained)).await?;
+                tx.set_host_ssh_key(&host.id, Some(&retained)).await?;
             }
         }
         for host in hosts.iter().filter(|host| host.key.as_ref() == Some(&previous)) {
-            tx.set_host_key(&host.id, None).await?;
+            tx.set_host_ssh_key(&host.id, None).await?;
         }
         tx.set_encrypted_setting(SSH_KEY_SETTING, &old_pem).await?;
         tx.delete_ssh_key(&previous).await?;
@@ -205,7 +205,7 @@ impl Hosts {
         let message = format!("{} instead of {}", old.fingerprint(), new.fingerprint());
         draft.detail(&message).write(&mut tx, now).await?;
         tx.commit().await?;
-        self.offer_own_keys().await?;
+        self.load_keys_into_pool().await?;
         Ok(format!("the console's key is now {message}"))
     }
 
@@ -253,7 +253,7 @@ impl Hosts {
         }
         tx.delete_setting(ROTATION_SETTING).await?;
         tx.commit().await?;
-        self.offer_own_keys().await?;
+        self.load_keys_into_pool().await?;
         Ok(output)
     }
 
@@ -323,7 +323,7 @@ impl Hosts {
         if original.key.as_ref() == key || !tx.host(&original.id).await?.is_some_and(|host| is_unchanged(&host)) {
             return Ok(tx.rollback().await?);
         }
-        tx.set_host_key(&original.id, key).await?;
+        tx.set_host_ssh_key(&original.id, key).await?;
         let event = NewHostEvent { at: now, kind: HostEventKind::Edited, actor: &actor, text };
         tx.insert_host_event(&original.id, event).await?;
         tx.commit().await?;

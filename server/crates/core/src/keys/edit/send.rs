@@ -69,7 +69,7 @@ impl Keys {
     }
 
     async fn audit_and_send_edit(&self, edit: &Edit) -> Result<EditResult, CoreError> {
-        let object = self.audit.key_object(&edit.cluster, &edit.key).await?;
+        let object = self.audit.audit_key_object(&edit.cluster, &edit.key).await?;
         let undo = self.log_edit(edit, &object).await?;
         let audit_draft = |outcome, detail: &str| edit.audit_draft(&object, outcome, detail);
         match self.send(edit).await {
@@ -215,7 +215,7 @@ impl Keys {
             if is_unreachable || matches!(error, EtcdError::NoLeader) {
                 client.mark_unreachable();
             }
-            if error.may_have_happened() {
+            if error.may_have_been_applied() {
                 return self.determine_outcome(edit, &error).await;
             }
             if attempt == MAX_ATTEMPTS || !(is_unreachable || matches!(error, EtcdError::NoLeader)) {

@@ -42,10 +42,10 @@ fn killed_leader_produces_one_loss_and_one_election() {
 fn a_new_leader_in_the_previous_term_is_a_lagging_term() {
     let mut fixture = healthy_fixture();
     let leaderless = fixture.step(250, &[REFUSED, no_leader(5), no_leader(5)]);
-    assert!(term_lags(&leaderless, &fixture.step(250, &[REFUSED, no_leader(5), follows(5, 3)])));
+    assert!(is_term_lagging(&leaderless, &fixture.step(250, &[REFUSED, no_leader(5), follows(5, 3)])));
     let elected = fixture.step(250, &[REFUSED, follows(5, 3), follows(6, 3)]);
-    assert!(!term_lags(&leaderless, &elected));
-    assert!(!term_lags(&elected, &elected));
+    assert!(!is_term_lagging(&leaderless, &elected));
+    assert!(!is_term_lagging(&elected, &elected));
 }
 
 #[test]

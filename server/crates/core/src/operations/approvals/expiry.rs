@@ -24,9 +24,9 @@ impl Operations {
         let (now, open) = (self.clock.now(), self.store.open_approvals().await?);
         for (request, token) in &open {
             if now >= request.expires_at {
-                self.end_by_console(request, ApprovalState::Expired, "").await?;
+                self.close_request_as_console(request, ApprovalState::Expired, "").await?;
             } else if let Err(reason) = self.requester_access(request, token.as_ref()).await? {
-                self.end_by_console(request, ApprovalState::Void, &reason).await?;
+                self.close_request_as_console(request, ApprovalState::Void, &reason).await?;
             }
         }
         let with_rule = self.store.clusters_with_two_person_rule().await?;
@@ -41,7 +41,7 @@ impl Operations {
     }
 
     /// Closes a request on behalf of the console, unless it has already been decided.
-    pub(super) async fn end_by_console(
+    pub(super) async fn close_request_as_console(
         &self,
         request: &ApprovalRequest,
         state: ApprovalState,

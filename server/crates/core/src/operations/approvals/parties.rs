@@ -138,7 +138,7 @@ impl Operations {
 
     /// Voids a request on behalf of the console, and returns the error for the caller.
     pub(super) async fn void_request(&self, request: &ApprovalRequest, reason: &str) -> Result<CoreError, CoreError> {
-        self.end_by_console(request, ApprovalState::Void, reason).await?;
+        self.close_request_as_console(request, ApprovalState::Void, reason).await?;
         let title = format!("This request is void: {reason}");
         Ok(Problem::new(ProblemKind::Conflict, title)
             .with_detail("Plan and start the operation again to create a new request.")

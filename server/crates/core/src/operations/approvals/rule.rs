@@ -28,9 +28,9 @@ impl Operations {
         request: TwoPersonRule,
     ) -> Result<TwoPersonRuleStatus, CoreError> {
         let (id, actor) = (permit.cluster()?, permit.actor());
-        let record = self.clusters.record_of(id).await?;
+        let record = self.clusters.load_cluster_record(id).await?;
         let title = format!("{}: two-person rule", record.name);
-        self.auth.check_dangerous(actor, &title).await?;
+        self.auth.check_dangerous_action(actor, &title).await?;
         let reason = normalize_reason(&request.reason).map_err(|message| Problem::field("reason", message))?;
         let enabled = self.store.notes_of(id).await?.two_person_rule;
         if enabled == request.on {
@@ -70,7 +70,7 @@ impl Operations {
     /// Disables the rule from the CLI without approval, for emergencies in which no second user is available. A running
     /// console shows the change within seconds.
     pub async fn override_two_person_rule(&self, id: &ClusterId, reason: &str) -> Result<(), CoreError> {
-        let record = self.clusters.record_of(id).await?;
+        let record = self.clusters.load_cluster_record(id).await?;
         let reason = normalize_reason(reason).map_err(|message| Problem::field("reason", message))?;
         let mut tx = self.store.begin().await?;
         if !tx.notes_of(id).await?.two_person_rule {

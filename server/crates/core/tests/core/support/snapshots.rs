@@ -190,7 +190,7 @@ impl Fixture {
     }
 
     /// Starts a snapshot and returns when the first bytes have arrived from a member.
-    pub async fn start_transfer(&self) -> Snapshot {
+    pub async fn start_snapshot_transfer(&self) -> Snapshot {
         let permit = self.global_permit::<act::ViewClusters>().await;
         let mut live = self.console.clusters.subscribe(&permit, CancellationToken::new()).unwrap();
         self.start_snapshot().await.unwrap();

@@ -5,7 +5,7 @@ use super::{Setting, Successor};
 use crate::etcd::version::Version;
 
 /// Each feature gate with the first minor version that has it.
-pub(super) const GATES: [(&str, u16); 11] = [
+pub(super) const GATE_VERSIONS: [(&str, u16); 11] = [
     ("AllAlpha", 6),
     ("AllBeta", 6),
     ("CompactHashCheck", 6),

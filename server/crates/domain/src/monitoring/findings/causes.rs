@@ -52,22 +52,22 @@ fn with_member_fix(finding: Finding, member: &MemberView, diagnosis: &MemberDiag
     let needs_manual_fix = diagnosis.blockers().any(|cause| cause.remedy == Remedy::Manual);
     let repair = json!({"members": [member.id]});
     if diagnosis.has(CauseKind::HarmfulSetting) {
-        finding.fixed_with(Kind::RepairDrift, repair)
+        finding.with_fix_params(Kind::RepairDrift, repair)
     } else if needs_manual_fix {
         finding
     } else if diagnosis.blockers().any(|cause| matches!(cause.remedy, Remedy::Repair(_))) {
-        finding.fixed_with(Kind::RepairDrift, repair)
+        finding.with_fix_params(Kind::RepairDrift, repair)
     } else if needs(Remedy::Replace) {
         let address = member.peer_urls.first().and_then(|url| split_url(url).ok()).map(|(address, _)| address);
         let address = address.filter(|address| address.parse::<std::net::IpAddr>().is_ok()).unwrap_or_default();
         let replacement = json!({"host": diagnosis.host, "name": diagnosis.member, "address": address});
-        finding.fixed_with(Kind::ReplaceMember, json!({"member": member.id, "replacement": replacement}))
+        finding.with_fix_params(Kind::ReplaceMember, json!({"member": member.id, "replacement": replacement}))
     } else if let Some(kind) = certificate_fix(&diagnosis.causes.iter().collect::<Vec<_>>()) {
         finding.fixed_by(kind)
     } else if diagnosis.repairs().next().is_some() {
-        finding.fixed_with(Kind::RepairDrift, repair)
+        finding.with_fix_params(Kind::RepairDrift, repair)
     } else if needs(Remedy::Start) {
-        finding.fixed_with(Kind::StartMembers, json!({"members": [diagnosis.member]}))
+        finding.with_fix_params(Kind::StartMembers, json!({"members": [diagnosis.member]}))
     } else {
         finding
     }
@@ -83,7 +83,7 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
     let voters = view.members.iter().filter(|member| member.role == MemberRole::Voter);
     let voters: Vec<&MemberDiagnosis> = voters.filter_map(|member| diagnosis.member(&member_name(member))).collect();
     if voters.iter().all(|voter| !voter.problem.is_empty()) && diagnosis.console.is_none() {
-        return summary.clone().fixed_by_form(Kind::RescueCluster);
+        return summary.clone().with_form_fix(Kind::RescueCluster);
     }
     let mut causes: Vec<&Cause> = voters.iter().flat_map(|voter| &voter.causes).chain(&diagnosis.console).collect();
     causes.sort_by_key(|cause| (!cause.prevents_start(), cause.kind == CauseKind::Unknown));
@@ -121,7 +121,7 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
         finding
     } else if is_quorum(&|voter| voter.is_up() || startable(voter)) {
         let stopped = voters.iter().filter(|voter| !voter.running && startable(voter)).map(|voter| &voter.member);
-        finding.fixed_with(Kind::StartMembers, json!({"members": stopped.collect::<Vec<_>>()}))
+        finding.with_fix_params(Kind::StartMembers, json!({"members": stopped.collect::<Vec<_>>()}))
     } else if is_quorum(&|voter| {
         voter.is_up() || voter.starts_after_repair() || voter.repairs().any(|repair| *repair == Repair::Unmask)
     }) {
@@ -135,14 +135,14 @@ fn recovery(mut finding: Finding, view: &ClusterView, voters: &[&MemberDiagnosis
     // The console cannot stop a member that it cannot inspect, so only a silent host can be taken for powered off.
     let responds = |name: &String| view.members.iter().any(|member| member.name == *name && !member.poll_failed());
     if voters.iter().any(|voter| !voter.problem.is_empty() && (!voter.host_unreachable || responds(&voter.member))) {
-        return finding.fixed_by_form(Kind::RescueCluster);
+        return finding.with_form_fix(Kind::RescueCluster);
     }
     let lost = voters.iter().filter(|voter| voter.host_unreachable);
     let hosts: Vec<_> = lost.filter_map(|voter| voter.host.as_ref()).collect();
     if !hosts.is_empty() {
         finding.evidence += " Recover only if the unreachable hosts are powered off and cannot be brought back.";
     }
-    finding.fixed_with(Kind::RescueCluster, json!({"unfenced": hosts}))
+    finding.with_fix_params(Kind::RescueCluster, json!({"unfenced": hosts}))
 }
 
 /// The causes of a member that is down, in full sentences.

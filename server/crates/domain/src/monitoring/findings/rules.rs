@@ -121,7 +121,7 @@ fn outage_finding(view: &ClusterView, diagnosis: Option<&Diagnosis>) -> Option<F
     let finding = Finding::new(code, Severity::Critical, evidence);
     Some(match diagnosis {
         Some(diagnosis) => causes::outage(&finding, view, diagnosis),
-        None => finding.fixed_by_form(OperationKind::RescueCluster),
+        None => finding.with_form_fix(OperationKind::RescueCluster),
     })
 }
 
@@ -153,9 +153,9 @@ fn member_down(view: &ClusterView, member: &MemberView, diagnosis: Option<&Diagn
     Some(if pending {
         finding
     } else if member.role == MemberRole::Learner || member.name.is_empty() {
-        finding.fixed_with(OperationKind::RemoveMember, json!({"member": member.id}))
+        finding.with_fix_params(OperationKind::RemoveMember, json!({"member": member.id}))
     } else {
-        finding.fixed_by_form(OperationKind::ReplaceMember)
+        finding.with_form_fix(OperationKind::ReplaceMember)
     })
 }
 
@@ -188,7 +188,7 @@ fn unfenced(host: &str) -> Finding {
     );
     Finding::new(Code::Unfenced, Severity::Critical, evidence)
         .with_subject(host)
-        .fixed_by_form(OperationKind::FinishRemoval)
+        .with_form_fix(OperationKind::FinishRemoval)
 }
 
 /// A finding for an operation that needs a user's decision. Its subject is the operation's ID.

@@ -102,7 +102,7 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
         findings.extend(low_disk_finding(observed, &inspection.disks));
         findings.extend(expiring_certificates(inspection, observed.thresholds.certificate_days, observed.now));
         findings.extend(inspection.not_restorable.clone());
-        findings.extend(drift(inspection));
+        findings.extend(drift_finding(inspection));
         findings.extend(inspection.former_endpoints.iter().filter_map(unknown_cluster));
         findings.extend((!inspection.critical_zones.is_empty()).then(|| {
             let zones = inspection.critical_zones.join(" or ");
@@ -209,5 +209,5 @@ fn version_issues_finding(view: &ClusterView) -> Option<Finding> {
     let severity =
         if worst.severity == version::IssueSeverity::DataLoss { Severity::Warning } else { Severity::Advice };
     let evidence = format!("etcd {running}: {}.", worst.text);
-    Some(Finding::new(Code::VersionIssues, severity, evidence).fixed_by_form(OperationKind::UpgradeCluster))
+    Some(Finding::new(Code::VersionIssues, severity, evidence).with_form_fix(OperationKind::UpgradeCluster))
 }

@@ -89,7 +89,8 @@ impl BulkRun<'_> {
     }
 
     async fn back_off(&mut self, error: &EtcdError, attempt: u32) -> Result<(), CallError> {
-        if attempt >= MAX_ATTEMPTS || !(error.is_transient() || error.may_have_happened() || error.is_lease_not_found())
+        if attempt >= MAX_ATTEMPTS
+            || !(error.is_transient() || error.may_have_been_applied() || error.is_lease_not_found())
         {
             return Err(explain_etcd_error(error).into());
         }
@@ -107,7 +108,7 @@ impl BulkRun<'_> {
         if let Some(client) = &self.client {
             return Ok(client.clone());
         }
-        let client = self.executor.planner.any_member(self.cluster, PROBE_TIMEOUT).await?;
+        let client = self.executor.planner.any_voter_client(self.cluster, PROBE_TIMEOUT).await?;
         self.client = Some(client.clone());
         Ok(client)
     }

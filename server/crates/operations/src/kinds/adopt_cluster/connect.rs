@@ -91,7 +91,7 @@ async fn try_connect(
 }
 
 /// Whether more members respond through SSH tunnels than accept a direct connection.
-pub(super) async fn tunnel_reaches_more(planner: &Planner, target: &ClusterTarget) -> bool {
+pub(super) async fn tunnel_reaches_more_members(planner: &Planner, target: &ClusterTarget) -> bool {
     let direct =
         join_all(target.members.iter().map(accepts_direct_connection)).await.into_iter().filter(|open| *open).count();
     if target.members.iter().filter(|member| member.host.is_some()).count() <= direct {

@@ -1,6 +1,6 @@
 //! Chooses the TLS files that adoption imports from the selected host. Planning connects with them, but stores nothing.
 
-use super::seed::Seed;
+use super::seed::SeedMember;
 use crate::certificates::{CredentialFiles, credentials_id, read_ca, read_certificates};
 use crate::config::MemberConfig;
 use crate::context::{CredentialStore, Planner};
@@ -44,7 +44,7 @@ pub(super) struct Imports {
 /// Returns the imports that `params` request, and a planner that connects with the imported credentials.
 pub(super) async fn prepare(
     planner: &Planner,
-    seed: &Result<Seed, CallError>,
+    seed: &Result<SeedMember, CallError>,
     params: &AdoptParams,
 ) -> Result<(Imports, Planner), PlanError> {
     let (mut imports, mut planner) = (Imports::default(), planner.clone());
@@ -101,7 +101,7 @@ fn step(key: &str, title: &str, host: &HostSummary, actions: ReversibleActions) 
     Step::new(key, title, vec![Lane::new(LaneLocation::for_host(host), actions)])
 }
 
-async fn credentials(planner: &Planner, seed: &Seed) -> Result<(CredentialFiles, Access), CallError> {
+async fn credentials(planner: &Planner, seed: &SeedMember) -> Result<(CredentialFiles, Access), CallError> {
     let host = planner.connect(&seed.host.id, &seed.host.name).await?;
     let files = find_tls_files(&host, seed, planner.environment.now()).await?;
     let access = files.read(&host).await?.access().map_err(|invalid| invalid.message)?;
@@ -109,7 +109,7 @@ async fn credentials(planner: &Planner, seed: &Seed) -> Result<(CredentialFiles,
 }
 
 /// Looks for the key beside the CA certificate, under the names that OpenSSL, kubeadm and cfssl use.
-async fn ca_key(planner: &Planner, seed: &Seed) -> Result<(PkiWork, CertificateInfo), CallError> {
+async fn ca_key(planner: &Planner, seed: &SeedMember) -> Result<(PkiWork, CertificateInfo), CallError> {
     let (host, now) = (planner.connect(&seed.host.id, &seed.host.name).await?, planner.environment.now());
     let certificate = find_tls_files(&host, seed, now).await?.ca;
     let stem = certificate.trim_end_matches(".pem").trim_end_matches(".crt").to_owned();
@@ -127,7 +127,7 @@ async fn ca_key(planner: &Planner, seed: &Seed) -> Result<(PkiWork, CertificateI
     Err(errors.join("; ").into())
 }
 
-async fn find_tls_files(host: &Host, seed: &Seed, now: Timestamp) -> Result<CredentialFiles, CallError> {
+async fn find_tls_files(host: &Host, seed: &SeedMember, now: Timestamp) -> Result<CredentialFiles, CallError> {
     let config = seed.server.config.as_ref().ok_or_else(|| seed.server.layout.unmanaged_reason.clone())?;
     let names: Vec<&str> = [CA_SETTINGS.to_vec(), KEY_PAIR_SETTINGS.map(|pair| pair.0).to_vec()].concat();
     let (mut certificates, mut errors) = (BTreeMap::new(), BTreeMap::new());

@@ -2,7 +2,7 @@
 //! to obtain any member list is an error.
 
 use super::credentials::{self, Imports};
-use super::seed::{self, Seed};
+use super::seed::{self, SeedMember};
 use super::{connect, offline};
 use crate::context::Planner;
 use crate::discover::{self, EtcdServer, Locator, MemberLocation};
@@ -121,7 +121,7 @@ pub(super) async fn inspect_cluster(
     // Members that are down cannot be probed, but a loopback URL always needs the tunnel.
     let needs_tunnel = offline.is_some() && target.members.iter().all(|member| is_local_url(&member.client_url));
     let fell_back_to_ssh = params.reach == ConnectionMode::Direct
-        && (needs_tunnel || connect::tunnel_reaches_more(planner, &target).await);
+        && (needs_tunnel || connect::tunnel_reaches_more_members(planner, &target).await);
     if fell_back_to_ssh {
         (params.reach, target.reach) = (ConnectionMode::Ssh, ConnectionMode::Ssh);
         // Record a host, so that the endpoint is reachable through SSH when the plan is created again.
@@ -178,7 +178,7 @@ struct Membership {
 async fn membership(
     planner: &Planner,
     locator: &mut Locator<'_>,
-    seed: Option<&Seed>,
+    seed: Option<&SeedMember>,
     params: &mut AdoptParams,
 ) -> Result<Membership, PlanError> {
     let error = match Box::pin(live_membership(planner, locator, params)).await {
@@ -190,7 +190,7 @@ async fn membership(
     };
     // A rejected login or a wrong scheme does not mean that the member is down.
     let rejected = matches!(&error, CallError::Etcd(error) if error.is_auth_error());
-    let wrong_scheme = |seed: &Seed| params.endpoint.starts_with("http:") && seed.url.starts_with("https:");
+    let wrong_scheme = |seed: &SeedMember| params.endpoint.starts_with("http:") && seed.url.starts_with("https:");
     let Some(seed) = seed.filter(|seed| !rejected && !wrong_scheme(seed) && seed.serves(&params.endpoint)) else {
         return Err(PlanError::field("endpoint", error));
     };

@@ -1,6 +1,6 @@
 //! Reads a cluster's members and version from one host, for when its etcd does not respond.
 
-use super::seed::Seed;
+use super::seed::SeedMember;
 use crate::context::Planner;
 use crate::discover::Locator;
 use crate::error::CallError;
@@ -19,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 pub(super) async fn members(
     planner: &Planner,
     locator: &mut Locator<'_>,
-    seed: &Seed,
+    seed: &SeedMember,
 ) -> Result<(Vec<ListedMember>, String), CallError> {
     let host = planner.connect(&seed.host.id, &seed.host.name).await?;
     let database = format!("{}/member/snap/db", seed.server.data_dir);
@@ -52,7 +52,7 @@ pub(super) async fn members(
 }
 
 /// The version of the binary that the member's unit starts.
-pub(super) async fn version(planner: &Planner, seed: &Seed) -> Result<String, CallError> {
+pub(super) async fn version(planner: &Planner, seed: &SeedMember) -> Result<String, CallError> {
     let Some(config) = &seed.server.config else {
         return Err(format!("cannot determine the etcd version: {}", seed.server.layout.unmanaged_reason).into());
     };

@@ -9,13 +9,13 @@ use quorate_domain::names::split_url;
 use quorate_domain::operations::adopt::{AdoptParams, client_urls};
 
 /// The member on the selected host, from which adoption discovers the rest of the cluster.
-pub(super) struct Seed {
+pub(super) struct SeedMember {
     pub host: HostSummary,
     pub server: EtcdServer,
     pub url: String,
 }
 
-impl Seed {
+impl SeedMember {
     /// Whether one of the comma-separated `endpoints` is this member.
     pub fn serves(&self, endpoints: &str) -> bool {
         serves(&self.server, endpoints)
@@ -27,7 +27,7 @@ pub(super) async fn find(
     hosts: &[HostSummary],
     locator: &mut Locator<'_>,
     params: &AdoptParams,
-) -> Result<Seed, CallError> {
+) -> Result<SeedMember, CallError> {
     let host = hosts.iter().find(|host| params.host.as_ref() == Some(&host.id)).ok_or("Host not found")?;
     let endpoint = params.endpoint.as_str();
     let mut servers = locator.running_on(host).await?;
@@ -45,7 +45,7 @@ pub(super) async fn find(
     let name = &host.name;
     match servers.as_slice() {
         [] => Err(format!("{name} has no etcd process or unit. Choose another host or enter an endpoint").into()),
-        [server] => Ok(Seed { host: host.clone(), server: server.clone(), url: server_client_url(server) }),
+        [server] => Ok(SeedMember { host: host.clone(), server: server.clone(), url: server_client_url(server) }),
         several => {
             let urls: Vec<String> = several.iter().map(server_client_url).collect();
             Err(format!("{name} has several etcd servers. Enter one of these endpoints: {}", urls.join(", ")).into())

@@ -106,11 +106,14 @@ pub(super) fn host_checks(
     let mut checks = Vec::new();
     if let (Some(snapshot), Some(etcd)) = (&inputs.snapshot, inspection.etcd_version) {
         checks.push(restoring::version_check(name, snapshot, etcd, bump));
-    } else if let Some(etcd) =
-        inspection.etcd_version.filter(|etcd| *etcd < Version::FIRST_WITH_BUMP && bump != RevisionBump::Disabled)
+    } else if let Some(etcd) = inspection
+        .etcd_version
+        .filter(|etcd| *etcd < Version::FIRST_WITH_REVISION_BUMP && bump != RevisionBump::Disabled)
     {
-        let message =
-            format!("etcd {etcd} does not support a revision bump; {} or later is required", Version::FIRST_WITH_BUMP);
+        let message = format!(
+            "etcd {etcd} does not support a revision bump; {} or later is required",
+            Version::FIRST_WITH_REVISION_BUMP
+        );
         let advice = "Recover without a revision bump, and restart all clients that watch keys";
         checks.push(Check::new("version", name, Verdict::Fail, message, advice));
     }

@@ -85,7 +85,7 @@ impl SurvivorReport {
             let mut versions =
                 self.member_hosts.iter().filter_map(|member_host| member_host.inspection.as_ref().ok()?.etcd_version);
             option.refused = snapshot
-                .and_then(|snapshot| versions.find_map(|etcd| restoring::too_new_message(snapshot, etcd)))
+                .and_then(|snapshot| versions.find_map(|etcd| restoring::snapshot_too_new_message(snapshot, etcd)))
                 .unwrap_or_default();
         }
         options.sort_by_key(|option| !option.refused.is_empty());
@@ -302,7 +302,7 @@ async fn read_status_and_data(
 pub(super) async fn newest_patch(base: &str, version: Version, arch: Arch) -> Option<Release> {
     let base = base.trim_end_matches('/').to_owned();
     let newer = version.patch_releases().into_iter().filter(|other| *other > version);
-    let version = releases::newest_available(&base, &newer.chain([version]).collect::<Vec<_>>(), arch).await?;
+    let version = releases::newest_available_version(&base, &newer.chain([version]).collect::<Vec<_>>(), arch).await?;
     let (sha256, _) = releases::fetch_digest(&base, version, arch).await.ok()?;
     Some(Release { version, arch, sha256, base_url: base })
 }

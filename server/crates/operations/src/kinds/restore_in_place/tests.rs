@@ -1,4 +1,4 @@
-use super::settings::{on_loopback, open_and_closed_configs, wal_dir};
+use super::settings::{open_and_closed_configs, to_loopback_urls, wal_dir};
 use super::*;
 use crate::config::MemberConfig;
 use crate::kinds::install_cluster::tests::host;
@@ -188,7 +188,7 @@ fn member_listens_on_loopback_until_opened_to_clients() {
     let (discovered, _) =
         configs_for(&format!("{CONF}discovery-srv: example.net\n")).expect("discovery does not matter");
     assert_eq!((discovered.get("initial-cluster"), discovered.get("initial-cluster-token")), (None, Some("new")));
-    assert_eq!(on_loopback("https://[::]:1, unix://a:2,https://0.0.0.0:1"), "https://127.0.0.1:1,unix://a:2");
+    assert_eq!(to_loopback_urls("https://[::]:1, unix://a:2,https://0.0.0.0:1"), "https://127.0.0.1:1,unix://a:2");
 }
 
 #[test]

@@ -62,7 +62,7 @@ pub fn secured() -> TlsSurvey {
 }
 
 /// The cluster from `secured`, `years` later and with etcd not responding.
-pub fn unreachable_after(years: i64) -> TlsSurvey {
+pub fn unreachable_after_years(years: i64) -> TlsSurvey {
     let mut survey = TlsSurvey { now: NOW.plus_millis(years * YEAR), ..secured() };
     (survey.context.observation, survey.context.members) = (Err("no response".into()), Vec::new());
     survey

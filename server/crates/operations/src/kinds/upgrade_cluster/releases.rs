@@ -11,7 +11,7 @@ use quorate_domain::hosts::packages::{PackageManager, Packages, PinnedPackage, s
 use quorate_domain::operations::install::{BinarySource, InstallParams};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::operations::upgrade::{self, UpgradeParams};
-use quorate_remote::releases::newest_available;
+use quorate_remote::releases::newest_available_version;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) struct Releases {
@@ -65,7 +65,7 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
 /// patch, because the hosts may reach a download server that the console cannot.
 async fn newest_intermediate_patch(base_url: &str, stop: Version, arch: Arch) -> Version {
     let candidates: Vec<Version> = stop.patch_releases().into_iter().filter(|version| *version >= stop).collect();
-    newest_available(base_url, &candidates, arch).await.or(candidates.first().copied()).unwrap_or(stop)
+    newest_available_version(base_url, &candidates, arch).await.or(candidates.first().copied()).unwrap_or(stop)
 }
 
 /// The packages that a member's repositories offer, ignoring the installed versions.

@@ -27,7 +27,7 @@ fn plan_with(kind: OperationKind, context: &PlanningContext, running: &str, path
     let to = *path.last().expect("a target");
     let archive = |&version: &Version| {
         let params = InstallParams { version, download_url: "http://mirror".into(), ..InstallParams::new("", vec![]) };
-        (version, ResolvedRelease::of_archive(&params, Arch::Amd64, "ab"))
+        (version, ResolvedRelease::from_archive(&params, Arch::Amd64, "ab"))
     };
     let archives = path.iter().map(archive).collect();
     let releases = Releases { path, source: BinarySource::Download, archives, checks: vec![], warnings: vec![] };

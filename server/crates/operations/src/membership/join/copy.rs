@@ -81,7 +81,7 @@ impl Template {
 
     /// The path in one of etcdctl's variables, if etcd uses that file too. A new host gets no other TLS files.
     fn copied_etcdctl_path(&self, variable: &str) -> Option<String> {
-        self.config.etcdctl_path(variable).filter(|path| self.named_files().contains(path))
+        self.config.etcdctl_path(variable).filter(|path| self.referenced_file_paths().contains(path))
     }
 
     /// The variables of etcdctl that [`Self::config_for`] leaves out.
@@ -140,8 +140,11 @@ impl Template {
     pub fn blueprint(&self, translation: &Translation, files: &[NewFile], required: &[String]) -> Blueprint {
         let config = &self.config;
         let data_dir = self.translate_path(translation, &self.data_dir);
-        let referenced_files: Vec<(String, String)> =
-            self.named_files().into_iter().map(|path| (self.translate_path(translation, &path), path)).collect();
+        let referenced_files: Vec<(String, String)> = self
+            .referenced_file_paths()
+            .into_iter()
+            .map(|path| (self.translate_path(translation, &path), path))
+            .collect();
         let mut leaves = vec![(data_dir.as_str(), self.data_dir.as_str())];
         leaves.extend(referenced_files.iter().map(|(translated, original)| (parent(translated), parent(original))));
         let unchanged = [parent(&config.binary), config.working_directory.as_str()];

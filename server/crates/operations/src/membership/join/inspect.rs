@@ -8,7 +8,7 @@ use super::{JoinPlan, JoinRequest, NewMember};
 use crate::certificates::{KeyPairFiles, TlsFiles};
 use crate::context::Planner;
 use crate::error::PlanError;
-use crate::membership::hosts::release_if_removed;
+use crate::membership::hosts::free_host_if_member_removed;
 use crate::membership::{ClusterMember, PlanningContext};
 use crate::provision::{self, PeerEndpoint, Survey, SurveyedHost};
 use futures::future::join_all;
@@ -32,7 +32,7 @@ pub(crate) async fn inspect_hosts(
         *request.download_url = planner.environment.download_url();
     }
     let mut hosts = provision::load_hosts(planner, request.members).await?;
-    hosts.iter_mut().for_each(|host| release_if_removed(context, host));
+    hosts.iter_mut().for_each(|host| free_host_if_member_removed(context, host));
     let mut joining = JoinPlan::new(context, &request, hosts);
     let template = match Template::read(context, &joining.leaving_ids).await {
         Ok(template) => template,
@@ -51,7 +51,7 @@ pub(crate) async fn inspect_hosts(
     };
     joining.survey = provision::survey_hosts(planner, &joining.params, &joining.hosts, blueprints).await;
     for (host, surveyed) in joining.hosts.iter_mut().zip(&mut joining.survey.hosts) {
-        assume_removed(host, surveyed, request.leaving, &joining.params);
+        assume_member_removed(host, surveyed, request.leaving, &joining.params);
     }
     joining.release = provision::resolve(&joining.params, &joining.survey).await;
     let mut checks = joining.survey.checks(&joining.params, &joining.hosts);
@@ -154,14 +154,14 @@ async fn fill_defaults(
         }
     }
     if request.source.is_none() {
-        params.source = default_source(template.packaged, params.version, &facts);
+        params.source = default_binary_source(template.packaged, params.version, &facts);
     }
     facts
 }
 
 /// Chooses the source of the binaries: the package if the members use it and every host offers it, otherwise existing
 /// binaries, otherwise a download.
-pub(super) fn default_source(packaged: bool, version: Version, hosts: &[Option<HostFacts>]) -> BinarySource {
+pub(super) fn default_binary_source(packaged: bool, version: Version, hosts: &[Option<HostFacts>]) -> BinarySource {
     let all = |predicate: &dyn Fn(&HostFacts) -> bool| hosts.iter().all(|facts| facts.as_ref().is_some_and(predicate));
     if packaged && all(&|facts| facts.packages.as_ref().is_some_and(|packages| packages.for_release(version).is_some()))
     {
@@ -198,7 +198,7 @@ async fn translations(
 
 /// Adjusts the facts of `host` to its state after its member is removed. Anything that the removal does not stop or
 /// move aside must still fail its check.
-pub(super) fn assume_removed(
+pub(super) fn assume_member_removed(
     host: &mut HostSummary,
     surveyed: &mut SurveyedHost,
     leaving: &[&ClusterMember],

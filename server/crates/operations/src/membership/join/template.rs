@@ -125,7 +125,7 @@ impl Template {
         if self.shared_values.iter().any(|value| value == path) { path.to_owned() } else { translation.rename(path) }
     }
 
-    pub fn named_files(&self) -> Vec<String> {
+    pub fn referenced_file_paths(&self) -> Vec<String> {
         let logs = self.config.get("log-outputs").unwrap_or_default().split(',');
         let logs =
             logs.map(|output| output.trim_matches(['[', ']', '"', '\'', ' '])).filter(|log| log.starts_with('/'));
@@ -135,7 +135,7 @@ impl Template {
     /// Every directory that the member needs, including ancestors.
     fn directories(&self) -> Vec<String> {
         let config = &self.config;
-        let mut files = self.named_files();
+        let mut files = self.referenced_file_paths();
         files.extend(config.files().iter().map(|file| file.loaded_as.clone()).chain([config.binary.clone()]));
         let leaves =
             files.iter().map(|file| parent(file)).chain([self.data_dir.as_str(), config.working_directory.as_str()]);

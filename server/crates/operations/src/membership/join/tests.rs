@@ -1,5 +1,5 @@
 use super::identity::Identity;
-use super::inspect::{assume_removed, check_names_are_free, default_source, template_checks};
+use super::inspect::{assume_member_removed, check_names_are_free, default_binary_source, template_checks};
 use super::tls::{Sources, shared_certificate_warning};
 use super::*;
 use crate::certificates::{KeyPairFiles, Side, TlsFiles, TrustFile};
@@ -47,7 +47,7 @@ pub(crate) fn join_plan(context: &PlanningContext, numbers: &[u8], leaving: &[&C
     let blueprints = joining.derive(context, &template, translations, &installed).expect("a configuration");
     joining.survey = Survey::from_facts(hosts.iter().map(facts).collect());
     joining.survey.hosts.iter_mut().zip(blueprints).for_each(|(surveyed, blueprint)| surveyed.blueprint = blueprint);
-    joining.release = ResolvedRelease::of_archive(&joining.params, Arch::Amd64, "ab12");
+    joining.release = ResolvedRelease::from_archive(&joining.params, Arch::Amd64, "ab12");
     joining
 }
 
@@ -92,7 +92,7 @@ fn reused_host_passes_only_the_checks_that_the_removal_resolves() {
         if let Ok(facts) = &mut joining.survey.hosts[0].facts {
             (facts.etcd.running, facts.etcd.data_dir_has_member) = (true, true);
         }
-        assume_removed(&mut joining.hosts[0], &mut joining.survey.hosts[0], &leaving, &joining.params);
+        assume_member_removed(&mut joining.hosts[0], &mut joining.survey.hosts[0], &leaving, &joining.params);
         let checks = joining.survey.checks(&joining.params, &joining.hosts).into_iter();
         checks.filter(|check| check.verdict == Verdict::Fail).map(|check| check.name).collect()
     };
@@ -168,9 +168,9 @@ fn default_source_is_the_package_only_if_used_and_available() {
         facts.packages = Some(Packages { manager: PackageManager::Dnf, can_hold: true, packages: vec![package] });
         [Some(facts)]
     };
-    assert_eq!(default_source(true, version, &offering("3.5.16-1")), BinarySource::Package);
-    assert_eq!(default_source(true, version, &offering("3.5.30-1")), BinarySource::Download);
-    assert_eq!(default_source(false, version, &offering("3.5.16-1")), BinarySource::Download);
+    assert_eq!(default_binary_source(true, version, &offering("3.5.16-1")), BinarySource::Package);
+    assert_eq!(default_binary_source(true, version, &offering("3.5.30-1")), BinarySource::Download);
+    assert_eq!(default_binary_source(false, version, &offering("3.5.16-1")), BinarySource::Download);
 }
 
 #[test]

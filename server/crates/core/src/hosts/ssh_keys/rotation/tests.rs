@@ -72,7 +72,7 @@ async fn rotation_keeps_the_previous_key_while_hosts_still_use_it() {
     let output = run_step(&console, None, SshKeyWork::DeleteUnused).await;
     assert!(output.starts_with("known, waiting: still using the previous key"), "{output}");
     let row = console.store.host(&known.id).await.expect("read").expect("host exists");
-    let effective = console.hosts.effective_host_key(&row, None).await.expect("read");
+    let effective = console.hosts.effective_login_key(&row, None).await.expect("read");
     assert_eq!(effective.as_ref(), Some(&previous[0].id), "selecting the console's key keeps the previous key");
 
     console.stop().await;
