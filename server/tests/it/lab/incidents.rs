@@ -109,15 +109,15 @@ incidents! {
     soak_member_that_failed_on_a_changed_data_dir_gets_its_data_back: Incident {
         fault: "sed -i 's|^data-dir:.*|data-dir: /var/lib/etcd/new|' $conf; restart",
         evidence: "sets data-dir to /var/lib/etcd/new",
-        ..ONE
+        ..MEMBER_DOWN
     };
     soak_empty_ca_file_is_reported_before_a_restart: Incident {
-        layout: TLS,
+        layout: TLS_LAYOUT,
         fault: "cp /etc/etcd/tls/ca.pem /tmp; : >/etc/etcd/tls/ca.pem",
         evidence: "ca.pem is missing or empty",
-        by_hand: "cp /tmp/ca.pem /etc/etcd/tls",
+        manual_fix: "cp /tmp/ca.pem /etc/etcd/tls",
         fix: "",
-        ..LATENT
+        ..UNSAFE_RESTART
     };
     soak_peer_listener_on_loopback_is_reverted: Incident {
         fault: "sed -i 's|^listen-peer-urls:.*|listen-peer-urls: http://127.0.0.1:2380|' $conf",

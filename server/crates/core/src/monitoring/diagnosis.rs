@@ -140,7 +140,8 @@ impl Monitoring {
     pub async fn diagnose(&self, permit: &Permit<act::CheckHosts>) -> Result<Diagnosis, CoreError> {
         let id = permit.cluster()?;
         self.live()?.synchronize(id).await;
-        let diagnosis = self.diagnose_cluster(self.clusters.latest_view(id)?).await?;
+        let view = self.clusters.latest_view(id)?;
+        let (diagnosis, ()) = tokio::try_join!(self.diagnose_cluster(view.clone()), self.inspect(view, false))?;
         self.evaluate().await?;
         Ok(Arc::unwrap_or_clone(diagnosis.ok_or_else(|| CoreError::not_found("cluster", id))?))
     }

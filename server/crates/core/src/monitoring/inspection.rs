@@ -92,7 +92,7 @@ impl Monitoring {
 
     /// Inspects a cluster. A failed check keeps its previous result, because an unreachable member is reported by a
     /// separate finding.
-    async fn inspect(&self, view: Arc<ClusterView>, full: bool) -> Result<(), CoreError> {
+    pub(super) async fn inspect(&self, view: Arc<ClusterView>, full: bool) -> Result<(), CoreError> {
         let Some(record) = self.store.cluster(&view.id).await? else { return Ok(()) };
         let previous = self.inspections().result(&record.id);
         let mut result = previous.as_deref().cloned().unwrap_or_default();

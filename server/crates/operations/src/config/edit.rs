@@ -40,7 +40,7 @@ impl MemberConfig {
         self.with_files(self.files.iter().map(edit).collect())
     }
 
-    fn with_one(&self, name: &str, value: Option<&str>) -> Result<Self, String> {
+    fn with_setting(&self, name: &str, value: Option<&str>) -> Result<Self, String> {
         let main = self.main_file();
         let is_yaml = main.role == FileRole::Yaml;
         // A shell in ExecStart would run a command substitution.

@@ -96,7 +96,7 @@ pub(super) async fn read(
         Err(error) => return Err(error.into()),
     };
     let arguments = arguments(member, config.as_ref().ok(), &status);
-    let command = Command::script(SCRIPT, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
+    let command = Command::script(PROBE_SCRIPT, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
     let read_tls = async {
         let config = config
             .as_ref()
@@ -104,9 +104,9 @@ pub(super) async fn read(
             .filter(|config| uses_tls(config, "listen-client-urls") || uses_tls(config, "listen-peer-urls"))?;
         Some(TlsFiles::read(host, config).await)
     };
-    let (output, tls) = tokio::join!(host.run_ok(command.root().deadline(DEADLINE)), read_tls);
-    let records = output?.text().split('\0').filter_map(|record| record.split_once('=')).map(owned).collect();
-    let records = Records(records);
+    let (output, tls) = tokio::join!(host.run_ok(command.root().deadline(PROBE_TIMEOUT)), read_tls);
+    let records = output?.text().split('\0').filter_map(|record| record.split_once('=')).map(to_owned_pair).collect();
+    let records = ProbeOutput(records);
 
     let age = records.number("age").filter(|age| status.ready || status.restarts == 0 || *age >= STABLE_SECONDS);
     let mut log = Vec::new();
@@ -225,7 +225,13 @@ fn logged_settings(log: &str) -> Settings {
     LOGGED_SETTINGS.into_iter().filter_map(setting).collect()
 }
 
-fn next_start(config: &MemberConfig, records: &Records, tls: &TlsFiles, changed: bool, now: Timestamp) -> NextStart {
+fn next_start(
+    config: &MemberConfig,
+    records: &ProbeOutput,
+    tls: &TlsFiles,
+    changed: bool,
+    now: Timestamp,
+) -> NextStart {
     let accesses =
         [("missing", FileAccess::Missing), ("denied", FileAccess::Denied), ("restricted", FileAccess::Restricted)];
     let unreadable =
@@ -297,7 +303,7 @@ async fn data(host: &Host, member: &ClusterMemberRecord, config: &MemberConfig) 
         if matches!(recorded, Ok(DataDirState::Present(data)) if data.last.is_some()) {
             let find =
                 Command::new(["find", &format!("{}/member/", member.data_dir), "-mtime", "-1", "-print", "-quit"]);
-            let recent = !host.run(find.root().deadline(DEADLINE)).await.ok()?.stdout.is_empty();
+            let recent = !host.run(find.root().deadline(PROBE_TIMEOUT)).await.ok()?.stdout.is_empty();
             return Some(Data::Elsewhere { directory: member.data_dir.clone(), recent });
         }
     }

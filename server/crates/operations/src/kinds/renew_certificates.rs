@@ -4,11 +4,13 @@
 use super::tls::{Node, TlsSurvey, console_step, replace_pair, write_and_verify_lane};
 use crate::certificates::{self, KeyPairFiles, Side, TlsFiles, TrustFile};
 use crate::context::Planner;
+use crate::diagnosis::{InspectedMember, Symptoms};
 use crate::effect::{Issuer, PkiWork};
 use crate::error::PlanError;
 use crate::membership;
 use crate::plan::{Lane, Plan, Step};
 use crate::steps::ReversibleActions;
+use quorate_domain::monitoring::diagnosis::Remedy;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
@@ -20,10 +22,18 @@ const DAY_MILLIS: u64 = 86_400_000;
 pub(super) async fn plan(planner: &Planner, mut params: RenewParams) -> Result<Plan, PlanError> {
     let survey = TlsSurvey::inspect(planner, &params.cluster).await?;
     super::ensure_token(planner, &mut params.token)?;
-    build_plan(&survey, &params)
+    let mut revived = Vec::new();
+    if !survey.context.down_member_names().is_empty() {
+        let members = planner.inspect_members(&survey.context.record, &Symptoms::default()).await;
+        let needs_renewal =
+            |member: &InspectedMember| member.diagnosis.causes.iter().any(|cause| cause.remedy == Remedy::Renew);
+        revived.extend(members.into_iter().filter(needs_renewal).map(|member| member.record.name));
+    }
+    build_plan(&survey, &params, &revived)
 }
 
-fn build_plan(survey: &TlsSurvey, params: &RenewParams) -> Result<Plan, PlanError> {
+/// `revived` names the members that are down because of their certificates.
+fn build_plan(survey: &TlsSurvey, params: &RenewParams, revived: &[String]) -> Result<Plan, PlanError> {
     if params.lifetime_days.is_some_and(|days| !(1..=MAX_LIFETIME_DAYS).contains(&days)) {
         return Err(PlanError::field("lifetime_days", format!("Enter 1 to {MAX_LIFETIME_DAYS} days")));
     }
@@ -35,7 +45,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams) -> Result<Plan, PlanErro
     let due =
         |info: &CertificateInfo| survey.pki.current.as_ref().is_some_and(|ca| is_renewal_due(info, ca, survey.now));
     let should_renew = |info: &CertificateInfo| !params.only_due || due(info);
-    let (target, down) = (survey.target(), members_staying_down(survey));
+    let (target, down) = (survey.target(), members_staying_down(survey, revived));
     let (mut lanes, mut refusals) = (Vec::new(), Vec::new());
     for node in &survey.nodes {
         let mut work = ReversibleActions::default();
@@ -128,12 +138,12 @@ fn lifetime_change(
 }
 
 /// The members that are down for a reason other than an expired certificate.
-fn members_staying_down(survey: &TlsSurvey) -> Vec<String> {
+fn members_staying_down(survey: &TlsSurvey, revived: &[String]) -> Vec<String> {
     if survey.context.observation.is_err() {
         return survey.unreadable.iter().map(|(name, _)| name.clone()).collect();
     }
     let expired = |name: &String| survey.nodes.iter().any(|node| node.name() == name && node.has_expired(survey.now));
-    survey.context.down_member_names().into_iter().filter(|name| !expired(name)).collect()
+    survey.context.down_member_names().into_iter().filter(|name| !expired(name) && !revived.contains(name)).collect()
 }
 
 /// The source of a replacement certificate that every verifier of `pair` accepts.
@@ -208,7 +218,7 @@ pub(crate) mod tests {
             lifetime_days: None,
             token: "tok".into(),
         };
-        build_plan(survey, &params).expect("a plan")
+        build_plan(survey, &params, &[]).expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {
@@ -229,7 +239,7 @@ pub(crate) mod tests {
         let survey = secured();
         let plan = |lifetime_days| {
             let cluster = survey.context.record.id.clone();
-            build_plan(&survey, &RenewParams { cluster, only_due: false, lifetime_days, token: "tok".into() })
+            build_plan(&survey, &RenewParams { cluster, only_due: false, lifetime_days, token: "tok".into() }, &[])
         };
         let warnings = |days| plan(days).expect("a plan").warnings.join("\n");
         assert!(!warnings(None).contains("lifetime"));

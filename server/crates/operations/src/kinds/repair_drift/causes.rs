@@ -34,7 +34,7 @@ pub(super) async fn actions(
             }
             Repair::DataOwner => fix_data_ownership(config()?),
             Repair::FileOwner(path) => run(&["chown", &config()?.user, path]).then(run(&["chmod", "u+r", path])),
-            Repair::Binary(version) => reinstall(host, config()?, *version, download_url, token).await?,
+            Repair::Binary(version) => reinstall_binaries(host, config()?, *version, download_url, token).await?,
             Repair::Enable => service::of(&member.record.layout).enable(),
             Repair::Unmask => {
                 ReversibleActions { actions: vec![service::of(&member.record.layout).unmask()], undo: Vec::new() }

@@ -96,7 +96,8 @@ pub(super) fn shared_certificate_warning(
     config: &MemberConfig,
 ) -> Option<String> {
     let member = translation.to.name.as_str();
-    let mut names = CertificateRequirements::new(config, shared, member).all_names(translation, config, &shared.info);
+    let mut names =
+        CertificateRequirements::new(config, shared, member).subject_alt_names(translation, config, &shared.info);
     names.retain(|name| !shared.info.names.contains(name) && !is_loopback(name));
     (!names.is_empty()).then(|| {
         format!(
