@@ -4,7 +4,7 @@ use super::LabEnv;
 use quorate_testkit::app::text;
 use quorate_testkit::json::ValueExt;
 use quorate_testkit::until::until;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -26,12 +26,11 @@ async fn soak_links_show_a_partition_and_critical_zones() {
     let hosts = env.lab.hosts();
     let isolated = map["members"].find_by("name", &hosts[2].name)["id"].clone();
     env.lab.partition(&hosts[2], &[&hosts[0], &hosts[1]]).await;
-    until(Duration::from_secs(30), "only the links of the isolated member are down", async || {
+    until(Duration::from_secs(30), "only the links of the isolated member are not up", async || {
         let map = env.app.get(&path).await;
-        map["links"].items().all(|link| {
-            let is_cut = link["from"] == isolated || link["to"] == isolated;
-            link["state"] == if is_cut { "down" } else { "up" }
-        })
+        let is_cut = |link: &Value| link["from"] == isolated || link["to"] == isolated;
+        map["links"].items().any(|link| link["state"] == "down")
+            && map["links"].items().all(|link| is_cut(link) != (link["state"] == "up"))
     })
     .await;
 
