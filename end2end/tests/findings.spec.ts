@@ -1,6 +1,7 @@
-// Journey: an operator dismisses advice and changes a threshold on a cluster's overview.
+// Journeys on a cluster's overview: dismissing advice, changing a threshold, and following findings to a repair.
 import { expect, refusal, test } from "./fixtures";
-import { live, logIn, open, shotsWideAndNarrow } from "./steps";
+import { onHost } from "../lib/lab.mjs";
+import { expectOutcome, live, logIn, open, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
 
 test("advice is dismissed and shown again, and a threshold is changed", async ({ page, console: server, cluster, expectedTrouble }) => {
   expectedTrouble.push(...refusal(422, "/rpc/set_thresholds"));
@@ -38,4 +39,34 @@ test("advice is dismissed and shown again, and a threshold is changed", async ({
   } finally {
     await server.api.call("PUT", settings, {});
   }
+});
+
+test("findings name the causes of two faults, and their buttons repair them", async ({ page, console: server, cluster }) => {
+  const [, failed, unsafe] = cluster.hosts;
+  const health = page.locator(".cluster-health");
+  const panel = page.getByRole("region", { name: "Findings" });
+  const repair = async (title: string) => {
+    await panel.getByRole("listitem").filter({ hasText: title }).getByRole("link", { name: "Repair…" }).click();
+    const start = page.getByRole("button", { name: "Repair", exact: true });
+    await expect(start).toBeVisible();
+    await shotsWideAndNarrow(page, "findings-repair-plan");
+    await start.click();
+    await reauthenticateIfAsked(page, page.locator(".run-status"), server.logins.admin.password);
+    await expectOutcome(page.getByText("Done and verified"), 120_000);
+    await page.getByRole("link", { name: "View cluster" }).click();
+  };
+  await logIn(page, server.logins.admin);
+  await open(page, `/clusters/${cluster.id}`);
+  await live(page);
+
+  onHost(unsafe.number, "echo 'force-new-cluster: true' >>/etc/etcd/etcd.conf");
+  await panel.getByRole("button", { name: "Inspect hosts" }).click();
+  await expect(health).toHaveText(`At risk: 3 of 3 voters. Restart not safe: ${unsafe.name}`);
+  onHost(failed.number, "systemctl stop etcd && chown -R root: /var/lib/etcd/member");
+  await expect(panel).toContainText(`${failed.name} cannot start: /var/lib/etcd/member is owned by root`);
+  await shotsWideAndNarrow(page, "findings-causes");
+
+  await repair("Restart not safe");
+  await repair("Member down");
+  await expect(health).toHaveText("Healthy: 3 of 3 voters, can lose 1");
 });
