@@ -41,7 +41,8 @@ test("advice is dismissed and shown again, and a threshold is changed", async ({
   }
 });
 
-test("findings name the causes of two faults, and their buttons repair them", async ({ page, console: server, cluster }) => {
+test("findings name the causes of two faults, and their buttons repair them", async ({ page, console: server, cluster, expectedTrouble }) => {
+  expectedTrouble.push(...refusal(403, "/rpc/start"));
   const [, failed, unsafe] = cluster.hosts;
   const health = page.locator(".cluster-health");
   const panel = page.getByRole("region", { name: "Findings" });
