@@ -1,7 +1,7 @@
 //! The Backups page: backup status by cluster, all snapshots, and backup storage.
 //!
-//! Alarms are listed first. The `backup_status` module provides the same messages to the fleet and cluster pages. The Backups
-//! tab of a cluster is `pages::cluster::backups`.
+//! Alarms are listed first. The `backup_status` module provides the same messages to the fleet and cluster pages. The
+//! Backups tab of a cluster is `pages::cluster::backups`.
 
 mod actions;
 mod cluster_backups;

@@ -349,7 +349,7 @@ pub enum Condition {
     Serves {
         cluster: ClusterTarget,
         member: MemberTarget,
-        /// Checks the peer port instead of the client port. A peer port that the console cannot reach passes.
+        /// Checks the peer port instead of the client port. The check passes if that port is unreachable.
         peer: bool,
         /// Path of the certificate.
         path: String,

@@ -6,7 +6,7 @@ use crate::permit::{Permit, act};
 use quorate_domain::ClusterId;
 use quorate_domain::backups::snapshots::BackupHealth;
 
-/// The maximum number of clusters whose backup status is queried for each page. Larger fleets use the cached status,
+/// The maximum number of clusters whose backup status is queried on each call. Larger fleets use the cached status,
 /// because the query would be too slow.
 const MAX_QUERIED_CLUSTERS: usize = 100;
 

@@ -29,7 +29,7 @@ pub(crate) struct PeerEndpoint<'a> {
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for opening an SSH tunnel. It is longer than ssh's own timeout for an unresponsive host.
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
-/// If a tunneled connection is not refused within this time, something is listening.
+/// If a tunneled connection is not refused within this time, the port is considered open.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before each read of the tunnel's error. ssh reports the error shortly after it closes the connection, so
 /// an earlier read would return the error of a previous connection.

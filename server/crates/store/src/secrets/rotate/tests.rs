@@ -95,7 +95,7 @@ async fn crash_before_the_commit_keeps_the_old_key() {
 }
 
 #[tokio::test]
-async fn crash_after_the_commit_is_completed_by_the_next_open() {
+async fn next_open_completes_a_rotation_interrupted_after_the_commit() {
     for rotate_again in [false, true] {
         let dir = data_dir_with_secrets().await;
         let (before, path) = (key_file_content(dir.path()), dir.path().join(KEY_FILE));
@@ -114,7 +114,7 @@ async fn crash_after_the_commit_is_completed_by_the_next_open() {
 }
 
 #[tokio::test]
-async fn crash_during_the_rename_is_completed_by_the_next_open() {
+async fn next_open_completes_a_rotation_interrupted_during_the_rename() {
     let dir = data_dir_with_secrets().await;
     let path = dir.path().join(KEY_FILE);
     let store = open(dir.path()).await.unwrap();

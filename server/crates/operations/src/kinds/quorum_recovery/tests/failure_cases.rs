@@ -36,7 +36,7 @@ fn fencing_needs_confirmation_and_no_quorum_among_the_excluded() {
         assert_eq!(probed, ["lab2", "lab3"]);
         assert!(otherwise.contains(advice), "{otherwise}");
     }
-    // If the excluded members are back after the confirmation, a rollback is still possible.
+    // If the excluded members regain quorum after the confirmation, a rollback is still possible.
     let mut progress = Progress::new(plan.steps.len());
     for number in 0..position("alone") {
         progress.apply(number, LogKind::Started).expect("a valid transition");
