@@ -124,7 +124,7 @@ async fn certificate_common_name_is_the_user_when_auth_is_enabled() {
     etcd.enable_auth().await;
     let granted = anna.granted_ranges(CALL_TIMEOUT).await.expect("anna").expect("some ranges");
     assert_eq!(granted.iter().map(|range| range.from.as_slice()).collect::<Vec<_>>(), [&b"/a/"[..]]);
-    assert_eq!(client_for("stranger").granted_ranges(CALL_TIMEOUT).await.expect("an unknown user"), Some(Vec::new()));
+    assert_eq!(client_for("unknown").granted_ranges(CALL_TIMEOUT).await.expect("an unknown user"), Some(Vec::new()));
     assert_eq!(client_for("root").granted_ranges(CALL_TIMEOUT).await.expect("root"), None, "root is unrestricted");
 }
 
