@@ -88,6 +88,21 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
     }
 }
 
+/// Whether the kind restarts members that serve clients.
+pub(crate) fn restarts_members(kind: OperationKind) -> bool {
+    use OperationKind as K;
+    matches!(
+        kind,
+        K::EditSettings
+            | K::EnableTls
+            | K::RollingRestart
+            | K::RotateCa
+            | K::UpdateMemberUrls
+            | K::UpgradeCluster
+            | K::DowngradeCluster
+    )
+}
+
 /// How long a client's writes can be interrupted while `plan` runs.
 pub(crate) fn write_interruption(kind: OperationKind, plan: &Plan) -> WriteOutage {
     use OperationKind as K;

@@ -9,7 +9,7 @@ use crate::{kinds, membership};
 use futures::future::select_ok;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::patroni::{self, PatroniScope};
-use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Scheme};
 use quorate_domain::operations::OperationKind;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -47,7 +47,14 @@ impl Planner {
         let Some(cluster) = &plan.cluster else { return };
         match self.patroni_scopes(cluster).await {
             Ok(scopes) => {
-                plan.warnings.extend(patroni::outage_warnings(&scopes, kinds::write_interruption(kind, plan)))
+                let mut warnings = patroni::outage_warnings(&scopes, kinds::write_interruption(kind, plan));
+                if warnings.is_empty() && kinds::restarts_members(kind) {
+                    let record = membership::load_record(self, cluster).await;
+                    if kind == OperationKind::EnableTls || record.is_ok_and(|record| record.scheme == Scheme::Https) {
+                        warnings.extend(patroni::tls_restart_warning(&scopes));
+                    }
+                }
+                plan.warnings.extend(warnings);
             }
             Err(error) => tracing::debug!(%cluster, %error, "cannot determine whether Patroni uses the cluster"),
         }

@@ -81,10 +81,9 @@ impl Patroni {
         self.agent = Some(command.spawn().expect("Patroni, which `make soak` installs"));
     }
 
-    /// Moves Patroni to new endpoints and certificates as the manual describes: Patroni is paused and restarted while
-    /// PostgreSQL keeps running.
+    /// Moves Patroni to new endpoints and certificates as the manual describes: the paused Patroni is restarted
+    /// while PostgreSQL keeps running.
     pub(super) async fn switch_endpoints(&mut self, endpoints: &[String], issued: &Value) {
-        self.patronictl("pause");
         let mut agent = self.agent.take().expect("Patroni runs");
         run(Command::new("sh").args(["-c", &format!("kill {}", agent.id())]));
         agent.wait().expect("Patroni ends");
@@ -92,12 +91,10 @@ impl Patroni {
             fs::write(self.dir.path().join(file), text(&issued[field])).expect("written");
         }
         self.launch(endpoints, Some(LOGIN));
-        self.wait_for_lock_renewal().await;
-        self.patronictl("resume");
         self.assert_primary_uninterrupted().await;
     }
 
-    fn patronictl(&self, action: &str) {
+    pub(super) fn patronictl(&self, action: &str) {
         run(self.command(self.bin_dir.join("patronictl")).args(["-c", "patroni.yml", action, "--wait"]));
     }
 
@@ -111,7 +108,12 @@ impl Patroni {
     pub(super) async fn assert_primary_uninterrupted(&mut self) {
         let before = self.query("select count(*) from commits");
         self.wait_for_lock_renewal().await;
-        assert!(!self.log().to_lowercase().contains("demot"), "the primary was demoted");
+        let log = self.log().to_lowercase();
+        assert!(!log.contains("demot"), "the primary was demoted");
+        // A paused Patroni never demotes, so check the reasons too. Plans warn of the one that etcd itself causes.
+        assert!(!log.contains("dcs is not accessible"), "etcd was unavailable");
+        let count = |text| log.matches(text).count();
+        assert!(count("failed to update leader lock") <= count("missing http content-type"), "a lock renewal failed");
         assert_eq!(self.session.as_mut().expect("session").try_wait().expect("status"), None, "the session ended");
         assert_ne!(self.query("select count(*) from commits"), before, "nothing was committed");
     }

@@ -95,9 +95,14 @@ impl PatroniScope {
         format!("{}{}/{group}", self.namespace, self.scope)
     }
 
+    fn pause_command(&self) -> String {
+        let group = self.group.map(|group| format!(" --group {group}")).unwrap_or_default();
+        format!("`patronictl pause {}{group}`", self.scope)
+    }
+
     /// Returns a warning if a write outage of `seconds` would affect this scope.
     pub fn outage_warning(&self, seconds: u32) -> Option<String> {
-        let Self { scope, retry_timeout, failsafe_mode, .. } = self;
+        let Self { retry_timeout, failsafe_mode, .. } = self;
         if seconds < *retry_timeout {
             return None;
         }
@@ -106,10 +111,10 @@ impl PatroniScope {
         } else {
             "its primary will be demoted, and PostgreSQL will reject writes until etcd accepts them again"
         };
-        let (name, group) = (self.name(), self.group.map(|group| format!(" --group {group}")).unwrap_or_default());
+        let (name, pause) = (self.name(), self.pause_command());
         Some(format!(
             "Patroni cluster {name} waits {retry_timeout} s for etcd, but writes may stop for {seconds} s: {consequence}. \
-             To prevent a demotion, run `patronictl pause {scope}{group}` first."
+             To prevent a demotion, run {pause} first."
         ))
     }
 }
@@ -127,6 +132,19 @@ pub fn outage_warnings(scopes: &[PatroniScope], outage: WriteOutage) -> Vec<Stri
             )]
         }
     }
+}
+
+/// Returns the warning to show before members with TLS restart. While such a member stops, its JSON gateway briefly
+/// answers with the gRPC code `Unknown`. Patroni retries only `Unavailable` (patroni/patroni#3118).
+pub fn tls_restart_warning(scopes: &[PatroniScope]) -> Option<String> {
+    let commands: Vec<String> = scopes.iter().map(PatroniScope::pause_command).collect();
+    (!commands.is_empty()).then(|| {
+        format!(
+            "In rare cases, Patroni demotes its primary when an etcd member with TLS stops. To prevent this, run {} \
+             first, and resume afterwards.",
+            commands.join(", ")
+        )
+    })
 }
 
 #[cfg(test)]

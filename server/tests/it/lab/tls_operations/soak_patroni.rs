@@ -16,11 +16,18 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
     cluster.put("/etcd-roles/patroni", role).await.assert_success();
     cluster.put("/etcd-users/patroni", json!({"password": LOGIN.1, "roles": ["patroni"]})).await.assert_success();
 
+    let warnings = async |kind| cluster.plan(kind, cluster.params()).await["warnings"].to_string();
+    assert!(!warnings("rolling_restart").await.contains("patronictl"));
+    assert!(warnings("enable_tls").await.contains("`patronictl pause pg`"));
+    patroni.patronictl("pause");
+
     let operation = cluster.start_until_waiting("enable_tls").await;
     patroni.assert_primary_uninterrupted().await;
     patroni.switch_endpoints(&endpoints("https"), &cluster.client_certificate("patroni").await).await;
     cluster.env.app.finish_with(&operation, "proceed").await;
     patroni.assert_primary_uninterrupted().await;
+
+    assert!(warnings("rolling_restart").await.contains("`patronictl pause pg`"));
 
     cluster.run("set_authentication", json!({"cluster": cluster.id, "enabled": true})).await;
     patroni.assert_primary_uninterrupted().await;
@@ -31,5 +38,6 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
     patroni.assert_primary_uninterrupted().await;
     patroni.switch_endpoints(&endpoints("https"), &cluster.client_certificate("patroni").await).await;
     cluster.env.app.finish_with(&operation, "proceed").await;
+    patroni.patronictl("resume");
     patroni.assert_primary_uninterrupted().await;
 }
