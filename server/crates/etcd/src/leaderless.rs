@@ -7,7 +7,7 @@ use crate::status::StatusReply;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::MemberStatus;
 use quorate_domain::json_u64::JsonU64;
-use std::future::pending;
+use std::future::{pending, ready};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -15,12 +15,25 @@ impl MemberClient {
     /// Like [`Self::status`], but reads `/metrics` instead if the member has no leader and therefore cannot log the
     /// client in. Such a reply has 0 as its cluster ID and Raft term, which the metrics do not contain.
     pub async fn status_without_quorum(&self, deadline: Duration) -> Result<StatusReply, EtcdError> {
+        self.status_or_metrics(deadline, ready(None)).await
+    }
+
+    /// Like [`Self::status_without_quorum`], but awaits `other_metrics` if the client URL does not serve `/metrics`, as
+    /// with `listen-client-http-urls`.
+    pub async fn status_or_metrics(
+        &self,
+        deadline: Duration,
+        other_metrics: impl Future<Output = Option<String>>,
+    ) -> Result<StatusReply, EtcdError> {
         let from_metrics = async {
             if self.endpoint().access.login.is_some() {
                 sleep(deadline / 4).await;
                 let started = Instant::now();
-                let metrics = self.metrics(deadline).await;
-                if let Some(reply) = metrics.ok().and_then(|text| leaderless_status(&text, started.elapsed())) {
+                let mut metrics = self.metrics(deadline).await.ok();
+                if metrics.is_none() {
+                    metrics = other_metrics.await;
+                }
+                if let Some(reply) = metrics.and_then(|text| leaderless_status(&text, started.elapsed())) {
                     return reply;
                 }
             }

@@ -35,9 +35,17 @@ impl MemberLink {
 
     /// Returns the member's status. `deadline` covers connecting and the request, but not a slow login.
     /// With etcd authentication enabled, a learner cannot authenticate clients, so the login goes through `voter`.
-    pub async fn status(&self, deadline: Duration, voter: Option<Arc<Self>>) -> Result<StatusReply, String> {
+    /// A member without a leader cannot either, so its status comes from [`Self::metrics`] with `id` and `listener`.
+    pub async fn status(
+        &self,
+        deadline: Duration,
+        voter: Option<Arc<Self>>,
+        id: Option<MemberId>,
+        listener: Option<String>,
+    ) -> Result<StatusReply, String> {
         self.request(deadline, async |client| {
-            let result = client.status_without_quorum(deadline).await;
+            let from_listener = Box::pin(self.listener_metrics(id, listener, deadline));
+            let result = client.status_or_metrics(deadline, from_listener).await;
             if result.is_ok() {
                 self.probe_if_due(&client);
             }
@@ -49,6 +57,11 @@ impl MemberLink {
             }
         })
         .await
+    }
+
+    async fn listener_metrics(&self, id: Option<MemberId>, url: Option<String>, deadline: Duration) -> Option<String> {
+        let url = url?;
+        self.metrics(id, Some(url.as_str()), deadline).await.ok()
     }
 
     fn probe_if_due(&self, client: &MemberClient) {
@@ -66,8 +79,13 @@ impl MemberLink {
     }
 
     /// Returns the member's `/metrics`, from `listener` or else from its client URL. A failure does not reset the
-    /// connection, which status requests also use.
-    pub async fn metrics(&self, id: MemberId, listener: Option<&str>, deadline: Duration) -> Result<String, String> {
+    /// connection, which status requests also use. If `id` is known, the metrics of another member are an error.
+    pub async fn metrics(
+        &self,
+        id: Option<MemberId>,
+        listener: Option<&str>,
+        deadline: Duration,
+    ) -> Result<String, String> {
         let request = async {
             let client = match listener {
                 Some(listener) => {
@@ -76,7 +94,11 @@ impl MemberLink {
                 }
                 None => self.connect().await?,
             };
-            client.metrics_of(id, deadline).await.map_err(|e| format!("{}: {e}", client.endpoint().url))
+            let text = match id {
+                Some(id) => client.metrics_of(id, deadline).await,
+                None => client.metrics(deadline).await,
+            };
+            text.map_err(|e| format!("{}: {e}", client.endpoint().url))
         };
         timeout(deadline, request).await.unwrap_or_else(|_| Err(EtcdError::Deadline { deadline }.to_string()))
     }

@@ -232,9 +232,12 @@ impl Poller {
             slot.awaited = slot.expected;
             let (number, link, clock) = (slot.number, slot.link.clone(), self.clock.clone());
             let voter = voter.clone().filter(|voter| !Arc::ptr_eq(voter, &link));
+            // Until a member list is adopted, the ID is derived from the record and can be wrong.
+            let id = self.list.cluster_id.and(Some(slot.member.config.id));
+            let listener = self.sampler.lock().listeners.get(&slot.member.config.name).map(str::to_owned);
             self.in_flight.spawn(async move {
                 let sent_at = clock.now();
-                let outcome = link.status(REQUEST_TIMEOUT, voter).await;
+                let outcome = link.status(REQUEST_TIMEOUT, voter, id, listener).await;
                 PollResult::Status { slot: number, probe: StatusProbe { sent_at, finished_at: clock.now(), outcome } }
             });
         }

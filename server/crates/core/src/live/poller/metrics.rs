@@ -31,7 +31,7 @@ impl Poller {
             let (cluster, id, name) = (view.id.clone(), member.id, series_name(view, member));
             let listener = sampler.lock().listeners.get(&member.name).map(str::to_owned);
             tokio::spawn(async move {
-                let text = link.metrics(id, listener.as_deref(), SCRAPE_TIMEOUT).await;
+                let text = link.metrics(Some(id), listener.as_deref(), SCRAPE_TIMEOUT).await;
                 let text = text.inspect_err(|reason| tracing::debug!(%cluster, %reason, "cannot read etcd's metrics"));
                 let error = text.as_ref().err().cloned();
                 let reading = text.ok().map(|text| (Instant::now(), MetricsReading::parse(&text)));
