@@ -79,15 +79,20 @@ fn action_items(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<ActionItem> {
         let description =
             or_encrypted_hint("Restore into a temporary etcd and verify the key count and checksum".into());
         add("Run restore drill", description, action_if_readable(SnapshotAction::Drill), Action::TakeSnapshots);
+        let mut add_restore = |label: &'static str, description: String, path: String| {
+            let (description, action) = if snapshot.rejected_by_etcd {
+                ("etcd rejected this snapshot. Restore another snapshot".to_owned(), SnapshotAction::Unavailable)
+            } else {
+                (or_encrypted_hint(description), action_if_readable(SnapshotAction::Navigate(path)))
+            };
+            add(label, description, action, Action::RunDangerous);
+        };
         if let Some(cluster) = &snapshot.cluster {
-            let description =
-                or_encrypted_hint(format!("Replace all data in {}. This causes an outage", snapshot.cluster_name));
-            let navigate = SnapshotAction::Navigate(routes::restore_in_place(cluster, &snapshot.id));
-            add("Restore…", description, action_if_readable(navigate), Action::RunDangerous);
+            let description = format!("Replace all data in {}. This causes an outage", snapshot.cluster_name);
+            add_restore("Restore…", description, routes::restore_in_place(cluster, &snapshot.id));
         }
-        let description = or_encrypted_hint("Create a cluster of any size from this snapshot on other hosts".into());
-        let navigate = SnapshotAction::Navigate(routes::restore_new(&snapshot.id));
-        add("Restore to new cluster…", description, action_if_readable(navigate), Action::RunDangerous);
+        let description = "Create a cluster of any size from this snapshot on other hosts".to_owned();
+        add_restore("Restore to new cluster…", description, routes::restore_new(&snapshot.id));
     }
     if snapshot.state == SnapshotState::Failed {
         let description = or_encrypted_hint(
@@ -342,6 +347,13 @@ mod tests {
         assert_eq!(labels(&snapshot, None)[5..], [("Protect", true), ("Delete…", true)]);
         snapshot.cluster = None;
         assert!(!labels(&snapshot, None).contains(&("Restore…", true)), "in-place restore needs a known cluster");
+    }
+
+    #[test]
+    fn snapshot_that_etcd_rejected_offers_a_drill_but_no_restore() {
+        let snapshot = Snapshot { rejected_by_etcd: true, ..sample::snapshot() };
+        let expected = [("Run restore drill", true), ("Restore…", false), ("Restore to new cluster…", false)];
+        assert_eq!(labels(&snapshot, None)[2..5], expected);
     }
 
     #[test]
