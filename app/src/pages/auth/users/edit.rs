@@ -1,12 +1,12 @@
 //! The admin's dialog for editing a user: role, state, password, second factor and sessions.
 //!
-//! Deletion needs confirmation. Admins cannot use this dialog to change their own account.
+//! Deletion and resets need confirmation. Admins cannot use this dialog to change their own account.
 
 use super::{InviteLink, role_options, show_invite_link};
 use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Select};
-use crate::components::layout::Toasts;
+use crate::components::layout::{Toasts, open_while_some};
 use crate::data::Boxed;
 use crate::error::AppError;
 use crate::pages::auth::settings::sessions;
@@ -27,6 +27,36 @@ enum UserAction {
     ResetPassword,
     ResetSecondFactor,
     Delete,
+}
+
+#[derive(Default)]
+struct Confirmation {
+    question: &'static str,
+    button: &'static str,
+    consequence: &'static str,
+}
+
+impl UserAction {
+    /// The dialog that precedes the action; `None` if it runs immediately. An `invited` user has no password to lose.
+    fn confirmation(self, invited: bool) -> Option<Confirmation> {
+        let deletion = "The user's sessions, one-time links and API tokens are revoked immediately. Their audit log events are kept.";
+        let (question, button, consequence) = match (self, invited) {
+            (Self::SaveRole | Self::ToggleDisabled, _) | (Self::ResetPassword, true) => return None,
+            (Self::ResetPassword, false) => (
+                "Reset this user's password?",
+                "Reset",
+                "The password stops working and the user's sessions end. You get a one-time link to send to the user.",
+            ),
+            (Self::ResetSecondFactor, _) => (
+                "Reset two-factor authentication?",
+                "Reset",
+                "The user's second factor is deleted and their sessions end. The user must set it up again.",
+            ),
+            (Self::Delete, true) => ("Revoke this invitation?", "Revoke", deletion),
+            (Self::Delete, false) => ("Delete this user?", "Delete", deletion),
+        };
+        Some(Confirmation { question, button, consequence })
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -61,10 +91,22 @@ pub(super) fn content(
         open,
     };
     let (busy, invited) = (editor.task.busy, user.state == UserState::Invited);
-    let on_press_for = move |action| Callback::new(move |()| editor.run(action));
-    let deleting = RwSignal::new(false);
-    let confirm_delete = Callback::new(move |()| deleting.set(true));
-    let question = if invited { "Revoke this invitation?" } else { "Delete this user?" };
+    let pending = RwSignal::new(None::<UserAction>);
+    let on_press_for = move |action: UserAction| {
+        Callback::new(move |()| match action.confirmation(invited) {
+            Some(_) => pending.set(Some(action)),
+            None => editor.run(action),
+        })
+    };
+    let confirm = Callback::new(move |()| {
+        if let Some(action) = pending.get_untracked() {
+            editor.run(action);
+        }
+    });
+    let confirming = open_while_some(pending);
+    let confirmation = move || pending.get().and_then(|action| action.confirmation(invited)).unwrap_or_default();
+    let question = Signal::derive(move || confirmation().question.to_owned());
+    let confirm_label = Signal::derive(move || confirmation().button.to_owned());
     view! {
         <div class="form">
             {is_own_account.then(|| view! { <p class="muted">"This is your account. Only another admin can change your role or state."</p> })}
@@ -75,17 +117,16 @@ pub(super) fn content(
                 <Button label="Save role" variant=ButtonVariant::Primary busy=busy disabled=is_own_account on_press=on_press_for(UserAction::SaveRole)/>
                 <Button label=if editor.disabled { "Enable" } else { "Disable" } variant=ButtonVariant::Danger busy=busy disabled=is_own_account on_press=on_press_for(UserAction::ToggleDisabled)/>
                 {(editor.can_log_in && !user.provider).then(|| view! {
-                    <Button label=if invited { "New invitation link" } else { "Reset password" } busy=busy disabled=is_own_account on_press=on_press_for(UserAction::ResetPassword)/>
+                    <Button label=if invited { "New invitation link" } else { "Reset password…" } busy=busy disabled=is_own_account on_press=on_press_for(UserAction::ResetPassword)/>
                 })}
                 {user.second_factor.then(|| view! {
-                    <Button label="Reset two-factor authentication" busy=busy disabled=is_own_account on_press=on_press_for(UserAction::ResetSecondFactor)/>
+                    <Button label="Reset two-factor authentication…" busy=busy disabled=is_own_account on_press=on_press_for(UserAction::ResetSecondFactor)/>
                 })}
-                <Button label=if invited { "Revoke invitation…" } else { "Delete…" } variant=ButtonVariant::Danger busy=busy disabled=is_own_account on_press=confirm_delete/>
+                <Button label=if invited { "Revoke invitation…" } else { "Delete…" } variant=ButtonVariant::Danger busy=busy disabled=is_own_account on_press=on_press_for(UserAction::Delete)/>
             </div>
             {editor.can_log_in.then(|| sessions_section(editor.id))}
-            <ConfirmDialog open=deleting title=question confirm_label=if invited { "Revoke" } else { "Delete" } task=editor.task on_confirm=on_press_for(UserAction::Delete)>
-                <p>"The user's sessions, one-time links and API tokens are revoked immediately. Their audit log \
-                 events are kept."</p>
+            <ConfirmDialog open=confirming title=question confirm_label=confirm_label task=editor.task on_confirm=confirm>
+                <p>{move || confirmation().consequence}</p>
             </ConfirmDialog>
         </div>
     }
@@ -168,4 +209,20 @@ fn sessions_section(id: StoredValue<UserId>) -> AnyView {
         {move || table()}
     }
     .boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn actions_that_delete_a_credential_need_confirmation() {
+        let button = |action: UserAction, invited: bool| action.confirmation(invited).map(|dialog| dialog.button);
+        assert_eq!(button(UserAction::ResetPassword, false), Some("Reset"));
+        assert_eq!(button(UserAction::ResetSecondFactor, false), Some("Reset"));
+        assert_eq!(button(UserAction::Delete, false), Some("Delete"));
+        assert_eq!(button(UserAction::Delete, true), Some("Revoke"));
+        assert_eq!(button(UserAction::ResetPassword, true), None, "a new invitation link");
+        assert_eq!(button(UserAction::SaveRole, false), None);
+    }
 }
