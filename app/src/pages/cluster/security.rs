@@ -11,12 +11,13 @@ use super::tab_page;
 use crate::components::Task;
 use crate::components::forms::ConfirmDialog;
 use crate::components::layout::{Toasts, open_while_some};
-use crate::data::Boxed;
+use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::live::ClusterSignal;
 use crate::rpc;
 use crate::session::Session;
 use leptos::prelude::*;
+use quorate_domain::monitoring::findings::Thresholds;
 use quorate_domain::{Action, ClusterId};
 
 #[component]
@@ -29,9 +30,14 @@ fn panels(view: ClusterSignal) -> AnyView {
     let is_admin = Session::get().can_in(Some(&id), Action::RunDangerous);
     let pki = FetchedData::new(&id, rpc::security::stored_pki);
     let served = FetchedData::new(&id, rpc::security::certificates);
+    let settings = FetchedData::new(&id, rpc::findings::cluster_thresholds).value;
+    let warning_days = memo(move || match settings.get() {
+        Some((thresholds, _)) => thresholds.certificate_days,
+        None => Thresholds::default().certificate_days,
+    });
     view! {
-        {certificates::panel(view.clone(), served, is_admin)}
-        {authority::panel(view.clone(), pki, served.reload, is_admin)}
+        {certificates::panel(view.clone(), served, warning_days, is_admin)}
+        {authority::panel(view.clone(), pki, served.reload, warning_days, is_admin)}
         {is_admin.then(|| users::panels(&id))}
         {connect::panel(view, pki.value, is_admin)}
     }

@@ -36,6 +36,7 @@ pub(super) fn panel(
     view: ClusterSignal,
     pki: FetchedData<ClusterPki>,
     on_import: Callback<()>,
+    warning_days: Memo<u32>,
     admin: bool,
 ) -> AnyView {
     let tls = memo(move || view.with(|v| v.scheme == Scheme::Https));
@@ -56,7 +57,7 @@ pub(super) fn panel(
             <ProblemBox problem=pki.task.problem/>
             {move || summary()}
             {admin.then(|| renewal_switch(pki))}
-            {uploaded_certificates(pki, admin)}
+            {uploaded_certificates(pki, warning_days, admin)}
         </section>
         <Dialog open=importing title="Import a CA">{import_form(pki, importing, on_import)}</Dialog>
         <Dialog open=uploading title="Upload a member certificate">{upload_form(pki, uploading)}</Dialog>
@@ -111,10 +112,11 @@ fn renewal_switch(pki: FetchedData<ClusterPki>) -> AnyView {
     .boxed()
 }
 
-fn uploaded_certificates(pki: FetchedData<ClusterPki>, admin: bool) -> AnyView {
+fn uploaded_certificates(pki: FetchedData<ClusterPki>, warning_days: Memo<u32>, admin: bool) -> AnyView {
     let (clock, deleting) = (Clock::get(), RwSignal::new(None));
     let rows = memo(move || {
-        pki.value.with(|p| p.as_ref().map(|p| uploaded_certificate_rows(p, clock.now(), admin)).unwrap_or_default())
+        let (days, now) = (warning_days.get(), clock.now());
+        pki.value.with(|p| p.as_ref().map(|p| uploaded_certificate_rows(p, days, now, admin)).unwrap_or_default())
     });
     let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));
     let on_delete = Callback::new(move |(member, _): (String, &'static str)| deleting.set(Some(member)));
@@ -137,12 +139,12 @@ fn uploaded_certificates(pki: FetchedData<ClusterPki>, admin: bool) -> AnyView {
     .boxed()
 }
 
-fn uploaded_certificate_rows(pki: &ClusterPki, now: Timestamp, admin: bool) -> Vec<Row> {
+fn uploaded_certificate_rows(pki: &ClusterPki, days: u32, now: Timestamp, admin: bool) -> Vec<Row> {
     let row = |(member, certificate): (&String, &CertificateInfo)| Row {
         key: member.clone(),
         cells: vec![
             Cell::Text(member.clone()),
-            status_cell(Some(certificate.validity(now))),
+            status_cell(Some(certificate), days, now),
             Cell::Text(date(certificate.not_after)),
             Cell::text_or_dash(certificate.names.join(", ")),
             Cell::Actions(admin.then_some(RowAction { id: "delete", label: "Delete…" }).into_iter().collect()),

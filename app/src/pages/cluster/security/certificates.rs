@@ -10,10 +10,11 @@ use crate::live::ClusterSignal;
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::{ClusterView, Scheme};
-use quorate_domain::monitoring::findings::{Inspection, Severity, Thresholds, expiring_certificates};
+use quorate_domain::monitoring::findings::{Inspection, Severity, expiring_certificates};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::pki::{CertificateInfo, CertificateStatus, CertificateUse, Validity};
 
+const DAY_MILLIS: i64 = 86_400_000;
 const COLUMNS: [Column; 6] = [
     Column::text("Certificate"),
     Column::text("Status"),
@@ -23,7 +24,12 @@ const COLUMNS: [Column; 6] = [
     Column::unsorted("Valid for"),
 ];
 
-pub(super) fn panel(view: ClusterSignal, served: FetchedData<Vec<CertificateStatus>>, admin: bool) -> AnyView {
+pub(super) fn panel(
+    view: ClusterSignal,
+    served: FetchedData<Vec<CertificateStatus>>,
+    warning_days: Memo<u32>,
+    admin: bool,
+) -> AnyView {
     let id = served.cluster;
     let ports = memo(move || view.with(plain_http_ports));
     let link =
@@ -42,12 +48,18 @@ pub(super) fn panel(view: ClusterSignal, served: FetchedData<Vec<CertificateStat
         (true, false) => Some("The client ports do not use TLS. Traffic of clients is not encrypted."),
         (false, true) => Some("The peer ports do not use TLS. Traffic between members is not encrypted."),
     };
+    let clock = Clock::get();
     let rows = memo(move || {
-        served.value.with(|certificates| certificates.iter().flatten().enumerate().map(row).collect::<Vec<_>>())
+        let (days, now) = (warning_days.get(), clock.now());
+        served.value.with(|certificates| {
+            let numbered = certificates.iter().flatten().enumerate();
+            numbered.map(|(index, status)| row(index, status, days, now)).collect::<Vec<_>>()
+        })
     });
     let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));
-    let clock = Clock::get();
-    let warning = memo(move || served.value.with(|certificates| expiry_warning(certificates.as_deref()?, clock.now())));
+    let warning = memo(move || {
+        served.value.with(|certificates| expiry_warning(certificates.as_deref()?, warning_days.get(), clock.now()))
+    });
     view! {
         <section class="panel" aria-label="Certificates">
             <div class="panel-head">
@@ -73,11 +85,11 @@ fn plain_http_ports(view: &ClusterView) -> (bool, bool) {
     (view.scheme == Scheme::Http, peer_urls.any(|url| url.starts_with("http:")))
 }
 
-/// Returns a warning about the certificate that expires first, if it has expired or expires within 30 days.
-fn expiry_warning(certificates: &[CertificateStatus], now: Timestamp) -> Option<(Tone, String)> {
+/// Returns a warning about the certificate that expires first, if it has expired or expires within `days`.
+fn expiry_warning(certificates: &[CertificateStatus], days: u32, now: Timestamp) -> Option<(Tone, String)> {
     let mut inspection = Inspection::default();
     inspection.set_certificates(certificates);
-    let finding = expiring_certificates(&inspection, Thresholds::default().certificate_days, now)?;
+    let finding = expiring_certificates(&inspection, days, now)?;
     Some((if finding.severity == Severity::Critical { Tone::Bad } else { Tone::Risk }, finding.evidence))
 }
 
@@ -86,10 +98,12 @@ pub(super) fn date(at: Timestamp) -> String {
     at.to_utc_text().chars().take(10).collect()
 }
 
-pub(super) fn status_cell(validity: Option<Validity>) -> Cell {
-    let (tone, text) = match validity {
-        Some(Validity::Valid) => (Tone::Ok, "Valid"),
-        Some(Validity::Expiring) => (Tone::Risk, "Expires soon"),
+/// A certificate "expires soon" within the cluster's threshold of `days`, as in the finding.
+pub(super) fn status_cell(certificate: Option<&CertificateInfo>, days: u32, now: Timestamp) -> Cell {
+    let is_due = certificate.is_some_and(|info| info.not_after <= now.plus_millis(i64::from(days) * DAY_MILLIS));
+    let (tone, text) = match certificate.map(|info| info.validity(now)) {
+        Some(Validity::Valid | Validity::Expiring) if is_due => (Tone::Risk, "Expires soon"),
+        Some(Validity::Valid | Validity::Expiring) => (Tone::Ok, "Valid"),
         Some(Validity::Expired) => (Tone::Bad, "Expired"),
         Some(Validity::NotYetValid) => (Tone::Bad, "Not yet valid"),
         None => (Tone::Quiet, "Unknown"),
@@ -97,8 +111,8 @@ pub(super) fn status_cell(validity: Option<Validity>) -> Cell {
     Cell::badge(tone, text)
 }
 
-fn row((index, status): (usize, &CertificateStatus)) -> Row {
-    let mut cells = vec![Cell::Text(status.label()), status_cell(status.validity)];
+fn row(index: usize, status: &CertificateStatus, days: u32, now: Timestamp) -> Row {
+    let mut cells = vec![Cell::Text(status.label()), status_cell(status.certificate.as_ref(), days, now)];
     cells.extend(match &status.certificate {
         Some(CertificateInfo { not_after, subject, issuer, names, .. }) => [
             Cell::Text(date(*not_after)),
@@ -110,4 +124,29 @@ fn row((index, status): (usize, &CertificateStatus)) -> Row {
         None => [Cell::Empty, Cell::Muted(status.problem.clone()), Cell::Empty, Cell::Empty],
     });
     Row { key: index.to_string(), cells }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn status_and_warning_follow_the_threshold_of_the_cluster() {
+        let now = Timestamp(DAY_MILLIS);
+        for (days_left, threshold, expected) in [(60, 90, "Expires soon"), (20, 10, "Valid"), (20, 30, "Expires soon")]
+        {
+            let info =
+                CertificateInfo { not_after: now.plus_millis(days_left * DAY_MILLIS), ..CertificateInfo::default() };
+            assert_eq!(status_cell(Some(&info), threshold, now).search_text(), expected);
+            let status = CertificateStatus {
+                usage: CertificateUse::Ca,
+                member: String::new(),
+                url: String::new(),
+                validity: Some(info.validity(now)),
+                problem: String::new(),
+                certificate: Some(info),
+            };
+            assert_eq!(expiry_warning(&[status], threshold, now).is_none(), expected == "Valid");
+        }
+    }
 }
