@@ -7,12 +7,16 @@ use crate::components::display::{Cell, ProblemBox, fact_list, panel_head};
 use crate::components::forms::{ConfirmDialog, Field, dialog_buttons, form, open_button};
 use crate::components::layout::{Dialog, Toasts};
 use crate::data::{Boxed, memo};
+use crate::error::AppError;
 use crate::live::ClusterSignal;
 use crate::pages::backups::cron;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
+use quorate_domain::Problem;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
+
+const MEBIBYTE: f64 = 1_048_576.0;
 
 type FetchedSchedule = FetchedData<Option<DefragSchedule>>;
 
@@ -79,8 +83,7 @@ fn facts(schedule: Option<DefragSchedule>) -> AnyView {
 
 fn settings_form(stored: FetchedSchedule, open: RwSignal<bool>) -> AnyView {
     let current = stored.value.get_untracked().flatten().map(|schedule| schedule.settings).unwrap_or_default();
-    let texts =
-        [current.cron, current.time_zone, current.min_percent.to_string(), (current.min_bytes.0 >> 20).to_string()];
+    let texts = [current.cron, current.time_zone, current.min_percent.to_string(), mebibytes_text(current.min_bytes)];
     let [cron, zone, percent, mebibytes] = texts.map(RwSignal::new);
     let (task, toasts) = (Task::new(), Toasts::get());
     let submit = task.callback(move || async move {
@@ -88,7 +91,7 @@ fn settings_form(stored: FetchedSchedule, open: RwSignal<bool>) -> AnyView {
             cron: cron.get_untracked(),
             time_zone: zone.get_untracked(),
             min_percent: parse_number(percent, "min_percent")?,
-            min_bytes: JsonU64(u64::from(parse_number(mebibytes, "min_bytes")?) << 20),
+            min_bytes: parse_mebibytes(&mebibytes.get_untracked())?,
         };
         let saved = rpc::maintenance::set_defrag_schedule(stored.cluster.get_value(), settings).await?;
         let _ = (stored.value.try_set(Some(Some(saved))), open.try_set(false));
@@ -103,4 +106,32 @@ fn settings_form(stored: FetchedSchedule, open: RwSignal<bool>) -> AnyView {
         <Field label="Minimum space not in use (MiB)" name="defrag_bytes" value=mebibytes error=task.field_error("min_bytes")/>
     };
     form(task, submit, fields.into_any(), dialog_buttons("Save", task, open))
+}
+
+/// Keeps the fraction, because the API accepts any number of bytes and saving the form must not change it.
+fn mebibytes_text(bytes: JsonU64) -> String {
+    (bytes.0 as f64 / MEBIBYTE).to_string()
+}
+
+fn parse_mebibytes(text: &str) -> Result<JsonU64, AppError> {
+    match text.trim().parse::<f64>() {
+        Ok(number) if number.is_finite() && number >= 0.0 => Ok(JsonU64((number * MEBIBYTE).round() as u64)),
+        _ => Err(AppError(Problem::field("min_bytes", "Enter a number, such as 100 or 0.5"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unedited_minimum_keeps_its_exact_number_of_bytes() {
+        for bytes in [0, 1, 500_000, 100_000_000, 100 << 20, (1 << 40) + 1].map(JsonU64) {
+            assert_eq!(parse_mebibytes(&mebibytes_text(bytes)), Ok(bytes));
+        }
+        assert_eq!(mebibytes_text(JsonU64(100 << 20)), "100");
+        for text in ["", "-1", "inf", "NaN", "1 GiB"] {
+            assert!(parse_mebibytes(text).is_err(), "{text}");
+        }
+    }
 }
