@@ -11,6 +11,8 @@ const WASM_TARGET: &str = "wasm32-unknown-unknown";
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
+    // Cargo tracks the files of the manual that are embedded, but would miss a new file.
+    println!("cargo::rerun-if-changed=../docs");
     let repo_root = Path::new(&env_var("CARGO_MANIFEST_DIR")).join("..");
     let prebuilt = env::var_os("QUORATE_PREBUILT_SITE").is_some();
     match if prebuilt { prebuilt_site(&repo_root) } else { build_site(&repo_root) } {

@@ -9,6 +9,7 @@ pub mod cli;
 pub mod events;
 pub mod health;
 pub mod http;
+mod manual;
 mod metrics;
 pub mod pages;
 pub mod router;

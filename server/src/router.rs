@@ -5,7 +5,7 @@
 
 use crate::http::{csrf, headers, peer};
 use crate::state::AppState;
-use crate::{api, assets, events, health, pages, session, sign_on, transfers};
+use crate::{api, assets, events, health, manual, pages, session, sign_on, transfers};
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::middleware::{self, Next};
@@ -53,6 +53,7 @@ pub fn build(state: &AppState) -> Router {
     let browser = pages::router(state)
         .merge(transfers::router(state))
         .merge(sign_on::router(state))
+        .merge(manual::router())
         .layer(middleware::from_fn(enforce_timeout))
         .merge(Router::new().route("/events", routing::get(events::tab_stream)).with_state(state.clone()))
         .layer(middleware::from_fn_with_state(state.clone(), require_login))

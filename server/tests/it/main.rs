@@ -15,6 +15,7 @@ mod hosts;
 mod keys;
 mod lab;
 mod login;
+mod manual;
 mod many_hosts;
 mod members;
 mod notifications;

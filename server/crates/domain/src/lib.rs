@@ -14,6 +14,7 @@ pub mod hosts;
 pub mod ids;
 pub mod json_u64;
 pub mod keys;
+pub mod manual;
 pub mod monitoring;
 pub mod names;
 pub mod notifications;

@@ -1,0 +1,120 @@
+//! The manual's section for each finding, operation kind and check.
+//!
+//! A section is the path of a file in `docs/` without `.md`, with an optional heading anchor. A test in the server
+//! verifies that every section exists.
+
+use crate::monitoring::findings::FindingCode;
+use crate::operations::OperationKind;
+
+/// The path of the manual's index on the console.
+pub const INDEX: &str = "/manual";
+
+/// The checks that have a section of their own.
+pub const CHECK_SECTIONS: &[(&str, &[&str])] = &[
+    ("certificates#members-with-auto-tls", &["auto_tls"]),
+    ("clusters#available-operations", &["capability"]),
+    ("clusters#several-clusters-on-the-same-hosts", &["shared_files"]),
+    ("disaster-recovery#fenced-hosts", &["fenced"]),
+    ("disaster-recovery#inherited-alarms", &["inherited_alarms"]),
+    ("disaster-recovery#revision-bump", &["bump"]),
+    ("etcd-users#clients-that-lose-access", &["patroni_login", "patroni_version"]),
+    ("etcd-users#the-consoles-user", &["console_user"]),
+    ("hosts#requirements", &["arch", "bin_free", "clock", "data_free", "disk_latency", "memory", "selinux", "systemd"]),
+    ("maintenance#check-consistency", &["consistency"]),
+    ("troubleshooting#a-plan-refuses-to-restart-a-member", &["next_start"]),
+    ("upgrades#settings", &["removed_settings"]),
+];
+
+/// Returns the path of `section` on the console.
+pub fn path(section: &str) -> String {
+    format!("{INDEX}/{section}")
+}
+
+/// Returns the section that explains a finding or its fix.
+pub fn finding_section(code: FindingCode) -> &'static str {
+    use FindingCode as C;
+    match code {
+        C::NoQuorum => "disaster-recovery#recover-from-quorum-loss",
+        C::Unreachable => "monitoring#health",
+        C::Corrupt => "maintenance#repair-corruption",
+        C::NoSpace | C::QuotaUsage => "maintenance#reclaim-space",
+        C::Unfenced => "disaster-recovery#fenced-hosts",
+        C::SplitCluster => "troubleshooting#etcd-runs-but-the-member-does-not-join",
+        C::UnsafeRestart => "troubleshooting#a-plan-refuses-to-restart-a-member",
+        C::LoginFailed => "troubleshooting#clients-get-errors",
+        C::MemberDown => "troubleshooting",
+        C::OperationPaused => "operations#states",
+        C::FrequentElections | C::LowDisk | C::SlowFsync | C::SlowCommit | C::SlowPeers | C::ZoneRisk => {
+            "monitoring#findings"
+        }
+        C::MetricsUnavailable => "metrics#metrics-url",
+        C::CertificateExpiry => "tls#renew-certificates",
+        C::BackupFailed => "backups#take-a-snapshot",
+        C::BackupOverdue | C::NoBackup => "backups#schedules-and-retention",
+        C::DrillFailed | C::DrillOverdue => "backups#restore-drills",
+        C::ContinuousBackupLag | C::ContinuousBackupGap | C::ContinuousBackupInvalid => "point-in-time",
+        C::NotRestorable => "clusters#available-operations",
+        C::Fragmentation => "maintenance#defragment",
+        C::Drift => "clusters#change-settings",
+        C::PendingChange => "monitoring#diagnosis",
+        C::VersionIssues => "upgrades",
+        C::JobStopped => "alerts#console-metrics",
+        C::ChannelFailing => "alerts#delivery",
+        C::ConsoleBackupFailed => "backups#console-backups",
+    }
+}
+
+/// Returns the section that describes an operation kind.
+pub fn kind_section(kind: OperationKind) -> &'static str {
+    use OperationKind as K;
+    match kind {
+        K::AddMember | K::PromoteMember => "membership#add-members",
+        K::AdoptCluster => "clusters#adopt-a-cluster",
+        K::Compact => "maintenance#compact",
+        K::CopyKeys | K::DeleteKeys | K::ImportKeys => "keys#bulk-operations",
+        K::Defragment => "maintenance#defragment",
+        K::DowngradeCluster => "upgrades#downgrade",
+        K::EditSettings | K::RepairDrift => "clusters#change-settings",
+        K::EnableTls => "tls#enable-tls",
+        K::FinishRemoval | K::RemoveMember | K::ShrinkCluster => "membership#remove-a-member",
+        K::InstallCluster => "clusters#install-a-cluster",
+        K::MoveLeader => "membership#transfer-leadership",
+        K::ReclaimSpace => "maintenance#reclaim-space",
+        K::RenewCertificates => "tls#renew-certificates",
+        K::RepairCorruption => "maintenance#repair-corruption",
+        K::ReplaceMember => "membership#replace-a-member",
+        K::RescueCluster => "disaster-recovery#recover-from-quorum-loss",
+        K::RestoreInPlace | K::ReturnFromRestore => "disaster-recovery#restore-in-place",
+        K::RestoreNew => "disaster-recovery#restore-to-a-new-cluster",
+        K::RollingRestart => "membership#restart-members",
+        K::RotateCa => "tls#rotate-the-ca",
+        K::RotateSshKey => "hosts#ssh-keys",
+        K::SetAuthentication => "etcd-users#enable-authentication",
+        K::StartMembers => "troubleshooting#etcd-does-not-start",
+        K::UndoChanges => "point-in-time#undo-changes",
+        K::UninstallCluster => "clusters#remove-a-cluster",
+        K::UpdateMemberUrls => "membership#change-a-members-urls",
+        K::UpgradeCluster => "upgrades",
+    }
+}
+
+/// Returns the section of the check `name`, or else that of the plan's `kind`. The checks of a host have no kind.
+pub fn check_section(name: &str, kind: Option<OperationKind>) -> &'static str {
+    match CHECK_SECTIONS.iter().find(|(_, names)| names.contains(&name)) {
+        Some(&(section, _)) => section,
+        None => kind.map_or("hosts", kind_section),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_links_to_its_own_section_or_else_to_that_of_its_kind() {
+        let kind = Some(OperationKind::RotateCa);
+        assert_eq!(check_section("next_start", kind), "troubleshooting#a-plan-refuses-to-restart-a-member");
+        assert_eq!(check_section("trust", kind), "tls#rotate-the-ca");
+        assert_eq!(check_section("trust", None), "hosts");
+    }
+}
