@@ -12,6 +12,7 @@ mod keyed;
 pub(crate) mod keys;
 pub(crate) mod layout;
 mod load;
+pub(crate) mod manual;
 pub(crate) mod operations;
 mod task;
 

@@ -72,6 +72,32 @@ pub(crate) fn path(id: &ClusterId, kind: OperationKind, member: Option<MemberId>
     }
 }
 
+/// Returns the kind that the wizard form at `path` starts.
+pub(crate) fn wizard_at(path: &str) -> Option<OperationKind> {
+    use OperationKind as K;
+    let mut segments = path.split('/').skip(2);
+    // The wizard's name follows the ID of its cluster or snapshot, if it has one.
+    let first = segments.next()?;
+    Some(match segments.next().filter(|name| !name.is_empty()).unwrap_or(first) {
+        "add-member" => K::AddMember,
+        "addresses" => K::UpdateMemberUrls,
+        "adopt" => K::AdoptCluster,
+        "copy-keys" => K::CopyKeys,
+        "delete-keys" => K::DeleteKeys,
+        "downgrade" => K::DowngradeCluster,
+        "import-keys" => K::ImportKeys,
+        "install" => K::InstallCluster,
+        "replace" => K::ReplaceMember,
+        "rescue" => K::RescueCluster,
+        "restore" => K::RestoreInPlace,
+        "restore-new" => K::RestoreNew,
+        "settings" => K::EditSettings,
+        "shrink" => K::ShrinkCluster,
+        "upgrade" => K::UpgradeCluster,
+        _ => return None,
+    })
+}
+
 /// Returns the path of the page that reviews the plan of `kind` with these parameters.
 pub(crate) fn review_path(id: &ClusterId, kind: OperationKind, params: &serde_json::Value) -> String {
     format!("/clusters/{id}/change/{}/all?params={}", kind.name(), routes::escape(&params.to_string()))
@@ -84,5 +110,30 @@ pub(crate) fn permission(kind: OperationKind) -> Action {
         OperationKind::UndoChanges => Action::ReadSnapshots,
         _ if traits.changes_keys => Action::WriteKeys,
         _ => traits.class.action(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::SnapshotId;
+
+    #[test]
+    fn the_path_of_each_wizard_form_identifies_its_kind() {
+        use OperationKind as K;
+        let (id, snapshot) = (ClusterId::from_random([1; 10]), SnapshotId::from_random([2; 10]));
+        for &kind in K::ALL {
+            let url = match (kind, entry_point(kind).0) {
+                (K::RotateSshKey, _) | (_, EntryPoint::Review(_)) => continue,
+                (K::AdoptCluster, _) => routes::ADOPT.to_owned(),
+                (K::InstallCluster, _) => routes::INSTALL.to_owned(),
+                (K::CopyKeys, _) => routes::bulk_keys(&id, routes::BulkKeyPage::Copy, &Key::default()),
+                (K::DeleteKeys, _) => routes::bulk_keys(&id, routes::BulkKeyPage::Delete, &Key::default()),
+                (K::RestoreInPlace, _) => routes::restore_in_place(&id, &snapshot),
+                (K::RestoreNew, _) => routes::restore_new(&snapshot),
+                _ => path(&id, kind, None),
+            };
+            assert_eq!(wizard_at(url.split('?').next().unwrap()), Some(kind), "{url}");
+        }
     }
 }

@@ -1,12 +1,14 @@
 //! The findings panel at the top of the cluster list, and helpers that the cluster pages also use to show findings.
 
 use crate::components::display::{Tone, badge};
+use crate::components::manual::manual_link;
 use crate::data::{Boxed, memo, refresh_signal};
 use crate::error::AppError;
 use crate::live::Live;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::manual::finding_section;
 use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, FleetFindings, Severity};
 use std::convert::identity;
 
@@ -108,6 +110,7 @@ fn finding_row(status: &FindingStatus) -> AnyView {
             {owner}
             {badge(status_label(status).0, title(&status.finding))}
             <span class="finding-evidence">{status.finding.evidence.clone()}</span>
+            {manual_link(finding_section(status.finding.code))}
         </li>
     }
     .boxed()

@@ -18,7 +18,7 @@ use leptos::html;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use leptos_router::hooks::use_location;
-use quorate_domain::Action;
+use quorate_domain::{Action, manual};
 
 #[component]
 pub(crate) fn AppShell(children: Children) -> AnyView {
@@ -81,6 +81,7 @@ fn sidebar(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyVie
                     {entry(routes::BACKUPS, Icon::Backups, "Backups", None)}
                     {session.can(Action::ViewAudit).then(|| entry(routes::AUDIT, Icon::Audit, "Audit log", None))}
                     {entry(routes::SETTINGS, Icon::Settings, "Settings", None)}
+                    <li><a href=manual::INDEX class="rail-link" rel="external">{Icon::Info.view()}<span>"Manual"</span></a></li>
                 </ul>
             </nav>
             <div class="rail-foot">

@@ -1,8 +1,11 @@
 //! A list of check results, worst first, with advice for those that did not pass.
 
 use crate::components::display::{Tone, badge};
+use crate::components::manual::manual_link;
 use crate::data::Boxed;
 use leptos::prelude::*;
+use quorate_domain::manual::check_section;
+use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
 
 /// Sorts by descending severity. The sort is stable.
@@ -49,23 +52,29 @@ const MAX_EXPANDED_PASSES: usize = 3;
 
 /// Renders warnings and failures, followed by a collapsible list of passed checks.
 pub(crate) fn check_list(checks: &[Check], with_subject: bool) -> AnyView {
+    check_list_of(None, checks, with_subject)
+}
+
+/// Like `check_list`, for a plan of `kind`, which selects the manual's section for a check that has none of its own.
+pub(crate) fn check_list_of(kind: Option<OperationKind>, checks: &[Check], with_subject: bool) -> AnyView {
     let (passed, problems): (Vec<Check>, Vec<Check>) =
         sort_by_severity(checks).into_iter().partition(|c| c.verdict == Verdict::Pass);
     let count = passed.len();
     let expanded = count <= MAX_EXPANDED_PASSES;
     view! {
-        <ul class="checks">{problems.into_iter().map(|c| check_row(c, with_subject)).collect_view()}</ul>
+        <ul class="checks">{problems.into_iter().map(|c| check_row(c, with_subject, kind)).collect_view()}</ul>
         {(count > 0).then(|| view! {
             <details class="checks-fine" open=expanded>
                 <summary>{badge(Tone::Ok, format!("{count} passed"))}</summary>
-                <ul class="checks">{passed.into_iter().map(|c| check_row(c, with_subject)).collect_view()}</ul>
+                <ul class="checks">{passed.into_iter().map(|c| check_row(c, with_subject, kind)).collect_view()}</ul>
             </details>
         })}
     }
     .boxed()
 }
 
-fn check_row(check: Check, with_subject: bool) -> AnyView {
+fn check_row(check: Check, with_subject: bool, kind: Option<OperationKind>) -> AnyView {
+    let manual = (check.verdict == Verdict::Fail).then(|| manual_link(check_section(&check.name, kind)));
     let subject = (with_subject && !check.subject.is_empty()).then(|| format!("{}: ", check.subject));
     view! {
         <li class="check">
@@ -74,6 +83,7 @@ fn check_row(check: Check, with_subject: bool) -> AnyView {
                 <span class="check-subject">{subject}</span>
                 <span>{crate::format::check_label(&check.name)}</span>
                 <span class="check-answer">" — "{check.message}</span>
+                {manual}
                 {(!check.advice.is_empty()).then(|| view! { <p class="check-advice">{check.advice}</p> })}
             </div>
         </li>

@@ -8,6 +8,7 @@ use crate::components::display::{Icon, Note, ProblemBox, Tone, badge, copy_text,
 use crate::components::forms::{Button, ButtonVariant, Field};
 use crate::components::layout::Toasts;
 use crate::components::layout::print::{print_button, print_header};
+use crate::components::manual::manual_link;
 use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
@@ -16,6 +17,7 @@ use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::quorum::MembershipChange;
+use quorate_domain::manual::kind_section;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{PlanView, StartRequest, Verdict};
 use quorate_domain::{ApprovalId, ClusterId, MemberId, OperationId};
@@ -179,6 +181,8 @@ fn warning_item(text: &str, is_note: bool) -> AnyView {
 }
 
 pub(crate) fn review_body(plan: &PlanView) -> AnyView {
+    let kind = OperationKind::parse(&plan.kind);
+    let manual = kind.map(|kind| manual_link(kind_section(kind)));
     let merged = checks::merge_warnings(&plan.checks);
     let worst = checks::worst_verdict(&merged);
     let warnings = plan.warnings.iter().map(|text| warning_item(text, plan.notes.contains(text))).collect_view();
@@ -189,12 +193,13 @@ pub(crate) fn review_body(plan: &PlanView) -> AnyView {
                 "plan "<code>{format::short_id(&plan.digest)}</code>" · about "
                 {format::duration(u64::from(plan.expected_seconds) * 1000)}" · "{rollback_summary(plan)}
             </p>
+            {manual}
         </header>
         {print_header(cluster_name(plan), plan.digest.clone(), ("Reviewed by", untrack(|| Session::get().name())), None)}
         <ul class="review-warnings">{warnings}</ul>
         <section class="panel" aria-label="Checks">
             <h3>"Checks "{badge(worst.into(), checks::tally(&merged))}</h3>
-            {checks::check_list(&merged, true)}
+            {checks::check_list_of(kind, &merged, true)}
         </section>
         <section class="panel" aria-label="Planned steps">
             <h3>{format::plural(plan.steps.len(), "step")}</h3>

@@ -7,6 +7,7 @@ use crate::components::clusters::findings::{details, reload_on_findings_change, 
 use crate::components::display::{ProblemBox, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::layout::Dialog;
+use crate::components::manual::manual_link;
 use crate::components::{Task, keyed};
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;
@@ -14,6 +15,7 @@ use crate::session::Session;
 use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::hosts::task::HostTask;
+use quorate_domain::manual::finding_section;
 use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, Severity};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{Action, ClusterId};
@@ -148,6 +150,7 @@ fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
     let details =
         details(status).filter(|_| visible).map(|(href, label)| link_button(ButtonVariant::Bare, href, label));
     let dismiss = actions.dismiss_button(status);
+    let manual = manual_link(finding_section(finding.code));
     let (heading, evidence) = (title(&finding), finding.evidence.clone());
     view! {
         <li class="finding">
@@ -157,7 +160,7 @@ fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
                 <p class="finding-evidence">{evidence}</p>
                 {hint}
             </div>
-            <div class="finding-actions">{move || actions.fix(&finding)}{details}{dismiss}</div>
+            <div class="finding-actions">{move || actions.fix(&finding)}{details}{dismiss}{manual}</div>
         </li>
     }
     .boxed()

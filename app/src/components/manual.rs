@@ -1,0 +1,20 @@
+//! Links to the manual, which the server renders outside this app.
+
+use crate::data::Boxed;
+use crate::kinds;
+use leptos::prelude::*;
+use leptos_router::hooks::use_location;
+use quorate_domain::manual;
+
+/// A link to `section`. It opens a new tab, so that a form or a plan on the current page is kept.
+pub(crate) fn manual_link(section: &str) -> AnyView {
+    let href = manual::path(section);
+    view! { <a class="manual-link" href=href target="_blank">"Manual"</a> }.boxed()
+}
+
+/// Puts a link to the current wizard's section above its `form`.
+pub(crate) fn with_wizard_link(form: AnyView) -> AnyView {
+    let kind = use_location().pathname.with_untracked(|path| kinds::wizard_at(path));
+    let link = kind.map(|kind| manual_link(manual::kind_section(kind)));
+    view! { <p class="wizard-manual">{link}</p>{form} }.into_any()
+}
