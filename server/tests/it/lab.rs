@@ -56,6 +56,7 @@ mod rotate_ssh_key;
 mod secrets;
 mod secured;
 mod several_clusters;
+mod several_clusters_join;
 mod shared_hosts;
 mod soak;
 mod soak_campaign;

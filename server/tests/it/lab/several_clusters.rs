@@ -18,7 +18,7 @@ systemctl daemon-reload
 systemctl enable --quiet --now etcd-events";
 
 /// Adopts both clusters. Returns the main cluster and the ID of the events cluster.
-async fn adopt_both() -> (LabCluster, String) {
+pub(super) async fn adopt_both() -> (LabCluster, String) {
     let env = LabEnv::with_layout("env-tls+fast", 3, 3).await;
     join_all(env.lab.hosts().iter().map(|host| env.lab.exec(host, START_EVENTS_ETCD_SCRIPT))).await;
     let mut params = json!({"name": "main", "host": env.host_ids[0], "credentials_from_host": true});
@@ -32,7 +32,7 @@ async fn adopt_both() -> (LabCluster, String) {
 }
 
 /// The state, process IDs and configuration of the main cluster's members.
-async fn main_state(cluster: &LabCluster) -> Vec<String> {
+pub(super) async fn main_state(cluster: &LabCluster) -> Vec<String> {
     let script =
         "systemctl show --property=MainPID,ActiveState,UnitFileState,DropInPaths etcd; cat /etc/etcd/etcd.conf";
     join_all((0..3).map(|host| cluster.exec(host, script))).await

@@ -5,6 +5,7 @@
 mod copy;
 mod identity;
 mod inspect;
+mod neighbors;
 mod rejoin;
 mod template;
 #[cfg(test)]
@@ -14,6 +15,7 @@ mod tls;
 pub(crate) use inspect::inspect_hosts;
 
 use super::{ClusterMember, PlanningContext, initial_cluster};
+use crate::certificates::TlsFiles;
 use crate::config::MemberConfig;
 use crate::effect::{ClusterTarget, ClusterUpdate, MemberCall, MemberRef, MemberTarget};
 use crate::plan::{Lane, Step};
@@ -67,6 +69,8 @@ struct NewMember {
     /// The same files after all new members have joined.
     final_files: Vec<NewFile>,
     certificates: Certificates,
+    /// The TLS files of other clusters' members on its host.
+    shared_tls: TlsFiles,
 }
 
 impl JoinPlan {
@@ -127,8 +131,16 @@ impl JoinPlan {
                 data_dir: blueprint.footprint.data_dir.clone(),
                 layout: template.layout(),
             };
-            let certificates = Certificates::default();
-            self.new_members.push(NewMember { record, translation, config, unit, files, final_files, certificates });
+            self.new_members.push(NewMember {
+                record,
+                translation,
+                config,
+                unit,
+                files,
+                final_files,
+                certificates: Certificates::default(),
+                shared_tls: TlsFiles::default(),
+            });
             blueprints.push(blueprint);
         }
         Ok(blueprints)

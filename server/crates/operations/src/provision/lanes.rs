@@ -303,10 +303,15 @@ impl ProvisionHost<'_> {
     fn no_other_etcd_guard(&self) -> ReversibleActions {
         // One command, to save round trips. pidof is normally installed with systemd's dependencies; without it, only
         // the directory tests apply.
-        let script = "! pidof etcd >/dev/null 2>&1 && [ ! -e \"$1/member\" ] && [ ! -e \"$1/wal\" ]";
-        let data_dir = &self.footprint.data_dir;
+        let (data_dir, mut is_stopped) = (&self.footprint.data_dir, "! pidof etcd >/dev/null 2>&1");
+        let mut arguments = vec![data_dir.as_str()];
+        if self.surveyed.shared {
+            is_stopped = "systemctl show --property=MainPID -- \"$2\" | grep -qx MainPID=0";
+            arguments.push(self.footprint.unit.as_str());
+        }
+        let script = format!("{is_stopped} && [ ! -e \"$1/member\" ] && [ ! -e \"$1/wal\" ]");
         let guard = Effect::Guard {
-            condition: Condition::succeeds(["/bin/sh", "-c", script, "sh", data_dir]),
+            condition: Condition::succeeds(["/bin/sh", "-c", script.as_str(), "sh"].into_iter().chain(arguments)),
             otherwise: format!(
                 "since the review, etcd was started on this host, or member/ or wal/ appeared in {data_dir}. \
                  The console never modifies a running etcd or existing data. Roll back and review the plan \

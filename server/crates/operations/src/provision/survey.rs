@@ -30,9 +30,23 @@ pub(crate) struct SurveyedHost {
     pub blueprint: Blueprint,
     /// The ownership of the blueprint's directories and files that exist on the host.
     pub ownership: BTreeMap<String, Ownership>,
+    /// Whether members of other clusters stay on the host.
+    pub shared: bool,
 }
 
 impl SurveyedHost {
+    /// Adjusts the survey for a host on which other clusters' members keep running. Only the new member's unit must be
+    /// stopped, and existing directories other than its data directory keep their ownership.
+    pub(crate) fn assume_shared(&mut self) {
+        self.shared = true;
+        for directory in &mut self.blueprint.directories {
+            directory.shared = directory.path != self.blueprint.footprint.data_dir;
+        }
+        if let Ok(facts) = &mut self.facts {
+            facts.etcd.running = !matches!(facts.etcd.unit_active.as_deref(), None | Some("inactive" | "failed"));
+        }
+    }
+
     /// Adjusts the facts as if the host's etcd were stopped and disabled, and its data moved aside if `data_moved`.
     pub(crate) fn assume_retired(&mut self, ports: [u16; 2], data_moved: bool) {
         if let Ok(facts) = &mut self.facts {
@@ -82,9 +96,11 @@ async fn survey_host(
 ) -> SurveyedHost {
     match try_survey_host(planner, params, host, &blueprint).await {
         Ok((connection, facts, ownership)) => {
-            SurveyedHost { connection: Some(connection), facts: Ok(facts), blueprint, ownership }
+            SurveyedHost { connection: Some(connection), facts: Ok(facts), blueprint, ownership, shared: false }
         }
-        Err(reason) => SurveyedHost { connection: None, facts: Err(reason), blueprint, ownership: BTreeMap::new() },
+        Err(reason) => {
+            SurveyedHost { connection: None, facts: Err(reason), blueprint, ownership: BTreeMap::new(), shared: false }
+        }
     }
 }
 
@@ -159,6 +175,7 @@ impl Survey {
             facts: Ok(facts),
             blueprint: Blueprint::standard(DEFAULT_DATA_DIR),
             ownership: BTreeMap::new(),
+            shared: false,
         };
         Self { hosts: facts.into_iter().map(surveyed).collect(), network: Vec::new() }
     }

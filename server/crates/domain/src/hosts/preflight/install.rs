@@ -27,6 +27,7 @@ pub fn install_checks(
                 "hosts members of several clusters; the console cannot install a member next to another etcd".into()
             }
             (None, Some(cluster)) => format!("already a member of {cluster}"),
+            (None, None) if !host.clusters.is_empty() => "available for a member of this cluster".into(),
             (None, None) => "not in a cluster".into(),
         },
         "Select another host, or wait for the other operation to finish",

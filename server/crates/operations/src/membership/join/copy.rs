@@ -13,7 +13,7 @@ use quorate_domain::hosts::EtcdFacts;
 use quorate_domain::operations::install::Footprint;
 use std::collections::BTreeMap;
 
-const LISTENER_SETTINGS: [&str; 4] =
+pub(super) const LISTENER_SETTINGS: [&str; 4] =
     ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
 const ETCDCTL_FILES: [&str; 3] = ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
 

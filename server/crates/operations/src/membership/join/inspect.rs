@@ -2,6 +2,7 @@
 
 use super::copy::UnitSource;
 use super::identity::{Identity, Translation, same_network, url_address};
+use super::neighbors::has_neighbors;
 use super::template::Template;
 use super::tls::{Sources, shared_certificate_warning};
 use super::{JoinPlan, JoinRequest, NewMember};
@@ -90,7 +91,7 @@ pub(crate) async fn inspect_hosts(
         Err(reason) => return Ok(joining.without_template(&reason.to_string())),
     };
     fill_member_names(context, &mut joining, request.leaving);
-    let facts = fill_defaults(planner, &mut joining, &template, &request).await;
+    let facts = fill_defaults(planner, context, &mut joining, &template, &request).await;
     request.members.clone_from(&joining.params.members);
     *request.source = Some(joining.params.source.clone());
     check_names_are_free(context, &joining.params.members, &joining.leaving_ids)?;
@@ -104,6 +105,7 @@ pub(crate) async fn inspect_hosts(
     for (host, surveyed) in joining.hosts.iter_mut().zip(&mut joining.survey.hosts) {
         assume_member_removed(host, surveyed, request.leaving, &joining.params);
     }
+    Box::pin(joining.inspect_neighbors(planner, context)).await;
     joining.release = provision::resolve(&joining.params, &joining.survey).await;
     let mut checks = joining.survey.checks(&joining.params, &joining.hosts);
     checks.extend(joining.release.checks.iter().cloned());
@@ -116,7 +118,7 @@ pub(crate) async fn inspect_hosts(
     let pki = planner.secrets.pki(&context.record.id).await.map_err(|reason| PlanError::field("cluster", reason))?;
     for (new, surveyed) in joining.new_members.iter_mut().zip(&joining.survey.hosts) {
         let present = existing_certificates(&template, new, surveyed).await;
-        let sources = Sources { pki: &pki, present: &present, now: planner.environment.now() };
+        let sources = Sources { pki: &pki, present: &present, shared: &new.shared_tls, now: planner.environment.now() };
         new.certificates = template.certificates(&new.translation, &new.config, &sources);
         checks.extend(member_checks(&template, new, surveyed));
     }
@@ -177,6 +179,7 @@ fn fill_member_names(context: &PlanningContext, joining: &mut JoinPlan, leaving:
 /// Fills in the members' addresses and the source of the binaries.
 async fn fill_defaults(
     planner: &Planner,
+    context: &PlanningContext,
     joining: &mut JoinPlan,
     template: &Template,
     request: &JoinRequest<'_>,
@@ -185,7 +188,9 @@ async fn fill_defaults(
     let port = |url: &str, default| split_url(url).map_or(default, |(_, port)| port);
     params.peer_port = port(&template.peer_url, params.peer_port);
     params.client_port = template.client_urls.first().map_or(params.client_port, |url| port(url, params.client_port));
-    let wants_package = request.source.is_none() && template.packaged;
+    // A package's scripts could restart another cluster's member.
+    let packaged = template.packaged && !joining.hosts.iter().any(|host| has_neighbors(host, &context.record.id));
+    let wants_package = request.source.is_none() && packaged;
     if wants_package {
         params.source = BinarySource::Package;
     }
@@ -205,7 +210,7 @@ async fn fill_defaults(
         }
     }
     if request.source.is_none() {
-        params.source = default_binary_source(template.packaged, params.version, &facts);
+        params.source = default_binary_source(packaged, params.version, &facts);
     }
     facts
 }

@@ -190,9 +190,10 @@ fn certificate_is_issued_or_reused_with_an_allowed_common_name() {
     let mut template = template(&context);
     template.tls = files("lab1", &["10.77.0.11", "lab1", "balancer.example.net"]);
     let new = join_plan(&context, &[4], &[]).new_members.remove(0);
-    let plan = |pki: &ClusterPki, present: &TlsFiles| {
-        template.certificates(&new.translation, &new.config, &Sources { pki, present, now: NOW })
+    let plan_next_to = |pki: &ClusterPki, present: &TlsFiles, shared: &TlsFiles| {
+        template.certificates(&new.translation, &new.config, &Sources { pki, present, shared, now: NOW })
     };
+    let plan = |pki: &ClusterPki, present: &TlsFiles| plan_next_to(pki, present, &TlsFiles::default());
     let verdict = |present: &TlsFiles| plan(&ClusterPki::default(), present).checks[0].verdict;
     assert_eq!(verdict(&TlsFiles::default()), Verdict::Fail);
     assert_eq!(verdict(&files("peers", &["10.77.0.14"])), Verdict::Pass);
@@ -209,6 +210,13 @@ fn certificate_is_issued_or_reused_with_an_allowed_common_name() {
     let mut names = names.clone();
     names.sort();
     assert_eq!(names, ["10.77.0.14", "balancer.example.net", "lab4"]);
+
+    // The files of another cluster's member are kept, even if the console could issue a certificate.
+    for (address, expected) in [("10.77.0.14", Verdict::Pass), ("10.77.0.15", Verdict::Fail)] {
+        let kept = plan_next_to(&pki, &TlsFiles::default(), &files("peers", &[address]));
+        assert!(kept.actions.is_empty() && kept.paths.is_empty(), "{:?}", kept.actions);
+        assert_eq!(kept.checks.iter().map(|check| check.verdict).collect::<Vec<_>>(), [Verdict::Pass, expected]);
+    }
 }
 
 #[test]

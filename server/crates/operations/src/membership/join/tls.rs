@@ -27,6 +27,8 @@ pub(super) struct Sources<'a> {
     pub pki: &'a ClusterPki,
     /// The files that the new host already has at the new member's paths.
     pub present: &'a TlsFiles,
+    /// The files that other clusters' members use on the new host. They are never written.
+    pub shared: &'a TlsFiles,
     pub now: Timestamp,
 }
 
@@ -51,6 +53,11 @@ impl Template {
             self.tls.trust.iter().filter(|file| !SYSTEM_BUNDLES.iter().any(|prefix| file.path.starts_with(prefix)))
         {
             let path = self.translate_path(translation, &trust.path);
+            if let Some(shared) = sources.shared.trust.iter().find(|file| file.path == path) {
+                let has_ca = |ca: &CertificateInfo| shared.cas.iter().any(|own| own.fingerprint == ca.fingerprint);
+                planned.checks.push(shared_file_check(&translation.to.name, &path, trust.cas.iter().all(has_ca)));
+                continue;
+            }
             let file = NewFile { path, ownership: self.portable_ownership(&trust.ownership), text: trust.pem.clone() };
             planned.actions.push(file.put(None));
             planned.paths.push(file.path);
@@ -59,6 +66,15 @@ impl Template {
             let (certificate, key) =
                 (self.translate_path(translation, &pair.certificate), self.translate_path(translation, &pair.key));
             let requirements = CertificateRequirements::new(config, pair, &translation.to.name);
+            if let Some(shared) =
+                sources.shared.pairs.iter().find(|own| own.certificate == certificate || own.key == key)
+            {
+                let is_usable = shared.certificate == certificate
+                    && shared.key == key
+                    && requirements.are_met_by(&shared.info, &self.tls, sources.now);
+                planned.checks.push(shared_file_check(requirements.member, &shared.certificate, is_usable));
+                continue;
+            }
             let issuer = requirements.issuer(sources.pki, &self.tls, sources.now);
             let present = sources.present.pairs.iter().find(|pair| pair.certificate == certificate);
             match issuer {
@@ -89,6 +105,17 @@ impl Template {
         planned.paths = distinct(planned.paths);
         planned
     }
+}
+
+/// The check for a TLS file that a member of another cluster uses, and that is therefore kept as it is.
+fn shared_file_check(member: &str, path: &str, is_usable: bool) -> Check {
+    let (verdict, message) = if is_usable {
+        (Verdict::Pass, format!("keeps {path}, which another cluster's member also uses"))
+    } else {
+        (Verdict::Fail, format!("another cluster's member uses {path}, which is not valid for this cluster"))
+    };
+    let advice = "Replace the file with one that is valid for both clusters, or select another host";
+    Check::new("shared_files", member, verdict, message, advice)
 }
 
 /// Returns a warning if the tool that deploys `shared` to all members must add names to it for the new member.
