@@ -50,6 +50,7 @@ mod release_lines;
 mod rescue;
 mod rescue_membership;
 mod restore;
+mod restore_new_without_etcdutl;
 mod restore_without_etcdutl;
 mod restored_data;
 mod rotate_ssh_key;

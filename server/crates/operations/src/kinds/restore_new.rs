@@ -1,44 +1,73 @@
 //! Restores a snapshot into a new cluster on other hosts. This is an install, except that the data is in place before
 //! the first start and every member is verified against the snapshot before registration.
 
-use super::install_cluster;
+use super::install_cluster::{self, InstallInspection};
 use crate::certificates;
 use crate::context::Planner;
 use crate::effect::{AuthCall, ClusterTarget, Condition, Effect, LaneLocation, SnapshotWork};
 use crate::error::PlanError;
 use crate::plan::{Lane, Plan, Step};
-use crate::provision::{Provision, ProvisionHost, ResolvedRelease, Survey, SurveyedHost, login, same_machine_checks};
-use crate::restoring::{self, InheritedAlarms, content_guard};
+use crate::provision::{Provision, ProvisionHost, SurveyedHost, login, same_machine_checks};
+use crate::restoring::{self, InheritedAlarms, content_guard, etcdutl};
+use crate::steps::binaries::Release;
 use crate::steps::restore::RestoreSpec;
+use crate::steps::staging::StagingDir;
 use crate::steps::{ReversibleActions, accounts, binaries};
 use futures::future::join_all;
 use quorate_domain::SecretId;
 use quorate_domain::backups::snapshots::{RestoreNewParams, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::conf::InitialState;
-use quorate_domain::hosts::HostSummary;
+use quorate_domain::hosts::{EtcdFacts, HostSummary};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
 use quorate_domain::operations::plan::{Check, Verdict};
+use std::collections::BTreeMap;
 
 const KIND: OperationKind = OperationKind::RestoreNew;
 
+/// The releases that supply etcdutl, by the index of the host that lacks it.
+type ToolReleases = BTreeMap<usize, Release>;
+
 pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Result<Plan, PlanError> {
     let snapshot = restoring::load_snapshot(planner, &params.snapshot).await?;
-    let inspection = install_cluster::inspect(planner, params.install)
+    let mut inspection = install_cluster::inspect(planner, params.install)
         .await
         .map_err(|error| prefix_error_fields("install", error))?;
     restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, snapshot.cluster.as_ref(), None).await?;
     params.install = inspection.params.clone();
     let clusters = planner.clusters.all_clusters().await?;
     let login = source_login(planner, &snapshot, &clusters).await;
-    let mut plan =
-        build_plan(&params, &inspection.hosts, &inspection.survey, &inspection.release, &snapshot, &clusters, login)?;
+    let tools = Box::pin(supply_etcdutl(&mut inspection)).await;
+    let mut plan = build_plan(&params, &inspection, &tools, &snapshot, &clusters, login)?;
     let hosts = inspection.hosts.iter().zip(&inspection.survey.hosts);
     let staging = join_all(hosts.map(|(host, surveyed)| staging_check(host, surveyed, &snapshot))).await;
     plan.checks.extend(staging.into_iter().flatten());
     plan.checks.extend(install_cluster::backup_check(planner, &params.install).await);
     Ok(plan)
+}
+
+/// Whether the host has no etcdutl after the installation, which is skipped if etcd has the requested version. A
+/// package is checked by [`etcdutl_guard`] instead.
+fn lacks_etcdutl(install: &InstallParams, etcd: &EtcdFacts) -> bool {
+    install.source != BinarySource::Package
+        && etcd.binary_version == Some(install.version)
+        && !etcd.binaries.iter().any(|(name, _)| name == "etcdutl")
+}
+
+/// Selects a release for each host that lacks etcdutl, and adds the tool to that host's facts so that its checks pass.
+async fn supply_etcdutl(inspection: &mut InstallInspection) -> ToolReleases {
+    let (install, mut tools) = (&inspection.params, ToolReleases::new());
+    for (index, surveyed) in inspection.survey.hosts.iter_mut().enumerate() {
+        let Ok(facts) = &mut surveyed.facts else { continue };
+        let Some(arch) = facts.arch.filter(|_| lacks_etcdutl(install, &facts.etcd)) else { continue };
+        let release = etcdutl::available_release(&install.download_url, install.version, arch).await;
+        if let Some(release) = release {
+            facts.etcd.binaries.push(("etcdutl".into(), String::new()));
+            tools.insert(index, release);
+        }
+    }
+    tools
 }
 
 /// The credentials of the snapshot's cluster, if they have a login. A snapshot contains etcd's users, so the console
@@ -74,14 +103,13 @@ fn prefix_error_fields(prefix: &str, error: PlanError) -> PlanError {
 
 fn build_plan(
     params: &RestoreNewParams,
-    hosts: &[HostSummary],
-    survey: &Survey,
-    release: &ResolvedRelease,
+    inspection: &InstallInspection,
+    tools: &ToolReleases,
     snapshot: &Snapshot,
     others: &[ClusterRecord],
     source_login: Option<&SecretId>,
 ) -> Result<Plan, PlanError> {
-    let install = &params.install;
+    let (install, InstallInspection { hosts, survey, release, .. }) = (&params.install, inspection);
     let mut target = install_cluster::target(install);
     if source_login.is_some() {
         target.access = Some(certificates::credentials_id(&install.name, &install.token));
@@ -95,20 +123,20 @@ fn build_plan(
     checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, surveyed)| {
         Some(restoring::disk_check(&host.name, snapshot, Some(surveyed.facts.as_ref().ok()?.data_free.0)))
     }));
-    if install.source == BinarySource::Installed {
-        checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, surveyed)| {
-            let has_etcdutl = surveyed.facts.as_ref().ok()?.etcd.binaries.iter().any(|(name, _)| name == "etcdutl");
-            let advice = "Install etcdutl from the same release next to etcd, or install etcd from a release archive";
-            (!has_etcdutl).then(|| Check::new("etcdutl", &host.name, Verdict::Fail, "etcdutl not found", advice))
-        }));
-    }
+    checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, surveyed)| {
+        let is_missing = lacks_etcdutl(install, &surveyed.facts.as_ref().ok()?.etcd);
+        let message = format!("etcdutl not found, and the console cannot download etcd {}", install.version);
+        let advice =
+            "Install etcdutl from the same release next to etcd, or use a download URL that the console can reach";
+        is_missing.then(|| Check::new("etcdutl", &host.name, Verdict::Fail, message, advice))
+    }));
     checks.push(isolation_check(&target, install, others));
     let mut warnings = install_cluster::warnings(install, release);
     warnings.extend(restoring::bump_warning(params.bump));
     Ok(Plan {
         cluster_name: install.name.clone(),
         hosts: hosts.iter().map(|h| h.id.clone()).collect(),
-        steps: steps(params, &Provision::new(install, hosts, survey, release), &target, snapshot, source_login),
+        steps: steps(params, &Provision::new(install, hosts, survey, release), tools, &target, snapshot, source_login),
         checks,
         warnings,
         notes: install_cluster::notes(install).chain(restoring::bump_note(params.bump)).collect(),
@@ -155,6 +183,7 @@ fn etcdutl_guard(source: &BinarySource, etcdutl: &str) -> ReversibleActions {
 fn steps(
     params: &RestoreNewParams,
     hosts: &Provision<'_>,
+    tools: &ToolReleases,
     target: &ClusterTarget,
     snapshot: &Snapshot,
     login: Option<&SecretId>,
@@ -166,6 +195,11 @@ fn steps(
     let actions =
         ReversibleActions { actions: snapshot_work(SnapshotWork::Fetch), undo: snapshot_work(SnapshotWork::Release) };
     let mut steps = hosts.preparation_steps();
+    let stage = StagingDir::new(&format!("{}/etcd", binaries::BIN_DIR), &install.token);
+    let upload = |member_host: &ProvisionHost<'_>| {
+        Some(etcdutl::upload_lane(&stage, tools.get(&member_host.index)?, |work| member_host.lane(work)))
+    };
+    steps.extend(etcdutl::upload_step(hosts.hosts.iter().filter_map(upload).collect()));
     steps.push(Step::new(
         "fetch",
         "Fetch the snapshot from backup storage",
@@ -174,7 +208,7 @@ fn steps(
     let members: Vec<String> = target.members.iter().map(|m| format!("{}={}", m.name, m.peer_url)).collect();
     let members = members.join(",");
     let owner = format!("{0}:{0}", accounts::USER);
-    let etcdutl = format!("{}/etcdutl", binaries::BIN_DIR);
+    let (installed_tool, staged_tool) = (format!("{}/etcdutl", binaries::BIN_DIR), stage.etcdutl(install.version));
     let spec = |member_host: &ProvisionHost<'_>| -> (String, String) {
         let member = &target.members[member_host.index];
         (member.name.clone(), member.peer_url.clone())
@@ -185,7 +219,7 @@ fn steps(
             data_dir: &install.data_dir,
             wal_dir: None,
             owner: &owner,
-            etcdutl: &etcdutl,
+            etcdutl: if tools.contains_key(&member_host.index) { &staged_tool } else { &installed_tool },
             name: &name,
             peer_url: &peer_url,
             initial_cluster: &members,
@@ -193,7 +227,7 @@ fn steps(
             bump: params.bump.number().map(|number| number.0),
         })
     };
-    let guard = etcdutl_guard(&install.source, &etcdutl);
+    let guard = etcdutl_guard(&install.source, &installed_tool);
     steps.push(hosts.step("prepare", "Upload and restore the snapshot", |member_host| {
         with_spec(member_host, &|spec| {
             let actions = guard.clone().then(spec.prepare(&snapshot_ref, has_checksum));
@@ -230,7 +264,9 @@ fn steps(
     steps.extend(hosts.remove_archives());
     steps.push(hosts.step("tidy", "Remove temporary files", |member_host| {
         with_spec(member_host, &|spec| {
-            member_host.lane(ReversibleActions { actions: spec.clean_up(), undo: Vec::new() })
+            let mut actions = spec.clean_up();
+            actions.extend(tools.contains_key(&member_host.index).then(|| stage.remove()));
+            member_host.lane(ReversibleActions { actions, undo: Vec::new() })
         })
     }));
     let mut register = install_cluster::register_step(install, target);
@@ -245,11 +281,16 @@ fn steps(
 pub(crate) mod tests {
     use super::*;
     use crate::kinds::install_cluster::tests::{facts, host};
+    use crate::provision::{ResolvedRelease, Survey};
     use quorate_domain::backups::snapshots::RevisionBump;
     use quorate_domain::etcd::version::Arch;
     use quorate_domain::operations::install::InstallMember;
 
     fn plan_with(others: &[ClusterRecord]) -> Plan {
+        plan_after(others, |_| ToolReleases::new())
+    }
+
+    fn plan_after(others: &[ClusterRecord], edit: impl FnOnce(&mut InstallInspection) -> ToolReleases) -> Plan {
         let hosts: Vec<HostSummary> = (1..=3).map(host).collect();
         let members = hosts.iter().map(|h| InstallMember {
             host: h.id.clone(),
@@ -260,8 +301,10 @@ pub(crate) mod tests {
         let survey = Survey::from_facts(hosts.iter().map(facts).collect());
         let release = ResolvedRelease::from_archive(&install, Arch::Amd64, "ab12");
         let snapshot = restoring::tests::sample();
+        let mut inspection = InstallInspection { params: install.clone(), hosts, survey, release };
+        let tools = edit(&mut inspection);
         let params = RestoreNewParams { snapshot: snapshot.id.clone(), bump: RevisionBump::Disabled, install };
-        build_plan(&params, &hosts, &survey, &release, &snapshot, others, None).expect("a plan")
+        build_plan(&params, &inspection, &tools, &snapshot, others, None).expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {
@@ -293,6 +336,31 @@ pub(crate) mod tests {
         assert!(plan.can_start(), "{:?}", plan.checks);
         let conf = serde_json::to_string(&plan.steps[5]).expect("json");
         assert!(conf.contains("initial-cluster-state: 'existing'"), "{conf}");
+    }
+
+    #[test]
+    fn installed_etcd_without_etcdutl_fails_a_check_if_no_release_is_available() {
+        let plan = plan_after(&[], |inspection| {
+            let facts = inspection.survey.hosts[1].facts.as_mut().expect("facts");
+            facts.etcd.binary_version = Some(inspection.params.version);
+            ToolReleases::new()
+        });
+        let failed = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail);
+        assert_eq!(failed.map(|check| (&*check.name, &*check.subject)).collect::<Vec<_>>(), [("etcdutl", "lab2")]);
+    }
+
+    #[test]
+    fn uploaded_etcdutl_is_used_and_removed_only_on_its_host() {
+        let plan = plan_after(&[], |inspection| {
+            ToolReleases::from([(1, inspection.release.for_arch(Arch::Amd64).expect("a release").clone())])
+        });
+        let uses_staging_dir = |key: &str| -> Vec<bool> {
+            let lanes = &plan.steps.iter().find(|step| step.key == key).expect("step").lanes;
+            lanes.iter().map(|lane| format!("{:?}", lane.actions).contains("/usr/bin/.quorate-copy-1")).collect()
+        };
+        assert_eq!(uses_staging_dir("etcdutl"), [true]);
+        assert_eq!(uses_staging_dir("prepare"), [false, true, false]);
+        assert_eq!(uses_staging_dir("tidy"), [false, true, false]);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::steps::ReversibleActions;
 use crate::steps::binaries::Release;
 use crate::steps::staging::StagingDir;
 use futures::future::join_all;
+use quorate_domain::etcd::version::{Arch, Version};
 use quorate_remote::releases;
 
 /// Selects a release for each host that needs one. A host is left unchanged if the download source lacks its release.
@@ -29,29 +30,41 @@ async fn supply_host(inspection: &mut HostInspection, base_url: &str, token: &st
     if inspection.etcdutl_version == Some(version) || !version.is_installable() {
         return;
     }
-    // A built-in checksum does not prove that the download source is reachable, and a recovery must not depend on a
-    // download that will fail.
-    if releases::newest_available_version(base_url, &[version], arch).await.is_none() {
-        return;
-    }
-    let Ok((sha256, _)) = releases::fetch_digest(base_url, version, arch).await else { return };
+    let Some(release) = available_release(base_url, version, arch).await else { return };
     inspection.etcdutl = StagingDir::new(&inspection.config.binary, token).etcdutl(version);
     inspection.etcdutl_version = Some(version);
-    inspection.tool_release = Some(Release { version, arch, sha256, base_url: base_url.to_owned() });
+    inspection.tool_release = Some(release);
+}
+
+/// The release, if the console can download it.
+pub(crate) async fn available_release(base_url: &str, version: Version, arch: Arch) -> Option<Release> {
+    // A built-in checksum does not prove that the download source is reachable, and a recovery must not depend on a
+    // download that will fail.
+    releases::newest_available_version(base_url, &[version], arch).await?;
+    let (sha256, _) = releases::fetch_digest(base_url, version, arch).await.ok()?;
+    Some(Release { version, arch, sha256, base_url: base_url.to_owned() })
 }
 
 /// The step that stages the selected releases; `None` if every host has its own tool.
 pub(crate) fn stage_step(members: &[MemberRestore<'_>]) -> Option<Step> {
     let lane = |restore: &MemberRestore<'_>| {
         let release = restore.inspection.tool_release.as_ref()?;
-        let stage = staging_dir(restore);
-        let remove = ReversibleActions { actions: Vec::new(), undo: vec![stage.remove()] };
-        Some(Lane {
-            unless: Some(stage.has(release.version)),
-            ..restore.lane(remove.then(stage.archive(release, true)))
-        })
+        Some(upload_lane(&staging_dir(restore), release, |work| restore.lane(work)))
     };
-    let lanes: Vec<Lane> = members.iter().filter_map(lane).collect();
+    upload_step(members.iter().filter_map(lane).collect())
+}
+
+/// The lane that uploads `release` to `stage`. `on_host` places the actions on the host.
+pub(crate) fn upload_lane(
+    stage: &StagingDir,
+    release: &Release,
+    on_host: impl FnOnce(ReversibleActions) -> Lane,
+) -> Lane {
+    let remove = ReversibleActions { actions: Vec::new(), undo: vec![stage.remove()] };
+    Lane { unless: Some(stage.has(release.version)), ..on_host(remove.then(stage.archive(release, true))) }
+}
+
+pub(crate) fn upload_step(lanes: Vec<Lane>) -> Option<Step> {
     (!lanes.is_empty()).then(|| Step::new("etcdutl", "Upload etcdutl to the hosts that lack it", lanes))
 }
 
