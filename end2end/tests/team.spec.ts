@@ -85,6 +85,7 @@ test("a colleague is invited, takes a second factor, and is narrowed and widened
   await expect(change.getByRole("table", { name: "Sessions" })).toBeVisible();
   await shotsWideAndNarrow(page, "user");
   await change.getByRole("button", { name: "Reset two-factor authentication" }).click();
+  await page.getByRole("dialog", { name: "Reset two-factor authentication?" }).getByRole("button", { name: "Reset", exact: true }).click();
   await reauthenticate(page, server.logins.admin.password);
   await expect(page.getByText("Two-factor authentication reset.")).toBeVisible();
   await expect(theirs.getByText("Your session has ended")).toBeVisible({ timeout: 20_000 });

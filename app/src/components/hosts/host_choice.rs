@@ -193,11 +193,14 @@ impl HostPicker {
     }
 }
 
-/// Returns the hosts that the inventory assigns to this cluster but whose member was removed outside the console.
+/// Returns the assigned hosts that can take a member of this cluster: those whose member was removed outside the
+/// console, and those of a cluster that already shares a host with this one.
 pub(crate) fn orphaned_hosts(view: &ClusterView, hosts: &[HostSummary]) -> Vec<HostId> {
     let has_member = |host: &HostSummary| view.members.iter().any(|member| member.host.as_ref() == Some(&host.id));
-    let orphaned = hosts.iter().filter(|host| host.cluster.as_ref() == Some(&view.id) && !has_member(host));
-    orphaned.map(|host| host.id.clone()).collect()
+    let neighbors: Vec<_> =
+        hosts.iter().filter(|host| host.clusters.contains(&view.id)).flat_map(|host| &host.clusters).collect();
+    let is_related = |host: &HostSummary| host.cluster.as_ref().is_some_and(|id| *id == view.id || neighbors.contains(&id));
+    hosts.iter().filter(|host| is_related(host) && !has_member(host)).map(|host| host.id.clone()).collect()
 }
 
 /// Returns the reason why a host cannot be selected, or `None` if it can.
