@@ -14,7 +14,7 @@ export SHARD
 HOSTS ?= 3
 LAB := $(shell [ "$$(id -u)" = 0 ] || echo sudo -n) env LAB_DIR=$(or $(LAB_DIR),/var/lib/quorate-lab) end2end/lab/lab.sh
 
-.PHONY: help run demo demo-down test check test-unit soak soak-install bench build dist lint audit lab-up lab-down clean
+.PHONY: help run demo demo-down screenshots test check test-unit soak soak-install bench build dist lint audit lab-up lab-down clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
@@ -27,6 +27,9 @@ demo: ## Start a console with a 3-member cluster, sample keys, a snapshot and 4 
 
 demo-down: ## Remove the demo's hosts and data
 	end2end/demo/demo.sh down
+
+screenshots: ## Follow docs/tutorial.md on a new demo, save the images in docs/images, and remove the demo
+	exec end2end/demo/demo.sh screenshots
 
 test: ## Lint, build and run the tests against real etcd, SSH hosts and a browser
 	exec end2end/setup/test.sh test "$$FILTER"

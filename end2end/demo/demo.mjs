@@ -1,8 +1,9 @@
-// demo.mjs DATA_DIR [--check] - sets up the demo on running lab hosts (account, hosts, cluster, keys, snapshot) and stays in the foreground.
+// demo.mjs DATA_DIR [--check|--screenshots] - sets up the demo on running lab hosts (account, hosts, cluster, keys, snapshot) and stays in the foreground.
 // The data belongs to its hosts: when these were made again (or the set-up did not get to its end), all is made anew.
 
+import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { Api, addUser, createToken, freePort, newPassword, startConsole } from "../lib/console.mjs";
+import { Api, TOP, addUser, createToken, freePort, newPassword, startConsole } from "../lib/console.mjs";
 import { check } from "./check.mjs";
 import { SAMPLE_KEYS, addSampleKeys, takeSnapshot } from "./sample.mjs";
 import { identity, lab, onHost } from "../lib/lab.mjs";
@@ -72,10 +73,14 @@ try {
   if (!kept) await setUp(api, login);
   if (mode === "--check") {
     await check(api, server.url, login);
+  } else if (mode === "--screenshots") {
+    const options = { cwd: `${TOP}end2end`, stdio: "inherit", env: { ...process.env, DEMO_URL: server.url } };
+    const { status } = spawnSync("npx", ["--no-install", "playwright", "test", "--config", "demo"], options);
+    if (status !== 0) throw new Error("the tutorial failed; its trace is in target/playwright/tutorial");
   } else {
     say(`ready in ${seconds()}\n\n  ${server.url}\n  user      ${login.name}\n  password  ${login.password}\n
   The login is saved in ${loginFile}.
-  Use the spare hosts lab4 to lab7 to install a second cluster or add a member.
+  Use the spare hosts lab4 to lab7 to install a second cluster or add a member, or follow docs/tutorial.md.
   Ctrl-C stops the console and keeps the hosts. 'make demo-down' removes the hosts and data.\n`);
     await server.ended;
     if (!leaving) throw new Error("the console exited unexpectedly");

@@ -13,5 +13,5 @@ bin=end2end/node_modules/.bin
 files '*.sh' | xargs -n1 bash -n
 checked '*.sh' '.ci/*' | xargs -r shellcheck --external-sources
 checked '*.js' '*.mjs' '*.cjs' '*.ts' '*.mts' ':!public/vendor' | xargs -r $bin/eslint --config end2end/eslint.config.mjs --max-warnings 0
-checked '*.ts' '*.mts' ':!end2end/tests' | xargs -r $bin/tsc --noEmit --strict --allowJs --skipLibCheck \
+checked '*.ts' '*.mts' ':!end2end/tests' ':!*.spec.ts' | xargs -r $bin/tsc --noEmit --strict --allowJs --skipLibCheck \
   --target es2022 --module preserve --typeRoots end2end/node_modules/@types --types node
