@@ -15,6 +15,7 @@ mod containers;
 mod containers_fixture;
 mod crash;
 mod ctl;
+mod ctl_changes;
 mod dnf;
 mod download_failures;
 mod downloads;

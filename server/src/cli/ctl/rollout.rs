@@ -63,6 +63,9 @@ impl RolloutArgs {
             params["cluster"] = json!(cluster);
             return self.change.run(client, format, kind, params).await.map(|_| ());
         }
+        if self.change.set.iter().any(|(name, _)| name == "cluster") {
+            return Err(Failure::new(Status::Usage, "--set cluster cannot be combined with --selector."));
+        }
         let views = self.labels.clusters(client).await?;
         if views.is_empty() {
             return Err(Failure::error(format!("No cluster has the labels {}.", self.labels.selector.join(","))));
@@ -88,11 +91,13 @@ impl RolloutArgs {
         params: &Value,
         view: &ClusterView,
     ) -> Result<(), Failure> {
+        // `view` is from the start of the rollout, which can be hours ago.
+        let current: ClusterView = client.get(&format!("/clusters/{}", view.id)).await?;
         // Skipping upgraded clusters lets the same command resume an interrupted rollout.
         let upgraded = kind == OperationKind::UpgradeCluster
-            && view.operation.is_none()
-            && view.health().level == HealthLevel::Healthy
-            && view.members.iter().all(|member| {
+            && current.operation.is_none()
+            && current.health().level == HealthLevel::Healthy
+            && current.members.iter().all(|member| {
                 member.status.as_ref().is_some_and(|status| params["version"] == status.version.as_str())
             });
         if upgraded {
