@@ -92,6 +92,11 @@ impl History {
         self.last
     }
 
+    /// The digest of the last revision; empty if compaction may have removed some of its events.
+    pub fn last_digest(&self) -> &[u8] {
+        &self.digest
+    }
+
     /// Adds the segment in `file`, which must continue the history. It may overlap the revisions that are present.
     pub fn append(&mut self, timeline: &str, file: &[u8]) -> io::Result<()> {
         let mut segment = Segment::from_file(file)?;

@@ -1,5 +1,6 @@
 //! Continuous backup and point-in-time snapshots. Built snapshots are restored with etcdutl and compared with the source.
 
+mod timelines;
 mod verification;
 
 use crate::support::snapshots::{IDENTITY, files, local_vault, truncate};

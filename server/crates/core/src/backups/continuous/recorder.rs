@@ -229,8 +229,10 @@ impl Recorder {
             && !self.confirmed
             && (position.digest.is_empty() || position.digest == revision.digest())
         {
+            let is_first = position.digest.is_empty();
             (position.digest, self.confirmed) = (revision.digest(), true);
-            return Ok(());
+            // Store a timeline's first digest at once, because the console may be unable to decrypt the base snapshot.
+            return if is_first { self.log.flush().await } else { Ok(()) };
         }
         self.diverged = true;
         Err(recording_error(format!("its history differs from the log at revision {last}; starting a new timeline")))
@@ -241,12 +243,17 @@ impl Recorder {
         let (current, etcd_cluster) = current_revision(client).await?;
         let Some(position) = self.log.position.clone() else { return Ok(false) };
         let Some(backlog) = current.checked_sub(position.revision) else { return Ok(false) };
-        // Without a digest to compare, newer revisions could come from a cluster that was restored in the meantime.
-        if self.diverged || position.etcd_cluster != etcd_cluster || (position.digest.is_empty() && backlog > 0) {
+        if self.diverged || position.etcd_cluster != etcd_cluster {
             return Ok(false);
         }
         if client.is_compacted_to(JsonU64(position.revision + 1), CALL_TIMEOUT).await.map_err(recording_error)? {
             return Ok(false);
+        }
+        // Without a digest to compare, newer revisions could come from a cluster that was restored in the meantime.
+        // Revision 1 needs no digest, because it is the empty database in every history.
+        if position.digest.is_empty() && backlog > 0 && position.revision > 1 {
+            let Some(digest) = self.base_digest(&position).await else { return Ok(false) };
+            self.log.position = Some(RecorderPosition { digest, ..position.clone() });
         }
         if backlog > MAX_WATCH_BACKLOG {
             let vault = self.service.vault_row(&self.vault).await?.vault;
@@ -256,6 +263,15 @@ impl Recorder {
             self.fill_from_snapshot(&position, client).await?;
         }
         Ok(true)
+    }
+
+    /// Reads the digest of `position` from its base snapshot, if that is readable and not compacted to its revision.
+    async fn base_digest(&self, position: &RecorderPosition) -> Option<Vec<u8>> {
+        let mut bases = self.service.bases(&self.cluster).await.ok()?;
+        bases.retain(|base| base.usable && base.timeline == position.timeline && base.revision == position.revision);
+        let base = bases.pop()?;
+        let history = self.service.open_snapshot_history(&base.id).await.ok()?;
+        Some(history.last_digest().to_vec()).filter(|digest| !digest.is_empty())
     }
 
     /// Takes a base snapshot and copies the missed revisions from its history to the log.
