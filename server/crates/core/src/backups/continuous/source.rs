@@ -66,6 +66,7 @@ impl Backups {
             let base = base.ok_or_else(|| CoreError::not_found("snapshot", id))?;
             return Ok(Source { last: revision_of(&base), base, timeline: None });
         }
+        Box::pin(self.verify_range(cluster, (from, to), timeline)).await?;
         let mut windows = self.restore_windows(cluster).await?;
         windows.retain(|window| timeline.is_none_or(|timeline| window.timeline == *timeline));
         if let Some(window) =

@@ -114,13 +114,9 @@ impl Backups {
     /// Verifies the log against each base snapshot that has not been compared with it yet. Several can be pending: the
     /// recorder also takes base snapshots, and a rebuilt catalog has no record of earlier verification results.
     async fn verify_log(&self, cluster: &ClusterId) -> Result<(), CoreError> {
-        let mut bases = self.bases(cluster).await?;
-        bases.retain(|base| base.usable);
-        let compared = self.recorder_status(cluster).state.compared_base;
-        let start = bases.iter().position(|base| compared.as_ref() == Some(&base.id)).unwrap_or(0);
         let (mut result, mut intact) = (Ok(()), true);
-        for (previous, base) in bases.iter().zip(bases.iter().skip(1)).skip(start) {
-            match self.compare_base(cluster, previous, base).await {
+        for (previous, base) in self.unverified_bases(cluster).await? {
+            match self.compare_base(cluster, &previous, &base).await {
                 Ok(None) => {}
                 Ok(Some(matches)) => {
                     intact &= matches;
@@ -138,6 +134,37 @@ impl Backups {
             }
         }
         result
+    }
+
+    /// Runs the pending verification of the log between two revisions now, so that a request cannot use a wrong segment
+    /// before the next upkeep pass excludes it.
+    pub(super) async fn verify_range(
+        &self,
+        cluster: &ClusterId,
+        (from, to): (u64, u64),
+        timeline: Option<&TimelineId>,
+    ) -> Result<(), CoreError> {
+        for (previous, base) in self.unverified_bases(cluster).await? {
+            let is_selected = timeline.is_none_or(|timeline| *timeline == base.timeline);
+            // A damaged file after the range must not prevent a restore.
+            if is_selected
+                && previous.revision < to
+                && from < base.revision
+                && let Err(error) = self.compare_base(cluster, &previous, &base).await
+            {
+                tracing::warn!(%cluster, error = chain(&error), "cannot verify the log before reading it");
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns each base snapshot that has not been compared with the log, preceded by the base snapshot before it.
+    async fn unverified_bases(&self, cluster: &ClusterId) -> Result<Vec<(Base, Base)>, CoreError> {
+        let mut bases = self.bases(cluster).await?;
+        bases.retain(|base| base.usable);
+        let compared = self.recorder_status(cluster).state.compared_base;
+        let start = bases.iter().position(|base| compared.as_ref() == Some(&base.id)).unwrap_or(0);
+        Ok(bases[start..].windows(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect())
     }
 
     /// Calculates the keys of `next` from `previous` and the log, and excludes that part of the log if they differ.

@@ -1,12 +1,12 @@
 //! Verification of a log that has several base snapshots.
 
-use super::{apply, segment_files};
+use super::{apply, segment_files, state_at};
 use crate::support::snapshots::local_vault;
 use crate::support::{DAY, Fixture, HOUR};
 use quorate_core::backups::storage::NewVaultSecrets;
 use quorate_etcd::etcd_client::TxnOp;
 use quorate_revision_log::Segment;
-use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT, VERSION};
 use quorate_testkit::until::until;
 
 #[tokio::test]
@@ -38,5 +38,38 @@ async fn soak_new_console_excludes_a_wrong_segment_before_an_older_base() {
     fixture.pitr_maintain().await;
     assert_eq!(fixture.pitr_windows().await, [(2, 2), (3, 4)]);
     assert!(fixture.pitr_status().await.verification_problem.contains("does not match"));
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
+async fn soak_new_console_does_not_build_from_a_wrong_segment_before_its_first_upkeep() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("shared");
+    let vault = local_vault("shared", &path);
+    let mut lost = Fixture::with_data(1, 0).await;
+    lost.pitr_put("/a", "2").await;
+    lost.pitr_enable(Some(lost.create_vault(vault.clone(), NewVaultSecrets::default()).await.unwrap().id)).await;
+    // Stop the recorder, so that it stores both revisions in one segment. No digest then covers revision 3.
+    lost.console.stop().await;
+    apply(&lost.etcd.client(0), vec![TxnOp::put("/a", "3", None), TxnOp::put("/b", "3", None)]).await;
+    let expected = state_at(&lost.etcd.client(0), 0).await;
+    lost.pitr_put("/a", "4").await;
+    lost.pitr_start_console().await;
+    lost.pitr_wait(4).await;
+    let file = segment_files(&path).remove(0);
+    let mut segment = Segment::from_file(&std::fs::read(&file).unwrap()).unwrap();
+    segment.revisions[0].events.pop();
+    std::fs::write(&file, segment.to_file()).unwrap();
+    lost.clock.advance(DAY);
+    lost.pitr_maintain().await;
+    lost.console.stop().await;
+
+    let fixture = Fixture::with_config(lost.etcd, |_| {}).await;
+    fixture.clock.advance(DAY + HOUR);
+    fixture.pitr_enable(Some(fixture.create_vault(vault, NewVaultSecrets::default()).await.unwrap().id)).await;
+    until(SETTLE_TIMEOUT, "the catalog is rebuilt", async || fixture.pitr_windows().await == [(2, 4)]).await;
+    // The history inside the second base snapshot replaces the wrong segment.
+    fixture.pitr_check(&mut EtcdCluster::start(1).await, VERSION, &expected).await;
+    assert_eq!(fixture.pitr_windows().await, [(2, 2), (4, 4)]);
     fixture.console.stop().await;
 }
