@@ -120,7 +120,14 @@ impl Backups {
         self.sync_recorder(&row.cluster).await;
         let mut tx = self.store.begin().await?;
         if let Some(old) = tx.continuous_backup(&row.cluster).await? {
-            row.state = RecorderState { position: old.state.position.filter(|_| old.vault == row.vault), ..old.state };
+            row.state = old.state;
+            let synced_at = locked(&shared.status).synced_at;
+            if let (Some(position), Some(synced_at)) = (&mut row.state.position, synced_at) {
+                position.at = position.at.max(synced_at);
+            }
+            if old.vault != row.vault {
+                row.state.move_to(None, false);
+            }
         }
         if tx.reset_unreadable_log_segments(&row.cluster).await? {
             row.state.verification_problem.clear();
@@ -187,13 +194,7 @@ impl Backups {
         let Status { synced_at, state, .. } = self.recorder_status(cluster);
         let bases = self.bases(cluster).await?;
         let mut windows = windows(&bases, &self.store.log_runs(cluster).await?);
-        // An idle cluster produces no new segments, but its last revision is still its current state.
-        if let (Some(last), Some(position)) = (windows.last_mut(), state.position)
-            && last.timeline == position.timeline
-            && last.to_revision.0 >= position.revision
-        {
-            last.to_time = last.to_time.max(position.at).max(synced_at.unwrap_or(position.at));
-        }
+        state.extend_windows(&mut windows, synced_at);
         Ok(windows)
     }
 

@@ -5,7 +5,7 @@ mod catalog;
 mod state;
 
 pub use catalog::{Base, LogRun, SegmentInfo, expired_bases, snapshot_with_revision, windows};
-pub use state::{LogGap, RecorderPosition, RecorderState};
+pub use state::{LogGap, RecorderPosition, RecorderState, TimelineEnd};
 
 use crate::ids::{SnapshotId, TimelineId, VaultId};
 use crate::json_u64::JsonU64;
@@ -84,7 +84,8 @@ pub struct PointInTimeRequest {
     pub revision: Option<JsonU64>,
     /// Selects the last revision that the console received at or before this time.
     pub time: Option<Timestamp>,
-    /// The timeline. Default: the newest timeline that contains the revision.
+    /// The timeline. Default: the newest timeline that contains the revision. Required for a revision from before a
+    /// restore without a revision bump.
     pub timeline: Option<TimelineId>,
     /// Use only the history inside this snapshot.
     pub snapshot: Option<SnapshotId>,

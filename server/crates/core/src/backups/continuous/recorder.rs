@@ -298,18 +298,26 @@ impl Recorder {
         // Set the flag first. If the snapshot fails, the retry must still start a new timeline, even if the cluster's
         // revision has by then exceeded the last recorded revision.
         self.diverged = true;
+        let previous = self.log.position.as_ref().map(|previous| previous.revision);
+        let compacted = match previous {
+            Some(last) => client.is_compacted_to(JsonU64(last + 1), CALL_TIMEOUT).await.map_err(recording_error)?,
+            None => false,
+        };
         let timeline = TimelineId::from_random(self.service.random());
         let snapshot = self.take_base(&timeline, client).await?;
         let (revision, at) = (Base::of(&snapshot).map_or(1, |base| base.revision), snapshot.at);
         let position =
             RecorderPosition { timeline, etcd_cluster: snapshot.etcd_cluster, revision, digest: Vec::new(), at };
-        let previous = self.log.position.replace(position).map(|previous| previous.revision);
-        self.diverged = false;
-        self.log.flush().await?;
-        let Some(after) = previous.filter(|after| after + 1 < revision) else { return Ok(()) };
-        let gap = Some(LogGap { after, before: revision, found_at: at });
-        let tx = self.service.store.begin().await?;
-        self.service.commit_recorder_state(tx, &self.cluster, |state| state.gap = gap).await
+        let gap =
+            previous.filter(|after| after + 1 < revision).map(|after| LogGap { after, before: revision, found_at: at });
+        let (tx, stored) = (self.service.store.begin().await?, position.clone());
+        let commit = self.service.commit_recorder_state(tx, &self.cluster, move |state| {
+            state.move_to(Some(stored), compacted);
+            state.gap = gap.or(state.gap.take());
+        });
+        commit.await?;
+        (self.log.position, self.diverged) = (Some(position), false);
+        self.log.flush().await
     }
 
     async fn take_base(&mut self, timeline: &TimelineId, client: &MemberClient) -> Result<Snapshot, CoreError> {

@@ -173,6 +173,6 @@ impl Backups {
             }
         };
         let tx = self.store.begin().await?;
-        self.commit_recorder_state(tx, &row.cluster, |state| state.position = Some(position)).await
+        self.commit_recorder_state(tx, &row.cluster, |state| state.move_to(Some(position), false)).await
     }
 }

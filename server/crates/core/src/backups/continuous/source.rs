@@ -51,6 +51,15 @@ fn not_restorable(title: String, windows: &[RestoreWindow]) -> CoreError {
     Problem::new(ProblemKind::Conflict, title).with_detail(detail).into()
 }
 
+/// The error for a revision whose number may also identify another revision. The parameter `field` selects the source.
+fn ambiguous(revision: u64, field: &str, source: &str) -> CoreError {
+    let message = format!(
+        "Revision {revision} is only in an earlier history of the cluster, and a restore may have reused its number. \
+         To use that history, set `{field}` to {source}, or select a time."
+    );
+    Problem::field(field, message).into()
+}
+
 impl Backups {
     /// Returns the source that has the keys at revision `from` and all changes up to `to`.
     pub(super) async fn find_source(
@@ -69,9 +78,14 @@ impl Backups {
         Box::pin(self.verify_range(cluster, (from, to), timeline)).await?;
         let mut windows = self.restore_windows(cluster).await?;
         windows.retain(|window| timeline.is_none_or(|timeline| window.timeline == *timeline));
+        let recorder = self.recorder_status(cluster).state;
+        let is_ambiguous = |found: &TimelineId| timeline.is_none() && recorder.is_ambiguous(found, &windows);
         if let Some(window) =
             windows.iter().rfind(|window| window.from_revision.0 <= from && to <= window.to_revision.0)
         {
+            if is_ambiguous(&window.timeline) {
+                return Err(ambiguous(to, "timeline", window.timeline.as_str()));
+            }
             let mut bases = self.bases(cluster).await?;
             bases.retain(|base| base.usable && base.timeline == window.timeline && base.revision <= from);
             if let Some(base) = bases.pop() {
@@ -95,7 +109,13 @@ impl Backups {
             let range = if from == to { format!("revision {to}") } else { format!("revisions {from} to {to}") };
             return Err(not_restorable(format!("No window and no snapshot contains {range}"), &windows));
         };
-        Ok(Source { base: snapshots.swap_remove(index), timeline: None, last: revisions[index] })
+        let (base, last) = (snapshots.swap_remove(index), revisions[index]);
+        // A newer snapshot with a lower revision also shows a restore.
+        let was_restored = timeline.is_none() && revisions[..index].iter().any(|newer| *newer < last);
+        if was_restored || Base::of(&base).is_some_and(|found| is_ambiguous(&found.timeline)) {
+            return Err(ambiguous(to, "snapshot", base.id.as_str()));
+        }
+        Ok(Source { base, timeline: None, last })
     }
 
     /// Returns the last revision that was received at or before `time`, and its timeline.

@@ -1,5 +1,6 @@
 //! The stored state of a recorder, and its findings.
 
+use super::RestoreWindow;
 use crate::ids::{SnapshotId, TimelineId};
 use crate::monitoring::findings::{Finding, FindingCode, Severity};
 use crate::time::Timestamp;
@@ -9,6 +10,7 @@ const LAG_WARNING_MILLIS: u64 = 60_000;
 const LAG_CRITICAL_MILLIS: u64 = 15 * 60_000;
 /// How long the finding about a gap in the log is shown. The finding expires because a gap cannot be repaired.
 const GAP_FINDING_TTL_MILLIS: u64 = 24 * 3_600_000;
+const MAX_ENDED_TIMELINES: usize = 32;
 
 /// The end of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +25,17 @@ pub struct RecorderPosition {
     pub at: Timestamp,
 }
 
+/// The last position of a timeline that is no longer recorded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimelineEnd {
+    pub timeline: TimelineId,
+    pub revision: u64,
+    pub at: Timestamp,
+    /// Whether etcd had compacted the revision, as after a gap or a revision bump. Otherwise, the next timeline may use
+    /// the same revision numbers.
+    pub compacted: bool,
+}
+
 /// The revisions between `after` and `before` were not recorded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogGap {
@@ -35,6 +48,8 @@ pub struct LogGap {
 #[serde(default)]
 pub struct RecorderState {
     pub position: Option<RecorderPosition>,
+    /// The latest timelines that have ended, oldest first.
+    pub ended: Vec<TimelineEnd>,
     /// The latest gap.
     pub gap: Option<LogGap>,
     /// etcd's auth revision before the newest base snapshot.
@@ -46,6 +61,46 @@ pub struct RecorderState {
 }
 
 impl RecorderState {
+    /// Sets the position, and ends the current timeline if `next` is not on it. See [`TimelineEnd::compacted`].
+    pub fn move_to(&mut self, next: Option<RecorderPosition>, compacted: bool) {
+        if let Some(RecorderPosition { timeline, revision, at, .. }) = self.position.take() {
+            self.ended.push(TimelineEnd { timeline, revision, at, compacted });
+        }
+        self.ended.retain(|end| next.as_ref().is_none_or(|next| next.timeline != end.timeline));
+        if self.ended.len() > MAX_ENDED_TIMELINES {
+            self.ended.remove(0);
+        }
+        self.position = next;
+    }
+
+    /// Extends each window to the last time at which its last revision was current. An idle cluster writes no segments
+    /// that would show this time.
+    pub fn extend_windows(&self, windows: &mut [RestoreWindow], synced_at: Option<Timestamp>) {
+        let current =
+            self.position.iter().map(|end| (&end.timeline, end.revision, end.at.max(synced_at.unwrap_or(end.at))));
+        for (timeline, revision, at) in
+            self.ended.iter().map(|end| (&end.timeline, end.revision, end.at)).chain(current)
+        {
+            if let Some(window) = windows.iter_mut().rfind(|window| window.timeline == *timeline)
+                && window.to_revision.0 >= revision
+            {
+                window.to_time = window.to_time.max(at);
+            }
+        }
+    }
+
+    /// Whether a later timeline may use the revision numbers of `timeline` for other changes.
+    pub fn is_ambiguous(&self, timeline: &TimelineId, windows: &[RestoreWindow]) -> bool {
+        if self.position.as_ref().is_some_and(|position| position.timeline == *timeline) {
+            return false;
+        }
+        match self.ended.iter().position(|end| end.timeline == *timeline) {
+            Some(index) => self.ended[index..].iter().any(|end| !end.compacted),
+            // A rebuilt catalog has no record of why a timeline ended.
+            None => windows.last().is_some_and(|window| window.timeline != *timeline),
+        }
+    }
+
     /// Returns the findings of an enabled recorder. All writes before `synced_at` are stored, and `problem` is the
     /// recorder's last error.
     pub fn findings(&self, synced_at: Timestamp, problem: &str, now: Timestamp) -> Vec<Finding> {
@@ -77,6 +132,44 @@ impl RecorderState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::json_u64::JsonU64;
+
+    fn timeline(n: u8) -> TimelineId {
+        TimelineId::from_random([n; 10])
+    }
+
+    fn position(n: u8, at: i64) -> RecorderPosition {
+        let (etcd_cluster, digest) = (String::new(), Vec::new());
+        RecorderPosition { timeline: timeline(n), etcd_cluster, revision: 5, digest, at: Timestamp(at) }
+    }
+
+    fn window(n: u8, to: u64) -> RestoreWindow {
+        let (from_time, to_time) = (Timestamp(0), Timestamp(0));
+        RestoreWindow { timeline: timeline(n), from_revision: JsonU64(1), to_revision: JsonU64(to), from_time, to_time }
+    }
+
+    #[test]
+    fn timeline_is_ambiguous_unless_all_later_timelines_started_after_a_compaction() {
+        let windows = [1, 2, 3, 4].map(|n| window(n, 5));
+        let ambiguous = |state: &RecorderState| [1, 2, 3, 4].map(|n| state.is_ambiguous(&timeline(n), &windows));
+        let mut state = RecorderState::default();
+        assert_eq!(ambiguous(&state), [true, true, true, false]);
+        for (n, compacted) in [(1, false), (2, true), (3, false), (4, true), (4, false)] {
+            state.move_to(Some(position(n, 0)), compacted);
+        }
+        assert_eq!(ambiguous(&state), [true, true, false, false]);
+    }
+
+    #[test]
+    fn only_a_window_that_reaches_the_end_of_its_timeline_is_extended() {
+        let mut state = RecorderState::default();
+        for (n, at) in [(1, 10), (2, 20), (3, 30)] {
+            state.move_to(Some(position(n, at)), false);
+        }
+        let mut windows = [window(1, 5), window(2, 4), window(3, 5)];
+        state.extend_windows(&mut windows, Some(Timestamp(35)));
+        assert_eq!(windows.map(|window| window.to_time.0), [10, 0, 35]);
+    }
 
     #[test]
     fn lag_finding_escalates_to_critical_and_gap_finding_expires() {
