@@ -1,5 +1,6 @@
 //! Continuous backup and point-in-time snapshots. Built snapshots are restored with etcdutl and compared with the source.
 
+mod interruptions;
 mod timelines;
 mod verification;
 

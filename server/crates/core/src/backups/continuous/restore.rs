@@ -2,51 +2,71 @@
 
 use super::blocking;
 use super::source::{Source, history_error};
+use crate::Actor;
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
-use crate::error::CoreError;
+use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
+use quorate_domain::audit::AuditOutcome;
 use quorate_domain::backups::continuous::{ChangeRange, ChangeSummary, PointInTimeRequest};
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::keys::Key;
-use quorate_domain::{ClusterId, Problem};
+use quorate_domain::{ClusterId, Problem, ProblemKind};
 use quorate_revision_log::{ChangedKey, ChangedKeys};
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+const BUILD_ACTION: &str = "snapshot.build";
+/// Shorter than the server's request timeout, whose error would not say that the build continues.
+const BUILD_WAIT: Duration = Duration::from_secs(85);
 
 impl Backups {
     /// Builds a snapshot of the requested revision or time, and returns when it is stored. Its content is verified
-    /// later, like that of any snapshot.
+    /// later, like that of any snapshot. The build outlasts the request; the audit log then has its result.
     pub async fn build_point_in_time(
         &self,
         permit: &Permit<act::ManageSnapshots>,
         request: PointInTimeRequest,
     ) -> Result<Snapshot, CoreError> {
-        let actor = permit.actor().clone();
-        let label = actor.label();
-        let draft = move |name: &str| AuditDraft::by(&actor, "snapshot.build", name);
-        self.build_snapshot(permit.cluster()?, request, label, draft).await
+        let (service, cluster, actor) = (self.clone(), permit.cluster()?.clone(), permit.actor().clone());
+        let (reply, result) = oneshot::channel::<Result<Snapshot, CoreError>>();
+        tokio::spawn(async move {
+            let built = service.build_snapshot(&cluster, &request, &actor).await;
+            let Err(Err(error)) = reply.send(built) else { return };
+            let problem = Problem::from(error).title;
+            let name =
+                service.clusters.load_cluster_record(&cluster).await.map_or(cluster.to_string(), |record| record.name);
+            let draft = AuditDraft::by(&actor, BUILD_ACTION, &name).outcome(AuditOutcome::Failed).detail(&problem);
+            if let Err(error) = service.audit.record(draft).await {
+                tracing::warn!(%cluster, problem, error = chain(&error), "cannot record a failed snapshot build");
+            }
+        });
+        let Ok(result) = timeout(BUILD_WAIT, result).await else {
+            let detail = "The snapshot appears in the list of snapshots when it is complete. A failure appears in the audit log.";
+            return Err(Problem::new(ProblemKind::Unavailable, "The build is still running")
+                .with_detail(detail)
+                .into());
+        };
+        result.map_err(|_| CoreError::internal("the snapshot build task failed"))?
     }
 
-    /// `draft` builds the audit record from the snapshot's name. Dropping the future does not cancel the build.
-    pub(crate) async fn build_snapshot(
+    async fn build_snapshot(
         &self,
         cluster: &ClusterId,
-        request: PointInTimeRequest,
-        actor: String,
-        draft: impl FnOnce(&str) -> AuditDraft + Send + 'static,
+        request: &PointInTimeRequest,
+        actor: &Actor,
     ) -> Result<Snapshot, CoreError> {
-        let (service, record) = (self.clone(), self.clusters.load_cluster_record(cluster).await?);
-        let task = tokio::spawn(async move {
-            let (source, revision) = service.point_in_time_source(&record.id, &request).await?;
-            let vault = service.vault_row(request.vault.as_ref().unwrap_or(&source.base.vault)).await?;
-            let mut history = service.open_history(&record.id, &source, None, revision).await?;
-            let file = service.scratch_file()?;
-            let built = blocking(move || history.build(revision, &file).map(|()| file)).await;
-            let file = built.map_err(|error| history_error(&source.base, &error))?;
-            let detail = format!("revision {revision}, from {}", source.base.name);
-            let draft = move |name: &str| draft(name).detail(&detail);
-            service.store_built_snapshot(vault, &source.base, file, actor, draft).await
-        });
-        task.await.map_err(|error| CoreError::caused("the snapshot build task failed", error))?
+        self.clusters.load_cluster_record(cluster).await?;
+        let (source, revision) = self.point_in_time_source(cluster, request).await?;
+        let vault = self.vault_row(request.vault.as_ref().unwrap_or(&source.base.vault)).await?;
+        let mut history = self.open_history(cluster, &source, None, revision).await?;
+        let file = self.scratch_file()?;
+        let built = blocking(move || history.build(revision, &file).map(|()| file)).await;
+        let file = built.map_err(|error| history_error(&source.base, &error))?;
+        let detail = format!("revision {revision}, from {}", source.base.name);
+        let draft = move |name: &str| AuditDraft::by(actor, BUILD_ACTION, name).detail(&detail);
+        self.store_built_snapshot(vault, &source.base, file, actor.label(), draft).await
     }
 
     async fn point_in_time_source(
