@@ -5,7 +5,7 @@ use crate::support::start_process;
 use quorate_etcd::{GuardedTxn, Pair, PutLease, Range, RangeEnd, Write};
 use quorate_testkit::app::{App, text};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
-use quorate_testkit::json::ValueExt;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tempfile::TempDir;
@@ -197,4 +197,43 @@ async fn soak_key_copy_finishes_or_rolls_back_after_a_console_crash() {
     let (actual, _) = fixture.contents("/back/").await;
     assert!(actual == before, "the rollback must restore the target");
     assert!(fixture.contents("/from/").await.0 == expected, "the source must not change");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_undo_changes_finishes_or_rolls_back_after_a_console_crash() {
+    let mut fixture = CrashFixture::new().await;
+    for prefix in ["/ends/", "/back/"] {
+        fixture.create_keys(prefix, 1, "value ").await;
+    }
+    let (expected, _) = fixture.contents("/ends/").await;
+    let path = format!("/clusters/{}/continuous-backup", fixture.cluster);
+    fixture.app.try_put(&path, json!({"enabled": true})).await.assert_success();
+    fixture.app.wait_for(&path, |status| status["windows"][0].is_object()).await;
+    let (mut pairs, mut revisions) = (fixture.pairs("/ends/").await, Vec::new());
+    pairs.extend(fixture.pairs("/back/").await);
+    for batch in pairs.chunks(KEYS_PER_TXN) {
+        let writes = batch.iter().map(|pair| Write::Delete { key: pair.key.clone() }).collect();
+        let change = GuardedTxn { guards: Vec::new(), writes };
+        revisions.push(fixture.etcd.client(0).guarded_txn(&change, CALL_TIMEOUT).await.expect("deleted").revision);
+    }
+    let (from, to) = (revisions[0].to_string(), revisions[revisions.len() - 1].to_string());
+    fixture.app.wait_for(&path, |status| status["windows"][0]["to_revision"] == to).await;
+    let undo = |prefix: &str| json!({"from_revision": from, "to_revision": to, "prefix": prefix});
+
+    let operation = fixture.start_operation("undo_changes", undo("/ends/")).await;
+    fixture.kill_midway("/ends/", 0, KEY_COUNT).await;
+    fixture.restart_and_finish(&operation).await;
+    let (actual, versions) = fixture.contents("/ends/").await;
+    assert!(actual == expected);
+    assert!(versions.iter().all(|version| *version == 1), "a key was written twice");
+
+    let operation = fixture.start_operation("undo_changes", undo("/back/")).await;
+    fixture.kill_midway("/back/", 0, KEY_COUNT).await;
+    fixture.restart_and_pause(&operation).await;
+    let count_at_pause = fixture.count("/back/").await;
+    fixture.app.apply_action(&operation, "undo").await;
+    fixture.kill_midway("/back/", count_at_pause, 0).await;
+    fixture.app.launch().await;
+    fixture.app.wait_state(&operation, "unwound").await;
+    assert_eq!((fixture.count("/back/").await, fixture.count("/ends/").await), (0, KEY_COUNT));
 }

@@ -41,3 +41,39 @@ async fn soak_three_members_are_restored_to_a_time_between_two_snapshots() {
     let is_new_timeline = |later: &Value| later["timeline"] != window["timeline"];
     app.wait_for(&status_path, |status| status["windows"].items().any(is_new_timeline)).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_quorum_is_recovered_from_the_newest_recorded_revision() {
+    let mut cluster = LabCluster::with_hosts(2, 2).await;
+    let status_path = format!("/clusters/{}/continuous-backup", cluster.id);
+    cluster.exec(0, "etcdctl put app/3 earlier").await;
+    cluster.verified_snapshot().await;
+    cluster.put("/continuous-backup", json!({"enabled": true})).await.assert_success();
+    cluster.env.app.wait_for(&status_path, |status| status["windows"][0].is_object()).await;
+    cluster.exec(0, "etcdctl put app/3 value-3").await;
+    let expected = all_keys(&cluster, 0).await;
+    let revision = expected["header"]["revision"].to_string();
+    cluster.env.app.wait_for(&status_path, |status| status["windows"][0]["to_revision"] == revision).await;
+    // The log lacks these changes, so the result shows that the source was not the surviving member.
+    cluster.env.app.kill().await;
+    cluster.change_keys().await;
+    cluster.env.lab.kill(cluster.host(1)).await;
+    cluster.env.app.launch().await;
+
+    let app = &cluster.env.app;
+    let window = app.get(&status_path).await["windows"][0].take();
+    let request = json!({"revision": window["to_revision"], "timeline": window["timeline"]});
+    let snapshot = text(&app.post(&format!("/clusters/{}/point-in-time", cluster.id), request).await["id"]);
+    app.wait_without_problem(&format!("/snapshots/{snapshot}"), |snapshot| !snapshot["content"].is_null()).await;
+    let params = json!({
+        "cluster": cluster.id,
+        "way": {"from": "snapshot", "snapshot": snapshot},
+        "unfenced": &cluster.env.host_ids[1..],
+        "bump": {"by": "revisions", "number": "1000000"},
+    });
+    cluster.run_and_proceed("rescue_cluster", params).await;
+    cluster.assert_quorum_recovered().await;
+    assert_eq!(all_keys(&cluster, 0).await["kvs"], expected["kvs"]);
+    let is_new_timeline = |later: &Value| later["timeline"] != window["timeline"];
+    app.wait_for(&status_path, |status| status["windows"].items().any(is_new_timeline)).await;
+}

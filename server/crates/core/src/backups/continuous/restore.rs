@@ -43,7 +43,7 @@ impl Backups {
             }
         });
         let Ok(result) = timeout(BUILD_WAIT, result).await else {
-            let detail = "The snapshot appears in the list of snapshots when it is complete. A failure appears in the audit log.";
+            let detail = "The result will appear in the list of snapshots, or a failure in the audit log.";
             return Err(Problem::new(ProblemKind::Unavailable, "The build is still running")
                 .with_detail(detail)
                 .into());

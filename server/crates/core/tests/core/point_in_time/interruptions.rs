@@ -1,14 +1,15 @@
 //! Builds and recordings that something else interrupts.
 
-use super::recording;
-use crate::support::Fixture;
+use super::{apply, recording, restore, state_at};
+use crate::support::{DAY, Fixture, HOUR, MINUTE};
 use futures::FutureExt;
 use quorate_core::Actor;
 use quorate_domain::audit::AuditOutcome;
 use quorate_domain::backups::continuous::PointInTimeRequest;
 use quorate_domain::backups::snapshots::SnapshotOrigin;
 use quorate_domain::json_u64::JsonU64;
-use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_etcd::etcd_client::TxnOp;
+use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT, VERSION};
 use quorate_testkit::until::until_some;
 
 /// Starts a build and drops its request, as a timeout or a disconnect does.
@@ -34,5 +35,81 @@ async fn soak_build_outlasts_its_request_and_reports_its_result() {
         events.into_iter().find(|event| event.action == "snapshot.build" && event.outcome == AuditOutcome::Failed)
     });
     assert!(failure.await.detail.contains("revision 9"));
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
+async fn soak_retention_during_a_build_gives_an_exact_snapshot_or_none() {
+    let fixture = recording().await;
+    let expected = fixture.pitr_record("/a", "3").await;
+    fixture.pitr_record("/a", "4").await;
+    fixture.clock.advance(DAY);
+    fixture.pitr_maintain().await;
+    fixture.clock.advance(3 * DAY + HOUR);
+    let (built, ()) = tokio::join!(fixture.pitr_build(3), fixture.pitr_maintain());
+    assert_eq!(fixture.pitr_windows().await, [(4, 4)]);
+    let mut target = EtcdCluster::start(1).await;
+    match built {
+        Ok(built) => {
+            restore(&mut target, VERSION, &fixture.vault_dir().join(&built.name), &[]).await;
+            assert_eq!(state_at(&target.client(0), 0).await, expected);
+        }
+        Err(_) => assert!(fixture.rows().await.iter().all(|row| row.origin != SnapshotOrigin::PointInTime)),
+    }
+    // The remaining base snapshot has the revision in its history.
+    fixture.pitr_check(&mut target, VERSION, &expected).await;
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
+async fn soak_clock_steps_keep_the_log_in_order() {
+    let fixture = recording().await;
+    let start = fixture.console.now();
+    for (step, value) in [(HOUR, "3"), (-30 * MINUTE, "4"), (2 * HOUR, "5")] {
+        fixture.clock.advance(step);
+        fixture.pitr_record("/a", value).await;
+    }
+    assert_eq!(fixture.pitr_windows().await, [(2, 5)]);
+    // Revision 4 gets the time of revision 3, because receipt times never decrease.
+    for (minutes, revision) in [(45, 2), (60, 4), (150, 5)] {
+        let request = PointInTimeRequest { time: Some(start.plus_millis(minutes * MINUTE)), ..Default::default() };
+        assert_eq!(fixture.pitr_build_with(request).await.unwrap().revision, Some(JsonU64(revision)), "{minutes} min");
+    }
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
+async fn soak_change_of_roles_takes_a_base_snapshot() {
+    let fixture = recording().await;
+    fixture.pitr_record("/a", "3").await;
+    let bases = async || {
+        fixture.pitr_maintain().await;
+        fixture.store.base_snapshots(&fixture.id).await.unwrap().len()
+    };
+    assert_eq!(bases().await, 1);
+    fixture.etcd.client(0).add_role("reader").await.unwrap();
+    assert_eq!(bases().await, 2);
+    assert_eq!(bases().await, 2);
+    fixture.console.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_recorder_leaves_an_isolated_member() {
+    let fixture = Fixture::with_data(3, 0).await;
+    let leader = fixture.etcd.leader_among(&[0, 1, 2]).await;
+    fixture.pitr_put("/a", "2").await;
+    fixture.pitr_enable(None).await;
+    fixture.pitr_record("/a", "3").await;
+    // The recorder watches one of the two followers.
+    for (follower, revision) in [((leader + 1) % 3, 4), ((leader + 2) % 3, 5)] {
+        fixture.etcd.isolate(follower).await;
+        let writer = fixture.etcd.leader_among(&[(follower + 1) % 3, (follower + 2) % 3]).await;
+        apply(&fixture.etcd.client(writer), vec![TxnOp::put("/a", "later", None)]).await;
+        fixture.pitr_wait(revision).await;
+        fixture.etcd.heal(follower);
+        fixture.etcd.leader_among(&[0, 1, 2]).await;
+        fixture.wait_until_healthy(3).await;
+    }
+    assert_eq!(fixture.pitr_windows().await, [(2, 5)]);
     fixture.console.stop().await;
 }
