@@ -329,16 +329,7 @@ async fn soak_restore_outside_the_console_starts_a_new_timeline() {
     assert_eq!(fixture.pitr_windows().await, [(2, 3), (4, 4)]);
     let windows = fixture.pitr_status().await.windows;
     assert_ne!(windows[0].timeline, windows[1].timeline);
-    until(SETTLE_TIMEOUT, "the end of the first timeline is stored", async || {
-        !fixture.store.continuous_backup(&fixture.id).await.unwrap().unwrap().state.ended.is_empty()
-    })
-    .await;
-    let timeline = windows[0].timeline.clone();
-    assert_field_error(&fixture.pitr_build(old.0).await.unwrap_err(), "timeline", timeline.as_str());
-    let request = PointInTimeRequest { revision: Some(JsonU64(old.0)), timeline: Some(timeline), ..Default::default() };
-    let (built, mut target) = (fixture.pitr_build_with(request).await.unwrap(), EtcdCluster::start(1).await);
-    restore(&mut target, VERSION, &fixture.vault_dir().join(&built.name), &[]).await;
-    assert_eq!(state_at(&target.client(0), 0).await, old);
+    fixture.pitr_check(&mut EtcdCluster::start(1).await, VERSION, &old).await;
 
     restore(&mut fixture.etcd, VERSION, &file, &["--bump-revision=1000", "--mark-compacted"]).await;
     fixture.pitr_wait(1002).await;

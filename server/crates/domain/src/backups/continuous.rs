@@ -84,8 +84,7 @@ pub struct PointInTimeRequest {
     pub revision: Option<JsonU64>,
     /// Selects the last revision that the console received at or before this time.
     pub time: Option<Timestamp>,
-    /// The timeline. Default: the newest timeline that contains the revision. Required for a revision from before a
-    /// restore without a revision bump.
+    /// The timeline. Default: the newest timeline that contains the revision.
     pub timeline: Option<TimelineId>,
     /// Use only the history inside this snapshot.
     pub snapshot: Option<SnapshotId>,

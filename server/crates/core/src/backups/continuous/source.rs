@@ -1,6 +1,7 @@
 //! Finds the base snapshot and the segments for a range of revisions, and fetches them.
 
 use super::blocking;
+use super::recorder::current_revision;
 use super::segments::read_segment;
 use crate::backups::Backups;
 use crate::backups::storage::vault_problem;
@@ -54,8 +55,8 @@ fn not_restorable(title: String, windows: &[RestoreWindow]) -> CoreError {
 /// The error for a revision whose number may also identify another revision. The parameter `field` selects the source.
 fn ambiguous(revision: u64, field: &str, source: &str) -> CoreError {
     let message = format!(
-        "Revision {revision} is only in an earlier history of the cluster, and a restore may have reused its number. \
-         To use that history, set `{field}` to {source}, or select a time."
+        "The cluster's revision {revision} is not backed up yet. A revision with that number exists from before a \
+         restore. To use it, set `{field}` to {source}, or select a time."
     );
     Problem::field(field, message).into()
 }
@@ -79,11 +80,13 @@ impl Backups {
         let mut windows = self.restore_windows(cluster).await?;
         windows.retain(|window| timeline.is_none_or(|timeline| window.timeline == *timeline));
         let recorder = self.recorder_status(cluster).state;
-        let is_ambiguous = |found: &TimelineId| timeline.is_none() && recorder.is_ambiguous(found, &windows);
+        let is_after_newest_start = windows.last().is_some_and(|newest| newest.from_revision.0 < to);
+        let is_ambiguous =
+            |found: &TimelineId| timeline.is_none() && is_after_newest_start && recorder.is_ambiguous(found, &windows);
         if let Some(window) =
             windows.iter().rfind(|window| window.from_revision.0 <= from && to <= window.to_revision.0)
         {
-            if is_ambiguous(&window.timeline) {
+            if is_ambiguous(&window.timeline) && self.has_reached(cluster, to).await {
                 return Err(ambiguous(to, "timeline", window.timeline.as_str()));
             }
             let mut bases = self.bases(cluster).await?;
@@ -111,11 +114,18 @@ impl Backups {
         };
         let (base, last) = (snapshots.swap_remove(index), revisions[index]);
         // A newer snapshot with a lower revision also shows a restore.
-        let was_restored = timeline.is_none() && revisions[..index].iter().any(|newer| *newer < last);
-        if was_restored || Base::of(&base).is_some_and(|found| is_ambiguous(&found.timeline)) {
+        let was_restored = timeline.is_none() && revisions[..index].iter().any(|newer| *newer < to);
+        let may_be_reused = was_restored || Base::of(&base).is_some_and(|found| is_ambiguous(&found.timeline));
+        if may_be_reused && self.has_reached(cluster, to).await {
             return Err(ambiguous(to, "snapshot", base.id.as_str()));
         }
         Ok(Source { base, timeline: None, last })
+    }
+
+    /// Whether the cluster responds and has a revision with this number.
+    async fn has_reached(&self, cluster: &ClusterId, revision: u64) -> bool {
+        let Ok(client) = Box::pin(self.connect_recorder(cluster)).await else { return false };
+        current_revision(&client).await.is_ok_and(|(current, _)| current >= revision)
     }
 
     /// Returns the last revision that was received at or before `time`, and its timeline.

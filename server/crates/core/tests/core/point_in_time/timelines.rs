@@ -73,7 +73,7 @@ async fn soak_window_keeps_its_idle_time_after_recording_stops_and_after_its_tim
 }
 
 #[tokio::test]
-async fn soak_snapshot_from_before_a_restore_is_used_only_on_request() {
+async fn soak_snapshot_from_before_a_restore_must_be_named_for_a_reused_revision() {
     let mut fixture = Fixture::with_data(1, 0).await;
     fixture.pitr_put("/a", "2").await;
     let file = fixture.vault_dir().join(fixture.take_snapshot().await.name);
@@ -86,6 +86,8 @@ async fn soak_snapshot_from_before_a_restore_is_used_only_on_request() {
     fixture.wait_until_healthy(1).await;
     fixture.clock.advance(HOUR);
     fixture.take_snapshot().await;
+    assert!(fixture.pitr_build(3).await.is_ok(), "only one revision has this number");
+    fixture.pitr_put("/a", "another 3").await;
     assert_field_error(&fixture.pitr_build(3).await.unwrap_err(), "snapshot", old.as_str());
     let request = PointInTimeRequest { revision: Some(JsonU64(3)), snapshot: Some(old), ..Default::default() };
     assert_eq!(fixture.pitr_build_with(request).await.unwrap().revision, Some(JsonU64(3)));
