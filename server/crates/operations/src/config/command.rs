@@ -139,7 +139,7 @@ fn shell_words(script: &str, variables: &Variables) -> Result<Vec<String>, Strin
 }
 
 /// The value of `NAME`, `{NAME}` or `{NAME:-default}` at the start of `text`, and the text after it.
-pub(super) fn shell_variable<'t>(text: &'t str, variables: &'t Variables) -> (&'t str, &'t str) {
+fn shell_variable<'t>(text: &'t str, variables: &'t Variables) -> (&'t str, &'t str) {
     let plain = || text.split_at(text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len()));
     let (name, rest) = text.strip_prefix('{').and_then(|text| text.split_once('}')).unwrap_or_else(plain);
     let (name, default) = name.split_once(":-").unwrap_or((name, ""));

@@ -1,11 +1,14 @@
 //! Derives the container of a Compose service from the project's files.
 
-use super::container::{self, ContainerSpec, Definition, short_mount};
-use super::resolve::{Context, Resolved, Unresolved, lookup, not_found};
-use super::{ConfigFile, FileRole, MemberConfig, command, env_file, text, unit};
+use super::container::{self, ContainerSpec, Definition, short_mount, unsupported};
+use super::resolve::{Context, Resolved, Unresolved, is_setting, lookup, not_found};
+use super::{ConfigFile, FileRole, MemberConfig, env_file, text, unit};
 use quorate_domain::clusters::Container;
 use serde_json::Value;
 use std::collections::BTreeMap;
+
+/// Encloses the name of a variable that has no value, so that it is an error only where it affects etcd.
+const UNSET: char = '\u{1}';
 
 fn parse(file: &ConfigFile) -> Result<Value, Unresolved> {
     let invalid = |error: String| Unresolved::Invalid(format!("{} is not valid YAML: {error}", file.path));
@@ -14,23 +17,65 @@ fn parse(file: &ConfigFile) -> Result<Value, Unresolved> {
     serde_json::to_value(yaml).map_err(|error| invalid(error.to_string()))
 }
 
-/// A scalar as text, with `$NAME`, `${NAME}` and `${NAME:-default}` replaced.
-fn interpolate(value: &Value, variables: &BTreeMap<String, String>) -> String {
-    let written = match value {
-        Value::String(text) => text.clone(),
-        Value::Null => String::new(),
-        other => other.to_string(),
-    };
-    let (mut expanded, mut rest) = (String::new(), written.as_str());
+fn split_name(text: &str) -> (&str, &str) {
+    text.split_at(text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len()))
+}
+
+/// Replaces `$NAME` and `${NAME}`, which can have one of the modifiers `-`, `+` and `?`, with or without a colon.
+fn interpolate(text: &str, variables: &BTreeMap<String, String>) -> String {
+    let (mut expanded, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once('$') {
-        let (value, after) = match after.strip_prefix('$') {
-            Some(after) => ("$", after),
-            None => command::shell_variable(after, variables),
-        };
-        expanded.extend([before, value]);
+        expanded.push_str(before);
+        let braced = after.strip_prefix('{').and_then(|inner| {
+            let mut depth = 1;
+            let end = inner.find(|c: char| {
+                depth += i32::from(c == '{') - i32::from(c == '}');
+                depth == 0
+            })?;
+            Some((&inner[..end], &inner[end + 1..]))
+        });
+        let (expression, after) = braced.unwrap_or_else(|| split_name(after));
+        let (name, modifier) = split_name(expression);
+        let value = variables.get(name).filter(|value| !value.is_empty() || !modifier.starts_with(':'));
         rest = after;
+        expanded.push_str(&match (modifier.trim_start_matches(':').split_at_checked(1), value) {
+            _ if name.is_empty() => {
+                rest = after.strip_prefix('$').unwrap_or(after);
+                "$".to_owned()
+            }
+            (Some(("+", word)), Some(_)) | (Some(("-", word)), None) => interpolate(word, variables),
+            (Some(("+", _)), None) => String::new(),
+            (_, Some(value)) => value.clone(),
+            (_, None) => format!("{UNSET}{name}{UNSET}"),
+        });
     }
     expanded + rest
+}
+
+/// The assignments in `.env` or an `env_file`. Unlike systemd, Compose allows `export`, trailing comments and variables.
+fn dotenv(text: &str, variables: &BTreeMap<String, String>) -> Vec<(String, String)> {
+    let (mut visible, mut assignments) = (variables.clone(), Vec::new());
+    for assignment in env_file::parse(text) {
+        let raw = text[assignment.raw].trim();
+        let value = match raw.chars().next() {
+            Some('\'') => raw.split('\'').nth(1).unwrap_or_default().to_owned(),
+            Some('"') => interpolate(raw.split('"').nth(1).unwrap_or_default(), &visible),
+            _ => interpolate(raw.split(" #").next().unwrap_or_default().trim_end(), &visible),
+        };
+        let name = assignment.name.trim_start_matches("export ").to_owned();
+        visible.insert(name.clone(), value.clone());
+        assignments.push((name, value));
+    }
+    assignments
+}
+
+/// A variable without a value that etcd's container depends on.
+fn unset_variable(definition: &Definition) -> Option<&str> {
+    let Definition { spec, environment, command } = definition;
+    let settings = environment.iter().filter(|(name, ..)| is_setting(name)).map(|(_, value, _)| value);
+    let mounts = spec.mounts.iter().flat_map(|(source, target)| [source, target]);
+    let mut values = settings.chain(mounts).chain(command).chain(&spec.ports).chain([&spec.image]);
+    values.find_map(|value| value.split(UNSET).nth(1))
 }
 
 /// The items of a list, or a single value as one item.
@@ -48,10 +93,17 @@ pub(super) fn resolve(
     context: Context,
 ) -> Result<MemberConfig, Unresolved> {
     let on_host = |path: &str| text::absolute(&identity.directory, path);
-    let dotenv = lookup(&files, &context, FileRole::Environment, &on_host(".env"))?;
-    let assignments = dotenv.iter().flat_map(|file| env_file::parse(&file.text));
-    let variables: BTreeMap<String, String> = assignments.map(|a| (a.name.to_owned(), a.value)).collect();
-    let string = |value: &Value| interpolate(value, &variables);
+    // The console runs Compose in the project's directory.
+    let mut variables = BTreeMap::from([("PWD".to_owned(), identity.directory.clone())]);
+    for file in lookup(&files, &context, FileRole::Environment, &on_host(".env"))? {
+        let assignments = dotenv(&file.text, &variables);
+        variables.extend(assignments);
+    }
+    let string = |value: &Value| match value {
+        Value::String(text) => interpolate(text, &variables),
+        Value::Null => String::new(),
+        other => other.to_string(),
+    };
     let words = |value: &Value| -> Vec<String> {
         match value {
             Value::Array(items) => items.iter().map(string).collect(),
@@ -95,13 +147,13 @@ pub(super) fn resolve(
                     for entry in items(value) {
                         let path = on_host(&string(entry.get("path").unwrap_or(entry)));
                         for file in lookup(&files, &context, FileRole::Environment, &path)? {
-                            let assignments = env_file::parse(&file.text).into_iter();
-                            environment.extend(assignments.map(|a| (a.name.to_owned(), a.value, file.path.clone())));
+                            let assignments = dotenv(&file.text, &variables).into_iter();
+                            environment.extend(assignments.map(|(name, value)| (name, value, file.path.clone())));
                         }
                     }
                 }
                 "extends" => {
-                    return Err(Unresolved::Unsupported(format!("cannot manage the container: {path} uses extends")));
+                    return Err(unsupported(&format!("{path} uses extends")));
                 }
                 _ => {}
             }
@@ -119,6 +171,10 @@ pub(super) fn resolve(
     environment.extend(assigned);
     spec.identity = identity.clone();
     let definition = Definition { spec, environment, command: [entrypoint, arguments].concat() };
+    if let Some(name) = unset_variable(&definition) {
+        // The operator's shell may set it, but the console's `up` would start etcd with an empty value.
+        return Err(unsupported(&format!("the variable {name} is not set. Set it in {}", on_host(".env"))));
+    }
     container::resolve("", definition, files, context, resolved)
 }
 
@@ -151,5 +207,36 @@ mod tests {
             assert_eq!(edited.with(&[("snapshot-count", None)]).unwrap().files(), config.files(), "{settings}");
             assert!(!edited.public_text(edited.main_file()).contains("hunter2"));
         }
+    }
+
+    /// Resolves the service `etcd` in `/opt/c.yml`, with these environment files.
+    fn project(text: &str, environment: &[(&str, &str)]) -> Result<MemberConfig, String> {
+        let (name, directory, files) = ("etcd".into(), "/opt".into(), vec!["/opt/c.yml".into()]);
+        let identity = Container { name, directory, files, ..Container::default() };
+        let matches = BTreeMap::from([("/opt/.env".to_owned(), Vec::new())]);
+        let context = Context { compose: Some(Box::new(identity.clone())), matches, ..Context::default() };
+        let mut files = vec![ConfigFile::new(FileRole::Compose, "/opt/c.yml", text)];
+        files.extend(environment.iter().map(|(path, text)| ConfigFile::new(FileRole::Environment, path, text)));
+        resolve(identity, files, context).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn variables_follow_the_rules_of_compose() {
+        let variables = BTreeMap::from([("A".to_owned(), "a".to_owned()), ("E".to_owned(), String::new())]);
+        let text = "$A ${A:?missing} ${E:-d} ${E-d}|${U-d} ${U:-${A}x} ${A:+y}${U:+n} $$A $(id)";
+        assert_eq!(interpolate(text, &variables), "a a d |d ax y $A $(id)");
+        let assignments = dotenv("export B=$A # note\nC=\"${B} #\"\nD='$A'\n", &variables);
+        let assignments: Vec<String> = assignments.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        assert_eq!(assignments, ["B=a", "C=a #", "D=$A"]);
+    }
+
+    #[test]
+    fn variable_from_a_shell_is_refused_if_it_affects_etcd() {
+        let text = "services:\n  etcd:\n    volumes: [\"${PWD}/kv:/data\"]\n    environment: [\"TZ=$TZ\"]\n    \
+                    env_file: etcd.env\n";
+        let settings = ("/opt/etcd.env", "ETCD_DATA_DIR=/data\nETCD_NAME=${NODE}\n");
+        let config = project(text, &[settings, ("/opt/.env", "NODE=n1\n")]).unwrap();
+        assert_eq!((config.get("name"), config.path("data-dir").as_deref()), (Some("n1"), Some("/opt/kv")));
+        assert!(project(text, &[settings]).unwrap_err().ends_with("NODE is not set. Set it in /opt/.env"));
     }
 }

@@ -58,8 +58,8 @@ pub(super) fn is_engine(name: &str) -> bool {
     matches!(name, "docker" | "podman")
 }
 
-fn unsupported(reason: &str) -> Unresolved {
-    Unresolved::Unsupported(format!("cannot manage the container: {reason}"))
+pub(super) fn unsupported(reason: &str) -> Unresolved {
+    Unresolved::Unsupported(format!("unsupported container: {reason}"))
 }
 
 /// Interprets the arguments of the engine in a unit. `variables` is the unit's environment.

@@ -4,6 +4,8 @@ use super::command_output;
 use super::process::{EtcdServer, layout_of};
 use crate::config::MemberConfig;
 use crate::error::CallError;
+use crate::service::ServiceManager;
+use crate::service::container::ContainerService;
 use quorate_domain::clusters::Container;
 use quorate_remote::{Command, Host};
 use std::collections::BTreeSet;
@@ -52,6 +54,20 @@ pub(super) async fn container_of(host: &Host, pid: &str, data_dir: &str) -> Resu
             let compare =
                 Command::script(r#"[ "$1" -ef "$2" ] && echo same"#, &[inner.as_str(), server.data_dir.as_str()]);
             return Ok((command_output(host, compare).await?.trim() == "same").then_some(server));
+        }
+    }
+    Ok(None)
+}
+
+/// Why the console cannot read the Compose service in which the process `pid` runs.
+pub(super) async fn compose_error(host: &Host, pid: &str) -> Result<Option<String>, CallError> {
+    let listed = command_output(host, Command::script(LIST_SCRIPT, &[])).await?;
+    let containers: Vec<Container> = listed.lines().filter_map(compose_service).collect();
+    for container in containers {
+        let service = ContainerService::new(&container, "");
+        if service.status(host).await.is_ok_and(|status| status.pid.to_string() == pid) {
+            let config = Box::pin(MemberConfig::read_compose(host, &container)).await;
+            return Ok(config.err().map(|error| error.to_string()));
         }
     }
     Ok(None)

@@ -1,7 +1,7 @@
 //! Describes etcd servers that a container runtime or a Kubernetes distribution starts.
 
 use super::command_output;
-use super::containers::container_of;
+use super::containers::{compose_error, container_of};
 use super::process::{EtcdServer, ProcessInfo};
 use crate::config::MemberConfig;
 use crate::error::CallError;
@@ -47,7 +47,10 @@ pub(super) async fn server(
     }
     let layout = match distribution.or(is_static_pod(&inner).then_some(Manager::StaticPod)) {
         Some(manager) => Layout::managed_by(manager),
-        None => Layout::unmanaged(running.unit().err().unwrap_or_default()),
+        None => match Box::pin(compose_error(host, &running.pid)).await? {
+            Some(reason) => Layout::unmanaged(reason),
+            None => Layout::unmanaged(running.unit().err().unwrap_or_default()),
+        },
     };
     // A path without a volume is dropped, because the same path on the host is a different file.
     settings.retain(|name, value| {
