@@ -239,4 +239,13 @@ mod tests {
         assert_eq!((config.get("name"), config.path("data-dir").as_deref()), (Some("n1"), Some("/opt/kv")));
         assert!(project(text, &[settings]).unwrap_err().ends_with("NODE is not set. Set it in /opt/.env"));
     }
+
+    #[test]
+    fn bitnami_start_script_is_refused() {
+        let text = "services:\n  etcd:\n    image: bitnami/etcd:3.5\n    volumes: [\"./kv:/bitnami/etcd\"]\n    \
+                    environment: [ETCD_DATA_DIR=/bitnami/etcd/data]\n";
+        assert!(project(text, &[]).unwrap_err().contains("Bitnami's start script"));
+        let direct = project(&format!("{text}    command: etcd\n"), &[]).unwrap();
+        assert_eq!(direct.path("data-dir").as_deref(), Some("/opt/kv/data"));
+    }
 }

@@ -149,6 +149,10 @@ pub(super) fn resolve(
         resolved.assigned_in.insert(name.clone(), file);
         variables.insert(name, value);
     }
+    // That script overrides data-dir, and deletes the data of a member that it considers removed.
+    if words.is_empty() && spec.image.contains("bitnami") {
+        return Err(unsupported("Bitnami's start script changes the membership and can delete the data"));
+    }
     // Without a program, the image's entrypoint or default command runs etcd.
     if words.first().is_none_or(|word| word.starts_with('-')) {
         words.insert(0, "etcd".to_owned());
