@@ -248,4 +248,35 @@ mod tests {
         let direct = project(&format!("{text}    command: etcd\n"), &[]).unwrap();
         assert_eq!(direct.path("data-dir").as_deref(), Some("/opt/kv/data"));
     }
+
+    #[test]
+    fn flag_with_its_value_in_the_next_list_item_is_edited() {
+        for (command, flag) in [
+            ("[\"etcd\", \"--data-dir\", \"/data\"FLAG]\n", ", \"--snapshot-count\", \"5\""),
+            ("\n      - etcd\n      - --data-dir\n      - /data\nFLAG", "      - --snapshot-count\n      - \"5\"\n"),
+        ] {
+            let service = format!("services:\n  etcd:\n    volumes: [\"./kv:/data\"]\n    command: {command}");
+            let text = |flag: &str| service.replace("FLAG", flag);
+            let config = project(&text(flag), &[]).unwrap();
+            let set = config.with(&[("snapshot-count", Some("6".into()))]).unwrap();
+            assert_eq!(set.main_file().text, text(&flag.replace('5', "6")));
+            assert_eq!(config.with(&[("snapshot-count", None)]).unwrap().main_file().text, text(""));
+        }
+    }
+
+    #[test]
+    fn service_with_aliases_variable_ports_and_a_health_check_is_edited() {
+        let text = "x-data: &data '--data-dir=/data'\nservices:\n  etcd:\n    volumes: [\"./kv:/data\"]\n    \
+                    ports: [\"${ADDRESS}:2379:2379\"]\n    healthcheck:\n      test: etcdctl --user root:hunter2 get a\n    \
+                    command:\n      - --name=n1\n      - *data\n";
+        let config = project(text, &[("/opt/.env", "ADDRESS=10.0.0.1\n")]).unwrap();
+        let open = config.with(&[("snapshot-count", Some("5".into()))]).unwrap();
+        let closed = open.with_local_port(2379).unwrap();
+        let shown = closed.public_text(&closed.files()[0]);
+        assert!(
+            shown.contains("      - --snapshot-count=5\n") && shown.contains("[\"127.0.0.1:2379:2379\"]"),
+            "{shown}"
+        );
+        assert!(!shown.contains("hunter2"), "{shown}");
+    }
 }

@@ -195,7 +195,20 @@ fn map_entries(text: &str, key: &str) -> Vec<(Range<usize>, usize)> {
     lines.map(|(at, line)| (at..at + line.len(), at + line.len() - line.trim_start().len())).collect()
 }
 
-/// Candidate texts that set or remove a setting. A new setting copies the form of `data-dir`, which is always set.
+/// The list item after the flag at `flag`, which is its value in `["--name", "n1"]`.
+fn next_item(text: &str, flag: &Range<usize>) -> Option<Range<usize>> {
+    let rest = text[flag.end..].trim_start();
+    let item = rest.strip_prefix(',').or(rest.strip_prefix("- "))?.trim_start();
+    let length = match item.chars().next()? {
+        quote @ ('"' | '\'') => item[1..].find(quote)? + 2,
+        _ => item.find(char::is_whitespace).unwrap_or(item.len()),
+    };
+    let start = text.len() - item.len();
+    (!text[flag.clone()].contains('=')).then_some(start..start + length)
+}
+
+/// Candidate texts that set or remove a setting. A new setting copies the form of `data-dir`, which is always set,
+/// or of `name`, because `data-dir` can be a YAML alias.
 pub(super) fn edits(file: &ConfigFile, name: &str, value: Option<&str>) -> Vec<String> {
     let (text, variable, mut edits) = (file.text.as_str(), flag_to_variable(name), Vec::new());
     let value = value.map(|value| if file.is_unit() { value.replace('%', "%%") } else { value.to_owned() });
@@ -209,12 +222,18 @@ pub(super) fn edits(file: &ConfigFile, name: &str, value: Option<&str>) -> Vec<S
     for found in inline::find(text, name).into_iter().chain(inline::find(text, &variable)) {
         let (before, line) = (text[..found.span.start].trim_end(), text::line_at(text, found.span.start));
         let option = ["--env=", "--env", "-e", ","].into_iter().find_map(|option| before.strip_suffix(option));
+        let with_item = next_item(text, &found.span).map(|item| match (&value, option) {
+            (Some(value), _) => text::splice(text, item, &text::double_quoted(value)),
+            (None, Some(rest)) => text::splice(text, rest.len()..item.end, ""),
+            (None, None) => text::splice(text, line.start..text::line_at(text, item.end).end, ""),
+        });
         edits.push(match (&value, option) {
             (Some(value), _) => found.set(text, value),
             (None, Some(rest)) => text::remove_word(text, rest.len()..found.span.end),
             (None, None) if text[line.start..found.span.start].trim() == "-" => text::splice(text, line, ""),
             (None, None) => text::remove_word(text, found.span),
         });
+        edits.extend(with_item);
     }
     let Some(value) = value else { return edits };
     for (line, key) in map_entries(text, "ETCD_DATA_DIR") {
@@ -224,7 +243,9 @@ pub(super) fn edits(file: &ConfigFile, name: &str, value: Option<&str>) -> Vec<S
         edits.push(text::insert_line(text, text.len(), &format!("{variable}={value}")));
     }
     let (flag, assignment) = (format!("--{name}={value}"), format!("{variable}={value}"));
-    for (anchor, word, option) in [("data-dir", flag, ""), ("ETCD_DATA_DIR", assignment, "-e ")] {
+    for (anchor, word, option) in
+        [("data-dir", flag.clone(), ""), ("ETCD_DATA_DIR", assignment, "-e "), ("name", flag, "")]
+    {
         let plain = if text::is_plain(&word) { word.clone() } else { text::double_quoted(&word) };
         for found in inline::find(text, anchor) {
             let (start, line) = (found.span.start, text::line_at(text, found.span.start));
@@ -258,8 +279,12 @@ pub(super) fn private_values(file: &ConfigFile) -> Vec<Range<usize>> {
         let index = delimiters.find(|index| {
             let name = line[..*index].trim_end_matches(['"', '\'']).rsplit(|c: char| separators.contains(c)).next();
             name.is_some_and(is_private)
-        })?;
-        Some(at + index + 1..at + line.len())
+        });
+        // Health checks and the project's other services pass credentials as options.
+        let options = ["--user", "--password", "--requirepass"].into_iter().filter(|_| is_compose);
+        let starts = options.filter_map(|option| Some(line.find(option)? + option.len()));
+        let start = starts.chain(index.map(|index| index + 1)).min()?;
+        Some(at + start..at + line.len())
     };
     let has_variables = |(_, line): &(usize, &str)| is_compose || line.contains("-e ") || line.contains("--env");
     text::lines(&file.text).filter(has_variables).filter_map(value).collect()
@@ -284,8 +309,11 @@ impl MemberConfig {
         let [entry] = entries.as_slice() else { return Err(failed()) };
         let local = format!("127.0.0.1:{port}:{}", entry.rsplit(':').next().unwrap_or_default());
         for file in self.files.iter().filter(|file| !file.packaged) {
-            for (at, _) in file.text.match_indices(entry.as_str()) {
-                let edited = text::splice(&file.text, at..at + entry.len(), &local);
+            // The entry can be written with variables, as in `${ADDRESS}:2379:2379`.
+            let words = file.text.split(|c: char| c.is_whitespace() || "\"',[]=".contains(c));
+            let written = words.filter(|word| word.contains('$') && word.contains(':')).chain([entry.as_str()]);
+            for (at, word) in written.flat_map(|word| file.text.match_indices(word)) {
+                let edited = text::splice(&file.text, at..at + word.len(), &local);
                 if let Ok(after) = self.with_files(self.with_file_text(file, edited))
                     && after.publishes_locally(port) == Some(true)
                     && after.hidden_lines() == self.hidden_lines()
