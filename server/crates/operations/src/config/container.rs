@@ -308,7 +308,8 @@ impl MemberConfig {
         let entries = self.resolved.container.as_ref().map(|spec| spec.publishing(port)).unwrap_or_default();
         let [entry] = entries.as_slice() else { return Err(failed()) };
         let local = format!("127.0.0.1:{port}:{}", entry.rsplit(':').next().unwrap_or_default());
-        for file in self.files.iter().filter(|file| !file.packaged) {
+        let copy = self.command_copy();
+        for file in self.files.iter().filter(|file| !file.packaged).chain(&copy) {
             // The entry can be written with variables, as in `${ADDRESS}:2379:2379`.
             let words = file.text.split(|c: char| c.is_whitespace() || "\"',[]=".contains(c));
             let written = words.filter(|word| word.contains('$') && word.contains(':')).chain([entry.as_str()]);
@@ -345,5 +346,19 @@ mod tests {
             assert!(config.with_local_port(2379).unwrap().files()[0].text.contains("-p 127.0.0.1:2379:2379 "));
             assert!(config.with(&[("data-dir", Some("/unmounted".into()))]).is_err());
         }
+    }
+
+    #[test]
+    fn generated_unit_is_edited_through_a_drop_in() {
+        let unit = "[Service]\nExecStart=/usr/bin/podman run --name=systemd-%N --cidfile=%t/%N.cid --replace --rm -d \
+                    -v /srv:/data --publish 2379:2379 --env ETCD_DATA_DIR=/data --env ETCD_NAME=n1 image\n";
+        let generated = |unit: &str| member(&[("/usr/lib/systemd/system/etcd.service", unit)]);
+        let config = generated(unit);
+        let edited = config.with(&[("name", Some("n2".into())), ("snapshot-count", Some("5".into()))]).unwrap();
+        assert_eq!(edited.files()[0], config.files()[0]);
+        assert!(edited.files()[1].text.contains("-e ETCD_SNAPSHOT_COUNT=5 --env ETCD_NAME=n2 image"));
+        assert_eq!(config.with_local_port(2379).unwrap().publishes_locally(2379), Some(true));
+        let with_password = generated(&unit.replace("--rm", "--env ROOT_PASSWORD=x"));
+        assert!(with_password.with(&[("name", Some("n2".into()))]).is_err());
     }
 }

@@ -59,7 +59,9 @@ impl MemberConfig {
             Some(value) => self.candidates_to_set(name, value),
             None => self.candidates_to_unset(name),
         };
-        let container_files = self.files.iter().filter(|file| self.container().is_some() && !is_yaml && !file.packaged);
+        let copy = self.command_copy();
+        let container_files = self.files.iter().chain(&copy);
+        let container_files = container_files.filter(|file| self.container().is_some() && !is_yaml && !file.packaged);
         let container_candidates = container_files.flat_map(|file| {
             container::edits(file, name, value).into_iter().map(move |text| self.with_file_text(file, text))
         });
@@ -139,15 +141,20 @@ impl MemberConfig {
         sources.map(|source| if source.is_flag { 1 } else { -1 }).sum::<i32>() > 0
     }
 
-    /// The editable occurrences of `names`, last first. A packaged `ExecStart=` is copied to the override drop-in, so
-    /// that it can be edited.
+    /// The override drop-in with a copy of a packaged `ExecStart=`, so that it can be edited. A new file cannot have
+    /// hidden lines, so a container's command with a password is not copied.
+    pub(super) fn command_copy(&self) -> Option<ConfigFile> {
+        self.file(&self.resolved.command_file).filter(|file| file.packaged)?;
+        let file = self.override_file();
+        let text = unit::append(&file.text, &format!("ExecStart=\n{}", self.resolved.command));
+        let copy = ConfigFile { text, ..file };
+        (self.container().is_none() || container::private_values(&copy).is_empty()).then_some(copy)
+    }
+
+    /// The editable occurrences of `names`, last first.
     fn occurrences(&self, names: &[&str]) -> Vec<(ConfigFile, inline::Occurrence)> {
         let mut files: Vec<ConfigFile> = self.files.iter().rev().filter(|file| !file.packaged).cloned().collect();
-        if self.file(&self.resolved.command_file).is_some_and(|file| file.packaged) {
-            let file = self.override_file();
-            let text = unit::append(&file.text, &format!("ExecStart=\n{}", self.resolved.command));
-            files.push(ConfigFile { text, ..file });
-        }
+        files.extend(self.command_copy());
         let in_file = |file: &ConfigFile| {
             let mut occurrences: Vec<_> = names.iter().flat_map(|name| inline::find(&file.text, name)).collect();
             occurrences.sort_by_key(|occurrences| occurrences.span.start);

@@ -16,7 +16,7 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(15);
 /// The drop-ins that block a start. They are not part of the member's configuration, so they are never copied or
 /// compared.
-const BLOCKING_DROP_INS: [&str; 2] = ["quorate-hold.conf", FENCE_DROP_IN];
+const BLOCKING_DROP_INS: [&str; 3] = ["quorate-hold.conf", "quorate-disabled.conf", FENCE_DROP_IN];
 
 /// Prints configuration files as NUL-terminated fields, five for each file. `$1` is the mode: `unit`, `pattern` or
 /// `paths`. In `unit` mode, six fields about the host come first.

@@ -43,6 +43,10 @@ impl ContainerService {
         vec![self.run(arguments).into()]
     }
 
+    fn unless_absent(&self, verb: &str) -> Vec<Action> {
+        vec![Action::from(self.run(&[verb])).unless(self.is_absent())]
+    }
+
     fn condition(&self, arguments: &[&str]) -> Condition {
         Condition::Succeeds { argv: self.run(arguments).argv }
     }
@@ -85,29 +89,19 @@ impl ServiceManager for ContainerService {
     }
 
     fn enable(&self) -> ReversibleActions {
-        self.systemd().map(|unit| unit.enable()).unwrap_or_else(|| ReversibleActions {
-            actions: self.actions(&["unblock", "disabled"]),
-            undo: self.actions(&["block", "disabled"]),
-        })
+        ReversibleActions { actions: self.unless_absent("enable"), undo: self.unless_absent("disable") }
     }
 
     fn enable_and_start(&self, was_enabled: bool) -> ReversibleActions {
-        let mut work = match self.systemd() {
-            Some(unit) => unit.enable_and_start(was_enabled),
-            None if was_enabled => ReversibleActions { actions: self.start(), undo: Vec::new() },
-            None => ReversibleActions { actions: self.start(), undo: self.actions(&["block", "disabled"]) },
-        };
-        work.undo.push(self.stop(STOP_SECONDS));
-        work
+        let mut undo = if was_enabled { Vec::new() } else { self.unless_absent("disable") };
+        undo.push(self.stop(STOP_SECONDS));
+        ReversibleActions { actions: [self.actions(&["enable"]), self.start()].concat(), undo }
     }
 
     fn retire(&self) -> ReversibleActions {
-        let mut work = self.systemd().map(|unit| unit.retire()).unwrap_or_else(|| ReversibleActions {
-            actions: self.actions(&["block", "disabled"]),
-            undo: [self.actions(&["unblock", "disabled"]), self.start()].concat(),
-        });
-        work.actions.push(self.stop(STOP_SECONDS));
-        work
+        let mut actions = self.unless_absent("disable");
+        actions.extend([self.stop(STOP_SECONDS), self.reset_failure()]);
+        ReversibleActions { actions, undo: [self.unless_absent("enable"), self.unless_absent("start")].concat() }
     }
 
     fn retire_command(&self) -> Run {
@@ -241,5 +235,43 @@ mod tests {
         ] {
             assert_eq!(parse_status(text).presence, presence, "{text}");
         }
+    }
+
+    /// Runs the script for `etcd.service`, with stand-ins for systemctl and Docker that record their arguments. Paths
+    /// in `/etc` are redirected. Returns the recorded calls, and whether the unit's blocking drop-in exists.
+    fn run_script(unit_file_state: &str, verbs: &[&[&str]]) -> (String, bool) {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().to_str().unwrap();
+        let stand_ins = format!(
+            r#"sync() {{ :; }}
+timeout() {{ shift; "$@"; }}
+xargs() {{ shift; "$@" "$(cat)"; }}
+systemctl() {{ echo "systemctl $*" >>{root}/calls; [ "$1" != show ] || echo {unit_file_state}; }}
+docker() {{ echo "docker $*" >>{root}/calls; case $* in ps*) echo id ;; *Policy*) echo always ;; *Status*) echo exited ;; esac; }}
+"#
+        );
+        let container = Container { engine: "docker".into(), name: "kv".into(), ..Container::default() };
+        for verb in verbs {
+            let mut argv = ContainerService::new(&container, "etcd.service").run(verb).argv;
+            argv[2] = format!("{stand_ins}{}", SCRIPT.replace("/etc/systemd/system", root));
+            assert!(std::process::Command::new(&argv[0]).args(&argv[1..]).status().unwrap().success(), "{verb:?}");
+        }
+        let calls = std::fs::read_to_string(directory.path().join("calls")).unwrap();
+        (calls, directory.path().join("etcd.service.d/quorate-disabled.conf").exists())
+    }
+
+    #[test]
+    fn generated_unit_is_disabled_with_a_drop_in() {
+        let (calls, blocked) = run_script("enabled", &[&["disable"]]);
+        assert!(calls.contains("systemctl disable etcd.service") && !blocked, "{calls}");
+        let (calls, blocked) = run_script("generated", &[&["disable"]]);
+        assert!(calls.ends_with("systemctl daemon-reload\n") && blocked, "{calls}");
+        assert!(!run_script("generated", &[&["disable"], &["enable"]]).1);
+    }
+
+    #[test]
+    fn stopping_a_unit_keeps_docker_from_starting_its_container_at_boot() {
+        let (calls, _) = run_script("enabled", &[&["stop", "1"]]);
+        assert!(calls.contains("docker update --restart=no id"), "{calls}");
     }
 }

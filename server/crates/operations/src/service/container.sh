@@ -57,6 +57,23 @@ unblock() {
   fi
   sync "$state"
 }
+# systemctl cannot enable or disable a generated unit, such as Quadlet's, so a drop-in blocks that unit instead.
+set_enabled() {
+  drop_in=/etc/systemd/system/$unit.d/quorate-disabled.conf
+  kind=compose
+  [ -z "$unit" ] || kind=$(systemctl show --property=UnitFileState --value "$unit") || exit
+  case $kind:$1 in
+    compose:enable) unblock disabled ;;
+    compose:disable) block disabled ;;
+    generated:*)
+      mkdir -p "${drop_in%/*}" || exit
+      if [ "$1" = enable ]; then rm -f "$drop_in"; else
+        printf '[Unit]\nConditionPathExists=!%s\n' "$drop_in" >"$drop_in" && sync "$drop_in"
+      fi && sync "${drop_in%/*}" && systemctl daemon-reload
+      ;;
+    *) systemctl "$1" "$unit" ;;
+  esac
+}
 # A container of Docker is outside the unit's cgroup, so stopping the unit can leave etcd running.
 stop() {
   if [ -n "$unit" ]; then
@@ -69,6 +86,10 @@ stop() {
   fi
   idle || each stop -t "$1"
   within 10 idle || fail "the container $name is still running, or $engine does not respond"
+  # With `run --restart=always`, Docker would start the container at boot, even if its unit is held or disabled.
+  if [ -n "$unit" ] && [ "${engine##*/}" = docker ] && field .HostConfig.RestartPolicy.Name | grep -qx always; then
+    set_policy no
+  fi
 }
 unblocked() {
   if [ -n "$unit" ]; then state=/etc/systemd/system/$unit.d; fi
@@ -88,11 +109,12 @@ start() {
 
 case $verb in
   stop) stop "$1" ;;
-  start) unblocked && { [ -z "$(pid)" ] || exit 0; } && start ;;
+  start) { [ -n "$unit" ] || unblocked; } && { [ -z "$(pid)" ] || exit 0; } && start ;;
   restart)
     [ -n "$unit" ] || compose config -q || exit
     unblocked && stop 15 && start && { [ "$1" = 0 ] || within "$1" ready || fail "etcd did not start within $1 s"; }
     ;;
+  enable | disable) set_enabled "$verb" ;;
   block) block "$1" ;;
   unblock) unblock "$1" ;;
   enabled) field .HostConfig.RestartPolicy.Name | grep -qE 'always|unless-stopped' ;;
