@@ -3,7 +3,7 @@
 //! Settings keep the container's paths. [`MemberConfig::path`] translates them through the mounts.
 
 use super::resolve::{Context, Resolved, Unresolved, flag_to_variable, is_setting, lookup, not_found};
-use super::{ConfigFile, FileRole, MemberConfig, command, inline, secrets, text, yaml};
+use super::{ConfigFile, FileRole, MemberConfig, command, inline, secrets, text, unit, yaml};
 use quorate_domain::clusters::Container;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -60,6 +60,27 @@ pub(super) fn is_engine(name: &str) -> bool {
 
 pub(super) fn unsupported(reason: &str) -> Unresolved {
     Unresolved::Unsupported(format!("unsupported container: {reason}"))
+}
+
+/// The program of `ExecStart=`, if only the unit's other commands call an engine. Kubespray installs such a unit, with
+/// a script that calls `docker run`.
+pub(super) fn wrapper_path(files: &[ConfigFile]) -> Option<String> {
+    let directives: Vec<unit::Directive> = files.iter().flat_map(|file| unit::service_directives(&file.text)).collect();
+    let program = |directive: &unit::Directive| directive.words().into_iter().next().map(|word| word.text);
+    let calls_engine = |directive: &unit::Directive| {
+        directive.key.starts_with("Exec") && program(directive).is_some_and(|path| is_engine(text::file_name(&path)))
+    };
+    let start = directives.iter().rfind(|directive| directive.key == "ExecStart")?;
+    let is_wrapped = !calls_engine(start) && directives.iter().any(calls_engine);
+    program(start).filter(|_| is_wrapped)
+}
+
+/// The words of an `ExecStart=` that is equivalent to `command`, whose program is `script`.
+pub(super) fn wrapper_command(script: &str, command: &[String]) -> Vec<String> {
+    let lines: Vec<&str> =
+        script.lines().filter(|line| !text::is_comment(line) && !line.starts_with("set -")).collect();
+    let arguments = command.get(1..).unwrap_or_default().join(" ");
+    vec![":sh".into(), "-c".into(), lines.join("\n").replace("\\\n", " ").replace("\"$@\"", &arguments)]
 }
 
 /// Interprets the arguments of the engine in a unit. `variables` is the unit's environment.
@@ -329,6 +350,7 @@ impl MemberConfig {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::config::tests::member;
 
     #[test]
@@ -360,5 +382,24 @@ mod tests {
         assert_eq!(config.with_local_port(2379).unwrap().publishes_locally(2379), Some(true));
         let with_password = generated(&unit.replace("--rm", "--env ROOT_PASSWORD=x"));
         assert!(with_password.with(&[("name", Some("n2".into()))]).is_err());
+    }
+
+    #[test]
+    fn unit_that_starts_a_container_with_a_script_is_resolved_and_edited() {
+        let unit = "[Service]\nExecStart=/opt/bin/etcd --name n1\nExecStop=/usr/bin/docker stop kv\n";
+        let wrapper = "#!/bin/sh\n/usr/bin/docker run \\\n  --name=kv --net=host \\\n  --env-file=/etc/e \\\n  \
+                       -v /srv:/data:rw \\\n  image /usr/local/bin/etcd \\\n  \"$@\"\n";
+        let files = vec![
+            ConfigFile::new(FileRole::Unit, "/etc/systemd/system/etcd.service", unit),
+            ConfigFile::new(FileRole::Environment, "/etc/e", "ETCD_DATA_DIR=/data\n"),
+        ];
+        assert_eq!(wrapper_path(&files).as_deref(), Some("/opt/bin/etcd"));
+        assert_eq!(wrapper_path(MemberConfig::from_yaml("").files()), None);
+        let context = Context { wrapper: wrapper.into(), ..Context::default() };
+        let config = crate::config::resolve::resolve("etcd.service", files, context).unwrap();
+        assert_eq!((config.container().unwrap().name.as_str(), config.get("name")), ("kv", Some("n1")));
+        assert_eq!(config.path("data-dir").as_deref(), Some("/srv"));
+        let edited = config.with(&[("name", Some("n2".into()))]).unwrap();
+        assert_eq!(edited.files()[0].text, unit.replace("n1", "n2"));
     }
 }

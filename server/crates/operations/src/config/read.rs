@@ -2,7 +2,7 @@
 
 use super::resolve::{Context, Unresolved, resolve};
 use super::write::absent_marker;
-use super::{ConfigFile, FileRole, MemberConfig, manifest, text};
+use super::{ConfigFile, FileRole, MemberConfig, container, manifest, text};
 use crate::error::CallError;
 use crate::service::container::ContainerService;
 use crate::service::static_pod::{self, KEPT_MANIFEST, MANIFEST};
@@ -134,7 +134,7 @@ impl MemberConfig {
     pub(crate) async fn try_read(host: &Host, unit: &str) -> Result<Self, ReadError> {
         let mut fields = run(host, &["unit", unit]).await?.into_iter();
         let mut next = || fields.next().unwrap_or_default();
-        let context = Context {
+        let mut context = Context {
             hostname: next(),
             machine_id: next(),
             group: next(),
@@ -152,6 +152,10 @@ impl MemberConfig {
             if !BLOCKING_DROP_INS.contains(&file.name()) && files.iter().all(|known| known.name() != file.name()) {
                 files.push(file);
             }
+        }
+        if let Some(path) = container::wrapper_path(&files) {
+            let read = Command::script(r#"[ "$(head -c 2 -- "$1")" = '#!' ] && cat -- "$1""#, &[path.as_str()]);
+            context.wrapper = Box::pin(host.run(read.root().deadline(DEADLINE))).await?.text().into_owned();
         }
         Box::pin(Self::read_remaining(host, unit, files, context)).await
     }

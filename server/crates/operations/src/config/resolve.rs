@@ -20,6 +20,8 @@ pub(super) struct Context {
     pub matches: BTreeMap<String, Vec<String>>,
     /// The Compose service that the files define.
     pub compose: Option<Box<Container>>,
+    /// The text of the script with which the unit starts a container; empty if there is none. It is never edited.
+    pub wrapper: String,
     /// The host directory of each named volume.
     pub volumes: BTreeMap<String, String>,
     /// The user and group IDs that own a container's data, unless root owns it.
@@ -103,7 +105,10 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
         return Err(Unresolved::Invalid(format!("unit file {name} not found")));
     }
     let mut resolved = Resolved::default();
-    let service = service(name, &files, &context, &mut resolved);
+    let mut service = service(name, &files, &context, &mut resolved);
+    if !context.wrapper.is_empty() {
+        service.command = container::wrapper_command(&context.wrapper, &service.command);
+    }
     let value = |key: &str| service.values.get(key).map(String::as_str).filter(|value| !value.is_empty());
     let user = value("User").unwrap_or("root").to_owned();
     let group = value("Group").or(Some(context.group.as_str()).filter(|g| !g.is_empty())).unwrap_or(&user).to_owned();

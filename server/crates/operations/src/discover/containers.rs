@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 /// Prints `unit NAME` for each systemd unit that mentions etcd, and `compose` followed by four labels for each Compose
 /// container that does. Docker is queried only if it is running, because a query would start it.
-const LIST_SCRIPT: &str = r#"grep -lsE '^ExecStart=.*(docker|podman)' /etc/systemd/system/*.service /usr/lib/systemd/system/*.service \
+const LIST_SCRIPT: &str = r#"grep -lsE '^Exec[A-Za-z]*=.*(docker|podman)' /etc/systemd/system/*.service /usr/lib/systemd/system/*.service \
   /run/systemd/generator/*.service | xargs -r grep -li etcd | sed 's|.*/|unit\t|'
 grep -qsx dockerd /proc/[0-9]*/comm || exit 0
 l='{{.Label "com.docker.compose'
