@@ -110,7 +110,7 @@ pub(crate) async fn installed_servers(host: &Host) -> Result<Vec<EtcdServer>, Ca
     }
     servers.extend(Box::pin(container_servers(host)).await?);
     servers.extend(Box::pin(external::kubeadm_server(host)).await);
-    servers.extend(Box::pin(external::k3s_server(host)).await?);
+    servers.extend(Box::pin(external::distribution_servers(host)).await?);
     Ok(servers)
 }
 

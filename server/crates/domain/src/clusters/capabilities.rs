@@ -10,6 +10,9 @@ use crate::pki::ClusterPki;
 use serde::{Deserialize, Serialize};
 
 const REMEDY_REGISTER_HOST: &str = "Register the host, then select it under Actions → Connection";
+/// Talos has no SSH, so it cannot be distinguished from other clusters without registered hosts.
+const REMEDY_RESTORE_WITHOUT_HOSTS: &str = "Register the hosts, then select them under Actions → Connection. On Talos, run \
+     `talosctl bootstrap --recover-from=FILE` instead";
 const REMEDY_REDISCOVER: &str = "If etcd runs under systemd, select the member's host again under Actions → Connection. Otherwise, \
      use the tool that starts etcd";
 const REMEDY_IMPORT_CA: &str =
@@ -223,10 +226,15 @@ fn member_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Restricti
     let blocked: Vec<(&ClusterMemberRecord, String)> =
         record.members.iter().filter_map(|member| Some((member, access_obstacle(member, access)?))).collect();
     let first = blocked.first()?.0;
-    let remedy = match first.layout.manager {
-        _ if first.host.is_none() => REMEDY_REGISTER_HOST,
+    // Registering another host does not help if a distribution manages the cluster.
+    let mut managers = blocked.iter().filter_map(|(member, _)| member.layout.manager);
+    let distribution = managers.find(|manager| *manager != Manager::StaticPod);
+    let restores = matches!(kind, OperationKind::RescueCluster | OperationKind::RestoreInPlace);
+    let remedy = match distribution.or(first.layout.manager.filter(|_| first.host.is_some())) {
         Some(manager) => manager_remedy(manager, kind),
-        None => REMEDY_REDISCOVER,
+        None if first.host.is_some() => REMEDY_REDISCOVER,
+        None if restores && record.members.iter().all(|member| member.host.is_none()) => REMEDY_RESTORE_WITHOUT_HOSTS,
+        None => REMEDY_REGISTER_HOST,
     };
     let mut groups: Vec<(Vec<&str>, &str)> = Vec::new();
     for (member, reason) in &blocked {
@@ -355,5 +363,31 @@ mod tests {
         );
         let old = ClusterRecord { version: Version::new(3, 4, 23), ..cluster(Scheme::Http, &[Layout::default()]) };
         assert!(capability_of(&old, K::CopyKeys).possible && !capability_of(&old, K::MoveLeader).possible);
+    }
+
+    #[test]
+    fn distributions_allow_no_change_on_a_host_and_show_their_recovery_command() {
+        for (manager, command) in [
+            (Some(Manager::K3s), "k3s server --cluster-reset"),
+            (Some(Manager::Rke2), "rke2 server --cluster-reset"),
+            (Some(Manager::K0s), "k0s restore"),
+            (None, "talosctl bootstrap --recover-from"),
+        ] {
+            let layout = manager.map_or_else(|| Layout::unmanaged(""), Layout::managed_by);
+            let mut record = cluster(Scheme::Https, &[Layout::unmanaged(""), layout]);
+            // Talos has no registered hosts. The others have one, which is not the first member's.
+            record.members[0].host = None;
+            record.members[1].host.take_if(|_| manager.is_none());
+            for kind in [K::RescueCluster, K::RestoreInPlace] {
+                assert!(capability_of(&record, kind).remedy.contains(command), "{command}: {kind:?}");
+            }
+            // These kinds change only etcd's member list or the inventory if no member can be retired.
+            let removals = [K::RemoveMember, K::ShrinkCluster, K::UninstallCluster];
+            assert!(record.members.iter().all(|member| member.check_can_retire().is_err()));
+            for &kind in K::ALL.iter().filter(|kind| !removals.contains(kind)) {
+                let needs_host = required_access(kind).is_some();
+                assert_eq!(capability_of(&record, kind).possible, !needs_host, "{command}: {kind:?}");
+            }
+        }
     }
 }

@@ -11,8 +11,11 @@ use quorate_remote::{Command, Host};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// k3s has no etcd process, but writes the settings of its embedded etcd to this file.
-const K3S_CONFIG: &str = "/var/lib/rancher/k3s/server/db/etcd/config";
+/// The settings that these distributions write. k3s has no etcd process, and RKE2 has none while it is stopped.
+const DISTRIBUTION_CONFIGS: [(&str, Manager); 2] = [
+    ("/var/lib/rancher/k3s/server/db/etcd/config", Manager::K3s),
+    ("/var/lib/rancher/rke2/server/db/etcd/config", Manager::Rke2),
+];
 const DISTRIBUTION_DIRS: [(&str, Manager); 2] = [("/rancher/rke2/", Manager::Rke2), ("/k0s/", Manager::K0s)];
 
 /// The server of a running process. `None` if the process may have a systemd unit of its own.
@@ -22,8 +25,7 @@ pub(super) async fn server(
     settings: &BTreeMap<String, String>,
 ) -> Result<Option<EtcdServer>, CallError> {
     let server = EtcdServer::from_settings(settings, &running.directory);
-    let distribution = DISTRIBUTION_DIRS.into_iter().find(|(dir, _)| server.data_dir.contains(dir));
-    let distribution = distribution.map(|(_, manager)| manager);
+    let distribution = distribution_of(&server.data_dir);
     let mut settings = settings.clone();
     if !running.is_in_container() {
         let Some(manager) = distribution else { return Ok(None) };
@@ -72,13 +74,23 @@ pub(crate) async fn kubeadm_server(host: &Host) -> Option<EtcdServer> {
     Some(EtcdServer { layout, config: Some(config), ..server })
 }
 
-pub(super) async fn k3s_server(host: &Host) -> Result<Option<EtcdServer>, CallError> {
-    let config = MemberConfig::from_yaml(&command_output(host, Command::new(["cat", K3S_CONFIG])).await?);
-    if config.settings().is_empty() {
-        return Ok(None);
+pub(super) async fn distribution_servers(host: &Host) -> Result<Vec<EtcdServer>, CallError> {
+    let mut servers = Vec::new();
+    for (path, manager) in DISTRIBUTION_CONFIGS {
+        let text = command_output(host, Command::new(["cat", path])).await?;
+        servers.extend(configured_server(&text, manager));
     }
+    Ok(servers)
+}
+
+fn configured_server(yaml: &str, manager: Manager) -> Option<EtcdServer> {
+    let config = Some(MemberConfig::from_yaml(yaml)).filter(|config| !config.settings().is_empty())?;
     let server = EtcdServer::from_settings(config.settings(), "/");
-    Ok(Some(EtcdServer { layout: Layout::managed_by(Manager::K3s), observed: Some(config), ..server }))
+    Some(EtcdServer { layout: Layout::managed_by(manager), observed: Some(config), ..server })
+}
+
+fn distribution_of(data_dir: &str) -> Option<Manager> {
+    DISTRIBUTION_DIRS.into_iter().find(|(dir, _)| data_dir.contains(dir)).map(|(_, manager)| manager)
 }
 
 /// The UID of a static pod is a hash of 32 hex digits. Other pods have a UUID with dashes.
@@ -130,5 +142,21 @@ mod tests {
         let mount = |uid: &str| format!("1 0 8:1 /var/lib/kubelet/pods/{uid}/etc-hosts /etc/hosts rw");
         assert!(is_static_pod(&mount("f079316aec1cc94ac1afd3e7057e03bf")));
         assert!(!is_static_pod(&mount("f079316a-ec1c-c94a-c1af-d3e7057e03bf")));
+    }
+
+    #[test]
+    fn distributions_are_recognized_and_have_no_editable_configuration() {
+        assert_eq!(distribution_of("/var/lib/rancher/rke2/server/db/etcd"), Some(Manager::Rke2));
+        assert_eq!(distribution_of("/var/lib/k0s/etcd"), Some(Manager::K0s));
+        assert_eq!(distribution_of("/var/lib/etcd"), None);
+        for (path, manager) in DISTRIBUTION_CONFIGS {
+            let data_dir = path.trim_end_matches("/config");
+            let yaml = format!("data-dir: {data_dir}\nclient-transport-security:\n  trusted-ca-file: /tls/ca.crt\n");
+            let server = configured_server(&yaml, manager).unwrap();
+            assert_eq!((server.layout.manager, server.data_dir.as_str()), (Some(manager), data_dir));
+            assert!(server.config.is_none() && server.layout.check_controllable().is_err());
+            assert_eq!(server.observed.unwrap().get("trusted-ca-file"), Some("/tls/ca.crt"));
+            assert!(configured_server("", manager).is_none());
+        }
     }
 }
