@@ -8,6 +8,7 @@ pub(crate) mod account;
 pub(crate) mod approvals;
 pub(crate) mod audit;
 pub(crate) mod bulk_hosts;
+pub(crate) mod checklist;
 pub(crate) mod clusters;
 pub(crate) mod console;
 pub(crate) mod continuous_backup;

@@ -1,6 +1,7 @@
 //! The cluster list, least healthy first. The server filters, sorts and paginates the list; the event stream keeps the
 //! visible rows current.
 
+mod checklist;
 mod filter;
 
 use crate::clock::{Clock, sleep};
@@ -41,12 +42,14 @@ struct ClusterListing {
 #[component]
 pub(crate) fn Fleet() -> AnyView {
     let query = use_query_map();
+    let can_set_up = Session::get().can(Action::ManageHosts);
     let data = PageData::new(move || {
         let (filter, page) =
             query.with_untracked(|query| (query.get("q").unwrap_or_default(), page_number(query.get_str("page"))));
         async move {
             let page = rpc::fleet::list_clusters(filter, None, page).await?;
-            Ok((page, rpc::fleet::saved_filters().await?, rpc::findings::fleet_findings().await?))
+            let setup = if can_set_up { rpc::checklist::get_checklist().await? } else { None };
+            Ok((page, rpc::fleet::saved_filters().await?, rpc::findings::fleet_findings().await?, setup))
         }
     });
     let can_install = Session::get().can(Action::RunDangerous);
@@ -61,7 +64,9 @@ pub(crate) fn Fleet() -> AnyView {
     };
     view! {
         {page_head("Clusters", actions().into_any())}
-        {load(data, |(page, filters, findings)| view! { {fleet_panel(findings)} {list(page, filters)} }.boxed())}
+        {load(data, |(page, filters, findings, setup)| {
+            view! { {fleet_panel(findings)} {checklist::panel(setup)} {list(page, filters)} }.boxed()
+        })}
     }
     .boxed()
 }

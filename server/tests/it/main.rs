@@ -5,6 +5,7 @@ mod approvals;
 mod audit;
 mod audit_shipping;
 mod certificates;
+mod checklist;
 mod command_line;
 #[cfg(test)] // clippy allows `unwrap` in test modules only
 mod compatibility;

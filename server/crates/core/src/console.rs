@@ -1,6 +1,7 @@
 //! `Console` creates, connects, starts and stops the service areas (`Auth`, `Hosts` and so on). No area depends on
 //! `Console`.
 
+mod checklist;
 mod fleet;
 mod metrics;
 mod restored;

@@ -6,6 +6,7 @@
 pub mod audit;
 pub mod auth;
 pub mod backups;
+pub mod checklist;
 pub mod clusters;
 pub mod etcd;
 #[cfg(any(test, feature = "fixtures"))]

@@ -9,6 +9,7 @@
 mod audit;
 pub(crate) mod auth;
 pub(crate) mod backups;
+mod checklist;
 mod clusters;
 pub(crate) mod database;
 mod error;

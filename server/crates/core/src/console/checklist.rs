@@ -1,0 +1,31 @@
+//! The setup checklist. All admins share it, and only they can perform its steps.
+
+use crate::audit::AuditDraft;
+use crate::console::Console;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use quorate_domain::checklist::Checklist;
+
+impl Console {
+    /// Returns the setup checklist, or `None` if it is complete or was dismissed.
+    pub async fn checklist(&self, _permit: &Permit<act::ManageHosts>) -> Result<Option<Checklist>, CoreError> {
+        Ok(self.store.checklist().await?.filter(|checklist| !checklist.is_complete()))
+    }
+
+    pub async fn dismiss_checklist(&self, permit: &Permit<act::ManageHosts>) -> Result<(), CoreError> {
+        let mut tx = self.store.begin().await?;
+        tx.dismiss_checklist().await?;
+        AuditDraft::by(permit.actor(), "checklist.dismiss", "setup checklist").write(&mut tx, self.now()).await?;
+        tx.commit().await?;
+        Ok(())
+    }
+
+    /// Records an admin's confirmation, because the console cannot detect a copy on another machine.
+    pub async fn confirm_master_key_saved(&self, permit: &Permit<act::ManageHosts>) -> Result<(), CoreError> {
+        let mut tx = self.store.begin().await?;
+        tx.confirm_master_key_saved(&self.store).await?;
+        AuditDraft::by(permit.actor(), "checklist.confirm", "master key").write(&mut tx, self.now()).await?;
+        tx.commit().await?;
+        Ok(())
+    }
+}

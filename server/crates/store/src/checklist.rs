@@ -1,0 +1,47 @@
+//! The state of the setup checklist.
+
+use crate::database::cells::Cells;
+use crate::database::tx::Db;
+use crate::{Result, Store, Tx};
+use quorate_domain::checklist::Checklist;
+
+const DISMISSED_SETTING: &str = "checklist_dismissed";
+/// Holds the ID of the saved key, so that a rotation invalidates the confirmation.
+const SAVED_KEY_SETTING: &str = "saved_master_key_id";
+
+impl Store {
+    /// The setup checklist, or `None` if it was dismissed. Loads no clusters or hosts, because the cluster list waits
+    /// for the result.
+    pub async fn checklist(&self) -> Result<Option<Checklist>> {
+        if self.setting::<bool>(DISMISSED_SETTING).await?.is_some() {
+            return Ok(None);
+        }
+        let saved_key = self.setting::<String>(SAVED_KEY_SETTING).await?;
+        let query = sqlx::query(
+            "SELECT EXISTS (SELECT 1 FROM hosts) AS hosts, EXISTS (SELECT 1 FROM clusters) AS cluster,
+                 EXISTS (SELECT 1 FROM notification_channels) AS channel,
+                 EXISTS (SELECT 1 FROM snapshot_schedules
+                     WHERE vault IN (SELECT id FROM vaults WHERE place ->> 'kind' = 's3') AND given ->> 'enabled'
+                 ) AS remote_backups",
+        );
+        let Some(row) = self.reader().optional(query, "reading the setup checklist").await? else { return Ok(None) };
+        Ok(Some(Checklist {
+            hosts: row.cell("hosts")?,
+            cluster: row.cell("cluster")?,
+            remote_backups: row.cell("remote_backups")?,
+            channel: row.cell("channel")?,
+            master_key: saved_key.as_deref() == Some(self.key_id()),
+        }))
+    }
+}
+
+impl Tx {
+    pub async fn dismiss_checklist(&mut self) -> Result<()> {
+        self.set_setting(DISMISSED_SETTING, &true).await
+    }
+
+    /// Records that a copy of the master key of `store` exists.
+    pub async fn confirm_master_key_saved(&mut self, store: &Store) -> Result<()> {
+        self.set_setting(SAVED_KEY_SETTING, &store.key_id().to_owned()).await
+    }
+}
