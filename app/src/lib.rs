@@ -76,6 +76,7 @@ pub fn App() -> impl IntoView {
             <AppShell>
                 <FlatRoutes fallback=NotFound>
                     <Route path=path!("/") view=Page::Main(Fleet) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters") view=Page::Main(Fleet) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/adopt") view=Page::Changes(ChangePage::Adopt) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/install") view=Page::Changes(ChangePage::Install) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id") view=Page::Main(cluster::Overview) ssr=SsrMode::Async/>

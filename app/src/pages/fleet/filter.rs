@@ -10,6 +10,7 @@ use crate::data::Boxed;
 use crate::navigate::Navigator;
 use crate::{routes, rpc};
 use leptos::prelude::*;
+use leptos_router::hooks::use_location;
 use quorate_domain::clusters::fleet::SavedFilter;
 
 /// The URL of one page of the filtered list.
@@ -27,7 +28,12 @@ pub(super) fn page_url(query: &str, page: usize) -> String {
 pub(super) fn filter_bar(filter_text: RwSignal<String>, filters: Vec<SavedFilter>) -> AnyView {
     let navigator = Navigator::get();
     let (filters, open) = (RwSignal::new(filters), RwSignal::new(false));
-    let update_url = Callback::new(move |()| navigator.replace(page_url(filter_text.get_untracked().trim(), 1)));
+    // The list has two paths. Switching to the other one would render the page again and move the focus.
+    let path = use_location().pathname;
+    let update_url = Callback::new(move |()| {
+        let url = page_url(filter_text.get_untracked().trim(), 1);
+        navigator.replace(url.replacen(routes::FLEET, &path.get_untracked(), 1));
+    });
     let link = move |filter: &SavedFilter| {
         let query = filter.query.clone();
         let aria_current = move || filter_text.with(|filter_text| *filter_text == query).then_some("true");
