@@ -1,6 +1,31 @@
 //! Formats numbers, sizes, times and IDs for display.
 //!
 //! These functions use no locale or clock. The server and the browser must produce the same text for hydration to work.
+//! Absolute times use the zone that `zone` selects, so call those functions in a closure or memo.
+
+use crate::zone;
+use quorate_domain::Timestamp;
+
+/// A time with its UTC offset: `2026-11-23 19:17:02 UTC+01:00`.
+pub fn time(at: Timestamp) -> String {
+    at.to_zoned_text(zone::offset_minutes(at))
+}
+
+/// A time without seconds: `2026-11-23 19:17 UTC+01:00`.
+pub fn minute(at: Timestamp) -> String {
+    let text = time(at);
+    [text.get(..16).unwrap_or_default(), text.get(19..).unwrap_or_default()].concat()
+}
+
+/// A date: `2026-11-23`.
+pub fn date(at: Timestamp) -> String {
+    time(at).chars().take(10).collect()
+}
+
+/// Parses an entered time, such as `2026-11-23 19:17`. A time without a UTC offset is in the selected zone.
+pub fn parse_time(text: &str) -> Option<Timestamp> {
+    Timestamp::from_zoned_text(text, zone::offset_minutes)
+}
 
 /// Bytes in binary units: `410 KiB`, `1.5 GiB`.
 pub fn bytes(value: u64) -> String {
@@ -145,6 +170,13 @@ mod tests {
         let formatted: Vec<String> =
             [0, 1023, 1024, 1536, 10 << 10, 18 << 20, 2 << 30, u64::MAX].into_iter().map(bytes).collect();
         assert_eq!(formatted, ["0 B", "1023 B", "1 KiB", "1.5 KiB", "10 KiB", "18 MiB", "2 GiB", "16383 PiB"]);
+    }
+
+    #[test]
+    fn the_server_formats_times_in_utc() {
+        let at = Timestamp(1_709_210_096_000);
+        assert_eq!([time(at), minute(at), date(at)], ["2024-02-29 12:34:56 UTC", "2024-02-29 12:34 UTC", "2024-02-29"]);
+        assert_eq!(parse_time("2024-02-29 12:34:56"), Some(at));
     }
 
     #[test]

@@ -23,6 +23,7 @@ mod sample;
 pub mod session;
 mod sorting;
 mod wizards;
+mod zone;
 
 #[cfg(feature = "ssr")]
 pub use parts::PartFiles;
@@ -67,6 +68,7 @@ pub fn App() -> impl IntoView {
     provide_meta_context();
     let session = session::Session::provide();
     let clock = clock::Clock::provide();
+    zone::restore();
     live::Live::provide(clock, session);
     Toasts::provide();
     navigate::NavigationGuard::provide();

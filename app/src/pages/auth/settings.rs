@@ -3,6 +3,7 @@
 
 mod second_factor;
 pub(crate) mod sessions;
+mod time_zone;
 
 use crate::clock::Clock;
 use crate::components::auth::enrolment::CODE_HINT;
@@ -38,7 +39,7 @@ pub(crate) fn header() -> AnyView {
     .boxed()
 }
 
-/// The current user's account: password, second factor and sessions.
+/// The current user's account: password, second factor, time zone and sessions.
 #[component]
 pub(crate) fn Account() -> AnyView {
     let sessions = PageData::new(rpc::account::own_sessions);
@@ -47,6 +48,7 @@ pub(crate) fn Account() -> AnyView {
         {header()}
         {password_panel(reload)}
         {second_factor::panel()}
+        {time_zone::panel()}
         <section class="panel" aria-label="Your sessions">
             <div class="panel-head"><h2>"Your sessions"</h2></div>
             {load(sessions, move |list| sessions::own_sessions(list, reload))}

@@ -26,6 +26,39 @@ impl Timestamp {
         format!("{y:04}-{m:02}-{d:02} {:02}:{:02}:{:02} UTC", second / 3600, second / 60 % 60, second % 60)
     }
 
+    /// Formats in a zone that is `offset_minutes` ahead of UTC, as `2026-11-23 19:17:02 UTC+01:00`. A zero offset is
+    /// omitted.
+    pub fn to_zoned_text(self, offset_minutes: i64) -> String {
+        let text = self.plus_millis(offset_minutes * 60_000).to_utc_text();
+        let (sign, minutes) = (if offset_minutes < 0 { '-' } else { '+' }, offset_minutes.abs());
+        if minutes == 0 { text } else { format!("{text}{sign}{:02}:{:02}", minutes / 60, minutes % 60) }
+    }
+
+    /// Parses the result of [`Self::to_zoned_text`], or RFC 3339 without fractions. The seconds are optional.
+    ///
+    /// A time without a zone is local, and `offset_at` returns the local offset in minutes. If daylight saving time
+    /// repeats that time, the earlier one is returned. If it skips that time, the result is `None`.
+    pub fn from_zoned_text(text: &str, offset_at: fn(Timestamp) -> i64) -> Option<Timestamp> {
+        let (date, rest) = text.trim().split_once([' ', 'T'])?;
+        let (time, zone) = rest.split_at(rest.find(['U', 'Z', '+', '-']).unwrap_or(rest.len()));
+        let as_utc = Self::from_utc_date(date)?.plus_millis(parse_time_of_day(time)?);
+        if zone.is_empty() {
+            // The offsets of the previous and the next day cover both sides of a transition.
+            return [-86_400_000, 86_400_000].into_iter().find_map(|shift| {
+                let offset = offset_at(as_utc.plus_millis(shift));
+                Some(as_utc.plus_millis(-offset * 60_000)).filter(|at| offset_at(*at) == offset)
+            });
+        }
+        let offset = match zone.strip_prefix("UTC").unwrap_or(zone) {
+            "" | "Z" => 0,
+            signed => match signed.strip_prefix('-') {
+                Some(behind) => -parse_time_of_day(behind)?,
+                None => parse_time_of_day(signed.strip_prefix('+')?)?,
+            },
+        };
+        Some(as_utc.plus_millis(-offset))
+    }
+
     /// Formats as `2026-11-23T18:17:02Z`.
     pub fn to_rfc3339(self) -> String {
         self.to_utc_text().replacen(' ', "T", 1).replace(" UTC", "Z")
@@ -57,6 +90,18 @@ impl Timestamp {
             out
         })
     }
+}
+
+/// Parses `HH:MM` or `HH:MM:SS` as milliseconds.
+fn parse_time_of_day(text: &str) -> Option<i64> {
+    let parts: Vec<u8> = text.trim().split(':').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+    let (hour, minute, second) = match parts[..] {
+        [hour, minute] => (hour, minute, 0),
+        [hour, minute, second] => (hour, minute, second),
+        _ => return None,
+    };
+    let seconds = i64::from(hour) * 3600 + i64::from(minute) * 60 + i64::from(second);
+    (hour < 24 && minute < 60 && second < 60).then_some(seconds * 1000)
 }
 
 /// Converts days since the epoch to (year, month, day) in the proleptic Gregorian calendar, with the public "days from
@@ -102,6 +147,40 @@ mod tests {
         assert_eq!(Timestamp(1_709_210_096_000).to_rfc3339(), "2024-02-29T12:34:56Z");
         assert_eq!(Timestamp(1_709_210_096_000).to_compact(), "20240229-123456");
         assert_eq!(Timestamp(-1000).to_utc_text(), "1969-12-31 23:59:59 UTC");
+    }
+
+    #[test]
+    fn zoned_text_round_trips() {
+        let at = Timestamp(1_709_210_096_000);
+        for (offset, text) in [
+            (0, "2024-02-29 12:34:56 UTC"),
+            (765, "2024-03-01 01:19:56 UTC+12:45"),
+            (-210, "2024-02-29 09:04:56 UTC-03:30"),
+        ] {
+            assert_eq!(at.to_zoned_text(offset), text);
+            assert_eq!(Timestamp::from_zoned_text(text, |_| 60), Some(at), "{text}");
+        }
+        for text in ["2024-02-29T12:34:56Z", "2024-02-29T14:34:56+02:00", " 2024-02-29 13:34:56 "] {
+            assert_eq!(Timestamp::from_zoned_text(text, |_| 60), Some(at), "{text}");
+        }
+        for bad in ["", "2024-02-29", "2024-02-29 24:00", "2024-02-29 12:00 CET", "2024-02-29 12:00 UTC+1"] {
+            assert_eq!(Timestamp::from_zoned_text(bad, |_| 60), None, "{bad}");
+        }
+    }
+
+    #[test]
+    fn local_times_follow_daylight_saving_time() {
+        // Berlin has summer time from 2026-03-29 01:00 UTC to 2026-10-25 01:00 UTC.
+        let berlin = |at: Timestamp| if (1_774_746_000_000..1_792_890_000_000).contains(&at.0) { 120 } else { 60 };
+        for (local, utc) in [
+            ("2026-03-29 01:59", Some("2026-03-29T00:59:00Z")),
+            ("2026-03-29 02:30", None),
+            ("2026-03-29 03:00", Some("2026-03-29T01:00:00Z")),
+            ("2026-10-25 02:30", Some("2026-10-25T00:30:00Z")),
+            ("2026-10-25 03:00", Some("2026-10-25T02:00:00Z")),
+        ] {
+            assert_eq!(Timestamp::from_zoned_text(local, berlin).map(Timestamp::to_rfc3339).as_deref(), utc, "{local}");
+        }
     }
 
     #[test]

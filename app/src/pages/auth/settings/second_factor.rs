@@ -2,7 +2,7 @@
 //! reauthentication.
 
 use crate::components::auth::enrolment::{enrol_form, recovery_codes};
-use crate::components::display::{ProblemBox, narrow_panel};
+use crate::components::display::{ProblemBox, narrow_panel, time};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::layout::Toasts;
 use crate::components::{Task, load};
@@ -84,7 +84,7 @@ impl SecondFactorPanel {
         let remaining_codes = format::plural(state.recovery_codes as usize, "recovery code");
         let on_confirm = Callback::new(move |()| self.remove());
         view! {
-            <p>"Enabled since "{since.to_utc_text()}". "{remaining_codes}" left."</p>
+            <p>"Enabled since "{time::absolute(since)}". "{remaining_codes}" left."</p>
             <ProblemBox problem=self.task.problem/>
             <div class="form-actions">
                 <Button label="Regenerate recovery codes" busy=self.task.busy on_press=renew/>
