@@ -1,5 +1,5 @@
 // <metric-charts data-history="…"> draws a MetricHistory, as GET /api/v1/clusters/{id}/metrics returns it.
-// `data-view` identifies the cluster and the range.
+// `data-local="true"` selects the browser's time zone instead of UTC. Zooming changes the page's URL, which loads finer data.
 import uPlot from "./vendor/uplot/uPlot.esm.js";
 
 const HEIGHT = 200;
@@ -19,6 +19,7 @@ function bytes(value) {
 /** Distances between the ticks of an axis, where the decimal default does not fit. */
 const BINARY = Array.from({ length: 45 }, (_, power) => 2 ** power);
 const WHOLE = Array.from({ length: 9 }, (_, power) => [1, 2, 5].map((digit) => digit * 10 ** power)).flat();
+const PERIODS = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880, 7200, 14_400, 21_600].map((minutes) => minutes * 60);
 
 const CHARTS = [
   { title: "Database size and quota", metric: "db_size_bytes", format: bytes, incrs: BINARY, limit: "quota_bytes" },
@@ -31,9 +32,19 @@ const CHARTS = [
   { title: "Memory", metric: "memory_bytes", format: bytes, incrs: BINARY },
 ];
 
+/** The seconds by which the selected zone is ahead of UTC at `time`. */
+const offset = (time, local) => (local ? -60 * new Date(time * 1000).getTimezoneOffset() : 0);
 /** `2026-11-23 18:17` */
-const utc = (time) => new Date(time * 1000).toISOString().slice(0, 16).replace("T", " ");
-const tick = (time, distance) => (distance >= 86_400 || time % 86_400 === 0 ? utc(time).slice(5, 10) : utc(time).slice(11));
+const minute = (time, local) => new Date((time + offset(time, local)) * 1000).toISOString().slice(0, 16).replace("T", " ");
+/** The offset distinguishes the two hours that have the same time at the end of daylight saving time. */
+function minuteWithOffset(time, local) {
+  const ahead = offset(time, local);
+  return minute(time, local) + (ahead === 0 ? "" : ` UTC${ahead < 0 ? "-" : "+"}${minute(Math.abs(ahead), false).slice(11)}`);
+}
+function tick(time, distance, local) {
+  const text = minute(time, local);
+  return distance >= 86_400 || text.endsWith("00:00") ? text.slice(5, 10) : text.slice(11);
+}
 const last = (values) => values.findLast((value) => value !== null) ?? null;
 
 function element(name, className, text = "") {
@@ -82,7 +93,40 @@ function isolatedPoints(plot, series) {
   return [...values.keys()].filter((index) => values[index] !== null && values[index - 1] == null && values[index + 1] == null);
 }
 
-function draw(panel, chart, history, color) {
+/** Opens the period `[from, to]`, or without it the whole range. The router handles clicks on links. */
+function zoomTo(period) {
+  const url = new URL(location.href);
+  ["from", "to"].forEach((name, index) => (period ? url.searchParams.set(name, Math.round(period[index] * 1000)) : url.searchParams.delete(name)));
+  if (url.href === location.href) return;
+  const link = Object.assign(element("a", ""), { href: url.href });
+  link.dataset.noscroll = "";
+  document.body.append(link);
+  link.click();
+  link.remove();
+}
+
+function zoomToSelection(plot) {
+  const { left, width } = plot.select;
+  plot.setSelect({ width: 0, height: 0 }, false);
+  if (width > 0) zoomTo([left, left + width].map((position) => plot.posToVal(position, "x")));
+}
+
+/** The keyboard equivalents of pointing at a time and of selecting a legend entry. */
+function onKey(plot, event) {
+  if (event.ctrlKey || event.metaKey || event.altKey) return;
+  const [times] = plot.data;
+  const move = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
+  if (move) {
+    const newest = times.length - 2;
+    const index = Math.max(0, Math.min(newest, (plot.cursor.idx ?? newest + 1) + move * (event.shiftKey ? 10 : 1)));
+    plot.setCursor({ left: plot.valToPos(times[index], "x"), top: 0 });
+    event.preventDefault();
+  } else if (/^[1-9]$/.test(event.key) && plot.series[event.key]) {
+    plot.setSeries(Number(event.key), { show: !plot.series[event.key].show });
+  }
+}
+
+function draw(panel, chart, history, color, local) {
   const lines = linesOf(chart, history, color);
   if (lines.every(({ values }) => last(values) === null)) {
     panel.append(element("p", "chart-empty muted", "No data in this range."));
@@ -96,20 +140,23 @@ function draw(panel, chart, history, color) {
   const shown = (value) => (value == null ? "–" : chart.format(value));
   // The newest interval may not have its sample yet.
   const current = (values) => shown(last(values.slice(-2)));
+  // Without a cursor, the legend shows the last values. A zoomed period can end in the past.
+  const lastTime = times.at(-1) + 60 < Date.now() / 1000 ? minuteWithOffset(times.at(-2), local) : "now";
   const axis = { stroke: color("muted"), font: `12px ${color("font")}`, grid: { stroke: color("line"), width: 1 }, ticks: { show: false } };
   const options = {
     width: box.clientWidth,
     height: HEIGHT,
     padding: [10, 18, 0, 0],
-    tzDate: (time) => uPlot.tzDate(new Date(time * 1000), "Etc/UTC"),
-    cursor: { y: false, sync: { key: "metrics" } },
+    tzDate: (time) => (local ? new Date(time * 1000) : uPlot.tzDate(new Date(time * 1000), "Etc/UTC")),
+    // Only the cursor is shared. A shared selection would zoom once per chart.
+    cursor: { y: false, drag: { setScale: false, dist: 5 }, sync: { key: "metrics", filters: { pub: (type) => type === "mousemove" } } },
     scales: { y: { range: (_, __, most) => [0, Math.max((most ?? 0) * 1.1, chart.floor ?? 1)] } },
     axes: [
-      { ...axis, size: 28, space: 60, values: (_, ticks, __, ___, distance) => ticks.map((time) => tick(time, distance)) },
+      { ...axis, size: 28, space: 60, incrs: PERIODS, values: (_, ticks, __, ___, distance) => ticks.map((time) => tick(time, distance, local)) },
       { ...axis, size: 68, values: (_, ticks) => ticks.map(chart.format), ...(chart.incrs && { incrs: chart.incrs }) },
     ],
     series: [
-      { label: "Time", value: (_, time) => (time == null ? "now" : utc(time)) },
+      { label: "Time", value: (_, time) => (time == null ? lastTime : minuteWithOffset(time, local)) },
       ...lines.map(({ values, ...line }) => ({
         ...line,
         width: 1.5,
@@ -119,17 +166,21 @@ function draw(panel, chart, history, color) {
     ],
     hooks: {
       drawAxes: [(plot) => drawMarks(plot, marks, color)],
+      setSelect: [zoomToSelection],
       setCursor: [(plot) => (note.textContent = marksAtCursor(plot, marks))],
     },
   };
   const plot = new uPlot(options, [times, ...lines.map(({ values }) => [...values, null])], box);
   const summary = lines.map(({ label, values }) => `${label} ${current(values)}`).join(", ");
   Object.assign(plot.ctx.canvas, { role: "img", ariaLabel: `${chart.title}: ${summary}` });
+  plot.over.addEventListener("dblclick", () => zoomTo(null));
+  Object.assign(box, { tabIndex: 0, role: "group", ariaLabel: "Chart. Arrow keys select a time; number keys hide or show a line." });
+  box.addEventListener("keydown", (event) => onKey(plot, event));
   return [plot];
 }
 
 class MetricCharts extends HTMLElement {
-  static observedAttributes = ["data-history", "data-view"];
+  static observedAttributes = ["data-history", "data-local"];
   #plots = [];
   #resized = new ResizeObserver(() => {
     for (const plot of this.#plots) plot.setSize({ width: plot.root.parentElement.clientWidth, height: HEIGHT });
@@ -147,10 +198,8 @@ class MetricCharts extends HTMLElement {
     this.#clear();
   }
 
-  attributeChangedCallback(name, before, after) {
-    // A refresh would undo the user's zoom.
-    const zoomed = this.#plots.some(({ scales: { x }, data: [times] }) => x.min > times[0] || x.max < times.at(-1));
-    if (before !== null && before !== after && (name === "data-view" || !zoomed)) this.#render();
+  attributeChangedCallback(_, before, after) {
+    if (before !== null && before !== after) this.#render();
   }
 
   #clear() {
@@ -159,6 +208,7 @@ class MetricCharts extends HTMLElement {
 
   #render = () => {
     const hidden = this.#plots.map(({ series }) => series.filter(({ show }) => !show).map(({ label }) => label));
+    const focused = [...this.children].findIndex((panel) => panel.contains(document.activeElement));
     const [history, style] = [JSON.parse(this.dataset.history), getComputedStyle(this)];
     const color = (name) => style.getPropertyValue(`--${name}`);
     // Keeps the page's height, and with it the scroll position, while the charts are replaced.
@@ -171,7 +221,8 @@ class MetricCharts extends HTMLElement {
       return panel;
     });
     this.replaceChildren(...panels);
-    this.#plots = CHARTS.flatMap((chart, index) => draw(panels[index], chart, history, color));
+    this.#plots = CHARTS.flatMap((chart, index) => draw(panels[index], chart, history, color, this.dataset.local === "true"));
+    panels[focused]?.querySelector(".chart-plot")?.focus({ preventScroll: true });
     this.#plots.forEach((plot, number) => {
       plot.series.forEach(({ label }, index) => hidden[number]?.includes(label) && plot.setSeries(index, { show: false }));
     });

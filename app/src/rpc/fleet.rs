@@ -8,13 +8,13 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-use quorate_domain::ClusterId;
 use quorate_domain::backups::snapshots::BackupHealth;
 use quorate_domain::clusters::ClusterView;
-use quorate_domain::clusters::fleet::SavedFilter;
-use quorate_domain::monitoring::history::{MetricMark, MetricRange};
 #[cfg(feature = "ssr")]
-use quorate_domain::{Timestamp, clusters::fleet::NewMaintenance};
+use quorate_domain::clusters::fleet::NewMaintenance;
+use quorate_domain::clusters::fleet::SavedFilter;
+use quorate_domain::monitoring::history::{MetricMark, MetricRange, MetricWindow};
+use quorate_domain::{ClusterId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// The number of clusters on one page of the list.
@@ -65,14 +65,21 @@ pub(crate) struct Charts {
     pub(crate) json: String,
     /// Elections and operations to annotate on the charts.
     pub(crate) marks: Vec<MetricMark>,
+    pub(crate) window: MetricWindow,
 }
 
-/// The metric history of a cluster.
+/// The metric history of a cluster: the period `zoom` if it is set, otherwise `range`.
 #[server(prefix = "/rpc", endpoint = "cluster_charts", protocol = Wire)]
-pub(crate) async fn cluster_charts(id: ClusterId, range: MetricRange) -> Result<Charts, AppError> {
+pub(crate) async fn cluster_charts(
+    id: ClusterId,
+    range: MetricRange,
+    zoom: Option<(Timestamp, Timestamp)>,
+) -> Result<Charts, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
-    let history = console.history.metrics(&permit, range).await?;
-    Ok(Charts { json: serde_json::to_string(&history).unwrap_or_default(), marks: history.marks })
+    let now = console.now();
+    let window = zoom.map_or(range.window(now), |(from, to)| MetricWindow::between(from, to, now));
+    let history = console.history.metrics_in(&permit, window).await?;
+    Ok(Charts { json: serde_json::to_string(&history).unwrap_or_default(), marks: history.marks, window })
 }
 
 /// Replaces a cluster's labels.

@@ -5,7 +5,7 @@ use crate::context::area;
 use crate::error::{CoreError, chain};
 use crate::jobs::Jobs;
 use crate::permit::{Permit, act};
-use quorate_domain::monitoring::history::{MetricHistory, MetricRange};
+use quorate_domain::monitoring::history::{MetricHistory, MetricRange, MetricWindow};
 use quorate_domain::{Action, ClusterId, Scope};
 use quorate_store::MetricStore;
 use std::time::Duration;
@@ -28,18 +28,26 @@ impl History {
         permit: &Permit<act::ViewClusters>,
         range: MetricRange,
     ) -> Result<MetricHistory, CoreError> {
+        self.metrics_in(permit, range.window(self.now())).await
+    }
+
+    /// Like [`Self::metrics`], for a window that can end in the past.
+    pub async fn metrics_in(
+        &self,
+        permit: &Permit<act::ViewClusters>,
+        window: MetricWindow,
+    ) -> Result<MetricHistory, CoreError> {
         let cluster = self.clusters.latest_view(permit.cluster()?)?.id.clone();
         // Stored history remains readable when the disk is full.
         if let Err(error) = self.save(&cluster).await {
             tracing::warn!(%cluster, error = chain(&error), "cannot save metric history");
         }
-        let now = self.now();
-        let samples = self.database().await?.samples(&cluster, range, now).await?;
-        let mut marks = self.store.metric_marks(&cluster, range.start(now)).await?;
+        let samples = self.database().await?.samples(&cluster, window).await?;
+        let mut marks = self.store.metric_marks(&cluster, window).await?;
         if !permit.actor().rights.allows(Action::ViewOperations, &Scope::Cluster(cluster)) {
             marks.retain(|mark| mark.operation.is_none());
         }
-        Ok(MetricHistory::new(range, now, &samples, marks))
+        Ok(MetricHistory::new(window, &samples, marks))
     }
 
     pub(crate) fn start_history_jobs(&self, jobs: &Jobs) {

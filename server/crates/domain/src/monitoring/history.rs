@@ -59,6 +59,9 @@ pub struct Sample {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub enum MetricRange {
+    /// Fifteen minutes, with a point per minute.
+    #[serde(rename = "15m")]
+    QuarterHour,
     /// One hour, with a point per minute.
     #[default]
     #[serde(rename = "1h")]
@@ -81,6 +84,7 @@ impl MetricRange {
     /// The interval between points in seconds, and the number of points.
     pub fn resolution(self) -> (u32, u32) {
         match self {
+            Self::QuarterHour => (60, 15),
             Self::Hour => (60, 60),
             Self::SixHours => (60, 6 * 60),
             Self::Day => (300, 24 * 12),
@@ -89,11 +93,52 @@ impl MetricRange {
         }
     }
 
-    /// The start of the first interval. The last interval contains `now`.
-    pub fn start(self, now: Timestamp) -> Timestamp {
-        let (step, points) = self.resolution();
-        let step = i64::from(step) * 1000;
-        Timestamp((now.0.div_euclid(step) + 1 - i64::from(points)) * step)
+    /// The intervals of the range. The last one contains `now`.
+    pub fn window(self, now: Timestamp) -> MetricWindow {
+        let (step_seconds, points) = self.resolution();
+        MetricWindow::ending_with(now, step_seconds, points)
+    }
+}
+
+/// How long samples are kept per minute, in seconds.
+pub const MINUTE_RETENTION_SECONDS: i64 = 86_400;
+/// How long samples are kept per hour, in seconds.
+pub const HOUR_RETENTION_SECONDS: i64 = 30 * 86_400;
+/// The fewest intervals that zooming shows.
+const MIN_POINTS: u32 = 4;
+
+/// Consecutive intervals of equal length.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MetricWindow {
+    /// The start of the first interval.
+    pub from: Timestamp,
+    pub step_seconds: u32,
+    /// The number of intervals.
+    pub points: u32,
+}
+
+impl MetricWindow {
+    /// The window of a zoomed chart, at the finest resolution that is stored for all of it. A period outside the stored
+    /// history is moved into it.
+    pub fn between(from: Timestamp, to: Timestamp, now: Timestamp) -> Self {
+        let length = to.0.saturating_sub(from.0).clamp(0, HOUR_RETENTION_SECONDS * 1000);
+        let from = from.0.clamp(now.0 - HOUR_RETENTION_SECONDS * 1000, now.0 - length);
+        let step_seconds: u32 = if now.0 - from <= MINUTE_RETENTION_SECONDS * 1000 { 60 } else { 3600 };
+        // A short period is extended on both sides.
+        let extended = (length as u32).max(MIN_POINTS * step_seconds * 1000);
+        let last = Timestamp(from + (length + i64::from(extended)) / 2 - 1).min(now);
+        Self::ending_with(last, step_seconds, extended.div_ceil(step_seconds * 1000))
+    }
+
+    /// The window whose last interval contains `last`.
+    fn ending_with(last: Timestamp, step_seconds: u32, points: u32) -> Self {
+        let step = i64::from(step_seconds) * 1000;
+        Self { from: Timestamp((last.0.div_euclid(step) + 1 - i64::from(points)) * step), step_seconds, points }
+    }
+
+    /// The end of the last interval, which is not part of the window.
+    pub fn until(self) -> Timestamp {
+        self.from.plus_millis(i64::from(self.step_seconds) * 1000 * i64::from(self.points))
     }
 }
 
@@ -136,11 +181,11 @@ pub struct MetricHistory {
 }
 
 impl MetricHistory {
-    /// Arranges samples, at most one per member and interval, as series. Samples outside the range are ignored.
-    pub fn new(range: MetricRange, now: Timestamp, samples: &[Sample], marks: Vec<MetricMark>) -> Self {
-        let (from, (step_seconds, points)) = (range.start(now), range.resolution());
+    /// Arranges samples, at most one per member and interval, as series. Samples outside the window are ignored.
+    pub fn new(window: MetricWindow, samples: &[Sample], marks: Vec<MetricMark>) -> Self {
+        let MetricWindow { from, step_seconds, points } = window;
         let mut members = std::collections::BTreeMap::new();
-        for sample in samples.iter().filter(|sample| (from..=now).contains(&sample.at)) {
+        for sample in samples.iter().filter(|sample| (from..window.until()).contains(&sample.at)) {
             let index = (sample.at.since(from) / 1000 / u64::from(step_seconds)) as usize;
             let empty =
                 |metric| MetricSeries { metric, member: sample.member.clone(), values: vec![None; points as usize] };
@@ -185,6 +230,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn zoom_uses_the_finest_stored_resolution_and_stays_within_the_history() {
+        const NOW: i64 = 100 * 1440;
+        // All times are in minutes, relative to now.
+        let zoom = |from: i64, to: i64| {
+            let at = |minute: i64| Timestamp((NOW + minute) * 60_000);
+            let window = MetricWindow::between(at(from), at(to), at(0).plus_millis(30_000));
+            (window.from.0 / 60_000 - NOW, window.step_seconds, window.points)
+        };
+        assert_eq!(zoom(-600, -570), (-600, 60, 30));
+        assert_eq!(zoom(-3000, -1200), (-3000, 3600, 30));
+        assert_eq!(zoom(-10, 20), (-29, 60, 30), "the future");
+        assert_eq!(zoom(-10, -20), (-12, 60, 4), "a reversed period");
+        let now = Timestamp(NOW * 60_000 + 30_000);
+        let widest = MetricWindow::between(Timestamp(i64::MIN), Timestamp(i64::MAX), now);
+        assert_eq!(widest, MetricRange::Month.window(now));
+    }
+
+    #[test]
     fn missing_data_is_a_gap_and_the_last_interval_contains_now() {
         let now = Timestamp(100 * 60_000 + 30_000);
         let sample = |minute: i64, member: &str| Sample {
@@ -193,7 +256,7 @@ mod tests {
             values: [Some(minute as f64); 9],
         };
         let samples = [sample(40, "old"), sample(41, "b"), sample(98, "a"), sample(100, "a"), sample(101, "future")];
-        let history = MetricHistory::new(MetricRange::Hour, now, &samples, Vec::new());
+        let history = MetricHistory::new(MetricRange::Hour.window(now), &samples, Vec::new());
         assert_eq!((history.from, history.series.len()), (Timestamp(41 * 60_000), 2 * 9));
         assert_eq!(history.series[0].values[57..], [Some(98.0), None, Some(100.0)]);
         assert_eq!((history.series[9].member.as_str(), history.series[9].values[0]), ("b", Some(41.0)));

@@ -6,7 +6,9 @@ use crate::database::data_dir;
 use crate::database::tx::{Db, Query};
 use crate::store::{base_options, single_connection_pool};
 use crate::{Result, Store, StoreError};
-use quorate_domain::monitoring::history::{Metric, MetricMark, MetricRange, Sample};
+use quorate_domain::monitoring::history::{
+    HOUR_RETENTION_SECONDS, MINUTE_RETENTION_SECONDS, Metric, MetricMark, MetricWindow, Sample,
+};
 use quorate_domain::{ClusterId, Timestamp};
 use sqlx::sqlite::{SqliteJournalMode, SqliteRow};
 use sqlx::{Executor, Row, SqlitePool};
@@ -18,7 +20,6 @@ pub const HISTORY_FILE: &str = "metrics.db";
 
 const MINUTE_SECONDS: i64 = 60;
 const HOUR_SECONDS: i64 = 3600;
-const DAY_SECONDS: i64 = 24 * HOUR_SECONDS;
 const READ_ACTION: &str = "reading the metric history";
 const WRITE_ACTION: &str = "writing the metric history";
 
@@ -87,12 +88,11 @@ impl MetricStore {
         .await
     }
 
-    /// One sample for each member and interval of the range that has data.
-    pub async fn samples(&self, cluster: &ClusterId, range: MetricRange, now: Timestamp) -> Result<Vec<Sample>> {
-        let interval = i64::from(range.resolution().0);
+    /// One sample for each member and interval that has data, from the start of the window on.
+    pub async fn samples(&self, cluster: &ClusterId, window: MetricWindow) -> Result<Vec<Sample>> {
+        let interval = i64::from(window.step_seconds);
         let step = if interval < HOUR_SECONDS { MINUTE_SECONDS } else { HOUR_SECONDS };
-        let query =
-            downsample!("SELECT").bind(cluster.as_str()).bind(step).bind(range.start(now).0 / 1000).bind(interval);
+        let query = downsample!("SELECT").bind(cluster.as_str()).bind(step).bind(window.from.0 / 1000).bind(interval);
         let rows = query.fetch_all(&self.0).await;
         rows.and_then(|rows| rows.iter().map(sample_from_row).collect())
             .map_err(|error| StoreError::driver(READ_ACTION, error))
@@ -109,7 +109,9 @@ impl MetricStore {
             let next = next.bind(cluster).fetch_optional(&self.0).await;
             let Some(next) = next.map_err(|error| StoreError::driver(READ_ACTION, error))? else { return Ok(()) };
             cluster = next;
-            for (step, retention) in [(MINUTE_SECONDS, DAY_SECONDS), (HOUR_SECONDS, 30 * DAY_SECONDS)] {
+            for (step, retention) in
+                [(MINUTE_SECONDS, MINUTE_RETENTION_SECONDS), (HOUR_SECONDS, HOUR_RETENTION_SECONDS)]
+            {
                 let delete = sqlx::query("DELETE FROM samples WHERE cluster = ? AND step = ? AND at < ?");
                 self.write(delete.bind(cluster.as_str()).bind(step).bind(now.0 / 1000 - retention)).await?;
             }
@@ -134,14 +136,16 @@ fn sample_from_row(row: &SqliteRow) -> sqlx::Result<Sample> {
 }
 
 impl Store {
-    /// The latest 200 elections and operations of a cluster since `from`, newest first.
-    pub async fn metric_marks(&self, cluster: &ClusterId, from: Timestamp) -> Result<Vec<MetricMark>> {
+    /// The latest 200 elections and operations of a cluster in the window, newest first.
+    pub async fn metric_marks(&self, cluster: &ClusterId, window: MetricWindow) -> Result<Vec<MetricMark>> {
         let query = sqlx::query(
-            "SELECT at, text, NULL AS operation FROM cluster_events WHERE cluster = ?1 AND at >= ?2 AND kind = 'leader_changed'
-             UNION ALL SELECT started_at, title, id FROM operations WHERE cluster = ?1 AND started_at >= ?2
+            "SELECT at, text, NULL AS operation FROM cluster_events
+             WHERE cluster = ?1 AND at >= ?2 AND at < ?3 AND kind = 'leader_changed'
+             UNION ALL SELECT started_at, title, id FROM operations WHERE cluster = ?1 AND started_at >= ?2 AND started_at < ?3
              ORDER BY 1 DESC LIMIT 200",
         );
-        let rows = self.reader().all(query.bind(cluster.as_str()).bind(from.0), READ_ACTION).await?;
+        let query = query.bind(cluster.as_str()).bind(window.from.0).bind(window.until().0);
+        let rows = self.reader().all(query, READ_ACTION).await?;
         let mark = |row: &SqliteRow| {
             Ok(MetricMark {
                 at: row.timestamp("at")?,
@@ -156,6 +160,9 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_domain::monitoring::history::MetricRange;
+
+    const DAY_SECONDS: i64 = 24 * HOUR_SECONDS;
 
     fn sample_at_minute(minute: i64, value: Option<f64>) -> Sample {
         Sample { at: Timestamp(minute * 60_000), member: "it's m1".into(), values: [value; 9] }
@@ -179,7 +186,7 @@ mod tests {
 
         let store = MetricStore::open(dir.path()).await.expect("open again");
         let now = Timestamp(120 * 60_000);
-        let read = async |range| store.samples(&cluster, range, now).await.expect("read");
+        let read = async |range: MetricRange| store.samples(&cluster, range.window(now)).await.expect("read");
         assert_eq!(
             read(MetricRange::Hour).await,
             [sample_at_minute(61, None), sample_at_minute(62, Some(2.0)), distinct.clone()]
@@ -188,7 +195,10 @@ mod tests {
         summary.values[Metric::RequestsPerSecond as usize] = Some(3.0);
         let summaries = [summary, distinct];
         assert_eq!(read(MetricRange::Day).await, summaries);
-        assert_eq!(store.samples(&ClusterId::from_random([2; 10]), MetricRange::Day, now).await.expect("read"), []);
+        assert_eq!(
+            store.samples(&ClusterId::from_random([2; 10]), MetricRange::Day.window(now)).await.expect("read"),
+            []
+        );
 
         store.prune(now.plus_millis(2 * DAY_SECONDS * 1000)).await.expect("prune");
         assert_eq!(read(MetricRange::Day).await, []);
