@@ -1,7 +1,7 @@
 // Journey: the main job. From the wizard over the reviewed plan and the run to a healthy cluster on screen.
 import { expect, refusal, test, type LabHost } from "./fixtures";
 import { MIRROR, labAsync, onHost } from "../lib/lab.mjs";
-import { expectOutcome, expectSameDocument, live, logIn, markDocument, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
+import { expectOutcome, expectSameDocument, live, logIn, markDocument, open, reauthenticate, shots, shotsWideAndNarrow, figure } from "./steps";
 import type { Page } from "@playwright/test";
 
 const review = (page: Page) => page.getByRole("button", { name: "Review the plan" }).click();
@@ -166,7 +166,16 @@ test("a cluster is installed with TLS: wizard, plan, password, run, overview", a
   await expect(members.getByRole("cell", { name: "Healthy" })).toHaveCount(3);
   await expect(members.getByText("leader", { exact: true })).toHaveCount(1);
   await expect(members.getByRole("cell", { name: "active", exact: true })).toHaveCount(3);
-  for (const host of wipedHosts) await expect(members).toContainText(`https://${host.address}:2380`);
+  for (const host of wipedHosts) {
+    await members.getByRole("row", { name: host.name }).getByRole("button", { name: "Details" }).click();
+    const details = page.getByRole("dialog", { name: `Details of ${host.name}` });
+    await expect(details).toContainText(`https://${host.address}:2380`);
+    await details.getByRole("button", { name: "Close" }).click();
+    await expect(details).toBeHidden();
+  }
+  await expect(page.getByRole("region", { name: "Timeline" }).getByRole("listitem").filter({ hasText: "Install demo" })).toContainText("Done");
+  await expect(figure(page, "Last backup")).toContainText(/None\s*Scheduled/);
+  await expect(figure(page, "Next certificate expiry")).toContainText(/in \d+ d/, { timeout: 40_000 });
   await expect(page.getByText("TLS is not enabled. Anyone who can reach")).toHaveCount(0);
   const { id } = await server.api.healthy("demo");
   expect(await server.api.list(`/clusters/${id}/schedules`)).toMatchObject([{ given: { cron: "0 2 * * *", time_zone: "UTC", enabled: true } }]);

@@ -1,7 +1,7 @@
 // Journey: a leader's power is cut; the overview shows the new leader, who is silent since when, and who is back, without a reload.
 import { expect, test, type Cluster } from "./fixtures";
 import { labAsync } from "../lib/lab.mjs";
-import { expectSameDocument, live, logIn, markDocument, open, shotsWideAndNarrow } from "./steps";
+import { expectSameDocument, figure, live, logIn, markDocument, open, shotsWideAndNarrow, takeSnapshot } from "./steps";
 import type { Page } from "@playwright/test";
 
 const facts = (page: Page) => page.locator(".cluster-facts");
@@ -24,6 +24,14 @@ test("a leader without power: new leader, silent member, member back", async ({ 
   const map = page.getByRole("region", { name: "Cluster map" });
   const links = map.getByRole("list", { name: "Peer links" }).getByRole("listitem");
   await expect(links).toHaveText([/ Up/, / Up/, / Up/], { timeout: 20_000 });
+  await expect(figure(page, "Database size")).toContainText(/% of the \d GiB quota/);
+  const tabs = { "Database size": "maintenance", "Request rate": "metrics", "WAL fsync p99": "metrics", "Last backup": "backups", "Next certificate expiry": "security" };
+  for (const [label, tab] of Object.entries(tabs)) await expect(figure(page, label)).toHaveAttribute("href", `/clusters/${cluster.id}/${tab}`);
+  const snapshot = await takeSnapshot(server.api, cluster.id);
+  await expect(timeline.locator(`a[href="/snapshots/${snapshot.id}"]`)).toHaveText("Snapshot taken");
+  await expect(figure(page, "Last backup")).toContainText(/just now|\d+ s ago/);
+  await server.api.call("DELETE", `/snapshots/${snapshot.id}`);
+  await expect(timeline.locator(`a[href="/snapshots/${snapshot.id}"]`)).toHaveCount(0);
   const fleet = await context.newPage();
   await open(fleet, "/");
   await live(fleet);
@@ -56,6 +64,11 @@ test("a leader without power: new leader, silent member, member back", async ({ 
   await page.bringToFront();
   await expect(health(page)).toHaveText("Healthy: 3 of 3 voters, can lose 1", { timeout: 60_000 });
   await expect(row).toContainText("Healthy");
+  await expect(figure(page, "Request rate")).toContainText(/\d\/s/, { timeout: 30_000 });
+  await row.getByRole("button", { name: "Details" }).click();
+  await expect(page.getByRole("dialog", { name: `Details of ${lost.name}` })).toContainText(/Term\s*\d+\s*Commit index\s*\d/);
+  await shotsWideAndNarrow(page, "member-details");
+  await page.keyboard.press("Escape");
   await expect(timeline).toContainText(`${lost.name} is reachable again`);
   await expect(fleet.getByRole("region", { name: "Needs attention" }).getByText(/^Member down/)).toHaveCount(0);
   await expectSameDocument(page);

@@ -29,6 +29,7 @@ test("logs in, reads clusters, hosts and operations, logs out", async ({ page, c
   await page.getByRole("table", { name: "Clusters" }).getByRole("link", { name: cluster.name }).click();
   await expect(page.locator(".cluster-facts")).toContainText(/leader lab\d/);
   await expect(page.getByRole("region", { name: "Members", exact: true }).getByRole("cell", { name: "Healthy" })).toHaveCount(3);
+  await expect(page.getByRole("list", { name: "Key figures" })).toContainText(/% of the \d GiB quota/);
   await expect(page.getByText("not live, reload to refresh")).toBeVisible();
 
   await page.goto(`/operations/${cluster.operation}`);

@@ -71,6 +71,11 @@ export async function live(page: Page) {
   await expect(page.locator(".link-live")).toBeAttached();
 }
 
+/** A key figure on a cluster's overview. */
+export function figure(page: Page, label: string): Locator {
+  return page.getByRole("list", { name: "Key figures" }).getByRole("link", { name: label });
+}
+
 /** Waits on an operation's page for `outcome`. Fails at once, with the reason on the page, if the operation pauses or ends otherwise. */
 export async function expectOutcome(outcome: Locator, timeout: number) {
   const stopped = outcome.page().locator("[aria-live=polite]").locator("> .note.tone-bad, > .note:has(.note-title:text-matches('^Done'))");

@@ -1,6 +1,6 @@
 //! The pages of one cluster: the shared header and the overview tab.
 //!
-//! The cluster's status is rendered from a single live `ClusterView`, which is replaced on each update. Only the event
+//! The cluster's status is rendered from a single live `ClusterView`, which is replaced on each update. Only the
 //! timeline is accumulated.
 
 mod actions;
@@ -8,16 +8,19 @@ mod backups;
 mod capabilities;
 mod config;
 mod connection;
+mod figures;
 mod findings;
 mod logs;
 mod maintenance;
 mod map;
 mod member_actions;
+mod member_details;
 mod members;
 mod metrics;
 mod notes;
 mod patroni;
 mod security;
+mod timeline;
 mod two_person_rule;
 
 pub(crate) use backups::Backups;
@@ -28,10 +31,10 @@ pub(crate) use metrics::Metrics;
 pub(crate) use security::Security;
 
 use crate::clock::Clock;
-use crate::components::clusters::timeline::{Timeline, merge};
+use crate::components::clusters::timeline::Entry;
 use crate::components::clusters::{backup_status, fleet_rows};
-use crate::components::display::{Cell, Column, DataTable, Icon, Tone, fact_list, panel_head, problem_page, text_note};
-use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field};
+use crate::components::display::{Cell, DataTable, Icon, Tone, fact_list, panel_head, problem_page, text_note};
+use crate::components::forms::{ConfirmDialog, Field};
 use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::layout::Toasts;
 use crate::components::{Task, load};
@@ -45,23 +48,23 @@ use crate::rpc::clusters::ClusterPage;
 use crate::session::Session;
 use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use quorate_domain::clusters::live::LiveMessage;
-use quorate_domain::clusters::{ClusterEvent, ClusterView, ConnectionMode, HealthReason, Scheme};
+use quorate_domain::clusters::{ClusterView, ConnectionMode, HealthReason, Scheme};
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::monitoring::findings::FindingCode;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{Action, ClusterId, HostId, MemberId};
-
-/// The maximum number of events in the timeline.
-const MAX_EVENTS: usize = 200;
 
 /// The toast after a cluster is removed from the console.
 const REMOVED_MESSAGE: &str = "Cluster removed from the console. Its members were not changed.";
 
 #[component]
 pub(crate) fn Overview() -> AnyView {
-    load(load_by_path_id("cluster", rpc::clusters::cluster), overview)
+    let data = load_by_path_id("cluster", |id: ClusterId| async move {
+        let page = rpc::clusters::cluster(id.clone()).await?;
+        Ok((page, rpc::overview::cluster_activity(id, timeline::PAGE_SIZE).await?))
+    });
+    load(data, |(page, activity)| overview(page, activity))
 }
 
 /// The cluster's Operations tab.
@@ -106,21 +109,16 @@ fn cluster_not_found() -> AnyView {
     problem_page(&not_found_error("cluster").0)
 }
 
-fn overview(page: ClusterPage) -> AnyView {
+fn overview(page: ClusterPage, activity: Vec<Entry>) -> AnyView {
     let id = page.view.id.clone();
-    let (events, tasks) = (RwSignal::new(page.events.clone()), RwSignal::new(page.tasks.clone()));
+    let (events, tasks) = (page.events.clone(), RwSignal::new(page.tasks.clone()));
     let Some(view) = seed_cluster(page) else { return cluster_not_found() };
     let cluster_id = id.clone();
     let reload_tasks = reload_tasks_callback(id.clone(), tasks);
-    let reload_id = id.clone();
     let reload = move || {
-        load_missed_events(events, reload_id.clone());
         reload_tasks.try_run(());
     };
     Live::get().keep_current(reload, move |message| match message {
-        LiveMessage::ClusterEvent { event } if event.cluster == cluster_id => {
-            events.update(|events| merge(events, event, MAX_EVENTS));
-        }
         // A change to an existing task is published as `HostChanged`. New tasks appear when the operation that created
         // them ends.
         LiveMessage::HostChanged { host } if has_task_on(tasks, &host) => {
@@ -140,16 +138,17 @@ fn overview(page: ClusterPage) -> AnyView {
         let view = view.clone();
         memo(move || view.with(|view| members::rows(view, can_run_guarded, can_run_dangerous)))
     };
-    let selected_member = RwSignal::new(None);
+    let (selected_member, detailed_member) = (RwSignal::new(None), RwSignal::new(None));
     let (navigator, cluster) = (Navigator::get(), id.clone());
     let on_action = Callback::new(move |(member, action): (String, &'static str)| {
-        if action != members::REMOVE {
+        if action == members::DETAILS {
+            detailed_member.set(Some(member));
+        } else if action != members::REMOVE {
             selected_member.set(Some(member));
         } else if let Ok(member) = member.parse::<MemberId>() {
             navigator.go(kinds::path(&cluster, OperationKind::RemoveMember, Some(member)));
         }
     });
-    let columns: &'static [Column] = if can_run_guarded { &members::COLUMNS_WITH_ACTIONS } else { &members::COLUMNS };
     let buttons = can_run_dangerous.then(|| actions::member_buttons(view.clone()));
     let ready_hosts = can_run_dangerous.then(|| actions::ready_hosts(view.clone()));
     // Tasks from a quorum recovery are omitted here, because the findings panel lists unfenced hosts.
@@ -160,23 +159,20 @@ fn overview(page: ClusterPage) -> AnyView {
     };
     view! {
         {cluster_header(view.clone())}
+        <div class="overview-top">{figures::panel(view.clone())}{map::panel(view.clone())}</div>
         {findings::panel(view.clone(), tasks)}
         {host_tasks(cleanups, reload_tasks)}
         <section class="panel" aria-label="Members">
             {panel_head("Members", buttons)}
-            <DataTable caption="Members" columns=columns rows=rows on_action=on_action/>
+            <DataTable caption="Members" columns=&members::COLUMNS rows=rows on_action=on_action/>
             {ready_hosts}
         </section>
         {member_actions::dialog(view.clone(), selected_member)}
-        {map::panel(view.clone())}
+        {member_details::dialog(view.clone(), detailed_member)}
         {capabilities::panel(view.clone())}
         {patroni::panel(id.clone())}
         <div class="columns">
-            <section class="panel" aria-label="Timeline">
-                <h2>"Timeline"</h2>
-                <Timeline events=events/>
-                <LoadOlderEvents events=events id=id.clone()/>
-            </section>
+            {timeline::panel(id.clone(), &events, activity)}
             <section class="panel" aria-label="About">
                 <h2>"About"</h2>
                 {about_panel(view)}
@@ -195,15 +191,6 @@ fn has_task_on(tasks: RwSignal<Vec<HostTask>>, host: &HostId) -> bool {
 /// Returns a callback that reloads the cluster's pending host tasks.
 fn reload_tasks_callback(id: ClusterId, tasks: RwSignal<Vec<HostTask>>) -> Callback<()> {
     Callback::new(move |()| refresh_signal(tasks, rpc::clusters::cluster(id.clone()), |page| page.tasks))
-}
-
-/// Loads the newest events, in case some were missed while the event stream was disconnected.
-fn load_missed_events(events: RwSignal<Vec<ClusterEvent>>, id: ClusterId) {
-    spawn_local(async move {
-        if let Ok(newest) = rpc::clusters::cluster_events(id, None).await {
-            let _ = events.try_update(|events| newest.into_iter().for_each(|event| merge(events, event, MAX_EVENTS)));
-        }
-    });
 }
 
 fn plain_http_note() -> AnyView {
@@ -351,20 +338,6 @@ fn about_panel(view: ClusterSignal) -> AnyView {
 
 fn poll_interval_text(millis: u32) -> String {
     if millis < 1000 { format!("{millis} ms") } else { crate::format::duration(millis.into()) }
-}
-
-#[component]
-fn LoadOlderEvents(events: RwSignal<Vec<ClusterEvent>>, id: ClusterId) -> AnyView {
-    let task = Task::new();
-    let load_older = task.callback(move || async move {
-        let before = events.with_untracked(|e| e.last().map(|e| e.seq));
-        let older = rpc::clusters::cluster_events(id, before).await?;
-        events.update(|events| older.into_iter().for_each(|event| merge(events, event, MAX_EVENTS)));
-        Ok(())
-    });
-    let can_load_more = move || events.with(|e| e.len() >= 50 && e.len() < MAX_EVENTS);
-    view! { {move || can_load_more().then(|| view! { <Button label="Load older events" variant=ButtonVariant::Bare busy=task.busy on_press=load_older/> })} }
-        .into_any()
 }
 
 #[component]

@@ -3,9 +3,96 @@
 use crate::components::display::{Tone, time};
 use crate::components::keyed;
 use crate::data::Boxed;
+use crate::{format, routes, sorting};
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, SnapshotState};
 use quorate_domain::clusters::{ClusterEvent, ClusterEventKind};
+use quorate_domain::operations::{OperationState, OperationSummary};
+use serde::{Deserialize, Serialize};
+
+/// The maximum number of entries in a cluster's timeline.
+pub(crate) const MAX_ENTRIES: u32 = 200;
+
+/// An event, an operation or a snapshot in a cluster's timeline.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    /// The ID of the operation or the snapshot, or the sequence number of the event.
+    pub(crate) id: String,
+    at: Timestamp,
+    /// Decides between two versions of an operation, because a response can arrive after a newer live message.
+    updated_at: Timestamp,
+    status: Status,
+    text: String,
+    href: Option<String>,
+    detail: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+enum Status {
+    Event(ClusterEventKind),
+    Operation(OperationState),
+    Snapshot(SnapshotState),
+}
+
+impl Entry {
+    pub(crate) fn event(event: &ClusterEvent) -> Self {
+        Self {
+            // Padded, so that events with the same time sort by their sequence number.
+            id: format!("{:020}", event.seq),
+            at: event.at,
+            updated_at: event.at,
+            status: Status::Event(event.kind),
+            text: event.text.clone(),
+            href: None,
+            detail: String::new(),
+        }
+    }
+
+    pub(crate) fn operation(operation: &OperationSummary) -> Self {
+        Self {
+            id: operation.id.to_string(),
+            at: operation.started_at,
+            updated_at: operation.updated_at,
+            status: Status::Operation(operation.state),
+            text: operation.title.clone(),
+            href: Some(routes::operation(&operation.id)),
+            detail: format!("{} · {}", operation.state.label(), operation.actor),
+        }
+    }
+
+    pub(crate) fn snapshot(snapshot: &Snapshot) -> Self {
+        let summary = format!("{} · {}", format::bytes(snapshot.bytes.0), snapshot.actor);
+        let (text, detail) = match (snapshot.state, &snapshot.origin) {
+            (SnapshotState::Taking, _) => ("Snapshot in progress", snapshot.actor.clone()),
+            (SnapshotState::Failed, _) => ("Snapshot failed", snapshot.problem.clone()),
+            (SnapshotState::Good, SnapshotOrigin::Upload) => ("Snapshot uploaded", summary),
+            (SnapshotState::Good, SnapshotOrigin::PointInTime) => ("Snapshot built", summary),
+            (SnapshotState::Good, _) => ("Snapshot taken", summary),
+        };
+        // A snapshot has no modification time, but its end is always later than its start.
+        let has_ended = snapshot.state != SnapshotState::Taking;
+        Self {
+            id: snapshot.id.to_string(),
+            at: snapshot.at,
+            updated_at: snapshot.at.plus_millis(i64::from(has_ended)),
+            status: Status::Snapshot(snapshot.state),
+            text: text.to_owned(),
+            href: Some(routes::snapshot(&snapshot.id)),
+            detail,
+        }
+    }
+
+    fn tone(&self) -> Tone {
+        match self.status {
+            Status::Event(kind) => tone(kind),
+            Status::Operation(state) => state.into(),
+            Status::Snapshot(SnapshotState::Taking) => Tone::Busy,
+            Status::Snapshot(SnapshotState::Good) => Tone::Ok,
+            Status::Snapshot(SnapshotState::Failed) => Tone::Bad,
+        }
+    }
+}
 
 /// Returns the severity of an event.
 pub(crate) fn tone(kind: ClusterEventKind) -> Tone {
@@ -18,30 +105,44 @@ pub(crate) fn tone(kind: ClusterEventKind) -> Tone {
     }
 }
 
-/// Inserts `event` into `events` (newest first) unless it is already present. Keeps at most `limit` events.
-pub(crate) fn merge(events: &mut Vec<ClusterEvent>, event: ClusterEvent, limit: usize) {
-    if events.iter().any(|existing| existing.seq == event.seq) {
-        return;
-    }
-    let index = events.iter().position(|existing| existing.seq < event.seq).unwrap_or(events.len());
-    events.insert(index, event);
-    events.truncate(limit);
+/// Returns the latest `limit` entries, newest first.
+pub(crate) fn newest(mut entries: Vec<Entry>, limit: u32) -> Vec<Entry> {
+    sorting::sort_by(&mut entries, |a, b| (b.at, &b.id).cmp(&(a.at, &a.id)));
+    entries.truncate(limit as usize);
+    entries
 }
 
-#[component]
-pub(crate) fn Timeline(#[prop(into)] events: Signal<Vec<ClusterEvent>>) -> AnyView {
-    let empty_note = move || events.with(Vec::is_empty).then_some("No events since monitoring started.");
+/// Adds `new` to `entries`, replacing their older versions. Keeps at most `MAX_ENTRIES`.
+pub(crate) fn upsert(entries: &mut Vec<Entry>, new: Vec<Entry>) {
+    for entry in new {
+        match entries.iter().position(|known| known.id == entry.id) {
+            Some(index) if entries[index].updated_at <= entry.updated_at => entries[index] = entry,
+            Some(_) => {}
+            None => entries.push(entry),
+        }
+    }
+    *entries = newest(std::mem::take(entries), MAX_ENTRIES);
+}
+
+pub(crate) fn entry_list(entries: Memo<Vec<Entry>>) -> AnyView {
+    let empty_note = move || entries.with(Vec::is_empty).then_some("No events since monitoring started.");
+    let render_key = |entry: &Entry| format!("{} {} {}", entry.id, entry.text, entry.detail);
     view! {
         <ol class="timeline" tabindex="0" aria-label="Events, newest first">
-            {keyed(move || events.get(), |event| event.seq.to_string(), event_item)}
+            {keyed(move || entries.get(), render_key, entry_item)}
         </ol>
         <p class="muted">{move || empty_note()}</p>
     }
     .boxed()
 }
 
-fn event_item(event: &ClusterEvent) -> AnyView {
-    timeline_item(tone(event.kind), event.text.clone().into_any(), event.at)
+fn entry_item(entry: &Entry) -> AnyView {
+    let (text, detail) = (entry.text.clone(), entry.detail.clone());
+    let content = match entry.href.clone() {
+        Some(href) => view! { <a href=href>{text}</a> <span class="cell-note">{detail}</span> }.boxed(),
+        None => text.into_any(),
+    };
+    timeline_item(entry.tone(), content, entry.at)
 }
 
 pub(crate) fn timeline_item(tone: Tone, text: AnyView, at: Timestamp) -> AnyView {
@@ -58,19 +159,46 @@ pub(crate) fn timeline_item(tone: Tone, text: AnyView, at: Timestamp) -> AnyView
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{json, sample};
     use quorate_domain::ClusterId;
 
-    fn event(seq: i64) -> ClusterEvent {
-        let cluster = ClusterId::from_random([1; 10]);
-        ClusterEvent { seq, cluster, at: Timestamp(seq), kind: ClusterEventKind::MemberLost, text: String::new() }
+    fn event(seq: i64, at: i64) -> Entry {
+        let (cluster, kind) = (ClusterId::from_random([1; 10]), ClusterEventKind::MemberLost);
+        Entry::event(&ClusterEvent { seq, cluster, at: Timestamp(at), kind, text: format!("event {seq}") })
+    }
+
+    fn operation(state: OperationState, updated_at: i64) -> Entry {
+        let (title, started_at, updated_at) = ("Install demo".to_owned(), Timestamp(1), Timestamp(updated_at));
+        Entry::operation(&OperationSummary { title, state, started_at, updated_at, ..sample::operation(1) })
+    }
+
+    fn snapshot(state: SnapshotState) -> Entry {
+        Entry::snapshot(&Snapshot { state, at: Timestamp(5), ..sample::snapshot() })
     }
 
     #[test]
-    fn merge_skips_duplicates_and_orders_late_events() {
-        let mut events = vec![event(5), event(3)];
-        for seq in [5, 4, 9] {
-            merge(&mut events, event(seq), 3);
-        }
-        assert_eq!(events.iter().map(|e| e.seq).collect::<Vec<_>>(), [9, 5, 4]);
+    fn events_operations_and_snapshots_are_merged_by_time_without_duplicates() {
+        let mut entries = vec![event(9, 7), operation(OperationState::Done, 20)];
+        upsert(&mut entries, vec![event(9, 7), snapshot(SnapshotState::Good), event(10, 7), event(8, 3)]);
+        let texts: Vec<&str> = entries.iter().map(|entry| entry.text.as_str()).collect();
+        assert_eq!(texts, ["event 10", "event 9", "Snapshot taken", "event 8", "Install demo"]);
+        assert_eq!(newest(entries, 1), [event(10, 7)]);
+    }
+
+    #[test]
+    fn late_response_does_not_undo_a_newer_state() {
+        let running = vec![snapshot(SnapshotState::Taking), operation(OperationState::Running, 2)];
+        let ended = vec![snapshot(SnapshotState::Failed), operation(OperationState::Done, 3)];
+        let mut entries = running.clone();
+        upsert(&mut entries, ended.clone());
+        upsert(&mut entries, running);
+        assert_eq!(entries, ended);
+    }
+
+    #[test]
+    fn browser_can_decode_every_type_of_entry() {
+        let entries = vec![event(1, 1), operation(OperationState::Stuck, 2), snapshot(SnapshotState::Good)];
+        let value = serde_json::to_value(&entries).expect("JSON");
+        assert_eq!(json::from_value::<Vec<Entry>>(value), Some(entries));
     }
 }

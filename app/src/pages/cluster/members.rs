@@ -1,37 +1,24 @@
-//! The members table: all columns of `etcdctl member list` and `etcdctl endpoint status`, plus lag, latency and service
-//! state.
+//! The members table: each member's state, database size, lag and latency. `member_details` shows the other fields.
 
 use super::actions::blocked_reason;
 use crate::components::display::{Cell, Column, Row, RowAction, Tone};
 use crate::{format, routes};
 use quorate_domain::clusters::{ClusterView, MemberRole, MemberView, Reachability, alarms};
 
-pub(super) const COLUMNS: [Column; 13] = [
+pub(super) const COLUMNS: [Column; 9] = [
     Column::text("Name"),
     Column::text("State"),
     Column::text("Role"),
-    Column::text("ID"),
-    Column::text("Peer and client URL"),
     Column::text("Version"),
     Column::pair("DB / in use"),
-    Column::number("Term"),
-    Column::pair("Index / applied"),
     Column::number("Lag"),
     Column::number("Latency"),
     Column::text("Service"),
-    Column::number("Last seen"),
+    Column::actions(),
 ];
 
-/// The table's columns: `COLUMNS` plus a column of action buttons.
-pub(super) const COLUMNS_WITH_ACTIONS: [Column; 14] = {
-    let mut columns = [Column::actions(); 14];
-    let mut i = 0;
-    while i < COLUMNS.len() {
-        columns[i] = COLUMNS[i];
-        i += 1;
-    }
-    columns
-};
+/// The ID of the Details button in a row.
+pub(super) const DETAILS: &str = "details";
 
 /// The ID of the Remove button in a row.
 pub(super) const REMOVE: &str = "remove";
@@ -39,28 +26,20 @@ pub(super) const REMOVE: &str = "remove";
 /// One row per member, in the view's order, with the buttons that the user may use. The Remove button is shown only
 /// while the cluster has quorum.
 pub(super) fn rows(view: &ClusterView, may_change: bool, may_remove: bool) -> Vec<Row> {
-    let mut buttons = vec![RowAction { id: "change", label: "Actions…" }];
+    let mut buttons = vec![RowAction { id: DETAILS, label: "Details" }];
+    if may_change {
+        buttons.push(RowAction { id: "change", label: "Actions…" });
+    }
     if may_remove && blocked_reason(view).is_none() {
         buttons.push(RowAction { id: REMOVE, label: "Remove" });
     }
-    let with_buttons = |member| {
-        let mut row = row(view, member);
-        if may_change {
-            row.cells.push(Cell::Actions(buttons.clone()));
-        }
-        row
-    };
-    view.members.iter().map(with_buttons).collect()
+    view.members.iter().map(|member| row(view, member, buttons.clone())).collect()
 }
 
-fn row(view: &ClusterView, member: &MemberView) -> Row {
+fn row(view: &ClusterView, member: &MemberView, buttons: Vec<RowAction>) -> Row {
     let status = member.status.as_ref();
-    let number = |value: Option<u64>| value.map_or(Cell::Empty, Cell::count);
-    // Two related numbers share a column, sorted by the first number, so that the table fits on a laptop screen.
-    let pair = |first: u64, text: String| Cell::Number { value: first, text };
     // A non-breaking space keeps a size on the same line as its unit.
     let size = |bytes: u64| format::bytes(bytes).replace(' ', "\u{a0}");
-    let urls: Vec<&str> = member.peer_urls.iter().chain(&member.client_urls).map(String::as_str).collect();
     Row {
         key: member.id.to_string(),
         cells: vec![
@@ -70,18 +49,15 @@ fn row(view: &ClusterView, member: &MemberView) -> Row {
                 MemberRole::Voter => "voter".into(),
                 MemberRole::Learner => "learner".into(),
             }),
-            Cell::Id(member.id.to_string()),
-            if urls.is_empty() { Cell::Empty } else { Cell::Mono(urls.join("\n")) },
             status.map_or(Cell::Empty, |s| Cell::text_or_dash(s.version.clone())),
-            status.map_or(Cell::Empty, |s| {
-                pair(s.db_size.0, format!("{}\u{a0}/ {}", size(s.db_size.0), size(s.db_size_in_use.0)))
+            status.map_or(Cell::Empty, |s| Cell::Number {
+                value: s.db_size.0,
+                text: format!("{}\u{a0}/ {}", size(s.db_size.0), size(s.db_size_in_use.0)),
             }),
-            number(status.map(|s| s.raft_term.0)),
-            status.map_or(Cell::Empty, |s| pair(s.raft_index.0, format!("{}\u{a0}/ {}", s.raft_index, s.raft_applied))),
-            number(view.lag(member)),
+            view.lag(member).map_or(Cell::Empty, Cell::count),
             latency_cell(member),
             unit_cell(member),
-            member.last_seen.map_or(Cell::Empty, Cell::Age),
+            Cell::Actions(buttons),
         ],
     }
 }
@@ -166,11 +142,10 @@ mod tests {
     }
 
     #[test]
-    fn every_row_has_every_column() {
-        for (may_change, columns) in [(false, COLUMNS.len()), (true, COLUMNS_WITH_ACTIONS.len())] {
-            for row in rows(&sample::view("demo", 3, 2), may_change, may_change) {
-                assert_eq!(row.cells.len(), columns);
-            }
+    fn viewer_gets_every_column_and_only_the_details_button() {
+        for row in rows(&sample::view("demo", 3, 2), false, false) {
+            assert_eq!(row.cells.len(), COLUMNS.len());
+            assert_eq!(row.cells.last(), Some(&Cell::Actions(vec![RowAction { id: DETAILS, label: "Details" }])));
         }
     }
 
@@ -192,9 +167,9 @@ mod tests {
             panic!("an unreachable member")
         };
         assert_eq!(*text, format!("Unreachable since 22:13:20 UTC: {reason}"));
-        assert_eq!(rows[2].cells[10], Cell::Empty);
-        assert!(matches!(rows[2].cells[6], Cell::Number { value: 18_874_368, .. }), "DB size from the last response");
-        assert_eq!(rows[2].cells[9], Cell::Empty, "an unreachable member has no lag");
+        assert_eq!(rows[2].cells[6], Cell::Empty);
+        assert!(matches!(rows[2].cells[4], Cell::Number { value: 18_874_368, .. }), "DB size from the last response");
+        assert_eq!(rows[2].cells[5], Cell::Empty, "an unreachable member has no lag");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 mod diagnosis;
 mod evaluation;
+mod expiry;
 mod former_members;
 mod inspection;
 

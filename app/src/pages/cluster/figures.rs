@@ -1,0 +1,218 @@
+//! The key figures at the top of the overview. Each links to the tab with its details.
+//!
+//! The browser requests the metrics after the page has loaded, so that rendering never waits for the history file.
+
+use super::findings::Findings;
+use crate::clock::{Clock, sleep};
+use crate::components::display::{Cell, Tone};
+use crate::data::{Boxed, memo};
+use crate::live::{ClusterSignal, Live};
+use crate::session::Session;
+use crate::{format, routes, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::backups::snapshots::BackupHealth;
+use quorate_domain::clusters::{ClusterView, Reachability, Scheme};
+use quorate_domain::monitoring::figures::{KeyFigures, RECENT_MINUTES};
+use quorate_domain::monitoring::findings::FindingCode;
+use quorate_domain::{Action, ClusterId, Timestamp};
+use std::time::Duration;
+
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+/// The age after which the metrics of the last response are no longer shown.
+const MAX_AGE_MILLIS: u64 = 60_000;
+
+#[derive(Clone, Debug, PartialEq)]
+struct Figure {
+    /// `None` if there is no data.
+    value: Option<String>,
+    note: Cell,
+}
+
+impl Figure {
+    fn new(value: impl Into<String>, note: impl Into<String>) -> Self {
+        Self { value: Some(value.into()), note: Cell::Text(note.into()) }
+    }
+
+    fn no_data(reason: impl Into<String>) -> Self {
+        Self { value: None, note: Cell::Text(reason.into()) }
+    }
+
+    /// Shows the note as a warning if `has_finding`. The findings apply the cluster's thresholds.
+    fn warn_if(self, has_finding: bool) -> Self {
+        match self.note {
+            Cell::Text(text) if has_finding => Self { value: self.value, note: Cell::badge(Tone::Risk, text) },
+            note => Self { value: self.value, note },
+        }
+    }
+}
+
+pub(super) fn panel(cluster: ClusterSignal) -> AnyView {
+    let (id, scheme) = cluster.with_untracked(|view| (view.id.clone(), view.scheme));
+    let (latest, clock, live) = (RwSignal::new(None::<KeyFigures>), Clock::get(), Live::get());
+    let (poll_id, backup_id, findings) = (id.clone(), id.clone(), Findings::get());
+    Effect::new(move |_| spawn_local(poll_figures(poll_id.clone(), live, latest)));
+    let metric = move |figure: fn(&KeyFigures) -> Figure| match latest.get() {
+        Some(figures) if clock.now().since(figures.taken_at) <= MAX_AGE_MILLIS => figure(&figures),
+        Some(_) => Figure::no_data("Not updated"),
+        None => Figure::no_data("Not loaded yet"),
+    };
+    let size = memo(move || cluster.with(database_size));
+    let rate = memo(move || metric(request_rate));
+    let fsync = memo(move || metric(fsync_latency).warn_if(findings.has(FindingCode::SlowFsync)));
+    let backup = memo(move || last_backup(live.backups().get(&backup_id).as_ref(), clock.now()));
+    let expiry = memo(move || {
+        let figure = certificate_expiry(latest.get().and_then(|figures| figures.next_expiry), scheme, clock.now());
+        figure.warn_if(findings.has(FindingCode::CertificateExpiry))
+    });
+    let may_view_backups = Session::get().can_in(Some(&id), Action::ViewSnapshots);
+    view! {
+        <ul class="figures" aria-label="Key figures">
+            {tile("Database size", routes::cluster_maintenance(&id), size)}
+            {tile("Request rate", routes::cluster_metrics(&id), rate)}
+            {tile("WAL fsync p99", routes::cluster_metrics(&id), fsync)}
+            {may_view_backups.then(|| tile("Last backup", routes::cluster_backups(&id), backup))}
+            {tile("Next certificate expiry", routes::cluster_security(&id), expiry)}
+        </ul>
+    }
+    .boxed()
+}
+
+async fn poll_figures(id: ClusterId, live: Live, latest: RwSignal<Option<KeyFigures>>) {
+    // The first request does not wait for the event stream to connect.
+    let mut first = true;
+    while latest.try_with_untracked(|_| ()).is_some() {
+        if (first || !(live.is_offline() || document().hidden()))
+            && let Ok(figures) = rpc::overview::cluster_figures(id.clone()).await
+        {
+            let _ = latest.try_set(Some(figures));
+        }
+        first = false;
+        sleep(REFRESH_INTERVAL).await;
+    }
+}
+
+/// Only the link's content is rendered again, so that an update does not take the keyboard focus away.
+fn tile(label: &'static str, href: String, figure: Memo<Figure>) -> AnyView {
+    let value = move || {
+        let value = figure.get().value;
+        let class = if value.is_some() { "figure-value" } else { "figure-value muted" };
+        let text = value.unwrap_or_else(|| "No data".to_owned());
+        view! { <span class=class>{text}</span> }.boxed()
+    };
+    view! {
+        <li>
+            <a class="figure" href=href>
+                <span class="figure-label">{label}</span>
+                {move || value()}
+                <span class="figure-note">{move || figure.get().note.view()}</span>
+            </a>
+        </li>
+    }
+    .boxed()
+}
+
+/// The largest database of the reachable members, because the first member to reach the quota stops all writes.
+fn database_size(view: &ClusterView) -> Figure {
+    let reachable = view.members.iter().filter(|member| member.reachability == Reachability::Answering);
+    let Some(size) = reachable.filter_map(|member| member.status.as_ref()).map(|status| status.db_size.0).max() else {
+        return Figure::no_data("No member is reachable");
+    };
+    let Some(quota) = view.quota.map(|quota| quota.0).filter(|quota| *quota > 0) else {
+        return Figure::new(format::bytes(size), "Quota unknown");
+    };
+    let percent = match size.saturating_mul(100) / quota {
+        0 => "Less than 1".to_owned(),
+        percent => percent.to_string(),
+    };
+    let text = format!("{percent}% of the {} quota", format::bytes(quota));
+    Figure { value: Some(format::bytes(size)), note: Cell::Meter { value: size, max: quota, text } }
+}
+
+fn no_samples() -> Figure {
+    Figure::no_data(format!("No samples in the last {RECENT_MINUTES} min"))
+}
+
+fn request_rate(figures: &KeyFigures) -> Figure {
+    let Some(tenths) = figures.requests_per_ten_seconds else { return no_samples() };
+    let rate = match tenths {
+        0..100 => format!("{}.{}", tenths / 10, tenths % 10),
+        _ => format::count(u64::from(tenths / 10)),
+    };
+    Figure::new(format!("{rate}/s"), "All members")
+}
+
+fn fsync_latency(figures: &KeyFigures) -> Figure {
+    let Some((member, micros)) = &figures.slowest_fsync else { return no_samples() };
+    Figure::new(format::millis(*micros), format!("Slowest: {member}"))
+}
+
+fn last_backup(health: Option<&BackupHealth>, now: Timestamp) -> Figure {
+    let Some(health) = health else { return Figure::no_data("Not loaded yet") };
+    let note = if health.overdue_since.is_some() {
+        Cell::badge(Tone::Bad, "Overdue")
+    } else if !health.problem.is_empty() {
+        Cell::badge(Tone::Bad, "Latest attempt failed")
+    } else if health.scheduled {
+        Cell::Text("Scheduled".into())
+    } else {
+        Cell::badge(Tone::Risk, "Not scheduled")
+    };
+    Figure { value: Some(health.last_good.map_or_else(|| "None".to_owned(), |at| format::ago(now.since(at)))), note }
+}
+
+fn certificate_expiry(next: Option<(String, Timestamp)>, scheme: Scheme, now: Timestamp) -> Figure {
+    match next {
+        Some((label, at)) if at < now => Figure { value: Some("Expired".into()), note: Cell::badge(Tone::Bad, label) },
+        Some((label, at)) => Figure::new(format::until(at.since(now)), label),
+        None if scheme == Scheme::Http => Figure::new("None", "No TLS"),
+        None => Figure::no_data("No certificate read yet"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    const DAY: i64 = 86_400_000;
+
+    #[test]
+    fn database_size_ignores_unreachable_members() {
+        let figure = database_size(&sample::view("demo", 3, 2));
+        assert_eq!(figure.value.as_deref(), Some("18 MiB"));
+        assert_eq!(figure.note.search_text(), "Less than 1% of the 2 GiB quota");
+        assert_eq!(database_size(&sample::view("demo", 3, 0)), Figure::no_data("No member is reachable"));
+        let no_quota = ClusterView { quota: None, ..sample::view("demo", 3, 3) };
+        assert_eq!(database_size(&no_quota), Figure::new("18 MiB", "Quota unknown"));
+    }
+
+    #[test]
+    fn idle_cluster_has_a_rate_of_zero_and_missing_samples_have_none() {
+        let rate = |requests_per_ten_seconds| {
+            request_rate(&KeyFigures { requests_per_ten_seconds, ..KeyFigures::new(Timestamp(0), &[], None) }).value
+        };
+        assert_eq!(rate(None), None);
+        assert_eq!(rate(Some(0)).as_deref(), Some("0.0/s"));
+        assert_eq!(rate(Some(35)).as_deref(), Some("3.5/s"));
+        assert_eq!(rate(Some(12_345)).as_deref(), Some("1\u{202f}234/s"));
+    }
+
+    #[test]
+    fn overdue_backup_keeps_its_age() {
+        let (last_good, overdue_since) = (Some(Timestamp(0)), Some(Timestamp(DAY)));
+        let health = BackupHealth { last_good, overdue_since, scheduled: true, ..BackupHealth::default() };
+        let figure = last_backup(Some(&health), Timestamp(3 * DAY));
+        assert_eq!((figure.value.as_deref(), figure.note), (Some("3 d ago"), Cell::badge(Tone::Bad, "Overdue")));
+    }
+
+    #[test]
+    fn unread_certificates_differ_from_a_cluster_without_tls() {
+        let now = Timestamp(DAY);
+        let expiry = |at| certificate_expiry(Some(("CA".into(), Timestamp(at))), Scheme::Https, now);
+        assert_eq!(expiry(31 * DAY), Figure::new("in 30 d", "CA"));
+        assert_eq!(expiry(0).warn_if(true).note, Cell::badge(Tone::Bad, "CA"));
+        assert_eq!(certificate_expiry(None, Scheme::Https, now).value, None);
+        assert_eq!(certificate_expiry(None, Scheme::Http, now), Figure::new("None", "No TLS"));
+    }
+}

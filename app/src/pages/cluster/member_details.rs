@@ -1,0 +1,78 @@
+//! The dialog with a member's ID, URLs and Raft state, which the members table omits.
+
+use super::member_actions::SelectedMember;
+use crate::components::display::{Cell, fact_list};
+use crate::components::forms::close_button;
+use crate::components::layout::{Dialog, open_while_some};
+use crate::data::{Boxed, memo};
+use crate::live::ClusterSignal;
+use leptos::prelude::*;
+use quorate_domain::clusters::MemberView;
+
+type Facts = Vec<(&'static str, Cell)>;
+
+pub(super) fn dialog(view: ClusterSignal, selected: SelectedMember) -> AnyView {
+    let open = open_while_some(selected);
+    let member = memo(move || {
+        let id = selected.get()?;
+        view.with(|view| view.members.iter().find(|member| member.id.to_string() == id).cloned())
+    });
+    let title = Signal::derive(move || match member.get() {
+        Some(member) if !member.name.is_empty() => format!("Details of {}", member.name),
+        _ => "Member details".to_owned(),
+    });
+    // The Raft state changes with every poll. A list of its own keeps the focus and the selection in the other list.
+    let identity = memo(move || member.with(|member| member.as_ref().map(identity_facts)));
+    let raft = memo(move || member.with(|member| member.as_ref().map(raft_facts)));
+    view! {
+        <Dialog open=open title=title>
+            <div class="member-details">
+                {move || identity.get().map_or_else(removed_note, fact_list)}
+                {move || raft.get().map(fact_list)}
+            </div>
+            <div class="form-actions">{close_button("Close", open)}</div>
+        </Dialog>
+    }
+    .boxed()
+}
+
+fn removed_note() -> AnyView {
+    view! { <p class="muted">"The member is no longer in the cluster."</p> }.boxed()
+}
+
+fn identity_facts(member: &MemberView) -> Facts {
+    let urls = |urls: &[String]| if urls.is_empty() { Cell::Empty } else { Cell::Mono(urls.join("\n")) };
+    vec![
+        ("ID", Cell::Id(member.id.to_string())),
+        ("Peer URLs", urls(&member.peer_urls)),
+        ("Client URLs", urls(&member.client_urls)),
+    ]
+}
+
+/// The values of the member's last response, and the time of that response.
+fn raft_facts(member: &MemberView) -> Facts {
+    let status = member.status.as_ref();
+    vec![
+        ("Term", status.map_or(Cell::Empty, |s| Cell::count(s.raft_term.0))),
+        ("Commit index", status.map_or(Cell::Empty, |s| Cell::count(s.raft_index.0))),
+        ("Applied index", status.map_or(Cell::Empty, |s| Cell::count(s.raft_applied.0))),
+        ("Revision", status.map_or(Cell::Empty, |s| Cell::count(s.revision.0))),
+        ("Last seen", member.last_seen.map_or(Cell::Empty, Cell::Ago)),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    #[test]
+    fn member_that_never_started_has_only_an_id_and_a_peer_url() {
+        let started = sample::view("demo", 1, 1).members.remove(0);
+        assert_eq!(raft_facts(&started)[..2], [("Term", Cell::count(19)), ("Commit index", Cell::count(1923))]);
+        let member = MemberView { client_urls: Vec::new(), status: None, last_seen: None, ..started };
+        let facts = [identity_facts(&member), raft_facts(&member)].concat();
+        let known: Vec<&str> = facts.iter().filter(|(_, cell)| *cell != Cell::Empty).map(|(label, _)| *label).collect();
+        assert_eq!(known, ["ID", "Peer URLs"]);
+    }
+}

@@ -1,0 +1,98 @@
+//! The overview's timeline: the cluster's events, merged with its operations and snapshots.
+
+use crate::components::Task;
+use crate::components::clusters::timeline::{Entry, MAX_ENTRIES, entry_list, newest, upsert};
+use crate::components::display::titled_panel;
+use crate::components::forms::{Button, ButtonVariant};
+use crate::data::memo;
+use crate::error::AppError;
+use crate::live::Live;
+use crate::rpc;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::ClusterEvent;
+use quorate_domain::clusters::live::LiveMessage;
+
+/// The number of entries on one page. `rpc::clusters::cluster_events` returns as many events.
+pub(super) const PAGE_SIZE: u32 = 50;
+
+#[derive(Clone, Copy)]
+struct Timeline {
+    entries: RwSignal<Vec<Entry>>,
+    /// The sequence number of the oldest event that was loaded.
+    oldest_event: StoredValue<Option<i64>>,
+    /// The number of entries to show. Both sources are loaded that far, so the list has no gaps.
+    limit: RwSignal<u32>,
+}
+
+impl Timeline {
+    fn add(self, new: Vec<Entry>) {
+        let _ = self.entries.try_update(|entries| upsert(entries, new));
+    }
+
+    /// Loads the page of events before `before`, and the latest `limit` operations and snapshots. Returns the sequence
+    /// number of the page's oldest event.
+    async fn load(self, id: ClusterId, before: Option<i64>, limit: u32) -> Result<Option<i64>, AppError> {
+        let events = rpc::clusters::cluster_events(id.clone(), before).await?;
+        let mut entries = rpc::overview::cluster_activity(id, limit).await?;
+        entries.extend(events.iter().map(Entry::event));
+        self.add(entries);
+        Ok(events.last().map(|event| event.seq))
+    }
+
+    fn keep_current(self, id: ClusterId) {
+        let reload_id = id.clone();
+        let reload = move || {
+            let id = reload_id.clone();
+            spawn_local(async move {
+                let _ = self.load(id, None, PAGE_SIZE).await;
+            });
+        };
+        Live::get().keep_current(reload, move |message| match message {
+            LiveMessage::ClusterEvent { event } if event.cluster == id => self.add(vec![Entry::event(&event)]),
+            LiveMessage::Operation { summary, .. } if summary.cluster.as_ref() == Some(&id) => {
+                self.add(vec![Entry::operation(&summary)]);
+            }
+            LiveMessage::Snapshot { snapshot } if snapshot.cluster.as_ref() == Some(&id) => {
+                self.add(vec![Entry::snapshot(&snapshot)]);
+            }
+            LiveMessage::SnapshotGone { snapshot } => {
+                let _ = self.entries.try_update(|entries| entries.retain(|entry| entry.id != snapshot.as_str()));
+            }
+            _ => {}
+        });
+    }
+}
+
+/// `events` and `activity` are the first page of each source.
+pub(super) fn panel(id: ClusterId, events: &[ClusterEvent], mut activity: Vec<Entry>) -> AnyView {
+    activity.extend(events.iter().map(Entry::event));
+    let timeline = Timeline {
+        entries: RwSignal::new(activity),
+        oldest_event: StoredValue::new(events.last().map(|event| event.seq)),
+        limit: RwSignal::new(PAGE_SIZE),
+    };
+    timeline.keep_current(id.clone());
+    let shown = memo(move || newest(timeline.entries.get(), timeline.limit.get()));
+    let has_older = memo(move || {
+        let limit = timeline.limit.get();
+        limit < MAX_ENTRIES && shown.with(Vec::len) == limit as usize
+    });
+    let task = Task::new();
+    let load_older = task.callback(move || async move {
+        let (before, limit) = (timeline.oldest_event.get_value(), timeline.limit.get_untracked() + PAGE_SIZE);
+        let oldest = timeline.load(id, before, limit).await?;
+        // The page may have been unmounted by now.
+        let _ = timeline.oldest_event.try_set_value(oldest.or(before));
+        let _ = timeline.limit.try_set(limit);
+        Ok(())
+    });
+    let older_button = move || {
+        has_older.get().then(|| {
+            view! { <Button label="Load older events" variant=ButtonVariant::Bare busy=task.busy on_press=load_older/> }
+                .into_any()
+        })
+    };
+    titled_panel("Timeline", view! { {entry_list(shown)}{move || older_button()} })
+}

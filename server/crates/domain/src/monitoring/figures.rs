@@ -1,0 +1,74 @@
+//! The key figures of a cluster's overview that its live status does not contain.
+
+use super::history::{Metric, MetricSeries};
+use crate::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// How many of the newest intervals can supply a value. The last interval is often not sampled yet.
+pub const RECENT_MINUTES: usize = 3;
+
+/// Figures are integers, which keeps floating-point formatting out of the WebAssembly module. `None` means no data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyFigures {
+    pub taken_at: Timestamp,
+    /// The client requests of all members in ten seconds, which gives the rate with one decimal place.
+    pub requests_per_ten_seconds: Option<u32>,
+    /// The member with the highest WAL fsync p99, and that duration in microseconds.
+    pub slowest_fsync: Option<(String, u32)>,
+    /// The label and the expiry time of the certificate that expires first.
+    pub next_expiry: Option<(String, Timestamp)>,
+}
+
+impl KeyFigures {
+    /// `series` have one value per minute and end at `now`.
+    pub fn new(now: Timestamp, series: &[MetricSeries], next_expiry: Option<(String, Timestamp)>) -> Self {
+        let rate = latest_values(series, Metric::RequestsPerSecond).map(|(_, rate)| rate).reduce(|a, b| a + b);
+        let fsync = latest_values(series, Metric::WalFsyncP99Seconds).max_by(|a, b| a.1.total_cmp(&b.1));
+        Self {
+            taken_at: now,
+            requests_per_ten_seconds: rate.map(|rate| (rate * 10.0).round() as u32),
+            slowest_fsync: fsync.map(|(member, seconds)| (member.to_owned(), (seconds * 1e6).round() as u32)),
+            next_expiry,
+        }
+    }
+}
+
+/// The name and the newest value of each member that has a recent value of `metric`.
+fn latest_values(series: &[MetricSeries], metric: Metric) -> impl Iterator<Item = (&str, f64)> {
+    series.iter().filter(move |series| series.metric == metric).filter_map(|series| {
+        let value = series.values.iter().rev().take(RECENT_MINUTES).find_map(|value| *value)?;
+        Some((series.member.as_str(), value))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn figures(metric: Metric, members: &[(&str, [Option<f64>; 4])]) -> KeyFigures {
+        let series: Vec<MetricSeries> = members
+            .iter()
+            .map(|(member, values)| MetricSeries { metric, member: (*member).to_owned(), values: values.to_vec() })
+            .collect();
+        KeyFigures::new(Timestamp(0), &series, None)
+    }
+
+    #[test]
+    fn request_rate_is_the_sum_of_each_members_newest_value() {
+        let members = [
+            ("a", [None, None, Some(90.0), Some(1.5)]),
+            ("b", [None, None, Some(2.0), None]),
+            ("removed", [Some(70.0), None, None, None]),
+        ];
+        let rate = |members| figures(Metric::RequestsPerSecond, members).requests_per_ten_seconds;
+        assert_eq!(rate(&members[..]), Some(35));
+        assert_eq!(rate(&members[2..]), None, "missing data is not zero");
+    }
+
+    #[test]
+    fn fsync_names_the_slowest_member() {
+        let members = [("a", [None, None, None, Some(0.002)]), ("b", [None, Some(0.9), Some(0.012), None])];
+        let found = figures(Metric::WalFsyncP99Seconds, &members);
+        assert_eq!((found.slowest_fsync, found.requests_per_ten_seconds), (Some(("b".to_owned(), 12_000)), None));
+    }
+}
