@@ -22,6 +22,7 @@ pub(crate) mod oidc;
 pub(crate) mod opened_snapshots;
 pub(crate) mod operations;
 pub(crate) mod overview;
+pub(crate) mod planning;
 pub(crate) mod releases;
 pub(crate) mod security;
 pub(crate) mod serving;

@@ -11,6 +11,7 @@ pub(crate) mod delete_keys;
 pub(crate) mod edit_settings;
 pub(crate) mod import_keys;
 pub(crate) mod install_cluster;
+mod planning;
 pub(crate) mod replace_member;
 pub(crate) mod rescue_cluster;
 mod restore_fields;
@@ -126,10 +127,11 @@ fn wizard_form(task: Task, fields: AnyView, submit: impl Fn() + 'static) -> AnyV
     view! { <form class="form wizard" on:submit=prevent_default(submit)>{fields}{form_footer(task)}</form> }.boxed()
 }
 
-/// The general error and the submit button at the end of every wizard form.
+/// The general error, the planning progress and the submit button at the end of every wizard form.
 fn form_footer(task: Task) -> AnyView {
     view! {
         <ProblemBox problem=task.general_error()/>
+        {planning::note_while_busy(task)}
         <div class="form-actions"><Button label="Review the plan" variant=ButtonVariant::Primary submit=true busy=task.busy/></div>
     }
     .into_any()
@@ -232,7 +234,8 @@ fn request_plan(task: Task, request: Result<PlanRequest, Vec<FieldError>>, plan:
 }
 
 /// The page for an operation kind that has no form. The browser requests the plan immediately, because server-side
-/// rendering never contacts hosts. `loading_text` is shown until the plan arrives. `options` appears above the plan.
+/// rendering never contacts hosts. `loading_text` is shown while the planner waits for no host. `options` appears
+/// above the plan.
 fn review_page(
     (heading, run_label): (&'static str, &'static str),
     (task, plan): (Task, RwSignal<Option<PlanView>>),
@@ -240,13 +243,15 @@ fn review_page(
     back: Callback<()>,
     options: Option<AnyView>,
 ) -> AnyView {
+    let failed = memo(move || task.problem.with(Option::is_some));
     view! {
         {page_head(heading, ().into_any())}
         {options}
         <ProblemBox problem=task.problem/>
         {move || match plan.get() {
             Some(plan) => view! { <PlanReview plan=plan run_label=run_label back=back/> }.boxed(),
-            None => view! { <p class="muted" role="status">{loading_text}</p> }.boxed(),
+            None if failed.get() => ().into_any(),
+            None => view! { <div role="status">{planning::note(loading_text)}</div> }.boxed(),
         }}
     }
     .boxed()

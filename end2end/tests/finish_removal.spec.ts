@@ -58,7 +58,18 @@ test("what a removal leaves on a dead host is shown, and gone once the host is b
     await expect(page.locator(".cluster-health")).toHaveText("Healthy: 3 of 3 voters, can lose 1", { timeout: 30_000 });
   };
   await open(page, `/clusters/${id}`);
+  let release = () => {};
+  const held = new Promise<void>((resolve) => (release = resolve));
+  await page.route("**/rpc/plan", async (route) => {
+    await held;
+    await route.continue();
+  }, { times: 1 });
+  const polled = page.waitForResponse("**/rpc/planning_progress");
   await page.getByRole("group", { name: "Available hosts" }).getByRole("link", { name: `Add ${dead.name}` }).click();
+  await expect(page.getByRole("status").filter({ hasText: "Creating the plan" })).toBeVisible();
+  await expect(page.getByRole("button", { name: "Review the plan" })).toHaveCount(0);
+  expect(await (await polled).json()).toEqual({ connecting: [], running: [] });
+  release();
   await expect(plan.getByRole("heading", { level: 2, name: `demo: add ${dead.name}` })).toBeVisible({ timeout: 60_000 });
   await plan.getByRole("button", { name: "Add", exact: true }).click();
   await finishAndReturn();

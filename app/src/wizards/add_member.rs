@@ -3,11 +3,12 @@
 use crate::components::Task;
 use crate::components::forms::CheckBox;
 use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
-use crate::data::memo;
+use crate::data::{Boxed, memo};
 use crate::format;
 use crate::pages::load_page;
 use crate::wizards::{
-    SourceFields, cluster_and_hosts, plan_request, query_param, request_plan, trim_member, wizard_form, wizard_stages,
+    SourceFields, cluster_and_hosts, plan_request, planning, query_param, request_plan, trim_member, wizard_form,
+    wizard_stages,
 };
 use leptos::prelude::*;
 use quorate_domain::clusters::quorum::{Tolerance, quorum};
@@ -36,7 +37,7 @@ struct AddMemberForm {
 }
 
 /// Renders the wizard. If the URL names a host (`host_id` is not empty), selects that host and requests the plan
-/// immediately.
+/// immediately. The form then appears only if planning fails or the user goes back.
 fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_id: &str) -> AnyView {
     let (plan, task) = (RwSignal::new(None), Task::new());
     let reusable = orphaned_hosts(view, &hosts);
@@ -54,14 +55,28 @@ fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_id: &str) -> AnyView
         restart: RwSignal::new(false),
         task,
     };
+    let skip_form = RwSignal::new(selected.is_some());
     if let Some(member) = selected {
         form.picker.members.set(vec![member]);
         Effect::new(move |_| {
             request_plan(task, plan_request(OperationKind::AddMember, &form.params()), plan);
         });
+        Effect::new(move |was_busy: Option<bool>| {
+            let busy = task.busy.get();
+            if was_busy == Some(true) && !busy && skip_form.get_untracked() {
+                skip_form.set(false);
+            }
+            busy
+        });
     }
     let name = view.name.clone();
-    wizard_stages(plan, "Add", move || form_view(form, plan, &name))
+    wizard_stages(plan, "Add", move || {
+        if !skip_form.get() {
+            return form_view(form, plan, &name);
+        }
+        let note = planning::note("Checking the cluster and its hosts…");
+        view! { <div class="wizard-note" role="status">{note}</div> }.boxed()
+    })
 }
 
 impl AddMemberForm {

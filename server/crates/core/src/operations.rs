@@ -10,6 +10,7 @@ mod consistency;
 mod defrag_schedule;
 mod host_tasks;
 mod inventory;
+mod planning;
 mod progress;
 mod redaction;
 mod renewal;
@@ -68,7 +69,11 @@ impl From<OperationError> for CoreError {
 
 area! {
     Operations { audit: Audit, auth: Auth, hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, keys: Keys }
-    state { engine: OnceLock<Engine>, host_task_backoffs: host_tasks::Backoffs }
+    state {
+        engine: OnceLock<Engine>,
+        host_task_backoffs: host_tasks::Backoffs,
+        plans_in_progress: planning::PlansInProgress,
+    }
 }
 
 impl Operations {
@@ -106,7 +111,8 @@ impl Operations {
 
     /// Plans an operation from the current state. Changes nothing.
     pub async fn plan(&self, permit: &RunPermit, request: PlanRequest) -> Result<PlanView, CoreError> {
-        let plan = self.make_plan(permit, &request.kind, request.params).await?;
+        let waits = self.plans_in_progress.begin(permit.actor());
+        let plan = waits.observe(Box::pin(self.make_plan(permit, &request.kind, request.params))).await?;
         self.plan_view(&plan).await
     }
 

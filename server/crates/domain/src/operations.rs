@@ -8,6 +8,7 @@ pub mod install;
 mod kind;
 pub mod membership;
 pub mod plan;
+pub mod planning;
 mod progress;
 mod step_progress;
 pub mod tls;

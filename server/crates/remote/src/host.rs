@@ -13,8 +13,10 @@ use crate::root_shell::{RootShellError, RootShells};
 use crate::scan::{scan_keys, scan_via_jump_host, verify_host_key};
 use crate::target::Target;
 use crate::tunnel::Tunnels;
+use crate::waits::Wait;
 use quorate_domain::HostId;
 use quorate_domain::hosts::{Elevation, HostKey};
+use quorate_domain::operations::planning::WaitKind;
 use secrecy::{ExposeSecret, SecretString};
 use std::future::Future;
 use std::sync::Arc;
@@ -129,6 +131,7 @@ impl Host {
     }
 
     pub(crate) async fn connection(&self) -> Result<SharedConnection, RemoteError> {
+        let _wait = Wait::begin(WaitKind::Connection, self.name());
         let requested_at = Instant::now();
         let mut slot = self.connection.lock().await;
         if let Some(connection) = slot.open.as_ref().filter(|c| c.is_usable()) {
@@ -207,6 +210,7 @@ impl Host {
         action: &str,
         work: impl Future<Output = Result<T, RemoteError>>,
     ) -> Result<T, RemoteError> {
+        let _wait = Wait::begin(WaitKind::Command, self.name());
         match timeout(after, work).await {
             Ok(result) => result,
             Err(_) => Err(RemoteError::Deadline { host: self.name().to_owned(), action: action.to_owned(), after }),

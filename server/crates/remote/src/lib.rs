@@ -33,6 +33,7 @@ pub mod scan;
 mod ssh_config;
 pub mod target;
 mod tunnel;
+mod waits;
 
 pub use command::{Command, Output};
 pub use error::{RemoteError, strip_host_prefix};
@@ -46,3 +47,4 @@ pub use known_hosts::KnownHosts;
 pub use pool::HostPool;
 pub use scan::{host_key, scan_keys};
 pub use target::{Login, Target, authority, revoked};
+pub use waits::HostWaits;

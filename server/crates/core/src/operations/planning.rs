@@ -1,0 +1,62 @@
+//! Tracks the plans that are being created, so that a wizard can show which hosts its plan is waiting for.
+
+use super::Operations;
+use crate::actor::{Actor, AuthMethod};
+use crate::permit::{Permit, act};
+use quorate_domain::UserId;
+use quorate_domain::operations::planning::PlanningWaits;
+use quorate_remote::HostWaits;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// A user's API tokens are separate requesters, so that a script's plans do not appear in the user's browser.
+type Requester = (UserId, AuthMethod);
+
+/// The plans in progress, oldest first.
+#[derive(Default)]
+pub(super) struct PlansInProgress(Mutex<Vec<(Requester, HostWaits)>>);
+
+impl PlansInProgress {
+    /// Registers a plan until the result is dropped.
+    pub(super) fn begin(&self, actor: &Actor) -> HostWaits {
+        let waits = HostWaits::default();
+        self.plans().push((requester(actor), waits.clone()));
+        waits
+    }
+
+    fn latest(&self, actor: &Actor) -> PlanningWaits {
+        let (wanted, plans) = (requester(actor), self.plans());
+        plans.iter().rfind(|(owner, _)| *owner == wanted).map(|(_, waits)| waits.pending()).unwrap_or_default()
+    }
+
+    /// Returns the plans, after dropping those that have ended or were cancelled.
+    fn plans(&self) -> MutexGuard<'_, Vec<(Requester, HostWaits)>> {
+        let mut plans = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        plans.retain(|(_, waits)| waits.is_in_use());
+        plans
+    }
+}
+
+fn requester(actor: &Actor) -> Requester {
+    (actor.user.clone(), actor.auth_method.clone())
+}
+
+impl Operations {
+    /// The hosts that the caller's latest plan in progress is waiting for. Never shows another user's plan.
+    pub fn planning_waits(&self, permit: &Permit<act::ViewHosts>) -> PlanningWaits {
+        self.plans_in_progress.latest(permit.actor())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ended_plans_are_forgotten() {
+        let (plans, actor) = (PlansInProgress::default(), Actor::cli());
+        let (first, _second) = (plans.begin(&actor), plans.begin(&actor));
+        assert_eq!(plans.plans().len(), 2);
+        drop(first);
+        assert_eq!(plans.plans().len(), 1);
+    }
+}

@@ -1,0 +1,75 @@
+//! The progress of a plan that is being created.
+
+use serde::{Deserialize, Serialize};
+
+/// The maximum number of host names in a message.
+const MAX_NAMES: usize = 5;
+
+/// The type of a pending SSH call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitKind {
+    Connection,
+    Command,
+}
+
+/// The names of the hosts that the planner is waiting for. Each list is sorted, and a host is in at most one list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlanningWaits {
+    connecting: Vec<String>,
+    running: Vec<String>,
+}
+
+impl PlanningWaits {
+    /// Summarizes pending calls. A command that waits for its host's connection is not running yet.
+    pub fn new(calls: &[(WaitKind, String)]) -> Self {
+        let hosts = |wanted: WaitKind| {
+            let mut hosts: Vec<String> =
+                calls.iter().filter(|(kind, _)| *kind == wanted).map(|(_, host)| host.clone()).collect();
+            hosts.sort();
+            hosts.dedup();
+            hosts
+        };
+        let (connecting, mut running) = (hosts(WaitKind::Connection), hosts(WaitKind::Command));
+        running.retain(|host| !connecting.contains(host));
+        Self { connecting, running }
+    }
+
+    /// Describes the waits, or returns `None` if no SSH call is pending.
+    pub fn message(&self) -> Option<String> {
+        let sentences: Vec<String> = [("an SSH connection to", &self.connecting), ("checks on", &self.running)]
+            .into_iter()
+            .filter(|(_, hosts)| !hosts.is_empty())
+            .map(|(subject, hosts)| format!("Waiting for {subject} {}.", host_list(hosts)))
+            .collect();
+        (!sentences.is_empty()).then(|| sentences.join(" "))
+    }
+}
+
+fn host_list(hosts: &[String]) -> String {
+    if hosts.len() <= MAX_NAMES {
+        return hosts.join(", ");
+    }
+    format!("{} and {} more", hosts[..MAX_NAMES].join(", "), hosts.len() - MAX_NAMES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn message_names_each_host_once_with_the_cause_of_its_wait() {
+        let (connection, command) = (WaitKind::Connection, WaitKind::Command);
+        let calls = [(command, "db2"), (command, "db4"), (connection, "db4"), (command, "db1"), (command, "db2")];
+        let waits = PlanningWaits::new(&calls.map(|(kind, host)| (kind, host.to_owned())));
+        let expected = "Waiting for an SSH connection to db4. Waiting for checks on db1, db2.";
+        assert_eq!(waits.message().as_deref(), Some(expected));
+        assert_eq!(PlanningWaits::new(&[]).message(), None);
+    }
+
+    #[test]
+    fn long_host_list_is_shortened() {
+        let calls: Vec<(WaitKind, String)> = (1..=7).map(|n| (WaitKind::Command, format!("db{n}"))).collect();
+        let expected = "Waiting for checks on db1, db2, db3, db4, db5 and 2 more.";
+        assert_eq!(PlanningWaits::new(&calls).message().as_deref(), Some(expected));
+    }
+}
