@@ -273,7 +273,7 @@ fn wizard_stages(
         </ol>
         {move || match plan.get() {
             Some(plan) => view! { <PlanReview plan=plan run_label=run_label back=back/> }.boxed(),
-            None => form(),
+            None => crate::components::manual::with_wizard_link(form()),
         }}
     }
     .boxed()

@@ -9,6 +9,7 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
   const [of, host, backup] = [`/clusters/${cluster.id}`, `/hosts/${cluster.hosts[0].id}`, `/snapshots/${snapshot}`];
   return {
     "/": ["/", "Clusters"],
+    "/clusters": ["/clusters", "Clusters"],
     "/clusters/adopt": ["/clusters/adopt", "Adopt a cluster"],
     "/clusters/install": ["/clusters/install", "Install a cluster"],
     "/clusters/:id": [of, cluster.name],

@@ -69,7 +69,7 @@ fn row(channel: &Channel) -> Row {
 }
 
 fn last_error(channel: &Channel) -> Option<String> {
-    let since = channel.failing_since?.to_utc_text();
+    let since = crate::format::time(channel.failing_since?);
     Some(format!("{} has been failing since {since}. {}", channel.name, channel.last_error))
 }
 

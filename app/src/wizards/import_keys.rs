@@ -146,7 +146,7 @@ impl ImportWizard {
         });
         view! {
             <p><bdi><strong>{file.name.clone()}</strong></bdi></p>
-            <p class="muted">{file_size_text(file)}" · expires "{file.until.to_utc_text()}</p>
+            <p class="muted">{file_size_text(file)}" · expires "{crate::components::display::time::absolute(file.until)}</p>
             {file.parsed.as_ref().map(options::report)}
             <div class="form-actions"><Button label="Choose another file" on_press=choose_another/></div>
         }

@@ -29,7 +29,7 @@ fn health_tone(view: &ClusterView) -> Tone {
 pub(crate) fn health_cell(view: &ClusterView, stale: Option<Timestamp>, now: Timestamp) -> Cell {
     let health = view.health();
     if let Some(since) = stale {
-        let text = format!("Stale since {}: {}", since.to_utc_text(), health.text);
+        let text = format!("Stale since {}: {}", format::time(since), health.text);
         return Cell::Badge { tone: Tone::Quiet, text };
     }
     if health.level > HealthLevel::Unknown && view.is_health_silenced(now) {

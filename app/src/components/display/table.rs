@@ -33,11 +33,6 @@ impl Column {
         Self { title, class: "cell-number", sortable: true }
     }
 
-    /// A column whose cells hold two long numbers, which wrap onto two lines when space is short.
-    pub(crate) const fn pair(title: &'static str) -> Self {
-        Self { title, class: "cell-number cell-pair", sortable: true }
-    }
-
     /// A column that cannot be sorted.
     pub(crate) const fn unsorted(title: &'static str) -> Self {
         Self { title, class: "", sortable: false }

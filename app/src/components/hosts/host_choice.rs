@@ -199,7 +199,8 @@ pub(crate) fn orphaned_hosts(view: &ClusterView, hosts: &[HostSummary]) -> Vec<H
     let has_member = |host: &HostSummary| view.members.iter().any(|member| member.host.as_ref() == Some(&host.id));
     let neighbors: Vec<_> =
         hosts.iter().filter(|host| host.clusters.contains(&view.id)).flat_map(|host| &host.clusters).collect();
-    let is_related = |host: &HostSummary| host.cluster.as_ref().is_some_and(|id| *id == view.id || neighbors.contains(&id));
+    let is_related =
+        |host: &HostSummary| host.cluster.as_ref().is_some_and(|id| *id == view.id || neighbors.contains(&id));
     hosts.iter().filter(|host| is_related(host) && !has_member(host)).map(|host| host.id.clone()).collect()
 }
 

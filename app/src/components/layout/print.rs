@@ -69,7 +69,7 @@ pub(crate) fn print_header(
             {line("Cluster", cluster)}
             {line("Plan", digest)}
             {line(actor.0, actor.1)}
-            {line("Time", at.to_utc_text())}
+            {move || line("Time", crate::format::time(at))}
             {line("Printed by", untrack(|| Session::get().name()))}
         </dl>
     }

@@ -1,6 +1,6 @@
 //! The audit log filter as stored in the URL.
 //!
-//! Invalid parameters are ignored, so that old links still open. Dates are in UTC, like all times in the console.
+//! Invalid parameters are ignored, so that old links still open. Dates are in UTC, so that a link selects the same events for everybody.
 
 use crate::routes;
 use quorate_domain::Timestamp;

@@ -164,7 +164,7 @@ fn InviteLinkDialog(invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
         invite_link.get().map(|code| {
             view! {
                 <CopyBox text=code.link label="Link"/>
-                <p class="muted">"The link can be used once and expires at "{code.expires_at.to_utc_text()}"."</p>
+                <p class="muted">"The link can be used once and expires at "{crate::components::display::time::absolute(code.expires_at)}"."</p>
             }
         })
     };

@@ -148,7 +148,7 @@ fn status_messages(status: &ContinuousBackup) -> Vec<(Tone, String)> {
     if !status.verification_problem.is_empty() {
         messages.push((Tone::Bad, format!("Verification failed: {}", status.verification_problem)));
     } else if let Some(at) = status.verified_at {
-        messages.push((Tone::Ok, format!("Log verified at {}", at.to_utc_text())));
+        messages.push((Tone::Ok, format!("Log verified at {}", format::time(at))));
     }
     messages
 }
@@ -157,7 +157,7 @@ fn status_messages(status: &ContinuousBackup) -> Vec<(Tone, String)> {
 fn window_rows(windows: &[RestoreWindow]) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     let mut add = |state: Cell, from: Timestamp, to: Timestamp, revisions: Cell| {
-        let cells = vec![state, Cell::Text(from.to_utc_text()), Cell::Text(to.to_utc_text()), revisions];
+        let cells = vec![state, Cell::Text(format::time(from)), Cell::Text(format::time(to)), revisions];
         rows.push(Row { key: rows.len().to_string(), cells });
     };
     let mut later: Option<&RestoreWindow> = None;

@@ -10,7 +10,7 @@ pub(super) const COLUMNS: [Column; 9] = [
     Column::text("State"),
     Column::text("Role"),
     Column::text("Version"),
-    Column::pair("DB / in use"),
+    Column::number("DB / in use"),
     Column::number("Lag"),
     Column::number("Latency"),
     Column::text("Service"),
@@ -87,7 +87,7 @@ fn state_cell(view: &ClusterView, member: &MemberView) -> Cell {
     let status = member.status.as_ref();
     match &member.reachability {
         Reachability::Unreachable { since, reason, .. } => {
-            let (since, now) = (since.to_utc_text(), view.taken_at.to_utc_text());
+            let (since, now) = (format::time(*since), format::time(view.taken_at));
             // Show the date only if it is not today.
             let shown = if since[..10] == now[..10] { &since[11..] } else { &since };
             Cell::badge(Tone::Bad, format!("Unreachable since {shown}: {reason}"))

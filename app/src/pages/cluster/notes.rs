@@ -28,22 +28,17 @@ fn describe_window(maintenance: &Maintenance, now: Timestamp) -> Option<String> 
     let remaining = format::age(until.since(now));
     Some(match maintenance.phase(now) {
         MaintenancePhase::Active => {
-            format!("Maintenance window by {actor} until {} ({remaining} left): {reason}", format_to_minute(*until))
+            format!("Maintenance window by {actor} until {} ({remaining} left): {reason}", format::minute(*until))
         }
         MaintenancePhase::Planned => {
             format!(
                 "Maintenance window by {actor} from {} to {}: {reason}",
-                format_to_minute(*from),
-                format_to_minute(*until)
+                format::minute(*from),
+                format::minute(*until)
             )
         }
         MaintenancePhase::Ended => return None,
     })
-}
-
-/// Formats a time to the minute, such as `2026-11-23 18:17 UTC`.
-fn format_to_minute(at: Timestamp) -> String {
-    at.to_utc_text().chars().take(16).collect::<String>() + " UTC"
 }
 
 /// The maintenance window banner, with the button that ends the window.

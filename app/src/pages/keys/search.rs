@@ -21,8 +21,8 @@ use crate::rpc;
 use form_input::SearchInput;
 use leptos::ev;
 use leptos::prelude::*;
+use quorate_domain::Problem;
 use quorate_domain::keys::{IndexPhase, Key, KeySearch, MatchMode};
-use quorate_domain::{Problem, Timestamp};
 use results::SearchResults;
 use std::sync::Arc;
 use std::time::Duration;
@@ -284,7 +284,7 @@ impl SearchState {
             ("1440", "In the last 24 h"),
             ("10080", "In the last 7 days"),
         ]);
-        let since = memo(move || self.browser.index.with(|index| index.since.map(Timestamp::to_utc_text)));
+        let since = memo(move || self.browser.index.with(|index| index.since.map(crate::format::time)));
         let since = move || since.get().map(|since| format!("Modification times are tracked from {since}."));
         view! {
             <details class="keys-filters">

@@ -120,6 +120,7 @@ pub(in crate::wizards) fn view(form: InstallForm, header: AnyView, submit: Callb
             <p class="field-error" role="status">
                 {move || task.problem.with(|p| p.as_ref().is_some_and(|p| !p.fields.is_empty())).then_some("Correct the errors above.")}
             </p>
+            {crate::wizards::planning::note_while_busy(task)}
             <div class="form-actions"><Button label="Review the plan" variant=ButtonVariant::Primary submit=true busy=task.busy/></div>
         </form>
     }

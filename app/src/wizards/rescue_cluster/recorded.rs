@@ -47,7 +47,7 @@ pub(super) fn offer(wizard: RecoveryWizard) -> AnyView {
             let text = format!(
                 "The log has the writes up to {}. Build its snapshot to compare it with the other sources and to \
                  recover from it.",
-                window.to_time.to_utc_text()
+                crate::format::time(window.to_time)
             );
             view! {
                 <Note tone=Tone::Info title=title>

@@ -111,8 +111,8 @@ impl Cell {
             | Self::Badge { text, .. }
             | Self::Meter { text, .. } => text.clone(),
             Self::LinkNote { text, note, .. } | Self::AnnotatedLink { text, note, .. } => format!("{text} {note}"),
-            Self::Age(at) | Self::Ago(at) | Self::Until(at) => at.to_utc_text(),
-            Self::AgoNote { at, note } => format!("{} {note}", at.to_utc_text()),
+            Self::Age(at) | Self::Ago(at) | Self::Until(at) => crate::format::time(*at),
+            Self::AgoNote { at, note } => format!("{} {note}", crate::format::time(*at)),
         }
     }
 

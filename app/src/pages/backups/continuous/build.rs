@@ -13,7 +13,7 @@ use quorate_domain::backups::continuous::PointInTimeRequest;
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::{ClusterId, Problem, Timestamp};
+use quorate_domain::{ClusterId, Problem};
 
 #[derive(Clone, Copy)]
 pub(super) struct SnapshotBuilder {
@@ -64,7 +64,7 @@ impl SnapshotBuilder {
         let (cluster, point) = (self.cluster.get_value(), parse_point(&self.point.get_untracked()));
         let timeline = self.timeline.get_untracked();
         self.task.run(move || async move {
-            let message = "Enter a revision, or a UTC time as YYYY-MM-DD HH:MM:SS";
+            let message = "Enter a revision, or a time as YYYY-MM-DD HH:MM:SS";
             let point = point.ok_or_else(|| AppError(Problem::field("revision", message)))?;
             let request = PointInTimeRequest { timeline, ..point };
             let snapshot = rpc::continuous_backup::build_point_in_time(cluster, request).await?;
@@ -98,7 +98,7 @@ impl SnapshotBuilder {
                 name="point_in_time"
                 mono=true
                 value=self.point
-                hint="A revision, or a UTC time as YYYY-MM-DD HH:MM:SS. The cluster is not changed."
+                hint="A revision, or a time as YYYY-MM-DD HH:MM:SS in the displayed time zone. Append UTC for a UTC time. The cluster is not changed."
                 error=error
             />
             <p class="muted" role="status">{move || progress()}</p>
@@ -130,27 +130,14 @@ impl SnapshotBuilder {
 fn parse_point(text: &str) -> Option<PointInTimeRequest> {
     Some(match text.trim().parse::<u64>() {
         Ok(revision) => PointInTimeRequest { revision: Some(JsonU64(revision)), ..PointInTimeRequest::default() },
-        Err(_) => PointInTimeRequest { time: Some(parse_utc(text.trim())?), ..PointInTimeRequest::default() },
+        Err(_) => PointInTimeRequest { time: Some(crate::format::parse_time(text)?), ..PointInTimeRequest::default() },
     })
-}
-
-/// Parses a UTC time as the console shows it, or in RFC 3339 with `Z`. The seconds are optional.
-fn parse_utc(text: &str) -> Option<Timestamp> {
-    let (date, time) = text.trim_end_matches("UTC").trim_end_matches('Z').split_once([' ', 'T'])?;
-    let parts: Vec<u8> = time.trim().split(':').map(|part| part.parse().ok()).collect::<Option<_>>()?;
-    let (hour, minute, second) = match parts[..] {
-        [hour, minute] => (hour, minute, 0),
-        [hour, minute, second] => (hour, minute, second),
-        _ => return None,
-    };
-    let seconds = i64::from(hour) * 3600 + i64::from(minute) * 60 + i64::from(second);
-    let day = Timestamp::from_utc_date(date)?;
-    (hour < 24 && minute < 60 && second < 60).then_some(day.plus_millis(seconds * 1000))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_domain::Timestamp;
 
     #[test]
     fn parses_a_revision_or_a_utc_time() {
@@ -160,7 +147,7 @@ mod tests {
             assert_eq!(parse(text), Some((None, Some(Timestamp(1_709_210_096_000)))), "{text}");
         }
         assert_eq!(parse("2024-02-29 12:34"), Some((None, Some(Timestamp(1_709_210_040_000)))));
-        for text in ["", "-1", "2024-02-29", "2024-02-29 24:00", "2024-02-30 12:00", "2024-02-29T12:34:56+02:00"] {
+        for text in ["", "-1", "2024-02-29", "2024-02-29 24:00", "2024-02-30 12:00", "2024-02-29T12:34:56+2"] {
             assert_eq!(parse(text), None, "{text}");
         }
     }

@@ -63,8 +63,8 @@ pub(super) fn timeline(recording: Recording, changes: Option<ChangeList>) -> Any
             </div>
             {chart.plot()}
             <p class="activity-axis">
-                <span>{move || minute_text(axis.get().start)}</span>
-                <span>{move || minute_text(axis.get().time(BAR_COUNT))}</span>
+                <span>{move || format::minute(axis.get().start)}</span>
+                <span>{move || format::minute(axis.get().time(BAR_COUNT))}</span>
             </p>
             <p class="activity-selection">{move || chart.selected().map(|bars| chart.describe(bars))}</p>
             <p class="field-hint" id="activity-hint">{hint}</p>
@@ -79,10 +79,6 @@ fn legend_item(class: &'static str, label: String) -> AnyView {
 
 fn shape(class: &'static str, outline: String) -> AnyView {
     view! { <path class=class d=outline></path> }.boxed()
-}
-
-fn minute_text(at: Timestamp) -> String {
-    at.to_utc_text().replace(":00 UTC", " UTC")
 }
 
 impl Chart {
@@ -114,7 +110,7 @@ impl Chart {
             let bars = counts.get(first as usize..=last as usize).unwrap_or_default();
             (bars.iter().map(|bar| bar.puts).sum::<u64>(), bars.iter().map(|bar| bar.deletes).sum::<u64>())
         });
-        let (from, to) = (minute_text(axis.time(first)), minute_text(axis.time(last + 1)));
+        let (from, to) = (format::minute(axis.time(first)), format::minute(axis.time(last + 1)));
         let (puts, deletes) = (format::plural_grouped(puts, "put"), format::plural_grouped(deletes, "delete"));
         format!("{from} to {to}: {puts}, {deletes}")
     }

@@ -93,9 +93,9 @@ fn expiry_warning(certificates: &[CertificateStatus], days: u32, now: Timestamp)
     Some((if finding.severity == Severity::Critical { Tone::Bad } else { Tone::Risk }, finding.evidence))
 }
 
-/// Formats the date in UTC, such as `2027-03-01`.
+/// Formats the date, such as `2027-03-01`.
 pub(super) fn date(at: Timestamp) -> String {
-    at.to_utc_text().chars().take(10).collect()
+    crate::format::date(at)
 }
 
 /// A certificate "expires soon" within the cluster's threshold of `days`, as in the finding.

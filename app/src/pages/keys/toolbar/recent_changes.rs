@@ -66,7 +66,7 @@ fn undo_row(undo: &KeyUndo, task: Task, on_undo: Option<Callback<KeyUndo>>) -> A
         <li class="undo">
             <div>
                 <p><bdi><code>{key}</code></bdi></p>
-                <p class="muted">{description}" "{time::ago(at)}<span class="sr-only">", expires "{until.to_utc_text()}</span></p>
+                <p class="muted">{description}" "{time::ago(at)}<span class="sr-only">", expires "{time::absolute(until)}</span></p>
             </div>
             {on_undo}
         </li>

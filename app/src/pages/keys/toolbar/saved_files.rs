@@ -80,7 +80,7 @@ impl SavedFilesState {
                 <p class="kept-file-name"><bdi>{file.name.clone()}</bdi></p>
                 <p class="muted">{file_size_text(file)}</p>
                 <p class="muted">
-                    {origin(file)}" · by "{creator(file)}" "{time::ago(file.at)}" · expires "{file.until.to_utc_text()}
+                    {origin(file)}" · by "{creator(file)}" "{time::ago(file.at)}" · expires "{time::absolute(file.until)}
                 </p>
                 <div class="form-actions">
                     {download}

@@ -46,7 +46,12 @@ pub(super) async fn find(
     if !servers.iter().any(|server| (endpoint.is_empty() && is_new(server)) || serves(server, endpoint)) {
         let connection = planner.connect(&host.id, &host.name).await?;
         for installed in discover::installed_servers(&connection).await? {
-            if !is_unit_alias(&installed) && servers.iter().all(|server| server.layout.unit != installed.layout.unit) {
+            if !is_unit_alias(&installed)
+                && servers.iter().all(|server| {
+                    (&server.layout.unit, &server.layout.container)
+                        != (&installed.layout.unit, &installed.layout.container)
+                })
+            {
                 servers.push(installed);
             }
         }
