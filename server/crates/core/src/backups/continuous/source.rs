@@ -96,8 +96,8 @@ impl Backups {
                 return Ok(Source { base, timeline: Some(window.timeline.clone()), last: window.to_revision.0 });
             }
         }
-        let (cluster, state) = (Some(cluster.clone()), Some(SnapshotState::Good));
-        let filter = SnapshotFilter { cluster, state, ..SnapshotFilter::default() };
+        let state = Some(SnapshotState::Good);
+        let filter = SnapshotFilter { cluster: Some(cluster.clone()), state, ..SnapshotFilter::default() };
         let mut snapshots = self.store.snapshots(&filter, MAX_SNAPSHOTS_SEARCHED).await?;
         // A snapshot that the console built from the log is compacted, so it has no earlier revisions.
         snapshots.retain(|row| row.unusable_reason().is_none() && row.origin != SnapshotOrigin::PointInTime);
