@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_are_grouped() {
+    fn formats_counts_with_thousands_separators() {
         assert_eq!(count(7), "7");
         assert_eq!(count(19_204), "19\u{202f}204");
         assert_eq!(count(1_002_341), "1\u{202f}002\u{202f}341");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn ages_use_one_unit() {
+    fn formats_an_age_in_its_largest_unit() {
         let formatted: Vec<String> =
             [0, 999, 1000, 59_999, 60_000, 3_600_000, 86_400_000 * 3].into_iter().map(age).collect();
         assert_eq!(formatted, ["now", "now", "1 s", "59 s", "1 min", "1 h", "3 d"]);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn long_ids_keep_both_ends() {
+    fn truncates_long_ids_in_the_middle() {
         assert_eq!(short_id("986395a1041128fe"), "986395…28fe");
         assert_eq!(short_id("h-abc"), "h-abc");
     }

@@ -73,7 +73,7 @@ pub(crate) fn path(id: &ClusterId, kind: OperationKind, member: Option<MemberId>
 }
 
 /// Returns the kind that the wizard form at `path` starts.
-pub(crate) fn wizard_at(path: &str) -> Option<OperationKind> {
+pub(crate) fn kind_for_wizard_path(path: &str) -> Option<OperationKind> {
     use OperationKind as K;
     let mut segments = path.split('/').skip(2);
     // The wizard's name follows the ID of its cluster or snapshot, if it has one.
@@ -133,7 +133,7 @@ mod tests {
                 (K::RestoreNew, _) => routes::restore_new(&snapshot),
                 _ => path(&id, kind, None),
             };
-            assert_eq!(wizard_at(url.split('?').next().unwrap()), Some(kind), "{url}");
+            assert_eq!(kind_for_wizard_path(url.split('?').next().unwrap()), Some(kind), "{url}");
         }
     }
 }

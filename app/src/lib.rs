@@ -26,7 +26,7 @@ mod wizards;
 mod zone;
 
 #[cfg(feature = "ssr")]
-pub use parts::PartFiles;
+pub use parts::WasmPartFiles;
 #[cfg(feature = "hydrate")]
 pub use parts::hydrate;
 pub use routes::{path_after_login, safe_redirect_path};
@@ -40,7 +40,7 @@ use leptos_router::{SsrMode, path};
 use pages::auth::login::{Invite, Login, Reauthentication, SecondFactorCode, SecondFactorEnrolment, Setup};
 use pages::fleet::Fleet;
 use pages::{NotFound, cluster};
-use parts::{AdminPage, ChangePage, KeyPage, Page};
+use parts::{AdminPage, KeyPage, Page, WizardOrOperationPage};
 
 /// The HTML document around every page.
 pub fn shell(options: LeptosOptions) -> impl IntoView {
@@ -79,19 +79,19 @@ pub fn App() -> impl IntoView {
                 <FlatRoutes fallback=NotFound>
                     <Route path=path!("/") view=Page::Main(Fleet) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters") view=Page::Main(Fleet) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/adopt") view=Page::Changes(ChangePage::Adopt) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/install") view=Page::Changes(ChangePage::Install) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/adopt") view=Page::Changes(WizardOrOperationPage::Adopt) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/install") view=Page::Changes(WizardOrOperationPage::Install) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id") view=Page::Main(cluster::Overview) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/add-member") view=Page::Changes(ChangePage::AddMember) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/replace/:member") view=Page::Changes(ChangePage::ReplaceMember) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/addresses/:member") view=Page::Changes(ChangePage::MemberUrls) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/change/:kind/:member") view=Page::Changes(ChangePage::Member) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/shrink") view=Page::Changes(ChangePage::Shrink) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/upgrade") view=Page::Changes(ChangePage::Upgrade) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/downgrade") view=Page::Changes(ChangePage::Downgrade) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/restore") view=Page::Changes(ChangePage::Restore) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/rescue") view=Page::Changes(ChangePage::Rescue) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/settings") view=Page::Changes(ChangePage::Settings) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/add-member") view=Page::Changes(WizardOrOperationPage::AddMember) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/replace/:member") view=Page::Changes(WizardOrOperationPage::ReplaceMember) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/addresses/:member") view=Page::Changes(WizardOrOperationPage::MemberUrls) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/change/:kind/:member") view=Page::Changes(WizardOrOperationPage::Member) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/shrink") view=Page::Changes(WizardOrOperationPage::Shrink) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/upgrade") view=Page::Changes(WizardOrOperationPage::Upgrade) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/downgrade") view=Page::Changes(WizardOrOperationPage::Downgrade) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/restore") view=Page::Changes(WizardOrOperationPage::Restore) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/rescue") view=Page::Changes(WizardOrOperationPage::Rescue) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/settings") view=Page::Changes(WizardOrOperationPage::Settings) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/config") view=Page::Admin(AdminPage::ClusterConfig) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/maintenance") view=Page::Admin(AdminPage::ClusterMaintenance) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/security") view=Page::Admin(AdminPage::ClusterSecurity) ssr=SsrMode::Async/>
@@ -104,20 +104,20 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/clusters/:id/compare-keys") view=Page::Keys(KeyPage::Compare) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/leases") view=Page::Keys(KeyPage::Leases) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/backups") view=Page::Admin(AdminPage::ClusterBackups) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/operations") view=Page::Changes(ChangePage::ClusterOperations) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/operations") view=Page::Changes(WizardOrOperationPage::ClusterOperations) ssr=SsrMode::Async/>
                     <Route path=path!("/hosts") view=Page::Admin(AdminPage::Hosts) ssr=SsrMode::Async/>
                     <Route path=path!("/hosts/add") view=Page::Admin(AdminPage::AddHosts) ssr=SsrMode::Async/>
                     <Route path=path!("/hosts/:id") view=Page::Admin(AdminPage::Host) ssr=SsrMode::Async/>
-                    <Route path=path!("/hosts/:id/change/:kind/:member") view=Page::Changes(ChangePage::Member) ssr=SsrMode::Async/>
-                    <Route path=path!("/operations") view=Page::Changes(ChangePage::Operations) ssr=SsrMode::Async/>
-                    <Route path=path!("/operations/:id") view=Page::Changes(ChangePage::Operation) ssr=SsrMode::Async/>
-                    <Route path=path!("/approvals") view=Page::Changes(ChangePage::Approvals) ssr=SsrMode::Async/>
-                    <Route path=path!("/approvals/:id") view=Page::Changes(ChangePage::Approval) ssr=SsrMode::Async/>
+                    <Route path=path!("/hosts/:id/change/:kind/:member") view=Page::Changes(WizardOrOperationPage::Member) ssr=SsrMode::Async/>
+                    <Route path=path!("/operations") view=Page::Changes(WizardOrOperationPage::Operations) ssr=SsrMode::Async/>
+                    <Route path=path!("/operations/:id") view=Page::Changes(WizardOrOperationPage::Operation) ssr=SsrMode::Async/>
+                    <Route path=path!("/approvals") view=Page::Changes(WizardOrOperationPage::Approvals) ssr=SsrMode::Async/>
+                    <Route path=path!("/approvals/:id") view=Page::Changes(WizardOrOperationPage::Approval) ssr=SsrMode::Async/>
                     <Route path=path!("/backups") view=Page::Admin(AdminPage::Backups) ssr=SsrMode::Async/>
                     <Route path=path!("/snapshots/:id") view=Page::Admin(AdminPage::Snapshot) ssr=SsrMode::Async/>
                     <Route path=path!("/snapshots/:id/keys") view=Page::Keys(KeyPage::SnapshotBrowser) ssr=SsrMode::Async/>
                     <Route path=path!("/snapshots/:id/compare") view=Page::Keys(KeyPage::CompareSnapshot) ssr=SsrMode::Async/>
-                    <Route path=path!("/snapshots/:id/restore-new") view=Page::Changes(ChangePage::RestoreNew) ssr=SsrMode::Async/>
+                    <Route path=path!("/snapshots/:id/restore-new") view=Page::Changes(WizardOrOperationPage::RestoreNew) ssr=SsrMode::Async/>
                     <Route path=path!("/audit") view=Page::Admin(AdminPage::Audit) ssr=SsrMode::Async/>
                     <Route path=path!("/settings") view=Page::Admin(AdminPage::Account) ssr=SsrMode::Async/>
                     <Route path=path!("/settings/users") view=Page::Admin(AdminPage::Users) ssr=SsrMode::Async/>
@@ -126,7 +126,7 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/settings/tokens") view=Page::Admin(AdminPage::Tokens) ssr=SsrMode::Async/>
                     <Route path=path!("/settings/backups") view=Page::Admin(AdminPage::ConsoleBackups) ssr=SsrMode::Async/>
                     <Route path=path!("/settings/ssh-key") view=Page::Admin(AdminPage::SshKeys) ssr=SsrMode::Async/>
-                    <Route path=path!("/settings/ssh-key/rotate") view=Page::Changes(ChangePage::RotateSshKey) ssr=SsrMode::Async/>
+                    <Route path=path!("/settings/ssh-key/rotate") view=Page::Changes(WizardOrOperationPage::RotateSshKey) ssr=SsrMode::Async/>
                     <Route path=path!("/login") view=Page::Main(Login) ssr=SsrMode::Async/>
                     <Route path=path!("/login/code") view=Page::Main(SecondFactorCode) ssr=SsrMode::Async/>
                     <Route path=path!("/login/enrol") view=Page::Main(SecondFactorEnrolment) ssr=SsrMode::Async/>

@@ -79,8 +79,8 @@ pub(crate) type ClusterSignal = ArcRwSignal<ClusterView>;
 type Listener = (u32, Callback<LiveMessage>);
 
 /// The trait bounds that a closure needs to be stored in a `Callback`.
-pub(crate) trait Handler: Send + Sync + 'static {}
-impl<T: Send + Sync + 'static> Handler for T {}
+pub(crate) trait CallbackBounds: Send + Sync + 'static {}
+impl<T: Send + Sync + 'static> CallbackBounds for T {}
 
 #[derive(Clone, Copy)]
 pub(crate) struct Live {
@@ -246,7 +246,7 @@ impl Live {
     ///
     /// `apply` receives every message. `reload` runs whenever messages may have been missed: once as soon as the
     /// stream is open, because the data was loaded before that, and again after every reconnection.
-    pub(crate) fn keep_current(self, reload: impl Fn() + Handler, apply: impl Fn(LiveMessage) + Handler) {
+    pub(crate) fn keep_current(self, reload: impl Fn() + CallbackBounds, apply: impl Fn(LiveMessage) + CallbackBounds) {
         let reload = Callback::new(move |()| reload());
         self.subscribe(move || _ = reload.try_run(()), apply);
         self.run_once_connected(reload);
@@ -254,7 +254,11 @@ impl Live {
 
     /// Like [`Live::keep_current`], for data that exists only in the stream. `reconnected` runs after each
     /// reconnection, when messages may have been missed.
-    pub(crate) fn subscribe(self, reconnected: impl Fn() + Handler, apply: impl Fn(LiveMessage) + Handler) {
+    pub(crate) fn subscribe(
+        self,
+        reconnected: impl Fn() + CallbackBounds,
+        apply: impl Fn(LiveMessage) + CallbackBounds,
+    ) {
         self.add_listener(Callback::new(move |message| match message {
             LiveMessage::Hello { .. } => reconnected(),
             message => apply(message),

@@ -48,7 +48,7 @@ pub(crate) enum Page {
     /// A page whose code is in the main wasm module.
     Main(fn() -> AnyView),
     Keys(KeyPage),
-    Changes(ChangePage),
+    Changes(WizardOrOperationPage),
     Admin(AdminPage),
 }
 
@@ -66,7 +66,7 @@ pub(crate) enum KeyPage {
 
 /// Pages for wizards, operations and approvals.
 #[derive(Clone, Copy)]
-pub(crate) enum ChangePage {
+pub(crate) enum WizardOrOperationPage {
     Adopt,
     Install,
     AddMember,
@@ -127,27 +127,27 @@ fn keys(page: KeyPage) -> Result<AnyView, SplitLoaderError> {
 }
 
 #[wasm_split(changes, wasm_split_path = ::leptos::wasm_split, fallible, preload(load_changes))]
-fn changes(page: ChangePage) -> Result<AnyView, SplitLoaderError> {
+fn changes(page: WizardOrOperationPage) -> Result<AnyView, SplitLoaderError> {
     Ok(match page {
-        ChangePage::Adopt => AdoptCluster(),
-        ChangePage::Install => InstallCluster(),
-        ChangePage::AddMember => AddMember(),
-        ChangePage::ReplaceMember => ReplaceMember(),
-        ChangePage::MemberUrls => UpdateMemberUrls(),
-        ChangePage::Member => ChangeMember(),
-        ChangePage::Shrink => ShrinkCluster(),
-        ChangePage::Upgrade => UpgradeCluster(),
-        ChangePage::Downgrade => DowngradeCluster(),
-        ChangePage::Restore => RestoreInPlace(),
-        ChangePage::RestoreNew => RestoreNew(),
-        ChangePage::Rescue => RescueCluster(),
-        ChangePage::RotateSshKey => RotateSshKey(),
-        ChangePage::Settings => EditSettings(),
-        ChangePage::Operation => Operation(),
-        ChangePage::Operations => Operations(),
-        ChangePage::ClusterOperations => cluster::Operations(),
-        ChangePage::Approvals => Approvals(),
-        ChangePage::Approval => Approval(),
+        WizardOrOperationPage::Adopt => AdoptCluster(),
+        WizardOrOperationPage::Install => InstallCluster(),
+        WizardOrOperationPage::AddMember => AddMember(),
+        WizardOrOperationPage::ReplaceMember => ReplaceMember(),
+        WizardOrOperationPage::MemberUrls => UpdateMemberUrls(),
+        WizardOrOperationPage::Member => ChangeMember(),
+        WizardOrOperationPage::Shrink => ShrinkCluster(),
+        WizardOrOperationPage::Upgrade => UpgradeCluster(),
+        WizardOrOperationPage::Downgrade => DowngradeCluster(),
+        WizardOrOperationPage::Restore => RestoreInPlace(),
+        WizardOrOperationPage::RestoreNew => RestoreNew(),
+        WizardOrOperationPage::Rescue => RescueCluster(),
+        WizardOrOperationPage::RotateSshKey => RotateSshKey(),
+        WizardOrOperationPage::Settings => EditSettings(),
+        WizardOrOperationPage::Operation => Operation(),
+        WizardOrOperationPage::Operations => Operations(),
+        WizardOrOperationPage::ClusterOperations => cluster::Operations(),
+        WizardOrOperationPage::Approvals => Approvals(),
+        WizardOrOperationPage::Approval => Approval(),
     })
 }
 
@@ -176,17 +176,17 @@ fn upkeep(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
     })
 }
 
-type PartFuture = Pin<Box<dyn Future<Output = Result<AnyView, SplitLoaderError>>>>;
+type WasmPartFuture = Pin<Box<dyn Future<Output = Result<AnyView, SplitLoaderError>>>>;
 
 impl ChooseView for Page {
     async fn choose(self) -> AnyView {
-        let (part, loading): (_, PartFuture) = match self {
+        let (part, loading): (_, WasmPartFuture) = match self {
             Self::Main(page) => return page(),
             Self::Keys(page) => ("keys", Box::pin(keys(page))),
             Self::Changes(page) => ("changes", Box::pin(changes(page))),
             Self::Admin(page) => ("upkeep", Box::pin(upkeep(page))),
         };
-        await_part(part, loading).await
+        load_wasm_part(part, loading).await
     }
 
     async fn preload(&self) {}
@@ -194,11 +194,11 @@ impl ChooseView for Page {
 
 /// Renders the page on the server, and adds preload links for its part to the head.
 #[cfg(feature = "ssr")]
-async fn await_part(part: &'static str, loading: PartFuture) -> AnyView {
+async fn load_wasm_part(part: &'static str, loading: WasmPartFuture) -> AnyView {
     use leptos_meta::{Link, Meta};
     // Rendering these elements adds them to the head. The browser does not hydrate them.
-    let _ = view! { <Meta name=PART_META_NAME content=part/> }.to_html();
-    for file in use_context::<PartFiles>().map(|files| files.0(part)).unwrap_or_default() {
+    let _ = view! { <Meta name=WASM_PART_META_NAME content=part/> }.to_html();
+    for file in use_context::<WasmPartFiles>().map(|files| files.0(part)).unwrap_or_default() {
         let href = format!("/pkg/{file}");
         let _ = view! { <Link rel="preload" href=href as_="fetch" type_="application/wasm" crossorigin=""/> }.to_html();
     }
@@ -208,15 +208,15 @@ async fn await_part(part: &'static str, loading: PartFuture) -> AnyView {
 /// A function that lists the files under `/pkg/` that a wasm part needs. The server provides the function as context.
 #[cfg(feature = "ssr")]
 #[derive(Clone, Copy)]
-pub struct PartFiles(pub fn(&str) -> Vec<String>);
+pub struct WasmPartFiles(pub fn(&str) -> Vec<String>);
 
 /// The name of the `<meta>` element that identifies the wasm part of the current page.
-const PART_META_NAME: &str = "part";
+const WASM_PART_META_NAME: &str = "part";
 
 /// Returns the page when its part has loaded. If loading fails, usually because the console was upgraded, falls back to
 /// a full page load.
 #[cfg(not(feature = "ssr"))]
-async fn await_part(_: &'static str, loading: PartFuture) -> AnyView {
+async fn load_wasm_part(_: &'static str, loading: WasmPartFuture) -> AnyView {
     let url = target_url();
     set_busy(true);
     let result = loading.await;
@@ -264,7 +264,7 @@ fn set_busy(busy: bool) {
 /// and works as it does without scripts.
 #[cfg(feature = "hydrate")]
 pub fn hydrate(on_hydrated: fn()) {
-    let element = document().query_selector(&["meta[name=", PART_META_NAME, "]"].concat()).ok().flatten();
+    let element = document().query_selector(&["meta[name=", WASM_PART_META_NAME, "]"].concat()).ok().flatten();
     let part = element.and_then(|meta| meta.get_attribute("content")).unwrap_or_default();
     wasm_bindgen_futures::spawn_local(async move {
         let result = match part.as_str() {

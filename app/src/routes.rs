@@ -16,11 +16,11 @@ pub(crate) const OPERATIONS: &str = "/operations";
 pub(crate) const APPROVALS: &str = "/approvals";
 pub(crate) const BACKUPS: &str = "/backups";
 pub(crate) const AUDIT: &str = "/audit";
-pub(crate) const AUDIT_FILE: &str = "/transfers/audit";
+pub(crate) const AUDIT_EXPORT: &str = "/transfers/audit";
 pub(crate) const SETTINGS: &str = "/settings";
 pub(crate) const USERS: &str = "/settings/users";
 pub(crate) const TOKENS: &str = "/settings/tokens";
-pub(crate) const SIGN_ON: &str = "/settings/single-sign-on";
+pub(crate) const SSO_SETTINGS: &str = "/settings/single-sign-on";
 pub(crate) const SSH_KEY: &str = "/settings/ssh-key";
 pub(crate) const ROTATE_SSH_KEY: &str = "/settings/ssh-key/rotate";
 /// The page that finishes an SSH key rotation on the hosts that were skipped.
@@ -28,8 +28,8 @@ pub(crate) const FINISH_SSH_KEY_ROTATION: &str = "/settings/ssh-key/rotate?finis
 pub(crate) const NOTIFICATIONS: &str = "/settings/notifications";
 pub(crate) const CONSOLE_BACKUPS: &str = "/settings/backups";
 pub(crate) const LOGIN: &str = "/login";
-pub(crate) const LOGIN_CODE: &str = "/login/code";
-pub(crate) const ENROL: &str = "/login/enrol";
+pub(crate) const LOGIN_SECOND_FACTOR: &str = "/login/code";
+pub(crate) const TOTP_ENROLMENT: &str = "/login/enrol";
 pub(crate) const REAUTH_RESULT: &str = "/login/again";
 /// The route that starts a single sign-on login. The server redirects it to the identity provider.
 pub(crate) const SSO_LOGIN: &str = "/login/oidc";
@@ -42,7 +42,7 @@ pub(crate) const INVITE: &str = "/invite";
 pub(crate) const SETTINGS_PAGES: [(&str, &str, Option<Action>); 7] = [
     (SETTINGS, "Account", None),
     (USERS, "Users", Some(Action::ViewUsers)),
-    (SIGN_ON, "Single sign-on", Some(Action::ViewUsers)),
+    (SSO_SETTINGS, "Single sign-on", Some(Action::ViewUsers)),
     (TOKENS, "API tokens", None),
     (SSH_KEY, "SSH keys", None),
     (NOTIFICATIONS, "Notifications", Some(Action::ManageNotifications)),
@@ -254,14 +254,14 @@ pub(crate) fn approval(id: &ApprovalId) -> String {
 }
 
 /// Whether a page is shown as a single card, without the sidebar or a session.
-pub(crate) fn is_standalone(path: &str) -> bool {
-    [LOGIN, LOGIN_CODE, ENROL, REAUTH_RESULT, SETUP, INVITE].contains(&path)
+pub(crate) fn is_standalone_page(path: &str) -> bool {
+    [LOGIN, LOGIN_SECOND_FACTOR, TOTP_ENROLMENT, REAUTH_RESULT, SETUP, INVITE].contains(&path)
 }
 
 /// Returns the redirect target after login. It is always a local path, to prevent open redirects.
 pub fn safe_redirect_path(next: &str) -> &str {
     let is_local = next.starts_with('/') && !next.starts_with("//") && !next.contains(['\\', '\r', '\n', '\t']);
-    if is_local && !is_standalone(next) { next } else { FLEET }
+    if is_local && !is_standalone_page(next) { next } else { FLEET }
 }
 
 /// Returns the path to redirect to after the password is verified.
@@ -269,8 +269,8 @@ pub fn path_after_login(step: LoginStep, next: &str) -> String {
     let next = safe_redirect_path(next);
     match step {
         LoginStep::Done => next.to_owned(),
-        LoginStep::Code => format!("{LOGIN_CODE}?next={}", escape(next)),
-        LoginStep::Enrol => format!("{ENROL}?next={}", escape(next)),
+        LoginStep::Code => format!("{LOGIN_SECOND_FACTOR}?next={}", escape(next)),
+        LoginStep::Enrol => format!("{TOTP_ENROLMENT}?next={}", escape(next)),
     }
 }
 

@@ -42,23 +42,23 @@ mod prelude {
 
     use crate::error::AppError;
     use quorate_core::Console;
-    use quorate_core::permit::{Act, Permit};
+    use quorate_core::permit::{ActionMarker, Permit};
     use quorate_domain::SnapshotId;
 
     /// Returns the console and the caller's console-wide permit for `A`.
-    pub(super) async fn permitted<A: Act>() -> Result<(Console, Permit<A>), AppError> {
+    pub(super) async fn permitted<A: ActionMarker>() -> Result<(Console, Permit<A>), AppError> {
         permitted_in(Scope::Global).await
     }
 
     /// Returns the console and the caller's permit for `A` on a snapshot.
-    pub(super) async fn permitted_snapshot<A: Act>(id: &SnapshotId) -> Result<(Console, Permit<A>), AppError> {
+    pub(super) async fn permitted_snapshot<A: ActionMarker>(id: &SnapshotId) -> Result<(Console, Permit<A>), AppError> {
         let (console, actor) = caller()?;
         let permit = console.auth.permit_snapshot::<A>(&actor, id).await?;
         Ok((console, permit))
     }
 
     /// Returns the console and the caller's permit for `A` in `scope`.
-    pub(super) async fn permitted_in<A: Act>(scope: Scope) -> Result<(Console, Permit<A>), AppError> {
+    pub(super) async fn permitted_in<A: ActionMarker>(scope: Scope) -> Result<(Console, Permit<A>), AppError> {
         let (console, actor) = caller()?;
         let permit = console.auth.permit::<A>(&actor, scope).await?;
         Ok((console, permit))

@@ -1,7 +1,7 @@
 //! The caller's identity: the request context on the server and the session state in the page.
 //!
 //! Server functions get the actor only from `RequestContext`. `Session::can` only hides controls; the server enforces
-//! permissions itself. Cookies are handled in the server crate, behind `SessionPort`.
+//! permissions itself. Cookies are handled in the server crate, behind `CookieSessionOps`.
 
 use crate::rpc;
 use leptos::prelude::*;
@@ -177,7 +177,7 @@ mod request {
 
     /// The cookie session operations that server functions need.
     #[async_trait::async_trait]
-    pub trait SessionPort: Send + Sync {
+    pub trait CookieSessionOps: Send + Sync {
         /// Starts a session under a new ID.
         async fn log_in(&self, user: AuthenticatedUser) -> Result<(), Problem>;
         /// Stores a login that still needs its second factor, under a new session ID.
@@ -201,7 +201,7 @@ mod request {
         pub console: Console,
         /// The caller, or `None` before login.
         pub actor: Option<Actor>,
-        pub session: Arc<dyn SessionPort>,
+        pub session: Arc<dyn CookieSessionOps>,
         /// The client's address, for rate limiting and the audit log.
         pub source: String,
     }

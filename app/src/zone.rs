@@ -9,7 +9,7 @@ use quorate_domain::Timestamp;
 use wasm_bindgen::JsValue;
 
 /// The `localStorage` item that exists if the user has selected UTC.
-const UTC_ITEM: &str = "quorate-utc";
+const UTC_STORAGE_KEY: &str = "quorate-utc";
 
 thread_local! {
     // Not a context, because event handlers and background tasks also format times.
@@ -19,7 +19,7 @@ thread_local! {
 /// Applies the stored choice after hydration.
 pub(crate) fn restore() {
     Effect::new(move |_| {
-        let utc = storage().and_then(|storage| storage.get_item(UTC_ITEM).ok().flatten());
+        let utc = storage().and_then(|storage| storage.get_item(UTC_STORAGE_KEY).ok().flatten());
         LOCAL.with(|signal| signal.set(utc.is_none()));
     });
 }
@@ -28,7 +28,7 @@ pub(crate) fn restore() {
 pub(crate) fn select(local: bool) {
     LOCAL.with(|signal| signal.set(local));
     if let Some(storage) = storage() {
-        let _ = if local { storage.remove_item(UTC_ITEM) } else { storage.set_item(UTC_ITEM, "true") };
+        let _ = if local { storage.remove_item(UTC_STORAGE_KEY) } else { storage.set_item(UTC_STORAGE_KEY, "true") };
     }
 }
 

@@ -132,7 +132,7 @@ pub async fn operation_stream(
     if !ended {
         console.clusters.follow_output(&permit, &mut live, operation.clone(), after).await?;
     }
-    let mut event_stream = EventStream::new(live, actor, token_check(console, actor, headers), state.clone());
+    let mut event_stream = EventStream::new(live, actor, token_access_check(console, actor, headers), state.clone());
     event_stream.topic = StreamTopic::Operation(operation.clone());
     let current_state = LiveMessage::Operation { summary: detail.summary, steps: detail.steps, entry: None };
     if ended {
@@ -155,13 +155,13 @@ pub async fn key_stream(
     let permit = console.auth.permit::<act::ReadValues>(actor, Scope::Keys(cluster, prefix.0)).await?;
     let mut live = console.clusters.subscribe(&clusters, state.stop.child_token())?;
     console.keys.follow_keys(&permit, &mut live).await?;
-    let mut event_stream = EventStream::new(live, actor, token_check(console, actor, headers), state.clone());
+    let mut event_stream = EventStream::new(live, actor, token_access_check(console, actor, headers), state.clone());
     event_stream.topic = StreamTopic::Keys;
     Ok(into_response(event_stream))
 }
 
 /// Returns a check that the stream's token is still valid and has the same permissions.
-fn token_check(console: &Console, actor: &Actor, headers: &HeaderMap) -> AccessCheck {
+fn token_access_check(console: &Console, actor: &Actor, headers: &HeaderMap) -> AccessCheck {
     let token = headers.get(http::header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let token = token.and_then(|value| value.split_once(' ')).map(|(_, token)| token.trim().to_owned());
     let (console, original_actor) = (console.clone(), actor.clone());
@@ -254,7 +254,7 @@ impl EventStream {
     }
 
     /// Returns the `Goodbye` message if the stream must end.
-    async fn goodbye_if_ended(&mut self) -> Option<Arc<SerializedMessage>> {
+    async fn goodbye_if_access_lost(&mut self) -> Option<Arc<SerializedMessage>> {
         let reason = (self.access_check)().await?;
         self.finished = true;
         Some(SerializedMessage::new(LiveMessage::Goodbye { reason }))
@@ -278,13 +278,13 @@ impl EventStream {
                     return None;
                 }
                 _ = self.recheck.tick() => {
-                    if let Some(goodbye) = self.goodbye_if_ended().await {
+                    if let Some(goodbye) = self.goodbye_if_access_lost().await {
                         return Some(goodbye);
                     }
                 }
                 shared = self.live.next_serialized() => match shared {
                     None => return None,
-                    Some(_) if self.is_expired() => return self.goodbye_if_ended().await,
+                    Some(_) if self.is_expired() => return self.goodbye_if_access_lost().await,
                     Some(shared) if self.should_send(shared.message()) => {
                         self.finished = self.is_last_message(shared.message());
                         return Some(shared);

@@ -16,8 +16,8 @@ use leptos::config::LeptosOptions;
 use leptos::context::{provide_context, use_context};
 use leptos::nonce::Nonce;
 use leptos_axum::{AxumRouteListing, LeptosRoutes, generate_route_list, render_app_async_with_context};
-use quorate_app::session::{RequestContext, SessionPort};
-use quorate_app::{App, PartFiles, shell};
+use quorate_app::session::{CookieSessionOps, RequestContext};
+use quorate_app::{App, WasmPartFiles, shell};
 use quorate_core::{AuthenticatedUser, KnownBrowser, PendingLogin};
 use quorate_domain::{Problem, SessionId, Timestamp};
 use std::sync::{Arc, OnceLock};
@@ -64,7 +64,7 @@ fn provide(state: &AppState) {
     if let Some(CspNonce(nonce)) = extensions.get::<CspNonce>() {
         provide_context(Nonce::from_value(nonce.as_str()));
     }
-    provide_context(PartFiles(assets::wasm_part_files));
+    provide_context(WasmPartFiles(assets::wasm_part_files));
     let Some(session) = SessionHandle::from_parts(&parts, state.console.clone()) else { return };
     quorate_app::session::provide(RequestContext {
         console: state.console.clone(),
@@ -75,7 +75,7 @@ fn provide(state: &AppState) {
 }
 
 #[async_trait::async_trait]
-impl SessionPort for SessionHandle {
+impl CookieSessionOps for SessionHandle {
     async fn log_in(&self, user: AuthenticatedUser) -> Result<(), Problem> {
         self.start(user).await
     }

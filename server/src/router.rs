@@ -19,18 +19,18 @@ use quorate_domain::{Problem, ProblemKind};
 use std::time::Duration;
 
 /// The body limit of all requests except value writes, merges and file uploads.
-const BODY_LIMIT: usize = 1 << 20;
+const MAX_BODY_BYTES: usize = 1 << 20;
 /// The body limit for writing a value. etcd recommends a `--max-request-bytes` of at most 10 MiB, which is 13.4 MiB in
 /// base64. Within this limit, etcd decides whether a value is too large.
-const VALUE_BODY_LIMIT: usize = 16 << 20;
+const MAX_VALUE_BODY_BYTES: usize = 16 << 20;
 /// The body limit of a merge: three escaped texts of `MAX_MERGE_BYTES` bytes.
-const MERGE_BODY_LIMIT: usize = 12 << 20;
+const MAX_MERGE_BODY_BYTES: usize = 12 << 20;
 /// The body limit for uploading a key export. It exceeds the file size limit, so that the file parser can report the
 /// specific error.
-const FILE_BODY_LIMIT: usize = MAX_FILE_BYTES as usize + (1 << 20);
+const MAX_FILE_BODY_BYTES: usize = MAX_FILE_BYTES as usize + (1 << 20);
 /// The largest rejected body that is still read to its end, because a client reads the response only after it has
 /// finished sending.
-const MAX_DRAIN_BYTES: usize = 2 * VALUE_BODY_LIMIT;
+const MAX_DRAIN_BYTES: usize = 2 * MAX_VALUE_BODY_BYTES;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for pages, server functions and API calls. It must be long enough for bulk host checks, the slowest
 /// requests. Uploads are exempt.
@@ -43,7 +43,7 @@ const PUBLIC_RPC: [&str; 6] =
 const PENDING_LOGIN_RPC: [&str; 3] = ["/rpc/finish_login", "/rpc/begin_enrolment", "/rpc/finish_enrolment"];
 
 /// The page that asks for a second-factor code.
-const CODE_PAGE: &str = "/login/code";
+const SECOND_FACTOR_PAGE: &str = "/login/code";
 /// The second-factor enrolment page.
 const ENROL_PAGE: &str = "/login/enrol";
 
@@ -91,12 +91,12 @@ fn is_value_merge_path(path: &str) -> bool {
 
 fn body_limit(path: &str) -> usize {
     match path {
-        path if is_value_merge_path(path) => MERGE_BODY_LIMIT,
-        path if is_value_write_path(path) => VALUE_BODY_LIMIT,
-        path if transfers::files::is_key_file_upload(path) => FILE_BODY_LIMIT,
+        path if is_value_merge_path(path) => MAX_MERGE_BODY_BYTES,
+        path if is_value_write_path(path) => MAX_VALUE_BODY_BYTES,
+        path if transfers::files::is_key_file_upload(path) => MAX_FILE_BODY_BYTES,
         // Snapshot uploads are limited by the backup storage's size limit and free space instead.
         path if transfers::snapshots::is_snapshot_upload(path) => usize::MAX,
-        _ => BODY_LIMIT,
+        _ => MAX_BODY_BYTES,
     }
 }
 
@@ -150,7 +150,7 @@ async fn serve_static_files(request: Request, next: Next) -> Response {
 async fn require_login(State(state): State<AppState>, request: Request, next: Next) -> Response {
     let logged_in = request.extensions().get::<session::SessionActor>().is_some_and(|actor| actor.0.is_some());
     let pending = request.extensions().get::<session::SessionPendingLogin>().and_then(|pending| pending.0.as_ref());
-    let pending_page = pending.map(|pending| if pending.enrol { ENROL_PAGE } else { CODE_PAGE });
+    let pending_page = pending.map(|pending| if pending.enrol { ENROL_PAGE } else { SECOND_FACTOR_PAGE });
     let path = request.uri().path();
     if path.starts_with("/rpc/") {
         if logged_in || PUBLIC_RPC.contains(&path) || (pending_page.is_some() && PENDING_LOGIN_RPC.contains(&path)) {
@@ -183,7 +183,7 @@ async fn login_redirect(
     match path {
         "/setup" => Some(if logged_in { "/" } else { "/login" }.to_owned()),
         "/login" => logged_in.then(|| "/".to_owned()),
-        CODE_PAGE | ENROL_PAGE => {
+        SECOND_FACTOR_PAGE | ENROL_PAGE => {
             (pending_page != Some(path)).then(|| if logged_in { "/" } else { "/login" }.to_owned())
         }
         "/invite" | sign_on::LOGIN_START_PATH | sign_on::SSO_CALLBACK_PATH => None,

@@ -23,8 +23,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 /// How long in-flight requests may continue after the stop signal.
-const GRACE_PERIOD: Duration = Duration::from_secs(3);
-/// How long the console may take to close its host connections after `GRACE_PERIOD`.
+const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(3);
+/// How long the console may take to close its host connections after `SHUTDOWN_GRACE_PERIOD`.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// An error from starting the console or from a command.
@@ -124,13 +124,13 @@ fn config(settings: &Settings) -> Config {
     let environment =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     config.aws_chain = quorate_core::config::AwsChain::new(&settings.aws_credential_buckets, environment.collect());
-    config.abort_after_log_entries = crash_point();
+    config.abort_after_log_entries = abort_after_log_entries_from_env();
     config
 }
 
 /// Returns the number of operation log entries after which the console aborts, for crash tests. Always `None` in
 /// release builds.
-fn crash_point() -> Option<u32> {
+fn abort_after_log_entries_from_env() -> Option<u32> {
     let value = std::env::var("QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES").ok()?;
     cfg!(debug_assertions).then(|| value.parse().ok()).flatten()
 }
@@ -193,7 +193,7 @@ pub async fn run(
     let server = axum::serve(listener, app).with_graceful_shutdown(stop.clone().cancelled_owned());
     let deadline = async {
         stop.cancelled().await;
-        tokio::time::sleep(GRACE_PERIOD).await;
+        tokio::time::sleep(SHUTDOWN_GRACE_PERIOD).await;
     };
     let result = tokio::select! {
         result = server => result,
@@ -225,7 +225,7 @@ fn wrap_listener(
     let io_error = |source| StartError::System { context: "cannot get the listener's address", source };
     let url = settings.public_url();
     let Some(certificates) = certificates(settings)? else {
-        console.auth.set_serving(ServingInfo { url: url.to_string(), certificate: None });
+        console.auth.set_serving_info(ServingInfo { url: url.to_string(), certificate: None });
         return tls::Listener::plain(listener).map_err(io_error);
     };
     let config = certificates.config()?;

@@ -32,7 +32,7 @@ use tower_sessions::{Expiry, Session, SessionManagerLayer};
 pub const IDLE_TIMEOUT_MILLIS: i64 = 30 * 60 * 1000;
 pub const MAX_LIFETIME_MILLIS: i64 = 12 * 60 * 60 * 1000;
 /// The minimum interval between database writes of a session's `last_seen` time.
-const ACTIVITY_INTERVAL_MILLIS: u64 = 60_000;
+const LAST_SEEN_WRITE_INTERVAL_MILLIS: u64 = 60_000;
 /// The paths that open pages poll in the background. Requests to them do not reset the idle timeout.
 const BACKGROUND_PATHS: [&str; 8] = [
     "/events",
@@ -68,7 +68,7 @@ pub struct Login {
     pub auth_epoch: i64,
     #[serde(rename = "born")]
     pub logged_in_at: Timestamp,
-    /// The time of the last request, accurate to `ACTIVITY_INTERVAL_MILLIS`.
+    /// The time of the last request, accurate to `LAST_SEEN_WRITE_INTERVAL_MILLIS`.
     #[serde(rename = "seen")]
     pub last_seen: Timestamp,
     /// When the last reauthentication expires.
@@ -161,7 +161,7 @@ async fn current_actor(
     let actor = actor_of(console, &login, source).await?;
     if actor.is_none() {
         session.flush().await.map_err(session_error)?;
-    } else if is_activity && console.now().since(login.last_seen) >= ACTIVITY_INTERVAL_MILLIS {
+    } else if is_activity && console.now().since(login.last_seen) >= LAST_SEEN_WRITE_INTERVAL_MILLIS {
         record_activity(console, session).await;
     }
     Ok(actor.map(|actor| (actor, login.public_id)))

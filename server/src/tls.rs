@@ -35,7 +35,7 @@ const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 const EXPIRY_WARNING_DAYS: i64 = 14;
 
 /// Inode, modification time and size of the certificate file and the key file.
-type FileStamps = [Option<(u64, i64, i64, u64)>; 2];
+type CertificateFileMetadata = [Option<(u64, i64, i64, u64)>; 2];
 
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
@@ -123,7 +123,7 @@ impl Certificates {
     }
 
     /// Returns the file metadata that is used to detect changes.
-    fn file_stamps(&self) -> FileStamps {
+    fn read_file_metadata(&self) -> CertificateFileMetadata {
         [&self.certificate, &self.key].map(|path| {
             let meta = std::fs::metadata(path).ok()?;
             Some((meta.ino(), meta.mtime(), meta.mtime_nsec(), meta.size()))
@@ -148,7 +148,7 @@ impl Certificates {
 
     /// Publishes and logs the certificate that is being served.
     pub fn announce(&self, console: &Console, url: &PublicUrl) {
-        console.auth.set_serving(self.status(url, ""));
+        console.auth.set_serving_info(self.status(url, ""));
         self.log_certificate(console);
     }
 
@@ -156,13 +156,19 @@ impl Certificates {
     pub fn auto_reload(self: Arc<Self>, console: Console, url: PublicUrl) -> impl Future<Output = ()> {
         // Install the SIGHUP handler and read the file metadata before the future is first polled. Otherwise an early
         // SIGHUP would terminate the process, and an early file change would be missed.
-        let (sighup, last_stamps) = (signal(SignalKind::hangup()).ok(), self.file_stamps());
+        let (sighup, last_stamps) = (signal(SignalKind::hangup()).ok(), self.read_file_metadata());
         async move { self.watch(console, url, sighup, last_stamps).await }
     }
 
-    async fn watch(&self, console: Console, url: PublicUrl, mut sighup: Option<Signal>, mut last_stamps: FileStamps) {
+    async fn watch(
+        &self,
+        console: Console,
+        url: PublicUrl,
+        mut sighup: Option<Signal>,
+        mut last_stamps: CertificateFileMetadata,
+    ) {
         let mut last_warning = tokio::time::Instant::now();
-        let mut renewals = RenewalErrors::default();
+        let mut renewals = LastRenewalError::default();
         loop {
             let signalled = async {
                 match &mut sighup {
@@ -177,7 +183,7 @@ impl Certificates {
             if let Some(message) = renewals.record(self.renew(&url, console.now())) {
                 tracing::error!(error = message, "cannot renew the self-signed certificate");
             }
-            let stamps = self.file_stamps();
+            let stamps = self.read_file_metadata();
             if forced || stamps != last_stamps {
                 last_stamps = stamps;
                 let problem = match self.reload() {
@@ -194,7 +200,7 @@ impl Certificates {
                         message
                     }
                 };
-                console.auth.set_serving(self.status(&url, &problem));
+                console.auth.set_serving_info(self.status(&url, &problem));
             }
             if last_warning.elapsed() >= EXPIRY_WARNING_INTERVAL {
                 last_warning = tokio::time::Instant::now();
@@ -224,9 +230,9 @@ impl Certificates {
 
 /// The last error from renewing the self-signed certificate. Empty after a success.
 #[derive(Default)]
-struct RenewalErrors(String);
+struct LastRenewalError(String);
 
-impl RenewalErrors {
+impl LastRenewalError {
     /// Records a renewal's result. Returns its error only if it differs from the previous error, so that each error is
     /// logged once.
     fn record(&mut self, result: Result<(), TlsError>) -> Option<&str> {

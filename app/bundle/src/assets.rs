@@ -2,7 +2,7 @@
 //!
 //! Files are replaced by rename and never written in place, so a running console never reads a partial file.
 
-use crate::stamp::{Stamps, fingerprint, list_files_recursively};
+use crate::stamp::{BuildCache, fingerprint, list_files_recursively};
 use anyhow::{Context, Result, ensure};
 use brotli::enc::BrotliEncoderParams;
 use brotli::enc::backward_references::BrotliEncoderMode;
@@ -29,7 +29,7 @@ impl Asset {
 
 pub struct SiteDir {
     root: PathBuf,
-    stamps: Stamps,
+    stamps: BuildCache,
     files: BTreeSet<String>,
     quick: bool,
 }
@@ -39,7 +39,7 @@ impl SiteDir {
     /// ratio for speed.
     pub fn open(root: &Path, quick: bool) -> Result<Self> {
         fs::create_dir_all(root).with_context(|| format!("creating {}", root.display()))?;
-        let stamps = Stamps::read(root.with_extension("stamps"));
+        let stamps = BuildCache::read(root.with_extension("stamps"));
         Ok(Self { root: root.to_owned(), stamps, files: BTreeSet::new(), quick })
     }
 

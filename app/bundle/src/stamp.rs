@@ -10,13 +10,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The input fingerprint and output files of each part, for the previous and the current run.
-pub struct Stamps {
+pub struct BuildCache {
     file: PathBuf,
     previous: BTreeMap<String, (String, Vec<String>)>,
     current: BTreeMap<String, (String, Vec<String>)>,
 }
 
-impl Stamps {
+impl BuildCache {
     /// Reads the previous run's stamps. A missing or unreadable file means that nothing has been built.
     pub fn read(file: PathBuf) -> Self {
         let mut previous = BTreeMap::new();

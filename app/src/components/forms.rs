@@ -12,7 +12,7 @@ mod upload;
 pub(crate) use button::{Button, ButtonVariant, close_button, link_button, open_button};
 pub(crate) use certificate::{CertificateField, passphrase_field};
 pub(crate) use confirm::ConfirmDialog;
-pub(crate) use field::{CheckBox, Field, Select, TextArea, checked_ref, select_options, select_ref, text_ref};
+pub(crate) use field::{CheckBox, Field, Select, TextArea, bind_checked, bind_select, bind_text_input, select_options};
 pub(crate) use form::{dialog_buttons, dialog_footer, form, prevent_default, submit_button};
 pub(crate) use radio::{RadioOption, radio_group};
 pub(crate) use search::{filter_field, query_param_signal, search_field};

@@ -14,7 +14,7 @@ pub(crate) fn manual_link(section: &str) -> AnyView {
 
 /// Puts a link to the current wizard's section above its `form`.
 pub(crate) fn with_wizard_link(form: AnyView) -> AnyView {
-    let kind = use_location().pathname.with_untracked(|path| kinds::wizard_at(path));
-    let link = kind.map(|kind| manual_link(manual::kind_section(kind)));
+    let kind = use_location().pathname.with_untracked(|path| kinds::kind_for_wizard_path(path));
+    let link = kind.map(|kind| manual_link(manual::section_for_operation(kind)));
     view! { <p class="wizard-manual">{link}</p>{form} }.into_any()
 }

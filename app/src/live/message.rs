@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delta_reproduces_the_next_view() {
+    fn decoding_a_delta_yields_the_updated_cluster_view() {
         let old = sample::view("demo", 3, 3);
         let mut new = old.clone();
         (new.seq, new.taken_at) = (JsonU64(old.seq.0 + 1), old.taken_at.plus_millis(1000));
@@ -169,7 +169,7 @@ mod tests {
         for message in sample_messages() {
             let value = serde_json::to_value(&message).expect("json");
             let name = value["type"].as_str().expect("a name");
-            assert!(crate::live::stream::EVENTS.contains(&name), "{name}");
+            assert!(crate::live::stream::SSE_EVENT_NAMES.contains(&name), "{name}");
         }
     }
 

@@ -13,7 +13,7 @@ use wasm_bindgen::closure::Closure;
 use web_sys::{Event, EventSource, MessageEvent, VisibilityState};
 
 /// SSE event names: the `type` of each message.
-pub(super) const EVENTS: [&str; 17] = [
+pub(super) const SSE_EVENT_NAMES: [&str; 17] = [
     "delta",
     "hello",
     "cluster",
@@ -99,7 +99,7 @@ pub(super) fn open(live: Live) {
             live.apply(message);
         }
     });
-    for name in EVENTS {
+    for name in SSE_EVENT_NAMES {
         let _ = source.add_event_listener_with_callback(name, message.as_ref().unchecked_ref());
     }
     let error_source = source.clone();

@@ -200,23 +200,24 @@ fn pagination(next: Option<i64>, params: &AuditUrlQuery) -> AnyView {
 }
 
 /// Shows the forwarding status of one target, as a warning if forwarding fails.
-fn forwarding_status(ship: &AuditShipping) -> AnyView {
-    let pending = ship.waiting.unsigned_abs();
+fn forwarding_status(target_status: &AuditShipping) -> AnyView {
+    let pending = target_status.waiting.unsigned_abs();
     let pending = format!("{} pending", format::plural_grouped(pending, "event"));
-    if ship.problem.is_empty() {
-        let last_sent = ship.at.map(|last_sent| view! { ", last sent "{time::ago(last_sent)} }.into_any());
+    if target_status.problem.is_empty() {
+        let last_sent = target_status.at.map(|last_sent| view! { ", last sent "{time::ago(last_sent)} }.into_any());
         return view! {
-            <p class="muted">"Forwarding events to "{ship.target.clone()}": "{pending}{last_sent}"."</p>
+            <p class="muted">"Forwarding events to "{target_status.target.clone()}": "{pending}{last_sent}"."</p>
         }
         .boxed();
     }
-    let since = ship.failing_since.map(|last_sent| view! { "First failed "{time::ago(last_sent)}": " }.into_any());
+    let since =
+        target_status.failing_since.map(|last_sent| view! { "First failed "{time::ago(last_sent)}": " }.into_any());
     view! {
         <div class="note tone-risk" role="alert">
             {Icon::Risk.view()}
             <div>
-                <p class="note-title">"Cannot forward audit events to "{ship.target.clone()}</p>
-                <p>{since}{ship.problem.clone()}". "{pending}". The console retries automatically."</p>
+                <p class="note-title">"Cannot forward audit events to "{target_status.target.clone()}</p>
+                <p>{since}{target_status.problem.clone()}". "{pending}". The console retries automatically."</p>
             </div>
         </div>
     }

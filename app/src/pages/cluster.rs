@@ -83,7 +83,7 @@ pub(crate) fn Operations() -> AnyView {
 }
 
 /// Renders a cluster tab: the header, followed by `content`.
-fn tab_page(content: fn(ClusterSignal) -> AnyView) -> AnyView {
+fn load_cluster_tab(content: fn(ClusterSignal) -> AnyView) -> AnyView {
     load(load_by_path_id("cluster", rpc::clusters::cluster), move |page| cluster_tab(page, |_, view| content(view)))
 }
 
@@ -141,16 +141,16 @@ fn overview(page: ClusterPage, activity: Vec<Entry>) -> AnyView {
     let (selected_member, detailed_member) = (RwSignal::new(None), RwSignal::new(None));
     let (navigator, cluster) = (Navigator::get(), id.clone());
     let on_action = Callback::new(move |(member, action): (String, &'static str)| {
-        if action == members::DETAILS {
+        if action == members::DETAILS_ACTION_ID {
             detailed_member.set(Some(member));
-        } else if action != members::REMOVE {
+        } else if action != members::REMOVE_ACTION_ID {
             selected_member.set(Some(member));
         } else if let Ok(member) = member.parse::<MemberId>() {
             navigator.go(kinds::path(&cluster, OperationKind::RemoveMember, Some(member)));
         }
     });
     let buttons = can_run_dangerous.then(|| actions::member_buttons(view.clone()));
-    let ready_hosts = can_run_dangerous.then(|| actions::ready_hosts(view.clone()));
+    let add_host_shortcuts = can_run_dangerous.then(|| actions::add_host_shortcuts(view.clone()));
     // Tasks from a quorum recovery are omitted here, because the findings panel lists unfenced hosts.
     let cleanups = memo(move || tasks.get().into_iter().filter(|task| !task.fences_member).collect::<Vec<_>>());
     let is_plain_http = {
@@ -165,7 +165,7 @@ fn overview(page: ClusterPage, activity: Vec<Entry>) -> AnyView {
         <section class="panel" aria-label="Members">
             {panel_head("Members", buttons)}
             <DataTable caption="Members" columns=&members::COLUMNS rows=rows on_action=on_action/>
-            {ready_hosts}
+            {add_host_shortcuts}
         </section>
         {member_actions::dialog(view.clone(), selected_member)}
         {member_details::dialog(view.clone(), detailed_member)}

@@ -25,8 +25,8 @@ use quorate_domain::{Action, ClusterId};
 use std::time::Duration;
 
 /// The minimum interval between event-triggered reloads of the list.
-const RELOAD_TICK: Duration = Duration::from_secs(1);
-/// The number of `RELOAD_TICK` intervals after which the list is reloaded without an event. Label and size changes
+const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of `MIN_RELOAD_INTERVAL` intervals after which the list is reloaded without an event. Label and size changes
 /// publish no event.
 const IDLE_RELOAD_TICKS: u32 = 10;
 
@@ -140,8 +140,8 @@ fn keep_listing_current(listing: RwSignal<ClusterListing>, filter_text: RwSignal
             listing.set(seed_listing(live, page));
         }
     };
-    let age = StoredValue::new(0);
-    let mark_outdated = move || age.set_value(IDLE_RELOAD_TICKS);
+    let ticks_since_reload = StoredValue::new(0);
+    let mark_outdated = move || ticks_since_reload.set_value(IDLE_RELOAD_TICKS);
     live.keep_current(mark_outdated, move |message| {
         if matches!(
             message,
@@ -157,10 +157,10 @@ fn keep_listing_current(listing: RwSignal<ClusterListing>, filter_text: RwSignal
         }
         spawn_local(async move {
             loop {
-                sleep(RELOAD_TICK).await;
-                let Some(ticks) = age.try_get_value() else { return };
+                sleep(MIN_RELOAD_INTERVAL).await;
+                let Some(ticks) = ticks_since_reload.try_get_value() else { return };
                 let due = ticks >= IDLE_RELOAD_TICKS && live.try_is_offline() == Some(false);
-                age.set_value(if due { 0 } else { ticks + 1 });
+                ticks_since_reload.set_value(if due { 0 } else { ticks + 1 });
                 if due {
                     reload().await;
                 }
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn status_counts_other_pages_and_hidden_clusters() {
+    fn status_shows_the_page_range_and_the_count_of_filtered_out_clusters() {
         let status = |page, matching, total| {
             ClusterListing { ids: vec![ClusterId::from_random([1; 10]); 2], page, matching, total }.status()
         };

@@ -34,7 +34,7 @@ use quorate_domain::hosts::HostSummary;
 use rows::{COLUMNS, evaluate, row};
 
 /// The number of rows rendered on the server. The browser adds the rest after hydration.
-const INITIAL_ROWS: usize = 60;
+const MAX_SERVER_RENDERED_ROWS: usize = 60;
 
 /// The maximum number of host key verification cards shown at once. Verifying a host reveals the next card.
 const MAX_TRUST_CARDS: usize = 8;
@@ -58,7 +58,7 @@ fn hosts(page: HostsPage) -> AnyView {
         (live_hosts(page.hosts), HostListParams::new(), bulk_actions::live_check_progress(page.sweep));
     let evaluated = memo(move || all_hosts.with(|hosts| evaluate(hosts)));
     let visible = memo(move || evaluated.with(|evaluated| params.matching(evaluated)));
-    let row_limit = RwSignal::new(INITIAL_ROWS);
+    let row_limit = RwSignal::new(MAX_SERVER_RENDERED_ROWS);
     Effect::new(move |_| row_limit.set(usize::MAX));
     let live = Live::get();
     let clusters = memo(move || live.names());

@@ -6,12 +6,12 @@ use crate::components::display::{
     Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, panel_head, table_or_empty, text_note,
 };
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
-use crate::components::layout::{Toasts, open_while_some};
+use crate::components::layout::{Toasts, dialog_open_signal};
 use crate::components::{Task, load};
 use crate::data::{Boxed, PageData, memo, refresh_signal};
 use crate::pages::auth::settings;
 use crate::rpc;
-use editor::EditedChannel;
+use editor::ChannelToEdit;
 use leptos::prelude::*;
 use quorate_domain::ProblemKind;
 use quorate_domain::monitoring::findings::Severity;
@@ -75,7 +75,7 @@ fn last_error(channel: &Channel) -> Option<String> {
 
 fn panel(channels: Vec<Channel>) -> AnyView {
     let channels = RwSignal::new(channels);
-    let (editing, deleting) = (RwSignal::new(None::<EditedChannel>), RwSignal::new(None::<Channel>));
+    let (editing, deleting) = (RwSignal::new(None::<ChannelToEdit>), RwSignal::new(None::<Channel>));
     let (task, toasts) = (Task::new(), Toasts::get());
     let reload = move || refresh_signal(channels, rpc::notifications::channels(), identity);
     Effect::new(move |_| {
@@ -108,7 +108,7 @@ fn panel(channels: Vec<Channel>) -> AnyView {
         let Some(channel) = channel else { return };
         match action {
             "test" => test(channel),
-            "edit" => editing.set(Some(EditedChannel(Some(channel)))),
+            "edit" => editing.set(Some(ChannelToEdit(Some(channel)))),
             _ => deleting.set(Some(channel)),
         }
     });
@@ -122,7 +122,7 @@ fn panel(channels: Vec<Channel>) -> AnyView {
     let list = table_or_empty(rows, empty, move || {
         view! { <DataTable caption="Notification channels" columns=&COLUMNS rows=rows on_action=on_action/> }.into_any()
     });
-    let add = Callback::new(move |()| editing.set(Some(EditedChannel(None))));
+    let add = Callback::new(move |()| editing.set(Some(ChannelToEdit(None))));
     view! {
         <section class="panel" aria-label="Notification channels">
             {panel_head("Notification channels", view! { <Button label="Add channel" variant=ButtonVariant::Primary on_press=add/> })}
@@ -137,7 +137,7 @@ fn panel(channels: Vec<Channel>) -> AnyView {
 }
 
 fn confirm_removal(deleting: RwSignal<Option<Channel>>, on_change: Callback<()>) -> AnyView {
-    let (open, task, toasts) = (open_while_some(deleting), Task::new(), Toasts::get());
+    let (open, task, toasts) = (dialog_open_signal(deleting), Task::new(), Toasts::get());
     let title = Signal::derive(move || deleting.get().map(|c| format!("Remove {}?", c.name)).unwrap_or_default());
     let remove = task.callback_for_selected(deleting, move |channel| async move {
         rpc::notifications::delete_channel(channel.id).await?;

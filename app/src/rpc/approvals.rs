@@ -40,7 +40,7 @@ pub(crate) async fn approval(id: ApprovalId) -> Result<ApprovalDetail, AppError>
 #[server(prefix = "/rpc", endpoint = "check_approval", protocol = Wire)]
 pub(crate) async fn check_approval(id: ApprovalId) -> Result<bool, AppError> {
     let (console, actor) = caller()?;
-    let permit = console.auth.permit_decision(&actor, &id).await?;
+    let permit = console.auth.permit_approval_decision(&actor, &id).await?;
     Ok(console.operations.check_approval(&permit, &id).await?.same)
 }
 
@@ -48,7 +48,7 @@ pub(crate) async fn check_approval(id: ApprovalId) -> Result<bool, AppError> {
 #[server(prefix = "/rpc", endpoint = "approve", protocol = Wire)]
 pub(crate) async fn approve(id: ApprovalId, reason: String) -> Result<ApprovalResult, AppError> {
     let (console, actor) = caller()?;
-    let permit = console.auth.permit_decision(&actor, &id).await?;
+    let permit = console.auth.permit_approval_decision(&actor, &id).await?;
     Ok(match console.operations.approve(&permit, &id, &reason).await? {
         ApprovalOutcome::Started { operation } => ApprovalResult { operation: Some(operation), plan_changed: false },
         ApprovalOutcome::SwitchedOff => ApprovalResult { operation: None, plan_changed: false },
@@ -60,7 +60,7 @@ pub(crate) async fn approve(id: ApprovalId, reason: String) -> Result<ApprovalRe
 #[server(prefix = "/rpc", endpoint = "reject", protocol = Wire)]
 pub(crate) async fn reject(id: ApprovalId, reason: String) -> Result<(), AppError> {
     let (console, actor) = caller()?;
-    let permit = console.auth.permit_decision(&actor, &id).await?;
+    let permit = console.auth.permit_approval_decision(&actor, &id).await?;
     console.operations.reject(&permit, &id, &reason).await?;
     Ok(())
 }
@@ -69,7 +69,7 @@ pub(crate) async fn reject(id: ApprovalId, reason: String) -> Result<(), AppErro
 #[server(prefix = "/rpc", endpoint = "withdraw", protocol = Wire)]
 pub(crate) async fn withdraw(id: ApprovalId) -> Result<(), AppError> {
     let (console, actor) = caller()?;
-    let permit = console.auth.permit_decision(&actor, &id).await?;
+    let permit = console.auth.permit_approval_decision(&actor, &id).await?;
     console.operations.withdraw(&permit, &id).await?;
     Ok(())
 }

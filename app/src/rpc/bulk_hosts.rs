@@ -25,14 +25,17 @@ pub(crate) struct HostsPage {
 #[server(prefix = "/rpc", endpoint = "all_hosts", protocol = Wire)]
 pub(crate) async fn all_hosts() -> Result<HostsPage, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
-    Ok(HostsPage { hosts: console.hosts.listed_hosts(&permit, None).await?, sweep: console.hosts.host_sweep(&permit)? })
+    Ok(HostsPage {
+        hosts: console.hosts.hosts_without_file_contents(&permit, None).await?,
+        sweep: console.hosts.host_sweep(&permit)?,
+    })
 }
 
 /// Returns the hosts with these IDs. Unknown IDs are skipped.
 #[server(prefix = "/rpc", endpoint = "some_hosts", protocol = Wire)]
 pub(crate) async fn hosts_by_id(ids: Vec<HostId>) -> Result<Vec<HostSummary>, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
-    Ok(console.hosts.listed_hosts(&permit, Some(&ids)).await?)
+    Ok(console.hosts.hosts_without_file_contents(&permit, Some(&ids)).await?)
 }
 
 /// Returns the IDs of those hosts that are reachable over SSH now.

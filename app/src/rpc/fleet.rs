@@ -78,7 +78,7 @@ pub(crate) async fn cluster_charts(
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     let now = console.now();
     let window = zoom.map_or(range.window(now), |(from, to)| MetricWindow::between(from, to, now));
-    let history = console.history.metrics_in(&permit, window).await?;
+    let history = console.history.metrics_in_window(&permit, window).await?;
     Ok(Charts { json: serde_json::to_string(&history).unwrap_or_default(), marks: history.marks, window })
 }
 

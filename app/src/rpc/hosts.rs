@@ -38,7 +38,7 @@ pub(crate) type ConnectionOptions = (Vec<(HostId, String)>, Vec<(SshKeyId, Strin
 #[server(prefix = "/rpc", endpoint = "hosts", protocol = Wire)]
 pub(crate) async fn hosts() -> Result<Vec<HostSummary>, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
-    Ok(console.hosts.listed_hosts(&permit, None).await?)
+    Ok(console.hosts.hosts_without_file_contents(&permit, None).await?)
 }
 
 /// Returns a host with its checks, tasks and events.

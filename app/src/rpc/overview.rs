@@ -29,5 +29,5 @@ pub(crate) async fn cluster_activity(id: ClusterId, limit: u32) -> Result<Vec<En
     let filter = quorate_core::SnapshotFilter { cluster: Some(id), ..Default::default() };
     let snapshots = console.backups.snapshots(&permit, &filter, limit).await?;
     let entries = operations.iter().map(Entry::operation).chain(snapshots.iter().map(Entry::snapshot)).collect();
-    Ok(crate::components::clusters::timeline::newest(entries, limit))
+    Ok(crate::components::clusters::timeline::newest_entries(entries, limit))
 }

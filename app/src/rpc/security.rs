@@ -11,7 +11,7 @@ use quorate_domain::etcd::auth::{EtcdAuth, EtcdPermission};
 use quorate_domain::pki::{CertificateStatus, ClientCertificate, ClusterPki, NewClientCertificate};
 #[cfg(feature = "ssr")]
 use {
-    quorate_core::keys::EtcdChange,
+    quorate_core::keys::EtcdAuthChange,
     quorate_domain::pki::{ImportCa, MemberCertificate},
     secrecy::ExposeSecret,
 };
@@ -98,7 +98,7 @@ pub(crate) async fn put_etcd_user(
     roles: Vec<String>,
 ) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
-    let change = EtcdChange::PutUser { password: password.map(SecretInput::into_secret), roles: Some(roles) };
+    let change = EtcdAuthChange::PutUser { password: password.map(SecretInput::into_secret), roles: Some(roles) };
     Ok(console.keys.change_etcd_auth(&permit, name, change).await?)
 }
 
@@ -106,7 +106,7 @@ pub(crate) async fn put_etcd_user(
 #[server(prefix = "/rpc", endpoint = "delete_etcd_user", protocol = Wire)]
 pub(crate) async fn delete_etcd_user(id: ClusterId, name: String) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
-    Ok(console.keys.change_etcd_auth(&permit, name, EtcdChange::DeleteUser).await?)
+    Ok(console.keys.change_etcd_auth(&permit, name, EtcdAuthChange::DeleteUser).await?)
 }
 
 /// Creates or changes an etcd role.
@@ -117,12 +117,12 @@ pub(crate) async fn put_etcd_role(
     permissions: Vec<EtcdPermission>,
 ) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
-    Ok(console.keys.change_etcd_auth(&permit, name, EtcdChange::PutRole(permissions)).await?)
+    Ok(console.keys.change_etcd_auth(&permit, name, EtcdAuthChange::PutRole(permissions)).await?)
 }
 
 /// Deletes an etcd role.
 #[server(prefix = "/rpc", endpoint = "delete_etcd_role", protocol = Wire)]
 pub(crate) async fn delete_etcd_role(id: ClusterId, name: String) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
-    Ok(console.keys.change_etcd_auth(&permit, name, EtcdChange::DeleteRole).await?)
+    Ok(console.keys.change_etcd_auth(&permit, name, EtcdAuthChange::DeleteRole).await?)
 }

@@ -29,7 +29,8 @@ pub(crate) fn ChangeMember() -> AnyView {
     if let Some(params) = params.filter(|params| params["cluster"] == request.params["cluster"]) {
         request.params = params;
     }
-    let options = (kind == OperationKind::RenewCertificates).then(|| lifetime_form(task, request.clone(), plan));
+    let options =
+        (kind == OperationKind::RenewCertificates).then(|| certificate_lifetime_form(task, request.clone(), plan));
     Effect::new(move |_| request_plan(task, Ok(request.clone()), plan));
     let navigator = Navigator::get();
     let section = if kind == OperationKind::FinishRemoval { "hosts" } else { "clusters" };
@@ -38,7 +39,7 @@ pub(crate) fn ChangeMember() -> AnyView {
 }
 
 /// Plans a certificate renewal again with another lifetime.
-fn lifetime_form(task: Task, request: PlanRequest, plan: RwSignal<Option<PlanView>>) -> AnyView {
+fn certificate_lifetime_form(task: Task, request: PlanRequest, plan: RwSignal<Option<PlanView>>) -> AnyView {
     let days = RwSignal::new(String::new());
     let submit = move || {
         let (mut request, text) = (request.clone(), days.get_untracked());

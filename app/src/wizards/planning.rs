@@ -19,21 +19,21 @@ pub(super) fn note_while_busy(task: Task) -> AnyView {
 
 /// Shows the note until it is unmounted. `default_text` is shown while no SSH call is pending.
 pub(super) fn note(default_text: &'static str) -> AnyView {
-    let waits = RwSignal::new(None::<String>);
-    Effect::new(move |_| spawn_local(poll_waits(waits)));
+    let progress_message = RwSignal::new(None::<String>);
+    Effect::new(move |_| spawn_local(poll_planning_progress(progress_message)));
     // The memo keeps screen readers from announcing the same text after each poll.
-    let text = memo(move || waits.get().unwrap_or_else(|| default_text.to_owned()));
+    let text = memo(move || progress_message.get().unwrap_or_else(|| default_text.to_owned()));
     view! { <Note tone=Tone::Busy title="Creating the plan"><p>{move || text.get()}</p></Note> }.into_any()
 }
 
-async fn poll_waits(waits: RwSignal<Option<String>>) {
+async fn poll_planning_progress(progress_message: RwSignal<Option<String>>) {
     loop {
         sleep(POLL_INTERVAL).await;
-        if waits.try_with_untracked(|_| ()).is_none() {
+        if progress_message.try_with_untracked(|_| ()).is_none() {
             return;
         }
         // If the console cannot be reached, the plan request fails too and reports the error.
         let message = rpc::planning::planning_progress().await.ok().and_then(|pending| pending.message());
-        let _ = waits.try_set(message);
+        let _ = progress_message.try_set(message);
     }
 }

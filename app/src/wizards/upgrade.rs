@@ -13,7 +13,7 @@ use crate::wizards::{
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterView;
-use quorate_domain::etcd::version::{DATA_DATE, OFFERED_VERSIONS, Version};
+use quorate_domain::etcd::version::{OFFERED_VERSIONS, RELEASE_DATA_DATE, Version};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
 use quorate_domain::operations::upgrade::UpgradeParams;
@@ -41,9 +41,10 @@ fn page(kind: OperationKind, heading: &'static str, run_label: &'static str) -> 
 
 /// Returns the known releases that the cluster can be upgraded or downgraded to, depending on `kind`, newest first.
 fn targets(kind: OperationKind, running: &[Version]) -> Vec<Version> {
-    let in_direction = if kind == OperationKind::UpgradeCluster { Version::ge } else { Version::le };
+    let is_at_or_beyond = if kind == OperationKind::UpgradeCluster { Version::ge } else { Version::le };
     let reachable = |target: &Version| {
-        running.iter().all(|version| in_direction(target, version)) && running.iter().any(|version| version != target)
+        running.iter().all(|version| is_at_or_beyond(target, version))
+            && running.iter().any(|version| version != target)
     };
     let mut targets: Vec<Version> = OFFERED_VERSIONS.into_iter().filter(reachable).collect();
     crate::sorting::sort_by_key(&mut targets, |target| std::cmp::Reverse(*target));
@@ -129,7 +130,7 @@ impl UpgradeForm {
                     {move || is_other.get().then(&other)}
                 </div>
                 {move || self.version().ok().map(known_issues)}
-                <p class="muted">{format!("Known issues as of {DATA_DATE}.")}</p>
+                <p class="muted">{format!("Known issues as of {RELEASE_DATA_DATE}.")}</p>
             </section>
             <section class="panel" aria-label="Source">
                 <h2>"Source"</h2>

@@ -62,7 +62,7 @@ pub async fn check_approval(
     caller: Caller,
     Id(id): Id<ApprovalId>,
 ) -> Result<Json<ApprovalCheck>, ApiProblem> {
-    let permit = state.console.auth.permit_decision(&caller.0, &id).await?;
+    let permit = state.console.auth.permit_approval_decision(&caller.0, &id).await?;
     Ok(Json(state.console.operations.check_approval(&permit, &id).await?))
 }
 
@@ -82,7 +82,7 @@ pub async fn approve_request(
     Id(id): Id<ApprovalId>,
     Body(decision): Body<DecisionReason>,
 ) -> Result<Response, ApiProblem> {
-    let permit = state.console.auth.permit_decision(&caller.0, &id).await?;
+    let permit = state.console.auth.permit_approval_decision(&caller.0, &id).await?;
     Ok(match state.console.operations.approve(&permit, &id, &decision.reason).await? {
         ApprovalOutcome::PlanChanged { plan } => problem::request_outdated_response(plan),
         outcome @ ApprovalOutcome::SwitchedOff => (StatusCode::ACCEPTED, Json(outcome)).into_response(),
@@ -102,7 +102,7 @@ pub async fn reject_request(
     Id(id): Id<ApprovalId>,
     Body(decision): Body<DecisionReason>,
 ) -> Result<Json<ApprovalRequest>, ApiProblem> {
-    let permit = state.console.auth.permit_decision(&caller.0, &id).await?;
+    let permit = state.console.auth.permit_approval_decision(&caller.0, &id).await?;
     Ok(Json(state.console.operations.reject(&permit, &id, &decision.reason).await?))
 }
 
@@ -114,7 +114,7 @@ pub async fn withdraw_request(
     caller: Caller,
     Id(id): Id<ApprovalId>,
 ) -> Result<Json<ApprovalRequest>, ApiProblem> {
-    let permit = state.console.auth.permit_decision(&caller.0, &id).await?;
+    let permit = state.console.auth.permit_approval_decision(&caller.0, &id).await?;
     Ok(Json(state.console.operations.withdraw(&permit, &id).await?))
 }
 

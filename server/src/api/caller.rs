@@ -15,7 +15,7 @@ use http::request::Parts;
 use http::{HeaderMap, header};
 use quorate_core::Console;
 use quorate_core::actor::{Actor, AuthMethod};
-use quorate_core::permit::{Act, Permit};
+use quorate_core::permit::{ActionMarker, Permit};
 use quorate_domain::{Problem, ProblemKind, Scope};
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
@@ -27,7 +27,7 @@ pub struct Caller(pub Actor);
 
 impl Caller {
     /// Returns the console-wide permit for `A`.
-    pub async fn permit<A: Act>(&self, console: &Console) -> Result<Permit<A>, ApiProblem> {
+    pub async fn permit<A: ActionMarker>(&self, console: &Console) -> Result<Permit<A>, ApiProblem> {
         Ok(console.auth.permit(&self.0, Scope::Global).await?)
     }
 }

@@ -6,7 +6,7 @@ use crate::state::AppState;
 use axum::Json;
 use axum::extract::State;
 use http::StatusCode;
-use quorate_core::keys::EtcdChange;
+use quorate_core::keys::EtcdAuthChange;
 use quorate_core::permit::act;
 use quorate_domain::etcd::auth::{EtcdAuth, EtcdPermission};
 use quorate_domain::{ClusterId, Scope};
@@ -59,7 +59,7 @@ pub async fn put_etcd_user(
     path: Ids<ClusterId, String>,
     Body(PutEtcdUser { password, roles }): Body<PutEtcdUser>,
 ) -> Result<StatusCode, ApiProblem> {
-    apply_auth_change(&state, &caller, path, EtcdChange::PutUser { password, roles }).await
+    apply_auth_change(&state, &caller, path, EtcdAuthChange::PutUser { password, roles }).await
 }
 
 /// Delete an etcd user
@@ -72,7 +72,7 @@ pub async fn delete_etcd_user(
     caller: Caller,
     path: Ids<ClusterId, String>,
 ) -> Result<StatusCode, ApiProblem> {
-    apply_auth_change(&state, &caller, path, EtcdChange::DeleteUser).await
+    apply_auth_change(&state, &caller, path, EtcdAuthChange::DeleteUser).await
 }
 
 /// Create or change an etcd role
@@ -84,7 +84,7 @@ pub async fn put_etcd_role(
     path: Ids<ClusterId, String>,
     Body(role): Body<PutEtcdRole>,
 ) -> Result<StatusCode, ApiProblem> {
-    apply_auth_change(&state, &caller, path, EtcdChange::PutRole(role.permissions)).await
+    apply_auth_change(&state, &caller, path, EtcdAuthChange::PutRole(role.permissions)).await
 }
 
 /// Delete an etcd role
@@ -95,14 +95,14 @@ pub async fn delete_etcd_role(
     caller: Caller,
     path: Ids<ClusterId, String>,
 ) -> Result<StatusCode, ApiProblem> {
-    apply_auth_change(&state, &caller, path, EtcdChange::DeleteRole).await
+    apply_auth_change(&state, &caller, path, EtcdAuthChange::DeleteRole).await
 }
 
 async fn apply_auth_change(
     state: &AppState,
     caller: &Caller,
     Ids(id, name): Ids<ClusterId, String>,
-    change: EtcdChange,
+    change: EtcdAuthChange,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = state.console.auth.permit::<act::RunDangerous>(&caller.0, Scope::Cluster(id)).await?;
     state.console.keys.change_etcd_auth(&permit, name, change).await?;

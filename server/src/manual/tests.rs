@@ -19,9 +19,9 @@ fn between<'a>(html: &'a str, start: &str, end: char) -> Vec<&'a str> {
 
 #[test]
 fn every_finding_kind_and_check_has_an_existing_section() {
-    let mut sections = vec![manual::check_section("unknown", None)];
-    sections.extend(FindingCode::ALL.iter().copied().map(manual::finding_section));
-    sections.extend(OperationKind::ALL.iter().copied().map(manual::kind_section));
+    let mut sections = vec![manual::section_for_check("unknown", None)];
+    sections.extend(FindingCode::ALL.iter().copied().map(manual::section_for_finding));
+    sections.extend(OperationKind::ALL.iter().copied().map(manual::section_for_operation));
     sections.extend(manual::CHECK_SECTIONS.iter().map(|(section, _)| *section));
     sections.retain(|section| !exists(section));
     assert!(sections.is_empty(), "missing from docs/: {sections:?}");

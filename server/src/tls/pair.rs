@@ -46,9 +46,10 @@ pub(super) fn read(certificate: &Path, key: &Path, passphrase: Option<&Path>) ->
 
 fn certificate_info(leaf: &CertificateDer<'_>) -> Option<ServedCertificate> {
     let (_, parsed) = X509Certificate::from_der(leaf).ok()?;
-    let alternative = parsed.subject_alternative_name().ok().flatten();
-    let names =
-        alternative.map(|names| names.value.general_names.iter().filter_map(format_name).collect()).unwrap_or_default();
+    let san_extension = parsed.subject_alternative_name().ok().flatten();
+    let names = san_extension
+        .map(|names| names.value.general_names.iter().filter_map(format_name).collect())
+        .unwrap_or_default();
     let digest = Sha256::digest(leaf);
     let fingerprint: Vec<String> = digest.iter().map(|byte| format!("{byte:02X}")).collect();
     Some(ServedCertificate {

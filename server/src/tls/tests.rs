@@ -35,9 +35,9 @@ fn reload_rejects_an_invalid_key_pair_and_keeps_the_previous_certificate() {
     for (certificate, key) in
         [("", valid.key.as_str()), ("nonsense", ""), (&other.certificate, &valid.key), (&valid.certificate, "")]
     {
-        let before = served.file_stamps();
+        let before = served.read_file_metadata();
         write_pair(dir.path(), certificate, key);
-        assert_ne!(served.file_stamps(), before);
+        assert_ne!(served.read_file_metadata(), before);
         let error = served.reload().expect_err("broken");
         assert!(!error.to_string().contains("BEGIN"), "{error}");
         assert_eq!(served.status(&url(), "").certificate.expect("certificate").fingerprint, first.fingerprint);
@@ -88,7 +88,7 @@ fn self_signed_certificate_is_renewed_with_the_same_key() {
 #[test]
 fn logs_a_renewal_failure_only_once() {
     let disk_full = || Err(TlsError::file(Path::new("self-signed.part"))(std::io::ErrorKind::StorageFull.into()));
-    let mut renewals = RenewalErrors::default();
+    let mut renewals = LastRenewalError::default();
     assert_eq!(renewals.record(Ok(())), None);
     let message = renewals.record(disk_full()).expect("a reason").to_owned();
     assert!(message.contains("self-signed.part"), "{message}");

@@ -25,9 +25,9 @@ use utoipa::IntoParams;
 /// The response header with the revision at which the keys were read.
 const REVISION_HEADER: HeaderName = HeaderName::from_static("quorate-revision");
 /// The response header with the number of keys in the file.
-const KEYS_HEADER: HeaderName = HeaderName::from_static("quorate-keys");
+const KEY_COUNT_HEADER: HeaderName = HeaderName::from_static("quorate-keys");
 /// The response header with the number of keys that were omitted because their values are masked.
-const OMITTED_HEADER: HeaderName = HeaderName::from_static("quorate-left-out");
+const OMITTED_KEY_COUNT_HEADER: HeaderName = HeaderName::from_static("quorate-left-out");
 
 /// The name and parsing options of an uploaded file.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -133,8 +133,8 @@ pub async fn export_response(
         (header::CONTENT_TYPE, query.format.content_type().to_owned()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"keys.{}\"", query.format.extension())),
         (REVISION_HEADER, export.revision.to_string()),
-        (KEYS_HEADER, export.keys.to_string()),
-        (OMITTED_HEADER, export.omitted.to_string()),
+        (KEY_COUNT_HEADER, export.keys.to_string()),
+        (OMITTED_KEY_COUNT_HEADER, export.omitted.to_string()),
     ];
     Ok((headers, Body::from_stream(export.parts)).into_response())
 }
@@ -163,8 +163,8 @@ pub async fn download_response(
     let headers = [
         (header::CONTENT_TYPE, format.content_type().to_owned()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}\"", download_name(&download.file.name))),
-        (KEYS_HEADER, download.keys.to_string()),
-        (OMITTED_HEADER, download.omitted.to_string()),
+        (KEY_COUNT_HEADER, download.keys.to_string()),
+        (OMITTED_KEY_COUNT_HEADER, download.omitted.to_string()),
     ];
     Ok((headers, Body::from_stream(download.parts)).into_response())
 }

@@ -14,7 +14,7 @@ use quorate_domain::keys::{Key, ValueQuery};
 use quorate_domain::{ClusterId, Scope};
 use serde::Deserialize;
 
-const MAX_NAME_LENGTH: usize = 80;
+const MAX_FILE_NAME_LENGTH: usize = 80;
 
 /// Identifies the value to download.
 #[derive(Debug, Deserialize)]
@@ -63,7 +63,7 @@ pub(super) fn file_name(key: &Key) -> String {
         let is_safe = byte.is_ascii_alphanumeric() || b"._-".contains(byte);
         if is_safe { char::from(*byte) } else { '_' }
     };
-    let name: String = last.iter().take(MAX_NAME_LENGTH).map(sanitize).collect();
+    let name: String = last.iter().take(MAX_FILE_NAME_LENGTH).map(sanitize).collect();
     match name.trim_start_matches(['.', '-']) {
         "" => "value".to_owned(),
         name => name.to_owned(),
@@ -84,7 +84,7 @@ mod tests {
         assert_eq!(name(b"-rf"), "rf");
         assert_eq!(name("/".as_bytes()), "value");
         assert_eq!(name("/🔑".as_bytes()), "____");
-        assert_eq!(name(&[b'x'; 4096]).len(), MAX_NAME_LENGTH);
+        assert_eq!(name(&[b'x'; 4096]).len(), MAX_FILE_NAME_LENGTH);
     }
 
     #[test]

@@ -316,9 +316,9 @@ async fn audit_verify_reports_tampered_and_missing_records() {
         SqliteConnectOptions::new().filename(dir.path().join("quorate.db")).connect().await.expect("database");
     let tamper = "DROP TRIGGER audit_is_append_only_update; UPDATE audit SET object = 'eve' WHERE seq = 2";
     sqlx::raw_sql(tamper).execute(&mut conn).await.expect("update");
-    let altered = verify(&head);
-    assert_eq!(altered.status.code(), Some(1));
-    assert!(stdout_text(&altered).contains("Hash mismatch at entry 2:"), "{}", stdout_text(&altered));
+    let tampered_output = verify(&head);
+    assert_eq!(tampered_output.status.code(), Some(1));
+    assert!(stdout_text(&tampered_output).contains("Hash mismatch at entry 2:"), "{}", stdout_text(&tampered_output));
     let truncation = "UPDATE audit SET object = 'otto' WHERE seq = 2; DROP TRIGGER audit_is_append_only_delete; \
                DELETE FROM audit WHERE seq = 3; UPDATE sqlite_sequence SET seq = 2 WHERE name = 'audit'";
     sqlx::raw_sql(truncation).execute(&mut conn).await.expect("truncate");

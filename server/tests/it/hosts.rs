@@ -185,7 +185,7 @@ async fn host_ca_is_validated_unique_and_removable() {
 async fn late_key_scan_result_is_not_applied_to_a_changed_address() {
     /// The connection count that shows that a second key scan has started. One scan opens four connections: a port
     /// probe and one request for each of three key types.
-    const SECOND_SCAN_CONNECTIONS: usize = 5;
+    const CONNECTIONS_WHEN_SECOND_SCAN_STARTS: usize = 5;
     let (_app, api) = App::with_api().await;
     let silent_listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("port");
     let target = format!("root@{}", silent_listener.local_addr().expect("bound"));
@@ -193,7 +193,7 @@ async fn late_key_scan_result_is_not_applied_to_a_changed_address() {
     let path = format!("/hosts/{}", rows[0]["id"].expect_str());
     let change_address = async {
         let mut held = Vec::new();
-        while held.len() < SECOND_SCAN_CONNECTIONS {
+        while held.len() < CONNECTIONS_WHEN_SECOND_SCAN_STARTS {
             held.push(silent_listener.accept().await.expect("connection"));
         }
         let edit = json!({"name": "one", "target": "root@127.0.0.2:9", "elevation": "root"});

@@ -114,7 +114,7 @@ impl LabEnv {
 
     /// Reserves hosts and starts a console that cannot log in to them yet.
     async fn unauthorized(hosts: usize, environment: &[(&str, &str)]) -> Self {
-        let lab = Lab::lease(hosts).await;
+        let lab = Lab::reserve(hosts).await;
         let (dir, app) = start_process(environment).await;
         Self { app, lab, host_ids: Vec::new(), _dir: dir }
     }
@@ -145,7 +145,7 @@ impl LabEnv {
     /// Asserts that every host has the standard installation and that all members are healthy and listed.
     pub(crate) async fn assert_installed(&self) {
         for host in self.lab.hosts() {
-            assert_host(&self.lab, host).await;
+            assert_installed_on_host(&self.lab, host).await;
         }
         let first = &self.lab.hosts()[0];
         let endpoints: Vec<String> = self.lab.hosts().iter().map(|h| format!("http://{}:2379", h.address)).collect();
@@ -157,7 +157,7 @@ impl LabEnv {
 }
 
 /// Asserts the standard installation on one host: paths, owners, modes, configuration and unit state.
-async fn assert_host(lab: &Lab, host: &LabHost) {
+async fn assert_installed_on_host(lab: &Lab, host: &LabHost) {
     let stat = lab
         .exec(host, "stat -c '%n %U:%G %a' /usr/bin/etcd /usr/bin/etcdctl /usr/bin/etcdutl /etc/etcd /etc/etcd/etcd.conf /var/lib/etcd")
         .await;

@@ -20,7 +20,7 @@ use tokio::net::TcpListener;
 use tokio::process::Command;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
-const CHANNELS: &str = "/notification-channels";
+const CHANNELS_PATH: &str = "/notification-channels";
 
 /// The `id` of each notification that `receiver` accepted.
 fn received_ids(receiver: &WebhookReceiver) -> Vec<String> {
@@ -68,12 +68,12 @@ async fn notification_queue_survives_a_crash_key_rotation_and_restore() {
     let request = json!({
         "name": "ops", "kind": "webhook", "url": receiver.url, "password": "marker-token", "signing_secret": "marker-key",
     });
-    let created = app.post(CHANNELS, request).await;
+    let created = app.post(CHANNELS_PATH, request).await;
     let firing = alert(1, Severity::Critical, "env=prod");
     let resolved = Alert { resolved_at: Some(Timestamp(2000)), ..firing.clone() };
     enqueue(&data, &[firing, resolved], quorate_core::clock::SystemClock.now()).await;
     until(SETTLE_TIMEOUT, "the failure is shown", async || {
-        let channel = &app.get(CHANNELS).await[0];
+        let channel = &app.get(CHANNELS_PATH).await[0];
         channel["last_error"] == "The webhook returned HTTP 503" && channel["pending"] == 2
     })
     .await;
@@ -87,7 +87,7 @@ async fn notification_queue_survives_a_crash_key_rotation_and_restore() {
     quorate(&data, &["restore", "--from", &backup, "--key", &key]).await;
     receiver.respond_with(StatusCode::OK);
     app.launch().await;
-    until(SETTLE_TIMEOUT, "the queue is empty", async || app.get(CHANNELS).await[0]["pending"] == 0).await;
+    until(SETTLE_TIMEOUT, "the queue is empty", async || app.get(CHANNELS_PATH).await[0]["pending"] == 0).await;
 
     assert_eq!(received_ids(&receiver), ["1-critical", "1-resolved"]);
     let first = &receiver.bodies()[0];
@@ -97,7 +97,7 @@ async fn notification_queue_survives_a_crash_key_rotation_and_restore() {
     assert_eq!(headers["authorization"], "Bearer marker-token");
     assert_signed(&headers, &body, "marker-key");
 
-    let (channels, audit) = (app.get(CHANNELS).await, app.get("/audit").await);
+    let (channels, audit) = (app.get(CHANNELS_PATH).await, app.get("/audit").await);
     assert_eq!(channels[0]["last_error"], "");
     assert!(audit.to_string().contains("notification_channel.create"), "{audit}");
     assert_no_secret("the API", json!([created, channels, audit]).to_string().as_bytes());
@@ -118,7 +118,7 @@ async fn channels_receive_matching_alerts_while_another_channel_hangs() {
         json!({"name": "chat", "kind": "slack", "url": chat.url, "min_severity": "critical"}),
         json!({"name": "prod", "kind": "webhook", "url": prod.url, "labels": ["env=prod"]}),
     ] {
-        api.try_post(CHANNELS, request).await.assert_status(StatusCode::CREATED);
+        api.try_post(CHANNELS_PATH, request).await.assert_status(StatusCode::CREATED);
     }
     let alerts = [
         alert(1, Severity::Warning, "env=prod"),
@@ -127,7 +127,7 @@ async fn channels_receive_matching_alerts_while_another_channel_hangs() {
     ];
     enqueue(&app.data_dir(), &alerts, app.clock.now()).await;
     until(SETTLE_TIMEOUT, "only the hanging channel has pending notifications", async || {
-        let channels = api.get(CHANNELS).await;
+        let channels = api.get(CHANNELS_PATH).await;
         channels.items().map(|channel| channel["pending"].as_u64().unwrap()).eq([3, 0, 0, 0])
     })
     .await;
@@ -145,9 +145,9 @@ async fn queued_notifications_use_the_edited_url_and_expire_after_a_day() {
     let (broken, working) = (WebhookReceiver::start().await, WebhookReceiver::start().await);
     broken.respond_with(StatusCode::SERVICE_UNAVAILABLE);
     let request = |url: &str| json!({"name": "ops", "kind": "webhook", "url": url});
-    let (_, channel) = api.try_post(CHANNELS, request(&broken.url)).await;
-    let path = format!("{CHANNELS}/{}", text(&channel["id"]));
-    let (status, problem) = api.try_post(CHANNELS, request(&working.url)).await;
+    let (_, channel) = api.try_post(CHANNELS_PATH, request(&broken.url)).await;
+    let path = format!("{CHANNELS_PATH}/{}", text(&channel["id"]));
+    let (status, problem) = api.try_post(CHANNELS_PATH, request(&working.url)).await;
     assert_eq!((status, &problem["fields"][0]["field"]), (StatusCode::CONFLICT, &json!("name")), "{problem}");
     let (status, problem) = api.try_post(&format!("{path}/test"), Value::Null).await;
     assert_eq!((status, &problem["title"]), (StatusCode::BAD_GATEWAY, &json!("The webhook returned HTTP 503")));
@@ -155,7 +155,7 @@ async fn queued_notifications_use_the_edited_url_and_expire_after_a_day() {
     let hours_ago = |hours: i64| app.clock.now().plus_millis(-hours * 3_600_000);
     enqueue(&app.data_dir(), &[alert(1, Severity::Warning, "a=b")], hours_ago(25)).await;
     enqueue(&app.data_dir(), &[alert(2, Severity::Warning, "a=b")], hours_ago(23)).await;
-    let pending = async || api.get(CHANNELS).await[0]["pending"].clone();
+    let pending = async || api.get(CHANNELS_PATH).await[0]["pending"].clone();
     until(SETTLE_TIMEOUT, "the older notification expires", async || pending().await == 1).await;
     assert_eq!(api.try_put(&path, request(&working.url)).await.0, StatusCode::OK);
     until(SETTLE_TIMEOUT, "the queue is empty", async || pending().await == 0).await;

@@ -104,7 +104,7 @@ impl Recording {
     }
 
     /// Asserts that one window reaches `last`, and that the log has this number of puts after revision 3.
-    async fn assert_complete(&self, last: i64, puts: i64) {
+    async fn assert_log_is_complete(&self, last: i64, puts: i64) {
         self.wait_until_recorded(last).await;
         assert_eq!(self.windows().await, [(2, last)]);
         let changes = self.app.get(&format!("{}/changes?from_revision=4&to_revision={last}", self.path)).await;
@@ -167,7 +167,7 @@ async fn soak_sigkill_during_recording_loses_no_revision() {
         killed_at
     };
     let (last, mut revisions) = tokio::join!(write, kill);
-    recording.assert_complete(last, 2 * (last - 3)).await;
+    recording.assert_log_is_complete(last, 2 * (last - 3)).await;
     revisions.push(last);
     recording.assert_restorable(VERSION, &revisions).await;
 }
@@ -182,10 +182,11 @@ async fn log_continues_across_an_upgrade(old: &str, new: &str) {
 
     // The next upkeep pass takes a base snapshot of the new version, which verifies the log of both versions.
     let path = format!("{}/continuous-backup", recording.path);
-    let is_compared = |status: &Value| !status["verified_at"].is_null() || status["verification_problem"] != "";
-    assert_eq!(recording.app.wait_for(&path, is_compared).await["verification_problem"], "");
+    let has_verification_result =
+        |status: &Value| !status["verified_at"].is_null() || status["verification_problem"] != "";
+    assert_eq!(recording.app.wait_for(&path, has_verification_result).await["verification_problem"], "");
     let last = recording.record(vec![put("/b", "new")]).await;
-    recording.assert_complete(last, 3).await;
+    recording.assert_log_is_complete(last, 3).await;
     recording.assert_restorable(new, &[last]).await;
 }
 
@@ -206,7 +207,7 @@ async fn soak_cluster_with_authentication_is_recorded_and_restored_with_its_user
         // A restart invalidates the recorder's token.
         recording.restart_etcd(version).await;
         let last = recording.record(vec![put("/a", "secret")]).await;
-        recording.assert_complete(last, 1).await;
+        recording.assert_log_is_complete(last, 1).await;
         let restored = recording.assert_restorable(version, &[3, last]).await;
         let error = restored.client(0).range(&Range::single("/a"), CALL_TIMEOUT).await.expect_err("no login");
         assert!(format!("{error:?}").contains("user name is empty"), "{error:?}");
@@ -214,7 +215,7 @@ async fn soak_cluster_with_authentication_is_recorded_and_restored_with_its_user
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_revisions_in_fragments_are_recorded_completely() {
+async fn soak_revisions_split_across_watch_fragments_are_recorded_completely() {
     let mut recording = Recording::start(VERSION, false).await;
     recording.app.kill().await;
     // etcd sends this backlog as one response of 72 MB, so the recorder must request fragments. A fragment has five of
@@ -223,6 +224,6 @@ async fn soak_revisions_in_fragments_are_recorded_completely() {
         commit(&recording.client, ["/a", "/b", "/c"].map(|key| put(key, vec![round; 400_000])).into()).await;
     }
     recording.app.launch().await;
-    recording.assert_complete(63, 180).await;
+    recording.assert_log_is_complete(63, 180).await;
     recording.assert_restorable(VERSION, &[5, 7, 63]).await;
 }

@@ -131,8 +131,8 @@ async fn value_merge_accepts_the_maximum_size_and_requires_read_access() {
     assert_eq!(merged.status(), StatusCode::OK);
     let merged: serde_json::Value = merged.json().await.expect("json");
     assert_eq!(merged["conflicts"], 1);
-    let longer = "y".repeat(MAX_MERGE_BYTES + 1);
-    assert_eq!(merge("operator", &longer).await.status(), StatusCode::UNPROCESSABLE_ENTITY);
+    let oversized_text = "y".repeat(MAX_MERGE_BYTES + 1);
+    assert_eq!(merge("operator", &oversized_text).await.status(), StatusCode::UNPROCESSABLE_ENTITY);
     assert_eq!(merge("viewer", "y").await.status(), StatusCode::FORBIDDEN);
     let id = ClusterId::from_random([1; 10]);
     let request = Client::new().post(app.url(&format!("/api/v1/clusters/{id}/keys/merge")));
@@ -202,6 +202,6 @@ async fn assets_are_revalidated_with_one_etag_per_encoding() {
         Some("image/svg+xml"),
         "a precompressed file must not be served by its own path"
     );
-    let posted = Client::new().post(app.url(icon)).send().await.expect("response");
-    assert_eq!(posted.status(), StatusCode::METHOD_NOT_ALLOWED);
+    let post_response = Client::new().post(app.url(icon)).send().await.expect("response");
+    assert_eq!(post_response.status(), StatusCode::METHOD_NOT_ALLOWED);
 }

@@ -25,7 +25,7 @@ use tokio::net::TcpListener;
 
 /// How the provider responds to a discovery request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Discovery {
+enum DiscoveryResponse {
     Valid,
     OtherIssuer,
     HtmlPage,
@@ -48,7 +48,7 @@ enum TokenSigning {
 }
 
 struct ProviderBehavior {
-    discovery: Discovery,
+    discovery: DiscoveryResponse,
     signing: TokenSigning,
     claims: Value,
     user_info: Value,
@@ -68,7 +68,7 @@ impl FakeProvider {
         let address = listener.local_addr().expect("address");
         let key = Arc::new(KeyPair::generate_for(&PKCS_ED25519).expect("key"));
         let behavior = ProviderBehavior {
-            discovery: Discovery::Valid,
+            discovery: DiscoveryResponse::Valid,
             signing: TokenSigning::Valid,
             claims: Value::Null,
             user_info: Value::Null,
@@ -128,18 +128,20 @@ async fn discovery_document(State(provider): State<FakeProvider>) -> Response {
     });
     let discovery = provider.behavior.lock().expect("lock").discovery;
     match discovery {
-        Discovery::Valid => {}
-        Discovery::OtherIssuer => document["issuer"] = json!("https://login.example.net"),
-        Discovery::HtmlPage => return ([(header::CONTENT_TYPE, "text/html")], "<h1>Welcome</h1>").into_response(),
-        Discovery::TruncatedJson => {
+        DiscoveryResponse::Valid => {}
+        DiscoveryResponse::OtherIssuer => document["issuer"] = json!("https://login.example.net"),
+        DiscoveryResponse::HtmlPage => {
+            return ([(header::CONTENT_TYPE, "text/html")], "<h1>Welcome</h1>").into_response();
+        }
+        DiscoveryResponse::TruncatedJson => {
             return ([(header::CONTENT_TYPE, "application/json")], "{\"issuer\":").into_response();
         }
-        Discovery::ServerError => return Status::INTERNAL_SERVER_ERROR.into_response(),
-        Discovery::Redirect => return Redirect::temporary("http://127.0.0.1:9/").into_response(),
-        Discovery::Oversized => document["more"] = json!("x".repeat(2 << 20)),
-        Discovery::NoKeys => document["jwks_uri"] = json!(format!("{issuer}/nothing")),
-        Discovery::SharedSecretsOnly => document["id_token_signing_alg_values_supported"] = json!(["HS256"]),
-        Discovery::NoAuthTime => document["claims_supported"] = json!(["sub", "groups", "preferred_username"]),
+        DiscoveryResponse::ServerError => return Status::INTERNAL_SERVER_ERROR.into_response(),
+        DiscoveryResponse::Redirect => return Redirect::temporary("http://127.0.0.1:9/").into_response(),
+        DiscoveryResponse::Oversized => document["more"] = json!("x".repeat(2 << 20)),
+        DiscoveryResponse::NoKeys => document["jwks_uri"] = json!(format!("{issuer}/nothing")),
+        DiscoveryResponse::SharedSecretsOnly => document["id_token_signing_alg_values_supported"] = json!(["HS256"]),
+        DiscoveryResponse::NoAuthTime => document["claims_supported"] = json!(["sub", "groups", "preferred_username"]),
     }
     Json(document).into_response()
 }
@@ -319,13 +321,13 @@ async fn malformed_provider_responses_have_specific_errors() {
     let fixture = SignOnFixture::new().await;
     let token = fixture.app.token(Role::Admin, true).await;
     for (discovery, expected) in [
-        (Discovery::OtherIssuer, "issuer mismatch"),
-        (Discovery::HtmlPage, "not JSON"),
-        (Discovery::TruncatedJson, "cannot parse"),
-        (Discovery::ServerError, "returned HTTP 500"),
-        (Discovery::Redirect, "was redirected"),
-        (Discovery::Oversized, "too large"),
-        (Discovery::NoKeys, "returned HTTP 404"),
+        (DiscoveryResponse::OtherIssuer, "issuer mismatch"),
+        (DiscoveryResponse::HtmlPage, "not JSON"),
+        (DiscoveryResponse::TruncatedJson, "cannot parse"),
+        (DiscoveryResponse::ServerError, "returned HTTP 500"),
+        (DiscoveryResponse::Redirect, "was redirected"),
+        (DiscoveryResponse::Oversized, "too large"),
+        (DiscoveryResponse::NoKeys, "returned HTTP 404"),
     ] {
         fixture.provider.set(|behavior| behavior.discovery = discovery);
         let browser = fixture.app.browser();
@@ -335,12 +337,12 @@ async fn malformed_provider_responses_have_specific_errors() {
         let problem = fixture.app.api(&token, Method::POST, "/single-sign-on/try", body).await.assert_invalid("issuer");
         assert!(problem["fields"][0]["message"].expect_str().contains(expected), "{problem}");
     }
-    fixture.provider.set(|behavior| behavior.discovery = Discovery::SharedSecretsOnly);
+    fixture.provider.set(|behavior| behavior.discovery = DiscoveryResponse::SharedSecretsOnly);
     let body = json!({"settings": oidc_settings(&fixture.provider.issuer()), "client_secret": null});
     let (_, problem) = fixture.app.api(&token, Method::POST, "/single-sign-on/try", body).await;
     assert!(problem.to_string().contains("none of the ID token signing algorithms is supported"), "{problem}");
 
-    fixture.provider.set(|behavior| behavior.discovery = Discovery::Valid);
+    fixture.provider.set(|behavior| behavior.discovery = DiscoveryResponse::Valid);
     for (status, response, expected) in [
         (Status::BAD_REQUEST, json!({"error": "invalid_grant"}), "authorization code is invalid"),
         (Status::UNAUTHORIZED, json!({"error": "invalid_client"}), "rejected the client ID or client secret"),
@@ -452,7 +454,7 @@ async fn provider_without_auth_time_falls_back_to_a_second_factor() {
     let fixture = SignOnFixture::new().await;
     let (app, browser) = (&fixture.app, fixture.app.browser());
     fixture.provider.set(|behavior| {
-        behavior.discovery = Discovery::NoAuthTime;
+        behavior.discovery = DiscoveryResponse::NoAuthTime;
         behavior.token_response = Some((Status::BAD_REQUEST, json!({"error": "invalid_grant"})));
     });
     let body = json!({"settings": oidc_settings(&fixture.provider.issuer()), "client_secret": null});

@@ -20,13 +20,13 @@ pub(crate) fn enrol_form(
     task: Task,
     confirm: Callback<()>,
 ) -> AnyView {
-    let TotpEnrolment { key, uri, qr_path: picture, width } = enrolment;
+    let TotpEnrolment { key, uri, qr_path: svg_path, width } = enrolment;
     let (size, view_box) = (width.to_string(), format!("0 0 {width} {width}"));
     let fields = view! {
         <p>"Scan the QR code with an authenticator app, or enter the key manually."</p>
         <svg class="qr" viewBox=view_box role="img" aria-label="QR code for the key shown below">
             <rect class="qr-light" width=size.clone() height=size></rect>
-            <path class="qr-dark" d=picture></path>
+            <path class="qr-dark" d=svg_path></path>
         </svg>
         <CopyBox text=key label="Key"/>
         <p><a href=uri>"Open the authenticator app on this device"</a></p>

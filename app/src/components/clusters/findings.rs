@@ -8,7 +8,7 @@ use crate::live::Live;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::clusters::live::LiveMessage;
-use quorate_domain::manual::finding_section;
+use quorate_domain::manual::section_for_finding;
 use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, FleetFindings, Severity};
 use std::convert::identity;
 
@@ -110,7 +110,7 @@ fn finding_row(status: &FindingStatus) -> AnyView {
             {owner}
             {badge(status_label(status).0, title(&status.finding))}
             <span class="finding-evidence">{status.finding.evidence.clone()}</span>
-            {manual_link(finding_section(status.finding.code))}
+            {manual_link(section_for_finding(status.finding.code))}
         </li>
     }
     .boxed()

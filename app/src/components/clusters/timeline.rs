@@ -106,7 +106,7 @@ pub(crate) fn tone(kind: ClusterEventKind) -> Tone {
 }
 
 /// Returns the latest `limit` entries, newest first.
-pub(crate) fn newest(mut entries: Vec<Entry>, limit: u32) -> Vec<Entry> {
+pub(crate) fn newest_entries(mut entries: Vec<Entry>, limit: u32) -> Vec<Entry> {
     sorting::sort_by(&mut entries, |a, b| (b.at, &b.id).cmp(&(a.at, &a.id)));
     entries.truncate(limit as usize);
     entries
@@ -121,7 +121,7 @@ pub(crate) fn upsert(entries: &mut Vec<Entry>, new: Vec<Entry>) {
             None => entries.push(entry),
         }
     }
-    *entries = newest(std::mem::take(entries), MAX_ENTRIES);
+    *entries = newest_entries(std::mem::take(entries), MAX_ENTRIES);
 }
 
 pub(crate) fn entry_list(entries: Memo<Vec<Entry>>) -> AnyView {
@@ -182,11 +182,11 @@ mod tests {
         upsert(&mut entries, vec![event(9, 7), snapshot(SnapshotState::Good), event(10, 7), event(8, 3)]);
         let texts: Vec<&str> = entries.iter().map(|entry| entry.text.as_str()).collect();
         assert_eq!(texts, ["event 10", "event 9", "Snapshot taken", "event 8", "Install demo"]);
-        assert_eq!(newest(entries, 1), [event(10, 7)]);
+        assert_eq!(newest_entries(entries, 1), [event(10, 7)]);
     }
 
     #[test]
-    fn late_response_does_not_undo_a_newer_state() {
+    fn late_response_does_not_overwrite_a_newer_state() {
         let running = vec![snapshot(SnapshotState::Taking), operation(OperationState::Running, 2)];
         let ended = vec![snapshot(SnapshotState::Failed), operation(OperationState::Done, 3)];
         let mut entries = running.clone();

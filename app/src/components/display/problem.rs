@@ -15,7 +15,8 @@ pub(crate) fn ProblemBox(#[prop(into)] problem: Signal<Option<Problem>>) -> AnyV
 
 pub(crate) fn problem_view(problem: &Problem) -> AnyView {
     let path = use_location().pathname;
-    let show_login = problem.kind == ProblemKind::Unauthenticated && !path.with_untracked(|p| routes::is_standalone(p));
+    let show_login =
+        problem.kind == ProblemKind::Unauthenticated && !path.with_untracked(|p| routes::is_standalone_page(p));
     view! {
         <div class="note tone-bad">
             {Icon::Bad.view()}

@@ -1,15 +1,15 @@
 //! Form fields with a label, a hint, an input and an error.
 //!
 //! The error is linked to the input through `aria-describedby` and `aria-invalid`. Input entered before hydration is
-//! preserved, so the submitted value always matches the screen. Custom inputs get the same behaviour from `text_ref`,
-//! `select_ref` and `checked_ref`.
+//! preserved, so the submitted value always matches the screen. Custom inputs get the same behaviour from `bind_text_input`,
+//! `bind_select` and `bind_checked`.
 
 use crate::data::Boxed;
 use leptos::html;
 use leptos::prelude::*;
 
 /// Binds a text input to `value`. Text that a user or password manager entered before hydration is preserved.
-pub(crate) fn text_ref(value: RwSignal<String>) -> NodeRef<html::Input> {
+pub(crate) fn bind_text_input(value: RwSignal<String>) -> NodeRef<html::Input> {
     let input = NodeRef::<html::Input>::new();
     Effect::new(move |previous_run: Option<()>| {
         let signal_value = value.get();
@@ -28,7 +28,7 @@ pub(crate) fn text_ref(value: RwSignal<String>) -> NodeRef<html::Input> {
 ///
 /// On the first run the browser's selection wins, because it may predate hydration or have survived a reload. Later
 /// changes are set through the DOM, because an option ignores its `selected` attribute once a user has picked it.
-pub(crate) fn select_ref(value: RwSignal<String>) -> NodeRef<html::Select> {
+pub(crate) fn bind_select(value: RwSignal<String>) -> NodeRef<html::Select> {
     let select = NodeRef::<html::Select>::new();
     Effect::new(move |previous_run: Option<()>| {
         let signal_value = value.get();
@@ -50,7 +50,7 @@ pub(crate) fn select_ref(value: RwSignal<String>) -> NodeRef<html::Select> {
 ///
 /// A change made before hydration is reported to `on_change`. After hydration the signal always wins, because a reused
 /// DOM node may still have the state of the input that it replaced.
-pub(crate) fn checked_ref(checked: Signal<bool>, on_change: Callback<bool>) -> NodeRef<html::Input> {
+pub(crate) fn bind_checked(checked: Signal<bool>, on_change: Callback<bool>) -> NodeRef<html::Input> {
     let input = NodeRef::<html::Input>::new();
     let initial = checked.get_untracked();
     let hydrating = Owner::current_shared_context().is_some_and(|context| context.during_hydration());
@@ -89,7 +89,7 @@ pub(crate) fn Field(
         <div class="field" class:field-mono=mono class:field-wrong=move || error.with(Option::is_some)>
             <label for=id.clone()>{label}</label>
             <input
-                node_ref=text_ref(value)
+                node_ref=bind_text_input(value)
                 id=id.clone()
                 name=name
                 type=kind
@@ -120,7 +120,7 @@ pub(crate) fn TextArea(
 ) -> AnyView {
     let id = format!("field-{name}");
     let area = NodeRef::<html::Textarea>::new();
-    // As in `text_ref`, preserve text that was pasted before hydration.
+    // As in `bind_text_input`, preserve text that was pasted before hydration.
     Effect::new(move |previous_run: Option<()>| {
         let signal_value = value.get();
         let Some(area) = area.get() else { return };
@@ -176,7 +176,7 @@ pub(crate) fn Select(
         <div class="field">
             <label for=id.clone()>{label}</label>
             <select
-                node_ref=select_ref(value)
+                node_ref=bind_select(value)
                 id=id.clone()
                 name=name
                 aria-describedby=described_by
@@ -197,7 +197,7 @@ pub(crate) fn CheckBox(
     value: RwSignal<bool>,
     #[prop(optional, into)] disabled: Signal<bool>,
 ) -> AnyView {
-    let input = checked_ref(value.into(), Callback::new(move |checked| value.set(checked)));
+    let input = bind_checked(value.into(), Callback::new(move |checked| value.set(checked)));
     view! {
         <label class="check-box">
             <input

@@ -1,6 +1,6 @@
 //! A radio group with a description per option. A disabled option explains why it cannot be selected.
 
-use super::field::checked_ref;
+use super::field::bind_checked;
 use crate::data::Boxed;
 use leptos::prelude::*;
 
@@ -32,7 +32,7 @@ pub(crate) fn radio_group(
             <div class="choice" class:choice-refused=option.disabled>
                 <label class="check-box">
                     <input
-                        node_ref=checked_ref(selected, choose)
+                        node_ref=bind_checked(selected, choose)
                         type="radio"
                         name=name
                         value=option.value

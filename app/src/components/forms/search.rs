@@ -3,7 +3,7 @@
 //! The search text is stored in the URL, so links and the Back button restore it. Without wasm, the form submits
 //! normally. Each page decides which items match.
 
-use super::field::text_ref;
+use super::field::bind_text_input;
 use crate::components::display::Icon;
 use crate::components::forms::form::prevent_default;
 use crate::data::{Boxed, memo};
@@ -40,7 +40,7 @@ pub(crate) fn search_field(
         <form class="table-filter" role="search" action=page on:submit=submit>
             {Icon::Search.view()}
             <input
-                node_ref=text_ref(text)
+                node_ref=bind_text_input(text)
                 type="search"
                 name="q"
                 placeholder=placeholder
@@ -62,7 +62,7 @@ pub(crate) fn filter_field(label: String, placeholder: &'static str, text: RwSig
         <div class="table-filter">
             {Icon::Search.view()}
             <input
-                node_ref=text_ref(text)
+                node_ref=bind_text_input(text)
                 type="search"
                 placeholder=placeholder
                 aria-label=label

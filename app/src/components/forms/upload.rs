@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reports_progress_and_then_the_next_step() {
+    fn progress_message_shows_uploaded_bytes_and_names_the_next_step_when_complete() {
         let message = |sent, total| progress_message(sent, total, "verifying");
         assert_eq!(message(1 << 20, 3 << 20), "1 MiB of 3 MiB uploaded");
         assert_eq!(message(3 << 20, 3 << 20), "3 MiB uploaded; verifying…");

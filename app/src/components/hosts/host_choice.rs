@@ -4,7 +4,7 @@
 //! and live host updates do not disturb text that is being typed.
 
 use crate::components::display::{Tone, badge};
-use crate::components::forms::{checked_ref, filter_field};
+use crate::components::forms::{bind_checked, filter_field};
 use crate::components::{Task, keyed};
 use crate::data::{Boxed, memo};
 use crate::format;
@@ -127,7 +127,7 @@ impl HostPicker {
                 <label class="check-box">
                     // A selected host can always be deselected, even if it has since become unavailable.
                     <input
-                        node_ref=checked_ref(selected.into(), Callback::new(toggle))
+                        node_ref=bind_checked(selected.into(), Callback::new(toggle))
                         type="checkbox"
                         name="host"
                         value=id.with_value(ToString::to_string)

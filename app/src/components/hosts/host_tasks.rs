@@ -66,10 +66,10 @@ fn task_note(task: &HostTask, can_retry: bool, discard: Option<Callback<HostTask
         can_retry.then(|| link_button(ButtonVariant::Plain, routes::finish_removal(&task.host, &task.id), "Retry now"));
     let discard = discard.map(|confirm_discard| {
         let task = task.clone();
-        let press = Callback::new(move |()| {
+        let on_discard = Callback::new(move |()| {
             confirm_discard.try_run(task.clone());
         });
-        view! { <Button label="Discard task…" variant=ButtonVariant::Bare on_press=press/> }.into_any()
+        view! { <Button label="Discard task…" variant=ButtonVariant::Bare on_press=on_discard/> }.into_any()
     });
     let problem = (!task.problem.is_empty()).then(|| view! { <p>{task.problem.clone()}</p> }.boxed());
     let (tone, removal_text) = match task.fences_member {

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn summarizes_the_result_in_one_sentence() {
+    fn import_summary_counts_trusted_rejected_and_pending_hosts() {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
         let result = KnownHostsImportResult {
             trusted: names(&["a", "b"]),

@@ -38,7 +38,7 @@ pub(crate) fn Dialog(open: RwSignal<bool>, #[prop(into)] title: Signal<String>, 
 }
 
 /// Returns an `open` signal that is true while `selected` is `Some`. Closing the dialog clears `selected`.
-pub(crate) fn open_while_some<T: Clone + Send + Sync + 'static>(selected: RwSignal<Option<T>>) -> RwSignal<bool> {
+pub(crate) fn dialog_open_signal<T: Clone + Send + Sync + 'static>(selected: RwSignal<Option<T>>) -> RwSignal<bool> {
     let open = RwSignal::new(false);
     // Set a signal only if its value changes. `set` always notifies, so the two effects would otherwise loop forever.
     Effect::new(move |_| {

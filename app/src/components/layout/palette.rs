@@ -230,7 +230,7 @@ mod tests {
         let offered = |role, query| {
             matching_entries(&page_entries(&Rights::from_role(role)), query).into_iter().map(|p| p.href).next()
         };
-        assert_eq!(offered(Role::Admin, "single sign").as_deref(), Some(routes::SIGN_ON));
+        assert_eq!(offered(Role::Admin, "single sign").as_deref(), Some(routes::SSO_SETTINGS));
         assert_eq!(offered(Role::Viewer, "single sign"), None);
         let entries = page_entries(&Rights::from_role(Role::Admin));
         assert!(routes::SETTINGS_PAGES.iter().all(|(href, ..)| entries.iter().any(|entry| entry.href == *href)));

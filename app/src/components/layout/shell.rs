@@ -23,7 +23,7 @@ use quorate_domain::{Action, manual};
 #[component]
 pub(crate) fn AppShell(children: Children) -> AnyView {
     let path = use_location().pathname;
-    let standalone = memo(move || path.with(|path| routes::is_standalone(path)) || !Session::get().has_user());
+    let standalone = memo(move || path.with(|path| routes::is_standalone_page(path)) || !Session::get().has_user());
     let session = Session::get();
     let main = NodeRef::<html::Main>::new();
     // Move focus so that a screen reader continues from the new page, not from the clicked link.

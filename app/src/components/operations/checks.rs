@@ -4,7 +4,7 @@ use crate::components::display::{Tone, badge};
 use crate::components::manual::manual_link;
 use crate::data::Boxed;
 use leptos::prelude::*;
-use quorate_domain::manual::check_section;
+use quorate_domain::manual::section_for_check;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
 
@@ -34,7 +34,7 @@ pub(crate) fn merge_warnings(checks: &[Check]) -> Vec<Check> {
 }
 
 /// Summarizes the results, for example `2 failed · 1 warning · 14 passed`.
-pub(crate) fn tally(checks: &[Check]) -> String {
+pub(crate) fn verdict_summary(checks: &[Check]) -> String {
     let count = |verdict| checks.iter().filter(|c| c.verdict == verdict).count();
     let warnings = if count(Verdict::Warn) == 1 { "warning" } else { "warnings" };
     let parts = [(count(Verdict::Fail), "failed"), (count(Verdict::Warn), warnings), (count(Verdict::Pass), "passed")];
@@ -48,19 +48,19 @@ pub(crate) fn worst_verdict(checks: &[Check]) -> Verdict {
 }
 
 /// The maximum number of passed checks for which the list starts expanded.
-const MAX_EXPANDED_PASSES: usize = 3;
+const MAX_EXPANDED_PASSED_CHECKS: usize = 3;
 
 /// Renders warnings and failures, followed by a collapsible list of passed checks.
 pub(crate) fn check_list(checks: &[Check], with_subject: bool) -> AnyView {
-    check_list_of(None, checks, with_subject)
+    check_list_for_operation(None, checks, with_subject)
 }
 
 /// Like `check_list`, for a plan of `kind`, which selects the manual's section for a check that has none of its own.
-pub(crate) fn check_list_of(kind: Option<OperationKind>, checks: &[Check], with_subject: bool) -> AnyView {
+pub(crate) fn check_list_for_operation(kind: Option<OperationKind>, checks: &[Check], with_subject: bool) -> AnyView {
     let (passed, problems): (Vec<Check>, Vec<Check>) =
         sort_by_severity(checks).into_iter().partition(|c| c.verdict == Verdict::Pass);
     let count = passed.len();
-    let expanded = count <= MAX_EXPANDED_PASSES;
+    let expanded = count <= MAX_EXPANDED_PASSED_CHECKS;
     view! {
         <ul class="checks">{problems.into_iter().map(|c| check_row(c, with_subject, kind)).collect_view()}</ul>
         {(count > 0).then(|| view! {
@@ -74,7 +74,7 @@ pub(crate) fn check_list_of(kind: Option<OperationKind>, checks: &[Check], with_
 }
 
 fn check_row(check: Check, with_subject: bool, kind: Option<OperationKind>) -> AnyView {
-    let manual = (check.verdict == Verdict::Fail).then(|| manual_link(check_section(&check.name, kind)));
+    let manual = (check.verdict == Verdict::Fail).then(|| manual_link(section_for_check(&check.name, kind)));
     let subject = (with_subject && !check.subject.is_empty()).then(|| format!("{}: ", check.subject));
     view! {
         <li class="check">
@@ -109,12 +109,13 @@ mod tests {
 
     #[test]
     fn identical_warnings_are_shown_once_with_all_subjects() {
-        let about = |subject: &str, name: &str, verdict| Check { subject: subject.into(), ..check(name, verdict) };
+        let check_with_subject =
+            |subject: &str, name: &str, verdict| Check { subject: subject.into(), ..check(name, verdict) };
         let checks = [
-            about("m1", "quorum", Verdict::Warn),
-            about("m1", "disk", Verdict::Warn),
-            about("m2", "quorum", Verdict::Warn),
-            about("m3", "quorum", Verdict::Fail),
+            check_with_subject("m1", "quorum", Verdict::Warn),
+            check_with_subject("m1", "disk", Verdict::Warn),
+            check_with_subject("m2", "quorum", Verdict::Warn),
+            check_with_subject("m3", "quorum", Verdict::Fail),
         ];
         let subjects: Vec<String> = merge_warnings(&checks).into_iter().map(|check| check.subject).collect();
         assert_eq!(subjects, ["m1, m2", "m1", "m3"]);
@@ -130,7 +131,7 @@ mod tests {
         ];
         let names: Vec<String> = sort_by_severity(&checks).into_iter().map(|c| c.name).collect();
         assert_eq!(names, ["c", "d", "b", "a"]);
-        assert_eq!(tally(&checks), "2 failed · 1 warning · 1 passed");
+        assert_eq!(verdict_summary(&checks), "2 failed · 1 warning · 1 passed");
         assert_eq!((worst_verdict(&checks), worst_verdict(&[])), (Verdict::Fail, Verdict::Pass));
     }
 }

@@ -8,7 +8,7 @@ use leptos::prelude::*;
 use quorate_domain::operations::plan::EffectView;
 
 /// Counts effects by kind, for example `4 commands · 2 files`.
-pub(crate) fn tally(effects: &[EffectView]) -> String {
+pub(crate) fn effect_summary(effects: &[EffectView]) -> String {
     let count = |predicate: fn(&EffectView) -> bool| effects.iter().filter(|e| predicate(e)).count();
     let parts = [
         (count(|e| matches!(e, EffectView::Run { .. })), "command"),
@@ -30,7 +30,7 @@ pub(crate) fn effect_list(label: &'static str, effects: &[EffectView]) -> AnyVie
     let lines = effects.iter().map(effect_row).collect_view();
     view! {
         <details class="effects">
-            <summary>{label}<span class="muted">{tally(effects)}</span></summary>
+            <summary>{label}<span class="muted">{effect_summary(effects)}</span></summary>
             <ol class="effect-list">{lines}</ol>
         </details>
     }
@@ -78,10 +78,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tally_counts_effects_by_kind() {
+    fn summary_counts_effects_by_kind() {
         let run = EffectView::Run { host: "a".into(), command: "id".into(), unless: String::new() };
         let call = EffectView::Etcd { call: "endpoint status".into() };
-        assert_eq!(tally(&[run.clone(), run, call]), "2 commands · 1 etcd call");
-        assert_eq!(tally(&[]), "none");
+        assert_eq!(effect_summary(&[run.clone(), run, call]), "2 commands · 1 etcd call");
+        assert_eq!(effect_summary(&[]), "none");
     }
 }

@@ -17,7 +17,7 @@ use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::quorum::MembershipChange;
-use quorate_domain::manual::kind_section;
+use quorate_domain::manual::section_for_operation;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{PlanView, StartRequest, Verdict};
 use quorate_domain::{ApprovalId, ClusterId, MemberId, OperationId};
@@ -43,10 +43,10 @@ fn cluster_name(plan: &PlanView) -> String {
 fn is_safe_removal(plan: &PlanView, view: &ClusterView) -> bool {
     let member = plan.params.get("member").and_then(|value| value.as_str()).and_then(|id| id.parse::<MemberId>().ok());
     // The view can be stale, so the plan's own quorum check must agree.
-    let checked = plan.checks.iter().any(|check| check.name == "quorum" && check.verdict == Verdict::Pass);
+    let quorum_check_passed = plan.checks.iter().any(|check| check.name == "quorum" && check.verdict == Verdict::Pass);
     let verdict = member.map(|member| view.roster().evaluate(&MembershipChange::Remove(member)));
     plan.kind == OperationKind::RemoveMember.name()
-        && checked
+        && quorum_check_passed
         && verdict.is_some_and(|verdict| verdict.refused.is_none() && verdict.after.can_lose() > 0)
 }
 
@@ -182,7 +182,7 @@ fn warning_item(text: &str, is_note: bool) -> AnyView {
 
 pub(crate) fn review_body(plan: &PlanView) -> AnyView {
     let kind = OperationKind::parse(&plan.kind);
-    let manual = kind.map(|kind| manual_link(kind_section(kind)));
+    let manual = kind.map(|kind| manual_link(section_for_operation(kind)));
     let merged = checks::merge_warnings(&plan.checks);
     let worst = checks::worst_verdict(&merged);
     let warnings = plan.warnings.iter().map(|text| warning_item(text, plan.notes.contains(text))).collect_view();
@@ -198,8 +198,8 @@ pub(crate) fn review_body(plan: &PlanView) -> AnyView {
         {print_header(cluster_name(plan), plan.digest.clone(), ("Reviewed by", untrack(|| Session::get().name())), None)}
         <ul class="review-warnings">{warnings}</ul>
         <section class="panel" aria-label="Checks">
-            <h3>"Checks "{badge(worst.into(), checks::tally(&merged))}</h3>
-            {checks::check_list_of(kind, &merged, true)}
+            <h3>"Checks "{badge(worst.into(), checks::verdict_summary(&merged))}</h3>
+            {checks::check_list_for_operation(kind, &merged, true)}
         </section>
         <section class="panel" aria-label="Planned steps">
             <h3>{format::plural(plan.steps.len(), "step")}</h3>

@@ -21,7 +21,7 @@ use quorate_domain::{Action, Role, Timestamp};
 /// The maximum number of output lines that the page retains per step.
 const MAX_OUTPUT_LINES: usize = 500;
 /// How many of the latest output lines are searched for a progress report.
-const PROGRESS_LOOKBACK: usize = 5;
+const PROGRESS_LOOKBACK_LINES: usize = 5;
 
 /// This browser tab's copy of an operation's state.
 #[derive(Clone, Debug, PartialEq)]
@@ -120,7 +120,7 @@ pub(crate) fn add_lines(lines: &mut Vec<OutputLine>, new_lines: impl IntoIterato
 
 /// Returns the step's most recent progress report.
 pub(crate) fn latest_progress(lines: &[OutputLine]) -> Option<StepProgress> {
-    lines.iter().rev().take(PROGRESS_LOOKBACK).find_map(|line| line.progress.clone())
+    lines.iter().rev().take(PROGRESS_LOOKBACK_LINES).find_map(|line| line.progress.clone())
 }
 
 /// Returns when `step` last started and, unless it is still running, when it ended.
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn step_times_infer_a_missed_end_and_restart_on_rollback() {
+    fn step_end_time_is_inferred_and_rollback_resets_the_start_time() {
         let forward = [entry(1, 0, K::Started), entry(4, 1, K::Started), entry(5, 1, K::Failed)];
         assert_eq!(step_times(&forward, 0), Some((Timestamp(1000), Some(Timestamp(4000)))));
         let rollback = [entry(8, 0, K::UndoStarted), entry(9, 0, K::UndoFinished)];

@@ -97,7 +97,7 @@ impl AuditUrlQuery {
             ("until", &millis(until)),
             ("text", &text),
         ];
-        format!("{}?{}", routes::AUDIT_FILE, query_string(&parts))
+        format!("{}?{}", routes::AUDIT_EXPORT, query_string(&parts))
     }
 }
 

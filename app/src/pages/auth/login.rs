@@ -26,8 +26,8 @@ use quorate_domain::Problem;
 #[component]
 pub(crate) fn Login() -> AnyView {
     let (name, password) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
-    let task = form_task(rpc::access::LogIn::PATH);
-    let next = next_page();
+    let task = task_with_form_error(rpc::access::LogIn::PATH);
+    let next = redirect_path();
     let submit = move || {
         let (name, next) = (name.get_untracked(), next.get_untracked());
         let password = SecretInput::new(password.get_untracked());
@@ -95,8 +95,8 @@ pub(crate) fn Reauthentication() -> AnyView {
 /// The page that creates the first admin.
 #[component]
 pub(crate) fn Setup() -> AnyView {
-    let (code, name, password) = (code_signal(), RwSignal::new(String::new()), RwSignal::new(String::new()));
-    let task = form_task(rpc::access::RedeemSetup::PATH);
+    let (code, name, password) = (code_from_url_fragment(), RwSignal::new(String::new()), RwSignal::new(String::new()));
+    let task = task_with_form_error(rpc::access::RedeemSetup::PATH);
     let submit = move || {
         let name = name.get_untracked();
         let (code, password) = (SecretInput::new(code.get_untracked()), SecretInput::new(password.get_untracked()));
@@ -119,8 +119,8 @@ pub(crate) fn Setup() -> AnyView {
 /// The page that sets a password after an invitation or a password reset.
 #[component]
 pub(crate) fn Invite() -> AnyView {
-    let (code, password) = (code_signal(), RwSignal::new(String::new()));
-    let task = form_task(rpc::access::RedeemInvite::PATH);
+    let (code, password) = (code_from_url_fragment(), RwSignal::new(String::new()));
+    let task = task_with_form_error(rpc::access::RedeemInvite::PATH);
     let submit = move || {
         let (code, password) = (SecretInput::new(code.get_untracked()), SecretInput::new(password.get_untracked()));
         task.run(move || async move {
@@ -172,13 +172,13 @@ fn plain_card(title: &'static str, content: AnyView) -> AnyView {
 }
 
 /// The path to open after login.
-fn next_page() -> Memo<String> {
+fn redirect_path() -> Memo<String> {
     let query = use_query_map();
     memo(move || query.with(|q| routes::safe_redirect_path(q.get_str("next").unwrap_or_default()).to_owned()))
 }
 
 /// Creates a task that starts with the error of a form that was posted without WebAssembly, if there is one.
-fn form_task(path: &'static str) -> Task {
+fn task_with_form_error(path: &'static str) -> Task {
     let task = Task::new();
     let failed = use_context::<ServerActionError>().filter(|error| error.path() == path);
     if let Some(error) = failed {
@@ -189,7 +189,7 @@ fn form_task(path: &'static str) -> Task {
 }
 
 /// Reads the code from the URL fragment, and removes it from the address bar and the browser history.
-fn code_signal() -> RwSignal<String> {
+fn code_from_url_fragment() -> RwSignal<String> {
     let code = RwSignal::new(String::new());
     Effect::new(move |_| {
         let hash = window().location().hash().unwrap_or_default();

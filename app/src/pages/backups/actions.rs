@@ -6,7 +6,7 @@ use super::drill_host::DrillHostSelect;
 use crate::components::Task;
 use crate::components::display::{Icon, ProblemBox, RowAction};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, ConfirmDialog};
-use crate::components::layout::{Dialog, Toasts, open_while_some};
+use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
 use crate::data::{Boxed, memo};
 use crate::session::Session;
 use crate::{format, routes, rpc};
@@ -196,7 +196,7 @@ impl SnapshotDialogs {
 
     /// Renders the dialogs, and any error that occurs while they are closed.
     pub(super) fn view(self) -> AnyView {
-        let open = open_while_some(self.selected);
+        let open = dialog_open_signal(self.selected);
         let selected_snapshot = memo(move || {
             let id = self.selected.get()?;
             self.snapshots.with(|snapshots| snapshots.iter().find(|snapshot| snapshot.id == id).cloned())
@@ -299,7 +299,7 @@ impl SnapshotDialogs {
     }
 
     fn delete_dialog(self) -> AnyView {
-        let (open, task) = (open_while_some(self.deleting), Task::new());
+        let (open, task) = (dialog_open_signal(self.deleting), Task::new());
         let name = memo(move || self.deleting.with(|s| s.as_ref().map_or(String::new(), |s| s.name.clone())));
         let delete = task.callback_for_selected(self.deleting, move |deleted| async move {
             rpc::snapshots::delete_snapshot(deleted.id.clone(), self.record_only.get_untracked()).await?;

@@ -32,7 +32,7 @@ const WINDOW_COLUMNS: [Column; 4] =
     [Column::unsorted("State"), Column::unsorted("From"), Column::unsorted("To"), Column::unsorted("Revisions")];
 
 #[derive(Clone, Copy)]
-struct Recording {
+struct ContinuousBackupSignals {
     cluster: StoredValue<ClusterId>,
     status: RwSignal<ContinuousBackup>,
     activity: RwSignal<Vec<MinuteActivity>>,
@@ -40,7 +40,7 @@ struct Recording {
     problem: RwSignal<Option<Problem>>,
 }
 
-impl Recording {
+impl ContinuousBackupSignals {
     fn can(self, action: Action) -> bool {
         self.cluster.with_value(|id| Session::get().can_in(Some(id), action))
     }
@@ -84,7 +84,7 @@ pub(super) fn panels(
     vaults: RwSignal<Vec<Vault>>,
     list: SnapshotList,
 ) -> AnyView {
-    let recording = Recording {
+    let recording = ContinuousBackupSignals {
         cluster: StoredValue::new(cluster.clone()),
         status: RwSignal::new(page.status),
         activity: RwSignal::new(page.activity),

@@ -70,7 +70,7 @@ mod tests {
     use quorate_domain::OperationId;
 
     #[test]
-    fn offers_trusted_hosts_and_the_current_selection() {
+    fn host_options_list_trusted_hosts_and_the_selected_host() {
         let (trusted, mut untrusted, mut busy) = (sample::host(1), sample::host(2), sample::host(3));
         untrusted.trust = Trust::Waiting { offered: Vec::new() };
         busy.operation = Some(OperationId::from_random([1; 10]));

@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn every_row_has_every_column() {
+    fn row_has_a_cell_for_each_column_in_both_tables() {
         let (snapshot, vaults) = (sample::snapshot(), [sample::vault()]);
         assert_eq!(row(&snapshot, None, Cell::Empty).cells.len(), SINGLE_CLUSTER_COLUMNS.len());
         let all_clusters_row = row(&snapshot, Some(&vaults), Cell::Empty);

@@ -8,7 +8,7 @@ use super::drill_host::DrillHostSelect;
 use crate::components::Task;
 use crate::components::display::{ProblemBox, Tone, text_note};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, prevent_default};
-use crate::components::layout::{Dialog, Toasts, open_while_some};
+use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::rpc;
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// The schedule being edited, or `None` for a new schedule.
 #[derive(Clone, PartialEq)]
-pub(super) struct EditedSchedule(pub(super) Option<Schedule>);
+pub(super) struct ScheduleFormTarget(pub(super) Option<Schedule>);
 
 /// How long to wait after the last keystroke before requesting the next runs.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(300);
@@ -32,12 +32,12 @@ const CUSTOM_CRON: &str = "own";
 pub(super) fn dialog(
     cluster: StoredValue<ClusterId>,
     vaults: RwSignal<Vec<Vault>>,
-    editing: RwSignal<Option<EditedSchedule>>,
+    editing: RwSignal<Option<ScheduleFormTarget>>,
     on_saved: Callback<Schedule>,
 ) -> AnyView {
-    let open = open_while_some(editing);
+    let open = dialog_open_signal(editing);
     let title = Signal::derive(move || {
-        let is_new = editing.with(|editing| matches!(editing, Some(EditedSchedule(None)) | None));
+        let is_new = editing.with(|editing| matches!(editing, Some(ScheduleFormTarget(None)) | None));
         if is_new { "Add a schedule".to_owned() } else { "Edit schedule".to_owned() }
     });
     view! {
@@ -150,7 +150,7 @@ impl ScheduleForm {
     fn view(
         self,
         vaults: RwSignal<Vec<Vault>>,
-        editing: RwSignal<Option<EditedSchedule>>,
+        editing: RwSignal<Option<ScheduleFormTarget>>,
         on_saved: Callback<Schedule>,
     ) -> AnyView {
         let submit = prevent_default(move || {
@@ -306,7 +306,7 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn unedited_numbers_round_trip() {
+    fn retention_and_jitter_fields_round_trip() {
         let mut spec = sample::schedule().settings;
         assert_eq!(
             parse_numbers(&format_numbers(spec.retention, spec.jitter_seconds)),

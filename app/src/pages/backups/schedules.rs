@@ -2,11 +2,11 @@
 //! `schedule_form`.
 
 use super::cron;
-use super::schedule_form::{self, EditedSchedule};
+use super::schedule_form::{self, ScheduleFormTarget};
 use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, Row, RowAction, Tone, panel_head, table_or_empty};
 use crate::components::forms::{Button, ConfirmDialog};
-use crate::components::layout::{Toasts, open_while_some};
+use crate::components::layout::{Toasts, dialog_open_signal};
 use crate::data::{Boxed, memo};
 use crate::rpc;
 use crate::session::Session;
@@ -79,7 +79,7 @@ pub(crate) fn panel(
 ) -> AnyView {
     let can_manage = Session::get().can_in(Some(cluster), Action::ManageSnapshots);
     let cluster = StoredValue::new(cluster.clone());
-    let (editing, deleting) = (RwSignal::new(None::<EditedSchedule>), RwSignal::new(None::<Schedule>));
+    let (editing, deleting) = (RwSignal::new(None::<ScheduleFormTarget>), RwSignal::new(None::<Schedule>));
     let rows = memo(move || {
         vaults.with(|vaults| {
             schedules.with(|schedules| schedules.iter().map(|s| row(s, vaults, can_manage)).collect::<Vec<_>>())
@@ -89,13 +89,13 @@ pub(crate) fn panel(
         let schedule = schedules.with_untracked(|schedules| schedules.iter().find(|s| s.id.as_str() == key).cloned());
         let Some(schedule) = schedule else { return };
         if action == "change" {
-            editing.set(Some(EditedSchedule(Some(schedule))))
+            editing.set(Some(ScheduleFormTarget(Some(schedule))))
         } else {
             deleting.set(Some(schedule))
         }
     });
     let add = can_manage.then(|| {
-        let on_press = Callback::new(move |()| editing.set(Some(EditedSchedule(None))));
+        let on_press = Callback::new(move |()| editing.set(Some(ScheduleFormTarget(None))));
         view! { <Button label="Add a schedule" on_press=on_press/> }.into_any()
     });
     let empty = (
@@ -130,7 +130,7 @@ fn delete_dialog(
     schedules: RwSignal<Vec<Schedule>>,
     on_change: Callback<()>,
 ) -> AnyView {
-    let (open, task, toasts) = (open_while_some(deleting), Task::new(), Toasts::get());
+    let (open, task, toasts) = (dialog_open_signal(deleting), Task::new(), Toasts::get());
     let delete = task.callback_for_selected(deleting, move |schedule| async move {
         rpc::snapshots::delete_schedule(cluster.get_value(), schedule.id.clone()).await?;
         let _ = schedules.try_update(|schedules| schedules.retain(|existing| existing.id != schedule.id));
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn describes_retention() {
+    fn retention_text_lists_the_rules_or_only_the_newest_snapshot() {
         let no_rules = Retention { last: 0, hourly: 0, daily: 0, weekly: 0, monthly: 0, max_age_days: None };
         assert_eq!(describe_retention(&no_rules), "the newest", "the newest snapshot is always kept");
         assert_eq!(

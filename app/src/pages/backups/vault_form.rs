@@ -8,7 +8,7 @@ use crate::components::display::ProblemBox;
 use crate::components::forms::{
     Button, ButtonVariant, CheckBox, Field, Select, TextArea, prevent_default, select_options,
 };
-use crate::components::layout::{Dialog, Toasts, open_while_some};
+use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::rpc;
@@ -25,14 +25,14 @@ const AWS_CHAIN: &str = "aws_chain";
 
 /// The backup storage being edited, or `None` when adding backup storage.
 #[derive(Clone, PartialEq)]
-pub(super) struct EditedVault(pub(super) Option<Vault>);
+pub(super) struct VaultFormTarget(pub(super) Option<Vault>);
 
 /// Renders the dialog. `on_saved` runs after a successful save.
-pub(super) fn dialog(editing: RwSignal<Option<EditedVault>>, on_saved: Callback<()>) -> AnyView {
-    let open = open_while_some(editing);
+pub(super) fn dialog(editing: RwSignal<Option<VaultFormTarget>>, on_saved: Callback<()>) -> AnyView {
+    let open = dialog_open_signal(editing);
     let title = Signal::derive(move || {
         editing.with(|editing| match editing {
-            Some(EditedVault(Some(vault))) => format!("Edit {}", vault.name),
+            Some(VaultFormTarget(Some(vault))) => format!("Edit {}", vault.name),
             _ => "Add backup storage".to_owned(),
         })
     });
@@ -218,7 +218,7 @@ impl VaultForm {
         (remove || !input.is_empty()).then(|| SecretInput::new(if remove { String::new() } else { input.to_owned() }))
     }
 
-    fn save(self, editing: RwSignal<Option<EditedVault>>, on_saved: Callback<()>) {
+    fn save(self, editing: RwSignal<Option<VaultFormTarget>>, on_saved: Callback<()>) {
         self.task.run(move || async move {
             let vault = self.input().to_request().map_err(AppError)?;
             // Hidden credential fields can still hold text from a previously selected storage or credential type.
@@ -237,7 +237,7 @@ impl VaultForm {
         });
     }
 
-    fn view(self, editing: RwSignal<Option<EditedVault>>, on_saved: Callback<()>) -> AnyView {
+    fn view(self, editing: RwSignal<Option<VaultFormTarget>>, on_saved: Callback<()>) -> AnyView {
         let submit = prevent_default(move || self.save(editing, on_saved));
         let s3 = memo(move || self.kind.with(|kind| kind == "s3"));
         let kinds = select_options(&[("local", "Directory on the console machine"), ("s3", "S3-compatible bucket")]);

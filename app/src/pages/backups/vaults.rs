@@ -2,11 +2,11 @@
 //!
 //! The panel warns that backup storage holds all secrets of the clusters whose snapshots it stores.
 
-use super::vault_form::{self, EditedVault};
+use super::vault_form::{self, VaultFormTarget};
 use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, panel_head, text_note};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
-use crate::components::layout::{Toasts, open_while_some};
+use crate::components::layout::{Toasts, dialog_open_signal};
 use crate::data::{Boxed, memo, refresh_signal};
 use crate::live::Live;
 use crate::session::Session;
@@ -103,7 +103,7 @@ pub(super) fn reload_on_snapshot_change(vaults: RwSignal<Vec<Vault>>) {
 
 pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
     let can_manage = Session::get().can(Action::ManageSnapshots);
-    let (editing, deleting) = (RwSignal::new(None::<EditedVault>), RwSignal::new(None::<Vault>));
+    let (editing, deleting) = (RwSignal::new(None::<VaultFormTarget>), RwSignal::new(None::<Vault>));
     let (task, toasts) = (Task::new(), Toasts::get());
     let rows =
         memo(move || vaults.with(|vaults| vaults.iter().map(|vault| row(vault, can_manage)).collect::<Vec<_>>()));
@@ -125,12 +125,12 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
         let Some(vault) = vault else { return };
         match action {
             "try" => test_vault(vault),
-            "change" => editing.set(Some(EditedVault(Some(vault)))),
+            "change" => editing.set(Some(VaultFormTarget(Some(vault)))),
             _ => deleting.set(Some(vault)),
         }
     });
     let add = can_manage.then(|| {
-        let on_press = Callback::new(move |()| editing.set(Some(EditedVault(None))));
+        let on_press = Callback::new(move |()| editing.set(Some(VaultFormTarget(None))));
         view! { <Button label="Add backup storage" on_press=on_press/> }.into_any()
     });
     view! {
@@ -148,7 +148,7 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
 }
 
 fn remove_dialog(deleting: RwSignal<Option<Vault>>, on_change: Callback<()>) -> AnyView {
-    let (open, task, toasts) = (open_while_some(deleting), Task::new(), Toasts::get());
+    let (open, task, toasts) = (dialog_open_signal(deleting), Task::new(), Toasts::get());
     let title = Signal::derive(move || {
         deleting.with(|v| v.as_ref().map_or(String::new(), |v| format!("Remove {} from the console?", v.name)))
     });

@@ -115,7 +115,7 @@ fn is_ready(host: &HostSummary) -> bool {
 }
 
 /// Renders a link for each ready host. The link opens the plan that adds the host as a member with the default options.
-pub(super) fn ready_hosts(view: ClusterSignal) -> AnyView {
+pub(super) fn add_host_shortcuts(view: ClusterSignal) -> AnyView {
     let wizard = view.with_untracked(|v| routes::add_member(&v.id));
     let capabilities = Capabilities::get();
     let possible = memo(move || {

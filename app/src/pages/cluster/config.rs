@@ -4,7 +4,7 @@
 //! server-side rendering.
 
 use super::capabilities::Capabilities;
-use super::tab_page;
+use super::load_cluster_tab;
 use crate::components::Task;
 use crate::components::display::diff::{diff_view, summary};
 use crate::components::display::{ProblemBox, Tone, badge};
@@ -20,7 +20,7 @@ use quorate_domain::operations::OperationKind;
 
 #[component]
 pub(crate) fn Config() -> AnyView {
-    tab_page(configurations)
+    load_cluster_tab(configurations)
 }
 
 fn configurations(view: ClusterSignal) -> AnyView {

@@ -20,16 +20,16 @@ use std::time::Duration;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The age after which the metrics of the last response are no longer shown.
-const MAX_AGE_MILLIS: u64 = 60_000;
+const MAX_METRICS_AGE_MILLIS: u64 = 60_000;
 
 #[derive(Clone, Debug, PartialEq)]
-struct Figure {
+struct TileValue {
     /// `None` if there is no data.
     value: Option<String>,
     note: Cell,
 }
 
-impl Figure {
+impl TileValue {
     fn new(value: impl Into<String>, note: impl Into<String>) -> Self {
         Self { value: Some(value.into()), note: Cell::Text(note.into()) }
     }
@@ -52,10 +52,10 @@ pub(super) fn panel(cluster: ClusterSignal) -> AnyView {
     let (latest, clock, live) = (RwSignal::new(None::<KeyFigures>), Clock::get(), Live::get());
     let (poll_id, backup_id, findings) = (id.clone(), id.clone(), Findings::get());
     Effect::new(move |_| spawn_local(poll_figures(poll_id.clone(), live, latest)));
-    let metric = move |figure: fn(&KeyFigures) -> Figure| match latest.get() {
-        Some(figures) if clock.now().since(figures.taken_at) <= MAX_AGE_MILLIS => figure(&figures),
-        Some(_) => Figure::no_data("Not updated"),
-        None => Figure::no_data("Not loaded yet"),
+    let metric = move |figure: fn(&KeyFigures) -> TileValue| match latest.get() {
+        Some(figures) if clock.now().since(figures.taken_at) <= MAX_METRICS_AGE_MILLIS => figure(&figures),
+        Some(_) => TileValue::no_data("Not updated"),
+        None => TileValue::no_data("Not loaded yet"),
     };
     let size = memo(move || cluster.with(database_size));
     let rate = memo(move || metric(request_rate));
@@ -93,7 +93,7 @@ async fn poll_figures(id: ClusterId, live: Live, latest: RwSignal<Option<KeyFigu
 }
 
 /// Only the link's content is rendered again, so that an update does not take the keyboard focus away.
-fn tile(label: &'static str, href: String, figure: Memo<Figure>) -> AnyView {
+fn tile(label: &'static str, href: String, figure: Memo<TileValue>) -> AnyView {
     let value = move || {
         let value = figure.get().value;
         let class = if value.is_some() { "figure-value" } else { "figure-value muted" };
@@ -113,42 +113,42 @@ fn tile(label: &'static str, href: String, figure: Memo<Figure>) -> AnyView {
 }
 
 /// The largest database of the reachable members, because the first member to reach the quota stops all writes.
-fn database_size(view: &ClusterView) -> Figure {
+fn database_size(view: &ClusterView) -> TileValue {
     let reachable = view.members.iter().filter(|member| member.reachability == Reachability::Answering);
     let Some(size) = reachable.filter_map(|member| member.status.as_ref()).map(|status| status.db_size.0).max() else {
-        return Figure::no_data("No member is reachable");
+        return TileValue::no_data("No member is reachable");
     };
     let Some(quota) = view.quota.map(|quota| quota.0).filter(|quota| *quota > 0) else {
-        return Figure::new(format::bytes(size), "Quota unknown");
+        return TileValue::new(format::bytes(size), "Quota unknown");
     };
     let percent = match size.saturating_mul(100) / quota {
         0 => "Less than 1".to_owned(),
         percent => percent.to_string(),
     };
     let text = format!("{percent}% of the {} quota", format::bytes(quota));
-    Figure { value: Some(format::bytes(size)), note: Cell::Meter { value: size, max: quota, text } }
+    TileValue { value: Some(format::bytes(size)), note: Cell::Meter { value: size, max: quota, text } }
 }
 
-fn no_samples() -> Figure {
-    Figure::no_data(format!("No samples in the last {RECENT_MINUTES} min"))
+fn no_samples() -> TileValue {
+    TileValue::no_data(format!("No samples in the last {RECENT_MINUTES} min"))
 }
 
-fn request_rate(figures: &KeyFigures) -> Figure {
+fn request_rate(figures: &KeyFigures) -> TileValue {
     let Some(tenths) = figures.requests_per_ten_seconds else { return no_samples() };
     let rate = match tenths {
         0..100 => format!("{}.{}", tenths / 10, tenths % 10),
         _ => format::count(u64::from(tenths / 10)),
     };
-    Figure::new(format!("{rate}/s"), "All members")
+    TileValue::new(format!("{rate}/s"), "All members")
 }
 
-fn fsync_latency(figures: &KeyFigures) -> Figure {
+fn fsync_latency(figures: &KeyFigures) -> TileValue {
     let Some((member, micros)) = &figures.slowest_fsync else { return no_samples() };
-    Figure::new(format::millis(*micros), format!("Slowest: {member}"))
+    TileValue::new(format::millis(*micros), format!("Slowest: {member}"))
 }
 
-fn last_backup(health: Option<&BackupHealth>, now: Timestamp) -> Figure {
-    let Some(health) = health else { return Figure::no_data("Not loaded yet") };
+fn last_backup(health: Option<&BackupHealth>, now: Timestamp) -> TileValue {
+    let Some(health) = health else { return TileValue::no_data("Not loaded yet") };
     let note = if health.overdue_since.is_some() {
         Cell::badge(Tone::Bad, "Overdue")
     } else if !health.problem.is_empty() {
@@ -158,15 +158,17 @@ fn last_backup(health: Option<&BackupHealth>, now: Timestamp) -> Figure {
     } else {
         Cell::badge(Tone::Risk, "Not scheduled")
     };
-    Figure { value: Some(health.last_good.map_or_else(|| "None".to_owned(), |at| format::ago(now.since(at)))), note }
+    TileValue { value: Some(health.last_good.map_or_else(|| "None".to_owned(), |at| format::ago(now.since(at)))), note }
 }
 
-fn certificate_expiry(next: Option<(String, Timestamp)>, scheme: Scheme, now: Timestamp) -> Figure {
+fn certificate_expiry(next: Option<(String, Timestamp)>, scheme: Scheme, now: Timestamp) -> TileValue {
     match next {
-        Some((label, at)) if at < now => Figure { value: Some("Expired".into()), note: Cell::badge(Tone::Bad, label) },
-        Some((label, at)) => Figure::new(format::until(at.since(now)), label),
-        None if scheme == Scheme::Http => Figure::new("None", "No TLS"),
-        None => Figure::no_data("No certificate read yet"),
+        Some((label, at)) if at < now => {
+            TileValue { value: Some("Expired".into()), note: Cell::badge(Tone::Bad, label) }
+        }
+        Some((label, at)) => TileValue::new(format::until(at.since(now)), label),
+        None if scheme == Scheme::Http => TileValue::new("None", "No TLS"),
+        None => TileValue::no_data("No certificate read yet"),
     }
 }
 
@@ -182,9 +184,9 @@ mod tests {
         let figure = database_size(&sample::view("demo", 3, 2));
         assert_eq!(figure.value.as_deref(), Some("18 MiB"));
         assert_eq!(figure.note.search_text(), "Less than 1% of the 2 GiB quota");
-        assert_eq!(database_size(&sample::view("demo", 3, 0)), Figure::no_data("No member is reachable"));
+        assert_eq!(database_size(&sample::view("demo", 3, 0)), TileValue::no_data("No member is reachable"));
         let no_quota = ClusterView { quota: None, ..sample::view("demo", 3, 3) };
-        assert_eq!(database_size(&no_quota), Figure::new("18 MiB", "Quota unknown"));
+        assert_eq!(database_size(&no_quota), TileValue::new("18 MiB", "Quota unknown"));
     }
 
     #[test]
@@ -199,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn overdue_backup_keeps_its_age() {
+    fn overdue_backup_shows_its_age_and_an_overdue_badge() {
         let (last_good, overdue_since) = (Some(Timestamp(0)), Some(Timestamp(DAY)));
         let health = BackupHealth { last_good, overdue_since, scheduled: true, ..BackupHealth::default() };
         let figure = last_backup(Some(&health), Timestamp(3 * DAY));
@@ -207,12 +209,12 @@ mod tests {
     }
 
     #[test]
-    fn unread_certificates_differ_from_a_cluster_without_tls() {
+    fn certificate_expiry_distinguishes_missing_data_from_no_tls() {
         let now = Timestamp(DAY);
         let expiry = |at| certificate_expiry(Some(("CA".into(), Timestamp(at))), Scheme::Https, now);
-        assert_eq!(expiry(31 * DAY), Figure::new("in 30 d", "CA"));
+        assert_eq!(expiry(31 * DAY), TileValue::new("in 30 d", "CA"));
         assert_eq!(expiry(0).warn_if(true).note, Cell::badge(Tone::Bad, "CA"));
         assert_eq!(certificate_expiry(None, Scheme::Https, now).value, None);
-        assert_eq!(certificate_expiry(None, Scheme::Http, now), Figure::new("None", "No TLS"));
+        assert_eq!(certificate_expiry(None, Scheme::Http, now), TileValue::new("None", "No TLS"));
     }
 }

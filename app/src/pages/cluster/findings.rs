@@ -15,7 +15,7 @@ use crate::session::Session;
 use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::hosts::task::HostTask;
-use quorate_domain::manual::finding_section;
+use quorate_domain::manual::section_for_finding;
 use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, Severity};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{Action, ClusterId};
@@ -142,15 +142,16 @@ pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyV
 fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
     let finding = status.finding.clone();
     let (tone, state) = status_label(status);
-    let is_explained = finding.cause.is_some() && finding.fix.as_deref() != Some(OperationKind::RescueCluster.name());
+    let has_known_cause =
+        finding.cause.is_some() && finding.fix.as_deref() != Some(OperationKind::RescueCluster.name());
     let hint = troubleshooting_hint(finding.code)
-        .filter(|_| !is_explained)
+        .filter(|_| !has_known_cause)
         .map(|hint| view! { <p class="muted">{hint}</p> }.boxed());
     let visible = finding.code != FindingCode::Drift || actions.may(Action::CheckHosts);
     let details =
         details(status).filter(|_| visible).map(|(href, label)| link_button(ButtonVariant::Bare, href, label));
     let dismiss = actions.dismiss_button(status);
-    let manual = manual_link(finding_section(finding.code));
+    let manual = manual_link(section_for_finding(finding.code));
     let (heading, evidence) = (title(&finding), finding.evidence.clone());
     view! {
         <li class="finding">

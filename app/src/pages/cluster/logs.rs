@@ -3,7 +3,7 @@
 //! Lines arrive on the browser tab's event stream and are sorted newest first. They are untrusted text from the hosts
 //! and are rendered as plain text only. No journal is read during server-side rendering.
 
-use super::tab_page;
+use super::load_cluster_tab;
 use crate::components::display::{Tone, badge, text_note, time};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, select_options};
 use crate::components::keyed;
@@ -101,7 +101,7 @@ impl LogFilter {
 
 #[component]
 pub(crate) fn Logs() -> AnyView {
-    tab_page(logs)
+    load_cluster_tab(logs)
 }
 
 fn logs(view: ClusterSignal) -> AnyView {
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn status_shows_hidden_and_pending_lines() {
+    fn status_counts_hidden_lines_and_lines_received_while_paused() {
         assert_eq!(status_text(StreamState::Live, 0, 0, None), "0 lines: loading logs…");
         assert_eq!(
             status_text(StreamState::Live, 500, 400, None),

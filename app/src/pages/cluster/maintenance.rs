@@ -6,7 +6,7 @@ mod schedule;
 mod sizes;
 
 use super::capabilities::Capabilities;
-use super::tab_page;
+use super::load_cluster_tab;
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::data::Boxed;
 use crate::error::AppError;
@@ -20,7 +20,7 @@ use quorate_domain::{Action, ClusterId, Problem};
 
 #[component]
 pub(crate) fn Maintenance() -> AnyView {
-    tab_page(panels)
+    load_cluster_tab(panels)
 }
 
 fn panels(view: ClusterSignal) -> AnyView {

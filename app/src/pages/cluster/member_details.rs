@@ -3,7 +3,7 @@
 use super::member_actions::SelectedMember;
 use crate::components::display::{Cell, fact_list};
 use crate::components::forms::close_button;
-use crate::components::layout::{Dialog, open_while_some};
+use crate::components::layout::{Dialog, dialog_open_signal};
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;
 use leptos::prelude::*;
@@ -12,7 +12,7 @@ use quorate_domain::clusters::MemberView;
 type Facts = Vec<(&'static str, Cell)>;
 
 pub(super) fn dialog(view: ClusterSignal, selected: SelectedMember) -> AnyView {
-    let open = open_while_some(selected);
+    let open = dialog_open_signal(selected);
     let member = memo(move || {
         let id = selected.get()?;
         view.with(|view| view.members.iter().find(|member| member.id.to_string() == id).cloned())

@@ -18,20 +18,20 @@ pub(super) const COLUMNS: [Column; 9] = [
 ];
 
 /// The ID of the Details button in a row.
-pub(super) const DETAILS: &str = "details";
+pub(super) const DETAILS_ACTION_ID: &str = "details";
 
 /// The ID of the Remove button in a row.
-pub(super) const REMOVE: &str = "remove";
+pub(super) const REMOVE_ACTION_ID: &str = "remove";
 
 /// One row per member, in the view's order, with the buttons that the user may use. The Remove button is shown only
 /// while the cluster has quorum.
 pub(super) fn rows(view: &ClusterView, may_change: bool, may_remove: bool) -> Vec<Row> {
-    let mut buttons = vec![RowAction { id: DETAILS, label: "Details" }];
+    let mut buttons = vec![RowAction { id: DETAILS_ACTION_ID, label: "Details" }];
     if may_change {
         buttons.push(RowAction { id: "change", label: "Actions…" });
     }
     if may_remove && blocked_reason(view).is_none() {
-        buttons.push(RowAction { id: REMOVE, label: "Remove" });
+        buttons.push(RowAction { id: REMOVE_ACTION_ID, label: "Remove" });
     }
     view.members.iter().map(|member| row(view, member, buttons.clone())).collect()
 }
@@ -145,15 +145,18 @@ mod tests {
     fn viewer_gets_every_column_and_only_the_details_button() {
         for row in rows(&sample::view("demo", 3, 2), false, false) {
             assert_eq!(row.cells.len(), COLUMNS.len());
-            assert_eq!(row.cells.last(), Some(&Cell::Actions(vec![RowAction { id: DETAILS, label: "Details" }])));
+            assert_eq!(
+                row.cells.last(),
+                Some(&Cell::Actions(vec![RowAction { id: DETAILS_ACTION_ID, label: "Details" }]))
+            );
         }
     }
 
     #[test]
-    fn remove_needs_permission_and_quorum() {
+    fn remove_button_requires_permission_and_quorum() {
         let has_remove = |healthy, may_remove| {
             let rows = rows(&sample::view("demo", 3, healthy), true, may_remove);
-            matches!(rows[0].cells.last(), Some(Cell::Actions(buttons)) if buttons.iter().any(|b| b.id == REMOVE))
+            matches!(rows[0].cells.last(), Some(Cell::Actions(buttons)) if buttons.iter().any(|b| b.id == REMOVE_ACTION_ID))
         };
         assert_eq!([has_remove(3, true), has_remove(3, false), has_remove(1, true)], [true, false, false]);
     }

@@ -7,10 +7,10 @@ mod connect;
 mod roles;
 mod users;
 
-use super::tab_page;
+use super::load_cluster_tab;
 use crate::components::Task;
 use crate::components::forms::ConfirmDialog;
-use crate::components::layout::{Toasts, open_while_some};
+use crate::components::layout::{Toasts, dialog_open_signal};
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::live::ClusterSignal;
@@ -22,7 +22,7 @@ use quorate_domain::{Action, ClusterId};
 
 #[component]
 pub(crate) fn Security() -> AnyView {
-    tab_page(panels)
+    load_cluster_tab(panels)
 }
 
 fn panels(view: ClusterSignal) -> AnyView {
@@ -81,7 +81,7 @@ fn confirm_deletion<F: Future<Output = Result<(), AppError>> + 'static>(
     consequence: &'static str,
     delete: impl Fn(String) -> F + Copy + Send + Sync + 'static,
 ) -> AnyView {
-    let (open, task, toasts) = (open_while_some(target), Task::new(), Toasts::get());
+    let (open, task, toasts) = (dialog_open_signal(target), Task::new(), Toasts::get());
     let title = Signal::derive(move || format!("Delete {kind} {}?", target.get().unwrap_or_default()));
     let on_confirm = task.callback_for_selected(target, move |name| async move {
         delete(name.clone()).await?;

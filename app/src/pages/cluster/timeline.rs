@@ -1,7 +1,7 @@
 //! The overview's timeline: the cluster's events, merged with its operations and snapshots.
 
 use crate::components::Task;
-use crate::components::clusters::timeline::{Entry, MAX_ENTRIES, entry_list, newest, upsert};
+use crate::components::clusters::timeline::{Entry, MAX_ENTRIES, entry_list, newest_entries, upsert};
 use crate::components::display::titled_panel;
 use crate::components::forms::{Button, ButtonVariant};
 use crate::data::memo;
@@ -74,7 +74,7 @@ pub(super) fn panel(id: ClusterId, events: &[ClusterEvent], mut activity: Vec<En
         limit: RwSignal::new(PAGE_SIZE),
     };
     timeline.keep_current(id.clone());
-    let shown = memo(move || newest(timeline.entries.get(), timeline.limit.get()));
+    let shown = memo(move || newest_entries(timeline.entries.get(), timeline.limit.get()));
     let has_older = memo(move || {
         let limit = timeline.limit.get();
         limit < MAX_ENTRIES && shown.with(Vec::len) == limit as usize

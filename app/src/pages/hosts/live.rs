@@ -139,11 +139,12 @@ pub(crate) fn render_key(host: &HostSummary) -> String {
         Contact::Failed { at, reason } => (at.0, reason.as_str()),
     };
     let facts = host.facts.as_ref().map_or(0, |facts| facts.taken_at.0);
-    let claims = [host.cluster.as_ref().map(ToString::to_string), host.operation.as_ref().map(ToString::to_string)];
+    let cluster_and_operation =
+        [host.cluster.as_ref().map(ToString::to_string), host.operation.as_ref().map(ToString::to_string)];
     let mut parts = vec![host.id.to_string(), host.name.clone(), host.target(), trust.into(), reason.into()];
     parts.extend(keys.iter().map(|key| key.fingerprint.clone()));
     parts.extend(host.clusters.iter().map(ToString::to_string));
-    parts.extend(claims.into_iter().map(Option::unwrap_or_default));
+    parts.extend(cluster_and_operation.into_iter().map(Option::unwrap_or_default));
     parts.extend([at, facts].map(|millis| millis.to_string()));
     parts.extend(host.labels.iter().cloned());
     parts.join(" ")

@@ -63,7 +63,7 @@ pub(crate) struct KeyBrowser {
     /// The opened snapshot that is being browsed, or `None` for a live cluster.
     snapshot: StoredValue<Option<OpenedSnapshot>>,
     /// The snapshot keys to restore to a cluster: a key or prefix, and whether it is an exact key.
-    pub(crate) restoring: RwSignal<Option<(Key, bool)>>,
+    pub(crate) keys_to_restore: RwSignal<Option<(Key, bool)>>,
     pub(crate) tree: RwSignal<Tree>,
     pub(crate) location: RwSignal<BrowserLocation>,
     pub(crate) selected_key: Memo<Option<Key>>,
@@ -110,7 +110,7 @@ impl KeyBrowser {
         let browser = Self {
             cluster: StoredValue::new(cluster),
             snapshot: StoredValue::new(snapshot),
-            restoring: RwSignal::new(None),
+            keys_to_restore: RwSignal::new(None),
             tree: RwSignal::new(Tree::default()),
             selected_key: crate::data::memo(move || location.with(|location| location.key.clone())),
             location,

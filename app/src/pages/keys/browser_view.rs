@@ -8,7 +8,7 @@ use super::{restore_from_snapshot, rows, search, toolbar};
 use crate::components::Task;
 use crate::components::display::{Icon, ProblemBox, empty_state};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
-use crate::components::layout::open_while_some;
+use crate::components::layout::dialog_open_signal;
 use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
@@ -57,7 +57,7 @@ pub(super) fn browser_view(browser: KeyBrowser) -> AnyView {
         </div>
         {unsaved_changes_dialog(browser)}
         {last_change_bar(browser)}
-        {browser.snapshot().map(|opened| restore_from_snapshot::dialog(browser.restoring, opened))}
+        {browser.snapshot().map(|opened| restore_from_snapshot::dialog(browser.keys_to_restore, opened))}
     }
     .boxed()
 }
@@ -123,7 +123,7 @@ fn activate_row(browser: KeyBrowser, row: &Row) {
 
 /// Asks for confirmation before navigation discards unsaved changes.
 fn unsaved_changes_dialog(browser: KeyBrowser) -> AnyView {
-    let (open, navigator) = (open_while_some(browser.pending_navigation), Navigator::get());
+    let (open, navigator) = (dialog_open_signal(browser.pending_navigation), Navigator::get());
     let confirm = Callback::new(move |path| browser.pending_navigation.set(Some(NavigationTarget::Page(path))));
     navigator.guard(browser.unsaved, confirm, Callback::new(move |()| browser.url()));
     let discard = Callback::new(move |()| match browser.pending_navigation.get_untracked() {

@@ -96,7 +96,7 @@ pub(super) struct CompareState {
     opening: Task,
     opening_status: RwSignal<Option<OpenedSnapshot>>,
     /// The snapshot keys to restore to a cluster: a key or prefix, and whether it is an exact key.
-    restoring: RwSignal<Option<(Key, bool)>>,
+    keys_to_restore: RwSignal<Option<(Key, bool)>>,
 }
 
 impl CompareState {
@@ -121,7 +121,7 @@ impl CompareState {
             task: Task::new(),
             opening: Task::new(),
             opening_status: RwSignal::new(None),
-            restoring: RwSignal::new(None),
+            keys_to_restore: RwSignal::new(None),
         }
     }
 
@@ -186,7 +186,9 @@ impl CompareState {
         let busy = Signal::derive(move || task.busy.get() || self.opening.busy.get());
         let opening = move || self.opening.busy.get().then_some("Opening the other snapshot…");
         let snapshot = self.source.with_value(|source| match source {
-            CompareSource::Snapshot(opened) => Some(restore_from_snapshot::dialog(self.restoring, opened.clone())),
+            CompareSource::Snapshot(opened) => {
+                Some(restore_from_snapshot::dialog(self.keys_to_restore, opened.clone()))
+            }
             CompareSource::Cluster(..) => None,
         });
         view! {
@@ -291,11 +293,11 @@ impl CompareState {
             })
         };
         let truncation_note = move || {
-            let (_, truncation_note) = hidden.get();
-            (truncation_note > 0).then(|| {
+            let (_, unlisted_count) = hidden.get();
+            (unlisted_count > 0).then(|| {
                 format!(
                     "Differences not listed: {}. Compare a narrower prefix to see them.",
-                    format::count(truncation_note)
+                    format::count(unlisted_count)
                 )
             })
         };
@@ -347,7 +349,7 @@ impl CompareState {
         let (source, name) = match self.source.get_value() {
             CompareSource::Cluster(id, name) => (id, name),
             CompareSource::Snapshot(_) => {
-                let restore = Callback::new(move |()| self.restoring.set(Some((prefix.clone(), false))));
+                let restore = Callback::new(move |()| self.keys_to_restore.set(Some((prefix.clone(), false))));
                 return view! { <div class="form-actions"><Button label="Restore these keys to a cluster…" on_press=restore/></div> }
                     .into_any();
             }

@@ -163,7 +163,7 @@ fn actions(selected: SelectedKey) -> AnyView {
         view! { <Button label="Delete" variant=ButtonVariant::Danger disabled=has_no_metadata on_press=confirm/> }
     });
     let restore = selected.browser.snapshot().map(|_| {
-        let restore = Callback::new(move |()| selected.browser.restoring.set(Some((selected.name(), true))));
+        let restore = Callback::new(move |()| selected.browser.keys_to_restore.set(Some((selected.name(), true))));
         view! { <Button label="Restore this key…" variant=ButtonVariant::Primary on_press=restore/> }
     });
     view! {

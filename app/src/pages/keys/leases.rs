@@ -22,10 +22,10 @@ use leptos::prelude::*;
 use pager::LeasePager;
 use quorate_domain::keys::{GrantLease, LeasePage};
 use quorate_domain::{Action, ClusterId, LeaseId, Problem, Timestamp};
-use state::{LeasesPageState, TimedLease, key_count_text, key_links};
+use state::{LeaseWithReadTime, LeasesPageState, key_count_text, key_links};
 
 /// etcd's maximum lease TTL, in seconds.
-const MAX_TTL: i64 = 9_000_000_000;
+const MAX_TTL_SECONDS: i64 = 9_000_000_000;
 
 #[component]
 pub(crate) fn Leases() -> AnyView {
@@ -42,7 +42,7 @@ fn panel(cluster: ClusterId, first_page: Result<LeasePage, Problem>) -> AnyView 
         leases: RwSignal::new(Vec::new()),
         pager: RwSignal::new(LeasePager::default()),
         clock: Clock::get(),
-        revoking: RwSignal::new(None),
+        lease_to_revoke: RwSignal::new(None),
         task: Task::new(),
         panel: NodeRef::new(),
     };
@@ -75,7 +75,7 @@ fn panel(cluster: ClusterId, first_page: Result<LeasePage, Problem>) -> AnyView 
             <ul class="leases">
                 {keyed(
                     move || state.leases.get(),
-                    |timed_lease: &TimedLease| format!("{} {} {}", timed_lease.lease.id, timed_lease.read_at.0, timed_lease.lease.keys.len()),
+                    |timed_lease: &LeaseWithReadTime| format!("{} {} {}", timed_lease.lease.id, timed_lease.read_at.0, timed_lease.lease.keys.len()),
                     move |timed_lease| lease_view(state, timed_lease, can_write, can_delete),
                 )}
             </ul>
@@ -155,12 +155,12 @@ fn find_lease_form(state: LeasesPageState) -> AnyView {
 
 /// Parses a TTL in seconds.
 fn parse_ttl(text: &str) -> Result<i64, Problem> {
-    let seconds = text.trim().parse::<i64>().ok().filter(|seconds| (1..=MAX_TTL).contains(seconds));
+    let seconds = text.trim().parse::<i64>().ok().filter(|seconds| (1..=MAX_TTL_SECONDS).contains(seconds));
     seconds.ok_or_else(|| Problem::field("ttl", "Enter a TTL from 1 to 9000000000 seconds"))
 }
 
 /// Formats the remaining TTL, such as `27 s left of 30 s`.
-fn remaining_ttl_text(timed_lease: &TimedLease, now: Timestamp) -> String {
+fn remaining_ttl_text(timed_lease: &LeaseWithReadTime, now: Timestamp) -> String {
     let elapsed = i64::try_from(now.since(timed_lease.read_at) / 1000).unwrap_or(i64::MAX);
     match timed_lease.lease.ttl.saturating_sub(elapsed) {
         remaining if remaining > 0 => {
@@ -171,7 +171,7 @@ fn remaining_ttl_text(timed_lease: &TimedLease, now: Timestamp) -> String {
     }
 }
 
-fn lease_view(state: LeasesPageState, timed_lease: &TimedLease, can_write: bool, can_delete: bool) -> AnyView {
+fn lease_view(state: LeasesPageState, timed_lease: &LeaseWithReadTime, can_write: bool, can_delete: bool) -> AnyView {
     let id = timed_lease.lease.id;
     let lease_copy = timed_lease.clone();
     let clock = state.clock;
@@ -219,7 +219,7 @@ fn load_lease_details(state: LeasesPageState, id: LeaseId, task: Task, revoke: b
     task.run(move || async move {
         let lease = rpc::keys::lease(state.cluster.get_value(), id).await?;
         if revoke {
-            let _ = state.revoking.try_set(Some(lease));
+            let _ = state.lease_to_revoke.try_set(Some(lease));
         } else {
             state.upsert(lease);
         }
@@ -235,7 +235,7 @@ mod tests {
     #[test]
     fn remaining_ttl_counts_down_to_expiry() {
         let lease = Lease { id: LeaseId(7), ttl: 27, granted: 90, keys: Vec::new(), key_count: Some(0) };
-        let mut timed_lease = TimedLease { lease, read_at: Timestamp(10_000) };
+        let mut timed_lease = LeaseWithReadTime { lease, read_at: Timestamp(10_000) };
         assert_eq!(remaining_ttl_text(&timed_lease, Timestamp(12_500)), "25 s left of 1 min 30 s");
         assert_eq!(remaining_ttl_text(&timed_lease, Timestamp(99_000)), "expires now unless renewed");
         timed_lease.lease.ttl = -1;

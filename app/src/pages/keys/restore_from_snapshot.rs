@@ -6,7 +6,7 @@
 use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, Select, close_button, link_button};
-use crate::components::layout::{Dialog, open_while_some};
+use crate::components::layout::{Dialog, dialog_open_signal};
 use crate::data::Boxed;
 use crate::navigate::Navigator;
 use crate::{format, routes, rpc};
@@ -16,10 +16,10 @@ use quorate_domain::keys::Key;
 use quorate_domain::problem::FieldError;
 use quorate_domain::{ClusterId, Problem};
 
-/// Renders the dialog, which is open while `restoring` holds a prefix or an exact key.
-pub(super) fn dialog(restoring: RwSignal<Option<(Key, bool)>>, opened: OpenedSnapshot) -> AnyView {
-    let (open, opened) = (open_while_some(restoring), StoredValue::new(opened));
-    let content = move || restoring.get().map(|(key, exact)| content(&opened.get_value(), key, exact, open));
+/// Renders the dialog, which is open while `keys_to_restore` holds a prefix or an exact key.
+pub(super) fn dialog(keys_to_restore: RwSignal<Option<(Key, bool)>>, opened: OpenedSnapshot) -> AnyView {
+    let (open, opened) = (dialog_open_signal(keys_to_restore), StoredValue::new(opened));
+    let content = move || keys_to_restore.get().map(|(key, exact)| content(&opened.get_value(), key, exact, open));
     view! { <Dialog open=open title="Restore to a cluster">{move || content()}</Dialog> }.boxed()
 }
 

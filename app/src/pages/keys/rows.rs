@@ -20,17 +20,17 @@ const ROW_HEIGHT: usize = 28;
 /// The number of extra rows rendered above and below the visible ones.
 const OVERSCAN_ROWS: usize = 16;
 /// The number of rows by which the rendered range moves at a time, so that small scroll movements cause no rendering.
-const WINDOW_STEP: usize = 8;
+const RENDER_STEP_ROWS: usize = 8;
 /// The viewport height to assume until the browser has measured it.
-const DEFAULT_HEIGHT: usize = 640;
+const DEFAULT_VIEWPORT_HEIGHT_PX: usize = 640;
 /// The number of characters that stay visible at the end of a truncated name.
-const TAIL_CHARS: usize = 14;
+const VISIBLE_SUFFIX_CHARS: usize = 14;
 
 /// The range of rows to render for this scroll offset and viewport height, both in pixels.
 fn rendered_range(scroll: usize, height: usize, count: usize) -> Range<usize> {
-    let first = (scroll / ROW_HEIGHT).saturating_sub(OVERSCAN_ROWS) / WINDOW_STEP * WINDOW_STEP;
+    let first = (scroll / ROW_HEIGHT).saturating_sub(OVERSCAN_ROWS) / RENDER_STEP_ROWS * RENDER_STEP_ROWS;
     let last = (scroll + height).div_ceil(ROW_HEIGHT) + OVERSCAN_ROWS;
-    let end = last.div_ceil(WINDOW_STEP) * WINDOW_STEP;
+    let end = last.div_ceil(RENDER_STEP_ROWS) * RENDER_STEP_ROWS;
     first.min(count)..end.min(count)
 }
 
@@ -49,10 +49,13 @@ fn scroll_offset_for_row(index: usize, scroll: usize, height: usize) -> Option<u
 /// Splits a name into a head, which is truncated if space is short, and a tail, which stays visible.
 fn split_name(label: &str) -> (String, String) {
     let count = label.chars().count();
-    if count <= TAIL_CHARS * 2 {
+    if count <= VISIBLE_SUFFIX_CHARS * 2 {
         return (label.to_owned(), String::new());
     }
-    (label.chars().take(count - TAIL_CHARS).collect(), label.chars().skip(count - TAIL_CHARS).collect())
+    (
+        label.chars().take(count - VISIBLE_SUFFIX_CHARS).collect(),
+        label.chars().skip(count - VISIBLE_SUFFIX_CHARS).collect(),
+    )
 }
 
 /// The rows and the selection that the virtualized list displays.
@@ -79,11 +82,11 @@ pub(super) struct ListHandlers {
 /// Renders the list. `active` is the index of the row that has keyboard focus.
 pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usize>, handlers: ListHandlers) -> AnyView {
     let element = NodeRef::<html::Div>::new();
-    let (scroll, height) = (RwSignal::new(0_usize), RwSignal::new(DEFAULT_HEIGHT));
+    let (scroll, height) = (RwSignal::new(0_usize), RwSignal::new(DEFAULT_VIEWPORT_HEIGHT_PX));
     let measure = move || {
         if let Some(element) = element.get_untracked() {
             scroll.set(usize::try_from(element.scroll_top()).unwrap_or_default());
-            height.set(usize::try_from(element.client_height()).unwrap_or(DEFAULT_HEIGHT).max(ROW_HEIGHT));
+            height.set(usize::try_from(element.client_height()).unwrap_or(DEFAULT_VIEWPORT_HEIGHT_PX).max(ROW_HEIGHT));
         }
     };
     let count = source.count;
@@ -129,8 +132,8 @@ pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usiz
         visible
             .with(|rows| rows.iter().find(|row| row.index == index && row.is_entry()).map(|row| row.name.to_string()))
     });
-    let above = move || (window.get().0 * ROW_HEIGHT).to_string();
-    let below = move || (count.get().saturating_sub(window.get().1) * ROW_HEIGHT).to_string();
+    let top_spacer_height = move || (window.get().0 * ROW_HEIGHT).to_string();
+    let bottom_spacer_height = move || (count.get().saturating_sub(window.get().1) * ROW_HEIGHT).to_string();
     let selected_key = source.selected_key;
     let rendered = move || {
         let (index, selected_key) = (active.get(), selected_key.get());
@@ -152,9 +155,9 @@ pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usiz
             on:scroll=move |_| measure()
             on:keydown=keydown
         >
-            {spacer(above)}
+            {spacer(top_spacer_height)}
             {keyed(rendered, render_key, move |rendered| row_view(label, rendered, handlers.on_click))}
-            {spacer(below)}
+            {spacer(bottom_spacer_height)}
         </div>
         <p class="key-full"><bdi>{move || full_name.get()}</bdi></p>
     }
@@ -280,7 +283,7 @@ mod tests {
     fn split_name_keeps_the_tail_of_multibyte_names() {
         assert_eq!(split_name("short"), ("short".into(), String::new()));
         let (head, tail) = split_name(&"ключ/🔑".repeat(10));
-        assert_eq!(tail.chars().count(), TAIL_CHARS);
+        assert_eq!(tail.chars().count(), VISIBLE_SUFFIX_CHARS);
         assert_eq!(head + &tail, "ключ/🔑".repeat(10));
     }
 }

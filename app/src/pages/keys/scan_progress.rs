@@ -1,12 +1,12 @@
 //! The progress of a paged scan over many keys, shared by the search and the size scan.
 //!
-//! Each start or continuation reads at most `READ_BUDGET` bytes from etcd, plus one page.
+//! Each start or continuation reads at most `READ_BUDGET_BYTES` from etcd, plus one page.
 
 use crate::format;
 use quorate_domain::keys::SearchPage;
 
 /// The bytes of keys and values to read before pausing. This is a few seconds of work for etcd.
-const READ_BUDGET: u64 = 256 << 20;
+const READ_BUDGET_BYTES: u64 = 256 << 20;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct ScanProgress {
@@ -32,7 +32,7 @@ impl ScanProgress {
 
     /// Whether the budget is used up, so that the user must choose to continue.
     pub(super) fn is_budget_spent(&self) -> bool {
-        self.bytes_read - self.bytes_at_resume >= READ_BUDGET
+        self.bytes_read - self.bytes_at_resume >= READ_BUDGET_BYTES
     }
 
     /// Formats the progress, such as `12 000 of 1 002 341 keys, 48 MiB read`.
@@ -68,9 +68,9 @@ mod tests {
     }
 
     #[test]
-    fn budget_is_renewed_on_each_resume() {
+    fn resuming_a_scan_resets_the_read_budget() {
         let mut progress = ScanProgress::default();
-        progress.add_page(&page(1, READ_BUDGET - 1, None));
+        progress.add_page(&page(1, READ_BUDGET_BYTES - 1, None));
         assert!(!progress.is_budget_spent());
         progress.add_page(&page(1, 1, None));
         assert!(progress.is_budget_spent());

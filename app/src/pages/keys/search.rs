@@ -14,7 +14,7 @@ use crate::clock::Clock;
 use crate::components::Task;
 use crate::components::display::{Icon, ProblemBox};
 use crate::components::forms::{
-    Button, ButtonVariant, CheckBox, Field, Select, prevent_default, select_options, select_ref, text_ref,
+    Button, ButtonVariant, CheckBox, Field, Select, bind_select, bind_text_input, prevent_default, select_options,
 };
 use crate::data::{Boxed, memo};
 use crate::rpc;
@@ -30,7 +30,7 @@ use std::time::Duration;
 /// The number of new hits after which the search pauses until the user continues it.
 const PAUSE_AFTER_HITS: usize = 5000;
 /// The index, counted from the end, of the first character that a shortened folder label keeps.
-const LABEL_CHARS: usize = 39;
+const FOLDER_LABEL_SUFFIX_CHARS: usize = 39;
 /// The delay after the last keystroke before an index-only search starts automatically.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(250);
 
@@ -204,7 +204,7 @@ impl SearchState {
 
     /// Renders the search field, its options and its filters.
     pub(super) fn form(self) -> AnyView {
-        let input = text_ref(self.pattern);
+        let input = bind_text_input(self.pattern);
         let submit = prevent_default(move || {
             self.start();
             // The submit button is disabled while busy and receives no key events, so focus the input to keep Esc
@@ -259,7 +259,7 @@ impl SearchState {
                             self.on_input();
                         }
                     />
-                    <select node_ref=select_ref(self.match_mode) name="how" aria-label="Match mode" on:change=move |event| self.match_mode.set(event_target_value(&event))>
+                    <select node_ref=bind_select(self.match_mode) name="how" aria-label="Match mode" on:change=move |event| self.match_mode.set(event_target_value(&event))>
                         {mode_options}
                     </select>
                     <Button label="Search" submit=true busy=self.busy/>
@@ -277,7 +277,7 @@ impl SearchState {
     }
 
     fn filters(self) -> AnyView {
-        let ages = select_options(&[
+        let modified_within_options = select_options(&[
             ("", "Any time"),
             ("5", "In the last 5 min"),
             ("60", "In the last hour"),
@@ -290,7 +290,7 @@ impl SearchState {
             <details class="keys-filters">
                 <summary>"Filters"</summary>
                 <div class="form-grid">
-                    <Select label="Modified" name="changed" value=self.modified_within options=ages/>
+                    <Select label="Modified" name="changed" value=self.modified_within options=modified_within_options/>
                     <Field label="Lease ID" name="search_lease" value=self.lease mono=true error=self.task.field_error("lease")/>
                     <Field label="Minimum value size (bytes)" name="min_size" value=self.min_size error=self.task.field_error("min_size") hint="Applies to keys with a scanned size"/>
                     <Field label="Maximum value size (bytes)" name="max_size" value=self.max_size error=self.task.field_error("max_size")/>
@@ -383,7 +383,7 @@ fn should_follow_folder(folder: &Key, current_folder: &Key, is_pinned: bool) -> 
 /// Shortens a long folder name to its end, for use in a label.
 fn shorten_folder_name(folder: &Key) -> String {
     let name = folder.to_string();
-    match name.char_indices().rev().nth(LABEL_CHARS) {
+    match name.char_indices().rev().nth(FOLDER_LABEL_SUFFIX_CHARS) {
         Some((offset, _)) => format!("…{}", name.get(offset..).unwrap_or_default()),
         None => name,
     }
@@ -402,11 +402,11 @@ mod tests {
     }
 
     #[test]
-    fn label_keeps_the_end_of_a_long_name() {
+    fn shortened_folder_name_keeps_its_end() {
         assert_eq!(shorten_folder_name(&Key::raw("/app/")), "/app/");
         let long = shorten_folder_name(&Key::raw(&format!("{}/ключ/", "x".repeat(100))));
         assert!(
-            long.starts_with("…x") && long.ends_with("/ключ/") && long.chars().count() == LABEL_CHARS + 2,
+            long.starts_with("…x") && long.ends_with("/ключ/") && long.chars().count() == FOLDER_LABEL_SUFFIX_CHARS + 2,
             "{long}"
         );
     }

@@ -126,7 +126,7 @@ pub(crate) enum NavAction {
 }
 
 /// The number of rows that Page Up and Page Down move.
-const ROWS_PER_PAGE: usize = 12;
+const PAGE_UP_DOWN_ROWS: usize = 12;
 
 /// The loaded part of the key tree.
 #[derive(Clone, Debug, PartialEq, Default)]
@@ -306,8 +306,8 @@ impl Tree {
         match (key, row.kind) {
             (NavKey::Up, _) => NavAction::Focus(index.saturating_sub(1)),
             (NavKey::Down, _) => NavAction::Focus((index + 1).min(last)),
-            (NavKey::PageUp, _) => NavAction::Focus(index.saturating_sub(ROWS_PER_PAGE)),
-            (NavKey::PageDown, _) => NavAction::Focus((index + ROWS_PER_PAGE).min(last)),
+            (NavKey::PageUp, _) => NavAction::Focus(index.saturating_sub(PAGE_UP_DOWN_ROWS)),
+            (NavKey::PageDown, _) => NavAction::Focus((index + PAGE_UP_DOWN_ROWS).min(last)),
             (NavKey::First, _) => NavAction::Focus(0),
             (NavKey::Last, _) => NavAction::Focus(last),
             (NavKey::Right, RowKind::Folder(false)) | (NavKey::Enter, RowKind::Folder(false)) => {

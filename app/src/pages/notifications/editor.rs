@@ -2,7 +2,7 @@
 
 use crate::components::Task;
 use crate::components::forms::{CheckBox, Field, Select, TextArea, dialog_buttons, form};
-use crate::components::layout::{Dialog, Toasts, open_while_some};
+use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
 use crate::data::{Boxed, memo};
 use crate::rpc;
 use leptos::prelude::*;
@@ -11,15 +11,15 @@ use quorate_domain::notifications::{Channel, ChannelKind, ChannelRequest};
 
 /// The channel being edited, or `None` for a new channel.
 #[derive(Clone)]
-pub(super) struct EditedChannel(pub Option<Channel>);
+pub(super) struct ChannelToEdit(pub Option<Channel>);
 
-pub(super) fn dialog(editing: RwSignal<Option<EditedChannel>>, on_change: Callback<()>) -> AnyView {
-    let open = open_while_some(editing);
+pub(super) fn dialog(editing: RwSignal<Option<ChannelToEdit>>, on_change: Callback<()>) -> AnyView {
+    let open = dialog_open_signal(editing);
     let title = Signal::derive(move || match editing.get() {
-        Some(EditedChannel(Some(channel))) => format!("Edit {}", channel.name),
+        Some(ChannelToEdit(Some(channel))) => format!("Edit {}", channel.name),
         _ => "Add a notification channel".to_owned(),
     });
-    let content = move || editing.get().map(|EditedChannel(channel)| untrack(|| editor(channel, open, on_change)));
+    let content = move || editing.get().map(|ChannelToEdit(channel)| untrack(|| editor(channel, open, on_change)));
     view! { <Dialog open=open title=title>{content}</Dialog> }.boxed()
 }
 

@@ -51,7 +51,7 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
             <h1>{move || title()}</h1>
             <div class="page-actions"><CopyRunbookButton run=run/>{print_button()}</div>
         </header>
-        {run.with_untracked(printed_summary)}
+        {run.with_untracked(print_only_header)}
         {status(run)}
         {outcome(run)}
         <OperationActions run=run id=id refetch=refetch/>
@@ -61,7 +61,7 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
 }
 
 /// The header that appears only on a printed page.
-fn printed_summary(run: &LiveOperation) -> AnyView {
+fn print_only_header(run: &LiveOperation) -> AnyView {
     let summary = &run.detail.summary;
     let cluster_view = summary.cluster.as_ref().and_then(|id| untrack(|| Live::get().cluster(id)));
     let name = cluster_view.map(|view| view.with_untracked(|view| view.name.clone()));

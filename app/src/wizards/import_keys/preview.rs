@@ -16,7 +16,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{FileCursor, ImportAction, ImportChange, ImportMode, ImportPreview, PreviewQuery};
 use quorate_domain::{Action, KeyFileId};
 
-const MAX_PROBLEMS: usize = 100;
+const MAX_LISTED_PROBLEMS: usize = 100;
 
 #[derive(Clone, Copy)]
 pub(super) struct Preview {
@@ -186,7 +186,7 @@ fn merge_chunk(result: &mut ImportPreview, next: ImportPreview) {
         sum.0 += amount.0;
     }
     result.problems.extend(problems);
-    result.problems.truncate(MAX_PROBLEMS);
+    result.problems.truncate(MAX_LISTED_PROBLEMS);
     // If an earlier chunk omitted key names, do not append later names: the list would have a hidden gap.
     if result.first_unlisted.is_none() {
         result.sample.extend(sample);

@@ -1,7 +1,7 @@
 //! The install form's signals and layout. Parsing and validation are in `draft`.
 
 use super::draft::InstallDraft;
-use super::offer::VersionOffer;
+use super::offer::InstallableVersions;
 use super::pickers::{host_picker, version_picker};
 use crate::components::Task;
 use crate::components::display::{ProblemBox, empty_state_with_action, titled_panel};
@@ -18,7 +18,7 @@ pub(in crate::wizards) struct InstallForm {
     pub(super) picker: HostPicker,
     pub(in crate::wizards) name: RwSignal<String>,
     pub(in crate::wizards) version: RwSignal<String>,
-    pub(super) offer: VersionOffer,
+    pub(super) offer: InstallableVersions,
     source: SourceFields,
     data_dir: RwSignal<String>,
     client_port: RwSignal<String>,
@@ -44,7 +44,7 @@ impl InstallForm {
             picker,
             name: RwSignal::new(defaults.name),
             version,
-            offer: VersionOffer::track(source, picker, version),
+            offer: InstallableVersions::track(source, picker, version),
             source,
             data_dir: RwSignal::new(defaults.data_dir),
             client_port: RwSignal::new(defaults.client_port),

@@ -18,7 +18,7 @@ use std::time::Duration;
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(600);
 
 #[derive(Clone, Copy)]
-pub(super) struct VersionOffer {
+pub(super) struct InstallableVersions {
     /// The versions that the source provides. `None` until that is known, or if the query failed.
     available: RwSignal<Option<Vec<Version>>>,
     /// The versions that all selected hosts can install as packages. `None` for other sources.
@@ -27,7 +27,7 @@ pub(super) struct VersionOffer {
     generation: StoredValue<u32>,
 }
 
-impl VersionOffer {
+impl InstallableVersions {
     /// Tracks the source and the selected hosts. `version` follows the recommendation until the user changes it.
     pub(super) fn track(source: SourceFields, picker: HostPicker, version: RwSignal<String>) -> Self {
         let uses_packages =

@@ -2,11 +2,11 @@
 
 use super::form::InstallForm;
 use crate::components::display::{Icon, Tone, badge};
-use crate::components::forms::checked_ref;
+use crate::components::forms::bind_checked;
 use crate::data::{Boxed, memo};
 use leptos::prelude::*;
 use quorate_domain::clusters::quorum::Tolerance;
-use quorate_domain::etcd::version::{DATA_DATE, IssueSeverity, Version};
+use quorate_domain::etcd::version::{IssueSeverity, RELEASE_DATA_DATE, Version};
 
 /// The host picker, with the quorum and fault tolerance of the selection.
 pub(super) fn host_picker(form: InstallForm) -> AnyView {
@@ -60,7 +60,7 @@ pub(super) fn version_picker(form: InstallForm) -> AnyView {
         view! {
             <div class="choice">
                 <label class="check-box">
-                    <input node_ref=checked_ref(checked, choose) type="radio" name="version" value=v.to_string() checked=checked.get_untracked()
+                    <input node_ref=bind_checked(checked, choose) type="radio" name="version" value=v.to_string() checked=checked.get_untracked()
                         on:change=move |_| { choose.try_run(true); }/>
                     <span class="choice-name">{v.to_string()}</span>
                     <span class="muted">{move || version_note(v)}</span>
@@ -95,7 +95,7 @@ pub(super) fn version_picker(form: InstallForm) -> AnyView {
             {move || empty_note()}
             <div class="choice">
                 <label class="check-box">
-                    <input node_ref=checked_ref(is_other, choose_another) type="radio" name="version" value="" checked=is_other.get_untracked()
+                    <input node_ref=bind_checked(is_other, choose_another) type="radio" name="version" value="" checked=is_other.get_untracked()
                         on:change=move |_| { choose_another.try_run(true); }/>
                     <span class="choice-name">"Other"</span>
                 </label>
@@ -105,7 +105,7 @@ pub(super) fn version_picker(form: InstallForm) -> AnyView {
                 {move || custom_issues()}
             </div>
         </fieldset>
-        <p class="muted">{format!("Known issues are from etcd's changelogs as of {DATA_DATE}.")}</p>
+        <p class="muted">{format!("Known issues are from etcd's changelogs as of {RELEASE_DATA_DATE}.")}</p>
         <p class="field-error" aria-live="polite">{move || error.get()}</p>
     }
     .boxed()

@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn rescue_selects_least_data_loss_and_keeps_a_valid_selection() {
+    fn preselects_the_source_with_least_data_loss_and_keeps_a_valid_selection() {
         let options = [
             recovery_option(host(1), "a checksum is wrong"),
             recovery_option(host(2), ""),

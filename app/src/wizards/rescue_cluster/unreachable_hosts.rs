@@ -186,7 +186,7 @@ mod tests {
     use quorate_domain::backups::snapshots::SurvivorState;
 
     #[test]
-    fn rescue_requires_confirmation_of_each_unreachable_host() {
+    fn recovery_requires_confirmation_of_each_unreachable_host() {
         let host = |n| HostId::from_random([n; 10]);
         let members = [
             survivor(1, SurvivorState::Running),

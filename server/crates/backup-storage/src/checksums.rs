@@ -250,7 +250,7 @@ mod tests {
         }
 
         #[test]
-        fn snapshot_verifies_in_any_chunks_and_fails_with_a_flipped_bit(
+        fn snapshot_verifies_at_any_chunk_size_and_fails_with_a_flipped_bit(
             chunk in 1_usize..9000, index in 0_usize..(2 * 4096 + 32), bit in 0_u8..8,
         ) {
             let mut bytes = database_with_checksum(2);

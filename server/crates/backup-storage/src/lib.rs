@@ -22,6 +22,6 @@ pub use encryption::recipient_of_identity;
 pub use error::VaultError;
 pub use local::DiskSpace;
 pub use s3::AwsChain;
-pub use unpack::{Unpacked, unpack};
+pub use unpack::{UnpackedDatabase, unpack};
 pub use vault::{ByteStream, FileStream, Vault, VaultEntry, VaultSecrets};
 pub use writer::{FileSummary, Writer};

@@ -19,11 +19,11 @@ use std::thread;
 use tokio::task::spawn_blocking;
 
 /// The number of written bytes after which a background flush starts, so that the final sync is short.
-const FLUSH_BYTES: u64 = 32 * 1024 * 1024;
+const FLUSH_THRESHOLD_BYTES: u64 = 32 * 1024 * 1024;
 /// The size of each read. Two chunks are read ahead.
 const READ_CHUNK_BYTES: u64 = 512 * 1024;
 /// The space that must stay free for manifests, and for a console database on the same disk.
-const RESERVED_BYTES: u64 = 32 * 1024 * 1024;
+const MIN_FREE_BYTES: u64 = 32 * 1024 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
@@ -82,7 +82,7 @@ impl LocalDir {
         self.check_private_permissions()?;
         if let Some(expected) = expected {
             let free = self.disk_space()?.free;
-            if free < expected.saturating_add(RESERVED_BYTES) {
+            if free < expected.saturating_add(MIN_FREE_BYTES) {
                 let detail = format!("{free} bytes free, about {expected} bytes needed for the snapshot");
                 return Err(VaultError::Full { location: self.0.display().to_string(), detail });
             }
@@ -254,7 +254,7 @@ impl PartialFile {
     /// Starts a background flush, unless one is running. Also checks the free space again, because other writers share
     /// the disk.
     fn flush_in_background(&mut self) -> io::Result<()> {
-        if self.bytes - self.flushed_bytes < FLUSH_BYTES
+        if self.bytes - self.flushed_bytes < FLUSH_THRESHOLD_BYTES
             || self.flushing.as_ref().is_some_and(|flushing| !flushing.is_finished())
         {
             return Ok(());
@@ -262,7 +262,7 @@ impl PartialFile {
         self.wait_for_flush()?;
         let dir = LocalDir(self.part_path.parent().unwrap_or(Path::new("/")).into());
         let free = dir.disk_space().map_err(io::Error::other)?.free;
-        if free < RESERVED_BYTES {
+        if free < MIN_FREE_BYTES {
             let detail = format!("{free} bytes free after writing {} bytes", self.bytes);
             return Err(io::Error::other(VaultError::Full { location: dir.0.display().to_string(), detail }));
         }

@@ -21,13 +21,13 @@ pub fn snapshot(at: Timestamp, cluster: &str, encrypted: bool) -> String {
         "" => "cluster",
         safe => safe,
     };
-    format!("{}-{safe}-etcd-backup.db{}", at.to_compact(), if encrypted { AGE_SUFFIX } else { "" })
+    format!("{}-{safe}-etcd-backup.db{}", at.to_file_name_text(), if encrypted { AGE_SUFFIX } else { "" })
 }
 
 /// The name of a console backup, such as `console-20261123-181702-k3ja….db`. The prefix distinguishes console backups
 /// from snapshots. The unique `id` prevents collisions with other consoles' backups.
 pub fn console_backup(at: Timestamp, id: &str, encrypted: bool) -> String {
-    format!("console-{}-{id}.db{}", at.to_compact(), if encrypted { AGE_SUFFIX } else { "" })
+    format!("console-{}-{id}.db{}", at.to_file_name_text(), if encrypted { AGE_SUFFIX } else { "" })
 }
 
 /// The name of a snapshot's manifest, which holds IDs, sizes and digests and is never encrypted.

@@ -16,7 +16,7 @@ use tokio_util::io::StreamReader;
 
 type Chunks = BoxStream<'static, io::Result<Bytes>>;
 
-pub struct Unpacked {
+pub struct UnpackedDatabase {
     /// The database's content. The stream ends without an error only if the whole archive is valid.
     pub chunks: Chunks,
     /// The minimum size according to the database's header. `None` if the upload is not an archive.
@@ -27,7 +27,7 @@ pub struct Unpacked {
 ///
 /// Fails if reading `upload` fails, or if the archive is invalid, too large or has no database. The error message is
 /// meant for the user.
-pub async fn unpack(mut upload: Chunks) -> io::Result<Unpacked> {
+pub async fn unpack(mut upload: Chunks) -> io::Result<UnpackedDatabase> {
     let mut head = Vec::new();
     while head.len() < Format::HEAD_BYTES
         && let Some(chunk) = upload.try_next().await?
@@ -37,7 +37,7 @@ pub async fn unpack(mut upload: Chunks) -> io::Result<Unpacked> {
     let format = Format::detect(&head)?;
     let rest = if head.len() < Format::HEAD_BYTES { stream::empty().boxed() } else { upload };
     let upload = stream::iter([Ok(Bytes::from(head))]).chain(rest).boxed();
-    let Some(format) = format else { return Ok(Unpacked { chunks: upload, size: None }) };
+    let Some(format) = format else { return Ok(UnpackedDatabase { chunks: upload, size: None }) };
 
     let (sender, mut receiver) = mpsc::channel(4);
     let source =
@@ -54,7 +54,7 @@ pub async fn unpack(mut upload: Chunks) -> io::Result<Unpacked> {
     let chunks =
         stream::iter([bytes]).chain(stream::poll_fn(move |cx| receiver.poll_recv(cx).map(|next| Some(next?.bytes))));
     let failure = stream::once(finished).filter_map(async |result| result.err().map(Err));
-    Ok(Unpacked { chunks: chunks.map(Ok).chain(failure).boxed(), size: Some(size) })
+    Ok(UnpackedDatabase { chunks: chunks.map(Ok).chain(failure).boxed(), size: Some(size) })
 }
 
 /// The upload as a blocking reader. Reads fail as soon as the output channel is closed, which ends the extraction

@@ -61,10 +61,10 @@ pub struct Writer {
     bytes: u64,
     commands: mpsc::Sender<WriteCommand>,
     /// The writing thread. `None` after it has failed; the error is then in `failure`.
-    writing: Option<JoinHandle<Result<u64, VaultError>>>,
+    write_thread: Option<JoinHandle<Result<u64, VaultError>>>,
     failure: Option<VaultError>,
     to_hash: mpsc::Sender<Batch>,
-    hashing: JoinHandle<StreamVerifier>,
+    hash_thread: JoinHandle<StreamVerifier>,
     expected_sha256: Option<String>,
 }
 
@@ -79,8 +79,8 @@ impl Writer {
         let (commands, command_receiver) = mpsc::channel(QUEUE_DEPTH);
         let (to_hash, mut batches) = mpsc::channel::<Batch>(QUEUE_DEPTH);
         let owned_name = name.clone();
-        let writing = Some(spawn_blocking(move || write(&owned_name, sink, recipient.as_ref(), command_receiver)));
-        let hashing = spawn_blocking(move || {
+        let write_thread = Some(spawn_blocking(move || write(&owned_name, sink, recipient.as_ref(), command_receiver)));
+        let hash_thread = spawn_blocking(move || {
             let mut verifier = StreamVerifier::new(kind);
             while let Some(batch) = batches.blocking_recv() {
                 batch.iter().for_each(|chunk| verifier.update(chunk));
@@ -93,10 +93,10 @@ impl Writer {
             batch_bytes: 0,
             bytes: 0,
             commands,
-            writing,
+            write_thread,
             failure: None,
             to_hash,
-            hashing,
+            hash_thread,
             expected_sha256: None,
         }
     }
@@ -134,8 +134,8 @@ impl Writer {
     }
 
     async fn thread_error(&mut self) -> VaultError {
-        if let Some(writing) = self.writing.take() {
-            self.failure = writing.await.ok().and_then(Result::err);
+        if let Some(write_thread) = self.write_thread.take() {
+            self.failure = write_thread.await.ok().and_then(Result::err);
         }
         self.failure.clone().unwrap_or_else(|| VaultError::aborted(&self.name))
     }
@@ -146,11 +146,12 @@ impl Writer {
         if !self.batch.is_empty() {
             self.send().await?;
         }
-        let Self { name, commands, writing: Some(writing), to_hash, hashing, expected_sha256, .. } = self else {
+        let Self { name, commands, write_thread: Some(write_thread), to_hash, hash_thread, expected_sha256, .. } = self
+        else {
             return Err(self.thread_error().await);
         };
         drop(to_hash);
-        let verifier = hashing.await.map_err(|_| VaultError::aborted(&name));
+        let verifier = hash_thread.await.map_err(|_| VaultError::aborted(&name));
         let verified = verifier.and_then(|verifier| {
             let summary = verifier.finish().map_err(|error| error.for_file(&name))?;
             expected_sha256.map_or(Ok(()), |sha256| summary.verify_sha256(&name, &sha256)).map(|()| summary)
@@ -160,7 +161,7 @@ impl Writer {
             let _ = commands.send(WriteCommand::Commit).await;
         }
         drop(commands);
-        let stored_bytes = writing.await.unwrap_or_else(|_| Err(VaultError::aborted(&name)));
+        let stored_bytes = write_thread.await.unwrap_or_else(|_| Err(VaultError::aborted(&name)));
         // A verification error takes precedence over a write error.
         let summary = verified?;
         Ok(FileSummary::new(summary, stored_bytes?))
@@ -168,10 +169,10 @@ impl Writer {
 
     /// Discards the file and waits until it is removed.
     pub async fn abort(self) {
-        let Self { commands, to_hash, writing, .. } = self;
+        let Self { commands, to_hash, write_thread, .. } = self;
         drop((commands, to_hash));
-        if let Some(writing) = writing {
-            let _ = writing.await;
+        if let Some(write_thread) = write_thread {
+            let _ = write_thread.await;
         }
     }
 }

@@ -47,7 +47,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn one_valid_meta_page_is_enough() {
+    fn min_file_size_needs_only_one_valid_meta_page() {
         let mut bytes = sample_database(5);
         assert_eq!(min_file_size(&bytes), Some(5 * 4096));
         bytes[30] ^= 1;

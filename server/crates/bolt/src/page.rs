@@ -6,8 +6,8 @@ pub(crate) const HEADER_BYTES: usize = 16;
 /// Size of the meta record that follows the header of a meta page.
 pub(crate) const META_BYTES: usize = 64;
 pub(crate) const ELEMENT_BYTES: usize = 16;
-pub(crate) const BRANCH: u16 = 0x01;
-pub(crate) const LEAF: u16 = 0x02;
+pub(crate) const BRANCH_PAGE_FLAG: u16 = 0x01;
+pub(crate) const LEAF_PAGE_FLAG: u16 = 0x02;
 pub(crate) const BUCKET_FLAG: u32 = 0x01;
 pub(crate) const MAGIC: u32 = 0xED0C_DAED;
 pub(crate) const VERSION: u32 = 2;

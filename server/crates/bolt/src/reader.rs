@@ -2,7 +2,7 @@
 
 use crate::HEAD_BYTES;
 use crate::head::newest_meta;
-use crate::page::{BRANCH, BUCKET_FLAG, Bucket, LEAF, Meta, Page, Value};
+use crate::page::{BRANCH_PAGE_FLAG, BUCKET_FLAG, Bucket, LEAF_PAGE_FLAG, Meta, Page, Value};
 use crate::tree::MAX_DEPTH;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 
@@ -66,11 +66,11 @@ impl<R: Read + Seek> Reader<R> {
     fn walk(&mut self, page: Page<'_>, depth: usize, visit: &mut Visitor<'_>) -> io::Result<bool> {
         for i in 0..page.count() {
             let more = match page.flags() {
-                LEAF => {
+                LEAF_PAGE_FLAG => {
                     let (key, flags, value) = page.leaf(i).ok_or_else(corrupt)?;
                     visit(key, flags, value)?
                 }
-                BRANCH if depth < MAX_DEPTH => {
+                BRANCH_PAGE_FLAG if depth < MAX_DEPTH => {
                     let child = self.page(page.branch(i).ok_or_else(corrupt)?.1)?;
                     self.walk(Page(&child), depth + 1, visit)?
                 }

@@ -9,8 +9,8 @@ use crate::HEAD_BYTES;
 use crate::alarms::{ALARM_BUCKET, Alarms};
 use crate::head::newest_meta;
 use crate::page::{
-    BRANCH, Bucket, CLUSTER_BUCKET, ELEMENT_BYTES, HEADER_BYTES, KEY_BUCKET, LEAF, META_BUCKET, MajorMinor, Meta, Page,
-    parse_revision, to_usize, u32_at, u64_at,
+    BRANCH_PAGE_FLAG, Bucket, CLUSTER_BUCKET, ELEMENT_BYTES, HEADER_BYTES, KEY_BUCKET, LEAF_PAGE_FLAG, META_BUCKET,
+    MajorMinor, Meta, Page, parse_revision, to_usize, u32_at, u64_at,
 };
 use crate::tree::MAX_DEPTH;
 use std::collections::BTreeMap;
@@ -183,9 +183,9 @@ impl StreamScanner {
         self.complete_pending_reads(bytes);
         let (page, page_id) = (Page(bytes), self.page_summaries.len());
         self.page_summaries.push(PageSummary::None.pack());
-        let is_branch = page.flags() == BRANCH;
+        let is_branch = page.flags() == BRANCH_PAGE_FLAG;
         if page.id() != Some(page_id as u64)
-            || !(is_branch || page.flags() == LEAF)
+            || !(is_branch || page.flags() == LEAF_PAGE_FLAG)
             || page.overflow() > MAX_OVERFLOW_PAGES
         {
             return;

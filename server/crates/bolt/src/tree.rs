@@ -3,8 +3,8 @@
 use crate::ReadAt;
 use crate::alarms::{ALARM_BUCKET, Alarms};
 use crate::page::{
-    BRANCH, BUCKET_FLAG, Bucket, HEADER_BYTES, KEY_BUCKET, LEAF, META_BUCKET, META_BYTES, Meta, Page, parse_meta,
-    parse_revision,
+    BRANCH_PAGE_FLAG, BUCKET_FLAG, Bucket, HEADER_BYTES, KEY_BUCKET, LEAF_PAGE_FLAG, META_BUCKET, META_BYTES, Meta,
+    Page, parse_meta, parse_revision,
 };
 
 /// Supported page sizes. Linux uses 4096.
@@ -60,7 +60,7 @@ pub async fn members(file: &impl ReadAt) -> Result<Vec<Vec<u8>>, String> {
         let page = Page(&bytes);
         for i in 0..page.count().min(MAX_MEMBER_PAGES) {
             match page.flags() {
-                BRANCH => pages.push(tree.page(page.branch(i).ok_or(CORRUPT_MESSAGE)?.1).await?),
+                BRANCH_PAGE_FLAG => pages.push(tree.page(page.branch(i).ok_or(CORRUPT_MESSAGE)?.1).await?),
                 _ => values.push(page.leaf(i).ok_or(CORRUPT_MESSAGE)?.2.to_vec()),
             }
         }
@@ -124,8 +124,8 @@ impl<'a, P: ReadAt> Tree<'a, P> {
             let bytes = self.page(id).await?;
             let page = Page(&bytes);
             match page.flags() {
-                LEAF => return Ok(bytes),
-                BRANCH => {
+                LEAF_PAGE_FLAG => return Ok(bytes),
+                BRANCH_PAGE_FLAG => {
                     let branches: Vec<(&[u8], u64)> = (0..page.count()).filter_map(|i| page.branch(i)).collect();
                     let index = match key {
                         Some(key) => branches.partition_point(|(first, _)| *first <= key).saturating_sub(1),

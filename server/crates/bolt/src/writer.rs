@@ -1,6 +1,8 @@
 //! Writes a new database in one sequential pass. Memory use is one key per leaf page.
 
-use crate::page::{BRANCH, BUCKET_FLAG, ELEMENT_BYTES, HEADER_BYTES, LEAF, MAGIC, VERSION, checksum};
+use crate::page::{
+    BRANCH_PAGE_FLAG, BUCKET_FLAG, ELEMENT_BYTES, HEADER_BYTES, LEAF_PAGE_FLAG, MAGIC, VERSION, checksum,
+};
 use std::collections::BTreeMap;
 use std::io::{self, Seek, Write};
 use std::mem;
@@ -10,10 +12,10 @@ const META_PAGE_FLAG: u16 = 0x04;
 const FREELIST_PAGE_FLAG: u16 = 0x10;
 const FREELIST_PAGE_ID: u64 = 2;
 /// The maximum number of children of a branch. That many revision keys fit in one page.
-const MAX_CHILDREN: usize = 100;
+const MAX_BRANCH_CHILDREN: usize = 100;
 /// The maximum size of a bucket that is stored in its parent page. All of etcd's buckets then fit in one root page,
 /// which `StreamScanner` expects.
-const MAX_INLINE_BYTES: usize = 256;
+const MAX_INLINE_BUCKET_BYTES: usize = 256;
 
 /// Call `put` for each entry of a bucket, then `end_bucket`. Call `finish` after the last bucket.
 pub struct Writer<W> {
@@ -88,10 +90,10 @@ impl<W: Write + Seek> Writer<W> {
     /// Stores the entries since the previous call as the bucket `name`.
     pub fn end_bucket(&mut self, name: &[u8]) -> io::Result<()> {
         // A bucket header has the root page, which is 0 for an inline bucket, and a sequence number.
-        let header = if self.leaves.is_empty() && self.entry_bytes <= MAX_INLINE_BYTES {
+        let header = if self.leaves.is_empty() && self.entry_bytes <= MAX_INLINE_BUCKET_BYTES {
             let entries = mem::take(&mut self.entries);
             self.entry_bytes = 0;
-            [vec![0; 16], page_header(0, LEAF, entries.len(), 0), leaf_body(&entries, 0)].concat()
+            [vec![0; 16], page_header(0, LEAF_PAGE_FLAG, entries.len(), 0), leaf_body(&entries, 0)].concat()
         } else {
             [self.write_tree(0)?.to_le_bytes(), [0; 8]].concat()
         };
@@ -118,7 +120,7 @@ impl<W: Write + Seek> Writer<W> {
     fn write_leaf(&mut self, flags: u32) -> io::Result<()> {
         let entries = mem::take(&mut self.entries);
         self.entry_bytes = 0;
-        let page = self.write_page(LEAF, entries.len(), &leaf_body(&entries, flags))?;
+        let page = self.write_page(LEAF_PAGE_FLAG, entries.len(), &leaf_body(&entries, flags))?;
         self.leaves.push((entries.into_iter().next().unwrap_or_default().0, page));
         Ok(())
     }
@@ -129,10 +131,13 @@ impl<W: Write + Seek> Writer<W> {
         let mut level = mem::take(&mut self.leaves);
         while level.len() > 1 {
             // Distribute the children evenly: bbolt panics when it rebalances a branch that has only one child.
-            let (count, mut parents) = (level.len().div_ceil(MAX_CHILDREN), Vec::new());
+            let (count, mut parents) = (level.len().div_ceil(MAX_BRANCH_CHILDREN), Vec::new());
             for i in 0..count {
                 let children = &level[i * level.len() / count..(i + 1) * level.len() / count];
-                parents.push((children[0].0.clone(), self.write_page(BRANCH, children.len(), &branch_body(children))?));
+                parents.push((
+                    children[0].0.clone(),
+                    self.write_page(BRANCH_PAGE_FLAG, children.len(), &branch_body(children))?,
+                ));
             }
             level = parents;
         }
@@ -197,7 +202,7 @@ mod tests {
     #[test]
     fn every_branch_has_at_least_two_children() {
         let file = write(&entries(202, 1500));
-        let branches = file.chunks(PAGE_BYTES).map(Page).filter(|page| page.flags() == BRANCH);
+        let branches = file.chunks(PAGE_BYTES).map(Page).filter(|page| page.flags() == BRANCH_PAGE_FLAG);
         assert_eq!(branches.map(Page::count).collect::<Vec<_>>(), [50, 51, 2]);
     }
 

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 /// The maximum number of records per page. A full page is a few megabytes of JSON.
 pub const MAX_PAGE_SIZE: u32 = 10_000;
-const MAX_TEXT_CHARS: usize = 400;
+const MAX_FIELD_CHARS: usize = 400;
 
 pub(crate) const CONSOLE_ACTOR: &str = "console";
 
@@ -85,7 +85,7 @@ impl AuditDraft {
 }
 
 fn sanitize(text: &str) -> String {
-    text.chars().take(MAX_TEXT_CHARS).map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
+    text.chars().take(MAX_FIELD_CHARS).map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
 area! {
@@ -191,6 +191,6 @@ mod tests {
     fn record_fields_are_single_line_and_truncated() {
         let draft = AuditDraft::by_name("anna\nadmin ok", "10.0.0.1", "login.failed", &"x".repeat(5000));
         assert_eq!(draft.actor, "anna\u{fffd}admin ok");
-        assert_eq!(draft.object.len(), MAX_TEXT_CHARS);
+        assert_eq!(draft.object.len(), MAX_FIELD_CHARS);
     }
 }

@@ -27,14 +27,14 @@ pub struct Config {
     /// Aborts the process after this many operation log entries, so that crash tests can stop at an exact point. Only
     /// debug builds can set it.
     pub abort_after_log_entries: Option<u32>,
-    pub key_index_bytes: usize,
-    pub key_indexes_bytes: usize,
+    pub max_key_index_bytes: usize,
+    pub max_total_key_index_bytes: usize,
     /// The size limit for stored key exports per cluster. A file that an operation writes may exceed the limit; no
     /// other file is accepted while the limit is exceeded.
-    pub key_files_bytes: u64,
+    pub max_key_file_bytes_per_cluster: u64,
     /// The timeout for searching a key's history from before the key was deleted and recreated. The user can ask to
     /// wait longer.
-    pub key_history_wait: Duration,
+    pub key_history_timeout: Duration,
     pub audit_sinks: Vec<AuditSink>,
     /// The process's AWS credentials, and the buckets that may use them.
     pub aws_chain: AwsChain,
@@ -50,10 +50,10 @@ impl Config {
             patroni_namespaces: Vec::new(),
             version: env!("CARGO_PKG_VERSION").into(),
             abort_after_log_entries: None,
-            key_index_bytes: 256 << 20,
-            key_indexes_bytes: 1 << 30,
-            key_files_bytes: 1 << 30,
-            key_history_wait: Duration::from_secs(3),
+            max_key_index_bytes: 256 << 20,
+            max_total_key_index_bytes: 1 << 30,
+            max_key_file_bytes_per_cluster: 1 << 30,
+            key_history_timeout: Duration::from_secs(3),
             audit_sinks: Vec::new(),
             aws_chain: AwsChain::default(),
         }

@@ -69,7 +69,7 @@ impl Console {
     /// Creates a console that uses only the database until [`Self::start`], so that a CLI command can run while a
     /// server is running.
     pub fn new(store: Store, clock: Arc<dyn Clock>, config: Config) -> Self {
-        let budget = Arc::new(IndexMemoryBudget::new(config.key_index_bytes, config.key_indexes_bytes));
+        let budget = Arc::new(IndexMemoryBudget::new(config.max_key_index_bytes, config.max_total_key_index_bytes));
         let context = Arc::new(Context::new(store, clock, config));
         let opened = Arc::new(OpenedSnapshotRegistry::default());
         let opened_snapshots: Arc<dyn OpenedSnapshots> = opened.clone();

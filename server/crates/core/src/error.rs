@@ -88,7 +88,7 @@ fn store_problem(error: StoreError) -> Problem {
             tracing::error!(error = message, "the database rejected a write");
             Problem::new(ProblemKind::Unavailable, capitalize(&message))
         }
-        StoreError::Conflict { field: "", .. } | StoreError::Claimed { .. } | StoreError::IllegalOrder { .. } => {
+        StoreError::Conflict { field: "", .. } | StoreError::Locked { .. } | StoreError::IllegalOrder { .. } => {
             Problem::new(ProblemKind::Conflict, capitalize(&message))
         }
         StoreError::Conflict { field, .. } => {

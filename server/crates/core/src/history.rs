@@ -28,11 +28,11 @@ impl History {
         permit: &Permit<act::ViewClusters>,
         range: MetricRange,
     ) -> Result<MetricHistory, CoreError> {
-        self.metrics_in(permit, range.window(self.now())).await
+        self.metrics_in_window(permit, range.window(self.now())).await
     }
 
     /// Like [`Self::metrics`], for a window that can end in the past.
-    pub async fn metrics_in(
+    pub async fn metrics_in_window(
         &self,
         permit: &Permit<act::ViewClusters>,
         window: MetricWindow,
@@ -51,12 +51,16 @@ impl History {
     }
 
     pub(crate) fn start_history_jobs(&self, jobs: &Jobs) {
-        jobs.every_after("metric_history", SAVE_INTERVAL, SAVE_INTERVAL, self, |history| async move {
+        jobs.every_with_initial_delay("metric_history", SAVE_INTERVAL, SAVE_INTERVAL, self, |history| async move {
             history.save_all().await
         });
-        jobs.every_after("metric_history_prune", SAVE_INTERVAL, PRUNE_INTERVAL, self, |history| async move {
-            Ok(history.database().await?.prune(history.now()).await?)
-        });
+        jobs.every_with_initial_delay(
+            "metric_history_prune",
+            SAVE_INTERVAL,
+            PRUNE_INTERVAL,
+            self,
+            |history| async move { Ok(history.database().await?.prune(history.now()).await?) },
+        );
     }
 
     pub(crate) async fn close(&self) {

@@ -89,7 +89,7 @@ impl Hosts {
         if visibility.is_all() {
             return Ok(hosts);
         }
-        let mut hidden_claims = self.store.claims_of_clusters().await?;
+        let mut hidden_claims = self.store.lock_holders_by_cluster().await?;
         hidden_claims.retain(|(cluster, _)| !visibility.can_see(cluster));
         for host in &mut hosts {
             let has_hidden_member = host.clusters.iter().any(|cluster| !visibility.can_see(cluster));
@@ -202,7 +202,7 @@ impl Hosts {
             // The last contact result does not apply to the new login settings.
             self.inspect_in_background(id);
         }
-        self.scan_hosts_behind(id).await?;
+        self.scan_hosts_behind_jump_host(id).await?;
         self.redact_host(permit.actor(), self.publish_host(id).await?).await
     }
 
@@ -319,7 +319,7 @@ mod tests {
         let (hidden, visible) = (ClusterId::from_random([1; 10]), ClusterId::from_random([2; 10]));
         let row = |cluster: &ClusterId| {
             let target = SshTarget::parse("root@10.0.0.1").expect("a target");
-            let row = console.hosts.new_row(target, "near".into(), None, Timestamp(1));
+            let row = console.hosts.new_host_row(target, "near".into(), None, Timestamp(1));
             HostSummary { cluster: Some(cluster.clone()), clusters: vec![cluster.clone()], ..row }
         };
         let clusters = vec![RoleAssignment { cluster: hidden.clone(), role: ClusterRole::None }];

@@ -41,12 +41,18 @@ impl Jobs {
         S: Clone + Send + Sync + 'static,
         F: Future<Output = Result<T, CoreError>> + Send + 'static,
     {
-        self.every_after(name, Duration::ZERO, period, state, run);
+        self.every_with_initial_delay(name, Duration::ZERO, period, state, run);
     }
 
     /// Like [`Self::every`], with the first run after `delay`.
-    pub fn every_after<S, T, F>(&self, name: &str, delay: Duration, period: Duration, state: &S, run: fn(S) -> F)
-    where
+    pub fn every_with_initial_delay<S, T, F>(
+        &self,
+        name: &str,
+        delay: Duration,
+        period: Duration,
+        state: &S,
+        run: fn(S) -> F,
+    ) where
         S: Clone + Send + Sync + 'static,
         F: Future<Output = Result<T, CoreError>> + Send + 'static,
     {

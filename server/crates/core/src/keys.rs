@@ -27,7 +27,7 @@ mod values;
 pub(crate) use self::opened::OpenedSnapshotRegistry;
 pub(crate) use bulk_access::{KeyLocation, key_locations};
 pub use edit::MovePermit;
-pub use etcd_users::EtcdChange;
+pub use etcd_users::EtcdAuthChange;
 pub use export::{Export, ExportQuery};
 pub(crate) use files::KEY_FILE_RETENTION_MILLIS;
 pub use quorate_keys::files::FileFormat;

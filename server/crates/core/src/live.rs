@@ -28,7 +28,7 @@ pub use serialized_message::SerializedMessage;
 use crate::clock::Clock;
 use async_trait::async_trait;
 use hub::Hub;
-use poller::{Poller, PollerInputs, Refresh};
+use poller::{Poller, PollerInputs, RefreshRequest};
 use quorate_domain::clusters::fleet::ClusterNotes;
 use quorate_domain::clusters::listeners::{MetricsListeners, listener_url};
 use quorate_domain::clusters::live::LiveMessage;
@@ -109,7 +109,7 @@ struct LiveState {
 
 struct PollerHandle {
     inputs: watch::Sender<PollerInputs>,
-    refresh: mpsc::UnboundedSender<Refresh>,
+    refresh: mpsc::UnboundedSender<RefreshRequest>,
     stop: CancellationToken,
 }
 
@@ -234,7 +234,7 @@ impl Live {
     }
 
     /// Sets the titles of the findings that put a responding cluster at risk, and publishes a view immediately.
-    pub fn set_hazards(&self, cluster: &ClusterId, hazards: Vec<String>) {
+    pub fn set_risk_findings(&self, cluster: &ClusterId, hazards: Vec<String>) {
         self.update_inputs(cluster, |inputs| inputs.hazards = hazards);
     }
 
@@ -298,18 +298,18 @@ impl Live {
 
     /// Polls all members and the member list now, without waiting for the next tick.
     pub fn refresh(&self, cluster: &ClusterId) {
-        self.request(cluster, Refresh::Soon);
+        self.request(cluster, RefreshRequest::Soon);
     }
 
     /// Returns when the cluster's view reflects everything that happened before this call.
     pub async fn synchronize(&self, cluster: &ClusterId) {
         let (done, published) = oneshot::channel();
-        self.request(cluster, Refresh::Wait(done));
+        self.request(cluster, RefreshRequest::Wait(done));
         // An error means that the cluster is not polled, so it has no view.
         let _ = published.await;
     }
 
-    fn request(&self, cluster: &ClusterId, request: Refresh) {
+    fn request(&self, cluster: &ClusterId, request: RefreshRequest) {
         if let Some(handle) = self.clusters().get(cluster) {
             // Fails only when the console stops.
             let _ = handle.refresh.send(request);

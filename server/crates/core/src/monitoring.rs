@@ -58,9 +58,13 @@ impl Monitoring {
             Ok(service.backup_status.send_replace(Arc::new(healths.into_iter().collect())))
         });
         // Delay the first inspection until after the first poll, because drift is read only from clusters with quorum.
-        self.jobs.every_after("inspection", INSPECT_INTERVAL, INSPECT_INTERVAL, self, |service| async move {
-            service.inspect_due_clusters().await
-        });
+        self.jobs.every_with_initial_delay(
+            "inspection",
+            INSPECT_INTERVAL,
+            INSPECT_INTERVAL,
+            self,
+            |service| async move { service.inspect_due_clusters().await },
+        );
         self.jobs.every("diagnosis", EVALUATE_INTERVAL, self, |service| async move {
             service.diagnose_due_clusters().await
         });

@@ -33,7 +33,7 @@ use std::sync::{Arc, OnceLock};
 use crate::actor::Actor;
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
-use crate::permit::{Act, Permit, RunPermit, act, scope_of};
+use crate::permit::{ActionMarker, Permit, RunPermit, act, scope_of};
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
 use quorate_domain::operations::{
     OperationAction, OperationDetail, OperationKind, OperationSummary, OutputLine, Progress, available_actions,
@@ -125,7 +125,7 @@ impl Operations {
     ) -> Result<quorate_domain::operations::OperationParams, CoreError> {
         let cluster = cluster_in_params(params);
         let params = parse_kind(kind)?.params(params).map_err(PlanError::from)?;
-        self.keys.check_keys(permit.actor(), &params).await?;
+        self.keys.check_key_permissions(permit.actor(), &params).await?;
         self.check_references(permit, cluster.as_ref(), params.references()).await?;
         Ok(params)
     }
@@ -271,7 +271,7 @@ impl Operations {
     }
 
     /// Loads an operation. Returns `NotFound` if the permit does not cover it.
-    async fn load_permitted_operation<A: Act>(
+    async fn load_permitted_operation<A: ActionMarker>(
         &self,
         permit: &Permit<A>,
         id: &OperationId,

@@ -16,7 +16,7 @@ use std::marker::PhantomData;
 const MAX_LISTED_PREFIXES: usize = 5;
 
 /// A marker type that stands for one action.
-pub trait Act: Send + Sync + 'static {
+pub trait ActionMarker: Send + Sync + 'static {
     const ACTION: Action;
 }
 
@@ -29,7 +29,7 @@ macro_rules! acts {
                 #[derive(Clone, Copy, Debug)]
                 pub struct $name;
 
-                impl super::Act for $name {
+                impl super::ActionMarker for $name {
                     const ACTION: quorate_domain::Action = quorate_domain::Action::$name;
                 }
             )+
@@ -70,13 +70,13 @@ acts!(
 
 /// Proof that `actor` may perform `A` in a scope. Only `Auth::permit` and `RunPermit::on_behalf_of` create one.
 #[derive(Clone, Debug)]
-pub struct Permit<A: Act> {
+pub struct Permit<A: ActionMarker> {
     actor: Actor,
     scope: Scope,
     act: PhantomData<A>,
 }
 
-impl<A: Act> Permit<A> {
+impl<A: ActionMarker> Permit<A> {
     /// Returns the permit, or the reason for the denial. If `scope` is an opened snapshot, `opened` is the scope of its
     /// cluster. Only `Auth::permit` calls this, so that denials are audited.
     pub(crate) fn issue(actor: &Actor, scope: &Scope, opened: Option<&Scope>) -> Result<Self, String> {

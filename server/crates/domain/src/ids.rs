@@ -1,7 +1,7 @@
 //! Typed IDs. An ID is opaque text that is safe in a URL path, a unit name and a file name: `[a-z0-9-]`, at most 40
 //! characters. `core` generates IDs and supplies the randomness.
 
-use crate::json_u64::TextOrNumber;
+use crate::json_u64::StringOrNumberVisitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 use std::str::FromStr;
@@ -113,7 +113,7 @@ pub(crate) fn lease_or_number<'de, D: Deserializer<'de>>(deserializer: D) -> Res
     struct LenientLeaseId(u64);
     impl<'de> Deserialize<'de> for LenientLeaseId {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            let visitor = TextOrNumber { text: parse_etcd_id, max_number: u64::MAX, expected: "a lease ID" };
+            let visitor = StringOrNumberVisitor { text: parse_etcd_id, max_number: u64::MAX, expected: "a lease ID" };
             deserializer.deserialize_any(visitor).map(Self)
         }
     }

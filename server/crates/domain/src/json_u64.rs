@@ -29,7 +29,7 @@ impl Serialize for JsonU64 {
 impl<'de> Deserialize<'de> for JsonU64 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer
-            .deserialize_any(TextOrNumber {
+            .deserialize_any(StringOrNumberVisitor {
                 text: |text| text.parse().ok(),
                 // A larger number may have been rounded by the client.
                 max_number: (1 << 53) - 1,
@@ -40,13 +40,13 @@ impl<'de> Deserialize<'de> for JsonU64 {
 }
 
 /// Reads a 64-bit value from a string or from a JSON number.
-pub(crate) struct TextOrNumber {
+pub(crate) struct StringOrNumberVisitor {
     pub(crate) text: fn(&str) -> Option<u64>,
     pub(crate) max_number: u64,
     pub(crate) expected: &'static str,
 }
 
-impl de::Visitor<'_> for TextOrNumber {
+impl de::Visitor<'_> for StringOrNumberVisitor {
     type Value = u64;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

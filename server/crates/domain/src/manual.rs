@@ -31,7 +31,7 @@ pub fn path(section: &str) -> String {
 }
 
 /// Returns the section that explains a finding or its fix.
-pub fn finding_section(code: FindingCode) -> &'static str {
+pub fn section_for_finding(code: FindingCode) -> &'static str {
     use FindingCode as C;
     match code {
         C::NoQuorum => "disaster-recovery#recover-from-quorum-loss",
@@ -65,7 +65,7 @@ pub fn finding_section(code: FindingCode) -> &'static str {
 }
 
 /// Returns the section that describes an operation kind.
-pub fn kind_section(kind: OperationKind) -> &'static str {
+pub fn section_for_operation(kind: OperationKind) -> &'static str {
     use OperationKind as K;
     match kind {
         K::AddMember | K::PromoteMember => "membership#add-members",
@@ -99,10 +99,10 @@ pub fn kind_section(kind: OperationKind) -> &'static str {
 }
 
 /// Returns the section of the check `name`, or else that of the plan's `kind`. The checks of a host have no kind.
-pub fn check_section(name: &str, kind: Option<OperationKind>) -> &'static str {
+pub fn section_for_check(name: &str, kind: Option<OperationKind>) -> &'static str {
     match CHECK_SECTIONS.iter().find(|(_, names)| names.contains(&name)) {
         Some(&(section, _)) => section,
-        None => kind.map_or("hosts", kind_section),
+        None => kind.map_or("hosts", section_for_operation),
     }
 }
 
@@ -111,10 +111,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_check_links_to_its_own_section_or_else_to_that_of_its_kind() {
+    fn check_without_a_manual_section_links_to_the_section_of_its_operation() {
         let kind = Some(OperationKind::RotateCa);
-        assert_eq!(check_section("next_start", kind), "troubleshooting#a-plan-refuses-to-restart-a-member");
-        assert_eq!(check_section("trust", kind), "tls#rotate-the-ca");
-        assert_eq!(check_section("trust", None), "hosts");
+        assert_eq!(section_for_check("next_start", kind), "troubleshooting#a-plan-refuses-to-restart-a-member");
+        assert_eq!(section_for_check("trust", kind), "tls#rotate-the-ca");
+        assert_eq!(section_for_check("trust", None), "hosts");
     }
 }

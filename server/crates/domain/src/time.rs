@@ -80,7 +80,7 @@ impl Timestamp {
     }
 
     /// Formats as `20261123-181702`, for file and directory names.
-    pub fn to_compact(self) -> String {
+    pub fn to_file_name_text(self) -> String {
         let text = self.to_utc_text();
         text.chars().filter(char::is_ascii_digit).enumerate().fold(String::new(), |mut out, (i, c)| {
             if i == 8 {
@@ -145,7 +145,7 @@ mod tests {
     fn renders_dates_around_leap_days() {
         assert_eq!(Timestamp(0).to_utc_text(), "1970-01-01 00:00:00 UTC");
         assert_eq!(Timestamp(1_709_210_096_000).to_rfc3339(), "2024-02-29T12:34:56Z");
-        assert_eq!(Timestamp(1_709_210_096_000).to_compact(), "20240229-123456");
+        assert_eq!(Timestamp(1_709_210_096_000).to_file_name_text(), "20240229-123456");
         assert_eq!(Timestamp(-1000).to_utc_text(), "1969-12-31 23:59:59 UTC");
     }
 
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn an_age_is_never_negative() {
+    fn time_since_a_later_timestamp_is_zero() {
         assert_eq!(Timestamp(5).since(Timestamp(9)), 0);
         assert_eq!(Timestamp(9).since(Timestamp(5)), 4);
     }

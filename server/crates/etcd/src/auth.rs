@@ -143,7 +143,7 @@ impl MemberClient {
 
     /// Creates this client's login as an etcd user with the role `root`. Call this only while authentication is
     /// disabled.
-    pub async fn register_login(&self) -> Result<(), EtcdError> {
+    pub async fn create_login_as_root_user(&self) -> Result<(), EtcdError> {
         let Some(login) = self.endpoint().access.login.clone() else { return Ok(()) };
         // etcd silently ignores a new password for a user that was added with `--no-password`.
         self.delete_user(&login.user).await?;

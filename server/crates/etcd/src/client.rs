@@ -68,7 +68,7 @@ impl MemberClient {
             StatusReply::from_response(&reply, started.elapsed())
         })
         .await
-        .map_err(crate::status::explain_denial)
+        .map_err(crate::status::add_root_role_hint)
     }
 
     /// Returns the status of a learner that requires a login, as etcd does since 3.5.28 and 3.6.0. A learner cannot log
@@ -78,7 +78,7 @@ impl MemberClient {
     /// `deadline` applies to each of the two members separately.
     pub async fn learner_status(&self, voter: &Self, deadline: Duration) -> Result<StatusReply, EtcdError> {
         let channel = voter.state().channel.clone();
-        if let Some(token) = voter.log_in_patiently(&channel, deadline).await? {
+        if let Some(token) = voter.log_in_with_extended_deadline(&channel, deadline).await? {
             self.state().token = Some(token);
         }
         // The login reaches the learner through the Raft log. Until then, the learner returns the same error as before.
@@ -198,7 +198,7 @@ impl MemberClient {
         let result = match first {
             // Log in only when etcd requires it, because a login needs quorum.
             Err(error) if error.needs_login(connection.token.is_some()) => {
-                match Box::pin(self.log_in_patiently(&connection.channel, deadline)).await {
+                match Box::pin(self.log_in_with_extended_deadline(&connection.channel, deadline)).await {
                     Err(login_error) => Err(login_error),
                     Ok(None) if connection.token.is_none() => Err(error),
                     // Early 3.5 releases reject a token from before authentication was disabled.
@@ -215,7 +215,11 @@ impl MemberClient {
 
     /// Like [`Self::log_in`], but with a deadline. A slow password check is not an outage, so the deadline is extended
     /// up to [`LOGIN_TIMEOUT`] while the member responds and has a leader.
-    async fn log_in_patiently(&self, channel: &Channel, deadline: Duration) -> Result<Option<HeaderValue>, EtcdError> {
+    async fn log_in_with_extended_deadline(
+        &self,
+        channel: &Channel,
+        deadline: Duration,
+    ) -> Result<Option<HeaderValue>, EtcdError> {
         let started = Instant::now();
         let mut login = pin!(self.log_in(channel));
         loop {

@@ -6,7 +6,7 @@
 use crate::client::MemberClient;
 use crate::error::EtcdError;
 use crate::kv::{Pair, Range, RangeEnd, RangeReply};
-use crate::pager::{INITIAL_LIMIT, PageSize, reduced_limit};
+use crate::pager::{INITIAL_PAGE_KEYS, PageSize, reduced_limit};
 use crate::window::{Window, next_start};
 use quorate_domain::backups::snapshots::ContentSummary;
 use quorate_domain::json_u64::JsonU64;
@@ -38,7 +38,7 @@ pub async fn content_with_page_size(
     size: PageSize,
 ) -> Result<ContentAtRevision, EtcdError> {
     let revision = revision.map_or(0, |revision| i64::try_from(revision.0).unwrap_or(i64::MAX));
-    let (mut limit, mut end) = (INITIAL_LIMIT, RangeEnd::Last);
+    let (mut limit, mut end) = (INITIAL_PAGE_KEYS, RangeEnd::Last);
     let mut reply = read_page(client, Range { revision, end: end.clone(), ..Range::default() }, &mut limit).await?;
     // The response header always has the current revision, even if the request was for an older one.
     let revision = if revision == 0 { reply.revision } else { revision };

@@ -21,7 +21,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Via {
+pub enum EndpointTransport {
     Direct,
     /// Through a Unix socket that is forwarded to the member, for example over SSH. The URL then only identifies the
     /// member.
@@ -32,17 +32,17 @@ pub enum Via {
 pub struct MemberEndpoint {
     /// The client URL, such as `http://10.0.0.1:2379`.
     pub url: String,
-    pub via: Via,
+    pub via: EndpointTransport,
     pub access: Access,
 }
 
 impl MemberEndpoint {
     pub fn direct(url: impl Into<String>) -> Self {
-        Self { url: url.into(), via: Via::Direct, access: Access::default() }
+        Self { url: url.into(), via: EndpointTransport::Direct, access: Access::default() }
     }
 
     pub fn unix(url: impl Into<String>, path: impl Into<PathBuf>) -> Self {
-        Self { url: url.into(), via: Via::Unix(path.into()), access: Access::default() }
+        Self { url: url.into(), via: EndpointTransport::Unix(path.into()), access: Access::default() }
     }
 
     #[must_use]
@@ -91,7 +91,7 @@ impl MemberEndpoint {
 
     /// Creates a channel that connects on its first call. Requires a Tokio runtime.
     pub(crate) fn channel(&self, transport: &Endpoint) -> Channel {
-        if self.via == Via::Direct && !self.url.starts_with("https:") {
+        if self.via == EndpointTransport::Direct && !self.url.starts_with("https:") {
             return transport.connect_lazy();
         }
         let endpoint = self.clone();
@@ -124,8 +124,8 @@ impl MemberEndpoint {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let secure = uri.scheme_str() == Some("https");
         let stream: std::io::Result<Box<dyn Stream>> = match &self.via {
-            Via::Unix(path) => UnixStream::connect(path).await.map(|s| Box::new(s) as Box<dyn Stream>),
-            Via::Direct => {
+            EndpointTransport::Unix(path) => UnixStream::connect(path).await.map(|s| Box::new(s) as Box<dyn Stream>),
+            EndpointTransport::Direct => {
                 let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
                 let connected = TcpStream::connect((host.as_str(), port)).await;
                 // Disable Nagle's algorithm, as tonic's connector does. Otherwise a request's second frame waits until

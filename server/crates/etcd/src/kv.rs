@@ -186,7 +186,12 @@ impl MemberClient {
     }
 
     /// Adds the leases to `page`, the reply to the keys-only `range`.
-    pub async fn add_leases(&self, range: &Range, page: &mut RangeReply, deadline: Duration) -> Result<(), EtcdError> {
+    pub async fn fill_lease_ids(
+        &self,
+        range: &Range,
+        page: &mut RangeReply,
+        deadline: Duration,
+    ) -> Result<(), EtcdError> {
         let (Some(first), Some(last)) = (page.pairs.first(), page.pairs.last()) else { return Ok(()) };
         let same_keys = Range {
             from: first.key.clone(),

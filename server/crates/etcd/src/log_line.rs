@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use std::fmt::Write;
 
 /// The message and the fields are truncated to this length, because etcd logs slow requests in full.
-const MAX_CHARS: usize = 2000;
+const MAX_TEXT_CHARS: usize = 2000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLine {
@@ -66,7 +66,7 @@ fn format_fields(object: &Map<String, Value>) -> String {
 }
 
 fn truncate(text: &str) -> String {
-    match text.char_indices().nth(MAX_CHARS) {
+    match text.char_indices().nth(MAX_TEXT_CHARS) {
         Some((index, _)) => format!("{}…", &text[..index]),
         None => text.to_owned(),
     }
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn more_specific_phrase_takes_precedence() {
+    fn explanation_uses_the_most_specific_matching_phrase() {
         let ignored = explain("request sent was ignored by remote peer due to cluster ID mismatch").expect("known");
         let mismatch = explain("request cluster ID mismatch").expect("known");
         assert_ne!(ignored.cause, mismatch.cause);
@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn truncates_long_lines_at_a_character_boundary() {
         let line = LogLine::parse(&"ü".repeat(5000), 6);
-        assert_eq!(line.text.chars().count(), MAX_CHARS + 1);
+        assert_eq!(line.text.chars().count(), MAX_TEXT_CHARS + 1);
     }
 
     proptest::proptest! {

@@ -13,11 +13,11 @@ use std::collections::VecDeque;
 pub type KeyRange = (Vec<u8>, Option<Vec<u8>>);
 
 /// The limit of the first page. With etcd's default maximum value size, this is 24 MiB.
-pub const INITIAL_LIMIT: usize = 16;
+pub const INITIAL_PAGE_KEYS: usize = 16;
 /// The bytes that a response has for each pair, in addition to the key and value.
 const PAIR_OVERHEAD_BYTES: usize = 24;
 /// The limit is divided by this after a response that was too large.
-const SHRINK_FACTOR: usize = 8;
+const PAGE_SHRINK_FACTOR: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub struct PageSize {
@@ -50,7 +50,7 @@ pub struct RangePager {
 
 impl RangePager {
     pub fn new(ranges: VecDeque<KeyRange>, size: PageSize) -> Self {
-        Self { ranges, limit: INITIAL_LIMIT, size, window: Window::ALL }
+        Self { ranges, limit: INITIAL_PAGE_KEYS, size, window: Window::ALL }
     }
 
     /// The range to request next, or `None` if everything has been read. Only the first request makes etcd count a
@@ -82,7 +82,7 @@ impl RangePager {
 
 /// The limit to retry with after a response that was too large. `None` for other errors, or if the limit is already 1.
 pub fn reduced_limit(limit: usize, error: &EtcdError) -> Option<usize> {
-    (limit > 1 && is_response_too_large(error)).then(|| (limit / SHRINK_FACTOR).max(1))
+    (limit > 1 && is_response_too_large(error)).then(|| (limit / PAGE_SHRINK_FACTOR).max(1))
 }
 
 /// Whether the response exceeded a size limit. The error text is tonic's.

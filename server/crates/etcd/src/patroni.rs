@@ -11,10 +11,10 @@ use std::time::Duration;
 
 const DEFAULT_NAMESPACE: &str = "/service/";
 /// Maximum number of keys to list per prefix. A Patroni cluster has about ten keys.
-const MAX_KEYS: i64 = 10_000;
+const MAX_KEYS_PER_PREFIX: i64 = 10_000;
 const MAX_SCOPES: usize = 50;
 /// Maximum number of nodes to read per scope.
-const MAX_NODES: i64 = 100;
+const MAX_NODES_PER_SCOPE: i64 = 100;
 
 /// Patroni's dynamic configuration, with its defaults for missing settings.
 #[derive(Deserialize)]
@@ -90,7 +90,8 @@ impl MemberClient {
     pub async fn patroni_nodes(&self, scope: &PatroniScope, deadline: Duration) -> Result<Vec<PatroniNode>, EtcdError> {
         let prefix = format!("{}members/", scope.prefix());
         let end = RangeEnd::of_prefix(prefix.as_bytes());
-        let reply = self.range(&Range { end, limit: MAX_NODES, ..Range::single(prefix.as_str()) }, deadline).await?;
+        let reply =
+            self.range(&Range { end, limit: MAX_NODES_PER_SCOPE, ..Range::single(prefix.as_str()) }, deadline).await?;
         let nodes = reply.pairs.iter().map(|pair| {
             let registration: serde_json::Value = serde_json::from_slice(&pair.value).unwrap_or_default();
             PatroniNode {
@@ -110,14 +111,14 @@ impl MemberClient {
     ) -> Result<BTreeSet<String>, EtcdError> {
         let prefix_range = |prefix: &str| Range {
             end: RangeEnd::of_prefix(prefix.as_bytes()),
-            limit: MAX_KEYS,
+            limit: MAX_KEYS_PER_PREFIX,
             keys_only: true,
             serializable: true,
             ..Range::single(prefix)
         };
         let count = self.range(&Range { count_only: true, ..prefix_range("/") }, deadline).await;
-        let small = count.is_ok_and(|reply| reply.count <= MAX_KEYS.unsigned_abs());
-        let prefixes = if small { vec!["/"] } else { known_prefixes.iter().map(String::as_str).collect() };
+        let can_list_all_keys = count.is_ok_and(|reply| reply.count <= MAX_KEYS_PER_PREFIX.unsigned_abs());
+        let prefixes = if can_list_all_keys { vec!["/"] } else { known_prefixes.iter().map(String::as_str).collect() };
         let (mut keys, mut failure) = (BTreeSet::new(), None);
         for prefix in prefixes {
             // The etcd user may have access to only some of the namespaces.
@@ -149,14 +150,14 @@ fn split_scope_directory<'a>(
         |path: &'a str| path.rfind('/').map(|index| path.split_at(index + 1)).filter(|(_, name)| !name.is_empty());
     let (parent, name) = split(directory)?;
     let plain = (parent, name, None);
-    let grouped = name.parse().ok().zip(split(parent.trim_end_matches('/')));
-    let grouped = grouped.map(|(group, (namespace, scope))| (namespace, scope, Some(group)));
-    let known_namespace_match = [Some(plain), grouped]
+    let citus_group_match = name.parse().ok().zip(split(parent.trim_end_matches('/')));
+    let citus_group_match = citus_group_match.map(|(group, (namespace, scope))| (namespace, scope, Some(group)));
+    let known_namespace_match = [Some(plain), citus_group_match]
         .into_iter()
         .flatten()
         .find(|(namespace, ..)| known_prefixes.iter().any(|k| k == namespace));
     known_namespace_match
-        .or_else(|| initialized.then(|| grouped.filter(|(namespace, ..)| *namespace != "/").unwrap_or(plain)))
+        .or_else(|| initialized.then(|| citus_group_match.filter(|(namespace, ..)| *namespace != "/").unwrap_or(plain)))
 }
 
 #[cfg(test)]

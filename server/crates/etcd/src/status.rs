@@ -51,7 +51,7 @@ fn to_json_u64(value: i64) -> JsonU64 {
 }
 
 /// Adds the reason to a denied `Status` request (etcd's CHANGELOG-3.5 and CHANGELOG-3.6).
-pub(crate) fn explain_denial(mut error: EtcdError) -> EtcdError {
+pub(crate) fn add_root_role_hint(mut error: EtcdError) -> EtcdError {
     if error.is_denied()
         && let EtcdError::Refused { message, .. } = &mut error
     {

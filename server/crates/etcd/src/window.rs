@@ -9,10 +9,10 @@ use quorate_domain::keys::Key;
 
 /// Windows are used for ranges with more keys than this. Smaller ranges are counted in milliseconds, and windows cost
 /// extra requests.
-const LARGE_RANGE_KEYS: u64 = 20_000;
+const WINDOWING_THRESHOLD_KEYS: u64 = 20_000;
 /// The number of consecutive empty windows after which the window widens faster. Otherwise a gap between long keys
 /// could take hundreds of requests.
-const LONG_GAP_WINDOWS: u32 = 16;
+const EMPTY_WINDOWS_BEFORE_FAST_WIDENING: u32 = 16;
 
 /// A window starts at a key and ends where the first `bits` bits of that key change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,9 +66,9 @@ impl Window {
         self.empty_streak = 0;
         if count < limit / 2 {
             self.bits = self.bits.saturating_sub(1);
-        } else if count > limit * 2 && (count > LARGE_RANGE_KEYS || *self != Self::ALL) {
+        } else if count > limit * 2 && (count > WINDOWING_THRESHOLD_KEYS || *self != Self::ALL) {
             self.bits += (count / limit).ilog2() as usize;
-            if count > LARGE_RANGE_KEYS {
+            if count > WINDOWING_THRESHOLD_KEYS {
                 // With a long common prefix, a narrower window has just as many keys, so skip that prefix.
                 self.bits = self.bits.max(Self::from_page(&reply.pairs).bits);
             }
@@ -78,7 +78,7 @@ impl Window {
     /// Widens the window byte by byte: the rest of `/a/19`, then the rest of `/a/1`, then only `/a/2`. A larger step
     /// would include `/a/2` to `/a/9`, which may be most of the keyspace.
     fn widen_after_empty_page(&mut self) {
-        if self.empty_streak >= LONG_GAP_WINDOWS {
+        if self.empty_streak >= EMPTY_WINDOWS_BEFORE_FAST_WIDENING {
             self.bits /= 2;
         } else if self.empty_streak.is_multiple_of(2) {
             self.bits = self.bits.saturating_sub(1) / 8 * 8;

@@ -45,7 +45,7 @@ async fn wrong_tls_credentials_give_clear_errors() {
     // The certificate contains only the IP address.
     let (_, port) = url.rsplit_once(':').expect("a port");
     let mut hostname_endpoint = MemberEndpoint::direct(format!("https://localhost:{port}"));
-    hostname_endpoint.via = quorate_etcd::Via::Unix("/nowhere".into());
+    hostname_endpoint.via = quorate_etcd::EndpointTransport::Unix("/nowhere".into());
     assert!(MemberClient::connect(&hostname_endpoint).is_err(), "https without a CA");
     let plain = EtcdCluster::start(1).await;
     let message = status_error(&client(&plain.member(0).client_url().replacen("http:", "https:", 1), &good)).await;

@@ -20,12 +20,12 @@ async fn a_self_signed_p521_certificate_is_accepted_only_if_pinned() {
     };
     let (etcd, served, other) = (SecuredEtcd::start().await, generate(), generate());
     etcd.serve(&served);
-    let trusting = |ca: String| etcd.client(&RawCredentials { ca, ..etcd.credentials() });
+    let client_with_ca = |ca: String| etcd.client(&RawCredentials { ca, ..etcd.credentials() });
 
-    let pinned = trusting(format!("{}{}", other.certificate, served.certificate));
+    let pinned = client_with_ca(format!("{}{}", other.certificate, served.certificate));
     pinned.status(CALL_TIMEOUT).await.expect("a pinned certificate is accepted");
 
-    let unpinned = trusting(other.certificate);
+    let unpinned = client_with_ca(other.certificate);
     let error = unpinned.status(CALL_TIMEOUT).await.expect_err("another member's certificate is not enough");
     assert!(error.to_string().contains("auto-tls"), "{error}");
     let read = unpinned.endpoint().served_certificates(CALL_TIMEOUT).await.expect("the expiry can be read");

@@ -3,7 +3,9 @@
 //! The preview, the plan and the operation share these functions, so the operation does what the user reviewed. A key
 //! that already has the imported value is not written, which makes an import idempotent.
 
-use crate::files::{EtcdctlHeader, ExportError, FileFormat, ImportError, KeyFileWriter, KeyRecord, stored_record};
+use crate::files::{
+    EtcdctlHeader, ExportError, FileFormat, ImportError, KeyFileWriter, KeyRecord, parse_stored_record,
+};
 use quorate_domain::keys::{DEFAULT_MAX_VALUE_BYTES, ImportAction, ImportMode, Key, MAX_KEY_BYTES};
 use quorate_etcd::pager::reduced_limit;
 use quorate_etcd::{EtcdError, MemberClient, Pair};
@@ -39,18 +41,18 @@ pub fn batches(records: Vec<KeyRecord>) -> Vec<Vec<KeyRecord>> {
 }
 
 pub fn parse_part(part: &str) -> Result<Vec<KeyRecord>, ImportError> {
-    part.lines().zip(1..).map(|(line, number)| stored_record(line, number)).collect()
+    part.lines().zip(1..).map(|(line, number)| parse_stored_record(line, number)).collect()
 }
 
 /// Writes records as NDJSON, split into parts at line boundaries. It writes to memory, so its methods do not fail in
 /// practice.
-pub struct PartWriter {
+pub struct NdjsonPartWriter {
     writer: KeyFileWriter<Vec<u8>>,
     bytes: u64,
     prefix: Option<Key>,
 }
 
-impl PartWriter {
+impl NdjsonPartWriter {
     pub fn new() -> Result<Self, ExportError> {
         Ok(Self {
             writer: KeyFileWriter::new(Vec::new(), FileFormat::Ndjson, EtcdctlHeader::default())?,
@@ -170,7 +172,7 @@ pub fn invalid_reason(record: &KeyRecord) -> Option<String> {
 }
 
 /// Describes a record that exceeds etcd's default request size. Only etcd knows the actual limit.
-pub fn oversized(record: &KeyRecord) -> Option<String> {
+pub fn oversize_warning(record: &KeyRecord) -> Option<String> {
     (record.key.0.len() + record.value.len() > DEFAULT_MAX_VALUE_BYTES)
         .then(|| format!("the value has {} bytes, which exceeds etcd's default request size", record.value.len()))
 }
@@ -211,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn key_changed_after_the_review_is_skipped() {
+    fn import_skips_a_key_changed_after_the_reviewed_revision() {
         let decision =
             |revision| decide(ImportMode::Overwrite, &record("new", None), Some(&existing("old", 5)), Some(revision));
         assert_eq!((decision(5), decision(4)), (ImportAction::Change, ImportAction::Skip));
@@ -229,11 +231,11 @@ mod tests {
     }
 
     #[test]
-    fn parts_end_at_line_boundaries_and_round_trip() {
+    fn ndjson_parts_end_at_line_boundaries_and_round_trip() {
         let records: Vec<KeyRecord> = (0u8..5)
             .map(|n| KeyRecord { key: Key(vec![b'/', n, 0xff]), value: vec![n; 600 << 10], ..KeyRecord::default() })
             .collect();
-        let mut writer = PartWriter::new().expect("memory");
+        let mut writer = NdjsonPartWriter::new().expect("memory");
         let mut parts: Vec<String> =
             records.iter().filter_map(|record| writer.write_record(record).expect("memory")).collect();
         parts.extend(writer.take_last_part());
@@ -246,7 +248,7 @@ mod tests {
     #[test]
     fn part_writer_tracks_the_common_prefix() {
         let prefix_of = |keys: &[&str]| {
-            let mut writer = PartWriter::new().expect("memory");
+            let mut writer = NdjsonPartWriter::new().expect("memory");
             for key in keys {
                 writer.write_record(&KeyRecord { key: Key::raw(key), ..KeyRecord::default() }).expect("memory");
             }
@@ -260,8 +262,8 @@ mod tests {
     }
 
     #[test]
-    fn part_keeps_the_source_line_of_a_record() {
-        let mut writer = PartWriter::new().expect("memory");
+    fn ndjson_part_keeps_the_source_line_number_of_a_record() {
+        let mut writer = NdjsonPartWriter::new().expect("memory");
         let record = KeyRecord { line: Some(JsonU64(17)), ..record("x", None) };
         assert!(writer.write_record(&record).expect("memory").is_none());
         let part = writer.take_last_part().expect("a part");
@@ -285,7 +287,7 @@ mod tests {
     #[test]
     fn a_value_above_the_default_request_size_is_only_a_warning() {
         let large = KeyRecord { value: vec![b'x'; DEFAULT_MAX_VALUE_BYTES], ..record("", None) };
-        assert_eq!((invalid_reason(&large), oversized(&record("x", None))), (None, None));
-        assert!(oversized(&large).is_some_and(|reason| reason.contains("1568768 bytes")));
+        assert_eq!((invalid_reason(&large), oversize_warning(&record("x", None))), (None, None));
+        assert!(oversize_warning(&large).is_some_and(|reason| reason.contains("1568768 bytes")));
     }
 }

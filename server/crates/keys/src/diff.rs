@@ -10,7 +10,7 @@ use similar::{ChangeTag, TextDiff};
 use std::time::Duration;
 
 /// How many bytes of each side are compared line by line.
-const MAX_SIDE_BYTES: usize = PREVIEW_BYTES;
+const MAX_DIFF_INPUT_BYTES: usize = PREVIEW_BYTES;
 /// The size limit for comparing JSON documents field by field.
 const MAX_JSON_BYTES: usize = 2 * 1024 * 1024;
 const MAX_LINES: usize = 10_000;
@@ -27,9 +27,11 @@ pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
     let (old_bytes, new_bytes) = if both_gzip { (old.bytes.as_ref(), new.bytes.as_ref()) } else { (from, to) };
     let decompression_truncated = both_gzip && (old.truncated || new.truncated);
     let (mut same_json, old_text, new_text) = match (plain_text(old_bytes), plain_text(new_bytes)) {
-        (Some(old), Some(new)) if json::is_document(old) && json::is_document(new) => {
-            (json_equivalent(old, new), json::indented(old, MAX_SIDE_BYTES), json::indented(new, MAX_SIDE_BYTES))
-        }
+        (Some(old), Some(new)) if json::is_document(old) && json::is_document(new) => (
+            json_equivalent(old, new),
+            json::indented(old, MAX_DIFF_INPUT_BYTES),
+            json::indented(new, MAX_DIFF_INPUT_BYTES),
+        ),
         (Some(old), Some(new)) => (false, truncated_text(old), truncated_text(new)),
         _ => (false, truncated_hex(old_bytes), truncated_hex(new_bytes)),
     };
@@ -59,12 +61,12 @@ fn bounded_diff(old: &(String, bool), new: &(String, bool)) -> (Vec<DiffLine>, b
 }
 
 fn truncated_text(text: &str) -> (String, bool) {
-    let shown = truncate_text(text, MAX_SIDE_BYTES);
+    let shown = truncate_text(text, MAX_DIFF_INPUT_BYTES);
     (shown.to_owned(), shown.len() < text.len())
 }
 
 fn truncated_hex(bytes: &[u8]) -> (String, bool) {
-    let shown = hex_prefix(bytes, MAX_SIDE_BYTES);
+    let shown = hex_prefix(bytes, MAX_DIFF_INPUT_BYTES);
     (hex(shown), shown.len() < bytes.len())
 }
 
@@ -220,7 +222,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_can_be_compared(from in proptest::collection::vec(any::<u8>(), 0..200), to in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn diff_of_arbitrary_bytes_is_empty_only_for_equivalent_values(from in proptest::collection::vec(any::<u8>(), 0..200), to in proptest::collection::vec(any::<u8>(), 0..200)) {
             let result = diff(&from, &to);
             prop_assert_eq!(result.same, from == to);
             prop_assert!(result.same || result.same_json || !changed_lines(&result).is_empty());
@@ -228,7 +230,7 @@ mod tests {
         }
 
         #[test]
-        fn any_texts_can_be_compared(from in "[\\[\\]{}\",:0-9a\n]{0,40}", to in "[\\[\\]{}\",:0-9a\n]{0,40}") {
+        fn diff_of_json_like_texts_reports_same_only_for_equal_texts(from in "[\\[\\]{}\",:0-9a\n]{0,40}", to in "[\\[\\]{}\",:0-9a\n]{0,40}") {
             let result = diff(from.as_bytes(), to.as_bytes());
             prop_assert_eq!(result.same, from == to);
         }

@@ -16,7 +16,7 @@ mod v2;
 mod write;
 mod yaml;
 
-pub(crate) use entry::stored_record;
+pub(crate) use entry::parse_stored_record;
 pub use read::read;
 pub use write::{EtcdctlHeader, ExportError, KeyFileWriter};
 

@@ -14,7 +14,7 @@ mod times;
 pub(crate) use changes::IndexChange;
 pub(crate) use child::{Child, child, key_after_entry};
 pub(crate) use search::{IncrementalSearch, MetaFilter, hit_limit, join_notes};
-pub use times::{ChangedSince, changed_since};
+pub use times::{RevisionCutoff, changed_since};
 
 use crate::visible::KeyRange;
 use block::{Block, DecodedKeys, IndexedMeta};
@@ -26,14 +26,14 @@ use quorate_domain::keys::{Key, KeyMeta};
 use quorate_etcd::Pair;
 use times::RevisionTimes;
 
-const BLOCK_KEYS: usize = 256;
+const TARGET_KEYS_PER_BLOCK: usize = 256;
 /// The maximum number of keys in a block. A larger block is split.
 const MAX_BLOCK_KEYS: usize = 512;
 /// The maximum size of a block's keys, unless a single key is larger. Blocks are always decoded in full.
 const MAX_BLOCK_BYTES: usize = 1 << 20;
 /// The minimum number of keys in a block. A smaller block is merged with the next block.
 const MIN_BLOCK_KEYS: usize = 64;
-const ALLOCATION_OVERHEAD: usize = 16;
+const ALLOCATION_OVERHEAD_BYTES: usize = 16;
 
 #[derive(Default)]
 pub struct KeyIndex {
@@ -56,7 +56,11 @@ impl KeyIndex {
 
     pub fn bytes(&self) -> usize {
         let headers = self.blocks.capacity() * size_of::<Block>();
-        size_of::<Self>() + headers + self.block_bytes + self.blocks.len() * ALLOCATION_OVERHEAD + self.times.bytes()
+        size_of::<Self>()
+            + headers
+            + self.block_bytes
+            + self.blocks.len() * ALLOCATION_OVERHEAD_BYTES
+            + self.times.bytes()
     }
 
     /// The last revision that was applied.
@@ -76,7 +80,7 @@ impl KeyIndex {
         self.times = RevisionTimes::new(history, revision, at);
     }
 
-    pub fn changed_since(&self, moment: Timestamp) -> ChangedSince {
+    pub fn changed_since(&self, moment: Timestamp) -> RevisionCutoff {
         self.times.changed_since(moment)
     }
 
@@ -87,7 +91,7 @@ impl KeyIndex {
     /// Appends sorted keys. Keys that do not sort after the current last key are ignored.
     pub(crate) fn append(&mut self, pairs: &[Pair]) {
         let mut pending = DecodedKeys::default();
-        if let Some(last) = self.blocks.pop_if(|last| last.count() < BLOCK_KEYS) {
+        if let Some(last) = self.blocks.pop_if(|last| last.count() < TARGET_KEYS_PER_BLOCK) {
             self.subtract_from_totals(&last);
             last.decode(&mut pending);
         } else if let Some(last) = self.blocks.last() {
@@ -106,7 +110,8 @@ impl KeyIndex {
             if pending.len() > 0 && pending.key(pending.len() - 1) >= pair.key.as_slice() {
                 continue;
             }
-            if pending.len() == BLOCK_KEYS || (pending.len() > 0 && pending.bytes() + pair.key.len() > MAX_BLOCK_BYTES)
+            if pending.len() == TARGET_KEYS_PER_BLOCK
+                || (pending.len() > 0 && pending.bytes() + pair.key.len() > MAX_BLOCK_BYTES)
             {
                 self.push(&pending);
                 pending.clear();
@@ -135,7 +140,7 @@ impl KeyIndex {
     }
 
     /// Returns the first and last key with their metadata, or `None` if the index is empty.
-    pub(crate) fn first_and_last(&self) -> Option<[(Key, KeyMeta); 2]> {
+    pub(crate) fn first_and_last_keys(&self) -> Option<[(Key, KeyMeta); 2]> {
         let mut cursor = IndexCursor::new(self);
         let mut key_at = |seek: fn(&mut IndexCursor<'_>)| {
             seek(&mut cursor);

@@ -21,7 +21,7 @@ mod visible;
 
 pub use budget::IndexMemoryBudget;
 pub use diff::diff;
-pub use index::{ChangedSince, KeyIndex, changed_since};
+pub use index::{KeyIndex, RevisionCutoff, changed_since};
 pub use kubernetes::object as kubernetes_object;
 pub use maintainer::{IndexMaintainer, IndexSource};
 pub use matcher::Matcher;

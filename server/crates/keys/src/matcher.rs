@@ -56,8 +56,8 @@ impl Matcher {
                 let glob =
                     glob.build().map_err(|error| pattern_error(format!("Invalid glob pattern: {}.", error.kind())))?;
                 if !ignore_case {
-                    let special = |c: &u8| matches!(c, b'*' | b'?' | b'[' | b'{' | b'\\');
-                    literal.extend(bytes.iter().copied().take_while(|c| !special(c)));
+                    let is_glob_metacharacter = |c: &u8| matches!(c, b'*' | b'?' | b'[' | b'{' | b'\\');
+                    literal.extend(bytes.iter().copied().take_while(|c| !is_glob_metacharacter(c)));
                 }
                 // The generated regex already includes the case-insensitivity flag.
                 MatchStrategy::Pattern(

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn very_long_texts_are_one_conflict() {
+    fn texts_above_the_line_limit_merge_as_a_single_conflict() {
         let long = "x\n".repeat(MAX_LINES + 1);
         let (merged, conflicts) = merge(&long, &format!("a\n{long}"), &format!("b\n{long}"));
         assert_eq!(conflicts, 1);

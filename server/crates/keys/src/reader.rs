@@ -72,7 +72,7 @@ impl RangeReader {
 mod tests {
     use super::*;
     use quorate_etcd::Pair;
-    use quorate_etcd::pager::INITIAL_LIMIT;
+    use quorate_etcd::pager::INITIAL_PAGE_KEYS;
 
     fn reply(keys: &[&str], size: usize, more: bool) -> RangeReply {
         let pair = |key: &&str| Pair { key: key.as_bytes().to_vec(), value: vec![0; size], ..Pair::default() };
@@ -86,7 +86,7 @@ mod tests {
             RangeReader::new(vec![(b"a".to_vec(), Some(b"b".to_vec())), (b"x".to_vec(), None)], None, false);
         reader.advance(&reply(&["a1", "a2"], 1, true));
         assert_eq!(reader.pager.ranges, [(b"a2\0".to_vec(), Some(b"b".to_vec())), (b"x".to_vec(), None)]);
-        assert_eq!((reader.revision(), reader.pager.limit), (7, INITIAL_LIMIT * PAGE_SIZE.max_growth));
+        assert_eq!((reader.revision(), reader.pager.limit), (7, INITIAL_PAGE_KEYS * PAGE_SIZE.max_growth));
         reader.advance(&RangeReply { revision: 9, ..reply(&[], 0, false) });
         assert_eq!((reader.revision(), reader.is_done()), (7, false));
         reader.advance(&reply(&["x"], 3 << 20, false));

@@ -20,7 +20,7 @@ pub struct KeyChanges {
     /// Sorted by key.
     pub keys: Vec<KeyChange>,
     /// The last revision that was searched for later changes.
-    pub checked_to: u64,
+    pub last_checked_revision: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn no_prefix_shows_nothing_and_an_empty_prefix_shows_everything() {
+    fn empty_prefix_list_hides_all_keys_and_an_empty_prefix_shows_all() {
         assert!(VisibleKeys::from_prefixes([]).ranges_under(b"").is_empty());
         assert!(VisibleKeys::from_prefixes([Key::default()]).is_all() && VisibleKeys::all().is_all());
         assert!(!VisibleKeys::from_prefixes([Key::raw("/a/")]).is_all());

@@ -16,7 +16,7 @@ use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::operations::{OperationKind, format_thousands};
 use quorate_etcd::MemberClient;
 use quorate_keys::RangeReader;
-use quorate_keys::bulk::{self, decide, invalid_reason, oversized};
+use quorate_keys::bulk::{self, decide, invalid_reason, oversize_warning};
 use quorate_keys::files::{KeyRecord, with_record_number};
 use secrecy::ExposeSecret;
 use serde_json::Value;
@@ -27,7 +27,7 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const MAX_SCAN_TIME: Duration = Duration::from_secs(20);
 const MAX_SCAN_BYTES: u64 = 512 << 20;
-pub(crate) const SAMPLE_SIZE: usize = 20;
+pub(crate) const MAX_SAMPLE_KEYS: usize = 20;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PrefixScan {
@@ -54,7 +54,7 @@ pub(crate) struct ImportForecast {
     /// Describes the first record that cannot be written: its line or record number, and the reason.
     pub invalid: Option<String>,
     /// The first record to be written that exceeds etcd's default request size.
-    pub oversized: Option<String>,
+    pub oversize_warning: Option<String>,
     /// The first keys that would be created or overwritten.
     pub sample: Vec<Key>,
     pub has_kubernetes_keys: bool,
@@ -128,7 +128,7 @@ impl Planner {
                 if pair.lease != 0 {
                     leases.insert(pair.lease);
                 }
-                if scan.sample.len() < SAMPLE_SIZE {
+                if scan.sample.len() < MAX_SAMPLE_KEYS {
                     scan.sample.push(Key(pair.key));
                 }
             }
@@ -186,16 +186,16 @@ impl ImportForecast {
         *counter += 1;
         let is_write = matches!(outcome, ImportAction::Add | ImportAction::Change);
         self.has_kubernetes_keys |= is_write && record.key.0.starts_with(KUBERNETES_PREFIX.as_bytes());
-        if is_write && self.oversized.is_none() {
-            self.oversized = oversized(record).map(|reason| record_error(record, self.scanned, &reason));
+        if is_write && self.oversize_warning.is_none() {
+            self.oversize_warning = oversize_warning(record).map(|reason| record_error(record, self.scanned, &reason));
         }
-        if is_write && self.sample.len() < SAMPLE_SIZE {
+        if is_write && self.sample.len() < MAX_SAMPLE_KEYS {
             self.sample.push(record.key.clone());
         }
     }
 
     pub fn checks(&self) -> Vec<Check> {
-        let scope = partial_scan_prefix(self.scanned, self.records);
+        let scope = partial_scan_note(self.scanned, self.records);
         let counts = [
             (self.adds, "to create"),
             (self.changes, "to overwrite"),
@@ -215,10 +215,10 @@ impl ImportForecast {
             let advice = "Remove or rename the key, then review the plan again";
             checks.push(Check::new("fit", "", Verdict::Fail, summary.clone(), advice));
         }
-        if let Some(reason) = &self.oversized {
+        if let Some(reason) = &self.oversize_warning {
             checks.push(Check::new("size", "", Verdict::Warn, reason.clone(), bulk::OVERSIZED_ADVICE));
         }
-        checks.extend(sample_check(&self.sample, self.adds + self.changes, "keys to create or overwrite"));
+        checks.extend(sample_keys_check(&self.sample, self.adds + self.changes, "keys to create or overwrite"));
         checks
     }
 }
@@ -228,14 +228,14 @@ impl PrefixScan {
         let message = format!("{} at revision {}; {}", format_thousands(self.keys), self.revision, self.size_summary());
         let verdict = if self.keys == 0 { Verdict::Fail } else { Verdict::Pass };
         let mut checks = vec![Check::new("keys", "", verdict, message, "No keys would change")];
-        checks.extend(sample_check(&self.sample, self.keys, "matching keys"));
+        checks.extend(sample_keys_check(&self.sample, self.keys, "matching keys"));
         checks
     }
 
     /// Describes the size of the scanned keys, for example `in the first 9 000: 20 MiB of keys and values, 1 lease
     /// attached`.
     pub fn size_summary(&self) -> String {
-        let scope = partial_scan_prefix(self.scanned, self.keys);
+        let scope = partial_scan_note(self.scanned, self.keys);
         let leases = match self.leases {
             0 => "no leases".to_owned(),
             1 => "1 lease".to_owned(),
@@ -253,13 +253,13 @@ fn record_error(record: &KeyRecord, number: u64, reason: &str) -> String {
 }
 
 /// Lists the sample keys, one per line. A newline is a safe separator because it is escaped inside keys.
-pub(crate) fn sample_check(keys: &[Key], total: u64, label: &str) -> Option<Check> {
+pub(crate) fn sample_keys_check(keys: &[Key], total: u64, label: &str) -> Option<Check> {
     let lines: Vec<String> = keys.iter().map(|key| format!("\n{key}")).collect();
     let head = format!("{} of {} {label}:", lines.len(), format_thousands(total));
     (!keys.is_empty()).then(|| Check::new("sample", "", Verdict::Pass, head + &lines.concat(), ""))
 }
 
-pub(crate) fn partial_scan_prefix(scanned: u64, total: u64) -> String {
+pub(crate) fn partial_scan_note(scanned: u64, total: u64) -> String {
     if scanned < total { format!("in the first {}: ", format_thousands(scanned)) } else { String::new() }
 }
 

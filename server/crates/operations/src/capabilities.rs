@@ -29,7 +29,10 @@ impl Planner {
     }
 
     /// Refuses every recovery option of a cluster that cannot be recovered.
-    pub(crate) async fn check_recovery(&self, mut survivors: SurvivorSummary) -> Result<SurvivorSummary, PlanError> {
+    pub(crate) async fn refuse_unsupported_recovery_options(
+        &self,
+        mut survivors: SurvivorSummary,
+    ) -> Result<SurvivorSummary, PlanError> {
         if let Some(refusal) = self.refusal(&survivors.cluster, OperationKind::RescueCluster).await? {
             for option in &mut survivors.options {
                 option.refused = format!("{}. {}", refusal.reason, refusal.remedy);

@@ -4,7 +4,7 @@ mod files;
 mod import;
 mod issuer;
 
-pub use files::{KeyPairFiles, Side, TlsFiles, TrustFile};
+pub use files::{KeyPairFiles, TlsFiles, TlsSide, TrustedCaFile};
 pub use import::CredentialFiles;
 pub(crate) use import::{read_ca, read_certificates};
 pub use issuer::issuer;
@@ -21,7 +21,7 @@ use quorate_etcd::RawCredentials;
 use quorate_pki::{KeyPair, KeyType};
 use sha2::{Digest, Sha256};
 
-pub const MANAGED_DIR: &str = "/etc/etcd/tls";
+pub const MANAGED_TLS_DIR: &str = "/etc/etcd/tls";
 pub const MANAGED_CA: &str = "/etc/etcd/tls/ca.crt";
 pub const MANAGED_CERTIFICATE: &str = "/etc/etcd/tls/member.crt";
 pub const MANAGED_KEY: &str = "/etc/etcd/tls/member.key";
@@ -110,7 +110,7 @@ pub fn managed_files(
     rsa: bool,
     token: &str,
 ) -> ReversibleActions {
-    let copy = backup_path(MANAGED_DIR, token);
+    let copy = backup_path(MANAGED_TLS_DIR, token);
     let trust = PkiWork::WriteTrust {
         cas: vec![CaSlot::Current],
         extra_pem: String::new(),
@@ -130,9 +130,9 @@ pub fn managed_files(
         owner: user.into(),
         group: group.into(),
     };
-    let backup = Run::new(["/bin/sh", "-c", BACKUP_SCRIPT, "sh", MANAGED_DIR, &copy]);
+    let backup = Run::new(["/bin/sh", "-c", BACKUP_SCRIPT, "sh", MANAGED_TLS_DIR, &copy]);
     let restore =
-        ["/bin/sh", "-c", RESTORE_SCRIPT, "sh", MANAGED_DIR, &copy, MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY];
+        ["/bin/sh", "-c", RESTORE_SCRIPT, "sh", MANAGED_TLS_DIR, &copy, MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY];
     ReversibleActions {
         actions: vec![backup.into(), trust.into(), certificate.into()],
         undo: vec![Run::new(restore).into()],

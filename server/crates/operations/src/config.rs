@@ -28,9 +28,9 @@ use crate::service::systemd::Systemd;
 use crate::steps::accounts;
 use crate::steps::files::Ownership;
 use quorate_domain::clusters::DEFAULT_UNIT;
-use quorate_domain::etcd::conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, UNIT, UNIT_PATH};
+use quorate_domain::etcd::conf::{CONF_PATH, DROP_IN_CONTENT, DROP_IN_PATH, UNIT, UNIT_PATH};
 pub(crate) use read::ReadError;
-use resolve::{Context, Resolved};
+use resolve::{Context, ResolvedConfig};
 use std::collections::BTreeMap;
 
 /// A setting by its flag name, such as `peer-cert-file`, and its new value. `None` unsets it.
@@ -94,7 +94,7 @@ pub struct MemberConfig {
     /// The configuration files. The first entry is the unit file.
     files: Vec<ConfigFile>,
     context: Context,
-    resolved: Resolved,
+    resolved: ResolvedConfig,
 }
 
 impl MemberConfig {
@@ -115,7 +115,7 @@ impl MemberConfig {
     pub fn from_yaml(text: &str) -> Self {
         let files = vec![
             ConfigFile { packaged: true, ..ConfigFile::new(FileRole::Unit, UNIT_PATH, UNIT) },
-            ConfigFile::new(FileRole::DropIn, DROP_IN_PATH, DROP_IN),
+            ConfigFile::new(FileRole::DropIn, DROP_IN_PATH, DROP_IN_CONTENT),
             ConfigFile {
                 ownership: accounts::etcd_ownership(0o644),
                 ..ConfigFile::new(FileRole::Yaml, CONF_PATH, text)
@@ -129,13 +129,13 @@ impl MemberConfig {
             working_directory: "/".into(),
             files,
             context: Context::default(),
-            resolved: Resolved::default(),
+            resolved: ResolvedConfig::default(),
         })
     }
 
     /// Settings that were observed on a server whose files the console does not manage. Only for reading.
     pub(crate) fn observed(settings: BTreeMap<String, String>) -> Self {
-        Self { resolved: Resolved { settings, ..Resolved::default() }, ..Self::from_yaml("") }
+        Self { resolved: ResolvedConfig { settings, ..ResolvedConfig::default() }, ..Self::from_yaml("") }
     }
 
     /// Debian's layout, with this text in `/etc/default/etcd`.

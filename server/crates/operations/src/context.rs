@@ -180,7 +180,7 @@ pub trait KeyFileStore: Send + Sync {
     async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString, CallError>;
 
     /// Starts a key export for an operation, discarding any parts from an earlier attempt.
-    async fn start_key_file(
+    async fn insert_unfinished_key_file(
         &self,
         id: &KeyFileId,
         cluster: &ClusterId,

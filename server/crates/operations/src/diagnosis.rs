@@ -18,7 +18,7 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::monitoring::diagnosis::{
-    Cause, CauseKind, Data, Diagnosis, Expected, MemberDiagnosis, MemberInspection, Remedy, causes,
+    Cause, CauseKind, Data, Diagnosis, ExpectedMemberState, MemberDiagnosis, MemberInspection, Remedy, causes,
 };
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::EtcdError;
@@ -128,20 +128,20 @@ impl Planner {
         };
         let running = inspection.running.is_some();
         let down = cluster.symptoms.down.contains(&member.name);
-        let (cluster_id, mut answers_as) = (cluster.cluster_id.as_deref(), None);
+        let (cluster_id, mut foreign_cluster) = (cluster.cluster_id.as_deref(), None);
         if let Some(connection) = host.connection.as_ref().filter(|_| running && down) {
             let others: Vec<_> = cluster.peers.iter().copied().filter(|peer| peer.name != member.name).collect();
             let (peers, id) =
                 tokio::join!(probe::unreachable_peers(connection, &others), self.cluster_id_at(cluster.record, member));
             inspection.unreachable_peers = peers;
-            answers_as = id.filter(|(id, _)| cluster_id.is_some_and(|expected| expected != id));
+            foreign_cluster = id.filter(|(id, _)| cluster_id.is_some_and(|expected| expected != id));
         }
-        let expected = Expected {
+        let expected = ExpectedMemberState {
             member,
             healthy: running && !down,
             version: cluster.version,
             cluster_id,
-            answers_as: answers_as.as_ref().map(|(id, has_leader)| (id.as_str(), *has_leader)),
+            foreign_cluster: foreign_cluster.as_ref().map(|(id, has_leader)| (id.as_str(), *has_leader)),
             can_renew: cluster.can_renew,
             has_peers: cluster.record.members.len() > 1,
             now: self.environment.now(),

@@ -13,7 +13,7 @@ use quorate_domain::ClusterId;
 use quorate_domain::clusters::config::{
     self, Drift, ExpectedIdentity, MemberConfig as MemberReport, ObservedFile, Settings,
 };
-use quorate_domain::etcd::conf::{DROP_IN, DROP_IN_PATH, UNIT};
+use quorate_domain::etcd::conf::{DROP_IN_CONTENT, DROP_IN_PATH, UNIT};
 use quorate_domain::etcd::version::Version;
 use quorate_remote::{Command, Host, facts};
 use std::time::Duration;
@@ -96,7 +96,7 @@ impl DriftInspection {
         // The tool writes `new` again in every run, and a member that has data ignores the setting.
         drift.retain(|item| !(self.has_other_tool && item.subject == "initial-cluster-state"));
         if let Some(quota) = self.reverted_quota {
-            drift.retain(|item| item.subject != config::QUOTA);
+            drift.retain(|item| item.subject != config::QUOTA_SETTING);
             drift.extend(config::quota_drift(config.settings(), quota));
         }
         for item in &mut drift {
@@ -220,14 +220,14 @@ async fn read_service(
     let (path, unit) = etcd.unit_file();
     let installed = vec![
         InstalledFile { label: "unit", path, expected: UNIT, text: unit.map(str::to_owned) },
-        InstalledFile { label: "drop-in", path: DROP_IN_PATH, expected: DROP_IN, text: etcd.drop_in.clone() },
+        InstalledFile { label: "drop-in", path: DROP_IN_PATH, expected: DROP_IN_CONTENT, text: etcd.drop_in.clone() },
     ];
     Ok(ServiceState { enabled: etcd.unit_enabled, version: etcd.binary_version, installed })
 }
 
 async fn read_adopted_service(host: &Host, member: &ClusterMember) -> Result<ServiceState, CallError> {
     let mut binary = member.config.as_ref().map_or("true", |config| config.binary.as_str()).to_owned();
-    if member.layout().runs_image() {
+    if member.layout().is_containerized() {
         binary = format!("/proc/{}/exe", member.service().status(host).await?.pid);
     }
     let command = Command::script(r#""$1" --version"#, &[&binary]).root().deadline(Duration::from_secs(10));

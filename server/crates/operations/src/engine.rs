@@ -118,7 +118,7 @@ impl Engine {
         extra_snapshot: Option<&SnapshotId>,
     ) -> Result<SurvivorSummary, PlanError> {
         let survivors = kinds::quorum_recovery::survivors(&self.0.planner, cluster, extra_snapshot).await?;
-        self.0.planner.check_recovery(survivors).await
+        self.0.planner.refuse_unsupported_recovery_options(survivors).await
     }
 
     pub fn planner(&self) -> &Planner {
@@ -155,7 +155,7 @@ impl Engine {
     pub fn resume(&self, id: OperationId) {
         let engine = self.clone();
         let span = tracing::info_span!(parent: None, "operation", %id);
-        self.spawn(async move { engine.drive(&id).await }.instrument(span));
+        self.spawn(async move { engine.run_until_paused_or_finished(&id).await }.instrument(span));
     }
 
     /// Spawns a task that is cancelled when the engine stops.
@@ -223,7 +223,7 @@ impl Engine {
     }
 
     /// Runs an operation until it pauses or finishes. Returns immediately if another task is running it.
-    async fn drive(&self, id: &OperationId) {
+    async fn run_until_paused_or_finished(&self, id: &OperationId) {
         loop {
             if !self.running().insert(id.clone()) {
                 return;

@@ -99,10 +99,10 @@ pub const MIN_ATTEMPTS: u32 = 3;
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Only waits with a timeout above this number of seconds check for cancellation.
-const SHORT_WAIT_SECONDS: u32 = 300;
+const MAX_UNCANCELLABLE_WAIT_SECONDS: u32 = 300;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for an archive upload; long enough for 25 MB over a slow link.
-const PUSH_DEADLINE: Duration = Duration::from_secs(900);
+const ARCHIVE_UPLOAD_TIMEOUT: Duration = Duration::from_secs(900);
 
 pub fn retry_delay(attempt: u32) -> Duration {
     Duration::from_millis(500 << attempt)
@@ -112,7 +112,7 @@ impl StepExecutor {
     /// Runs a lane's actions. After a connection failure it starts again from the first action, because all actions are
     /// idempotent.
     pub async fn run(&self, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
-        let mut outage = outage::Outage::default();
+        let mut outage = outage::OutageRetryState::default();
         loop {
             match self.run_once(location, work).await {
                 Err(error) if error.is_transient() => self.wait_before_retry(location, &mut outage, error).await?,
@@ -196,7 +196,9 @@ impl StepExecutor {
                     return Err(OperationError::Verify(message));
                 }
                 let destination = FileDestination { path, owner: "root", group: "root", mode: 0o600 };
-                host.push_file(&release.path, &destination, PUSH_DEADLINE, &mut |_| {}).await.map_err(host_error)?;
+                host.push_file(&release.path, &destination, ARCHIVE_UPLOAD_TIMEOUT, &mut |_| {})
+                    .await
+                    .map_err(host_error)?;
                 self.print(location, format!("uploaded {}.tar.gz to {path}", version.archive_stem(*arch)));
                 Ok(())
             }
@@ -367,7 +369,7 @@ impl StepExecutor {
             }
             // A learner may take an hour to catch up. The user must be able to cancel and release the cluster's lock
             // before then.
-            if timeout_seconds > SHORT_WAIT_SECONDS && (self.task.cancelled)().await {
+            if timeout_seconds > MAX_UNCANCELLABLE_WAIT_SECONDS && (self.task.cancelled)().await {
                 return Err(OperationError::Cancelled);
             }
             // Rate-limit the output, because the reason can contain a changing number.

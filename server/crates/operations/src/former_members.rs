@@ -14,7 +14,7 @@ const DEADLINE: Duration = Duration::from_secs(2);
 
 /// The members with a registered host that stored plans name, once for each client URL. A plan that removes a member
 /// also names that member. The plans are read as JSON, so that those of earlier releases need no conversion.
-pub fn named_in(plans: &[String]) -> Vec<MemberTarget> {
+pub fn members_in_plans(plans: &[String]) -> Vec<MemberTarget> {
     let mut members = Vec::new();
     for plan in plans {
         collect(&serde_json::from_str::<Value>(plan).unwrap_or_default(), &mut members);
@@ -63,7 +63,8 @@ mod tests {
     #[test]
     fn members_are_extracted_from_removal_plans_without_duplicates() {
         let plan = serde_json::to_string(&remove_member::tests::sample_plan()).expect("JSON");
-        let names: Vec<String> = named_in(&[plan.clone(), plan]).into_iter().map(|member| member.name).collect();
+        let names: Vec<String> =
+            members_in_plans(&[plan.clone(), plan]).into_iter().map(|member| member.name).collect();
         for name in ["lab1", "lab2", "lab3"] {
             assert_eq!(names.iter().filter(|named| *named == name).count(), 1, "{names:?}");
         }

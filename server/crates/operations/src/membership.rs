@@ -31,10 +31,10 @@ use quorate_domain::operations::plan::{Check, Verdict};
 /// can be a million entries behind.
 pub(crate) const MAX_PROMOTION_LAG: u64 = 500;
 /// How long a learner may take to catch up. Transferring an 8 GiB snapshot at 10 MB/s takes about 15 minutes.
-const CATCH_UP_SECONDS: u32 = 3600;
+const CATCH_UP_TIMEOUT_SECONDS: u32 = 3600;
 /// How long a membership request is retried. etcd rejects membership changes until the voters have been connected for
 /// five seconds.
-const MEMBER_RETRY_SECONDS: u32 = 30;
+const MEMBERSHIP_RETRY_TIMEOUT_SECONDS: u32 = 30;
 const LEADER_WAIT_SECONDS: u32 = 60;
 
 pub(crate) fn member_call_step(
@@ -52,12 +52,12 @@ pub(crate) fn member_call_step(
 }
 
 pub(crate) fn member_call_action(target: &ClusterTarget, call: MemberCall) -> Action {
-    Effect::Member { cluster: target.clone(), call, deadline_seconds: MEMBER_RETRY_SECONDS }.into()
+    Effect::Member { cluster: target.clone(), call, deadline_seconds: MEMBERSHIP_RETRY_TIMEOUT_SECONDS }.into()
 }
 
 pub(crate) fn catch_up_step(target: &ClusterTarget, member: &crate::effect::MemberRef) -> Step {
     let condition = Condition::CaughtUp { cluster: target.clone(), member: member.clone(), entries: MAX_PROMOTION_LAG };
-    let wait = Effect::Wait { condition, deadline_seconds: CATCH_UP_SECONDS };
+    let wait = Effect::Wait { condition, deadline_seconds: CATCH_UP_TIMEOUT_SECONDS };
     let actions = ReversibleActions { actions: vec![wait.into()], undo: Vec::new() };
     let title = format!("Wait for {} to catch up", member.name);
     Step::new(format!("catch_up_{}", member.name), title, vec![Lane::new(target.location(), actions)])
@@ -99,7 +99,7 @@ pub(crate) fn restart_step(
     restart_step_with(
         member,
         host,
-        [before_restart(target, member, outage), restart_actions(target, down, member)].concat(),
+        [pre_restart_actions(target, member, outage), restart_actions(target, down, member)].concat(),
     )
 }
 
@@ -112,7 +112,7 @@ pub(crate) fn restart_step_with(member: &ClusterMember, host: LaneLocation, acti
 }
 
 /// The actions before a restart: transfer leadership, then check quorum unless the user accepted an outage.
-pub(crate) fn before_restart(target: &ClusterTarget, member: &ClusterMember, outage: bool) -> Vec<Action> {
+pub(crate) fn pre_restart_actions(target: &ClusterTarget, member: &ClusterMember, outage: bool) -> Vec<Action> {
     let member_ref = member.member_ref();
     let mut actions = Vec::new();
     // A single member has no other member to transfer leadership to.
@@ -134,7 +134,8 @@ pub(crate) fn before_restart(target: &ClusterTarget, member: &ClusterMember, out
 
 /// Restarts the member and waits until all members except `down` agree on a leader.
 pub(crate) fn restart_actions(target: &ClusterTarget, down: &[String], member: &ClusterMember) -> Vec<Action> {
-    [vec![member.service().restart(), wait_for_agreement(target, down)], member.service().wait_for_clients()].concat()
+    [vec![member.service().restart(), wait_for_agreement(target, down)], member.service().wait_for_api_server()]
+        .concat()
 }
 
 /// Waits until exactly the members of `target` are in the cluster and all except `down` follow the same leader.

@@ -173,7 +173,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn digest_ignores_measurements_but_covers_verdicts() {
+    fn digest_ignores_check_messages_and_estimates_but_includes_verdicts() {
         let plan = sample();
         let mut measured = plan.clone();
         measured.checks[0].message = "7 ms".into();

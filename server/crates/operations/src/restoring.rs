@@ -38,7 +38,7 @@ pub(crate) async fn load_snapshot(planner: &Planner, id: &SnapshotId) -> Result<
 
 /// Validates the revision bump, and calculates it if it is automatic. `live_revision` is the cluster's current
 /// revision, if known.
-pub(crate) async fn fill_in_bump(
+pub(crate) async fn resolve_revision_bump(
     planner: &Planner,
     bump: &mut RevisionBump,
     snapshot_revision: Option<JsonU64>,

@@ -4,7 +4,7 @@
 use crate::error::CallError;
 use quorate_domain::clusters::ConnectionMode;
 use quorate_domain::names::{is_loopback, split_url};
-use quorate_etcd::Via;
+use quorate_etcd::EndpointTransport;
 use quorate_remote::{Command, Host};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -27,19 +27,19 @@ pub async fn transport(
     connection_mode: ConnectionMode,
     url: &str,
     host: Option<impl Future<Output = Result<Arc<Host>, CallError>>>,
-) -> Result<Via, CallError> {
+) -> Result<EndpointTransport, CallError> {
     let (host, (address, port)) = match (connection_mode, host, split_url(url)) {
         (ConnectionMode::Ssh, None, _) => return Err("no registered host for the SSH tunnel".into()),
         (ConnectionMode::Ssh, Some(host), authority) => (host, authority?),
         (ConnectionMode::Direct, Some(host), Ok(authority)) => (host, authority),
-        (ConnectionMode::Direct, ..) => return Ok(Via::Direct),
+        (ConnectionMode::Direct, ..) => return Ok(EndpointTransport::Direct),
     };
     if connection_mode == ConnectionMode::Direct && resolves(&address).await {
-        return Ok(Via::Direct);
+        return Ok(EndpointTransport::Direct);
     }
     let host = host.await?;
     let destination = tunnel_destination(&host, &address).await;
-    host.tunnel(&destination, port).await.map(Via::Unix).map_err(CallError::from)
+    host.tunnel(&destination, port).await.map(EndpointTransport::Unix).map_err(CallError::from)
 }
 
 pub(crate) async fn resolves(address: &str) -> bool {

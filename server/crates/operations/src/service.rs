@@ -17,9 +17,9 @@ use systemd::Systemd;
 
 /// The seconds that a member may take to stop. etcd waits up to seven seconds for a leadership transfer or open
 /// requests.
-pub const STOP_SECONDS: u32 = 15;
+pub const STOP_TIMEOUT_SECONDS: u32 = 15;
 /// How long a member may take to stop without quorum, when no open request can succeed.
-pub const STOP_WITHOUT_QUORUM_SECONDS: u32 = 2;
+pub const STOP_TIMEOUT_WITHOUT_QUORUM_SECONDS: u32 = 2;
 
 pub type Service = Box<dyn ServiceManager>;
 
@@ -66,7 +66,7 @@ pub trait ServiceManager: Send + Sync {
     fn hold(&self) -> Vec<Action>;
 
     /// Removes the start block that [`Self::hold`] placed, without starting etcd.
-    fn lift_hold(&self) -> Vec<Action>;
+    fn release_hold(&self) -> Vec<Action>;
 
     fn hold_path(&self) -> String;
 
@@ -104,17 +104,17 @@ pub trait ServiceManager: Send + Sync {
     async fn startup_log(&self, host: &Host) -> Result<String, RemoteError>;
 
     /// Stops the Kubernetes control plane on the host, which loopback listeners would not keep out.
-    fn hold_clients(&self, _token: &str) -> ReversibleActions {
+    fn stop_control_plane(&self, _token: &str) -> ReversibleActions {
         ReversibleActions::default()
     }
 
     /// Starts the control plane again and waits until it is ready.
-    fn release_clients(&self) -> Vec<Action> {
+    fn start_control_plane(&self) -> Vec<Action> {
         Vec::new()
     }
 
     /// Waits until the host's API server is ready.
-    fn wait_for_clients(&self) -> Vec<Action> {
+    fn wait_for_api_server(&self) -> Vec<Action> {
         Vec::new()
     }
 
@@ -127,12 +127,12 @@ pub trait ServiceManager: Send + Sync {
     /// Blocks etcd from starting. The rollback restores the prior state, including another operation's hold.
     fn reversible_hold(&self, prior: PriorState) -> ReversibleActions {
         let undo = match prior {
-            PriorState::Running => [self.lift_hold(), self.start()].concat(),
-            PriorState::Stopped => self.lift_hold(),
+            PriorState::Running => [self.release_hold(), self.start()].concat(),
+            PriorState::Stopped => self.release_hold(),
             PriorState::Held => Vec::new(),
             PriorState::HeldAndRunning => {
                 let started = Effect::Wait { condition: self.has_started(), deadline_seconds: 60 };
-                [self.lift_hold(), self.start(), vec![started.into()], self.hold()].concat()
+                [self.release_hold(), self.start(), vec![started.into()], self.hold()].concat()
             }
         };
         ReversibleActions { actions: self.hold(), undo }

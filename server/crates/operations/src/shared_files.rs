@@ -15,13 +15,13 @@ use std::collections::BTreeSet;
 
 /// The consequence for another unit whose files an operation replaces.
 #[derive(Clone, Copy)]
-struct Impact {
+struct SharedFileImpact {
     replaces_binary: bool,
     verdict: Verdict,
     advice: &'static str,
 }
 
-impl Impact {
+impl SharedFileImpact {
     fn of(kind: Kind) -> Option<Self> {
         let (replaces_binary, verdict, advice) = match kind {
             Kind::RotateCa | Kind::EnableTls => (
@@ -86,7 +86,7 @@ fn lanes_of<'p>(plan: &'p Plan, member: &ClusterMemberRecord) -> Vec<&'p Lane> {
 impl Planner {
     /// Adds a check for each other running etcd unit that uses a file that `plan` replaces.
     pub(crate) async fn check_shared_files(&self, kind: Kind, plan: &mut Plan) -> Result<(), PlanError> {
-        let (Some(id), Some(impact)) = (&plan.cluster, Impact::of(kind)) else { return Ok(()) };
+        let (Some(id), Some(impact)) = (&plan.cluster, SharedFileImpact::of(kind)) else { return Ok(()) };
         let Some(record) = self.clusters.cluster(id).await? else { return Ok(()) };
         let mut inspections = Vec::new();
         for member in &record.members {
@@ -105,7 +105,7 @@ impl Planner {
 
     async fn shared_file_checks(
         &self,
-        impact: Impact,
+        impact: SharedFileImpact,
         member: &ClusterMemberRecord,
         lanes: Vec<&Lane>,
     ) -> Result<Vec<Check>, CallError> {
@@ -132,7 +132,7 @@ mod tests {
     fn file_shared_with_another_unit_blocks_ca_rotation_but_only_warns_for_other_operations() {
         let other = MemberConfig::from_environment("ETCD_TRUSTED_CA_FILE=/tls/ca.pem\nETCD_CERT_FILE=/tls/own.pem\n");
         let verdict = |kind: Kind, path: &str| {
-            let check = Impact::of(kind)?.check("lab1", &BTreeSet::from([path.to_owned()]), &other)?;
+            let check = SharedFileImpact::of(kind)?.check("lab1", &BTreeSet::from([path.to_owned()]), &other)?;
             assert!(check.message.starts_with(&format!("etcd.service also uses {path}")), "{}", check.message);
             Some(check.verdict)
         };

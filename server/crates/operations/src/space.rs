@@ -197,7 +197,7 @@ fn defragment_step(
     let data_dir = member.record.as_ref().filter(|_| measured).map(|record| record.data_dir.clone());
     let call = SpaceCall::Defragment { member: member_target.clone(), data_dir };
     let mut actions = vec![wait_for_healthy_members(context)];
-    actions.extend(membership::before_restart(&target, member, outage));
+    actions.extend(membership::pre_restart_actions(&target, member, outage));
     actions.push(Effect::Space { cluster: healthy_voters(context), call }.into());
     let lane = Lane::new(target.location(), ReversibleActions { actions, undo: Vec::new() });
     let step = Step::new(

@@ -7,7 +7,9 @@ pub(crate) use v2::{V2Data, v2_data};
 
 use crate::context::Planner;
 use crate::membership::PlanningContext;
-use quorate_domain::clusters::patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login};
+use quorate_domain::clusters::patroni::{
+    PATRONI_UPGRADE_ADVICE, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login,
+};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::plan::{Check, Verdict};
 use std::time::Duration;
@@ -46,7 +48,7 @@ pub(crate) async fn patroni_checks(
                 "",
                 Verdict::Warn,
                 message,
-                format!("If you use Patroni: {LOGIN_FIX}"),
+                format!("If you use Patroni: {PATRONI_UPGRADE_ADVICE}"),
             )]
         }
     }
@@ -66,7 +68,7 @@ fn patroni_check(scope: &PatroniScope, nodes: &[PatroniNode], login_required_by:
         }
         _ => (Verdict::Pass, all_nodes),
     };
-    Check::new(PATRONI_VERSION_CHECK, scope.name(), verdict, message, LOGIN_FIX)
+    Check::new(PATRONI_VERSION_CHECK, scope.name(), verdict, message, PATRONI_UPGRADE_ADVICE)
 }
 
 /// An overridden failure remains in the plan as a warning.

@@ -1,6 +1,6 @@
 //! A CA with its key, and the certificates that it issues.
 
-use crate::certificate::{check_both_usages, parse, to_pem, verify_as_server};
+use crate::certificate::{check_server_and_client_usage, parse, to_pem, verify_as_server};
 use crate::pair::{LoadedKeyPair, load};
 use crate::{KeyPair, ORGANIZATION, PkiError};
 use quorate_domain::Timestamp;
@@ -21,7 +21,7 @@ use x509_parser::extensions::ParsedExtension;
 const CA_LIFETIME: Duration = Duration::days(3653);
 const LEAF_LIFETIME: Duration = Duration::days(365);
 /// How far a certificate's `not_before` is backdated, for hosts whose clocks are behind.
-const CLOCK_SKEW: Duration = Duration::hours(1);
+const CLOCK_SKEW_ALLOWANCE: Duration = Duration::hours(1);
 /// The positions of `signature` and `issuer` in a version 3 TBSCertificate (RFC 5280, section 4.1).
 const SIGNATURE_FIELD_INDEX: usize = 2;
 const ISSUER_FIELD_INDEX: usize = 3;
@@ -76,7 +76,7 @@ impl Authority {
             if ca.key_usage().ok().flatten().is_some_and(|usage| !usage.value.key_cert_sign()) {
                 return refuse("cannot sign certificates: it lacks the key usage keyCertSign");
             }
-            check_both_usages(&ca)?;
+            check_server_and_client_usage(&ca)?;
         }
         Ok(Self(loaded))
     }
@@ -177,7 +177,7 @@ fn certificate_params(
 ) -> Result<CertificateParams, PkiError> {
     let now = OffsetDateTime::from_unix_timestamp(now.0 / 1000).map_err(creation_error)?;
     let mut params = CertificateParams::new(names).map_err(creation_error)?;
-    (params.not_before, params.not_after) = (now - CLOCK_SKEW, now + lifetime);
+    (params.not_before, params.not_after) = (now - CLOCK_SKEW_ALLOWANCE, now + lifetime);
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, ORGANIZATION);
     params.distinguished_name.push(DnType::OrganizationalUnitName, unit);

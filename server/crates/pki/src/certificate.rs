@@ -182,7 +182,7 @@ pub(crate) fn verify_as_server(
 }
 
 /// etcd uses one certificate in both roles: as a server, and as a client of its peers and of its own JSON gateway.
-pub(crate) fn check_both_usages(certificate: &X509Certificate<'_>) -> Result<(), PkiError> {
+pub(crate) fn check_server_and_client_usage(certificate: &X509Certificate<'_>) -> Result<(), PkiError> {
     match certificate.extended_key_usage().ok().flatten().map(|usage| usage.value) {
         Some(usage) if !(usage.any || usage.server_auth && usage.client_auth) => Err(PkiError::certificate(format!(
             "the extended key usage of \"{}\" must include serverAuth and clientAuth",

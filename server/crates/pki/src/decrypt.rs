@@ -14,7 +14,7 @@ const PKCS12_TRIPLE_DES: &str = "1.2.840.113549.1.12.1.3";
 const PKCS12_RC2_128: &str = "1.2.840.113549.1.12.1.5";
 const PKCS12_RC2_40: &str = "1.2.840.113549.1.12.1.6";
 /// Limits on the key derivation cost of a file. Common tools use at most 600,000 iterations, and 32 MiB for scrypt.
-const MAX_ITERATIONS: u32 = 2_000_000;
+const MAX_KDF_ITERATIONS: u32 = 2_000_000;
 const MAX_SCRYPT_BLOCKS: u64 = 1 << 20;
 const SHA1_BLOCK_BYTES: usize = 64;
 
@@ -31,8 +31,8 @@ pub(crate) fn decrypt(algorithm: &[u8], data: &[u8], passphrase: &str) -> Result
     };
     let [salt, iterations] = fields::<2>(&parameters)?;
     let (salt, iterations) = (octets(&salt)?, yasna::parse_ber(&iterations, |reader| reader.read_u32())?);
-    if iterations > MAX_ITERATIONS {
-        return Err(too_expensive());
+    if iterations > MAX_KDF_ITERATIONS {
+        return Err(too_many_iterations_error());
     }
     let attempt = |password: &[u8]| {
         let derive = |purpose: u8, length: usize| pkcs12_kdf(password, &salt, purpose, iterations, length);
@@ -54,8 +54,8 @@ fn decrypt_pbes2(algorithm: &[u8], data: &[u8], passphrase: &str) -> Result<Vec<
     let blocks = kdf.scrypt().map_or(0, |scrypt| {
         scrypt.cost_parameter.saturating_mul(u64::from(scrypt.block_size) * u64::from(scrypt.parallelization))
     });
-    if blocks > MAX_SCRYPT_BLOCKS || kdf.pbkdf2().is_some_and(|pbkdf2| pbkdf2.iteration_count > MAX_ITERATIONS) {
-        return Err(too_expensive());
+    if blocks > MAX_SCRYPT_BLOCKS || kdf.pbkdf2().is_some_and(|pbkdf2| pbkdf2.iteration_count > MAX_KDF_ITERATIONS) {
+        return Err(too_many_iterations_error());
     }
     checked(scheme.decrypt(passphrase, data).ok())
 }
@@ -97,16 +97,16 @@ fn checked(plaintext: Option<Vec<u8>>) -> Result<Vec<u8>, ReadError> {
     plaintext.filter(|plaintext| elements(plaintext).is_ok()).ok_or(ReadError::Passphrase)
 }
 
-fn too_expensive() -> ReadError {
+fn too_many_iterations_error() -> ReadError {
     ReadError::Unsupported("the key derivation needs too many iterations".into())
 }
 
 /// RFC 7292, appendix B.2, with SHA-1. The `pkcs12` crate has it too, but would add a second X.509 implementation.
 fn pkcs12_kdf(password: &[u8], salt: &[u8], purpose: u8, iterations: u32, length: usize) -> Vec<u8> {
-    fn whole_blocks(bytes: &[u8]) -> Vec<u8> {
+    fn repeat_to_fill_blocks(bytes: &[u8]) -> Vec<u8> {
         bytes.iter().copied().cycle().take(bytes.len().next_multiple_of(SHA1_BLOCK_BYTES)).collect()
     }
-    let mut input = [whole_blocks(salt), whole_blocks(password)].concat();
+    let mut input = [repeat_to_fill_blocks(salt), repeat_to_fill_blocks(password)].concat();
     let mut output = Vec::new();
     while output.len() < length {
         let mut hash =
@@ -115,7 +115,7 @@ fn pkcs12_kdf(password: &[u8], salt: &[u8], purpose: u8, iterations: u32, length
             hash = Sha1::digest(hash);
         }
         output.extend_from_slice(&hash);
-        let addend = whole_blocks(&hash);
+        let addend = repeat_to_fill_blocks(&hash);
         for block in input.chunks_mut(SHA1_BLOCK_BYTES) {
             let mut carry = 1_u16;
             for (byte, add) in block.iter_mut().zip(&addend).rev() {

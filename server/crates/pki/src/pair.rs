@@ -1,7 +1,7 @@
 //! A certificate chain with its private key.
 
 use crate::certificate::{
-    check_both_usages, check_dates, decode, is_signed_by, parse, to_pem, trusts, verify_as_server,
+    check_dates, check_server_and_client_usage, decode, is_signed_by, parse, to_pem, trusts, verify_as_server,
 };
 use crate::provider::signing_key;
 use crate::reader::Contents;
@@ -57,7 +57,7 @@ impl KeyPair {
         if leaf.key_usage().ok().flatten().is_some_and(|usage| !usage.value.digital_signature()) {
             return refuse("lacks the key usage digitalSignature");
         }
-        check_both_usages(&leaf)?;
+        check_server_and_client_usage(&leaf)?;
         if let Some(trust) = trust {
             if !trusts(trust, &pair.certificate, now) {
                 return refuse("does not chain to a valid CA of the cluster. Include any intermediate CAs");

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256, Sha384, Sha512};
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-const P521_BYTES: usize = 66;
+const P521_SCALAR_BYTES: usize = 66;
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
@@ -92,7 +92,7 @@ impl Ecdsa {
                 .verify_prehash(&hash, &p384::ecdsa::Signature::from_der(signature)?),
             Curve::P521 => {
                 // The library refuses a hash as short as SHA-256. Leading zeros do not change its value.
-                let padded = [vec![0; P521_BYTES - hash.len()], hash].concat();
+                let padded = [vec![0; P521_SCALAR_BYTES - hash.len()], hash].concat();
                 p521::ecdsa::VerifyingKey::from_sec1_bytes(key)?
                     .verify_prehash(&padded, &p521::ecdsa::Signature::from_der(signature)?)
             }
@@ -132,7 +132,7 @@ pub(crate) fn signing_key(der: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>
         _ => octets(&fields::<3>(der.secret_der()).ok()?[2]).ok()?,
     };
     // No other curve in use has keys of this size. Old OpenSSL versions omit a leading zero.
-    let scalar = octets(&fields::<2>(&sec1).ok()?[1]).ok().filter(|scalar| scalar.len() >= P521_BYTES - 1)?;
+    let scalar = octets(&fields::<2>(&sec1).ok()?[1]).ok().filter(|scalar| scalar.len() >= P521_SCALAR_BYTES - 1)?;
     Some(Arc::new(P521Key(p521::ecdsa::SigningKey::from_slice(&scalar).ok()?)))
 }
 

@@ -114,7 +114,7 @@ const READ_KEYS_SCRIPT: &str = r#"grep -v '^[[:space:]]*#' "$HOME/.ssh/authorize
 
 /// `ssh-ed25519 AAAA…`: the key's public line without its comment.
 pub(crate) fn algorithm_and_key(key: &ConsoleKey) -> String {
-    key.public_line().split_whitespace().take(2).collect::<Vec<_>>().join(" ")
+    key.public_key_line().split_whitespace().take(2).collect::<Vec<_>>().join(" ")
 }
 
 impl HostPool {
@@ -136,17 +136,19 @@ impl HostPool {
     ) -> Result<KeyInstallResult, RemoteError> {
         let host = self.host(target).await?;
         let file = host.run(Command::script(READ_KEYS_SCRIPT, &[])).await?.text().into_owned();
-        let mut listed = ConsoleKey::with_ecdsa(&[previous, slice::from_ref(key)].concat());
+        let mut listed = ConsoleKey::with_derived_ecdsa_keys(&[previous, slice::from_ref(key)].concat());
         listed.retain(|key| file.contains(&algorithm_and_key(key)));
         let mut placed = KeyInstallResult::Present;
-        for key in ConsoleKey::with_ecdsa(slice::from_ref(key)) {
+        for key in ConsoleKey::with_derived_ecdsa_keys(slice::from_ref(key)) {
             let previous = listed.iter().filter(|other| other.0.algorithm() == key.0.algorithm());
             let previous: Vec<String> = previous.map(algorithm_and_key).collect();
             if previous.is_empty() && !listed.is_empty() {
                 continue;
             }
             let output = host
-                .run_ok(Command::script(ADD_KEY_SCRIPT, &[&key.public_line(), &algorithm_and_key(&key)]).args(previous))
+                .run_ok(
+                    Command::script(ADD_KEY_SCRIPT, &[&key.public_key_line(), &algorithm_and_key(&key)]).args(previous),
+                )
                 .await?;
             if output.text().lines().last() != Some("present") {
                 placed = KeyInstallResult::Added;
@@ -158,8 +160,8 @@ impl HostPool {
     /// Removes the console keys `keys` and their ECDSA keys from the login's `authorized_keys`. Absent keys are
     /// ignored.
     pub async fn revoke_keys(&self, target: &Target, keys: &[ConsoleKey]) -> Result<(), RemoteError> {
-        let remove =
-            Command::script(REMOVE_KEYS_SCRIPT, &[]).args(ConsoleKey::with_ecdsa(keys).iter().map(algorithm_and_key));
+        let remove = Command::script(REMOVE_KEYS_SCRIPT, &[])
+            .args(ConsoleKey::with_derived_ecdsa_keys(keys).iter().map(algorithm_and_key));
         self.host(target).await?.run_ok(remove).await.map(drop)
     }
 }
@@ -169,7 +171,7 @@ impl Host {
         let jump = self.jump_connection().await?;
         // One connection offers both keys, because sshd and fail2ban count failed connections.
         let (directory, keyring) = (self.runtime().temp_dir("a")?, Keyring::default());
-        keyring.set(ConsoleKey::with_ecdsa(slice::from_ref(key)));
+        keyring.set(ConsoleKey::with_derived_ecdsa_keys(slice::from_ref(key)));
         let socket = directory.path().join("agent");
         let _agent = Agent::start(&socket, keyring)?;
         let target = Target { login: Login::Agent(socket), ..self.target().clone() };

@@ -217,8 +217,10 @@ mod tests {
         assert!(matches!(classify_ssh_log(timed_out), RemoteError::ConnectTimeout { .. }));
         let name = "ssh: Could not resolve hostname nosuch: Name or service not known";
         assert!(matches!(classify_ssh_log(name), RemoteError::UnknownName { .. }));
-        let web = "kex_exchange_identification: Connection closed by remote host";
-        assert!(matches!(classify_ssh_log(web), RemoteError::NotSsh { detail, .. } if detail == web));
+        let non_ssh_server_log = "kex_exchange_identification: Connection closed by remote host";
+        assert!(
+            matches!(classify_ssh_log(non_ssh_server_log), RemoteError::NotSsh { detail, .. } if detail == non_ssh_server_log)
+        );
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
-pub(crate) const STDERR_CAP: usize = 64 << 10;
+pub(crate) const MAX_STDERR_BYTES: usize = 64 << 10;
 
 /// A command to run on a host. `Debug` omits the input, which may be a secret.
 #[derive(Clone)]

@@ -7,7 +7,7 @@ use crate::agent::Keyring;
 use crate::classify;
 use crate::error::RemoteError;
 use crate::import::list_agent_keys;
-use crate::ssh_config::{self, ALIAS, CONNECT_SECONDS, ConfigFiles, JumpProxy};
+use crate::ssh_config::{self, ALIAS, CONNECT_TIMEOUT_SECONDS, ConfigFiles, JumpProxy};
 use crate::target::{Login, Target};
 use openssh::Session;
 use std::fs;
@@ -31,7 +31,7 @@ pub(crate) struct SshRuntime {
     pub agent: PathBuf,
     pub keyring: Keyring,
     /// The socket of the agent for the console's own keys, which are all offered.
-    pub own_agent: PathBuf,
+    pub console_agent_socket: PathBuf,
     /// The console's own keys, with the current key first.
     pub own_keys: Keyring,
 }
@@ -49,11 +49,11 @@ impl SshRuntime {
     /// in with the same key.
     async fn prepare_login(&self, target: &Target, dir: &Path) -> Result<(PathBuf, Option<PathBuf>), RemoteError> {
         match &target.login {
-            Login::Console => Ok((self.own_agent.clone(), None)),
+            Login::Console => Ok((self.console_agent_socket.clone(), None)),
             Login::Key(key) => {
                 self.keyring.add(key);
                 let file = dir.join("key.pub");
-                write_private(&file, &format!("{}\n", key.public_line()))?;
+                write_private(&file, &format!("{}\n", key.public_key_line()))?;
                 Ok((self.agent.clone(), Some(file)))
             }
             Login::Agent(socket) => {
@@ -90,7 +90,7 @@ impl std::fmt::Debug for SharedConnection {
 }
 
 /// The timeout for a login: the TCP connection, the banner, the key exchange and authentication.
-const LOGIN_DEADLINE: Duration = Duration::from_secs(CONNECT_SECONDS + 5);
+const LOGIN_DEADLINE: Duration = Duration::from_secs(CONNECT_TIMEOUT_SECONDS + 5);
 
 impl Connection {
     /// Logs in to `target`, through `jump` if it has a jump host. Cancelling kills ssh.
@@ -117,7 +117,7 @@ impl Connection {
         if !status.success() {
             let log = fs::read_to_string(dir.join("log")).unwrap_or_default();
             let jump_log = jump.map(|jump| (jump, log_offset));
-            return Err(connect_error(target, &log, jump_log, Duration::from_secs(CONNECT_SECONDS)));
+            return Err(connect_error(target, &log, jump_log, Duration::from_secs(CONNECT_TIMEOUT_SECONDS)));
         }
         let path = dir.to_path_buf();
         Ok(Self { session: Session::new_native_mux(directory), directory: path, forwards: AtomicU32::new(0) })
@@ -241,7 +241,7 @@ mod tests {
             let (agent, file) = runtime.prepare_login(&target, dir.path()).await.expect("a login");
             let file = file.expect("a public key file");
             assert_eq!((&agent, file.parent()), (&runtime.agent, Some(dir.path())));
-            assert_eq!(fs::read_to_string(&file).expect("written"), format!("{}\n", shared.public_line()));
+            assert_eq!(fs::read_to_string(&file).expect("written"), format!("{}\n", shared.public_key_line()));
         }
     }
 }

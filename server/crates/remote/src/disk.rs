@@ -7,7 +7,7 @@ use crate::host::Host;
 use quorate_domain::hosts::DiskLatency;
 use std::time::Duration;
 
-const WRITE_COUNT: u32 = 50;
+const LATENCY_PROBE_WRITES: u32 = 50;
 
 /// `$1` is the directory and `$2` the number of writes. Like etcd's WAL, the file is preallocated and then receives
 /// small sequential synced writes. dd times each write itself, so its start-up is excluded.
@@ -29,7 +29,7 @@ done
 
 /// Times 50 synced writes of 2 KiB in the file system of `dir`. Returns `None` if etcd is running on the host.
 pub async fn measure(host: &Host, dir: &str) -> Result<Option<DiskLatency>, RemoteError> {
-    let count = WRITE_COUNT.to_string();
+    let count = LATENCY_PROBE_WRITES.to_string();
     let command = Command::script(PROBE_SCRIPT, &[dir, &count]).root().deadline(Duration::from_secs(120));
     let output = host.run(command).await?;
     let output = host.expect_success(output, "dd", dir)?;
@@ -37,7 +37,7 @@ pub async fn measure(host: &Host, dir: &str) -> Result<Option<DiskLatency>, Remo
     if text.trim() == "etcd" {
         return Ok(None);
     }
-    parse(&text, WRITE_COUNT, dir).map(Some).ok_or_else(|| host.unexpected_output("the disk probe", &text))
+    parse(&text, LATENCY_PROBE_WRITES, dir).map(Some).ok_or_else(|| host.unexpected_output("the disk probe", &text))
 }
 
 /// Parses dd's summary lines: `2048 bytes (2.0 kB, 2.0 KiB) copied, 0.000123 s, 16.7 MB/s`.

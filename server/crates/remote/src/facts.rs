@@ -10,7 +10,7 @@ use crate::error::RemoteError;
 use crate::host::Host;
 use quorate_domain::Timestamp;
 use quorate_domain::hosts::HostFacts;
-use quorate_domain::operations::install::Footprint;
+use quorate_domain::operations::install::InstallLayout;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -20,13 +20,13 @@ const DEADLINE: Duration = Duration::from_secs(20);
 /// Gathers the facts of `host`. `ports` are the ports that etcd would use, and `now` is the console's current time. If
 /// sudo fails, returns the facts that the login user can see, with `root` set to false.
 pub async fn gather(host: &Host, data_dir: &str, ports: &[u16], now: Timestamp) -> Result<HostFacts, RemoteError> {
-    gather_for_footprint(host, &Footprint::new(data_dir), ports, now).await
+    gather_for_footprint(host, &InstallLayout::new(data_dir), ports, now).await
 }
 
 /// Like [`gather`], for a member whose paths, systemd unit or user differ from the installation defaults.
 pub async fn gather_for_footprint(
     host: &Host,
-    footprint: &Footprint,
+    footprint: &InstallLayout,
     ports: &[u16],
     now: Timestamp,
 ) -> Result<HostFacts, RemoteError> {
@@ -42,7 +42,7 @@ pub async fn gather_for_footprint(
         uncertainty: half_round_trip,
         host_nanos: clock.text().trim().parse().ok(),
     };
-    let Footprint { data_dir, bin_dir, unit, user, .. } = footprint.clone();
+    let InstallLayout { data_dir, bin_dir, unit, user, .. } = footprint.clone();
     let mut args = vec!["/bin/sh".to_owned(), "-s".into(), "--".into(), data_dir, bin_dir, unit, user];
     args.extend(ports.iter().map(u16::to_string));
     let probe = Command::new(args).stdin(PROBE_SCRIPT).deadline(DEADLINE).output_limit(2 << 20);

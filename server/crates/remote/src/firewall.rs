@@ -18,7 +18,7 @@ fi
 
 /// Adds the command that opens `port` to a port check that did not pass, if firewalld or ufw is active on `host`.
 /// `host` is the destination of the failed connection and `address` is the address that was tried.
-pub async fn advise(check: Check, host: Option<&Host>, address: &str, port: u16) -> Check {
+pub async fn add_open_port_advice(check: Check, host: Option<&Host>, address: &str, port: u16) -> Check {
     let Some(host) = host.filter(|_| check.verdict != Verdict::Pass) else { return check };
     let Ok(output) = host.run_ok(Command::script(PROBE_SCRIPT, &[address]).root()).await else { return check };
     match open_port_command(output.text().trim(), port) {

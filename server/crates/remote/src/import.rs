@@ -206,10 +206,10 @@ mod tests {
         for (name, args) in KEY_FORMATS {
             let (plain, public) = generate_key(&dir, &format!("{name}-plain"), args, "");
             let key = pool.import_key(&plain, None, "build").await.expect(name);
-            assert_eq!(key.public_line(), format!("{public} build"));
+            assert_eq!(key.public_key_line(), format!("{public} build"));
             let (private, public) = generate_key(&dir, name, args, PASSPHRASE);
             let key = pool.import_key(&private, Some(&PASSPHRASE.into()), "build").await.expect(name);
-            assert_eq!(key.public_line(), format!("{public} build"));
+            assert_eq!(key.public_key_line(), format!("{public} build"));
             let reloaded = ConsoleKey::from_pem(&key.to_pem().expect("pem")).expect("the PEM parses");
             assert_eq!(reloaded.public_key_info(), key.public_key_info(), "{name} round-trips through PEM");
             let missing = pool.import_key(&private, None, "build").await.err();

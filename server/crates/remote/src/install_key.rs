@@ -11,7 +11,7 @@ use crate::connection::{configure_ssh, connect_error, write_private};
 use crate::error::RemoteError;
 use crate::host::Host;
 use crate::key::ConsoleKey;
-use crate::ssh_config::{self, ALIAS, CONNECT_SECONDS};
+use crate::ssh_config::{self, ALIAS, CONNECT_TIMEOUT_SECONDS};
 use quorate_domain::hosts::KeyInstallResult;
 use secrecy::SecretString;
 use std::fs;
@@ -44,7 +44,7 @@ impl Host {
         let askpass = Askpass::offer(directory.path(), password).await?;
         let log_offset = jump.as_ref().map_or(0, |jump| jump.0.log_length());
         let mut argv = ["/bin/sh", "-c", ADD_KEYS_SCRIPT, ADD_KEY_SCRIPT].map(str::to_owned).to_vec();
-        argv.extend(keys.iter().flat_map(|key| [key.public_line(), algorithm_and_key(key)]));
+        argv.extend(keys.iter().flat_map(|key| [key.public_key_line(), algorithm_and_key(key)]));
         let line: Vec<String> = portable(argv).iter().map(|arg| format!("'{arg}'")).collect();
         let mut ssh = configure_ssh(askpass.command("ssh"), &path_of("config"), &path_of("log"));
         ssh.args(["-S", "none", "-T", ALIAS]).arg(line.join(" ")).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -64,7 +64,7 @@ impl Host {
             (Some(255) | None, _) => {
                 let log = fs::read_to_string(path_of("log")).unwrap_or_default();
                 let jump_log = jump.as_ref().map(|jump| (jump, log_offset));
-                let error = connect_error(self.target(), &log, jump_log, Duration::from_secs(CONNECT_SECONDS));
+                let error = connect_error(self.target(), &log, jump_log, Duration::from_secs(CONNECT_TIMEOUT_SECONDS));
                 Err(classify::password_failure(&log, error))
             }
             // A failed script writes to stderr. A login shell that runs no commands does not.

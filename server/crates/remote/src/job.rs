@@ -299,7 +299,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn states_are_parsed() {
+    fn parses_job_states_and_rejects_invalid_lines() {
         assert_eq!(parse_state("absent", vec![]), Some(JobState::Absent));
         assert_eq!(parse_state("running\n", vec![]), Some(JobState::Running));
         assert_eq!(parse_state("lost", vec![]), Some(JobState::Lost));
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn unit_names_cannot_leave_their_directory() {
+    fn rejects_unit_names_with_path_traversal() {
         assert!(validate_unit_name("quorate-op-abc-3").is_ok());
         for bad in ["", "../x", "a/b", "A", "a b", "-x", "a.service", "a\n"] {
             assert!(validate_unit_name(bad).is_err(), "{bad:?}");

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(20);
 /// The maximum output of one journal read. The next read gets the rest.
-const MAX_BYTES: usize = 1 << 20;
+const MAX_BYTES_PER_READ: usize = 1 << 20;
 const JOURNAL_FIELDS: &str = "MESSAGE,PRIORITY,__CURSOR,__REALTIME_TIMESTAMP";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Host {
     /// An invalid cursor fails with `CommandFailed`. If the cursor's entry was rotated out, the read starts at the next
     /// available entry.
     pub async fn journal(&self, unit: &str, from: &JournalStart) -> Result<Vec<JournalEntry>, RemoteError> {
-        let max_bytes = MAX_BYTES.to_string();
+        let max_bytes = MAX_BYTES_PER_READ.to_string();
         let command =
             Command::new(["/bin/sh", "-c", TRUNCATE_SCRIPT, "journal", &max_bytes, "journalctl", "--unit", unit]);
         // Without `--all`, fields over 4 KiB are omitted, and panic messages are longer than that.
@@ -52,7 +52,7 @@ impl Host {
             JournalStart::Last(lines) => command.args(["--reverse", "--lines"]).arg(lines.to_string()),
             JournalStart::After(cursor) => command.arg(format!("--after-cursor={cursor}")),
         };
-        let output = self.run_ok(command.root().deadline(DEADLINE).output_limit(MAX_BYTES)).await?;
+        let output = self.run_ok(command.root().deadline(DEADLINE).output_limit(MAX_BYTES_PER_READ)).await?;
         let mut entries = parse(&output.stdout);
         if matches!(from, JournalStart::Last(_)) {
             entries.reverse();

@@ -53,7 +53,7 @@ impl ConsoleKey {
     }
 
     /// `keys` followed by their ECDSA keys. Most hosts accept Ed25519, and sshd limits the number of attempts.
-    pub(crate) fn with_ecdsa(keys: &[Self]) -> Vec<Self> {
+    pub(crate) fn with_derived_ecdsa_keys(keys: &[Self]) -> Vec<Self> {
         keys.iter().cloned().chain(keys.iter().filter_map(Self::ecdsa)).collect()
     }
 
@@ -63,7 +63,7 @@ impl ConsoleKey {
     }
 
     pub fn public_key_info(&self) -> SshPublicKey {
-        SshPublicKey { line: self.public_line(), fingerprint: self.fingerprint() }
+        SshPublicKey { line: self.public_key_line(), fingerprint: self.fingerprint() }
     }
 
     /// Returns the private key in OpenSSH format, for encrypted storage.
@@ -73,7 +73,7 @@ impl ConsoleKey {
     }
 
     /// The public key as an `authorized_keys` line: `ssh-ed25519 AAAA… comment`.
-    pub fn public_line(&self) -> String {
+    pub fn public_key_line(&self) -> String {
         self.0.public_key().to_openssh().unwrap_or_default()
     }
 
@@ -84,8 +84,8 @@ impl ConsoleKey {
 
     /// Returns the Ed25519 and ECDSA public keys for display, with a shell command that installs both.
     pub fn describe(&self) -> hosts::ConsoleKey {
-        let public_key = self.public_line();
-        let ecdsa_public_key = self.ecdsa().map(|key| key.public_line()).unwrap_or_default();
+        let public_key = self.public_key_line();
+        let ecdsa_public_key = self.ecdsa().map(|key| key.public_key_line()).unwrap_or_default();
         let add = |line: &str| {
             format!(
                 "(grep -qxF '{line}' ~/.ssh/authorized_keys || printf '\\n%s\\n' '{line}' >> ~/.ssh/authorized_keys)"
@@ -108,8 +108,8 @@ mod tests {
     fn key_round_trips_through_pem_and_describes_only_its_public_key() {
         let key = ConsoleKey::generate("quorate").expect("key");
         let reloaded = ConsoleKey::from_pem(&key.to_pem().expect("pem")).expect("key");
-        assert_eq!(key.public_line(), reloaded.public_line());
-        assert!(key.public_line().starts_with("ssh-ed25519 ") && key.public_line().ends_with(" quorate"));
+        assert_eq!(key.public_key_line(), reloaded.public_key_line());
+        assert!(key.public_key_line().starts_with("ssh-ed25519 ") && key.public_key_line().ends_with(" quorate"));
         assert!(key.fingerprint().starts_with("SHA256:"));
         assert!(!key.describe().one_liner.contains("PRIVATE"));
         assert_ne!(key.fingerprint(), ConsoleKey::generate("quorate").expect("key").fingerprint());

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_match_hosts_as_in_ssh() {
+    async fn host_patterns_match_by_openssh_rules() {
         let text = format!(
             "# rack 1\ndb1,10.0.0.1 {ED25519_KEY} root@db1\n[10.0.0.1]:2222 {ED25519_KEY}\n\n@cert-authority *.corp,!x.corp {ED25519_KEY} corp ca\n@revoked\t*  {ED25519_KEY}\n"
         );

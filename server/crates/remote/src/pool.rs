@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 /// The maximum length of the runtime directory's path. A Unix socket path is limited to 107 bytes, and ssh appends 17
 /// while binding.
-const MAX_RUNTIME_DIR_BYTES: usize = 64;
+const MAX_RUNTIME_DIR_PATH_BYTES: usize = 64;
 
 /// The SSH connections of one console. Cheap to clone.
 #[derive(Clone)]
@@ -44,7 +44,7 @@ impl HostPool {
     /// runtime.
     pub async fn new(runtime_dir: &Path, key: &ConsoleKey) -> Result<Self, RemoteError> {
         let text = ssh_config::checked_path(runtime_dir)?;
-        if text.len() > MAX_RUNTIME_DIR_BYTES {
+        if text.len() > MAX_RUNTIME_DIR_PATH_BYTES {
             return Err(RemoteError::Invalid {
                 message: format!(
                     "{text} is too long for Unix sockets: choose a runtime directory of at most 64 characters"
@@ -56,7 +56,7 @@ impl HostPool {
             tunnels: runtime_dir.join("tun"),
             agent: runtime_dir.join("agent"),
             keyring: Keyring::default(),
-            own_agent: runtime_dir.join("own"),
+            console_agent_socket: runtime_dir.join("own"),
             own_keys: Keyring::default(),
         };
         for directory in [runtime_dir, &runtime.control, &runtime.tunnels] {
@@ -66,10 +66,10 @@ impl HostPool {
         for old in dir_entries(&runtime.tunnels) {
             let _ = fs::remove_file(old);
         }
-        runtime.own_keys.set(ConsoleKey::with_ecdsa(std::slice::from_ref(key)));
+        runtime.own_keys.set(ConsoleKey::with_derived_ecdsa_keys(std::slice::from_ref(key)));
         let agents = [
             Agent::start(&runtime.agent, runtime.keyring.clone())?,
-            Agent::start(&runtime.own_agent, runtime.own_keys.clone())?,
+            Agent::start(&runtime.console_agent_socket, runtime.own_keys.clone())?,
         ];
         let own_key = Mutex::new(key.clone());
         Ok(Self(Arc::new(PoolState { runtime, hosts: Mutex::default(), own_key, _agents: agents })))
@@ -83,7 +83,10 @@ impl HostPool {
     /// stay open.
     pub fn set_own_key(&self, key: &ConsoleKey, previous: &[ConsoleKey]) {
         *self.0.own_key.lock().unwrap_or_else(PoisonError::into_inner) = key.clone();
-        self.0.runtime.own_keys.set(ConsoleKey::with_ecdsa(&[std::slice::from_ref(key), previous].concat()));
+        self.0
+            .runtime
+            .own_keys
+            .set(ConsoleKey::with_derived_ecdsa_keys(&[std::slice::from_ref(key), previous].concat()));
     }
 
     /// Returns the connected host for `target`. If the target's settings changed, the pooled host with the same ID is
@@ -123,7 +126,7 @@ impl HostPool {
             });
         }
         let keys = match &target.login {
-            Login::Console => ConsoleKey::with_ecdsa(&[self.own_key()]),
+            Login::Console => ConsoleKey::with_derived_ecdsa_keys(&[self.own_key()]),
             Login::Key(key) => vec![key.clone()],
             Login::Agent(_) => {
                 let message =

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn digests_are_all_different_and_ordered() {
+    fn built_in_digests_are_unique_and_sorted_newest_first() {
         let mut all: Vec<&str> = digests::DIGESTS.iter().flat_map(|(_, a, b)| [*a, *b]).collect();
         let count = all.len();
         all.sort_unstable();

@@ -5,7 +5,7 @@
 //! marker. A shell whose exchange was interrupted is never reused. If the shell is unavailable, `host` runs the command
 //! in its own session, which also diagnoses sudo failures.
 
-use crate::command::{Command, Output, START_MARKER, STDERR_CAP, shell, timeout_arg};
+use crate::command::{Command, MAX_STDERR_BYTES, Output, START_MARKER, shell, timeout_arg};
 use crate::connection::SharedConnection;
 use crate::host::{Host, password_line};
 use openssh::{Child, ChildStderr, ChildStdin, ChildStdout};
@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 ///
 /// Input before the line `begin` is ignored, because sudo leaves the password unread if its rules do not require a
 /// password.
-const LOOP_SCRIPT: &str = r#"while IFS= read -r line && [ "$line" != begin ]; do :; done
+const COMMAND_LOOP_SCRIPT: &str = r#"while IFS= read -r line && [ "$line" != begin ]; do :; done
 while read -r mark limit args bytes; do
   set --
   while [ "$args" -gt 0 ]; do
@@ -159,7 +159,8 @@ impl Host {
             Elevation::SudoPassword => Some(self.target().sudo_password.as_ref()?),
             Elevation::Root | Elevation::Sudo => None,
         };
-        let (connection, mut child) = self.spawn(&shell(elevation, LOOP_SCRIPT), elevation, true, "sh").await.ok()?;
+        let (connection, mut child) =
+            self.spawn(&shell(elevation, COMMAND_LOOP_SCRIPT), elevation, true, "sh").await.ok()?;
         let (stdin, stdout, stderr) = (child.stdin().take()?, child.stdout().take()?, child.stderr().take()?);
         let mut pipes = ShellPipes { stdin, stdout, stderr };
         let line = password.map(password_line);
@@ -211,7 +212,7 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, E: AsyncRead + Unpin> ShellPip
         let ((), (out, status), (err, _)) = tokio::try_join!(
             feed,
             read_until_marker(stdout, &end, command.output_limit),
-            read_until_marker(stderr, &end, STDERR_CAP)
+            read_until_marker(stderr, &end, MAX_STDERR_BYTES)
         )?;
         let status = status.trim().parse().map_err(|_| io::Error::other("the root shell returned no exit status"))?;
         Ok(Output { status, truncated: out.truncated || err.truncated, stdout: out.bytes, stderr: err.bytes })
@@ -306,7 +307,7 @@ mod tests {
     async fn local_shell(password: &[u8]) -> (process::Child, LocalPipes) {
         let mut child = process::Command::new("/bin/sh")
             .args(["-c", "echo banner; echo banner >&2; exec \"$@\"", "login"])
-            .args(shell(Elevation::Root, LOOP_SCRIPT))
+            .args(shell(Elevation::Root, COMMAND_LOOP_SCRIPT))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

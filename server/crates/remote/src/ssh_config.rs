@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 /// The host name on ssh's command line. The real address is in the configuration.
 pub(crate) const ALIAS: &str = "quorate";
 /// The timeout in seconds for the TCP connection and the SSH banner.
-pub(crate) const CONNECT_SECONDS: u64 = 10;
+pub(crate) const CONNECT_TIMEOUT_SECONDS: u64 = 10;
 /// ssh closes a connection without sessions or tunnels after this time, even if the console has crashed.
-pub(crate) const IDLE_SECONDS: u64 = 60;
+pub(crate) const IDLE_TIMEOUT_SECONDS: u64 = 60;
 
 /// OpenSSH's default ciphers with AES-GCM first: on CPUs with AES instructions, snapshots transfer several times faster
 /// than with ChaCha20. The list is explicit because the `^` prefix needs OpenSSH 8.1.
@@ -51,7 +51,7 @@ fn proxy_command(jump_proxy: Option<&JumpProxy>) -> Result<String, RemoteError> 
 /// Returns the configuration for a key login to `target`. Fails with `HostKeyUnknown` if no key is pinned, and with
 /// `Invalid` if a value could inject a line.
 pub(crate) fn render(target: &Target, files: &ConfigFiles<'_>) -> Result<String, RemoteError> {
-    let (algorithms, idle) = (pinned_algorithms(target)?, IDLE_SECONDS.to_string());
+    let (algorithms, idle) = (pinned_algorithms(target)?, IDLE_TIMEOUT_SECONDS.to_string());
     let options = [
         ("StrictHostKeyChecking", "yes"),
         ("HostKeyAlgorithms", algorithms.as_str()),
@@ -141,7 +141,8 @@ fn render_with_options(
     jump_proxy: Option<&JumpProxy>,
     options: &[(&str, &str)],
 ) -> Result<String, RemoteError> {
-    let (port, connect, proxy) = (target.port.to_string(), CONNECT_SECONDS.to_string(), proxy_command(jump_proxy)?);
+    let (port, connect, proxy) =
+        (target.port.to_string(), CONNECT_TIMEOUT_SECONDS.to_string(), proxy_command(jump_proxy)?);
     let host_key_alias = host_key_alias(target);
     let common = [
         ("HostName", checked_value(&target.address)?),
@@ -174,7 +175,7 @@ fn host_key_alias(target: &Target) -> String {
 }
 
 /// Splits a pinned key into its marker (empty for a plain host key), algorithm and base64.
-fn split_pin(pin: &str) -> Option<[&str; 3]> {
+fn split_pinned_key(pin: &str) -> Option<[&str; 3]> {
     let fields: Vec<&str> = pin.split_whitespace().collect();
     match fields.as_slice() {
         [marker, algorithm, base64, ..] if marker.starts_with('@') => Some([marker, algorithm, base64]),
@@ -185,7 +186,7 @@ fn split_pin(pin: &str) -> Option<[&str; 3]> {
 
 pub(crate) fn known_hosts(target: &Target) -> String {
     let (mut text, host_key_alias) = (String::new(), host_key_alias(target));
-    for [marker, algorithm, base64] in target.pinned.iter().filter_map(|pin| split_pin(pin)) {
+    for [marker, algorithm, base64] in target.pinned.iter().filter_map(|pin| split_pinned_key(pin)) {
         let _ = writeln!(text, "{}", format!("{marker} {host_key_alias} {algorithm} {base64}").trim_start());
     }
     text
@@ -205,7 +206,7 @@ const CERTIFICATE_ALGORITHMS: [&str; 6] = [
 /// host with additional keys reachable, and reports a host that lost its pinned key as changed.
 fn pinned_algorithms(target: &Target) -> Result<String, RemoteError> {
     let mut algorithms: Vec<&str> = Vec::new();
-    for [marker, algorithm, _] in target.pinned.iter().filter_map(|pin| split_pin(pin)) {
+    for [marker, algorithm, _] in target.pinned.iter().filter_map(|pin| split_pinned_key(pin)) {
         let names: &[&str] = match (marker, algorithm) {
             ("@cert-authority", _) => &CERTIFICATE_ALGORITHMS,
             ("", "ssh-ed25519") => &["ssh-ed25519"],
@@ -263,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn only_pinned_keys_and_the_consoles_key_are_used() {
+    fn config_trusts_only_pinned_host_keys_and_offers_only_the_console_key() {
         let text = render(&target(), &files()).expect("config");
         for line in [
             "StrictHostKeyChecking yes",
@@ -331,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_pinned_key_there_is_no_configuration() {
+    fn rendering_fails_without_a_pinned_host_key() {
         let unpinned = Target { pinned: vec![], ..target() };
         assert!(matches!(render(&unpinned, &files()), Err(RemoteError::HostKeyUnknown { .. })));
     }

@@ -7,7 +7,7 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 tokio::task_local! {
-    static CURRENT: HostWaits;
+    static CURRENT_WAITS: HostWaits;
 }
 
 /// The pending SSH calls of the futures that run in [`Self::observe`]. Clones share their state.
@@ -17,7 +17,7 @@ pub struct HostWaits(Arc<Mutex<Vec<(WaitKind, String)>>>);
 impl HostWaits {
     /// Runs `work`, and records its SSH calls while they are pending.
     pub fn observe<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
-        CURRENT.scope(self, work)
+        CURRENT_WAITS.scope(self, work)
     }
 
     pub fn pending(&self) -> PlanningWaits {
@@ -43,7 +43,7 @@ pub(crate) struct Wait {
 impl Wait {
     /// Returns `None` outside [`HostWaits::observe`].
     pub(crate) fn begin(kind: WaitKind, host: &str) -> Option<Self> {
-        let waits = CURRENT.try_with(HostWaits::clone).ok()?;
+        let waits = CURRENT_WAITS.try_with(HostWaits::clone).ok()?;
         let call = (kind, host.to_owned());
         waits.calls().push(call.clone());
         Some(Self { waits, call })

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 /// The limit for the values that [`History::changed_keys`] holds in memory.
-const MAX_VALUE_BYTES: usize = 1 << 30;
+const MAX_TOTAL_VALUE_BYTES: usize = 1 << 30;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ChangedKey {
@@ -26,7 +26,7 @@ pub struct ChangedKey {
 
 impl ChangedKey {
     /// The key's `mod_revision` at the end of the range. As in etcd's comparisons, it is 0 for a missing key.
-    pub fn left_mod_revision(&self) -> i64 {
+    pub fn end_mod_revision(&self) -> i64 {
         self.after.as_ref().map_or(0, |after| after.mod_revision)
     }
 }
@@ -36,7 +36,7 @@ pub struct ChangedKeys {
     /// Sorted by key.
     pub keys: Vec<ChangedKey>,
     /// The last revision that was searched for later changes.
-    pub checked_to: u64,
+    pub last_checked_revision: u64,
 }
 
 fn add(counts: &mut BTreeMap<Vec<u8>, ChangeCount>, key: &[u8], revision: JsonU64, deleted: bool) {
@@ -47,7 +47,7 @@ fn add(counts: &mut BTreeMap<Vec<u8>, ChangeCount>, key: &[u8], revision: JsonU6
     count.deletes.0 += u64::from(deleted);
 }
 
-fn busiest(counts: BTreeMap<Vec<u8>, ChangeCount>) -> Vec<ChangeCount> {
+fn most_changed(counts: BTreeMap<Vec<u8>, ChangeCount>) -> Vec<ChangeCount> {
     let mut all: Vec<ChangeCount> =
         counts.into_iter().map(|(key, count)| ChangeCount { key: Key(key), ..count }).collect();
     all.sort_by_key(|count| Reverse(count.puts.0 + count.deletes.0));
@@ -78,8 +78,8 @@ impl History {
             puts: JsonU64(keys.values().map(|count| count.puts.0).sum()),
             deletes: JsonU64(keys.values().map(|count| count.deletes.0).sum()),
             changed_keys: JsonU64(keys.len() as u64),
-            prefixes: busiest(prefixes),
-            keys: busiest(keys),
+            prefixes: most_changed(prefixes),
+            keys: most_changed(keys),
         })
     }
 
@@ -105,12 +105,12 @@ impl History {
             bytes -= slot.as_ref().map_or(0, |old| old.value.len());
             *slot = if row.is_delete() { None } else { Some(decode::<KeyValue>(row.key_value)?) };
             bytes += slot.as_ref().map_or(0, |new| new.value.len());
-            if bytes > MAX_VALUE_BYTES {
+            if bytes > MAX_TOTAL_VALUE_BYTES {
                 return Err(io::Error::other("the changed values exceed 1 GiB; select a narrower prefix"));
             }
             Ok(())
         })?;
         let keys = keys.into_iter().map(|(key, changed)| ChangedKey { key, ..changed }).collect();
-        Ok(ChangedKeys { keys, checked_to: self.last_revision() })
+        Ok(ChangedKeys { keys, last_checked_revision: self.last_revision() })
     }
 }

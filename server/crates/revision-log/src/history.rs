@@ -13,7 +13,7 @@ pub(crate) const KEY_BUCKET: &[u8] = b"key";
 pub(crate) const META_BUCKET: &[u8] = b"meta";
 pub(crate) const COMPACTION_KEYS: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 /// The storage versions whose layout is known. etcd before 3.6 records no storage version.
-const STORAGE_VERSIONS: [&[u8]; 3] = [b"3.5.", b"3.6.", b"3.7."];
+const SUPPORTED_STORAGE_VERSIONS: [&[u8]; 3] = [b"3.5.", b"3.6.", b"3.7."];
 /// The length of a row's key. The key of a tombstone has an additional `t`.
 const ROW_KEY_BYTES: usize = 17;
 
@@ -64,7 +64,9 @@ impl History {
         base.scan(META_BUCKET, |key, value| {
             if COMPACTION_KEYS.contains(&key) {
                 compacted = parse_revision(value).ok_or_else(|| invalid("invalid compaction revision"))?.max(compacted);
-            } else if key == b"storageVersion" && !STORAGE_VERSIONS.iter().any(|known| value.starts_with(known)) {
+            } else if key == b"storageVersion"
+                && !SUPPORTED_STORAGE_VERSIONS.iter().any(|known| value.starts_with(known))
+            {
                 let version = String::from_utf8_lossy(value);
                 return Err(invalid(format!("etcd storage version {version} is not supported; upgrade the console")));
             }

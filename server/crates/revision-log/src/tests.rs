@@ -182,11 +182,11 @@ fn revision_log_and_snapshot_history_report_the_same_changes() {
         let changed = history.changed_keys(5, 6, |_| true).unwrap();
         let found: Vec<(Option<i64>, i64, bool)> = (changed.keys.iter())
             .map(|key| {
-                (key.before.as_ref().map(|before| before.mod_revision), key.left_mod_revision(), key.changed_later)
+                (key.before.as_ref().map(|before| before.mod_revision), key.end_mod_revision(), key.changed_later)
             })
             .collect();
         assert_eq!(found, [(Some(4), 0, false), (Some(3), 0, true), (Some(3), 6, false)]);
-        assert_eq!(changed.checked_to, 7);
+        assert_eq!(changed.last_checked_revision, 7);
 
         let mut replayed = Vec::new();
         let replay = history.replay(5, |revision| {

@@ -9,7 +9,7 @@ pub use chain::AuditAnchor;
 pub use cursors::AuditCursor;
 pub use search::AuditRedaction;
 
-use crate::database::cells::Cells;
+use crate::database::cells::RowExt;
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, StoreError, Tx};
 use chain::{ChainVerifier, HASH_FORMAT};
@@ -108,7 +108,7 @@ impl Store {
             return Ok(());
         }
         let mut tx = self.begin().await?;
-        tx.head_of_chain(now).await?;
+        tx.chain_head_hash(now).await?;
         tx.commit().await
     }
 }
@@ -116,11 +116,11 @@ impl Store {
 impl Tx {
     /// Appends an entry and returns its sequence number. If this fails, the transaction must not be committed.
     pub async fn insert_audit(&mut self, new: &NewAudit) -> Result<i64> {
-        let previous_hash = self.head_of_chain(new.at).await?;
+        let previous_hash = self.chain_head_hash(new.at).await?;
         Ok(self.append_audit(new, &previous_hash).await?.seq)
     }
 
-    async fn head_of_chain(&mut self, now: Timestamp) -> Result<String> {
+    async fn chain_head_hash(&mut self, now: Timestamp) -> Result<String> {
         match newest_entry(self).await? {
             None => Ok(String::new()),
             Some((_, Some(hash))) => Ok(hash),

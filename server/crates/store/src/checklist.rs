@@ -1,6 +1,6 @@
 //! The state of the setup checklist.
 
-use crate::database::cells::Cells;
+use crate::database::cells::RowExt;
 use crate::database::tx::Db;
 use crate::{Result, Store, Tx};
 use quorate_domain::checklist::Checklist;

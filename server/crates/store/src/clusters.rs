@@ -5,7 +5,7 @@ pub(crate) mod events;
 pub(crate) mod fleet;
 pub(crate) mod revision_marks;
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode};
@@ -205,11 +205,11 @@ impl Tx {
     }
 
     /// Permanently deletes a cluster with its members, events, notes and key rules. Its operations and audit entries
-    /// are kept, and the hosts are not changed. Fails with `Claimed` if the cluster has an unfinished operation.
+    /// are kept, and the hosts are not changed. Fails with `Locked` if the cluster has an unfinished operation.
     pub async fn delete_cluster(&mut self, id: &ClusterId) -> Result<()> {
         let record = self.cluster(id).await?.ok_or_else(|| StoreError::not_found("cluster", id))?;
         if let Some(holder) = self.claim_of_cluster(Some(id), &record.name).await? {
-            return Err(StoreError::Claimed { holder, object: format!("cluster {}", record.name) });
+            return Err(StoreError::Locked { holder, object: format!("cluster {}", record.name) });
         }
         self.savepoint().await?;
         let result = async {

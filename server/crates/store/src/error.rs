@@ -25,7 +25,7 @@ pub enum StoreError {
     },
     /// An unfinished operation has locked an object that this change needs.
     #[error("{object} is locked by the unfinished operation {holder}")]
-    Claimed {
+    Locked {
         holder: OperationId,
         /// The locked object, such as `host lab1` or `cluster demo`.
         object: String,
@@ -66,7 +66,7 @@ pub enum StoreError {
     #[error("cannot decrypt {object}: the value was modified or moved from another row")]
     Decrypt { object: String },
     #[error("another console ({holder}) uses {}; stop it first or use another data directory", path.display())]
-    Locked {
+    DataDirInUse {
         path: PathBuf,
         /// The lock holder: `process 123`, or `unknown process`.
         holder: String,
@@ -93,7 +93,7 @@ pub enum StoreError {
 }
 
 /// Maps the column in SQLite's unique constraint error to a field and a message.
-const UNIQUE_RULES: [(&str, &str, &str); 14] = [
+const UNIQUE_VIOLATION_MESSAGES: [(&str, &str, &str); 14] = [
     ("users.name", "name", "a user with this name already exists"),
     ("hosts.name", "name", "a host with this name already exists"),
     ("hosts.address", "target", "a host with this address and port already exists"),
@@ -164,7 +164,7 @@ impl StoreError {
         matches!(
             self,
             Self::Conflict { .. }
-                | Self::Claimed { .. }
+                | Self::Locked { .. }
                 | Self::NotFound { .. }
                 | Self::IllegalOrder { .. }
                 | Self::Corrupt { .. }
@@ -176,7 +176,7 @@ impl StoreError {
 fn unique_violation(message: &str) -> StoreError {
     let columns = message.rsplit(": ").next().unwrap_or(message);
     let first = columns.split(',').next().unwrap_or(columns).trim();
-    match UNIQUE_RULES.iter().find(|(column, ..)| first.starts_with(column)) {
+    match UNIQUE_VIOLATION_MESSAGES.iter().find(|(column, ..)| first.starts_with(column)) {
         Some((_, field, text)) => StoreError::Conflict { field, message: (*text).to_owned() },
         None => StoreError::Conflict { field: "", message: format!("duplicate value for {columns}") },
     }

@@ -6,7 +6,7 @@ pub(crate) mod events;
 pub(crate) mod ssh_keys;
 pub(crate) mod tasks;
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::hosts::{Contact, Elevation, HostFacts, HostSummary, Trust, jump};
@@ -199,12 +199,12 @@ impl Tx {
 
     /// Deletes a host's record and its sudo password. Nothing is changed on the machine.
     ///
-    /// Fails with `Claimed` during an unfinished operation, and with `Conflict` while the host has a member or is a
+    /// Fails with `Locked` during an unfinished operation, and with `Conflict` while the host has a member or is a
     /// jump host.
     pub async fn delete_host(&mut self, id: &HostId) -> Result<()> {
         let host = self.host(id).await?.ok_or_else(|| StoreError::not_found("host", id))?;
         if let Some(holder) = host.operation {
-            return Err(StoreError::Claimed { holder, object: format!("host {}", host.name) });
+            return Err(StoreError::Locked { holder, object: format!("host {}", host.name) });
         }
         if host.cluster.is_some() {
             let message = format!(

@@ -1,7 +1,7 @@
 //! Notification channels and their delivery queues. A channel's secrets are in the table `secrets`, so key rotation
 //! covers them.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::ids::ChannelId;

@@ -9,7 +9,7 @@ mod lists;
 mod log;
 pub(crate) mod output;
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::operations::plan::OperationClass;
@@ -39,7 +39,7 @@ pub struct NewOperation {
 }
 
 /// The cluster whose member an operation of `kind` locks on `host`. Empty if the operation locks the whole host.
-async fn claim_scope(db: &mut impl Db, host: &HostId, kind: &str, cluster: Option<&ClusterId>) -> Result<String> {
+async fn lock_scope(db: &mut impl Db, host: &HostId, kind: &str, cluster: Option<&ClusterId>) -> Result<String> {
     let shares_hosts = OperationKind::parse(kind).is_some_and(OperationKind::shares_hosts);
     let Some(cluster) = cluster.filter(|_| shares_hosts) else { return Ok(String::new()) };
     let query = sqlx::query("SELECT 1 FROM cluster_members WHERE host = ? AND cluster = ?");
@@ -47,13 +47,13 @@ async fn claim_scope(db: &mut impl Db, host: &HostId, kind: &str, cluster: Optio
     Ok(if member.is_some() { cluster.as_str().to_owned() } else { String::new() })
 }
 
-async fn fetch_blocking_claims(
+async fn fetch_blocking_locks(
     db: &mut impl Db,
     host: &HostId,
     kind: &str,
     cluster: Option<&ClusterId>,
 ) -> Result<Vec<OperationId>> {
-    let scope = claim_scope(db, host, kind, cluster).await?;
+    let scope = lock_scope(db, host, kind, cluster).await?;
     let query = sqlx::query(
         "SELECT operation FROM operation_hosts WHERE host = ?1 AND held = 1 AND (?2 = '' OR scope IN ('', ?2))",
     );
@@ -144,13 +144,13 @@ async fn fetch_by_id(db: &mut impl Db, id: &OperationId) -> Result<Option<Operat
 
 impl Store {
     /// The unfinished operations whose locks on `host` block an operation of `kind` on `cluster`.
-    pub async fn blocking_claims(
+    pub async fn blocking_locks(
         &self,
         host: &HostId,
         kind: &str,
         cluster: Option<&ClusterId>,
     ) -> Result<Vec<OperationId>> {
-        fetch_blocking_claims(&mut self.reader(), host, kind, cluster).await
+        fetch_blocking_locks(&mut self.reader(), host, kind, cluster).await
     }
 
     pub async fn operation(&self, id: &OperationId) -> Result<Option<OperationRow>> {
@@ -185,37 +185,37 @@ impl Tx {
         row.map(|row| row.parsed("id")).transpose()
     }
 
-    /// Inserts a running operation and locks its cluster (by ID and by name) and its hosts. Fails with `Claimed` if
+    /// Inserts a running operation and locks its cluster (by ID and by name) and its hosts. Fails with `Locked` if
     /// another unfinished operation holds one of them.
     pub async fn insert_operation(&mut self, new: &NewOperation) -> Result<()> {
-        self.check_claims(new).await?;
+        self.check_locks(new).await?;
         self.savepoint().await?;
         let result = self.insert_operation_inner(new).await;
         self.end_savepoint(result).await
     }
 
-    async fn check_claims(&mut self, new: &NewOperation) -> Result<()> {
+    async fn check_locks(&mut self, new: &NewOperation) -> Result<()> {
         if let Some(holder) = self.claim_of_cluster(new.cluster.as_ref(), &new.cluster_name).await? {
-            return Err(StoreError::Claimed { holder, object: format!("cluster {}", new.cluster_name) });
+            return Err(StoreError::Locked { holder, object: format!("cluster {}", new.cluster_name) });
         }
         for id in &new.hosts {
             let host = self.host(id).await?.ok_or_else(|| StoreError::not_found("host", id))?;
-            if let Some(holder) = fetch_blocking_claims(self, id, &new.kind, new.cluster.as_ref()).await?.pop() {
-                return Err(StoreError::Claimed { holder, object: format!("host {}", host.name) });
+            if let Some(holder) = fetch_blocking_locks(self, id, &new.kind, new.cluster.as_ref()).await?.pop() {
+                return Err(StoreError::Locked { holder, object: format!("host {}", host.name) });
             }
         }
         if new.cluster_name.is_empty()
             && new.hosts.is_empty()
-            && let Some(holder) = self.console_wide_claim_holder(&new.kind).await?
+            && let Some(holder) = self.console_wide_lock_holder(&new.kind).await?
         {
-            return Err(StoreError::Claimed { holder, object: "this kind of operation".into() });
+            return Err(StoreError::Locked { holder, object: "this kind of operation".into() });
         }
         Ok(())
     }
 
     /// Returns the unfinished operation of this kind that locks neither a cluster nor a host. At most one such
     /// operation exists per kind.
-    async fn console_wide_claim_holder(&mut self, kind: &str) -> Result<Option<OperationId>> {
+    async fn console_wide_lock_holder(&mut self, kind: &str) -> Result<Option<OperationId>> {
         let query = sqlx::query(
             "SELECT id FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over') AND cluster_name = '' AND kind = ?
                  AND id NOT IN (SELECT operation FROM operation_hosts) LIMIT 1",
@@ -257,7 +257,7 @@ impl Tx {
         .bind(new.started_at.0);
         self.execute(query, "creating an operation").await?;
         for host in &new.hosts {
-            let scope = claim_scope(self, host, &new.kind, new.cluster.as_ref()).await?;
+            let scope = lock_scope(self, host, &new.kind, new.cluster.as_ref()).await?;
             let query = sqlx::query("INSERT INTO operation_hosts (operation, host, scope) VALUES (?, ?, ?)");
             let query = query.bind(new.id.as_str()).bind(host.as_str()).bind(scope);
             self.execute(query, "locking a host").await?;

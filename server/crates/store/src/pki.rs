@@ -1,6 +1,6 @@
 //! A cluster's CAs and uploaded member certificates. Their private keys are encrypted.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;

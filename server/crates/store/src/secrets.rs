@@ -5,7 +5,7 @@ pub(crate) mod encryption;
 pub(crate) mod master_key;
 pub(crate) mod rotate;
 
-use crate::database::cells::Cells;
+use crate::database::cells::RowExt;
 use crate::database::tx::{Db, Query};
 use crate::secrets::encryption::{EncryptedValue, EncryptionContext};
 use crate::{Result, Store, Tx};

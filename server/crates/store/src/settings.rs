@@ -1,7 +1,7 @@
 //! The console's settings, stored as plain JSON or encrypted. Secrets must use encrypted settings, which are bound to
 //! their name.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;

@@ -22,7 +22,7 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_READERS: u32 = 4;
 /// The size in bytes that the WAL file is truncated to after a burst of writes.
-const WAL_SIZE_LIMIT: &str = "33554432";
+const WAL_SIZE_LIMIT_BYTES: &str = "33554432";
 pub(crate) const KEY_CHECK_CONTEXT: EncryptionContext<'static> =
     EncryptionContext { table: "master_key_check", row: "1", purpose: "check" };
 const KEY_CHECK_PLAINTEXT: &str = "quorate";
@@ -162,7 +162,8 @@ pub(crate) fn base_options(path: &Path) -> SqliteConnectOptions {
 }
 
 fn writer_options(path: &Path) -> Result<SqliteConnectOptions> {
-    let options = base_options(path).journal_mode(SqliteJournalMode::Wal).pragma("journal_size_limit", WAL_SIZE_LIMIT);
+    let options =
+        base_options(path).journal_mode(SqliteJournalMode::Wal).pragma("journal_size_limit", WAL_SIZE_LIMIT_BYTES);
     // Auto-vacuum can be enabled only on an empty file. Setting it again on an existing database is a write.
     let empty = std::fs::metadata(path).map_err(StoreError::io("reading", path))?.len() == 0;
     Ok(if empty { options.auto_vacuum(SqliteAutoVacuum::Incremental) } else { options })

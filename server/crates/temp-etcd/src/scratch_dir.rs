@@ -22,7 +22,7 @@ const PROGRAMS: [&[u8]; 4] = [b"etcd", b"etcdutl", b"etcdctl", b"nice"];
 /// The space that etcd preallocates for its WAL.
 const WAL_BYTES: u64 = 192 << 20;
 /// How many times to poll for the exit of killed processes before giving up.
-const MAX_POLLS: u32 = 500;
+const MAX_PROCESS_EXIT_POLLS: u32 = 500;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
@@ -139,7 +139,7 @@ fn kill_processes_and_remove_dir(path: &Path) -> io::Result<()> {
 
 /// Kills the etcd processes whose working directory satisfies `is_target`, and waits a few seconds for them to exit.
 fn kill_processes(is_target: &dyn Fn(&Path) -> bool) {
-    for _ in 0..MAX_POLLS {
+    for _ in 0..MAX_PROCESS_EXIT_POLLS {
         let pids = find_processes(is_target);
         if pids.is_empty() {
             return;

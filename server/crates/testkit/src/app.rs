@@ -20,7 +20,7 @@ pub const ADMIN: &str = "tester";
 pub const PASSWORD: &str = "correct-horse-9-battery";
 
 /// The environment variable that makes the console abort after the given number of operation log entries.
-pub const ABORT_AFTER_ENV: &str = "QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES";
+pub const ABORT_AFTER_LOG_ENTRIES_ENV: &str = "QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES";
 /// How long tests wait for an operation. An operation takes seconds, but much longer on a loaded machine.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -105,13 +105,13 @@ impl App {
 
     /// Restarts the process so that it aborts after `entries` operation log entries.
     pub async fn restart_with_abort(&mut self, entries: usize) {
-        self.set_environment(ABORT_AFTER_ENV, Some(&entries.to_string()));
+        self.set_environment(ABORT_AFTER_LOG_ENTRIES_ENV, Some(&entries.to_string()));
         self.restart().await;
     }
 
     /// Starts the process again after it has aborted.
     pub async fn launch_without_abort(&mut self) {
-        self.set_environment(ABORT_AFTER_ENV, None);
+        self.set_environment(ABORT_AFTER_LOG_ENTRIES_ENV, None);
         self.launch().await;
     }
 
@@ -181,7 +181,7 @@ impl App {
     }
 
     /// Like `wait_for`, but fails at once if the response reports a problem.
-    pub async fn wait_without_problem(&self, path: &str, is_ready: impl Fn(&Value) -> bool) -> Value {
+    pub async fn wait_for_or_fail_on_problem(&self, path: &str, is_ready: impl Fn(&Value) -> bool) -> Value {
         let current = self.wait_for(path, |current| current["problem"] != "" || is_ready(current)).await;
         assert_eq!(current["problem"], "", "{current}");
         current

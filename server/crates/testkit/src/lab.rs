@@ -1,7 +1,7 @@
 //! Lab hosts for tests, each with real systemd, real sshd and its own IP address.
 //!
 //! A test reserves hosts exclusively, even across processes, and gets them freshly wiped. Tests do not start the lab
-//! (`make test` and `make lab-up` do); without it, [`Lab::lease`] panics. `end2end/lab/lab.sh` creates the hosts,
+//! (`make test` and `make lab-up` do); without it, [`Lab::reserve`] panics. `end2end/lab/lab.sh` creates the hosts,
 //! injects faults and defines the addresses.
 
 use crate::until::{until, until_some};
@@ -13,7 +13,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 /// How long a test waits for other tests to release hosts.
-const LEASE_DEADLINE: Duration = Duration::from_secs(900);
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(900);
 /// How long to wait for hosts that another test is recreating.
 const RECREATE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The possible host numbers.
@@ -63,7 +63,7 @@ pub struct Lab {
 
 impl Lab {
     /// Waits up to 15 minutes for `n` free hosts, then reserves and wipes them.
-    pub async fn lease(n: usize) -> Self {
+    pub async fn reserve(n: usize) -> Self {
         let dir = lab_dir();
         let description = format!("{n} lab hosts are up (`make lab-up HOSTS={}`)", n.max(3));
         // A host is briefly missing while another test recreates it.
@@ -278,8 +278,8 @@ impl Drop for Lab {
 /// not starved.
 async fn lock_hosts(n: usize, available: &[u8]) -> (Vec<u8>, Vec<File>) {
     let queue = open_lock("queue");
-    until(LEASE_DEADLINE, "the queue for lab hosts", async || try_lock(&queue)).await;
-    until_some(LEASE_DEADLINE, "other tests release enough lab hosts", async || {
+    until(RESERVATION_TIMEOUT, "the queue for lab hosts", async || try_lock(&queue)).await;
+    until_some(RESERVATION_TIMEOUT, "other tests release enough lab hosts", async || {
         let free = available
             .iter()
             .map(|&number| (number, open_lock(&format!("host{number}"))))
@@ -298,14 +298,14 @@ fn try_lock(file: &File) -> bool {
     }
 }
 
-fn lease_dir() -> PathBuf {
+fn reservation_dir() -> PathBuf {
     let dir = std::env::temp_dir().join("quorate-lab-leases");
     fs::create_dir_all(&dir).expect("a temporary folder for leases");
     dir
 }
 
 fn open_lock(name: &str) -> File {
-    let path = lease_dir().join(format!("{name}.lock"));
+    let path = reservation_dir().join(format!("{name}.lock"));
     File::options()
         .create(true)
         .truncate(false)
@@ -315,7 +315,7 @@ fn open_lock(name: &str) -> File {
 }
 
 fn used_marker_path(number: u8) -> PathBuf {
-    lease_dir().join(format!("host{number}.used"))
+    reservation_dir().join(format!("host{number}.used"))
 }
 
 fn lab_dir() -> PathBuf {

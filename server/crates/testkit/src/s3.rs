@@ -134,13 +134,13 @@ impl Drop for Server {
 }
 
 /// A TCP proxy that forwards a given number of client bytes and then cuts its connections.
-pub struct CuttingProxy {
+pub struct DisconnectingProxy {
     pub address: SocketAddr,
     remaining: Arc<AtomicI64>,
     task: JoinHandle<()>,
 }
 
-impl CuttingProxy {
+impl DisconnectingProxy {
     /// Starts a proxy to `server` that cuts after `bytes`. It then works again if `recovers` is set, and otherwise
     /// rejects all traffic.
     pub async fn start(server: SocketAddr, bytes: i64, recovers: bool) -> Self {
@@ -164,12 +164,12 @@ impl CuttingProxy {
     }
 
     /// Whether the byte limit was reached.
-    pub fn was_cut(&self) -> bool {
+    pub fn reached_byte_limit(&self) -> bool {
         self.remaining.load(Ordering::SeqCst) <= 0
     }
 }
 
-impl Drop for CuttingProxy {
+impl Drop for DisconnectingProxy {
     fn drop(&mut self) {
         self.task.abort();
     }

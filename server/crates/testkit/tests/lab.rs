@@ -24,17 +24,17 @@ mod lab {
 
     /// Like `sends_ssh_banner` with a short timeout, for polling and for hosts that must not respond. A healthy sshd
     /// can take longer under load.
-    async fn responds_quickly(host: &LabHost) -> bool {
+    async fn ssh_responds_within_a_second(host: &LabHost) -> bool {
         sends_ssh_banner(host, Duration::from_secs(1)).await
     }
 
-    async fn pings(lab: &Lab, from: &LabHost, to: &LabHost) -> bool {
+    async fn can_ping(lab: &Lab, from: &LabHost, to: &LabHost) -> bool {
         lab.try_exec(from, &format!("ping -c 1 -W 1 {}", to.address)).await.status.success()
     }
 
     #[tokio::test]
-    async fn leases_are_exclusive_and_start_wiped() {
-        let (first, second) = (Lab::lease(1).await, Lab::lease(1).await);
+    async fn reserved_hosts_are_exclusive_and_start_wiped() {
+        let (first, second) = (Lab::reserve(1).await, Lab::reserve(1).await);
         let used = first.hosts()[0].clone();
         assert_ne!(used, second.hosts()[0]);
         let keys = first.host_keys(&used);
@@ -42,7 +42,7 @@ mod lab {
         first.kill(&used).await;
         drop((first, second));
 
-        let all = Lab::lease(2).await;
+        let all = Lab::reserve(2).await;
         for host in all.hosts() {
             assert!(!all.try_exec(host, "test -e /root/trace").await.status.success(), "{} is not new", host.name);
             assert!(sends_ssh_banner(host, TIMEOUT).await, "{} is off", host.name);
@@ -52,33 +52,33 @@ mod lab {
 
     #[tokio::test]
     async fn each_fault_takes_effect_and_can_be_reverted() {
-        let lab = Lab::lease(2).await;
+        let lab = Lab::reserve(2).await;
         let [host, other] = lab.hosts() else { unreachable!("two hosts were leased") };
 
         lab.partition(host, &[other]).await;
         assert!(
-            !pings(&lab, other, host).await && sends_ssh_banner(host, TIMEOUT).await,
+            !can_ping(&lab, other, host).await && sends_ssh_banner(host, TIMEOUT).await,
             "the host is unreachable from its peer but reachable from this machine"
         );
         lab.heal(host).await;
-        until(TIMEOUT, "the partition to heal", async || pings(&lab, other, host).await).await;
+        until(TIMEOUT, "the partition to heal", async || can_ping(&lab, other, host).await).await;
 
         lab.unplug(host).await;
         assert!(
-            !responds_quickly(host).await && lab.exec(host, "hostname").await.trim() == host.name,
+            !ssh_responds_within_a_second(host).await && lab.exec(host, "hostname").await.trim() == host.name,
             "the host is offline but still running"
         );
         lab.heal(host).await;
-        until(TIMEOUT, "the host is back online", async || responds_quickly(host).await).await;
+        until(TIMEOUT, "the host is back online", async || ssh_responds_within_a_second(host).await).await;
 
         lab.pause(host).await;
-        assert!(!responds_quickly(host).await, "a frozen host responded");
+        assert!(!ssh_responds_within_a_second(host).await, "a frozen host responded");
         lab.resume(host).await;
-        until(TIMEOUT, "the resumed host responds", async || responds_quickly(host).await).await;
+        until(TIMEOUT, "the resumed host responds", async || ssh_responds_within_a_second(host).await).await;
 
         lab.exec(host, "touch /root/kept").await;
         lab.kill(host).await;
-        assert!(!responds_quickly(host).await, "a powered-off host responded");
+        assert!(!ssh_responds_within_a_second(host).await, "a powered-off host responded");
         lab.start(host).await;
         assert!(
             sends_ssh_banner(host, TIMEOUT).await && lab.try_exec(host, "test -e /root/kept").await.status.success(),
@@ -91,7 +91,7 @@ mod lab {
 
     #[tokio::test]
     async fn fake_program_replaces_the_real_program() {
-        let lab = Lab::lease(1).await;
+        let lab = Lab::reserve(1).await;
         let host = &lab.hosts()[0];
         lab.fake_program(host, "getenforce", "echo Enforcing").await;
         assert_eq!(lab.exec(host, "getenforce").await, "Enforcing\n");

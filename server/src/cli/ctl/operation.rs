@@ -150,7 +150,7 @@ pub(super) async fn follow(
         shown = detail.steps;
         tokio::time::sleep(POLL_INTERVAL).await;
     };
-    format.show(&summary, &headline(&summary));
+    format.show(&summary, &format_summary(&summary));
     if summary.state == goal {
         return Ok(summary);
     }
@@ -163,12 +163,12 @@ pub(super) async fn follow(
     Err(Failure::new(Status::Paused, message))
 }
 
-fn headline(summary: &OperationSummary) -> String {
+fn format_summary(summary: &OperationSummary) -> String {
     format!("{} ({}): {}\n{}", summary.title, summary.id, summary.state.label(), summary.reason).trim_end().to_owned()
 }
 
 fn describe(detail: &OperationDetail) -> String {
-    let mut lines = vec![headline(&detail.summary), String::new()];
+    let mut lines = vec![format_summary(&detail.summary), String::new()];
     lines.extend(detail.steps.iter().enumerate().map(|(index, state)| step_line(detail, index, *state)));
     lines.join("\n")
 }

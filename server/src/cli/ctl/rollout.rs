@@ -75,15 +75,17 @@ impl RolloutArgs {
         for (index, view) in views.iter().enumerate() {
             print::stderr(&format!("\nCluster {} ({} of {})", view.name, index + 1, views.len()));
             params["cluster"] = json!(view.id);
-            self.run_one(client, format, kind, &params, view).await.map_err(|failure| match &names[index + 1..] {
-                [] => failure,
-                rest => failure.with_hint(&format!("Stopped at {}. Not started: {}", view.name, rest.join(", "))),
+            self.run_on_cluster(client, format, kind, &params, view).await.map_err(|failure| {
+                match &names[index + 1..] {
+                    [] => failure,
+                    rest => failure.with_hint(&format!("Stopped at {}. Not started: {}", view.name, rest.join(", "))),
+                }
             })?;
         }
         Ok(())
     }
 
-    async fn run_one(
+    async fn run_on_cluster(
         &self,
         client: &Client,
         format: Format,
@@ -94,13 +96,13 @@ impl RolloutArgs {
         // `view` is from the start of the rollout, which can be hours ago.
         let current: ClusterView = client.get(&format!("/clusters/{}", view.id)).await?;
         // Skipping upgraded clusters lets the same command resume an interrupted rollout.
-        let upgraded = kind == OperationKind::UpgradeCluster
+        let already_upgraded = kind == OperationKind::UpgradeCluster
             && current.operation.is_none()
             && current.health().level == HealthLevel::Healthy
             && current.members.iter().all(|member| {
                 member.status.as_ref().is_some_and(|status| params["version"] == status.version.as_str())
             });
-        if upgraded {
+        if already_upgraded {
             print::stderr("Skipped: all members run this version.");
             return Ok(());
         }

@@ -92,7 +92,7 @@ pub(super) async fn find(client: &Client, cluster: Option<&ClusterView>, name: &
 async fn save(client: &Client, format: Format, cluster: &str, file: Option<&Path>) -> Result<(), Failure> {
     let id = names::cluster(client, cluster).await?.id;
     // Detect an unusable path before the cluster does any work.
-    let partial = file.map(create_partial).transpose()?;
+    let partial = file.map(create_temp_file_for).transpose()?;
     let mut snapshot: Snapshot = client.post(&format!("/clusters/{id}/snapshots"), &json!({})).await?;
     print::stderr(&format!("Taking a snapshot of {cluster}..."));
     while snapshot.state == SnapshotState::Taking {
@@ -116,7 +116,7 @@ async fn save(client: &Client, format: Format, cluster: &str, file: Option<&Path
 }
 
 /// Creates a private temporary file that can be renamed to `path`.
-fn create_partial(path: &Path) -> Result<NamedTempFile, Failure> {
+fn create_temp_file_for(path: &Path) -> Result<NamedTempFile, Failure> {
     let context = format!("Cannot write {}", path.display());
     if path.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return Err(Failure::error(format!("{context}: not a regular file")));

@@ -11,7 +11,7 @@ async fn store_second_factor(data_dir: &Path, name: &str) {
     let store = open_store(data_dir).await;
     let user = store.user_by_name(name).await.expect("read").expect(name).id;
     let mut tx = store.begin().await.expect("transaction");
-    assert!(tx.propose_second_factor(&user, &SecretString::from("JBSWY3DPEHPK3PXP")).await.expect("proposed"));
+    assert!(tx.put_unconfirmed_second_factor(&user, &SecretString::from("JBSWY3DPEHPK3PXP")).await.expect("proposed"));
     assert!(tx.confirm_second_factor(&user, Timestamp(1), 1).await.expect("confirmed"));
     tx.commit().await.expect("commit");
     store.close().await;

@@ -11,8 +11,8 @@ struct SchemaUsage {
     received: bool,
 }
 
-const SENT: SchemaUsage = SchemaUsage { sent: true, received: false };
-const RECEIVED: SchemaUsage = SchemaUsage { sent: false, received: true };
+const SENT_BY_CLIENT: SchemaUsage = SchemaUsage { sent: true, received: false };
+const RECEIVED_BY_CLIENT: SchemaUsage = SchemaUsage { sent: false, received: true };
 
 fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
@@ -78,7 +78,7 @@ impl FactWriter<'_> {
         self.facts.insert(format!("{route} has the id {}", operation["operationId"]));
         for parameter in items(&operation["parameters"]) {
             let name = format!("{}:{}", parameter["in"].as_str().unwrap(), parameter["name"].as_str().unwrap());
-            self.schema(&format!("{route} {name}"), &parameter["schema"], SENT);
+            self.schema(&format!("{route} {name}"), &parameter["schema"], SENT_BY_CLIENT);
             if parameter["required"] == true {
                 self.facts.insert(format!("{route} requires {name}"));
             }
@@ -87,7 +87,7 @@ impl FactWriter<'_> {
             self.facts.insert(format!("{route} requires a body"));
         }
         for (media, content) in entries(&operation["requestBody"]["content"]) {
-            self.schema(&format!("{route} body {media}"), &content["schema"], SENT);
+            self.schema(&format!("{route} body {media}"), &content["schema"], SENT_BY_CLIENT);
         }
         for (status, response) in entries(&operation["responses"]) {
             self.facts.insert(format!("{route} {status}"));
@@ -95,7 +95,7 @@ impl FactWriter<'_> {
                 self.facts.insert(format!("{route} {status} header:{header}"));
             }
             for (media, content) in entries(&response["content"]) {
-                self.schema(&format!("{route} {status} {media}"), &content["schema"], RECEIVED);
+                self.schema(&format!("{route} {status} {media}"), &content["schema"], RECEIVED_BY_CLIENT);
             }
         }
     }

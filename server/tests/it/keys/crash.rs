@@ -81,8 +81,8 @@ impl CrashFixture {
     /// Kills the console when the key count has moved a fifth of the way from `before` to `after`, and asserts that the
     /// operation is unfinished. A fifth leaves enough changed keys to also kill the console during the rollback.
     async fn kill_midway(&mut self, prefix: &str, before: usize, after: usize) {
-        let fifth = (before.abs_diff(after) / 5).max(1);
-        let progress = async { while self.count(prefix).await.abs_diff(before) < fifth {} };
+        let changes_before_kill = (before.abs_diff(after) / 5).max(1);
+        let progress = async { while self.count(prefix).await.abs_diff(before) < changes_before_kill {} };
         tokio::time::timeout(SETTLE_TIMEOUT, progress).await.expect("progress");
         self.app.kill().await;
         let current = self.count(prefix).await;

@@ -46,13 +46,13 @@ async fn upload_preview_and_plan_report_the_file_format_and_warnings() {
 async fn a_password_in_a_file_never_reaches_the_audit_log() {
     let fixture = ClusterFixture::new(1).await;
     let env = "DB_PASSWORD=hunter2\nDB_PORT=5432\n";
-    let misread = [("format", "etcdctl-simple")];
-    for query in [&[][..], &misread] {
+    let wrong_format_query = [("format", "etcdctl-simple")];
+    for query in [&[][..], &wrong_format_query] {
         let (_, file) = upload(&fixture, query, env).await;
         fixture.admin.run("import_keys", import_params(&fixture, &file)).await;
     }
     assert_eq!(fixture.value_bytes("DB_PASSWORD").await, b"hunter2");
-    let (status, duplicate) = upload(&fixture, &misread, &env.repeat(2)).await;
+    let (status, duplicate) = upload(&fixture, &wrong_format_query, &env.repeat(2)).await;
     assert!(status.is_client_error() && !duplicate.to_string().contains("hunter2"), "{duplicate}");
     let audit = fixture.admin.get("/audit").await.to_string();
     assert!(audit.contains("key.import") && !audit.contains("hunter2"), "{audit}");

@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 async fn adoption_uses_the_first_endpoint_that_responds() {
     let (fixture, etcd) = (ClusterFixture::new(1).await, EtcdCluster::start(1).await);
     let url = etcd.member(0).client_url();
-    let bare = url.trim_start_matches("http://");
+    let url_without_scheme = url.trim_start_matches("http://");
     // Bound but not listening, so connections are refused.
     let socket = tokio::net::TcpSocket::new_v4().expect("socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("bound");
-    let list = format!("{},{bare}", socket.local_addr().expect("address"));
-    for endpoint in [bare, &format!("{url}/"), &list] {
+    let list = format!("{},{url_without_scheme}", socket.local_addr().expect("address"));
+    for endpoint in [url_without_scheme, &format!("{url}/"), &list] {
         let request = json!({"kind": "adopt_cluster", "params": {"name": "second", "endpoint": endpoint}});
         assert_eq!(fixture.admin.post("/plans", request).await["params"]["endpoint"], url, "{endpoint}");
     }

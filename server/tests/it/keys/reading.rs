@@ -32,16 +32,16 @@ async fn paging_across_a_compaction_loses_no_key_and_adds_a_note() {
     compact(&fixture.etcd).await;
     let mut names: Vec<Value> = first["entries"].as_array().expect("entries").clone();
     let (mut page, revision) = (first.clone(), first["revision"].expect_str().to_owned());
-    let mut noted = false;
+    let mut reports_revision_change = false;
     while let Some(after) = page["next"].as_str().map(str::to_owned) {
         let query = [("prefix", "/jobs/"), ("limit", "10"), ("after", &after), ("revision", &revision)];
         page = fixture.get("/keys", &query).await;
-        noted |= page["source"] == "index" || page["note"] != "";
+        reports_revision_change |= page["source"] == "index" || page["note"] != "";
         names.extend(page["entries"].items().cloned());
     }
     let names: Vec<&str> = names.iter().map(|entry| entry["name"].expect_str()).collect();
     assert_eq!(names, expected);
-    assert!(noted, "pages from different revisions need a note: {page}");
+    assert!(reports_revision_change, "pages from different revisions need a note: {page}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

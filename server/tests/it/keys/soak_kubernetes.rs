@@ -18,7 +18,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-const OBJECTS: &str = include_str!("../../cases/kubernetes.yaml");
+const KUBERNETES_OBJECTS_YAML: &str = include_str!("../../cases/kubernetes.yaml");
 const TOKEN: &str = "test-token";
 
 struct ApiServer {
@@ -83,7 +83,7 @@ impl ApiServer {
     }
 
     /// Returns the API path of the object's collection, or `None` for an internal kind such as `RangeAllocation`.
-    async fn collection(&self, object: &Value) -> Option<String> {
+    async fn collection_path(&self, object: &Value) -> Option<String> {
         let version = object["apiVersion"].as_str()?;
         let base = if version == "v1" { "/api/v1".to_owned() } else { format!("/apis/{version}") };
         let discovery = self.call(Method::GET, &base, None).await;
@@ -121,9 +121,9 @@ async fn compare_all_objects(fixture: &ClusterFixture, server: &ApiServer) -> BT
         }
         assert_eq!(view["form"], "yaml", "{key}");
         let decoded = parse_yaml(&view);
-        let Some(collection) = server.collection(&decoded).await else { continue };
+        let Some(collection_path) = server.collection_path(&decoded).await else { continue };
         let name = decoded["metadata"]["name"].expect_str();
-        let mut served = server.call(Method::GET, &format!("{collection}/{name}"), None).await;
+        let mut served = server.call(Method::GET, &format!("{collection_path}/{name}"), None).await;
         // The resource version is etcd's revision and is not stored. A different version means that a controller has
         // written since.
         if served["metadata"]["resourceVersion"].take() != view["meta"]["mod_revision"] {
@@ -143,9 +143,9 @@ async fn compare_all_objects(fixture: &ClusterFixture, server: &ApiServer) -> BT
 async fn decoded_kubernetes_objects_match_the_kube_apiserver_api() {
     let fixture = ClusterFixture::new(1).await;
     let server = ApiServer::start(fixture.etcd.member(0).client_url()).await;
-    let objects: Vec<Value> = yaml_serde::from_str(OBJECTS).expect("objects");
+    let objects: Vec<Value> = yaml_serde::from_str(KUBERNETES_OBJECTS_YAML).expect("objects");
     for object in &objects {
-        server.call(Method::POST, &server.collection(object).await.expect("known kind"), Some(object)).await;
+        server.call(Method::POST, &server.collection_path(object).await.expect("known kind"), Some(object)).await;
     }
     let kinds = compare_all_objects(&fixture, &server).await;
     for kind in objects.iter().filter_map(|object| object["kind"].as_str()).chain(["ClusterRole", "FlowSchema"]) {
@@ -191,14 +191,14 @@ async fn kube_apiserver_serves_a_namespace_again_after_its_deletion_is_undone() 
     let fixture = ClusterFixture::new(1).await;
     let server = ApiServer::start(fixture.etcd.member(0).client_url()).await;
     fixture.start_recording().await;
-    let objects: Vec<Value> = yaml_serde::from_str(OBJECTS).expect("objects");
+    let objects: Vec<Value> = yaml_serde::from_str(KUBERNETES_OBJECTS_YAML).expect("objects");
     let mut created = Vec::new();
     for object in
         objects.iter().filter(|object| object["kind"] == "Namespace" || object["metadata"]["namespace"] == "shop")
     {
-        let collection = server.collection(object).await.expect("known kind");
-        server.call(Method::POST, &collection, Some(object)).await;
-        let path = format!("{collection}/{}", object["metadata"]["name"].expect_str());
+        let collection_path = server.collection_path(object).await.expect("known kind");
+        server.call(Method::POST, &collection_path, Some(object)).await;
+        let path = format!("{collection_path}/{}", object["metadata"]["name"].expect_str());
         let served = server.call(Method::GET, &path, None).await;
         created.push((served, path));
     }

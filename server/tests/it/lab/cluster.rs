@@ -105,7 +105,7 @@ impl LabCluster {
             assert_ne!(snapshot["state"], "failed", "{snapshot}");
             snapshot["state"] == "good" && !snapshot["content"].is_null()
         };
-        self.env.app.wait_without_problem(&self.start_snapshot().await, is_verified).await
+        self.env.app.wait_for_or_fail_on_problem(&self.start_snapshot().await, is_verified).await
     }
 
     pub(super) async fn view(&self) -> Value {

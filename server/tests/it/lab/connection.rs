@@ -32,7 +32,7 @@ async fn assert_keys_and_snapshots_work(cluster: &LabCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_with_host_local_dns_names_are_managed_and_reassigned() {
+async fn members_whose_names_resolve_only_on_hosts_are_managed_via_ssh_and_can_be_relinked_to_a_host() {
     let env = LabEnv::with_layout("host-names", 3, 3).await;
     let hosts = env.lab.hosts().to_vec();
     // Debian maps the host name to 127.0.1.1 by default. The SSH tunnel must not connect to that address.

@@ -1,10 +1,10 @@
 //! Members under Docker Compose, and under systemd units that run Docker or Podman.
 
-use super::containers_fixture::{Containers, stage};
+use super::containers_fixture::{ContainerCluster, stage};
 use quorate_testkit::json::ValueExt;
 
 async fn run_all_operations(styles: &str) {
-    let mut test = Containers::adopt("containers.sh", styles, 3).await;
+    let mut test = ContainerCluster::adopt("containers.sh", styles, 3).await;
     stage("logs, configuration and diagnosis", test.inspect()).await;
     stage("restore", test.restore()).await;
     stage("restart", test.restart()).await;
@@ -35,17 +35,17 @@ async fn soak_operations_work_on_units_that_run_podman() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_restore_and_recovery_on_compose_survive_sigkill_in_every_step() {
-    Containers::adopt("containers.sh", "compose", 2).await.survive_console_crashes().await;
+    ContainerCluster::adopt("containers.sh", "compose", 2).await.assert_restore_and_recovery_survive_sigkill().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_restore_and_recovery_on_compose_survive_a_power_loss() {
-    Containers::adopt("containers.sh", "compose", 2).await.survive_power_losses().await;
+    ContainerCluster::adopt("containers.sh", "compose", 2).await.assert_restore_and_recovery_survive_power_loss().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_containers_are_adopted_and_their_surviving_data_is_reported() {
-    let test = Containers::adopt("containers.sh", "compose,docker,podman", 3).await;
+    let test = ContainerCluster::adopt("containers.sh", "compose,docker,podman", 3).await;
 
     let assert_survivors = async |presence: &str| {
         let survivors = test.cluster.get("/survivors").await;

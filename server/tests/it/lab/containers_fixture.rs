@@ -17,7 +17,7 @@ const QUOTA: &str = "4294967296";
 
 /// Shell helpers for each script. `await` polls a condition. `edit` changes the manifest through a hidden temporary
 /// file, which the kubelet ignores.
-const PRELUDE: &str = r#"set -e
+const SHELL_HELPERS: &str = r#"set -e
 PATH=/root/client:$PATH data=$(/root/client/member data) manifests=/etc/kubernetes/manifests
 await() { end=$(($(date +%s) + 300)); until eval "$1" >/dev/null 2>&1; do [ "$(date +%s)" -lt $end ] || exit 1; sleep 0.5; done; }
 edit() { sed "$1" $manifests/etcd.yaml >$manifests/.edit; mv $manifests/.edit $manifests/etcd.yaml; }
@@ -33,12 +33,12 @@ pub(super) async fn stage<T>(name: &str, work: impl Future<Output = T>) -> T {
 }
 
 /// An adopted cluster with the key `kept`. Its members are on the first `members` hosts.
-pub(super) struct Containers {
+pub(super) struct ContainerCluster {
     pub(super) cluster: LabCluster,
     pub(super) members: usize,
 }
 
-impl Containers {
+impl ContainerCluster {
     /// Builds a cluster with a script of the lab, and adopts it from its first host.
     pub(super) async fn adopt(builder: &str, layout: &str, members: usize) -> Self {
         let mirror = [("QUORATE_ETCD_DOWNLOAD_URL", "http://10.77.0.1:8000")];
@@ -55,7 +55,7 @@ impl Containers {
     }
 
     pub(super) async fn sh(&self, host: usize, script: &str) -> String {
-        self.cluster.exec(host, &format!("{PRELUDE}{script}")).await
+        self.cluster.exec(host, &format!("{SHELL_HELPERS}{script}")).await
     }
 
     pub(super) async fn on_members(&self, script: &str) -> Vec<String> {
@@ -241,7 +241,7 @@ impl Containers {
         }
     }
 
-    pub(super) async fn survive_console_crashes(&mut self) {
+    pub(super) async fn assert_restore_and_recovery_survive_sigkill(&mut self) {
         let params = self.prepare_restore().await;
         let operation = self.cluster.env.app.start_operation("restore_in_place", params).await;
         stage("restore", sigkill_in_every_step(&mut self.cluster.env, &operation)).await;
@@ -252,7 +252,7 @@ impl Containers {
         self.verify().await;
     }
 
-    pub(super) async fn survive_power_losses(&mut self) {
+    pub(super) async fn assert_restore_and_recovery_survive_power_loss(&mut self) {
         let params = self.prepare_restore().await;
         stage("restore", self.run_with_power_loss("restore_in_place", params, 1)).await;
         self.assert_restored().await;

@@ -1,7 +1,7 @@
 //! An install continues after the console process is killed or a host is lost.
 
 use super::{LabEnv, TIMEOUT};
-use quorate_testkit::app::{ABORT_AFTER_ENV, text};
+use quorate_testkit::app::{ABORT_AFTER_LOG_ENTRIES_ENV, text};
 use quorate_testkit::json::ValueExt;
 use quorate_testkit::lab::{Lab, LabHost, logins};
 use quorate_testkit::until::until;
@@ -50,7 +50,7 @@ pub(super) async fn sigkill_in_every_step(env: &mut LabEnv, operation: &str) {
 /// finish it.
 async fn install_with_lost_host(disrupt: impl AsyncFn(&Lab, &LabHost), repair: impl AsyncFn(&Lab, &LabHost)) {
     // The console aborts just before the second step, and one host is down when it restarts.
-    let mut env = LabEnv::with_login(3, logins::SUDO, &[(ABORT_AFTER_ENV, "3")]).await;
+    let mut env = LabEnv::with_login(3, logins::SUDO, &[(ABORT_AFTER_LOG_ENTRIES_ENV, "3")]).await;
     let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
     env.app.wait_for_exit(TIMEOUT).await;
     let victim = env.lab.hosts()[1].clone();

@@ -11,7 +11,7 @@ use quorate_testkit::json::{ReplyExt, ValueExt};
 use serde_json::{Deserializer, Value, json};
 
 /// The version of `LabEnv::install_params`.
-const INSTALLED: &str = "3.5.16";
+const INSTALLED_VERSION: &str = "3.5.16";
 const DROP_IN: &str = "/run/systemd/system/etcd.service.d/refuse.conf";
 
 fn ctl_of(env: &LabEnv) -> Ctl {
@@ -30,14 +30,14 @@ async fn assert_version(env: &LabEnv, index: usize, version: &str) {
 }
 
 /// Waits until the console shows the cluster as healthy, without an operation and on `version`.
-async fn wait_until_settled(env: &LabEnv, id: &str, version: &str) {
-    let is_settled = |view: &Value| {
+async fn wait_until_healthy_on_version(env: &LabEnv, id: &str, version: &str) {
+    let is_healthy_on_version = |view: &Value| {
         let typed: ClusterView = serde_json::from_value(view.clone()).expect("a cluster view");
         typed.health().level == HealthLevel::Healthy
             && typed.operation.is_none()
             && view["members"].items().all(|member| member["status"]["version"] == version)
     };
-    env.app.wait_for(&format!("/clusters/{id}"), is_settled).await;
+    env.app.wait_for(&format!("/clusters/{id}"), is_healthy_on_version).await;
 }
 
 /// Installs a single-member cluster with the label `env=prod` on one host, and returns its ID.
@@ -48,7 +48,7 @@ async fn install_labelled(env: &LabEnv, name: &str, index: usize) -> String {
     env.app.run("install_cluster", params).await;
     let id = text(&env.app.get("/clusters").await.find_by("name", name)["id"]);
     env.app.try_put(&format!("/clusters/{id}/labels"), json!(["env=prod"])).await.assert_success();
-    wait_until_settled(env, &id, INSTALLED).await;
+    wait_until_healthy_on_version(env, &id, INSTALLED_VERSION).await;
     id
 }
 
@@ -70,7 +70,7 @@ async fn soak_ctl_fix_runs_the_operation_that_a_finding_offers() {
 
         assert_done(&ctl.json(0, &format!("fix demo member_down --subject {name} --yes")).await, kind);
         assert_eq!(cluster.exec(index, "systemctl is-active etcd").await, "active\n");
-        wait_until_settled(&cluster.env, &cluster.id, INSTALLED).await;
+        wait_until_healthy_on_version(&cluster.env, &cluster.id, INSTALLED_VERSION).await;
     }
 }
 
@@ -117,12 +117,12 @@ async fn soak_ctl_selector_runs_clusters_in_order_and_stops_at_the_first_failure
     let upgrade = format!("upgrade --selector env=prod --to {ETCD_3_5} --set download_url={} --yes", env.lab.mirror());
     assert_contains_all(&ctl.run(4, &upgrade).await.1, &["is paused", "Stopped at alpha. Not started: beta"]);
     assert_eq!(ctl.json(0, "operation list beta").await[0]["id"], second["id"], "beta has a newer operation");
-    assert_version(&env, 1, INSTALLED).await;
+    assert_version(&env, 1, INSTALLED_VERSION).await;
 
     // After a retry, the same command continues with beta.
     env.lab.exec(alpha_host, &format!("rm {DROP_IN}; systemctl daemon-reload")).await;
     assert_done(&ctl.json(0, "operation retry alpha --yes").await, "upgrade_cluster");
-    wait_until_settled(&env, &alpha, ETCD_3_5).await;
+    wait_until_healthy_on_version(&env, &alpha, ETCD_3_5).await;
     let resumed = ctl.json(0, &upgrade).await;
     assert_done(&resumed, "upgrade_cluster");
     assert_eq!(resumed["cluster"], beta.as_str());

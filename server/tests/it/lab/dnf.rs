@@ -5,7 +5,7 @@ use super::cluster::LabCluster;
 use serde_json::json;
 
 const PACKAGE_STATE_SCRIPT: &str = "rpm --query --queryformat '%{EVR}\\n' etcd; dnf --quiet versionlock list";
-const INSTALLED_AND_LOCKED: &str = "3.5.16-1.lab\netcd-0:3.5.16-1.lab.*\n";
+const LOCKED_PACKAGE_STATE: &str = "3.5.16-1.lab\netcd-0:3.5.16-1.lab.*\n";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_dnf_installs_and_locks_the_requested_version_and_a_rollback_removes_it() {
@@ -20,7 +20,7 @@ async fn soak_dnf_installs_and_locks_the_requested_version_and_a_rollback_remove
     env.lab.fake_program(&host, "systemctl", fail_start_script).await;
     let operation = env.app.start_operation("install_cluster", params.clone()).await;
     let paused = env.app.wait_state(&operation, "stuck").await;
-    assert_eq!(env.lab.exec(&host, PACKAGE_STATE_SCRIPT).await, INSTALLED_AND_LOCKED, "{}", paused["summary"]);
+    assert_eq!(env.lab.exec(&host, PACKAGE_STATE_SCRIPT).await, LOCKED_PACKAGE_STATE, "{}", paused["summary"]);
     env.lab.exec(&host, "rm /usr/local/bin/systemctl").await;
     env.app.roll_back(&operation).await;
     assert_eq!(env.lab.exec(&host, PACKAGE_STATE_SCRIPT).await, "package etcd is not installed\n");
@@ -31,5 +31,5 @@ async fn soak_dnf_installs_and_locks_the_requested_version_and_a_rollback_remove
     let cluster = LabCluster::install(env, 1, params).await;
     cluster.env.assert_installed().await;
     cluster.exec(0, "dnf --assumeyes upgrade").await;
-    assert_eq!(cluster.exec(0, PACKAGE_STATE_SCRIPT).await, INSTALLED_AND_LOCKED, "the lock prevents an upgrade");
+    assert_eq!(cluster.exec(0, PACKAGE_STATE_SCRIPT).await, LOCKED_PACKAGE_STATE, "the lock prevents an upgrade");
 }

@@ -67,7 +67,7 @@ impl LabCluster {
     }
 
     /// Returns the member's PID, restart count and unit state.
-    async fn member_process(&self) -> String {
+    async fn member_process_state(&self) -> String {
         self.exec(0, "systemctl show -p MainPID -p NRestarts -p ActiveState etcd").await
     }
 }
@@ -75,12 +75,12 @@ impl LabCluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn drill_succeeds_next_to_a_member_and_on_a_bare_host_and_cleans_up() {
     let (cluster, snapshot) = LabCluster::with_snapshot().await;
-    let before = cluster.member_process().await;
+    let before = cluster.member_process_state().await;
     for index in [0, 1] {
         cluster.assert_drill_succeeds(&snapshot, &cluster.start_drill(&snapshot, index).await).await;
         cluster.assert_no_drill_artifacts(index).await;
     }
-    assert_eq!(cluster.member_process().await, before);
+    assert_eq!(cluster.member_process_state().await, before);
 
     // Check file permissions and resource limits while a drill is blocked.
     let id = cluster.start_blocked_drill(&snapshot, 1).await;
@@ -111,7 +111,7 @@ async fn drill_succeeds_next_to_a_member_and_on_a_bare_host_and_cleans_up() {
     let rejection = cluster.request_drill(&snapshot, 1).await.assert_invalid("host");
     let reason = text(&rejection["fields"][0]["message"]);
     assert!(reason.contains("not enough free space") && reason.contains(&cluster.host(1).name), "{reason}");
-    assert_eq!(cluster.member_process().await, before);
+    assert_eq!(cluster.member_process_state().await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,7 +135,7 @@ async fn soak_drill_is_cleaned_up_after_a_power_loss_or_console_crash() {
     assert_eq!(cluster.env.app.get(&format!("/drills/{power_loss_drill}")).await["left"], false);
 
     let interrupted = cluster.start_blocked_drill(&snapshot, 0).await;
-    let before = cluster.member_process().await;
+    let before = cluster.member_process_state().await;
     cluster.env.app.kill().await;
     assert!(cluster.exec(0, LIST_DRILL_ARTIFACTS).await.contains(&interrupted), "the drill outlives the console");
     cluster.exec(0, "touch /var/tmp/go-on").await;
@@ -147,5 +147,5 @@ async fn soak_drill_is_cleaned_up_after_a_power_loss_or_console_crash() {
     assert_ne!(restarted, interrupted);
     cluster.assert_drill_succeeds(&snapshot, &restarted).await;
     cluster.assert_no_drill_artifacts(0).await;
-    assert_eq!(cluster.member_process().await, before);
+    assert_eq!(cluster.member_process_state().await, before);
 }

@@ -259,14 +259,15 @@ async fn run_incident(incident: Incident) {
         cluster.diagnose().await;
     }
     let offered = if incident.manual_fix.is_empty() { json!(incident.fix) } else { Value::Null };
-    let names_cause = |finding: &Value| text(&finding["evidence"]).contains(incident.evidence);
-    let mut finding =
-        cluster.wait_for_finding(|f| f["code"] == incident.code && names_cause(f) && f["fix"] == offered).await;
+    let has_expected_evidence = |finding: &Value| text(&finding["evidence"]).contains(incident.evidence);
+    let mut finding = cluster
+        .wait_for_finding(|f| f["code"] == incident.code && has_expected_evidence(f) && f["fix"] == offered)
+        .await;
 
     if incident.code == UNSAFE_RESTART.code && finding["severity"] == "critical" {
         let restart = cluster.plan("rolling_restart", cluster.params()).await;
-        let refuses = |check: &Value| check["name"] == "next_start" && check["verdict"] == "fail";
-        assert!(restart["checks"].items().any(refuses), "{}", restart["checks"]);
+        let is_failed_next_start_check = |check: &Value| check["name"] == "next_start" && check["verdict"] == "fail";
+        assert!(restart["checks"].items().any(is_failed_next_start_check), "{}", restart["checks"]);
         cluster.env.app.wait_for(&format!("/clusters/{}", cluster.id), |view| view["hazards"] != json!([])).await;
     }
     if !incident.manual_fix.is_empty() {

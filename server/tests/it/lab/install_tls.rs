@@ -56,7 +56,7 @@ async fn soak_a_tls_cluster_grows_is_backed_up_and_restores_to_a_new_tls_cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_sigkill_in_every_step_of_a_tls_install() {
+async fn soak_tls_install_survives_sigkill_in_every_step() {
     let mut env = LabEnv::new(3).await;
     let operation = env.app.start_operation("install_cluster", tls_params(&env, "demo")).await;
     sigkill_in_every_step(&mut env, &operation).await;

@@ -10,7 +10,7 @@ use quorate_testkit::until::until;
 use serde_json::{Value, json};
 
 /// Builds three members that listen on 0.0.0.0, and restarts them after `edit` has changed their configuration.
-async fn reconfigured(edit: &str) -> LabEnv {
+async fn env_with_edited_config(edit: &str) -> LabEnv {
     let env = LabEnv::with_layout(&format!("rpm+v{ETCD_3_5}"), 3, 3).await;
     let script = format!("{edit} && systemctl restart etcd");
     join_all(env.lab.hosts().iter().map(|host| env.lab.exec(host, &script))).await;
@@ -32,7 +32,7 @@ async fn wait_for_metrics(cluster: &LabCluster) {
 async fn soak_members_with_auto_tls_are_adopted_by_host() {
     let edit =
         "sed -i '/CLIENT_URLS/s/http:/https:/g' /etc/etcd/etcd.conf && echo ETCD_AUTO_TLS=true >>/etc/etcd/etcd.conf";
-    let env = reconfigured(edit).await;
+    let env = env_with_edited_config(edit).await;
     let params = json!({"name": "auto", "host": env.host_ids[0], "credentials_from_host": true});
     let cluster = LabCluster::adopt(env, params).await;
     cluster.wait_healthy(3).await;
@@ -43,7 +43,8 @@ async fn soak_members_with_auto_tls_are_adopted_by_host() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_members_with_a_separate_http_listener_have_metrics_targets_and_an_upgrade() {
-    let env = reconfigured("echo ETCD_LISTEN_CLIENT_HTTP_URLS=http://0.0.0.0:2382 >>/etc/etcd/etcd.conf").await;
+    let env =
+        env_with_edited_config("echo ETCD_LISTEN_CLIENT_HTTP_URLS=http://0.0.0.0:2382 >>/etc/etcd/etcd.conf").await;
     let params = env.adopt_params().await;
     let cluster = LabCluster::adopt(env, params).await;
     cluster.wait_healthy(3).await;

@@ -11,7 +11,7 @@ use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn member_is_added_elected_restarted_removed_and_added_again() {
+async fn add_member_move_leader_rolling_restart_remove_and_re_add_succeed() {
     let cluster = LabCluster::with_members(2).await;
     let hosts = cluster.env.lab.hosts();
 

@@ -8,7 +8,7 @@ use serde_json::json;
 use std::time::Duration;
 
 /// Longer than the interval of the checks that run once a minute.
-const SLOW_CHECK: Duration = Duration::from_secs(90);
+const PERIODIC_CHECK_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_quota_that_was_reverted_on_all_hosts_is_shown_and_repaired() {
@@ -16,7 +16,8 @@ async fn soak_quota_that_was_reverted_on_all_hosts_is_shown_and_repaired() {
     cluster.run("repair_drift", cluster.params()).await;
     cluster.run("edit_settings", json!({"cluster": cluster.id, "settings": {"quota": "4294967296"}})).await;
     cluster.exec(0, "sed -i s/4294967296/99999999/ /etc/etcd/*.*; systemctl restart etcd").await;
-    until(SLOW_CHECK, "the view shows the quota", async || cluster.view().await["quota"] == "99999999").await;
+    until(PERIODIC_CHECK_TIMEOUT, "the view shows the quota", async || cluster.view().await["quota"] == "99999999")
+        .await;
     let drift = cluster.get("/configurations").await[0]["drift"][0].clone();
     assert_eq!((&drift["what"], &drift["expected"]), (&json!("quota-backend-bytes"), &json!("4294967296")));
     cluster.run("repair_drift", cluster.params()).await;
@@ -33,12 +34,14 @@ async fn soak_new_cluster_on_the_endpoint_of_a_removed_member_raises_a_critical_
         "sed '/^initial-cluster:/d; /^initial-cluster-state/s/existing/new/' /root/etcd.conf >/etc/etcd/etcd.conf
         rm /root/etcd.conf; systemctl start etcd";
     cluster.exec(1, bootstrap).await;
-    let split = until_some(SLOW_CHECK, "the cluster is found", async || finding(&cluster, "split_cluster").await).await;
+    let split =
+        until_some(PERIODIC_CHECK_TIMEOUT, "the cluster is found", async || finding(&cluster, "split_cluster").await)
+            .await;
     assert_eq!((&split["severity"], &split["subject"]), (&json!("critical"), &json!(removed.name)), "{split}");
 }
 
 /// Starts a second etcd that shares the member's binary and CA file, as Kubespray does for events.
-const START_EVENTS_UNIT: &str = r#"ca=$(sed -n 's/^ETCD_TRUSTED_CA_FILE=//p' /etc/etcd.env)
+const START_EVENTS_ETCD_SCRIPT: &str = r#"ca=$(sed -n 's/^ETCD_TRUSTED_CA_FILE=//p' /etc/etcd.env)
 cat >/etc/systemd/system/etcd-events.service <<END
 [Service]
 Type=notify
@@ -49,7 +52,7 @@ systemctl daemon-reload; systemctl start etcd-events"#;
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_ca_rotation_is_refused_while_another_unit_uses_the_ca_file() {
     let cluster = LabCluster::adopted("env-root", 1, 1).await;
-    cluster.exec(0, START_EVENTS_UNIT).await;
+    cluster.exec(0, START_EVENTS_ETCD_SCRIPT).await;
     let plan = cluster.plan("rotate_ca", cluster.params()).await;
     cluster
         .exec(0, "systemctl stop etcd-events; rm /etc/systemd/system/etcd-events.service; systemctl daemon-reload")

@@ -30,7 +30,7 @@ async fn soak_three_members_are_restored_to_a_time_between_two_snapshots() {
     let built = app.post(&format!("/clusters/{}/point-in-time", cluster.id), json!({"time": window["to_time"]})).await;
     assert_eq!(built["revision"], revision);
     let snapshot = text(&built["id"]);
-    app.wait_without_problem(&format!("/snapshots/{snapshot}"), |snapshot| !snapshot["content"].is_null()).await;
+    app.wait_for_or_fail_on_problem(&format!("/snapshots/{snapshot}"), |snapshot| !snapshot["content"].is_null()).await;
     let params = json!({"cluster": cluster.id, "snapshot": snapshot, "bump": {"by": "revisions", "number": "1000000"}});
     cluster.run_and_proceed("restore_in_place", params).await;
     cluster.wait_healthy(3).await;
@@ -64,7 +64,7 @@ async fn soak_quorum_is_recovered_from_the_newest_recorded_revision() {
     let window = app.get(&status_path).await["windows"][0].take();
     let request = json!({"revision": window["to_revision"], "timeline": window["timeline"]});
     let snapshot = text(&app.post(&format!("/clusters/{}/point-in-time", cluster.id), request).await["id"]);
-    app.wait_without_problem(&format!("/snapshots/{snapshot}"), |snapshot| !snapshot["content"].is_null()).await;
+    app.wait_for_or_fail_on_problem(&format!("/snapshots/{snapshot}"), |snapshot| !snapshot["content"].is_null()).await;
     let params = json!({
         "cluster": cluster.id,
         "way": {"from": "snapshot", "snapshot": snapshot},

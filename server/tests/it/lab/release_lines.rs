@@ -41,7 +41,7 @@ async fn upload_and_open(app: &App, snapshot: &Value) {
     let request = reqwest::Client::new().post(app.url("/api/v1/snapshots")).bearer_auth(app.token()).body(file);
     let upload: Value = request.send().await.expect("response").json().await.expect("snapshot");
     let opened = text(&app.post(&format!("/snapshots/{}/open", text(&upload["id"])), json!({})).await["id"]);
-    app.wait_without_problem(&format!("/opened-snapshots/{opened}"), |current| current["phase"] == "open").await;
+    app.wait_for_or_fail_on_problem(&format!("/opened-snapshots/{opened}"), |current| current["phase"] == "open").await;
     assert_eq!(app.get(&format!("/clusters/{opened}/keys/value?key=kept")).await["text"], "yes");
 }
 
@@ -89,8 +89,10 @@ async fn soak_drill_and_restore_to_a_new_cluster_work_on_each_minor_version() {
         let (env, snapshot) = (&cluster.env, cluster.take_snapshot().await);
         let drills = format!("/snapshots/{}/drills", text(&snapshot["id"]));
         let drill = text(&env.app.post(&drills, json!({"host": env.host_ids[1]})).await["id"]);
-        let drill =
-            env.app.wait_without_problem(&format!("/drills/{drill}"), |current| !current["ended_at"].is_null()).await;
+        let drill = env
+            .app
+            .wait_for_or_fail_on_problem(&format!("/drills/{drill}"), |current| !current["ended_at"].is_null())
+            .await;
         assert_eq!(drill["content"], snapshot["content"], "{version}");
 
         let mut install = env.install_params("copy");

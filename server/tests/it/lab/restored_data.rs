@@ -7,7 +7,7 @@ use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const SMALL_QUOTA: u64 = 16 << 20;
+const SMALL_QUOTA_BYTES: u64 = 16 << 20;
 
 async fn cluster_with_quota(hosts: usize, members: usize, quota: u64) -> LabCluster {
     let env = LabEnv::new(hosts).await;
@@ -49,7 +49,7 @@ async fn a_snapshot_of_a_cluster_that_was_never_written_to_is_restored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_warns_of_a_nospace_alarm_in_the_snapshot_and_clears_it_before_admitting_clients() {
-    let cluster = cluster_with_quota(1, 1, SMALL_QUOTA).await;
+    let cluster = cluster_with_quota(1, 1, SMALL_QUOTA_BYTES).await;
     let app = &cluster.env.app;
     fill_to_nospace(&cluster, "big").await;
     let restore = json!({"cluster": cluster.id, "snapshot": cluster.verified_snapshot().await});
@@ -64,7 +64,7 @@ async fn restore_warns_of_a_nospace_alarm_in_the_snapshot_and_clears_it_before_a
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_nospace_is_cleared_by_a_restore_to_a_new_cluster_and_by_recovery() {
-    let cluster = cluster_with_quota(2, 1, SMALL_QUOTA).await;
+    let cluster = cluster_with_quota(2, 1, SMALL_QUOTA_BYTES).await;
     let (env, second) = (&cluster.env, cluster.host(1));
     fill_to_nospace(&cluster, "big").await;
     let mut install = env.install_params("copy");
@@ -85,11 +85,12 @@ async fn soak_nospace_is_cleared_by_a_restore_to_a_new_cluster_and_by_recovery()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_restore_of_live_data_above_the_quota_pauses_and_can_be_rolled_back() {
-    let cluster = cluster_with_quota(1, 1, 2 * SMALL_QUOTA).await;
+    let cluster = cluster_with_quota(1, 1, 2 * SMALL_QUOTA_BYTES).await;
     let app = &cluster.env.app;
     fill_to_nospace(&cluster, "big/$n").await;
     let restore = json!({"cluster": cluster.id, "snapshot": cluster.verified_snapshot().await});
-    let script = format!("sed -i 's/^quota-backend-bytes:.*/quota-backend-bytes: {SMALL_QUOTA}/' /etc/etcd/etcd.conf");
+    let script =
+        format!("sed -i 's/^quota-backend-bytes:.*/quota-backend-bytes: {SMALL_QUOTA_BYTES}/' /etc/etcd/etcd.conf");
     cluster.exec(0, &script).await;
     let operation = app.start_operation("restore_in_place", restore).await;
     let paused = app.wait_until_paused_or_ended(&operation, TIMEOUT).await;
@@ -117,11 +118,11 @@ async fn v2_keys_are_reported_by_snapshots_restores_and_adoption() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_database_of_two_and_a_half_gib_is_restored_and_recovered() {
-    const SIZE: u64 = 5 << 29;
+    const DATABASE_BYTES: u64 = 5 << 29;
     let timeout = Duration::from_secs(1200);
     let cluster = cluster_with_quota(1, 1, 4 << 30).await;
     let app = &cluster.env.app;
-    let keys = SIZE.div_ceil(1_500_000);
+    let keys = DATABASE_BYTES.div_ceil(1_500_000);
     let write = format!(
         "yes | head -c 1500000 >/tmp/value; for n in $(seq {keys}); do \
          etcdctl --command-timeout=60s put big/$n </tmp/value >/dev/null || exit; done"
@@ -150,6 +151,6 @@ async fn soak_a_database_of_two_and_a_half_gib_is_restored_and_recovered() {
     cluster.add_unstarted_voter().await;
     let survivors = app.get(&format!("/clusters/{}/survivors", cluster.id)).await;
     let bytes: u64 = text(&survivors["members"][0]["remains"]["bytes"]).parse().expect("number");
-    assert!(bytes > SIZE, "{survivors}");
+    assert!(bytes > DATABASE_BYTES, "{survivors}");
     run_and_proceed("rescue_cluster", cluster.params()).await;
 }

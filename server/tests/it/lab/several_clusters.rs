@@ -18,7 +18,7 @@ systemctl daemon-reload
 systemctl enable --quiet --now etcd-events";
 
 /// Adopts both clusters. Returns the main cluster and the ID of the events cluster.
-pub(super) async fn adopt_both() -> (LabCluster, String) {
+pub(super) async fn adopt_main_and_events_clusters() -> (LabCluster, String) {
     let env = LabEnv::with_layout("env-tls+fast", 3, 3).await;
     join_all(env.lab.hosts().iter().map(|host| env.lab.exec(host, START_EVENTS_ETCD_SCRIPT))).await;
     let mut params = json!({"name": "main", "host": env.host_ids[0], "credentials_from_host": true});
@@ -32,7 +32,7 @@ pub(super) async fn adopt_both() -> (LabCluster, String) {
 }
 
 /// The state, process IDs and configuration of the main cluster's members.
-pub(super) async fn main_state(cluster: &LabCluster) -> Vec<String> {
+pub(super) async fn main_cluster_state(cluster: &LabCluster) -> Vec<String> {
     let script =
         "systemctl show --property=MainPID,ActiveState,UnitFileState,DropInPaths etcd; cat /etc/etcd/etcd.conf";
     join_all((0..3).map(|host| cluster.exec(host, script))).await
@@ -40,10 +40,10 @@ pub(super) async fn main_state(cluster: &LabCluster) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_operations_change_only_the_members_of_their_own_cluster() {
-    let (mut cluster, events) = adopt_both().await;
+    let (mut cluster, events) = adopt_main_and_events_clusters().await;
     let main = std::mem::replace(&mut cluster.id, events);
     cluster.wait_healthy(3).await;
-    let (app, before) = (&cluster.env.app, main_state(&cluster).await);
+    let (app, before) = (&cluster.env.app, main_cluster_state(&cluster).await);
     let host_path = format!("/hosts/{}", cluster.env.host_ids[0]);
     let host = app.get(&host_path).await;
     assert_eq!((&host["cluster"], &host["clusters"]), (&json!(main), &json!([main, cluster.id])));
@@ -67,17 +67,17 @@ async fn soak_operations_change_only_the_members_of_their_own_cluster() {
     cluster.run("remove_member", json!({"cluster": cluster.id, "member": member["id"]})).await;
     app.try_delete(&format!("/clusters/{}", cluster.id)).await.assert_status(StatusCode::NO_CONTENT);
     assert_eq!(app.get(&host_path).await["clusters"], json!([main]));
-    assert_eq!(main_state(&cluster).await, before);
+    assert_eq!(main_cluster_state(&cluster).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_member_that_lost_its_data_is_replaced_next_to_another_cluster() {
-    let (mut cluster, events) = adopt_both().await;
+    let (mut cluster, events) = adopt_main_and_events_clusters().await;
     let main = std::mem::replace(&mut cluster.id, events);
     cluster.wait_healthy(3).await;
     // The change time also reveals a file that was written again with the same content.
     let shared_files = "stat -c '%n %i %z' /usr/local/bin/etcd /etc/etcd/tls/*";
-    let before = (main_state(&cluster).await, cluster.exec(1, shared_files).await);
+    let before = (main_cluster_state(&cluster).await, cluster.exec(1, shared_files).await);
     let host = cluster.env.host_ids[1].clone();
     let old = cluster.view().await["members"].find_by("host", host.as_str()).clone();
 
@@ -91,14 +91,14 @@ async fn soak_member_that_lost_its_data_is_replaced_next_to_another_cluster() {
     assert_eq!((&new["name"], &new["peer_urls"]), (&old["name"], &old["peer_urls"]));
     assert_eq!(cluster.exec(1, "systemctl is-enabled etcd-events").await, "enabled\n");
     assert_eq!(cluster.env.app.get(&format!("/hosts/{host}")).await["clusters"], json!([main, cluster.id]));
-    assert_eq!((main_state(&cluster).await, cluster.exec(1, shared_files).await), before);
+    assert_eq!((main_cluster_state(&cluster).await, cluster.exec(1, shared_files).await), before);
     cluster.id = main;
     cluster.wait_healthy(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_fence_stops_only_the_member_of_the_recovered_cluster() {
-    let (mut cluster, events) = adopt_both().await;
+    let (mut cluster, events) = adopt_main_and_events_clusters().await;
     let main = std::mem::replace(&mut cluster.id, events);
     cluster.wait_healthy(3).await;
     for host in 1..3 {

@@ -4,7 +4,7 @@
 use super::cluster::LabCluster;
 use super::crash::sigkill_in_every_step;
 use super::{LabEnv, TIMEOUT};
-use quorate_testkit::app::{ABORT_AFTER_ENV, text};
+use quorate_testkit::app::{ABORT_AFTER_LOG_ENTRIES_ENV, text};
 use quorate_testkit::json::{ValueExt, start_body};
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ async fn soak_install_survives_a_crash_after_each_log_entry() {
     let mut entries = u32::MAX;
     while abort_after < entries {
         abort_after += 1;
-        let mut env = LabEnv::with_login(3, "root", &[(ABORT_AFTER_ENV, &abort_after.to_string())]).await;
+        let mut env = LabEnv::with_login(3, "root", &[(ABORT_AFTER_LOG_ENTRIES_ENV, &abort_after.to_string())]).await;
         let plan = env.app.plan("install_cluster", env.install_params("demo")).await;
         entries = u32::try_from(plan["steps"].as_array().expect("steps").len() * 2).expect("small number");
         let start = start_body("install_cluster", &plan);

@@ -33,7 +33,7 @@ enum Fault {
 
 const FAULTS: [Fault; 5] = [Fault::ConsoleKill, Fault::PowerCut, Fault::Freeze, Fault::Partition, Fault::FullDisk];
 
-struct Campaign {
+struct RandomFaultTest {
     cluster: LabCluster,
     random: StdRng,
     writer: Writer,
@@ -43,7 +43,7 @@ struct Campaign {
     version_index: usize,
 }
 
-impl Campaign {
+impl RandomFaultTest {
     async fn start(seed: u64) -> Self {
         let env = LabEnv::with_login(HOST_COUNT, logins::SUDO, &ENVIRONMENT).await;
         join_all(env.lab.hosts().iter().map(|host| env.lab.use_memory_disk(host))).await;
@@ -177,12 +177,12 @@ impl Campaign {
         let (started, since, before) = (Instant::now(), now(), self.members.clone());
         let (kind, params) = self.choose_operation(round).await;
         let fault = *FAULTS.choose(&mut self.random).expect("faults");
-        let mut involved = [before.clone(), self.members.clone()].concat();
-        involved.sort_unstable();
-        involved.dedup();
+        let mut affected_hosts = [before.clone(), self.members.clone()].concat();
+        affected_hosts.sort_unstable();
+        affected_hosts.dedup();
         // A replacement starts with one member down, so the cluster cannot lose another.
-        involved.retain(|index| kind != "replace_member" || !before.contains(index));
-        let victim = *involved.choose(&mut self.random).expect("hosts");
+        affected_hosts.retain(|index| kind != "replace_member" || !before.contains(index));
+        let victim = *affected_hosts.choose(&mut self.random).expect("hosts");
         let victim = self.host(victim);
         eprintln!("round {round}: {kind}, {fault:?} on {}, to etcd {}", victim.name, VERSIONS[self.version_index]);
 
@@ -193,9 +193,9 @@ impl Campaign {
         self.wait_until_hosts_ready().await;
 
         let members: Vec<LabHost> = self.members.iter().map(|&index| self.host(index)).collect();
-        let staying: Vec<LabHost> =
+        let retained_members: Vec<LabHost> =
             before.iter().filter(|index| self.members.contains(index)).map(|&index| self.host(index)).collect();
-        checks::assert_one_member_down_at_a_time(&self.cluster.env.lab, &staying, since, outage).await;
+        checks::assert_one_member_down_at_a_time(&self.cluster.env.lab, &retained_members, since, outage).await;
         let writes = self.writer.assert_members(&members, VERSIONS[self.version_index]).await;
         eprintln!("round {round}: passed in {:.1?}, {writes} writes so far, retries: {retries:?}", started.elapsed());
         // A manual retry is expected after a full disk, and after a defragmentation with an unknown result, which the
@@ -211,7 +211,7 @@ fn env_number(name: &str, default: u64) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn random_operations_survive_random_faults() {
     let seed = env_number("SEED", 1);
-    let mut campaign = Campaign::start(seed).await;
+    let mut campaign = RandomFaultTest::start(seed).await;
     let mut retried = Vec::new();
     for round in 1..=env_number("ROUNDS", 10) {
         if campaign.round(round).await {

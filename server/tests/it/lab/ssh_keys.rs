@@ -26,7 +26,7 @@ async fn authorize_only(lab: &Lab, host: &LabHost, public: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn host_login_works_with_an_imported_key_and_with_an_ssh_agent() {
-    let lab = Lab::lease(1).await;
+    let lab = Lab::reserve(1).await;
     let host = &lab.hosts()[0];
     let dir = tempfile::Builder::new().prefix("q").tempdir_in("/tmp").expect("directory");
     let app = App::start(env!("CARGO_BIN_EXE_quorate"), &dir.path().join("data"), &[]).await;

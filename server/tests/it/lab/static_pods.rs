@@ -1,15 +1,15 @@
 //! kubeadm's external etcd: static pods under standalone kubelets, and the faults that are specific to manifests.
 
-use super::containers_fixture::{Containers, stage};
+use super::containers_fixture::{ContainerCluster, stage};
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 
-impl Containers {
+impl ContainerCluster {
     async fn external(members: usize) -> Self {
         Self::adopt("kubeadm.sh", "external", members).await
     }
 
-    async fn finding_with(&self, evidence: &str) -> Value {
+    async fn wait_for_finding_with_evidence(&self, evidence: &str) -> Value {
         self.diagnose().await;
         self.cluster.wait_for_finding(|finding| text(&finding["evidence"]).contains(evidence)).await
     }
@@ -31,11 +31,12 @@ impl Containers {
 
     /// Alters the database of a running member, because kubeadm enables the corruption check at startup.
     async fn repair_corruption(&self) {
-        let alter = "etcdctl put account balance=1000; db=$data/member/snap/db; await 'grep -qa balance=1000 $db'
+        let corrupt_db_script =
+            "etcdctl put account balance=1000; db=$data/member/snap/db; await 'grep -qa balance=1000 $db'
             for offset in $(grep -abo balance=1000 $db | cut -d: -f1); do
               printf balance=9000 | dd of=$db bs=1 seek=$offset conv=notrunc; done";
         let read = "etcdctl get account --print-value-only";
-        self.sh(1, alter).await;
+        self.sh(1, corrupt_db_script).await;
         assert_eq!(self.sh(1, read).await, "balance=9000\n");
         self.run("repair_corruption", self.cluster.params()).await;
         self.verify().await;
@@ -46,13 +47,13 @@ impl Containers {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn static_pods_are_adopted_from_one_host_and_restored() {
-    let test = Containers::external(2).await;
+    let test = ContainerCluster::external(2).await;
     stage("restore", test.restore()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_operations_work_on_static_pods() {
-    let mut test = Containers::external(3).await;
+    let mut test = ContainerCluster::external(3).await;
     stage("logs, configuration and diagnosis", test.inspect()).await;
     stage("restart", test.restart()).await;
     stage("settings", test.edit_settings()).await;
@@ -64,13 +65,13 @@ async fn soak_operations_work_on_static_pods() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_backup_in_the_manifests_directory_is_reported_and_blocks_a_stop() {
-    let test = Containers::external(2).await;
+    let test = ContainerCluster::external(2).await;
     let restore = test.prepare_restore().await;
     // The kubelet replaces the pod with the one that the copy defines.
     let fault = r#"old=$(pgrep -x etcd); cp $manifests/etcd.yaml $manifests/etcd.yaml.bak
         await '[ ! -e /proc/$old ] && etcdctl endpoint health'"#;
     test.sh(1, fault).await;
-    test.finding_with("etcd.yaml.bak").await;
+    test.wait_for_finding_with_evidence("etcd.yaml.bak").await;
     test.assert_refused("rolling_restart", test.cluster.params(), "etcd.yaml.bak").await;
     test.assert_refused("edit_settings", test.quota_params(), "etcd.yaml.bak").await;
     test.assert_refused("restore_in_place", restore, "etcd.yaml.bak").await;
@@ -78,7 +79,7 @@ async fn soak_backup_in_the_manifests_directory_is_reported_and_blocks_a_stop() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_member_that_bootstrapped_an_empty_single_member_cluster_is_replaced() {
-    let test = Containers::external(3).await;
+    let test = ContainerCluster::external(3).await;
     let fault = r#"member stop; mv $data/member /root/lost
         sed -i "s|--initial-cluster=.*|--initial-cluster=$(hostname)=https://$(hostname -i):2380|" /root/etcd.yaml
         member start; await 'etcdctl endpoint health'; etcdctl member list"#;
@@ -89,20 +90,20 @@ async fn soak_member_that_bootstrapped_an_empty_single_member_cluster_is_replace
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_manifest_with_a_single_member_initial_cluster_is_repaired_in_place() {
-    let test = Containers::external(3).await;
+    let test = ContainerCluster::external(3).await;
     let fault = r#"member stop
         sed -i "s|--initial-cluster=.*|--initial-cluster=$(hostname)=https://$(hostname -i):2380|" /root/etcd.yaml
         member start"#;
     test.sh(0, fault).await;
     test.verify().await;
-    test.apply_offered_fix(&test.finding_with("lists only this member").await).await;
+    test.apply_offered_fix(&test.wait_for_finding_with_evidence("lists only this member").await).await;
     test.sh(0, "grep initial-cluster-state=existing $manifests/etcd.yaml").await;
     assert!(!test.diagnose().await.to_string().contains("lists only this member"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_force_new_cluster_does_not_drop_members_that_rejoin_after_a_recovery() {
-    let mut test = Containers::external(3).await;
+    let mut test = ContainerCluster::external(3).await;
     let params = test.lose_quorum().await;
     stage("quorum recovery", test.recover(params)).await;
     assert!(!test.sh(0, "cat $manifests/etcd.yaml").await.contains("force-new-cluster"));
@@ -112,24 +113,24 @@ async fn soak_force_new_cluster_does_not_drop_members_that_rejoin_after_a_recove
         await 'pgrep -ax etcd | grep force-new-cluster && etcdctl endpoint health'";
     test.sh(0, fault).await;
     test.cluster.wait_healthy(1).await;
-    stage("repair", test.apply_offered_fix(&test.finding_with("force-new-cluster").await)).await;
+    stage("repair", test.apply_offered_fix(&test.wait_for_finding_with_evidence("force-new-cluster").await)).await;
     stage("rejoin", test.rejoin()).await;
     stage("restart", test.restart()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_invalid_manifest_and_unknown_flag_are_diagnosed() {
-    let test = Containers::external(3).await;
+    let test = ContainerCluster::external(3).await;
     let unknown = json!({"cluster": test.cluster.id, "settings": {"flags": {"no-such-flag": "1"}}});
     test.assert_refused("edit_settings", unknown, "no-such-flag").await;
 
     test.sh(1, "edit '$a spec: ['; await '! pgrep -x etcd'").await;
-    stage("invalid YAML", test.finding_with("YAML")).await;
+    stage("invalid YAML", test.wait_for_finding_with_evidence("YAML")).await;
     // A failure logged in the same second as the edit is ignored as outdated, so wait for a later failure.
     let fault = r"edit '$d; s/^    - etcd$/&\n    - --no-such-flag=1/'; sleep 1; touch /root/edited
         await 'find /var/log/pods -type f -newer /root/edited | xargs -r cat | grep no-such-flag'";
     test.sh(1, fault).await;
-    stage("unknown flag", test.finding_with("no-such-flag")).await;
+    stage("unknown flag", test.wait_for_finding_with_evidence("no-such-flag")).await;
     let journal = test.cluster.get(&format!("/journals?member={}", test.cluster.host(1).name)).await;
     assert!(journal.to_string().contains("flag provided but not defined"), "{journal}");
     test.sh(1, "edit /no-such-flag/d").await;
@@ -138,10 +139,10 @@ async fn soak_invalid_manifest_and_unknown_flag_are_diagnosed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_restore_and_recovery_on_static_pods_survive_sigkill_in_every_step() {
-    Containers::external(2).await.survive_console_crashes().await;
+    ContainerCluster::external(2).await.assert_restore_and_recovery_survive_sigkill().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_restore_and_recovery_on_static_pods_survive_a_power_loss() {
-    Containers::external(2).await.survive_power_losses().await;
+    ContainerCluster::external(2).await.assert_restore_and_recovery_survive_power_loss().await;
 }

@@ -1,7 +1,7 @@
 //! Stacked kubeadm control planes, verified with kubectl against the API server of each node.
 
 use super::TIMEOUT;
-use super::containers_fixture::{Containers, stage};
+use super::containers_fixture::{ContainerCluster, stage};
 use quorate_testkit::until::until_some;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -9,8 +9,8 @@ use std::time::Duration;
 const ETCD_PID_SCRIPT: &str = "pgrep -x etcd || true";
 const AWAIT_API_SERVER_SCRIPT: &str = "await 'kubectl get --raw /readyz'";
 
-impl Containers {
-    async fn stacked() -> Self {
+impl ContainerCluster {
+    async fn adopt_stacked_kubeadm() -> Self {
         let test = Self::adopt("kubeadm.sh", "stacked", 3).await;
         test.on_members(AWAIT_API_SERVER_SCRIPT).await;
         test.assert_kubectl_applies("kept").await;
@@ -46,7 +46,7 @@ impl Containers {
         self.assert_restored().await;
     }
 
-    async fn assert_kubeadm_keeps_its_tasks(&self) {
+    async fn assert_kubeadm_managed_changes_defer_to_kubeadm(&self) {
         let upgrade = json!({"cluster": self.cluster.id, "version": "3.7.4"});
         self.assert_refused("upgrade_cluster", upgrade, "kubeadm upgrade").await;
         self.assert_refused("rotate_ca", self.cluster.params(), "kubeadm").await;
@@ -57,7 +57,7 @@ impl Containers {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_kubernetes_works_after_a_restore_a_recovery_and_a_rejoin() {
-    let mut test = Containers::stacked().await;
+    let mut test = ContainerCluster::adopt_stacked_kubeadm().await;
     stage("restore", test.restore_config_map()).await;
     let params = test.lose_quorum().await;
     stage("quorum recovery", test.recover(params)).await;
@@ -67,12 +67,12 @@ async fn soak_kubernetes_works_after_a_restore_a_recovery_and_a_rejoin() {
     test.assert_kubectl_applies("rejoined").await;
     stage("renewal", test.renew_certificates()).await;
     test.assert_kubectl_applies("renewed").await;
-    stage("kubeadm's tasks", test.assert_kubeadm_keeps_its_tasks()).await;
+    stage("kubeadm's tasks", test.assert_kubeadm_managed_changes_defer_to_kubeadm()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_recovery_stops_etcd_under_a_kubelet_that_never_reached_its_api_server() {
-    let mut test = Containers::stacked().await;
+    let mut test = ContainerCluster::adopt_stacked_kubeadm().await;
     let params = test.lose_quorum().await;
     let (lab, survivor) = (&test.cluster.env.lab, test.cluster.host(0));
     lab.kill(survivor).await;
@@ -84,7 +84,7 @@ async fn soak_recovery_stops_etcd_under_a_kubelet_that_never_reached_its_api_ser
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_rolling_restart_waits_for_the_api_server_of_each_node() {
-    let test = Containers::stacked().await;
+    let test = ContainerCluster::adopt_stacked_kubeadm().await;
     let before = test.on_members(ETCD_PID_SCRIPT).await;
     let operation = test.cluster.env.app.start_operation("rolling_restart", test.cluster.params()).await;
     let first = until_some(TIMEOUT, "a member stops", async || {
@@ -96,8 +96,11 @@ async fn soak_rolling_restart_waits_for_the_api_server_of_each_node() {
     let hold = "kill -STOP $(pgrep -x kube-apiserver)
         await 'etcdctl endpoint health'; sleep 20";
     test.sh(first, hold).await;
-    let during = test.on_members(ETCD_PID_SCRIPT).await;
-    assert!((0..3).all(|host| host == first || during[host] == before[host]), "{before:?} {during:?}");
+    let pids_during_restart = test.on_members(ETCD_PID_SCRIPT).await;
+    assert!(
+        (0..3).all(|host| host == first || pids_during_restart[host] == before[host]),
+        "{before:?} {pids_during_restart:?}"
+    );
     test.sh(first, "kill -CONT $(pgrep -x kube-apiserver)").await;
     test.wait_state(&operation, "done").await;
     test.assert_kubectl_applies("restarted").await;

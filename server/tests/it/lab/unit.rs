@@ -69,7 +69,7 @@ async fn assert_reaches_host(host: &LabHost, lab: &Lab, other: &LabHost, token: 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn manual_installation_commands_run_the_console_under_systemd() {
-    let lab = Lab::lease(2).await;
+    let lab = Lab::reserve(2).await;
     let (host, other) = (&lab.hosts()[0], &lab.hosts()[1]);
     let binary = std::fs::read(Path::new(env!("CARGO_BIN_EXE_quorate"))).expect("the binary");
     write_file(&lab, host, "/usr/local/bin/quorate", "0755", &binary).await;
@@ -118,10 +118,11 @@ async fn manual_installation_commands_run_the_console_under_systemd() {
 
     // systemd before version 247 ignores LoadCredential. For that case, the manual makes the service user the owner of
     // the key.
-    let old_systemd = "sed -i /^LoadCredential=/d /etc/systemd/system/quorate.service && systemctl daemon-reload";
+    let remove_load_credential_script =
+        "sed -i /^LoadCredential=/d /etc/systemd/system/quorate.service && systemctl daemon-reload";
     let chown = "chown quorate /etc/quorate/master.key";
     assert!(include_str!("../../../../docs/installation.md").contains(chown));
-    lab.exec(host, &format!("{old_systemd} && {chown} && systemctl stop quorate")).await;
+    lab.exec(host, &format!("{remove_load_credential_script} && {chown} && systemctl stop quorate")).await;
     lab.exec(host, &format!("{} && systemctl start quorate", cli("secrets rotate"))).await;
     wait_until_ready().await;
 
@@ -134,8 +135,8 @@ async fn manual_installation_commands_run_the_console_under_systemd() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn system_call_filter_of_the_unit_allows_nice() {
-    let lab = Lab::lease(1).await;
+async fn systemd_unit_system_call_filter_allows_the_nice_command() {
+    let lab = Lab::reserve(1).await;
     let filter = include_str!("../../../quorate.service").lines().filter(|line| line.starts_with("SystemCall"));
     let properties: String = filter.map(|line| format!(" --property='{line}'")).collect();
     let run = format!("systemd-run --quiet --wait --pipe --uid=nobody{properties} nice -n 10 nice");

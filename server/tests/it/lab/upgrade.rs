@@ -10,7 +10,7 @@ use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6};
 use serde_json::{Value, json};
 
 /// A script that prints the checksums of the etcd binaries and of the configuration files of every layout.
-const FILES: &str = "find /etc/etcd* /etc/default/etcd /etc/systemd/system/etcd.service* /usr/bin/etcd* \
+const FILE_CHECKSUMS_SCRIPT: &str = "find /etc/etcd* /etc/default/etcd /etc/systemd/system/etcd.service* /usr/bin/etcd* \
     /usr/local/bin/etcd* -type f -exec sha256sum {} + 2>/dev/null | sort";
 
 impl LabCluster {
@@ -86,12 +86,12 @@ async fn failed_upgrade_step_is_retried_and_a_setting_survives_a_downgrade() {
     let cluster = LabCluster::adopt_with_test_data(&format!("env-tls+fast+login+v{ETCD_3_5}"), 3).await;
     let app = &cluster.env.app;
     cluster.exec_on_all_hosts("echo 'ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=\"true\"' >>/etc/etcd/etcd.conf").await;
-    let (before, leader) = (cluster.exec_on_all_hosts(FILES).await, cluster.leader_index().await);
+    let (before, leader) = (cluster.exec_on_all_hosts(FILE_CHECKSUMS_SCRIPT).await, cluster.leader_index().await);
     cluster.fail_start_on_version(leader, ETCD_3_6).await;
 
     let operation = cluster.run_until_failure("upgrade_cluster", ETCD_3_6).await;
     assert_eq!(cluster.running_versions(leader).await["etcdserver"], ETCD_3_5);
-    assert_eq!(cluster.exec(leader, FILES).await, before[leader]);
+    assert_eq!(cluster.exec(leader, FILE_CHECKSUMS_SCRIPT).await, before[leader]);
 
     cluster.exec(leader, ": >/etc/refuse").await;
     app.finish_with(&operation, "retry").await;
@@ -105,5 +105,5 @@ async fn failed_upgrade_step_is_retried_and_a_setting_survives_a_downgrade() {
     params["source"] = json!({"from": "push"});
     cluster.run("downgrade_cluster", params).await;
     cluster.assert_version(ETCD_3_5).await;
-    assert_eq!(cluster.exec_on_all_hosts(FILES).await, before);
+    assert_eq!(cluster.exec_on_all_hosts(FILE_CHECKSUMS_SCRIPT).await, before);
 }

@@ -1,6 +1,6 @@
 //! Destinations that reject some recipients or messages, and the findings about the console's own failures.
 
-use super::{CHANNELS, alert, enqueue};
+use super::{CHANNELS_PATH, alert, enqueue};
 use crate::support::{Api, App};
 use crate::webhook::WebhookReceiver;
 use axum::{Router, routing};
@@ -20,7 +20,7 @@ use std::{fs, thread};
 
 /// The behavior of an SMTP server, and the emails that it received. The server always rejects `closed@`.
 #[derive(Default)]
-struct Relay {
+struct FakeSmtpServer {
     /// Whether `full@` is deferred.
     full: bool,
     /// Whether to close the connection instead of confirming the next email.
@@ -30,9 +30,9 @@ struct Relay {
     delivered: Vec<(String, String)>,
 }
 
-type SharedRelay = Arc<Mutex<Relay>>;
+type SharedSmtpServer = Arc<Mutex<FakeSmtpServer>>;
 
-fn serve_smtp(stream: &TcpStream, relay: &SharedRelay) -> io::Result<()> {
+fn serve_smtp(stream: &TcpStream, relay: &SharedSmtpServer) -> io::Result<()> {
     let (mut lines, mut writer) = (BufReader::new(stream).lines().map_while(Result::ok), stream);
     let mut recipients: Vec<String> = Vec::new();
     writer.write_all(b"220 ready\r\n")?;
@@ -63,7 +63,7 @@ fn serve_smtp(stream: &TcpStream, relay: &SharedRelay) -> io::Result<()> {
 }
 
 /// Starts an SMTP server, and adds a channel that sends to `users` through it.
-async fn email_channel(api: &Api, relay: Relay, users: &[&str]) -> SharedRelay {
+async fn email_channel(api: &Api, relay: FakeSmtpServer, users: &[&str]) -> SharedSmtpServer {
     let (listener, relay) = (TcpListener::bind("127.0.0.1:0").expect("port"), Arc::new(Mutex::new(relay)));
     let (url, shared) = (format!("smtp://{}", listener.local_addr().expect("address")), relay.clone());
     thread::spawn(move || {
@@ -75,11 +75,11 @@ async fn email_channel(api: &Api, relay: Relay, users: &[&str]) -> SharedRelay {
     let to: Vec<String> = users.iter().map(|user| format!("{user}@example.net")).collect();
     let request =
         json!({"name": "mail", "kind": "smtp", "url": url, "plaintext": true, "from": "q@example.net", "to": to});
-    api.post(CHANNELS, request).await;
+    api.post(CHANNELS_PATH, request).await;
     relay
 }
 
-fn inbox(relay: &SharedRelay, user: &str) -> Vec<String> {
+fn inbox(relay: &SharedSmtpServer, user: &str) -> Vec<String> {
     let (state, address) = (relay.lock().expect("lock"), format!("<{user}@"));
     state.delivered.iter().filter(|(to, _)| to.contains(&address)).map(|(_, content)| content.clone()).collect()
 }
@@ -96,7 +96,7 @@ async fn queue(app: &App, evidence: &[&str]) {
 }
 
 async fn wait_until_drained(api: &Api) {
-    until(SETTLE_TIMEOUT, "the queue is empty", async || api.get(CHANNELS).await[0]["pending"] == 0).await;
+    until(SETTLE_TIMEOUT, "the queue is empty", async || api.get(CHANNELS_PATH).await[0]["pending"] == 0).await;
 }
 
 async fn has_finding(api: &Api, code: &str) -> bool {
@@ -106,12 +106,14 @@ async fn has_finding(api: &Api, code: &str) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn closed_and_full_mailboxes_do_not_block_or_repeat_email_to_others() {
     let (app, api) = App::with_api().await;
-    let relay = email_channel(&api, Relay { full: true, ..Relay::default() }, &["closed", "full", "anna"]).await;
+    let relay =
+        email_channel(&api, FakeSmtpServer { full: true, ..FakeSmtpServer::default() }, &["closed", "full", "anna"])
+            .await;
     for (index, evidence) in ["first-alert", "second-alert"].into_iter().enumerate() {
         queue(&app, &[evidence]).await;
         until(SETTLE_TIMEOUT, evidence, async || inbox(&relay, "anna").len() > index).await;
     }
-    let channel = api.get(CHANNELS).await[0].clone();
+    let channel = api.get(CHANNELS_PATH).await[0].clone();
     assert!(channel["pending"] == 2 && text(&channel["last_error"]).contains("full@example.net"), "{channel}");
 
     relay.lock().unwrap().full = false;
@@ -120,14 +122,15 @@ async fn closed_and_full_mailboxes_do_not_block_or_repeat_email_to_others() {
         let all = inbox(&relay, user).concat();
         assert_eq!(["first-alert", "second-alert"].map(|evidence| all.matches(evidence).count()), [1, 1], "{all}");
     }
-    let (status, problem) = api.try_post(&format!("{CHANNELS}/{}/test", text(&channel["id"])), Value::Null).await;
+    let (status, problem) = api.try_post(&format!("{CHANNELS_PATH}/{}/test", text(&channel["id"])), Value::Null).await;
     assert!(status == StatusCode::BAD_GATEWAY && text(&problem["title"]).contains("User unknown"), "{problem}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
     let (app, api) = App::with_api().await;
-    let relay = email_channel(&api, Relay { lose_confirmation: true, ..Relay::default() }, &["anna"]).await;
+    let relay =
+        email_channel(&api, FakeSmtpServer { lose_confirmation: true, ..FakeSmtpServer::default() }, &["anna"]).await;
     queue(&app, &["evidence"]).await;
     wait_until_drained(&api).await;
     let emails = inbox(&relay, "anna");
@@ -140,7 +143,7 @@ async fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_an_email_that_is_confirmed_late_is_sent_once() {
     let (app, api) = App::with_api().await;
-    let relay = Relay { confirm_after: Duration::from_secs(17), ..Relay::default() };
+    let relay = FakeSmtpServer { confirm_after: Duration::from_secs(17), ..FakeSmtpServer::default() };
     let relay = email_channel(&api, relay, &["anna"]).await;
     queue(&app, &["evidence"]).await;
     wait_until_drained(&api).await;
@@ -163,7 +166,7 @@ async fn a_rejected_chat_batch_is_split_and_only_the_rejected_alert_is_dropped()
     let url = format!("http://{}/", listener.local_addr().unwrap());
     let router: Router = Router::new().route("/", routing::post(receive));
     tokio::spawn(async move { axum::serve(listener, router).await });
-    api.post(CHANNELS, json!({"name": "chat", "kind": "slack", "url": url})).await;
+    api.post(CHANNELS_PATH, json!({"name": "chat", "kind": "slack", "url": url})).await;
     queue(&app, &["alert-1", "alert-2", "alert-3", "alert-4", "alert-5"]).await;
     wait_until_drained(&api).await;
     let numbers: String = accepted.lock().unwrap().split("alert-").skip(1).map(|rest| &rest[..1]).collect();
@@ -176,9 +179,9 @@ async fn channel_failure_and_console_backup_failure_are_reported_through_a_worki
     let (app, api) = App::with_api().await;
     let (broken, working) = (WebhookReceiver::start().await, WebhookReceiver::start().await);
     broken.respond_with(StatusCode::NOT_FOUND);
-    let channel = api.post(CHANNELS, json!({"name": "broken", "kind": "webhook", "url": broken.url})).await;
-    api.post(CHANNELS, json!({"name": "working", "kind": "webhook", "url": working.url})).await;
-    let test = format!("{CHANNELS}/{}/test", text(&channel["id"]));
+    let channel = api.post(CHANNELS_PATH, json!({"name": "broken", "kind": "webhook", "url": broken.url})).await;
+    api.post(CHANNELS_PATH, json!({"name": "working", "kind": "webhook", "url": working.url})).await;
+    let test = format!("{CHANNELS_PATH}/{}/test", text(&channel["id"]));
     assert_eq!(api.try_post(&test, Value::Null).await.0, StatusCode::BAD_GATEWAY);
     let back_up = async || app.console.backups.back_up_console_by_cli("local").await.unwrap().problem;
     assert_eq!(back_up().await, "");
@@ -210,11 +213,11 @@ async fn alerts_stay_queued_while_the_destination_rejects_every_request() {
     let (app, api) = App::with_api().await;
     let receiver = WebhookReceiver::start().await;
     receiver.respond_with(StatusCode::BAD_REQUEST);
-    api.post(CHANNELS, json!({"name": "hook", "kind": "webhook", "url": receiver.url})).await;
+    api.post(CHANNELS_PATH, json!({"name": "hook", "kind": "webhook", "url": receiver.url})).await;
     queue(&app, &["alert-1", "alert-2"]).await;
-    let has_failed = async || api.get(CHANNELS).await[0]["last_error"].to_string().contains("400");
+    let has_failed = async || api.get(CHANNELS_PATH).await[0]["last_error"].to_string().contains("400");
     until(SETTLE_TIMEOUT, "the delivery fails", has_failed).await;
-    assert_eq!(api.get(CHANNELS).await[0]["pending"], 2);
+    assert_eq!(api.get(CHANNELS_PATH).await[0]["pending"], 2);
 
     receiver.respond_with(StatusCode::OK);
     wait_until_drained(&api).await;

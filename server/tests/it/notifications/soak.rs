@@ -1,6 +1,6 @@
 //! Real SMTP, Alertmanager and Prometheus servers, all on loopback. `make soak` installs them.
 
-use super::{BINARY, CHANNELS, alert, enqueue};
+use super::{BINARY, CHANNELS_PATH, alert, enqueue};
 use quorate_core::clock::{Clock, SystemClock};
 use quorate_domain::monitoring::findings::Severity;
 use quorate_testkit::app::{App, text};
@@ -79,7 +79,7 @@ async fn email_arrives_with_starttls_implicit_tls_and_plaintext() {
             "name": mode, "kind": "smtp", "url": format!("{scheme}://{address}"),
             "from": "Quorate <quorate@example.net>", "to": ["a@example.net", "b@example.net"],
         });
-        let path = format!("{CHANNELS}/{}", text(&app.post(CHANNELS, request.clone()).await["id"]));
+        let path = format!("{CHANNELS_PATH}/{}", text(&app.post(CHANNELS_PATH, request.clone()).await["id"]));
         let fixes = if mode == "plaintext" {
             vec![("STARTTLS", json!({"plaintext": true}))]
         } else {
@@ -120,9 +120,9 @@ async fn alert_is_resent_after_an_alertmanager_restart_and_then_resolved() {
     command.args(["--cluster.listen-address=", "--config.file=alertmanager.yml", "--storage.path=alertmanager"]);
     let mut server = start_server(&mut command, address).await;
     let request = json!({"name": "am", "kind": "alertmanager", "url": format!("http://{address}/")});
-    let id = text(&app.post(CHANNELS, request).await["id"]);
+    let id = text(&app.post(CHANNELS_PATH, request).await["id"]);
     let active = async |matcher: &str| get(&format!("http://{address}/api/v2/alerts?filter={matcher}")).await;
-    app.post(&format!("{CHANNELS}/{id}/test"), json!({})).await;
+    app.post(&format!("{CHANNELS_PATH}/{id}/test"), json!({})).await;
     assert!(active("alertname=QuorateTest").await[0].is_object());
 
     etcd.member_mut(0).kill();
@@ -187,7 +187,8 @@ async fn prometheus_discovers_the_members_and_evaluates_the_rules() {
 
     // Nothing listens on the reserved port.
     let (_closed, closed_address) = reserve_address();
-    app.post(CHANNELS, json!({"name": "dead", "kind": "webhook", "url": format!("http://{closed_address}")})).await;
+    app.post(CHANNELS_PATH, json!({"name": "dead", "kind": "webhook", "url": format!("http://{closed_address}")}))
+        .await;
     etcd.member_mut(2).kill();
     expect(1, r#"up{job="etcd"}==0"#).await;
     // etcd's quorum alert counts the members of a cluster in this way.

@@ -3,7 +3,7 @@
 //! The code form works without WebAssembly. Only the browser requests a new secret, so that it never appears in a
 //! page's HTML source.
 
-use super::{card, form_task, next_page, plain_card};
+use super::{card, plain_card, redirect_path, task_with_form_error};
 use crate::components::Task;
 use crate::components::auth::enrolment::{CODE_HINT, enrol_form, recovery_codes};
 use crate::components::display::ProblemBox;
@@ -20,8 +20,8 @@ use quorate_domain::auth::users::{RecoveryCodes, TotpEnrolment};
 #[component]
 pub(crate) fn SecondFactorCode() -> AnyView {
     let code = RwSignal::new(String::new());
-    let task = form_task(rpc::account::FinishLogin::PATH);
-    let next = next_page();
+    let task = task_with_form_error(rpc::account::FinishLogin::PATH);
+    let next = redirect_path();
     let submit = move || {
         let (next, code) = (next.get_untracked(), SecretInput::new(code.get_untracked()));
         task.run(move || async move {
@@ -45,7 +45,7 @@ pub(crate) fn SecondFactorEnrolment() -> AnyView {
     let (enrolment, codes) = (RwSignal::new(None::<TotpEnrolment>), RwSignal::new(None::<RecoveryCodes>));
     let code = RwSignal::new(String::new());
     let (enrol_task, confirm_task) = (Task::new(), Task::new());
-    let next = next_page();
+    let next = redirect_path();
     Effect::new(move |_| {
         enrol_task.run(move || async move {
             enrolment.set(Some(rpc::account::begin_enrolment().await?));

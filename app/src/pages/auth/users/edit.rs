@@ -6,7 +6,7 @@ use super::{InviteLink, role_options, show_invite_link};
 use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Select};
-use crate::components::layout::{Toasts, open_while_some};
+use crate::components::layout::{Toasts, dialog_open_signal};
 use crate::data::Boxed;
 use crate::error::AppError;
 use crate::pages::auth::settings::sessions;
@@ -103,7 +103,7 @@ pub(super) fn content(
             editor.run(action);
         }
     });
-    let confirming = open_while_some(pending);
+    let confirming = dialog_open_signal(pending);
     let confirmation = move || pending.get().and_then(|action| action.confirmation(invited)).unwrap_or_default();
     let question = Signal::derive(move || confirmation().question.to_owned());
     let confirm_label = Signal::derive(move || confirmation().button.to_owned());

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn offers_a_removed_cluster_that_a_rule_references() {
+    fn cluster_options_include_a_removed_cluster_that_a_rule_references() {
         let lab = (ClusterId::from_random([1; 10]), "lab".to_owned());
         let removed_id = ClusterId::from_random([2; 10]).to_string();
         let rules = vec![rule(Some(1), b""), rule(Some(2), b"/a"), rule(Some(2), b"/b"), rule(None, b"")];

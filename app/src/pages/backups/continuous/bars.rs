@@ -8,8 +8,8 @@ pub(super) const BAR_COUNT: i64 = 60;
 const BAR_WIDTH: i64 = 10;
 pub(super) const VIEW_BOX: &str = "0 0 600 100";
 /// Puts are drawn above the band that shows the restore windows, and deletes below it.
-const BAND_TOP: i64 = 54;
-const BAND_HEIGHT: i64 = 6;
+const RESTORE_BAND_TOP: i64 = 54;
+const RESTORE_BAND_HEIGHT: i64 = 6;
 const PUTS_HEIGHT: u64 = 50;
 const DELETES_HEIGHT: u64 = 36;
 
@@ -57,7 +57,7 @@ impl Axis {
         let x = |at: Timestamp| ((at.0 - self.start.0) * BAR_WIDTH / self.step).clamp(0, BAR_COUNT * BAR_WIDTH);
         spans
             .filter(|(_, to)| *to >= self.start)
-            .map(|(from, to)| rectangle(x(from), BAND_TOP, (x(to) - x(from)).max(1), BAND_HEIGHT))
+            .map(|(from, to)| rectangle(x(from), RESTORE_BAND_TOP, (x(to) - x(from)).max(1), RESTORE_BAND_HEIGHT))
             .collect()
     }
 }
@@ -79,11 +79,11 @@ pub(super) fn bar_paths(bars: &[Counts]) -> (String, String) {
         let x = index * BAR_WIDTH + 1;
         if bar.puts > 0 {
             let height = (bar.puts * PUTS_HEIGHT / peak.puts).max(2) as i64;
-            puts.push_str(&rectangle(x, BAND_TOP - 1 - height, BAR_WIDTH - 2, height));
+            puts.push_str(&rectangle(x, RESTORE_BAND_TOP - 1 - height, BAR_WIDTH - 2, height));
         }
         if bar.deletes > 0 {
             let height = (bar.deletes * DELETES_HEIGHT / peak.deletes).max(2) as i64;
-            deletes.push_str(&rectangle(x, BAND_TOP + BAND_HEIGHT + 1, BAR_WIDTH - 2, height));
+            deletes.push_str(&rectangle(x, RESTORE_BAND_TOP + RESTORE_BAND_HEIGHT + 1, BAR_WIDTH - 2, height));
         }
     }
     (puts, deletes)

@@ -1,7 +1,7 @@
 //! The prefixes and keys that a range of revisions changed, with the actions that recover from those changes.
 
 use super::build::SnapshotBuilder;
-use super::{Recording, revision_span, values};
+use super::{ContinuousBackupSignals, revision_span, values};
 use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, Row, RowAction, Tone, text_note};
 use crate::components::forms::{Button, ButtonVariant, Field, form, link_button};
@@ -17,7 +17,7 @@ use quorate_domain::{Action, Problem};
 use serde_json::json;
 
 /// The number of rows that a table shows until it is expanded.
-const COLLAPSED_ROWS: usize = 10;
+const MAX_ROWS_WHEN_COLLAPSED: usize = 10;
 
 const fn columns(name: &'static str) -> [Column; 5] {
     [
@@ -34,11 +34,11 @@ static KEY_COLUMNS: [Column; 5] = columns("Key");
 
 const SHOW_KEYS: RowAction = RowAction { id: "keys", label: "Show keys" };
 const COMPARE: RowAction = RowAction { id: "compare", label: "Compare values" };
-const BEFORE_CHANGE: RowAction = RowAction { id: "before", label: "Before this change" };
+const BUILD_SNAPSHOT_BEFORE_CHANGE: RowAction = RowAction { id: "before", label: "Before this change" };
 
 #[derive(Clone, Copy)]
 pub(super) struct ChangeList {
-    recording: Recording,
+    recording: ContinuousBackupSignals,
     builder: SnapshotBuilder,
     from: RwSignal<String>,
     to: RwSignal<String>,
@@ -53,7 +53,7 @@ pub(super) struct ChangeList {
 }
 
 impl ChangeList {
-    pub(super) fn new(recording: Recording, builder: SnapshotBuilder) -> Self {
+    pub(super) fn new(recording: ContinuousBackupSignals, builder: SnapshotBuilder) -> Self {
         Self {
             recording,
             builder,
@@ -213,13 +213,13 @@ impl ChangeList {
         counts: Vec<ChangeCount>,
     ) -> AnyView {
         let mut actions = vec![action];
-        actions.extend(self.recording.can(Action::ManageSnapshots).then_some(BEFORE_CHANGE));
+        actions.extend(self.recording.can(Action::ManageSnapshots).then_some(BUILD_SNAPSHOT_BEFORE_CHANGE));
         let all_rows: Vec<Row> = counts.iter().map(|count| count_row(count, actions.clone())).collect();
-        let (total, limit) = (all_rows.len(), RwSignal::new(COLLAPSED_ROWS));
+        let (total, limit) = (all_rows.len(), RwSignal::new(MAX_ROWS_WHEN_COLLAPSED));
         let rows = memo(move || all_rows.iter().take(limit.get()).cloned().collect::<Vec<Row>>());
         let on_action = Callback::new(move |(key, id): (String, &'static str)| {
             let Some(count) = counts.iter().find(|count| count.key.to_string() == key) else { return };
-            if id == BEFORE_CHANGE.id {
+            if id == BUILD_SNAPSHOT_BEFORE_CHANGE.id {
                 self.builder.build_before(count.first_revision.0, range.timeline.clone());
             } else if id == COMPARE.id {
                 self.compared.set(Some((range.clone(), count.key.clone())));

@@ -1,6 +1,6 @@
 //! The timeline of windows, gaps, puts and deletes. Selecting bars with the pointer or the keyboard lists their changes.
 
-use super::Recording;
+use super::ContinuousBackupSignals;
 use super::bars::{self, Axis, BAR_COUNT, Counts, VIEW_BOX};
 use super::changes::ChangeList;
 use crate::components::forms::{Select, select_options};
@@ -16,7 +16,7 @@ const PERIODS: [(&str, &str); 5] =
 
 #[derive(Clone, Copy)]
 struct Chart {
-    recording: Recording,
+    recording: ContinuousBackupSignals,
     changes: Option<ChangeList>,
     axis: Memo<Axis>,
     counts: Memo<Vec<Counts>>,
@@ -26,7 +26,7 @@ struct Chart {
     dragging: RwSignal<bool>,
 }
 
-pub(super) fn timeline(recording: Recording, changes: Option<ChangeList>) -> AnyView {
+pub(super) fn timeline(recording: ContinuousBackupSignals, changes: Option<ChangeList>) -> AnyView {
     let period = RwSignal::new("1".to_owned());
     let minutes = memo(move || period.with(|period| period.parse::<i64>().unwrap_or(1)));
     let axis = memo(move || Axis::new(recording.loaded_at.get(), minutes.get()));
@@ -83,7 +83,7 @@ fn shape(class: &'static str, outline: String) -> AnyView {
 
 impl Chart {
     /// The bars at which the selection starts and currently ends. The end can be before the start.
-    fn ends(self) -> Option<(i64, i64)> {
+    fn selection_bounds(self) -> Option<(i64, i64)> {
         let axis = self.axis.get();
         let bar = |at: Timestamp| axis.bar(at).clamp(0, BAR_COUNT - 1);
         self.selection.get().map(|(anchor, end)| (bar(anchor), bar(end)))
@@ -91,11 +91,11 @@ impl Chart {
 
     /// The first and the last selected bar.
     fn selected(self) -> Option<(i64, i64)> {
-        self.ends().map(|(anchor, end)| (anchor.min(end), anchor.max(end)))
+        self.selection_bounds().map(|(anchor, end)| (anchor.min(end), anchor.max(end)))
     }
 
     fn cursor(self) -> i64 {
-        self.ends().map_or(BAR_COUNT - 1, |(_, end)| end)
+        self.selection_bounds().map_or(BAR_COUNT - 1, |(_, end)| end)
     }
 
     fn select(self, bar: i64, extend: bool) {

@@ -1,6 +1,6 @@
 //! The dialog that enables, changes and disables continuous backup.
 
-use super::Recording;
+use super::ContinuousBackupSignals;
 use crate::components::Task;
 use crate::components::forms::{Button, CheckBox, Field, Select, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts};
@@ -12,7 +12,7 @@ use quorate_domain::Problem;
 use quorate_domain::backups::continuous::ContinuousBackupSettings;
 use quorate_domain::backups::snapshots::Vault;
 
-pub(super) fn button(recording: Recording, vaults: RwSignal<Vec<Vault>>) -> AnyView {
+pub(super) fn button(recording: ContinuousBackupSignals, vaults: RwSignal<Vec<Vault>>) -> AnyView {
     let open = RwSignal::new(false);
     let label = Signal::derive(move || {
         if recording.status.with(|status| status.enabled) { "Configure…" } else { "Enable…" }.to_owned()
@@ -25,7 +25,7 @@ pub(super) fn button(recording: Recording, vaults: RwSignal<Vec<Vault>>) -> AnyV
     .into_any()
 }
 
-fn settings_form(recording: Recording, vaults: RwSignal<Vec<Vault>>, open: RwSignal<bool>) -> AnyView {
+fn settings_form(recording: ContinuousBackupSignals, vaults: RwSignal<Vec<Vault>>, open: RwSignal<bool>) -> AnyView {
     let (task, toasts, status) = (Task::new(), Toasts::get(), recording.status.get_untracked());
     let options = vaults.with_untracked(|vaults| vault_options(vaults));
     let current = status.vault.map(|id| id.to_string()).or_else(|| options.first().map(|(id, _)| id.clone()));

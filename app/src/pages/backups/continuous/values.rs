@@ -5,7 +5,7 @@ use crate::components::display::ProblemBox;
 use crate::components::display::diff::diff_view;
 use crate::components::forms::{Button, close_button};
 use crate::components::keys::key_difference::describe_diff;
-use crate::components::layout::{Dialog, open_while_some};
+use crate::components::layout::{Dialog, dialog_open_signal};
 use crate::data::Boxed;
 use crate::rpc;
 use leptos::prelude::*;
@@ -14,7 +14,7 @@ use quorate_domain::backups::continuous::{ChangeRange, RecordedChange};
 use quorate_domain::keys::Key;
 
 pub(super) fn dialog(cluster: StoredValue<ClusterId>, selected: RwSignal<Option<(ChangeRange, Key)>>) -> AnyView {
-    let open = open_while_some(selected);
+    let open = dialog_open_signal(selected);
     let content = move || selected.get().map(|(range, key)| comparison(cluster.get_value(), range, key, open));
     view! { <Dialog open=open title="Value comparison">{move || content()}</Dialog> }.into_any()
 }

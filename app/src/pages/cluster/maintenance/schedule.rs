@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unedited_minimum_keeps_its_exact_number_of_bytes() {
+    fn mebibytes_text_round_trips_to_the_exact_byte_count() {
         for bytes in [0, 1, 500_000, 100_000_000, 100 << 20, (1 << 40) + 1].map(JsonU64) {
             assert_eq!(parse_mebibytes(&mebibytes_text(bytes)), Ok(bytes));
         }

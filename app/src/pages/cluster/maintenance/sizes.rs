@@ -88,7 +88,7 @@ fn row(view: &ClusterView, member: &MemberView, operator: bool) -> Row {
     if let Some(status) = member.status.as_ref().filter(|_| !member.poll_failed()) {
         let (size, in_use) = (status.db_size.0, status.db_size_in_use.0);
         let percent = fragmentation(size, in_use);
-        let against_quota = match view.quota {
+        let quota_usage = match view.quota {
             Some(quota) => {
                 let text = format!("{} / {}", format::bytes(size), format::bytes(quota.0));
                 Cell::Meter { value: size, max: quota.0, text }
@@ -96,7 +96,7 @@ fn row(view: &ClusterView, member: &MemberView, operator: bool) -> Row {
             None => Cell::Number { value: size, text: format!("{} / unknown", format::bytes(size)) },
         };
         let share = Cell::Number { value: percent.into(), text: format!("{percent}%") };
-        cells.extend([against_quota, Cell::bytes(in_use), Cell::bytes(size.saturating_sub(in_use)), share]);
+        cells.extend([quota_usage, Cell::bytes(in_use), Cell::bytes(size.saturating_sub(in_use)), share]);
     }
     cells.resize(COLUMNS.len() - 1, Cell::Empty);
     let possible = operator && member.is_healthy() && member.role != MemberRole::Learner;

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn long_names_keep_both_ends() {
+    fn truncates_long_labels_in_the_middle() {
         assert_eq!(
             [shorten_label("eu-central-1a"), shorten_label("etcd-production-01")],
             ["eu-central-1a", "etcd-p…ion-01"]

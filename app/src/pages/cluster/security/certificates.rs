@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn status_and_warning_follow_the_threshold_of_the_cluster() {
+    fn expiry_status_and_warning_use_the_cluster_threshold() {
         let now = Timestamp(DAY_MILLIS);
         for (days_left, threshold, expected) in [(60, 90, "Expires soon"), (20, 10, "Valid"), (20, 30, "Expires soon")]
         {

@@ -4,7 +4,7 @@ use super::users::{DELETE, EDIT, dialog_title, name_taken_error};
 use super::{FetchedData, confirm_deletion};
 use crate::components::display::{Cell, Column, DataTable, Row};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, dialog_buttons, form};
-use crate::components::layout::{Dialog, Toasts, open_while_some};
+use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
 use crate::components::{Task, keyed};
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
@@ -19,7 +19,7 @@ const COLUMNS: [Column; 3] = [Column::text("Role"), Column::unsorted("Permission
 pub(super) fn panel(auth: FetchedData<EtcdAuth>) -> AnyView {
     // An empty name means that a new role is being added.
     let (editing, deleting) = (RwSignal::new(None::<String>), RwSignal::new(None));
-    let open = open_while_some(editing);
+    let open = dialog_open_signal(editing);
     let rows =
         memo(move || auth.value.with(|auth| auth.iter().flat_map(|auth| &auth.roles).map(row).collect::<Vec<_>>()));
     let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));

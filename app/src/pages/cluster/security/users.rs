@@ -4,7 +4,7 @@ use super::{FetchedData, confirm_deletion, roles};
 use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, dialog_buttons, form, link_button};
-use crate::components::layout::{Dialog, Toasts, open_while_some};
+use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::session::SecretInput;
@@ -62,7 +62,7 @@ pub(super) fn panels(id: &ClusterId) -> AnyView {
 fn users(auth: FetchedData<EtcdAuth>) -> AnyView {
     // An empty name means that a new user is being added.
     let (editing, deleting) = (RwSignal::new(None::<String>), RwSignal::new(None));
-    let open = open_while_some(editing);
+    let open = dialog_open_signal(editing);
     let rows = memo(move || auth.value.with(|auth| auth.as_ref().map(rows).unwrap_or_default()));
     let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));
     let on_action = Callback::new(

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn note_shows_the_size_and_revision_of_each_side() {
+    fn difference_note_shows_the_value_size_and_revision() {
         assert_eq!(note(&difference(DifferenceKind::OnlyHere)), "source 10 B, rev 5");
     }
 }

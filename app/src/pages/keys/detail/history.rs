@@ -10,7 +10,7 @@ use crate::components::display::diff::diff_view;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::keys::key_difference::describe_diff;
-use crate::components::layout::open_while_some;
+use crate::components::layout::dialog_open_signal;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::{format, rpc};
@@ -60,7 +60,7 @@ pub(crate) fn tab(selected: SelectedKey) -> AnyView {
         selected.reveal.track();
         load(None, false);
     });
-    let (compared, restoring) = (RwSignal::new(None::<JsonU64>), RwSignal::new(None::<JsonU64>));
+    let (compared, revision_to_restore) = (RwSignal::new(None::<JsonU64>), RwSignal::new(None::<JsonU64>));
     let restore = Task::new();
     let can_write = selected.may(Action::WriteKeys);
     let masked = memo(move || selected.view.with(|view| view.as_ref().is_some_and(|view| view.masked)));
@@ -75,7 +75,7 @@ pub(crate) fn tab(selected: SelectedKey) -> AnyView {
     let on_action = Callback::new(move |(revision, action): (String, &'static str)| {
         let revision = revision.parse().ok().map(JsonU64);
         match action {
-            "restore" => restoring.set(revision),
+            "restore" => revision_to_restore.set(revision),
             _ => compared.set(revision),
         }
     });
@@ -89,7 +89,7 @@ pub(crate) fn tab(selected: SelectedKey) -> AnyView {
         <ProblemBox problem=slow_task.problem/>
         <ProblemBox problem=restore.problem/>
         {move || masked.get().then(|| value::masked_note(selected))}
-        {restore_dialog(selected, current_revision, restoring, restore)}
+        {restore_dialog(selected, current_revision, revision_to_restore, restore)}
         {move || compared.get().map(|revision| compare_dialog(selected, revision, compared))}
         <DataTable caption="History" columns=&COLUMNS rows=rows on_action=on_action/>
         <p class="muted">{move || end_note.get()}</p>
@@ -222,12 +222,12 @@ pub(crate) async fn restore(
 fn restore_dialog(
     selected: SelectedKey,
     current_revision: impl Fn() -> JsonU64 + Copy + Send + Sync + 'static,
-    restoring: RwSignal<Option<JsonU64>>,
+    revision_to_restore: RwSignal<Option<JsonU64>>,
     task: Task,
 ) -> AnyView {
-    let open = open_while_some(restoring);
+    let open = dialog_open_signal(revision_to_restore);
     let on_confirm = Callback::new(move |()| {
-        let Some(revision) = restoring.get_untracked() else { return };
+        let Some(revision) = revision_to_restore.get_untracked() else { return };
         let expected_revision = current_revision();
         task.run(move || async move {
             let key = selected.name();
@@ -243,7 +243,7 @@ fn restore_dialog(
         });
     });
     let title = Signal::derive(move || {
-        let revision = restoring.get().map(|revision| format::count(revision.0));
+        let revision = revision_to_restore.get().map(|revision| format::count(revision.0));
         format!("Restore the value from rev {}?", revision.unwrap_or_default())
     });
     view! {

@@ -91,7 +91,7 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
 fn auto_merge(selected: SelectedKey, draft: ValueDraft, query: MergeQuery) -> AnyView {
     let mine = StoredValue::new(query.mine.clone());
     let merged = RwSignal::new(None::<MergeResult>);
-    let filled = RwSignal::new(false);
+    let merge_applied = RwSignal::new(false);
     let merge_task = Task::new();
     merge_task.run(move || async move {
         let response = rpc::keys::merge_values(selected.browser.cluster(), query).await?;
@@ -100,17 +100,17 @@ fn auto_merge(selected: SelectedKey, draft: ValueDraft, query: MergeQuery) -> An
             // Another conflict occurred meanwhile, and a new merge view has replaced this one.
             return Ok(());
         }
-        let untouched = draft.text.try_with_untracked(|text| mine.with_value(|mine| text == mine));
-        if untouched == Some(true) {
+        let is_unedited = draft.text.try_with_untracked(|text| mine.with_value(|mine| text == mine));
+        if is_unedited == Some(true) {
             draft.text.set(text);
-            filled.set(true);
+            merge_applied.set(true);
         }
         Ok(())
     });
     let remaining = memo(move || draft.text.with(|text| count_conflicts(text)));
     let status = memo(move || {
         let conflicts = merged.with(|merged| merged.as_ref().map(|merged| merged.conflicts))?;
-        Some(merge_status(filled.get().then_some((conflicts, remaining.get()))))
+        Some(merge_status(merge_applied.get().then_some((conflicts, remaining.get()))))
     });
     let fill = move |with_both: bool| {
         let text = match with_both {
@@ -119,7 +119,7 @@ fn auto_merge(selected: SelectedKey, draft: ValueDraft, query: MergeQuery) -> An
         };
         if let Some(text) = text {
             draft.text.set(text);
-            filled.set(with_both);
+            merge_applied.set(with_both);
         }
     };
     let (with_both, use_mine) = (Callback::new(move |()| fill(true)), Callback::new(move |()| fill(false)));

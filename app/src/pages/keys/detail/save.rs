@@ -144,7 +144,7 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn only_lossless_forms_are_editable() {
+    fn value_is_editable_only_in_a_lossless_format() {
         let mut view = sample::key_value("/a", "x");
         assert_eq!(editable_encoding(&view), Some(Encoding::Text));
         view.form = ValueFormat::Json;

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_not_found_error_on_the_key_field_means_missing() {
+    fn key_is_missing_only_if_the_not_found_error_names_the_key_field() {
         let missing = Problem { kind: ProblemKind::NotFound, ..Problem::field("key", "There is no key /a") };
         assert!(is_missing(&missing));
         assert!(!is_missing(&Problem::new(ProblemKind::NotFound, "There is no cluster c-1")));

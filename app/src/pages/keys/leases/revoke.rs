@@ -4,31 +4,32 @@
 use super::state::{LeasesPageState, key_count_text, key_links};
 use crate::components::Task;
 use crate::components::forms::{ConfirmDialog, Field};
-use crate::components::layout::{Toasts, open_while_some};
+use crate::components::layout::{Toasts, dialog_open_signal};
 use crate::data::memo;
 use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::keys::Lease;
 
 /// The number of attached keys above which the user must type the key count to confirm.
-const CONFIRM_THRESHOLD: u64 = 10;
+const MAX_KEYS_WITHOUT_CONFIRMATION: u64 = 10;
 
 const RECOVERY_HINT: &str = "The keys are saved for 7 days on the Keys tab, under “Import / export”, “Saved files…”. Import that file to \
  restore them without a lease.";
 
 /// Renders the dialog, which is open while a lease is selected for revocation.
 pub(super) fn dialog(state: LeasesPageState) -> AnyView {
-    let open = open_while_some(state.revoking);
+    let open = dialog_open_signal(state.lease_to_revoke);
     let (task, toasts) = (Task::new(), Toasts::get());
     let typed_count = RwSignal::new(String::new());
     Effect::new(move |_| {
-        state.revoking.track();
+        state.lease_to_revoke.track();
         typed_count.set(String::new());
     });
-    let count = memo(move || state.revoking.with(|lease| lease.as_ref().map_or(0, key_count)));
+    let count = memo(move || state.lease_to_revoke.with(|lease| lease.as_ref().map_or(0, key_count)));
     let unconfirmed = Signal::derive(move || typed_count.with(|typed_count| !is_confirmed(count.get(), typed_count)));
     let revoke = Callback::new(move |()| {
-        let Some((id, count)) = state.revoking.with_untracked(|l| l.as_ref().map(|l| (l.id, key_count(l)))) else {
+        let Some((id, count)) = state.lease_to_revoke.with_untracked(|l| l.as_ref().map(|l| (l.id, key_count(l))))
+        else {
             return;
         };
         task.run(move || async move {
@@ -39,7 +40,7 @@ pub(super) fn dialog(state: LeasesPageState) -> AnyView {
             Ok(())
         });
     });
-    let content = move || state.revoking.get().map(|lease| preview(state, &lease, typed_count));
+    let content = move || state.lease_to_revoke.get().map(|lease| preview(state, &lease, typed_count));
     view! {
         <ConfirmDialog open=open title="Revoke this lease?" confirm_label="Revoke" task=task disabled=unconfirmed on_confirm=revoke>
             {move || content()}
@@ -56,7 +57,7 @@ fn key_count(lease: &Lease) -> u64 {
 
 /// Whether the typed text confirms revoking a lease with `count` keys.
 fn is_confirmed(count: u64, typed_count: &str) -> bool {
-    count <= CONFIRM_THRESHOLD || typed_count.trim().parse() == Ok(count)
+    count <= MAX_KEYS_WITHOUT_CONFIRMATION || typed_count.trim().parse() == Ok(count)
 }
 
 fn deletion_summary(count: u64) -> String {
@@ -69,7 +70,7 @@ fn preview(state: LeasesPageState, lease: &Lease, typed_count: RwSignal<String>)
     let summary = deletion_summary(count);
     let unlisted = count.saturating_sub(lease.keys.len() as u64);
     let unlisted = (unlisted > 0).then(|| format!("and {} more", format::count(unlisted)));
-    let field = (count > CONFIRM_THRESHOLD).then(|| {
+    let field = (count > MAX_KEYS_WITHOUT_CONFIRMATION).then(|| {
         view! { <Field label="Type the number of keys to confirm" name="key_count" value=typed_count/> }
     });
     view! {
@@ -87,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_keys_require_the_typed_count() {
+    fn revoking_many_keys_requires_typing_the_key_count() {
         assert!(is_confirmed(10, ""));
         assert!(!is_confirmed(11, "") && !is_confirmed(11, "10"));
         assert!(is_confirmed(11, " 11 "));

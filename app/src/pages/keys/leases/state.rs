@@ -12,7 +12,7 @@ use quorate_domain::{ClusterId, LeaseId, Timestamp};
 
 /// A lease and the time at which it was read.
 #[derive(Clone, PartialEq)]
-pub(super) struct TimedLease {
+pub(super) struct LeaseWithReadTime {
     pub(super) lease: Lease,
     pub(super) read_at: Timestamp,
 }
@@ -20,10 +20,10 @@ pub(super) struct TimedLease {
 #[derive(Clone, Copy)]
 pub(super) struct LeasesPageState {
     pub(super) cluster: StoredValue<ClusterId>,
-    pub(super) leases: RwSignal<Vec<TimedLease>>,
+    pub(super) leases: RwSignal<Vec<LeaseWithReadTime>>,
     pub(super) pager: RwSignal<LeasePager>,
     pub(super) clock: Clock,
-    pub(super) revoking: RwSignal<Option<Lease>>,
+    pub(super) lease_to_revoke: RwSignal<Option<Lease>>,
     pub(super) task: Task,
     pub(super) panel: NodeRef<html::Section>,
 }
@@ -38,8 +38,8 @@ impl LeasesPageState {
         let read_at = self.now();
         let _ =
             self.leases.try_update(|leases| match leases.iter_mut().find(|existing| existing.lease.id == lease.id) {
-                Some(existing) => *existing = TimedLease { lease, read_at },
-                None => leases.insert(0, TimedLease { lease, read_at }),
+                Some(existing) => *existing = LeaseWithReadTime { lease, read_at },
+                None => leases.insert(0, LeaseWithReadTime { lease, read_at }),
             });
     }
 
@@ -51,7 +51,8 @@ impl LeasesPageState {
     pub(super) fn set_page(self, pager: LeasePager, page: LeasePage) {
         let read_at = self.now();
         let _ = self.pager.try_set(pager.with_page(&page));
-        let _ = self.leases.try_set(page.leases.into_iter().map(|lease| TimedLease { lease, read_at }).collect());
+        let _ =
+            self.leases.try_set(page.leases.into_iter().map(|lease| LeaseWithReadTime { lease, read_at }).collect());
     }
 
     pub(super) fn load(self, pager: LeasePager) {

@@ -95,7 +95,7 @@ impl BulkMenu {
 
     /// Opens the dialog that restores the snapshot's keys under `prefix` to a cluster.
     fn restore_prefix(self, prefix: Key) {
-        self.browser.restoring.set(Some((prefix, false)));
+        self.browser.keys_to_restore.set(Some((prefix, false)));
     }
 
     /// Renders the current folder with its bulk actions, or nothing at the root.

@@ -55,13 +55,13 @@ impl SizeScan {
             // The page may close during any request.
             while let (Some(folder), Some(after)) = (self.folder.try_get_untracked(), self.next.try_get_untracked()) {
                 let page = rpc::keys::scan_key_sizes(self.browser.cluster(), folder, after).await?;
-                let spent = self.progress.try_update(|progress| {
+                let is_over_budget = self.progress.try_update(|progress| {
                     progress.add_page(&page);
                     progress.is_budget_spent()
                 });
                 let has_more = page.next.is_some();
                 let _ = self.next.try_set(page.next);
-                if !has_more || spent != Some(false) || self.stopped.try_get_untracked() != Some(false) {
+                if !has_more || is_over_budget != Some(false) || self.stopped.try_get_untracked() != Some(false) {
                     break;
                 }
             }

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn patch_updates_the_folder_count_in_either_order() {
+    fn patch_updates_the_folder_key_count_in_either_sort_order() {
         let mut tree = Tree::from_root_page(page(vec![entry("/a"), folder("/a/", 2), entry("/b")], Some("/b")));
         assert_eq!(tree.entry_before(&Key::default(), &Key::raw("/a/x"), false), Some(Key::raw("/a")));
         patch_at(&mut tree, "/a/x", vec![folder("/a/", 3), entry("/b")], Some("/b"));

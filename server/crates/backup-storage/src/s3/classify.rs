@@ -19,7 +19,7 @@ const CREDENTIAL_CODES: [&str; 6] = [
 const STORAGE_FULL_CODES: [&str; 4] =
     ["XMinioStorageFull", "QuotaExceeded", "InsufficientStorage", "XAmzQuotaExceeded"];
 const WRONG_REGION_CODES: [&str; 3] = ["PermanentRedirect", "IllegalLocationConstraintException", "InvalidRegion"];
-const BUSY_CODES: [&str; 5] =
+const TRANSIENT_ERROR_CODES: [&str; 5] =
     ["SlowDown", "ServiceUnavailable", "InternalError", "RequestTimeout", "XMinioServerNotInitialized"];
 
 /// The request that failed. `action` is a verb phrase that follows "cannot" in the message.
@@ -87,7 +87,7 @@ pub(crate) fn classify(error: &Error, request: RequestContext<'_>) -> VaultError
                 message: "The bucket is in another region; enter the region that the object store shows for it".into(),
             }
         }
-        _ if BUSY_CODES.contains(&code) => VaultError::Unreachable { location, detail: summary },
+        _ if TRANSIENT_ERROR_CODES.contains(&code) => VaultError::Unreachable { location, detail: summary },
         _ => classify_by_kind(error, request, &summary),
     }
 }
@@ -223,7 +223,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_response_gives_a_short_message(text in ".{0,3000}") {
+        fn error_message_length_is_limited_for_any_response(text in ".{0,3000}") {
             let error = classify(&Error::Generic { store: "S3", source: text.into() }, REQUEST);
             prop_assert!(error.to_string().len() < 1500);
         }

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 const TOKEN: &str = "session-token";
 const FUTURE_EXPIRY: &str = "2999-01-01T00:00:00Z";
 const ROLE: (&str, &str) = ("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/backup");
-const INSTANCE_ROLE: &str = "/latest/meta-data/iam/security-credentials/backup";
+const INSTANCE_ROLE_PATH: &str = "/latest/meta-data/iam/security-credentials/backup";
 
 /// A bucket, the services that issue credentials for it, and a home directory.
 struct AwsFixture {
@@ -41,7 +41,7 @@ async fn respond(request: Request) -> Result<String, StatusCode> {
     match parts.uri.path() {
         "/latest/api/token" => Ok("imds-token".into()),
         "/latest/meta-data/iam/security-credentials/" if imds => Ok("backup".into()),
-        INSTANCE_ROLE if imds => Ok(credentials(FUTURE_EXPIRY)),
+        INSTANCE_ROLE_PATH if imds => Ok(credentials(FUTURE_EXPIRY)),
         "/container" if has("authorization", "container-token") => Ok(credentials(FUTURE_EXPIRY)),
         "/expired" => Ok(credentials("2001-01-01T00:00:00Z")),
         "/sts/" if String::from_utf8_lossy(&body).contains("WebIdentityToken=pod-token&") => Ok(format!(
@@ -172,7 +172,7 @@ async fn role_credentials_are_cached_until_they_expire() {
     let instance = aws.chain(&[]);
     aws.probe(&instance).await.unwrap();
     aws.probe(&instance).await.unwrap();
-    assert_eq!(aws.take_requested_paths().iter().filter(|path| *path == INSTANCE_ROLE).count(), 1);
+    assert_eq!(aws.take_requested_paths().iter().filter(|path| *path == INSTANCE_ROLE_PATH).count(), 1);
 
     aws.probe(&aws.chain(&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("{}/expired", aws.url))])).await.unwrap();
     assert!(aws.take_requested_paths().len() > 1);

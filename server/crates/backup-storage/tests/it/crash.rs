@@ -1,6 +1,6 @@
 //! A console crash or a full disk leaves nothing that looks like a snapshot.
 
-use crate::support::{chunks, files, listed_names, local_vault, noise, private_dir};
+use crate::support::{chunks, files, listed_names, local_vault, private_dir, pseudo_random_bytes};
 use quorate_backup_storage::{ContentKind, VaultError};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::until::until;
@@ -27,7 +27,7 @@ async fn child_aborts_before_the_rename() {
     let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };
     let vault = local_vault(Path::new(&dir));
     let mut writer = vault.writer(NAME, ContentKind::Other, None).await.unwrap();
-    writer.write(noise(FILE_BYTES)).await.unwrap();
+    writer.write(pseudo_random_bytes(FILE_BYTES)).await.unwrap();
     let part = Path::new(&dir).join(format!("{NAME}.part"));
     let written = async || part.metadata().is_ok_and(|meta| meta.len() == FILE_BYTES as u64);
     until(SETTLE_TIMEOUT, "all bytes are written", written).await;
@@ -50,7 +50,10 @@ async fn crash_before_the_rename_leaves_a_part_file_that_cleanup_removes() {
 async fn child_on_a_full_disk() {
     let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };
     let vault = local_vault(Path::new(&dir));
-    let error = vault.put(NAME, ContentKind::Other, None, chunks(&noise(FILE_BYTES), 32 * 1024)).await.unwrap_err();
+    let error = vault
+        .put(NAME, ContentKind::Other, None, chunks(&pseudo_random_bytes(FILE_BYTES), 32 * 1024))
+        .await
+        .unwrap_err();
     assert!(matches!(error, VaultError::Full { .. }), "{error}");
     assert!(error.to_string().contains("is full"), "{error}");
     assert_eq!(files(Path::new(&dir)), [""; 0]);

@@ -1,8 +1,8 @@
 //! Encryption: files can be read only with the matching identity.
 
 use crate::support::{
-    SECRET_ACCESS_KEY, Server, chunks, files, local_vault, local_vault_with_keys, noise, private_dir, read_to_end,
-    s3_vault_with_keys,
+    SECRET_ACCESS_KEY, Server, chunks, files, local_vault, local_vault_with_keys, private_dir, pseudo_random_bytes,
+    read_to_end, s3_vault_with_keys,
 };
 use age::secrecy::ExposeSecret;
 use age::x25519::Identity;
@@ -22,7 +22,7 @@ async fn encrypted_file_is_readable_only_with_its_identity() {
     assert_eq!(recipient_of_identity(&format!("# made today\n\n{identity}\n").into()).unwrap(), recipient);
     let vault = local_vault_with_keys(dir.path(), Some(&recipient), Some(&identity)).unwrap();
     assert!(vault.encrypts() && vault.can_decrypt());
-    let bytes = noise(1_000_003);
+    let bytes = pseudo_random_bytes(1_000_003);
     let written = vault.put(NAME, ContentKind::Other, None, chunks(&bytes, 10_000)).await.unwrap();
     assert!(written.stored_bytes > written.bytes);
     let stored = std::fs::read(dir.path().join(NAME)).unwrap();
@@ -58,7 +58,8 @@ async fn reports_damage_to_an_encrypted_file() {
     let dir = private_dir();
     let (recipient, identity) = age_key_pair();
     let vault = local_vault_with_keys(dir.path(), Some(&recipient), Some(&identity)).unwrap();
-    let written = vault.put(NAME, ContentKind::Other, None, chunks(&noise(300_000), 10_000)).await.unwrap();
+    let written =
+        vault.put(NAME, ContentKind::Other, None, chunks(&pseudo_random_bytes(300_000), 10_000)).await.unwrap();
     let path = dir.path().join(NAME);
     let intact = std::fs::read(&path).unwrap();
     let mut flipped = intact.clone();
@@ -91,7 +92,7 @@ async fn encrypted_snapshot_round_trips_through_a_bucket() {
         keys,
     )
     .unwrap();
-    let bytes = noise(9_000_000);
+    let bytes = pseudo_random_bytes(9_000_000);
     let written = vault.put(NAME, ContentKind::Other, None, chunks(&bytes, 32 * 1024)).await.unwrap();
     assert_eq!(vault.size(NAME).await.unwrap(), written.stored_bytes);
     assert!(read_to_end(vault.read_decrypted(NAME).await.unwrap()).await.unwrap() == bytes);

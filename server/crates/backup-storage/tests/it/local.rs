@@ -1,6 +1,6 @@
 //! Backup storage in a local directory: private permissions and atomic writes.
 
-use crate::support::{chunks, files, listed_names, local_vault, noise, private_dir, read_to_end};
+use crate::support::{chunks, files, listed_names, local_vault, private_dir, pseudo_random_bytes, read_to_end};
 use quorate_backup_storage::{ContentKind, Vault, VaultError, names as named};
 use quorate_domain::VaultId;
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
@@ -21,7 +21,7 @@ async fn writes_reads_lists_and_deletes_a_private_file() {
     assert_eq!(vault.clean_up().await.unwrap(), [""; 0], "a missing directory needs no cleanup");
     vault.probe().await.unwrap();
     assert_eq!(files(&path), [""; 0], "the probe is gone");
-    let bytes = noise(3_000_001);
+    let bytes = pseudo_random_bytes(3_000_001);
     let written = put(&vault, NAME, &bytes).await.unwrap();
     assert_eq!((written.bytes, written.stored_bytes, written.etcd_checksum_valid), (3_000_001, 3_000_001, None));
     let modes = [&path, &path.join(NAME)].map(|path| std::fs::metadata(path).unwrap().mode() & 0o777);
@@ -42,11 +42,11 @@ async fn writes_reads_lists_and_deletes_a_private_file() {
 }
 
 #[tokio::test]
-async fn names_are_unique_and_a_dropped_writer_leaves_no_file() {
+async fn duplicate_name_is_rejected_and_a_dropped_writer_leaves_no_file() {
     let dir = private_dir();
     let vault = local_vault(dir.path());
     let mut writer = vault.writer(NAME, ContentKind::Other, None).await.unwrap();
-    writer.write(noise(2_000_000)).await.unwrap();
+    writer.write(pseudo_random_bytes(2_000_000)).await.unwrap();
     assert_eq!((files(dir.path()), listed_names(&vault).await), (vec![format!("{NAME}.part")], vec![]));
     assert!(matches!(vault.writer(NAME, ContentKind::Other, None).await, Err(VaultError::AlreadyExists { .. })));
     writer.abort().await;
@@ -127,7 +127,7 @@ async fn rejects_an_oversized_snapshot_before_writing() {
 async fn modified_file_fails_verification_and_is_not_fetched() {
     let dir = private_dir();
     let vault = local_vault(dir.path());
-    let bytes = noise(1_500_000);
+    let bytes = pseudo_random_bytes(1_500_000);
     let written = put(&vault, NAME, &bytes).await.unwrap();
     let to = dir.path().join("fetched");
     for _ in 0..2 {

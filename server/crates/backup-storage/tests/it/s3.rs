@@ -1,8 +1,8 @@
 //! Backup storage in a bucket of a real S3 server, which verifies signatures.
 
 use crate::support::{
-    ACCESS_KEY_ID, BUCKET, CuttingProxy, SECRET_ACCESS_KEY, Server, chunks, files, listed_names, noise, read_to_end,
-    s3_vault, s3_vault_with_keys,
+    ACCESS_KEY_ID, BUCKET, DisconnectingProxy, SECRET_ACCESS_KEY, Server, chunks, files, listed_names,
+    pseudo_random_bytes, read_to_end, s3_vault, s3_vault_with_keys,
 };
 use quorate_backup_storage::{ContentKind, FileSummary, Vault, VaultError};
 use quorate_domain::VaultId;
@@ -32,7 +32,7 @@ async fn an_object_is_written_read_listed_and_deleted() {
     assert!(vault.has_marker(&id).await.unwrap());
     assert_eq!(listed_names(&vault).await, [""; 0], "the probe is removed and the marker is not listed");
     assert_eq!(vault.disk_space().await.unwrap(), None);
-    let bytes = noise(OBJECT_BYTES);
+    let bytes = pseudo_random_bytes(OBJECT_BYTES);
     let written = put(&vault, &bytes).await.unwrap();
     assert_eq!((written.bytes, written.stored_bytes), (OBJECT_BYTES as u64, OBJECT_BYTES as u64));
     assert_eq!((vault.size(NAME).await.unwrap(), server.pending_parts()), (OBJECT_BYTES as u64, 0));
@@ -83,10 +83,10 @@ async fn bucket_errors_report_their_cause() {
 #[tokio::test]
 async fn upload_is_retried_after_a_cut_connection() {
     let server = Server::start().await;
-    let proxy = CuttingProxy::start(server.address, 12_000_000, true).await;
-    let bytes = noise(OBJECT_BYTES);
+    let proxy = DisconnectingProxy::start(server.address, 12_000_000, true).await;
+    let bytes = pseudo_random_bytes(OBJECT_BYTES);
     let written = put(&s3_vault(proxy.address, BUCKET, SECRET_ACCESS_KEY).unwrap(), &bytes).await.unwrap();
-    assert!(proxy.was_cut());
+    assert!(proxy.reached_byte_limit());
     assert_eq!(open_vault(&server).verify(NAME, &written.sha256).await.unwrap(), written);
     assert_eq!(server.pending_parts(), 0);
 }
@@ -94,10 +94,11 @@ async fn upload_is_retried_after_a_cut_connection() {
 #[tokio::test]
 async fn store_outage_during_an_upload_leaves_no_object() {
     let server = Server::start().await;
-    let proxy = CuttingProxy::start(server.address, 12_000_000, false).await;
-    let error =
-        put(&s3_vault(proxy.address, BUCKET, SECRET_ACCESS_KEY).unwrap(), &noise(OBJECT_BYTES)).await.unwrap_err();
-    assert!(proxy.was_cut() && matches!(error, VaultError::Unreachable { .. }), "{error}");
+    let proxy = DisconnectingProxy::start(server.address, 12_000_000, false).await;
+    let error = put(&s3_vault(proxy.address, BUCKET, SECRET_ACCESS_KEY).unwrap(), &pseudo_random_bytes(OBJECT_BYTES))
+        .await
+        .unwrap_err();
+    assert!(proxy.reached_byte_limit() && matches!(error, VaultError::Unreachable { .. }), "{error}");
     assert_eq!(listed_names(&open_vault(&server)).await, [""; 0]);
     // The failed upload does not block the object name.
     put(&open_vault(&server), b"later").await.unwrap();
@@ -109,13 +110,16 @@ async fn abandoned_or_corrupt_upload_is_aborted() {
     let vault = open_vault(&server);
     let mut writer = vault.writer(NAME, ContentKind::Other, None).await.unwrap();
     for _ in 0..4 {
-        writer.write(noise(8 * 1024 * 1024)).await.unwrap();
+        writer.write(pseudo_random_bytes(8 * 1024 * 1024)).await.unwrap();
     }
     let has_pending_parts = async || server.pending_parts() > 0;
     until(SETTLE_TIMEOUT, "the server has received a part", has_pending_parts).await;
     writer.abort().await;
     assert_eq!((server.pending_parts(), listed_names(&vault).await), (0, vec![]));
-    let error = vault.put(NAME, ContentKind::Snapshot, None, chunks(&noise(9_000_000), 32 * 1024)).await.unwrap_err();
+    let error = vault
+        .put(NAME, ContentKind::Snapshot, None, chunks(&pseudo_random_bytes(9_000_000), 32 * 1024))
+        .await
+        .unwrap_err();
     assert!(matches!(error, VaultError::Corrupt { .. }), "{error}");
     assert_eq!((server.pending_parts(), listed_names(&vault).await), (0, vec![]));
     assert_eq!(files(&server.bucket()), [""; 0]);

@@ -11,7 +11,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use tempfile::TempDir;
 
-pub(crate) use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, CuttingProxy, SECRET_ACCESS_KEY, Server};
+pub(crate) use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, DisconnectingProxy, SECRET_ACCESS_KEY, Server};
 
 pub(crate) fn private_dir() -> TempDir {
     let dir = tempfile::tempdir().expect("a folder");
@@ -34,7 +34,7 @@ pub(crate) fn local_vault_with_keys(
 }
 
 /// Deterministic pseudo-random bytes.
-pub(crate) fn noise(bytes: usize) -> Vec<u8> {
+pub(crate) fn pseudo_random_bytes(bytes: usize) -> Vec<u8> {
     let mut state = 0x9E37_79B9_7F4A_7C15_u64;
     std::iter::repeat_with(|| {
         state ^= state << 13;

@@ -17,10 +17,10 @@ use secrecy::SecretString;
 use std::sync::Arc;
 use std::time::Duration;
 
-const BATCH_SIZE: u32 = 200;
+const RECORDS_PER_BATCH: u32 = 200;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum and maximum delay after a failure.
-const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+const RETRY_DELAY_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 
 enum SinkClient {
     Syslog,
@@ -40,7 +40,7 @@ impl Audit {
             let state = Arc::new((self.clone(), sink.clone(), sender));
             jobs.every(&format!("audit_shipping_{index}"), POLL_INTERVAL, &state, |state| async move {
                 let (audit, sink, sender) = &*state;
-                let mut delay = BACKOFF.0;
+                let mut delay = RETRY_DELAY_RANGE.0;
                 while let Err(problem) = audit.forward_records(sink, sender).await {
                     tracing::warn!(
                         target = sink.target(),
@@ -48,7 +48,7 @@ impl Audit {
                         "cannot forward audit records; retrying"
                     );
                     tokio::time::sleep(delay).await;
-                    delay = (delay * 2).min(BACKOFF.1);
+                    delay = (delay * 2).min(RETRY_DELAY_RANGE.1);
                 }
                 Ok(())
             });
@@ -59,7 +59,7 @@ impl Audit {
         let mut cursor = self.load_cursor(sink).await?;
         loop {
             let window = (cursor.shipped, i64::MAX);
-            let rows = self.store.audit_entries_after(&AuditFilter::default(), None, window, BATCH_SIZE).await;
+            let rows = self.store.audit_entries_after(&AuditFilter::default(), None, window, RECORDS_PER_BATCH).await;
             let rows = rows.map_err(|error| database_problem(&error.into()))?;
             let Some(last) = rows.last().map(|row| row.seq) else { return Ok(()) };
             let now = self.clock.now();

@@ -13,10 +13,10 @@ const REFILL_INTERVAL_MILLIS: i64 = 60_000;
 
 /// A token bucket for audit records caused by unauthenticated clients.
 #[derive(Debug)]
-pub(crate) struct AuditRateLimiter(Mutex<Budget>);
+pub(crate) struct AuditRateLimiter(Mutex<TokenBucket>);
 
 #[derive(Debug)]
-struct Budget {
+struct TokenBucket {
     remaining: u32,
     refilled_at: Timestamp,
     /// The number of records dropped since the last written record.
@@ -25,7 +25,7 @@ struct Budget {
 
 impl Default for AuditRateLimiter {
     fn default() -> Self {
-        Self(Mutex::new(Budget { remaining: BURST_RECORDS, refilled_at: Timestamp(0), dropped: 0 }))
+        Self(Mutex::new(TokenBucket { remaining: BURST_RECORDS, refilled_at: Timestamp(0), dropped: 0 }))
     }
 }
 

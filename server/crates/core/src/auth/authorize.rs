@@ -3,7 +3,7 @@
 use crate::actor::{Actor, AuthMethod};
 use crate::auth::Auth;
 use crate::error::CoreError;
-use crate::permit::{Act, Permit, RunPermit, account_denial, action_name, hidden_cluster_error, scope_of};
+use crate::permit::{ActionMarker, Permit, RunPermit, account_denial, action_name, hidden_cluster_error, scope_of};
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Scope, SnapshotId};
 
@@ -20,7 +20,7 @@ impl Auth {
     ///
     /// Returns `Forbidden` if the role, key rules or token type do not allow the action. Returns `NotFound` for a
     /// cluster that is hidden from the actor, so that its existence is not revealed.
-    pub async fn permit<A: Act>(&self, actor: &Actor, scope: Scope) -> Result<Permit<A>, CoreError> {
+    pub async fn permit<A: ActionMarker>(&self, actor: &Actor, scope: Scope) -> Result<Permit<A>, CoreError> {
         let reason = match Permit::issue(actor, &scope, self.opened_snapshot_scope(&scope).as_ref()) {
             Ok(permit) => return Ok(permit),
             Err(reason) => reason,
@@ -33,31 +33,43 @@ impl Auth {
 
     /// Authorizes an action on a snapshot, in the scope of its cluster, even if that cluster was removed from the
     /// inventory. The service method reports a missing or hidden snapshot.
-    pub async fn permit_snapshot<A: Act>(&self, actor: &Actor, id: &SnapshotId) -> Result<Permit<A>, CoreError> {
+    pub async fn permit_snapshot<A: ActionMarker>(
+        &self,
+        actor: &Actor,
+        id: &SnapshotId,
+    ) -> Result<Permit<A>, CoreError> {
         let cluster_id = self.store.snapshot(id).await?.and_then(|snapshot| snapshot.owning_cluster().cloned());
         self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
     /// Authorizes an action on a drill, in the scope of its cluster.
-    pub async fn permit_drill<A: Act>(&self, actor: &Actor, id: &DrillId) -> Result<Permit<A>, CoreError> {
+    pub async fn permit_drill<A: ActionMarker>(&self, actor: &Actor, id: &DrillId) -> Result<Permit<A>, CoreError> {
         let cluster_id = self.store.drill(id).await?.and_then(|drill| drill.cluster);
         self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
     /// Authorizes an action on an operation, in the scope of its cluster.
-    pub async fn permit_operation<A: Act>(&self, actor: &Actor, id: &OperationId) -> Result<Permit<A>, CoreError> {
+    pub async fn permit_operation<A: ActionMarker>(
+        &self,
+        actor: &Actor,
+        id: &OperationId,
+    ) -> Result<Permit<A>, CoreError> {
         let cluster_id = self.store.cluster_of_operation(id).await?;
         self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
     /// Authorizes an action on an approval request, in the scope of its cluster.
-    pub async fn permit_approval<A: Act>(&self, actor: &Actor, id: &ApprovalId) -> Result<Permit<A>, CoreError> {
+    pub async fn permit_approval<A: ActionMarker>(
+        &self,
+        actor: &Actor,
+        id: &ApprovalId,
+    ) -> Result<Permit<A>, CoreError> {
         let cluster_id = self.store.approval_request(id).await?.map(|request| request.cluster);
         self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
     /// Authorizes a decision on an approval request. The actor must be allowed to run the requested operation.
-    pub async fn permit_decision(&self, actor: &Actor, id: &ApprovalId) -> Result<RunPermit, CoreError> {
+    pub async fn permit_approval_decision(&self, actor: &Actor, id: &ApprovalId) -> Result<RunPermit, CoreError> {
         let request = self.store.approval_request(id).await?;
         match request.filter(|request| actor.rights.can_see(&request.cluster)) {
             Some(request) => self.permit_operation_class(actor, request.class, Scope::Cluster(request.cluster)).await,
@@ -67,7 +79,11 @@ impl Auth {
 
     /// Authorizes an action on an opened snapshot, in the scope of its cluster. `id` is the ID under which it was
     /// opened.
-    pub async fn permit_opened_snapshot<A: Act>(&self, actor: &Actor, id: &ClusterId) -> Result<Permit<A>, CoreError> {
+    pub async fn permit_opened_snapshot<A: ActionMarker>(
+        &self,
+        actor: &Actor,
+        id: &ClusterId,
+    ) -> Result<Permit<A>, CoreError> {
         let cluster_id = self.opened.source(id).and_then(|(_, cluster)| cluster);
         self.permit(actor, visible_scope(actor, cluster_id)).await
     }

@@ -67,7 +67,7 @@ impl Auth {
     }
 
     pub async fn enrol_own_second_factor(&self, actor: &Actor) -> Result<TotpEnrolment, CoreError> {
-        self.check_enrollment(actor).await?;
+        self.check_enrollment_allowed(actor).await?;
         self.start_enrollment(&actor.user, &actor.name).await
     }
 
@@ -76,7 +76,7 @@ impl Auth {
         actor: &Actor,
         code: &SecretString,
     ) -> Result<RecoveryCodes, CoreError> {
-        self.check_enrollment(actor).await?;
+        self.check_enrollment_allowed(actor).await?;
         let draft = AuditDraft::by(actor, "second_factor.enrol", &actor.name);
         self.confirm_enrollment((&actor.user, &actor.name), code, draft).await
     }
@@ -128,7 +128,7 @@ impl Auth {
         if !tx.delete_second_factor(user).await? {
             return Err(CoreError::conflict(format!("{} has not set up two-factor authentication", row.name)));
         }
-        tx.increment_epoch(user).await?;
+        tx.increment_auth_epoch(user).await?;
         tx.delete_user_sessions(user).await?;
         let draft = AuditDraft::by(permit.actor(), "second_factor.reset", &row.name);
         draft.write(&mut tx, self.clock.now()).await?;
@@ -210,7 +210,7 @@ impl Auth {
         let key = totp::new_key();
         let enrolment = totp::enrolment(&key, name)?;
         let mut tx = self.store.begin().await?;
-        if !tx.propose_second_factor(user, &key).await? {
+        if !tx.put_unconfirmed_second_factor(user, &key).await? {
             return Err(CoreError::conflict("Two-factor authentication is already set up; remove it first"));
         }
         tx.commit().await?;
@@ -228,12 +228,12 @@ impl Auth {
         let now = self.clock.now();
         // Read the key inside the transaction, because another tab can start a new enrollment at any time.
         let mut tx = self.store.begin().await?;
-        let proposed = tx.second_factor(user).await?.filter(|row| row.confirmed_at.is_none());
-        let Some(proposed) = proposed else {
+        let unconfirmed_factor = tx.second_factor(user).await?.filter(|row| row.confirmed_at.is_none());
+        let Some(unconfirmed_factor) = unconfirmed_factor else {
             tx.rollback().await?;
             return Err(CoreError::conflict("No two-factor authentication setup is in progress; start again"));
         };
-        let Some(step) = totp::matching_step(&proposed.key, code.expose_secret(), now)? else {
+        let Some(step) = totp::matching_step(&unconfirmed_factor.key, code.expose_secret(), now)? else {
             tx.rollback().await?;
             self.audit.record(draft.outcome(AuditOutcome::Failed).detail("wrong code")).await?;
             let reason = "The code is incorrect: scan the QR code on this page, check your device's clock, and enter the \
@@ -258,7 +258,7 @@ impl Auth {
         row.ok_or_else(|| Problem::new(ProblemKind::Unauthenticated, "The login timed out; log in again").into())
     }
 
-    async fn check_enrollment(&self, actor: &Actor) -> Result<(), CoreError> {
+    async fn check_enrollment_allowed(&self, actor: &Actor) -> Result<(), CoreError> {
         if matches!(actor.auth_method, AuthMethod::Session)
             && self.login.enrollment_windows.is_open(actor, self.clock.now())
         {

@@ -21,7 +21,7 @@ use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-pub const REAUTHENTICATION_MILLIS: i64 = 5 * 60 * 1000;
+pub const REAUTHENTICATION_TTL_MILLIS: i64 = 5 * 60 * 1000;
 
 const SESSION_EXPIRY_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
@@ -209,7 +209,7 @@ impl Auth {
         let (_, code_kind) =
             self.verify_credentials(actor, &password, code, "session.reauthenticate", "password").await?;
         self.audit.record(AuditDraft::by(actor, "session.reauthenticate", &actor.name).detail(code_kind)).await?;
-        Ok(self.clock.now().plus_millis(REAUTHENTICATION_MILLIS))
+        Ok(self.clock.now().plus_millis(REAUTHENTICATION_TTL_MILLIS))
     }
 
     /// Re-authenticates a user without a password by a second-factor code alone. Users who have neither re-authenticate
@@ -221,7 +221,7 @@ impl Auth {
         let draft = || AuditDraft::by(actor, "session.reauthenticate", &actor.name);
         self.verify_code((&actor.user, &actor.name), code, draft()).await?;
         self.audit.record(draft().detail("with a code")).await?;
-        Ok(self.clock.now().plus_millis(REAUTHENTICATION_MILLIS))
+        Ok(self.clock.now().plus_millis(REAUTHENTICATION_TTL_MILLIS))
     }
 
     /// Verifies the actor's password, and a code if the actor has a second factor. Returns the user row as of the

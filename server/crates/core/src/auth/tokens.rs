@@ -21,7 +21,7 @@ use secrecy::SecretString;
 
 /// The prefix of every token, so that secret scanners can recognize it.
 pub const PREFIX: &str = "quorate_";
-const LAST_USE_UPDATE_MILLIS: u64 = 60_000;
+const LAST_USED_UPDATE_INTERVAL_MILLIS: u64 = 60_000;
 
 #[derive(Clone, Copy)]
 struct TokenCreator<'a> {
@@ -182,7 +182,8 @@ impl Auth {
             return Ok(Err(inactive.problem(&presented.token)));
         }
         let now = self.clock.now();
-        let recently_recorded = presented.token.last_used.is_some_and(|used| now.since(used) < LAST_USE_UPDATE_MILLIS);
+        let recently_recorded =
+            presented.token.last_used.is_some_and(|used| now.since(used) < LAST_USED_UPDATE_INTERVAL_MILLIS);
         if !recently_recorded || !presented.token.last_rejection.is_empty() {
             self.record_token_use(&presented.token.id, source).await;
         }
@@ -281,7 +282,7 @@ impl Auth {
             );
             return Err(Problem::field("role", reason).into());
         }
-        let person =
+        let responsible_user_id =
             if owner.kind.can_log_in() { Some(owner.id.clone()) } else { self.responsible_user(creator.actor).await? };
         let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random::bytes::<32>()));
         let row = TokenRow {
@@ -295,7 +296,7 @@ impl Auth {
             hash: random::sha256_hex(&token),
             created_at: now,
             created_by: creator.actor.label(),
-            responsible_user: person,
+            responsible_user: responsible_user_id,
             expires_at,
             last_used: None,
             last_source: String::new(),

@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_LISTED_BACKUPS: u32 = 50;
 const AUDIT_OBJECT: &str = "console";
 /// The age after which an unfinished CLI backup counts as interrupted.
-const MAX_CLI_BACKUP_MILLIS: u64 = 24 * 3_600_000;
+const MAX_CLI_BACKUP_DURATION_MILLIS: u64 = 24 * 3_600_000;
 const INTERRUPTED_MESSAGE: &str = "The console stopped during the backup";
 
 #[derive(Clone, Copy)]
@@ -284,7 +284,7 @@ impl Backups {
         let (cli, now) = (Actor::cli().label(), self.clock.now());
         // A CLI backup may still be running.
         let is_interrupted =
-            |backup: &ConsoleBackup| backup.actor != cli || now.since(backup.at) > MAX_CLI_BACKUP_MILLIS;
+            |backup: &ConsoleBackup| backup.actor != cli || now.since(backup.at) > MAX_CLI_BACKUP_DURATION_MILLIS;
         for mut backup in self.store.console_backups_in_progress().await?.into_iter().filter(is_interrupted) {
             backup.problem = INTERRUPTED_MESSAGE.to_owned();
             backup.state = SnapshotState::Failed;

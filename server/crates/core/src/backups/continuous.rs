@@ -22,8 +22,8 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::findings::Finding;
 use quorate_domain::{ClusterId, Problem, Timestamp, VaultId};
 use quorate_etcd::MemberClient;
-use quorate_store::{ContinuousRow, Tx};
-use rescan::Listing;
+use quorate_store::{ContinuousBackupRow, Tx};
+use rescan::SharedStorageListing;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -39,14 +39,14 @@ const RESCAN_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(crate) struct Recorders {
-    clusters: Mutex<BTreeMap<ClusterId, Arc<Shared>>>,
+    clusters: Mutex<BTreeMap<ClusterId, Arc<SharedRecorderState>>>,
     /// Held during a verification, which needs scratch space for two snapshots.
     verifying: tokio::sync::Mutex<()>,
 }
 
 /// The state that a cluster's task shares with requests.
 #[derive(Default)]
-struct Shared {
+struct SharedRecorderState {
     status: Mutex<Status>,
     task: tokio::sync::Mutex<Option<JoinHandle<Option<()>>>>,
     upkeep: tokio::sync::Mutex<()>,
@@ -106,7 +106,7 @@ impl Backups {
         let action = if enabled { "continuous_backup.enable" } else { "continuous_backup.disable" };
         let detail = format!("{}, retention {retention_hours} h", vault.name);
         let draft = AuditDraft::by(permit.actor(), action, &record.name).detail(&detail);
-        let row = ContinuousRow { cluster: record.id.clone(), vault: vault.id, enabled, retention_hours, state };
+        let row = ContinuousBackupRow { cluster: record.id.clone(), vault: vault.id, enabled, retention_hours, state };
         // Use a separate task, so that a client disconnect cannot leave the recorder stopped.
         let service = self.clone();
         let task = tokio::spawn(async move { service.reconfigure_recorder(row, draft).await });
@@ -114,7 +114,7 @@ impl Backups {
         self.continuous_status(&record.id).await
     }
 
-    async fn reconfigure_recorder(&self, mut row: ContinuousRow, draft: AuditDraft) -> Result<(), CoreError> {
+    async fn reconfigure_recorder(&self, mut row: ContinuousBackupRow, draft: AuditDraft) -> Result<(), CoreError> {
         let shared = self.shared(&row.cluster);
         let mut task = shared.task.lock().await;
         self.sync_recorder(&row.cluster).await;
@@ -141,7 +141,7 @@ impl Backups {
         }
         let committed = tx.commit().await;
         let current = if committed.is_ok() { Some(row) } else { self.store.continuous_backup(&row.cluster).await? };
-        *task = current.map(|row| self.spawn_recorder(row, Listing::default()));
+        *task = current.map(|row| self.spawn_recorder(row, SharedStorageListing::default()));
         Ok(committed?)
     }
 
@@ -193,7 +193,7 @@ impl Backups {
     pub(crate) async fn restore_windows(&self, cluster: &ClusterId) -> Result<Vec<RestoreWindow>, CoreError> {
         let Status { synced_at, state, .. } = self.recorder_status(cluster);
         let bases = self.bases(cluster).await?;
-        let mut windows = windows(&bases, &self.store.log_runs(cluster).await?);
+        let mut windows = windows(&bases, &self.store.recorded_revision_ranges(cluster).await?);
         state.extend_windows(&mut windows, synced_at);
         Ok(windows)
     }
@@ -206,7 +206,7 @@ impl Backups {
     }
 
     pub(crate) async fn start_continuous_backups(&self) -> Result<(), CoreError> {
-        let mut listings = BTreeMap::<VaultId, Listing>::new();
+        let mut listings = BTreeMap::<VaultId, SharedStorageListing>::new();
         for row in self.store.continuous_backups().await? {
             let (shared, listing) = (self.shared(&row.cluster), listings.entry(row.vault.clone()).or_default().clone());
             let mut task = shared.task.lock().await;
@@ -215,7 +215,7 @@ impl Backups {
         Ok(())
     }
 
-    fn spawn_recorder(&self, row: ContinuousRow, listing: Listing) -> JoinHandle<Option<()>> {
+    fn spawn_recorder(&self, row: ContinuousBackupRow, listing: SharedStorageListing) -> JoinHandle<Option<()>> {
         let (service, shared) = (self.clone(), self.shared(&row.cluster));
         let started_at = row.enabled.then(|| self.now());
         *locked(&shared.status) = Status { started_at, state: row.state.clone(), ..Status::default() };
@@ -277,7 +277,7 @@ impl Backups {
         Ok(self.store.base_snapshots(cluster).await?.iter().filter_map(Base::of).collect())
     }
 
-    fn shared(&self, cluster: &ClusterId) -> Arc<Shared> {
+    fn shared(&self, cluster: &ClusterId) -> Arc<SharedRecorderState> {
         locked(&self.recorders.clusters).entry(cluster.clone()).or_default().clone()
     }
 

@@ -29,7 +29,7 @@ use crate::audit::AuditDraft;
 use crate::backups::Backups;
 use crate::backups::storage::vault_problem;
 use crate::error::CoreError;
-use crate::permit::{Act, Permit, act};
+use crate::permit::{ActionMarker, Permit, act};
 use quorate_domain::backups::snapshots::{BackupHealth, Snapshot, SnapshotState, VaultLocation};
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::{ClusterId, OperationId, ScheduleId, SnapshotId, Timestamp, VaultId};
@@ -48,7 +48,7 @@ const DELETING_MESSAGE: &str = "Deletion in progress; if this status persists, d
 pub(crate) struct SnapshotTracker {
     /// The cancellation tokens of snapshots and uploads in progress.
     running: Mutex<BTreeMap<SnapshotId, CancellationToken>>,
-    readers: readers::Readers,
+    readers: readers::SnapshotLocks,
     /// Failed snapshots that are being verified again.
     verifying: Mutex<BTreeSet<SnapshotId>>,
     /// Backup storage locations that accept no writes, because their startup cleanup has not finished or their disk
@@ -257,7 +257,7 @@ impl Backups {
     }
 
     /// Loads a snapshot. Returns `NotFound` if the permit does not cover it.
-    pub(crate) async fn snapshot_for<A: Act>(
+    pub(crate) async fn snapshot_for<A: ActionMarker>(
         &self,
         permit: &Permit<A>,
         id: &SnapshotId,

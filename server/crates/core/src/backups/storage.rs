@@ -14,7 +14,7 @@ use quorate_domain::backups::snapshots::{NewVault, Vault, VaultLocation};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::pluralize;
 use quorate_domain::{Problem, ProblemKind, SecretId, VaultId};
-use quorate_store::{StoreError, Tx, VAULT_IDENTITY, VAULT_SECRET, VaultRow};
+use quorate_store::{StoreError, Tx, VAULT_IDENTITY_PURPOSE, VAULT_SECRET_PURPOSE, VaultRow};
 use secrecy::{ExposeSecret, SecretString};
 
 const DEFAULT_VAULT_NAME: &str = "local";
@@ -59,7 +59,7 @@ impl Backups {
         let draft = AuditDraft::by(permit.actor(), "vault.create", &row.vault.name);
         draft.detail(&describe_location(&row.vault.location)).write(&mut tx, now).await?;
         tx.commit().await?;
-        self.mark_new_vault(&row.vault, &storage).await;
+        self.write_marker_to_new_vault(&row.vault, &storage).await;
         Ok(self.vault_row(&row.vault.id).await?.vault)
     }
 
@@ -117,13 +117,13 @@ impl Backups {
         draft.detail(&describe_location(&row.vault.location)).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         if row.vault.snapshots == 0 {
-            self.mark_new_vault(&row.vault, &storage).await;
+            self.write_marker_to_new_vault(&row.vault, &storage).await;
         }
         Ok(self.vault_row(id).await?.vault)
     }
 
     /// Writes the marker file to a location that a user has just configured and that passed its test.
-    async fn mark_new_vault(&self, vault: &Vault, storage: &Storage) {
+    async fn write_marker_to_new_vault(&self, vault: &Vault, storage: &Storage) {
         if let Err(error) = self.write_storage_marker(vault, storage).await {
             // The marker is written at the first use instead.
             tracing::warn!(vault = vault.name, error = chain(&error), "cannot write the marker file to backup storage");
@@ -192,7 +192,7 @@ impl Backups {
         AuditDraft::by_console("vault.create", DEFAULT_VAULT_NAME).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         if let Ok(storage) = storage {
-            self.mark_new_vault(&vault, &storage).await;
+            self.write_marker_to_new_vault(&vault, &storage).await;
         }
         Ok(())
     }
@@ -232,8 +232,8 @@ impl Backups {
     }
 
     async fn vault_secrets(&self, row: &VaultRow) -> Result<VaultSecrets, CoreError> {
-        let secret_access_key = self.load_secret(row.secret.as_ref(), VAULT_SECRET).await?;
-        let identity = self.load_secret(row.identity.as_ref(), VAULT_IDENTITY).await?;
+        let secret_access_key = self.load_secret(row.secret.as_ref(), VAULT_SECRET_PURPOSE).await?;
+        let identity = self.load_secret(row.identity.as_ref(), VAULT_IDENTITY_PURPOSE).await?;
         Ok(VaultSecrets { secret_access_key, identity, ..VaultSecrets::default() })
     }
 
@@ -283,8 +283,8 @@ impl Backups {
 
     async fn store_secrets(&self, tx: &mut Tx, row: &VaultRow, secrets: &NewVaultSecrets) -> Result<(), CoreError> {
         let entries = [
-            (&row.secret, &secrets.secret_access_key, VAULT_SECRET),
-            (&row.identity, &secrets.identity, VAULT_IDENTITY),
+            (&row.secret, &secrets.secret_access_key, VAULT_SECRET_PURPOSE),
+            (&row.identity, &secrets.identity, VAULT_IDENTITY_PURPOSE),
         ];
         for (id, secret, purpose) in entries {
             if let (Some(id), Some(secret)) = (id, secret) {

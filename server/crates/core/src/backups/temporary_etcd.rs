@@ -3,7 +3,7 @@
 
 use crate::backups::Backups;
 use crate::error::CoreError;
-use crate::permit::{Act, Permit};
+use crate::permit::{ActionMarker, Permit};
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::ids::{DrillId, SnapshotId};
@@ -132,7 +132,7 @@ impl Backups {
     }
 
     /// Loads a snapshot that the permit covers. Returns `Conflict` if it is not good or cannot be decrypted.
-    pub(crate) async fn load_good_snapshot<A: Act>(
+    pub(crate) async fn load_good_snapshot<A: ActionMarker>(
         &self,
         permit: &Permit<A>,
         id: &SnapshotId,

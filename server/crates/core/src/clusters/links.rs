@@ -22,13 +22,13 @@ const METRICS_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the cached peer link state is reused, so that the load on etcd does not grow with the number of open pages.
 const LINK_CACHE_TTL: Duration = Duration::from_secs(4);
 
-type SharedReading = Arc<OnceCell<ClusterLinks>>;
+type SharedClusterLinks = Arc<OnceCell<ClusterLinks>>;
 
 #[derive(Default)]
-pub(super) struct LinkCache(Mutex<BTreeMap<ClusterId, (Instant, SharedReading)>>);
+pub(super) struct LinkCache(Mutex<BTreeMap<ClusterId, (Instant, SharedClusterLinks)>>);
 
 impl LinkCache {
-    fn reading(&self, cluster: &ClusterId) -> SharedReading {
+    fn reading(&self, cluster: &ClusterId) -> SharedClusterLinks {
         let mut readings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         readings.retain(|_, (started, _)| started.elapsed() < LINK_CACHE_TTL);
         readings.entry(cluster.clone()).or_insert_with(|| (Instant::now(), Arc::default())).1.clone()

@@ -10,7 +10,7 @@ use quorate_operations::service;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(15);
-const UNIT_DEADLINE: Duration = Duration::from_secs(5);
+const UNIT_STATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Limits the number of concurrent SSH commands and database queries in one run.
 const MAX_CONCURRENT_CLUSTERS: usize = 64;
 
@@ -26,7 +26,7 @@ impl Clusters {
 
     pub(crate) async fn poll_units(&self, cluster: &ClusterId, units: Vec<(HostId, Layout)>) {
         let states = join_all(units.into_iter().map(|(host, layout)| async move {
-            let unit = tokio::time::timeout(UNIT_DEADLINE, self.unit_state(&host, &layout)).await.ok()??;
+            let unit = tokio::time::timeout(UNIT_STATE_TIMEOUT, self.unit_state(&host, &layout)).await.ok()??;
             Some((host, unit))
         }))
         .await;

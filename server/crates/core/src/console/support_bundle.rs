@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 const MAX_EVENTS: u32 = 200;
 const MAX_LOG_LINES: u32 = 5000;
-const LOG_DEADLINE: Duration = Duration::from_secs(25);
+const LOG_READ_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// A gzip-compressed tar archive.
 pub struct SupportBundle {
@@ -78,7 +78,7 @@ impl Console {
         }
         let title = format!("Support bundle of {}, {}, Quorate {}", view.name, now.to_rfc3339(), self.config.version);
         parts.insert(0, ("README.txt".to_owned(), Ok(readme(&title, &parts))));
-        let root = format!("support-{}-{}", safe_path_component(&view.name), now.to_compact());
+        let root = format!("support-{}-{}", safe_path_component(&view.name), now.to_file_name_text());
         let file_name = format!("{root}.tar.gz");
         let packed = tokio::task::spawn_blocking(move || build_archive(&root, now, &parts)).await;
         let bytes = packed.map_err(io::Error::other).and_then(|written| written);
@@ -90,7 +90,7 @@ impl Console {
 
     async fn redacted_log(&self, member: &ClusterMemberRecord) -> Result<String, String> {
         let from = JournalStart::Last(MAX_LOG_LINES);
-        let read = timeout(LOG_DEADLINE, self.clusters.journal_entries(member, &from)).await;
+        let read = timeout(LOG_READ_TIMEOUT, self.clusters.journal_entries(member, &from)).await;
         let entries = read.unwrap_or_else(|_| Err("the connection to the host timed out".to_owned()))?;
         let messages: Vec<&str> = entries.iter().map(|entry| entry.message.as_str()).collect();
         let mut text = String::new();

@@ -31,7 +31,7 @@ impl Hosts {
     ) -> Result<Vec<HostSummary>, CoreError> {
         check_password(sudo_password.as_ref())?;
         let now = self.clock.now();
-        let mut rows = self.new_rows(&hosts, now).await?;
+        let mut rows = self.new_host_rows(&hosts, now).await?;
         let pasted = self.parse_known_hosts(permit.actor(), lines, &rows).await?;
         for (i, row) in rows.iter().enumerate() {
             self.ensure_ssh_key_exists(&format!("hosts.{i}.key"), row.key.as_ref()).await?;
@@ -68,7 +68,7 @@ impl Hosts {
         Ok(rows)
     }
 
-    async fn new_rows(&self, hosts: &[NewHost], now: Timestamp) -> Result<Vec<HostSummary>, CoreError> {
+    async fn new_host_rows(&self, hosts: &[NewHost], now: Timestamp) -> Result<Vec<HostSummary>, CoreError> {
         if hosts.is_empty() || hosts.len() > MAX_HOSTS_PER_REQUEST {
             return Err(
                 Problem::field("hosts", format!("Enter 1 to {MAX_HOSTS_PER_REQUEST} hosts, one per line")).into()
@@ -107,13 +107,13 @@ impl Hosts {
                 add_error("name", format!("A host named {name} is already registered or is listed twice"));
             } else {
                 let (jump, key) = (host.jump.clone(), host.key.clone());
-                rows.push(HostSummary { jump, key, labels, ..self.new_row(target, name, host.elevation, now) });
+                rows.push(HostSummary { jump, key, labels, ..self.new_host_row(target, name, host.elevation, now) });
             }
         }
         if errors.is_empty() { Ok(rows) } else { Err(Problem::invalid(errors).into()) }
     }
 
-    pub(super) fn new_row(
+    pub(super) fn new_host_row(
         &self,
         target: SshTarget,
         name: String,

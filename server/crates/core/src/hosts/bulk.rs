@@ -24,7 +24,7 @@ impl Hosts {
     }
 
     /// Lists all hosts, or the registered hosts in `only`, sorted by name. File contents are removed from their facts.
-    pub async fn listed_hosts(
+    pub async fn hosts_without_file_contents(
         &self,
         permit: &Permit<act::ViewHosts>,
         only: Option<&[HostId]>,

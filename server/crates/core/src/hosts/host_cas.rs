@@ -130,9 +130,10 @@ fn ca_name_for(line: &KnownHostsLine, existing: &[HostCaRow]) -> String {
     if check_name(&line.comment).is_ok() && is_unused(&line.comment) {
         return line.comment.clone();
     }
-    let letters: String = line.key.fingerprint.chars().skip(7).filter(char::is_ascii_alphanumeric).take(8).collect();
-    let numbered = (2..).map(|n| format!("ca-{letters}-{n}"));
-    std::iter::once(format!("ca-{letters}")).chain(numbered).find(|name| is_unused(name)).unwrap_or_default()
+    let fingerprint_prefix: String =
+        line.key.fingerprint.chars().skip(7).filter(char::is_ascii_alphanumeric).take(8).collect();
+    let numbered = (2..).map(|n| format!("ca-{fingerprint_prefix}-{n}"));
+    std::iter::once(format!("ca-{fingerprint_prefix}")).chain(numbered).find(|name| is_unused(name)).unwrap_or_default()
 }
 
 fn is_trusted_through(host: &HostSummary, id: &HostCaId) -> bool {

@@ -20,7 +20,7 @@ pub(super) const MAX_CONCURRENT_HOSTS: usize = 16;
 
 /// The state of the current or last bulk host check.
 #[derive(Default)]
-pub(super) struct Sweep {
+pub(super) struct BulkCheckState {
     progress: BulkCheckProgress,
     /// Identifies the sweep, so that late results from an earlier sweep are ignored.
     run: u64,
@@ -28,7 +28,7 @@ pub(super) struct Sweep {
     in_flight: Vec<HostId>,
 }
 
-impl Sweep {
+impl BulkCheckState {
     /// Adds the hosts that are not already waiting or in flight. Starts a new sweep if none is running.
     fn add(&mut self, hosts: impl Iterator<Item = HostId>) -> BulkCheckProgress {
         if !self.progress.running {
@@ -173,8 +173,8 @@ mod tests {
     }
 
     #[test]
-    fn sweep_respects_the_concurrency_limit() {
-        let mut sweep = Sweep::default();
+    fn bulk_check_respects_the_concurrency_limit() {
+        let mut sweep = BulkCheckState::default();
         assert_eq!(sweep.add((0..100).map(host)), progress(0, 100, 0, true));
         let mut in_flight: VecDeque<_> = std::iter::from_fn(|| sweep.next()).collect();
         assert_eq!(in_flight.len(), MAX_CONCURRENT_HOSTS);
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn second_request_adds_only_hosts_that_are_not_queued() {
-        let mut sweep = Sweep::default();
+        let mut sweep = BulkCheckState::default();
         sweep.add((0..3).map(host));
         let (run, first) = sweep.next().expect("a host");
         assert_eq!(sweep.add((0..4).map(host)), progress(0, 4, 0, true));
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn results_after_a_cancel_are_ignored() {
-        let mut sweep = Sweep::default();
+        let mut sweep = BulkCheckState::default();
         assert_eq!(sweep.cancel(), None);
         sweep.add((0..3).map(host));
         let (run, first) = sweep.next().expect("a host");

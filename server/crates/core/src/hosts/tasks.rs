@@ -1,7 +1,7 @@
 //! Coordinates work on hosts outside operations. Each host has one inspection at a time. Background work shares a
 //! concurrency limit, and repeated requests to inspect a host are merged.
 
-use super::sweep::{MAX_CONCURRENT_HOSTS, Sweep};
+use super::sweep::{BulkCheckState, MAX_CONCURRENT_HOSTS};
 use quorate_domain::HostId;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +12,7 @@ pub(crate) struct HostTasks {
     slots: Semaphore,
     /// Hosts that are queued for a background inspection.
     queued: Mutex<HashSet<HostId>>,
-    sweep: Mutex<Sweep>,
+    sweep: Mutex<BulkCheckState>,
 }
 
 impl Default for HostTasks {
@@ -49,7 +49,7 @@ impl HostTasks {
         lock(&self.queued).remove(host);
     }
 
-    pub(super) fn sweep(&self) -> MutexGuard<'_, Sweep> {
+    pub(super) fn sweep(&self) -> MutexGuard<'_, BulkCheckState> {
         lock(&self.sweep)
     }
 }

@@ -19,7 +19,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 /// The timeout of a host key scan, which needs one TCP connection per key type.
-const SCAN_DEADLINE: Duration = Duration::from_secs(8);
+const KEY_SCAN_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The result of scanning a host's keys.
 pub(super) struct KeyScan {
@@ -155,7 +155,7 @@ impl Hosts {
     async fn presented_keys(&self, row: &HostSummary) -> Result<PresentedKeys, CallError> {
         let pool = self.pool()?;
         let target = self.unpinned_target(row.clone()).await?;
-        let keys = pool.scan_host_keys(&target, SCAN_DEADLINE).await;
+        let keys = pool.scan_host_keys(&target, KEY_SCAN_TIMEOUT).await;
         // The error message starts with the address for a direct scan, and with the host name for a scan through a jump
         // host. Remove either prefix.
         let keys = keys
@@ -165,13 +165,13 @@ impl Hosts {
 
     /// Verifies a host's certificate by letting ssh try each CA that is trusted for its address.
     pub(super) async fn certificate_status(&self, row: &HostSummary) -> CertificateStatus {
-        self.try_authorities(row).await.unwrap_or_else(|reason| {
+        self.check_certificate_against_cas(row).await.unwrap_or_else(|reason| {
             tracing::info!(host = %row.id, why = %reason, "cannot fetch the host certificate");
             CertificateStatus::Unknown
         })
     }
 
-    async fn try_authorities(&self, row: &HostSummary) -> Result<CertificateStatus, CallError> {
+    async fn check_certificate_against_cas(&self, row: &HostSummary) -> Result<CertificateStatus, CallError> {
         let to_message = |error: &dyn std::error::Error| crate::error::chain(error);
         let cas = self.store.host_cas().await.map_err(|error| to_message(&error))?;
         if cas.is_empty() {
@@ -191,7 +191,7 @@ impl Hosts {
         for ca in matching.iter().filter_map(|line| cas.get(line.number - 1)) {
             let pinned = self.pinned_keys_for_ca(&row.id, ca).await?;
             let target = Target { pinned, ..self.unpinned_target(row.clone()).await? };
-            match pool.verify_host_key(&target, SCAN_DEADLINE).await {
+            match pool.verify_host_key(&target, KEY_SCAN_TIMEOUT).await {
                 Ok(()) => return Ok(CertificateStatus::Valid(ca.id.clone(), ca.name.clone())),
                 Err(RemoteError::HostKeyChanged { .. }) => {}
                 Err(error @ RemoteError::Certificate { .. }) => rejection = Some(error.to_string()),
@@ -248,7 +248,7 @@ impl Hosts {
     /// not be scanned before.
     pub(super) async fn on_trust_changed(&self, id: &HostId) -> Result<(), CoreError> {
         self.pool()?.remove(id).await;
-        self.scan_hosts_behind(id).await
+        self.scan_hosts_behind_jump_host(id).await
     }
 
     /// Closes the connection to a host whose trust was revoked, and scans it again in case another source trusts it.
@@ -260,7 +260,7 @@ impl Hosts {
     }
 
     /// Scans the hosts that use `id` as their jump host and have not presented any keys yet.
-    pub(super) async fn scan_hosts_behind(&self, id: &HostId) -> Result<(), CoreError> {
+    pub(super) async fn scan_hosts_behind_jump_host(&self, id: &HostId) -> Result<(), CoreError> {
         for host in self.store.hosts().await? {
             let is_unscanned = matches!(&host.trust, Trust::Waiting { offered } if offered.is_empty());
             if is_unscanned && host.jump.as_ref() == Some(id) {

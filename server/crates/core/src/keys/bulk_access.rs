@@ -58,7 +58,7 @@ impl Keys {
         let (mut object, mut detail) = (plan.cluster_name.clone(), id.to_string());
         for (number, location) in locations.iter().enumerate() {
             let prefix =
-                if action == "key.import" { audited_folder(&location.prefix) } else { location.prefix.clone() };
+                if action == "key.import" { prefix_for_audit_log(&location.prefix) } else { location.prefix.clone() };
             let audited_name = self.audit.audit_key_object(&location.cluster, &prefix).await?;
             match number {
                 0 => object = audited_name,
@@ -70,7 +70,7 @@ impl Keys {
 
     /// Checks that `actor` has the key permissions that the operation needs, and audits a denial. A new operation kind
     /// that changes keys is rejected until it is listed here.
-    pub(crate) async fn check_keys(&self, actor: &Actor, params: &OperationParams) -> Result<(), CoreError> {
+    pub(crate) async fn check_key_permissions(&self, actor: &Actor, params: &OperationParams) -> Result<(), CoreError> {
         let prefix_scope = |cluster: &ClusterId, prefix: &Key| Scope::Keys(cluster.clone(), prefix.0.clone());
         match params {
             OperationParams::DeleteKeys(params) => {
@@ -81,7 +81,7 @@ impl Keys {
                     .permit::<act::WriteKeys>(actor, prefix_scope(&params.cluster, params.destination_prefix()))
                     .await?;
                 self.auth.permit::<act::ReadValues>(actor, prefix_scope(&params.from, &params.prefix)).await?;
-                self.check_masks(params).await?;
+                self.check_copy_keeps_values_masked(params).await?;
             }
             OperationParams::ImportKeys(params) => {
                 self.auth.permit::<act::WriteKeys>(actor, Scope::Cluster(params.cluster.clone())).await?;
@@ -102,9 +102,9 @@ impl Keys {
     }
 
     /// Rejects copying masked values to an unmasked prefix, where reading them would not be audited.
-    async fn check_masks(&self, params: &CopyKeysParams) -> Result<(), CoreError> {
+    async fn check_copy_keeps_values_masked(&self, params: &CopyKeysParams) -> Result<(), CoreError> {
         let (from, to) = (self.key_settings_of(&params.from).await?, self.key_settings_of(&params.cluster).await?);
-        let exposed = from.unmasked_by_copy(&params.prefix, params.destination_prefix(), &to);
+        let exposed = from.prefixes_unmasked_by_copy(&params.prefix, params.destination_prefix(), &to);
         let ranges: Vec<_> =
             exposed.into_iter().map(|key| (key.0.clone(), key.prefix_end().map(|end| end.0))).collect();
         // Count at the revision that is copied, which still has keys that were deleted later.
@@ -161,7 +161,7 @@ impl Keys {
 /// Returns the part of an import's common key prefix that may be written to the audit log: the leading folders of an
 /// absolute path that contain only letters, digits and `._-`. The rest comes from the file and can be a secret if the
 /// file was parsed in the wrong format.
-fn audited_folder(prefix: &Key) -> Key {
+fn prefix_for_audit_log(prefix: &Key) -> Key {
     let plain = prefix.0.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(byte)).count();
     let last_slash = prefix.0[..plain].iter().rposition(|byte| *byte == b'/').filter(|_| prefix.0.starts_with(b"/"));
     last_slash.map(|last| Key(prefix.0[..=last].to_vec())).unwrap_or_default()
@@ -179,7 +179,7 @@ mod tests {
             ("DB_PASSWORD=hunter2", ""),
             ("hunter/2", ""),
         ] {
-            assert_eq!(audited_folder(&Key::raw(prefix)), Key::raw(audited));
+            assert_eq!(prefix_for_audit_log(&Key::raw(prefix)), Key::raw(audited));
         }
     }
 }

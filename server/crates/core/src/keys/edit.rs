@@ -10,7 +10,7 @@ use crate::actor::Actor;
 use crate::error::CoreError;
 use crate::keys::rules::may_access_key;
 use crate::keys::{Keys, run_blocking};
-use crate::permit::{Act, Permit, act};
+use crate::permit::{ActionMarker, Permit, act};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use quorate_domain::keys::{
@@ -44,7 +44,7 @@ impl Keys {
             RevisionCheck::Conflict(conflict) => return Ok(*conflict),
         };
         let lease = requested_lease(put, before.is_some())?;
-        let edit = Self::put_edit(permit.actor(), cluster, "key.put", key, before, (value, lease));
+        let edit = Self::build_put_edit(permit.actor(), cluster, "key.put", key, before, (value, lease));
         self.send_edit(edit).await
     }
 
@@ -73,7 +73,8 @@ impl Keys {
             return Err(Problem::field("revision", format!("The key did not exist at revision {revision}")).into());
         };
         let lease = if before.is_some() { PutLease::Keep } else { PutLease::None };
-        let mut edit = Self::put_edit(permit.actor(), cluster, "key.restore", key, before, (historical.value, lease));
+        let mut edit =
+            Self::build_put_edit(permit.actor(), cluster, "key.restore", key, before, (historical.value, lease));
         edit.detail = format!("as of revision {revision}");
         self.send_edit(edit).await
     }
@@ -143,7 +144,8 @@ impl Keys {
             RevisionCheck::Conflict(conflict) => return Ok(*conflict),
         };
         self.check_key_absent(cluster, name).await?;
-        let edit = move_edit(actor, cluster, pair, name, r#move.keep, self.audit.audit_key_name(cluster, name).await?);
+        let edit =
+            build_move_edit(actor, cluster, pair, name, r#move.keep, self.audit.audit_key_name(cluster, name).await?);
         let result = self.send_edit(edit).await?;
         if result.outcome == EditOutcome::Conflict {
             self.check_key_absent(cluster, name).await?;
@@ -198,7 +200,7 @@ impl Keys {
         Ok(RevisionCheck::Conflict(Box::new(conflict)))
     }
 
-    pub(super) fn put_edit(
+    pub(super) fn build_put_edit(
         actor: &Actor,
         cluster: &ClusterId,
         action: &'static str,
@@ -230,7 +232,7 @@ pub(super) enum RevisionCheck {
 }
 
 /// Returns the permit's cluster and key, after checking that the permit is for the requested key.
-pub(super) fn permitted_key<'a, A: Act>(
+pub(super) fn permitted_key<'a, A: ActionMarker>(
     permit: &'a Permit<A>,
     requested: &'a Key,
 ) -> Result<(&'a ClusterId, &'a Key), CoreError> {
@@ -245,7 +247,14 @@ pub(super) fn permitted_key<'a, A: Act>(
     }
 }
 
-fn move_edit(actor: &Actor, cluster: &ClusterId, pair: Pair, name: &Key, is_copy: bool, audited_name: String) -> Edit {
+fn build_move_edit(
+    actor: &Actor,
+    cluster: &ClusterId,
+    pair: Pair,
+    name: &Key,
+    is_copy: bool,
+    audited_name: String,
+) -> Edit {
     let lease = if pair.lease == 0 { PutLease::None } else { PutLease::Id(pair.lease) };
     let mut writes = vec![Write::Put { key: name.0.clone(), value: pair.value.clone(), lease }];
     if !is_copy {

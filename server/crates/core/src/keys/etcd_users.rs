@@ -13,7 +13,7 @@ use quorate_domain::{Problem, ProblemKind};
 use quorate_etcd::{EtcdError, MemberClient, RawCredentials};
 use secrecy::{ExposeSecret, SecretString};
 
-pub enum EtcdChange {
+pub enum EtcdAuthChange {
     /// Creates or changes a user. A field that is `None` is left unchanged.
     PutUser {
         password: Option<SecretString>,
@@ -26,7 +26,7 @@ pub enum EtcdChange {
     DeleteRole,
 }
 
-impl EtcdChange {
+impl EtcdAuthChange {
     fn audit_entry(&self, name: &str) -> (&'static str, String) {
         let list = |items: Vec<String>| if items.is_empty() { "none".to_owned() } else { items.join(", ") };
         match self {
@@ -115,7 +115,7 @@ impl Keys {
         &self,
         permit: &Permit<act::RunDangerous>,
         name: String,
-        change: EtcdChange,
+        change: EtcdAuthChange,
     ) -> Result<(), CoreError> {
         let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         self.auth
@@ -132,7 +132,7 @@ impl Keys {
         &self,
         record: &ClusterRecord,
         name: &str,
-        change: &EtcdChange,
+        change: &EtcdAuthChange,
         draft: AuditDraft,
     ) -> Result<(), CoreError> {
         let client = self.key_client(&record.id).await?;
@@ -140,7 +140,7 @@ impl Keys {
         let auth = etcd.auth_state().await.map_err(|error| etcd_auth_problem(&client, error))?;
         change.check(name, &auth)?;
         let own_password = match change {
-            EtcdChange::PutUser { password, .. } if etcd.login_user() == Some(name) => password.clone(),
+            EtcdAuthChange::PutUser { password, .. } if etcd.login_user() == Some(name) => password.clone(),
             _ => None,
         };
         if let Err(error) = change.send(name, &auth, etcd).await {

@@ -15,7 +15,7 @@ use quorate_domain::keys::{ImportOptions, Key, KeyFile, MAX_FILE_BYTES, MAX_FILE
 use quorate_domain::operations::format_thousands;
 use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, KeyFileId, Problem, ProblemKind};
-use quorate_keys::bulk::{self, PartWriter};
+use quorate_keys::bulk::{self, NdjsonPartWriter};
 use quorate_keys::files::{ExportError, KeyRecord, read};
 use quorate_store::UPLOADED_REASON;
 use secrecy::SecretString;
@@ -50,7 +50,7 @@ impl Keys {
         let full_name = name.to_owned();
         let name = name.chars().filter(|c| !c.is_control()).take(MAX_NAME_CHARS).collect();
         let file = self.new_key_file(permit.actor(), cluster, name, UPLOADED_REASON.into());
-        self.start_key_file(&file).await?;
+        self.insert_unfinished_key_file(&file).await?;
         let (to_reader, from_body) = mpsc::channel(CHANNEL_CAPACITY);
         let (to_store, parts) = mpsc::channel(CHANNEL_CAPACITY);
         let parse_task = tokio::task::spawn_blocking(move || {
@@ -97,7 +97,7 @@ impl Keys {
         keys: &[Vec<u8>],
         draft: AuditDraft,
     ) -> Result<KeyFile, CoreError> {
-        self.start_key_file(&file).await?;
+        self.insert_unfinished_key_file(&file).await?;
         let (to_store, parts) = mpsc::channel(CHANNEL_CAPACITY);
         let read_task = self.read_values(&file.cluster, keys, to_store);
         let (summary, store_result) = tokio::join!(read_task, self.store_parts(&file.id, parts));
@@ -115,7 +115,7 @@ impl Keys {
         parts: mpsc::Sender<String>,
     ) -> Result<FileSummary, CoreError> {
         let write_error = |error: ExportError| CoreError::caused("cannot write keys to a file", error);
-        let mut writer = PartWriter::new().map_err(write_error)?;
+        let mut writer = NdjsonPartWriter::new().map_err(write_error)?;
         for batch in keys.chunks(bulk::BATCH_KEYS) {
             let records: Vec<KeyRecord> =
                 batch.iter().map(|key| KeyRecord { key: Key(key.clone()), ..KeyRecord::default() }).collect();
@@ -131,7 +131,7 @@ impl Keys {
                 }
             }
             // The size limit is exceeded. `finish_key_file` reports the error.
-            if writer.bytes() > self.config.key_files_bytes {
+            if writer.bytes() > self.config.max_key_file_bytes_per_cluster {
                 break;
             }
         }
@@ -142,11 +142,11 @@ impl Keys {
     }
 
     /// Creates the file's row. The row expires after an hour unless the file is finished.
-    async fn start_key_file(&self, file: &KeyFile) -> Result<(), CoreError> {
+    async fn insert_unfinished_key_file(&self, file: &KeyFile) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         // Fail before the upload if there is no free space at all.
         self.free_key_file_space(&mut tx, &file.cluster, "", 0).await?;
-        tx.start_key_file(file).await?;
+        tx.insert_unfinished_key_file(file).await?;
         Ok(tx.commit().await?)
     }
 
@@ -242,7 +242,7 @@ fn parse_upload(
     parts: &mpsc::Sender<String>,
 ) -> Result<FileSummary, Problem> {
     let file_problem = |message: String| Problem::field("file", message);
-    let mut writer = PartWriter::new().map_err(|error| file_problem(error.to_string()))?;
+    let mut writer = NdjsonPartWriter::new().map_err(|error| file_problem(error.to_string()))?;
     let mut first_lines: HashMap<[u8; 12], u32> = HashMap::new();
     let report = read(input, name, options, |record| {
         if first_lines.len() == key_limit {

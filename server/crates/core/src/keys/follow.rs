@@ -158,7 +158,7 @@ impl KeyWatcher {
         match end {
             WatchEnd::Compacted(compact_revision) => {
                 let delivered = self.cursor.last_revision();
-                self.batch.add_missed(format!(
+                self.batch.add_missed_changes_notice(format!(
                     "etcd was compacted: changes after revision {delivered} up to {compact_revision} are no longer available."
                 ));
                 self.cursor = WatchCursor {
@@ -283,7 +283,7 @@ impl PendingMessage {
         self.revision = self.revision.max(revision);
     }
 
-    fn add_missed(&mut self, message: String) {
+    fn add_missed_changes_notice(&mut self, message: String) {
         self.missed = [std::mem::take(&mut self.missed), message].join(" ").trim().to_owned();
         self.status_changed = true;
     }
@@ -300,8 +300,10 @@ impl PendingMessage {
         }
         match std::mem::take(&mut self.omitted) {
             0 => {}
-            1 => self.add_missed("1 more change occurred at the same time and is not shown.".to_owned()),
-            n => self.add_missed(format!("{n} more changes occurred at the same time and are not shown.")),
+            1 => self.add_missed_changes_notice("1 more change occurred at the same time and is not shown.".to_owned()),
+            n => {
+                self.add_missed_changes_notice(format!("{n} more changes occurred at the same time and are not shown."))
+            }
         }
         self.status_changed = false;
         self.due = Instant::now() + MIN_MESSAGE_INTERVAL;

@@ -80,36 +80,42 @@ impl Keys {
         let (latest, current_revision) = self.read_key(cluster, key.as_bytes(), 0).await?;
         let compacted = self.compact_revision(cluster, key).await?;
         let before = query.before.map_or(i64::MAX, to_etcd_revision);
-        let watch_timeout = if query.long_timeout { LONG_WATCH_TIMEOUT } else { self.config.key_history_wait };
+        let watch_timeout = if query.long_timeout { LONG_WATCH_TIMEOUT } else { self.config.key_history_timeout };
         let mut entries = Vec::new();
-        let mut bound = current_revision.saturating_add(1).min(before);
-        if bound > current_revision
+        let mut before_revision = current_revision.saturating_add(1).min(before);
+        if before_revision > current_revision
             && let Some(pair) = latest
         {
-            bound = pair.mod_revision;
+            before_revision = pair.mod_revision;
             entries.push(HistoryEntry::from_pair(&pair, masked));
         }
         let mut incomplete_before = None;
         // One extra entry provides the previous value of the last entry, and shows whether there is another page.
-        while entries.len() <= limit && bound > compacted.max(1) {
+        while entries.len() <= limit && before_revision > compacted.max(1) {
             let is_creation = entries.last().is_some_and(|last| !last.deleted && last.after.meta.version == JsonU64(1));
             let older = match is_creation {
                 true => Ok(None),
-                false => self.read_key(cluster, key.as_bytes(), bound - 1).await.map(|(pair, _)| pair),
+                false => self.read_key(cluster, key.as_bytes(), before_revision - 1).await.map(|(pair, _)| pair),
             };
             match older {
                 Ok(Some(pair)) => {
-                    bound = pair.mod_revision;
+                    before_revision = pair.mod_revision;
                     entries.push(HistoryEntry::from_pair(&pair, masked));
                 }
                 Ok(None) => {
                     let remaining = limit + 1 - entries.len();
                     match self
-                        .watch_earlier_changes(cluster, key, (compacted, bound), (remaining, masked), watch_timeout)
+                        .watch_earlier_changes(
+                            cluster,
+                            key,
+                            (compacted, before_revision),
+                            (remaining, masked),
+                            watch_timeout,
+                        )
                         .await?
                     {
                         Some(earlier) => entries.extend(earlier),
-                        None => incomplete_before = Some(to_api_revision(bound)),
+                        None => incomplete_before = Some(to_api_revision(before_revision)),
                     }
                     break;
                 }
@@ -145,18 +151,18 @@ impl Keys {
         }
     }
 
-    /// Returns up to `limit` of the newest changes between `compacted` and `bound` (both exclusive), newest first.
+    /// Returns up to `limit` of the newest changes between `compacted` and `before_revision` (both exclusive), newest first.
     /// Returns `None` if the watch times out or etcd compacts in the meantime.
     async fn watch_earlier_changes(
         &self,
         cluster: &ClusterId,
         key: &Key,
-        (compacted, bound): (i64, i64),
+        (compacted, before_revision): (i64, i64),
         (limit, masked): (usize, bool),
         watch_timeout: Duration,
     ) -> Result<Option<Vec<HistoryEntry>>, CoreError> {
         let start = compacted + 1;
-        if start >= bound {
+        if start >= before_revision {
             // The range is empty, and etcd never reports progress for a watch that starts at a future revision.
             return Ok(Some(Vec::new()));
         }
@@ -176,16 +182,16 @@ impl Keys {
                     }
                 };
                 let only_progress = response.events.is_empty();
-                for event in response.events.into_iter().filter(|event| event.pair.mod_revision < bound) {
+                for event in response.events.into_iter().filter(|event| event.pair.mod_revision < before_revision) {
                     if entries.len() == limit {
                         entries.pop_front();
                     }
                     entries.push_back(HistoryEntry::from_event(&event, masked));
                 }
-                // Events arrive in order, so a response or progress notification that reaches the bound ends the watch.
-                // Old releases send a progress notification before any event.
-                let too_soon = only_progress && !in_order && entries.is_empty();
-                if response.revision >= bound - 1 && !too_soon {
+                // Events arrive in order, so a response or progress notification that reaches `before_revision` ends
+                // the watch. Old releases send a progress notification before any event.
+                let is_premature_progress = only_progress && !in_order && entries.is_empty();
+                if response.revision >= before_revision - 1 && !is_premature_progress {
                     return Ok(());
                 }
             }
@@ -206,7 +212,7 @@ impl Keys {
 async fn reports_progress_in_order(client: &MemberClient) -> bool {
     let status = client.status(REQUEST_TIMEOUT).await.ok();
     let version = status.and_then(|reply| reply.status.version.parse::<Version>().ok());
-    version.is_none_or(Version::orders_watch_progress)
+    version.is_none_or(Version::sends_watch_progress_in_order)
 }
 
 /// Returns the watched entries newest first. If `limit` allows, appends the version that existed at the compaction.

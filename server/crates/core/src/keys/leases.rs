@@ -26,7 +26,7 @@ const CONCURRENT_REQUESTS: usize = 16;
 const MAX_KEYS_IN_LIST: usize = 20;
 const MAX_KEYS_IN_DETAIL: usize = 1000;
 /// The maximum TTL that etcd accepts (`lease.MaxLeaseTTL`), in seconds.
-const MAX_LEASE_TTL: i64 = 9_000_000_000;
+const MAX_LEASE_TTL_SECONDS: i64 = 9_000_000_000;
 
 impl Keys {
     /// Lists the leases after `after`, ordered by ID, each with its TTL and up to 20 keys. `limit` is capped at 500,
@@ -54,8 +54,12 @@ impl Keys {
     /// Grants a lease. If the response is lost, an unused lease may remain until it expires.
     pub async fn grant_lease(&self, permit: &Permit<act::WriteKeys>, grant: &GrantLease) -> Result<Lease, CoreError> {
         let (cluster, actor) = (permit.cluster()?, permit.actor());
-        if !(1..=MAX_LEASE_TTL).contains(&grant.ttl) {
-            return Err(Problem::field("ttl", format!("The TTL must be between 1 and {MAX_LEASE_TTL} seconds")).into());
+        if !(1..=MAX_LEASE_TTL_SECONDS).contains(&grant.ttl) {
+            return Err(Problem::field(
+                "ttl",
+                format!("The TTL must be between 1 and {MAX_LEASE_TTL_SECONDS} seconds"),
+            )
+            .into());
         }
         let client = self.key_client(cluster).await?;
         let (object, detail) = (self.audit.audit_cluster_object(cluster).await?, format!("{} s", grant.ttl));

@@ -7,7 +7,7 @@ use crate::keys::Keys;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeySearch};
 use quorate_domain::{ClusterId, Timestamp};
-use quorate_keys::{ChangedSince, IndexMaintainer, VisibleKeys, changed_since};
+use quorate_keys::{IndexMaintainer, RevisionCutoff, VisibleKeys, changed_since};
 
 impl Keys {
     /// Returns the cluster's revision over time: hourly for old data, per minute for the last few days, and more
@@ -26,7 +26,7 @@ impl Keys {
         cluster: &ClusterId,
         maintainer: &IndexMaintainer,
         search: &KeySearch,
-    ) -> Option<ChangedSince> {
+    ) -> Option<RevisionCutoff> {
         let since = search.changed_since?;
         match maintainer.read(|index| index.changed_since(since)) {
             Some(filter) => Some(filter),

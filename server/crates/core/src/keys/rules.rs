@@ -125,7 +125,7 @@ impl Keys {
         let clusters = tx.cluster_roles(user).await?;
         if !(Rights { clusters, ..Rights::from_role(account.role) }).is_admin_everywhere() {
             // As for a role change, end the sessions: open streams still filter keys by the old rules.
-            tx.increment_epoch(user).await?;
+            tx.increment_auth_epoch(user).await?;
             tx.delete_user_sessions(user).await?;
         }
         let draft = AuditDraft::by(permit.actor(), "user.key_rules", &account.name).detail(&describe_rules(rules));

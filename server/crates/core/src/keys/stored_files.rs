@@ -13,7 +13,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{KeyFile, KeySettings};
 use quorate_domain::plural::pluralize;
 use quorate_domain::{Action, ClusterId, KeyFileId, Problem, ProblemKind};
-use quorate_keys::bulk::{self, PartWriter};
+use quorate_keys::bulk::{self, NdjsonPartWriter};
 use quorate_keys::files::KeyRecord;
 use quorate_store::{StoredKeyFile, Tx};
 use secrecy::ExposeSecret;
@@ -102,7 +102,7 @@ impl Keys {
     ) -> io::Result<()> {
         for number in 0..count {
             let records = self.key_file_records(id, number).await.map_err(io::Error::other)?;
-            let mut writer = PartWriter::new().map_err(io::Error::other)?;
+            let mut writer = NdjsonPartWriter::new().map_err(io::Error::other)?;
             // Line numbers refer to the uploaded file and are meaningless in the download.
             for record in records.into_iter().filter(|record| filter.includes(record)) {
                 let full_part = writer.write_record(&KeyRecord { line: None, ..record }).map_err(io::Error::other)?;
@@ -156,7 +156,7 @@ impl Keys {
         operation: &str,
         bytes: u64,
     ) -> Result<(), CoreError> {
-        let limit = self.config.key_files_bytes;
+        let limit = self.config.max_key_file_bytes_per_cluster;
         let shortfall = tx.evict_key_files(cluster, operation, (bytes.max(1), limit), self.clock.now()).await?;
         if shortfall == 0 {
             return Ok(());

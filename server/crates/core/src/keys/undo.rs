@@ -80,7 +80,7 @@ impl Keys {
         let (lease, note) = self.lease_to_restore(cluster, &record.undo.before, before.as_ref()).await?;
         let value_and_lease = (record.value.as_bytes().to_vec(), lease);
         let mut edit =
-            Self::put_edit(permit.actor(), cluster, "key.restore", &record.undo.key, before, value_and_lease);
+            Self::build_put_edit(permit.actor(), cluster, "key.restore", &record.undo.key, before, value_and_lease);
         edit.detail = match record.undo.revision.0 {
             0 => format!("undoes a change by {}", record.undo.actor),
             revision => format!("undoes revision {revision} by {}", record.undo.actor),

@@ -22,7 +22,7 @@ use quorate_keys::{diff, forms, merge};
 use std::time::Duration;
 
 /// The timeout for reading a lease's TTL. It is short, so that a slow lookup does not delay the value.
-const TTL_TIMEOUT: Duration = Duration::from_secs(2);
+const LEASE_TTL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy)]
 struct DisplayOptions {
@@ -166,7 +166,7 @@ impl Keys {
             return None;
         }
         let client = self.key_client(cluster).await.ok()?;
-        match client.member().lease(lease, false, TTL_TIMEOUT).await {
+        match client.member().lease(lease, false, LEASE_TTL_READ_TIMEOUT).await {
             Ok(reply) => Some(reply.ttl),
             Err(error) if error.is_lease_not_found() => Some(-1),
             Err(_) => None,

@@ -136,7 +136,7 @@ fn push_quorum_events(previous: &ClusterView, next: &ClusterView, events: &mut V
     let tolerance = next.tolerance;
     match (previous.no_quorum_since, next.no_quorum_since) {
         (None, Some(_)) => {
-            push(events, ClusterEventKind::QuorumLost, format!("No quorum: {}", next.reachable_text()));
+            push(events, ClusterEventKind::QuorumLost, format!("No quorum: {}", next.describe_reachable_voters()));
         }
         (Some(_), None) => {
             push(

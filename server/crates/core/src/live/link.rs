@@ -16,15 +16,15 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// How often the console tests that it can open a new connection. An existing connection keeps working after a
 /// certificate expires or a firewall rule changes, and would hide the problem.
-const PROBE_INTERVAL: Duration = Duration::from_secs(15);
+const NEW_CONNECTION_PROBE_INTERVAL: Duration = Duration::from_secs(15);
 
-type SharedConnect = Shared<BoxFuture<'static, Result<MemberClient, String>>>;
+type SharedConnectFuture = Shared<BoxFuture<'static, Result<MemberClient, String>>>;
 
 pub(super) struct MemberLink {
     pub address: MemberAddress,
     record: Arc<ClusterRecord>,
     endpoints: Arc<dyn EndpointResolver>,
-    connection: Mutex<Option<SharedConnect>>,
+    connection: Mutex<Option<SharedConnectFuture>>,
     last_probe: Mutex<Instant>,
 }
 
@@ -47,7 +47,7 @@ impl MemberLink {
             let from_listener = Box::pin(self.listener_metrics(id, listener, deadline));
             let result = client.status_or_metrics(deadline, from_listener).await;
             if result.is_ok() {
-                self.probe_if_due(&client);
+                self.probe_new_connection_if_due(&client);
             }
             let needs_voter = result.as_ref().is_err_and(EtcdError::is_unsupported_by_learner);
             let Some(voter) = voter.filter(|_| needs_voter) else { return result };
@@ -64,9 +64,9 @@ impl MemberLink {
         self.metrics(id, Some(url.as_str()), deadline).await.ok()
     }
 
-    fn probe_if_due(&self, client: &MemberClient) {
+    fn probe_new_connection_if_due(&self, client: &MemberClient) {
         let mut last_probe = self.last_probe.lock().unwrap_or_else(PoisonError::into_inner);
-        if last_probe.elapsed() >= PROBE_INTERVAL {
+        if last_probe.elapsed() >= NEW_CONNECTION_PROBE_INTERVAL {
             *last_probe = Instant::now();
             let client = client.clone();
             tokio::spawn(async move { client.probe_new_connection().await });
@@ -123,7 +123,7 @@ impl MemberLink {
         result.map_err(|e| e.to_string())
     }
 
-    fn connect(&self) -> SharedConnect {
+    fn connect(&self) -> SharedConnectFuture {
         let mut slot = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
         slot.get_or_insert_with(|| {
             let (endpoints, record, address) = (self.endpoints.clone(), self.record.clone(), self.address.clone());
@@ -138,7 +138,7 @@ impl MemberLink {
     }
 
     /// Makes the next request reconnect, unless another request has already replaced `used`.
-    fn reset(&self, used: &SharedConnect) {
+    fn reset(&self, used: &SharedConnectFuture) {
         let mut slot = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
         if slot.as_ref().is_some_and(|current| current.ptr_eq(used)) {
             *slot = None;

@@ -26,7 +26,7 @@ const SCRAPE_SPREAD_PER_CLUSTER: Duration = Duration::from_millis(150);
 
 /// After this many views without any response, a watched cluster returns to the normal interval. Each poll waits for
 /// the full one-second timeout anyway.
-const MAX_FAST_UNREACHABLE_VIEWS: u32 = 40;
+const MAX_FAST_POLLS_WHILE_UNREACHABLE: u32 = 40;
 /// How long a member counts as recently lost. Further changes are likely during this time.
 const RECENTLY_LOST_MILLIS: u64 = 60_000;
 
@@ -40,7 +40,7 @@ pub(super) fn poll_interval(
     if unreachable_views > 0 && !watched {
         return (FAST_INTERVAL * 2u32.saturating_pow(unreachable_views.min(8) - 1)).min(MAX_INTERVAL);
     }
-    if unreachable_views > MAX_FAST_UNREACHABLE_VIEWS {
+    if unreachable_views > MAX_FAST_POLLS_WHILE_UNREACHABLE {
         return WATCHED_INTERVAL;
     }
     let (mut recently_lost, mut any_unreachable) = (false, false);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn many_clusters_are_spread_over_a_tick() {
+    fn cluster_offsets_spread_polls_across_the_poll_interval() {
         let offsets: BTreeSet<u64> = (0..200).map(|n| cluster_offset(&ClusterId::from_random([n; 10])) / 100).collect();
         assert!(offsets.len() >= 8, "{offsets:?}");
     }

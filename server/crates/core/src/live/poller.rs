@@ -42,7 +42,7 @@ const RESPONSE_WAIT: Duration = Duration::from_millis(200);
 const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(1_100);
 /// How long to delay events until a new leader's Raft term is reported. The wait is bounded, because a manually
 /// restored cluster can keep the previous term.
-const TERM_WAIT: Duration = Duration::from_secs(2);
+const MAX_RAFT_TERM_WAIT: Duration = Duration::from_secs(2);
 
 /// State that the rest of the console supplies to a poller.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -59,7 +59,7 @@ pub(super) struct PollerInputs {
 }
 
 /// A request to poll before the next tick.
-pub(super) enum Refresh {
+pub(super) enum RefreshRequest {
     Soon,
     /// The sender is notified when the new view is published.
     Wait(oneshot::Sender<()>),
@@ -168,7 +168,7 @@ impl Poller {
     pub async fn run(
         mut self,
         delay: Duration,
-        mut requests: mpsc::UnboundedReceiver<Refresh>,
+        mut requests: mpsc::UnboundedReceiver<RefreshRequest>,
         stop: CancellationToken,
     ) {
         if !delay.is_zero() && stop.run_until_cancelled(sleep(delay)).await.is_none() {
@@ -290,7 +290,7 @@ impl Poller {
     }
 
     /// Processes late responses until the next tick is due or an earlier poll is requested.
-    async fn wait_for_next_tick(&mut self, until: Instant, requests: &mut mpsc::UnboundedReceiver<Refresh>) {
+    async fn wait_for_next_tick(&mut self, until: Instant, requests: &mut mpsc::UnboundedReceiver<RefreshRequest>) {
         loop {
             tokio::select! {
                 biased;
@@ -310,7 +310,7 @@ impl Poller {
                 }
                 Some(request) = requests.recv() => {
                     self.list.requested_at = None;
-                    let Refresh::Wait(done) = request else { return };
+                    let RefreshRequest::Wait(done) = request else { return };
                     self.synchronize().await;
                     // The requester may have stopped waiting.
                     let _ = done.send(());
@@ -343,14 +343,14 @@ impl Poller {
     }
 
     fn handle_status(&mut self, number: u64, probe: StatusProbe) {
-        let confirmed = self.list.cluster_id.is_some();
+        let has_member_list = self.list.cluster_id.is_some();
         let known_ids: Vec<MemberId> = self.slots.iter().map(|l| l.member.config.id).collect();
         let Some(slot) = self.slots.iter_mut().find(|l| l.number == number) else { return };
         slot.pending = false;
         if let Ok(reply) = &probe.outcome {
             self.list.stale |= !matches_member_list(&slot.member.config, reply, self.list.cluster_id, &known_ids);
             // Until a member list is adopted, the address comes from the record and the ID from the member.
-            if !confirmed && !known_ids.contains(&reply.member_id) {
+            if !has_member_list && !known_ids.contains(&reply.member_id) {
                 slot.member.config.id = reply.member_id;
             }
         }
@@ -493,7 +493,7 @@ impl Poller {
         // Without this delay, one election is reported twice: with the previous term, and then with its own.
         let lags = self.event_baseline.as_ref().is_some_and(|before| is_term_lagging(before, &view));
         self.term_lags_since = if lags { self.term_lags_since.or(Some(Instant::now())) } else { None };
-        let deferred = self.term_lags_since.is_some_and(|since| since.elapsed() < TERM_WAIT);
+        let deferred = self.term_lags_since.is_some_and(|since| since.elapsed() < MAX_RAFT_TERM_WAIT);
         let before =
             if has_polled_members(&view) && !deferred { self.event_baseline.replace(view.clone()) } else { None };
         let events = before.map(|before| events_between(&before, &view)).unwrap_or_default();

@@ -18,9 +18,9 @@ const HOUR: i64 = 60 * MINUTE;
 /// The maximum time between two readings for calculating rates and latencies.
 const MAX_READING_GAP: Duration = Duration::from_secs(150);
 /// The maximum age, in milliseconds, of the samples used for recent latencies.
-const LATENCY_WINDOW: i64 = 5 * MINUTE;
+const LATENCY_WINDOW_MILLIS: i64 = 5 * MINUTE;
 /// The minimum time, in milliseconds, over which database growth is measured.
-const GROWTH_WINDOW: u64 = 10 * 60_000;
+const MIN_GROWTH_WINDOW_MILLIS: u64 = 10 * 60_000;
 
 /// A shared handle to a cluster's [`Samples`].
 #[derive(Clone, Default)]
@@ -140,7 +140,8 @@ fn is_within_window(millis: i64, at: Timestamp, now: Timestamp) -> bool {
 
 impl MemberSamples {
     fn recent(&self, id: MemberId, now: Timestamp) -> Option<RecentMemberMetrics> {
-        let points = || self.points.iter().rev().take_while(|point| is_within_window(LATENCY_WINDOW, point.at, now));
+        let points =
+            || self.points.iter().rev().take_while(|point| is_within_window(LATENCY_WINDOW_MILLIS, point.at, now));
         points().next()?;
         // A minute without observations sorts lowest, so that one slow fsync on an idle member is not the median.
         let median = |index: usize| {
@@ -169,7 +170,7 @@ impl MemberSamples {
             to.db_size.saturating_sub(from.db_size) as f64 * 1000.0 / to.at.since(from.at).max(1) as f64
         };
         let growth = rate(first, middle).min(rate(middle, last));
-        (last.at.since(first.at) >= GROWTH_WINDOW && growth > 0.0).then_some(growth)
+        (last.at.since(first.at) >= MIN_GROWTH_WINDOW_MILLIS && growth > 0.0).then_some(growth)
     }
 }
 

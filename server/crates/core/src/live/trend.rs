@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn wider_steps_keep_the_last_size_and_the_longest_latency() {
+    fn downsampling_keeps_the_last_db_size_and_the_highest_latency() {
         let mut ring = TrendBuffer::default();
         record(&mut ring, 0, 4, 1);
         ring.record_latencies(Some(900), None, Timestamp(1000));

@@ -15,15 +15,15 @@ use tokio::time::Instant;
 
 /// The delay between a health change and its diagnosis. Most changes are elections or restarts, which end within this
 /// time.
-const SETTLE_TIME: Duration = Duration::from_secs(2);
+const DIAGNOSIS_DELAY: Duration = Duration::from_secs(2);
 /// The delay before a diagnosis during an operation. Operations stop members on purpose, but a member stays down this
 /// long only if the operation has paused.
-const OPERATION_SETTLE_TIME: Duration = Duration::from_secs(20);
+const DIAGNOSIS_DELAY_DURING_OPERATION: Duration = Duration::from_secs(20);
 /// The initial delay between inspections of a cluster with a failed member. The delay doubles each time, because hosts
 /// log every use of sudo.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(5);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5 * 60);
-const CONCURRENCY: usize = 16;
+const MAX_CONCURRENT_DIAGNOSES: usize = 16;
 /// The maximum number of clusters diagnosed per run, so that an outage of many clusters does not delay the diagnosis of
 /// a new failure.
 const MAX_CLUSTERS_PER_RUN: usize = 32;
@@ -78,8 +78,8 @@ impl Diagnoses {
             let (entry, symptoms) = (self.0.entry(view.id.clone()).or_default(), Symptoms::of(&view));
             if entry.symptoms != symptoms {
                 let due = match &symptoms.operation {
-                    None => Some(now + SETTLE_TIME),
-                    Some(_) => (!symptoms.down.is_empty()).then(|| now + OPERATION_SETTLE_TIME),
+                    None => Some(now + DIAGNOSIS_DELAY),
+                    Some(_) => (!symptoms.down.is_empty()).then(|| now + DIAGNOSIS_DELAY_DURING_OPERATION),
                 };
                 *entry = DiagnosisEntry { symptoms, due, ..DiagnosisEntry::default() };
             }
@@ -111,7 +111,7 @@ impl Monitoring {
     pub(super) async fn diagnose_due_clusters(&self) -> Result<(), CoreError> {
         let due = self.diagnoses().due_clusters(self.live()?.views());
         let runs: Vec<_> = due.into_iter().map(|view| self.diagnose_cluster(view)).collect();
-        let results: Vec<_> = stream::iter(runs).buffer_unordered(CONCURRENCY).collect().await;
+        let results: Vec<_> = stream::iter(runs).buffer_unordered(MAX_CONCURRENT_DIAGNOSES).collect().await;
         results.into_iter().try_for_each(|result| result.map(drop))
     }
 

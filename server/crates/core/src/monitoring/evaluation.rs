@@ -99,7 +99,7 @@ impl Monitoring {
             let current: Vec<FindingStatus> = evaluation.findings.into_iter().map(status).collect();
             let labels = view.map(|view| view.notes.labels.as_slice()).unwrap_or_default();
             let open = incidents.entry(view.map(|view| view.id.clone())).or_default();
-            changes.extend(open.advance(&current, &evaluation.undecided, labels, now));
+            changes.extend(open.advance(&current, &evaluation.unevaluated_codes, labels, now));
             all.extend(current);
         };
         for view in &views {
@@ -125,11 +125,11 @@ impl Monitoring {
             if self.taking_snapshots.borrow().contains(&view.id)
                 && observed.backups.is_some_and(|health| health.overdue_since.is_none() && health.problem.is_empty())
             {
-                evaluation.undecided.extend([FindingCode::BackupFailed, FindingCode::BackupOverdue]);
+                evaluation.unevaluated_codes.extend([FindingCode::BackupFailed, FindingCode::BackupOverdue]);
             }
             let hazards: Vec<String> = evaluation.findings.iter().filter(is_hazard).map(Finding::title).collect();
             if hazards != view.hazards {
-                live.set_hazards(&view.id, hazards);
+                live.set_risk_findings(&view.id, hazards);
             }
             add(Some(view), settings, evaluation);
         }
@@ -143,7 +143,7 @@ impl Monitoring {
             others.filter_map(|operation| paused_operation_console_finding(operation, now)).collect();
         findings.extend(self.jobs.stopped().into_iter().map(unhealthy_job_finding));
         findings.extend(console_findings);
-        add(None, &defaults, Evaluation { findings, undecided: Vec::new() });
+        add(None, &defaults, Evaluation { findings, unevaluated_codes: Vec::new() });
 
         // The alerts of a removed cluster resolve.
         incidents.retain(|cluster, open| {

@@ -7,14 +7,14 @@ use quorate_domain::clusters::{ClusterRecord, ClusterView};
 use quorate_domain::monitoring::findings::FormerEndpoint;
 use quorate_domain::names::split_url;
 use quorate_operations::effect::MemberTarget;
-use quorate_operations::former_members::named_in;
+use quorate_operations::former_members::members_in_plans;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// How long the endpoint of a removed member is probed.
-const RECENT_MILLIS: i64 = 30 * 86_400_000;
+const PROBE_AFTER_REMOVAL_MILLIS: i64 = 30 * 86_400_000;
 const PROBE_INTERVAL_MILLIS: u64 = 60_000;
-const DEADLINE: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Monitoring {
     /// The endpoints of the cluster's former members. A result in `previous` is reused for one minute.
@@ -24,9 +24,9 @@ impl Monitoring {
         view: &ClusterView,
         previous: &[FormerEndpoint],
     ) -> Result<Vec<FormerEndpoint>, CoreError> {
-        let plans = self.store.removal_plans(&record.id, self.now().plus_millis(-RECENT_MILLIS)).await?;
+        let plans = self.store.removal_plans(&record.id, self.now().plus_millis(-PROBE_AFTER_REMOVAL_MILLIS)).await?;
         let mut probes = Vec::new();
-        for member in named_in(&plans) {
+        for member in members_in_plans(&plans) {
             let Some(id) = &member.host else { continue };
             let Some(host) = self.store.host(id).await? else { continue };
             let port = |url: &str| split_url(url).ok().map(|(_, port)| port);
@@ -63,7 +63,7 @@ impl Monitoring {
             return Ok(last.clone());
         }
         let planner = self.operations.engine()?.planner();
-        let serves_etcd = matches!(timeout(DEADLINE, planner.serves_etcd(record, &member)).await, Ok(Ok(true)));
+        let serves_etcd = matches!(timeout(PROBE_TIMEOUT, planner.serves_etcd(record, &member)).await, Ok(Ok(true)));
         Ok(FormerEndpoint { host_name, client_url: member.client_url, serves_etcd, probed_at })
     }
 }

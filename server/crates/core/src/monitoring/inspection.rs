@@ -30,14 +30,14 @@ const MAX_CLUSTERS_PER_RUN: usize = 256;
 pub(super) struct Inspections {
     clusters: HashMap<ClusterId, InspectionEntry>,
     /// The end time of the latest operation that has already triggered an inspection.
-    operations_seen: Timestamp,
+    last_handled_operation_end: Timestamp,
 }
 
 struct InspectionEntry {
     result: Arc<Inspection>,
     at: Instant,
     /// The time of the last full inspection, or `None` if a full inspection is due now.
-    full_at: Option<Instant>,
+    last_full_inspection_at: Option<Instant>,
 }
 
 impl Inspections {
@@ -49,7 +49,8 @@ impl Inspections {
     /// have changed its hosts.
     pub fn mark_viewed(&mut self, cluster: &ClusterId) {
         if let Some(inspected) = self.clusters.get_mut(cluster) {
-            inspected.full_at = inspected.full_at.filter(|at| at.elapsed() < DISK_CHECK_INTERVAL);
+            inspected.last_full_inspection_at =
+                inspected.last_full_inspection_at.filter(|at| at.elapsed() < DISK_CHECK_INTERVAL);
         }
     }
 
@@ -61,16 +62,17 @@ impl Inspections {
         changed: Vec<(ClusterId, Timestamp)>,
     ) -> Vec<(Arc<ClusterView>, bool)> {
         for (cluster, at) in changed {
-            self.operations_seen = self.operations_seen.max(at);
+            self.last_handled_operation_end = self.last_handled_operation_end.max(at);
             if let Some(inspected) = self.clusters.get_mut(&cluster) {
-                inspected.full_at = None;
+                inspected.last_full_inspection_at = None;
             }
         }
         self.clusters = views.iter().filter_map(|view| self.clusters.remove_entry(&view.id)).collect();
         let mut due = Vec::new();
         for view in views {
             let last = self.clusters.get(&view.id);
-            let full = last.and_then(|last| last.full_at).is_none_or(|at| at.elapsed() >= FULL_CHECK_INTERVAL);
+            let full =
+                last.and_then(|last| last.last_full_inspection_at).is_none_or(|at| at.elapsed() >= FULL_CHECK_INTERVAL);
             if full || last.is_some_and(|last| last.at.elapsed() >= DISK_CHECK_INTERVAL) {
                 due.push((last.map(|last| last.at), view, full));
             }
@@ -82,7 +84,7 @@ impl Inspections {
 
 impl Monitoring {
     pub(super) async fn inspect_due_clusters(&self) -> Result<(), CoreError> {
-        let seen = self.inspections().operations_seen;
+        let seen = self.inspections().last_handled_operation_end;
         let changed = self.store.operation_end_times_after(seen).await?;
         let due = self.inspections().due_clusters(self.live()?.views(), changed);
         let inspections: Vec<_> = due.into_iter().map(|(view, full)| self.inspect(view, full)).collect();
@@ -119,8 +121,14 @@ impl Monitoring {
         }
         let mut inspections = self.inspections();
         let at = Instant::now();
-        let full_at = if full { Some(at) } else { inspections.clusters.get(&record.id).and_then(|last| last.full_at) };
-        inspections.clusters.insert(record.id, InspectionEntry { result: Arc::new(result), at, full_at });
+        let last_full_inspection_at = if full {
+            Some(at)
+        } else {
+            inspections.clusters.get(&record.id).and_then(|last| last.last_full_inspection_at)
+        };
+        inspections
+            .clusters
+            .insert(record.id, InspectionEntry { result: Arc::new(result), at, last_full_inspection_at });
         Ok(())
     }
 

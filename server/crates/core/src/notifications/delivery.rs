@@ -31,7 +31,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// them when it restarts.
 const RESEND_INTERVAL: Duration = Duration::from_secs(60);
 /// How long an undelivered notification is kept. This bounds the queue of a channel that keeps failing.
-const EXPIRY_MILLIS: i64 = 24 * 3_600_000;
+const UNDELIVERED_TTL_MILLIS: i64 = 24 * 3_600_000;
 /// The statuses that reject a request's content. Others, such as 401 and 404, apply to every request until the channel
 /// is corrected.
 const CONTENT_REJECTED_STATUSES: [StatusCode; 3] =
@@ -149,7 +149,7 @@ impl Notifications {
             let (seqs, messages): (Vec<i64>, Vec<Message>) =
                 queued.into_iter().map(|(seq, alert)| (seq, Message::new(alert, &self.config.public_url))).unzip();
             let batch = &messages[..messages.len().min(batch_size(channel.kind))];
-            let (mut count, mut outcome) = self.send_first(&channel, &secrets, &group, batch).await;
+            let (mut count, mut outcome) = self.send_leading_batch(&channel, &secrets, &group, batch).await;
             // A misconfigured destination can reject everything. The content is at fault only if a later notification
             // is accepted, so nothing is dropped before that.
             let mut rejected = Vec::new();
@@ -178,7 +178,7 @@ impl Notifications {
             AuditDraft::by_console("notification.drop", &channel.name).detail(detail).write(&mut tx, now).await?;
         }
         if error.is_some() && !advanced {
-            let expired = tx.expire_notifications(id, now.plus_millis(-EXPIRY_MILLIS)).await?;
+            let expired = tx.expire_notifications(id, now.plus_millis(-UNDELIVERED_TTL_MILLIS)).await?;
             if expired > 0 {
                 tracing::error!(expired, "dropped notifications that could not be delivered for 24 hours");
             }
@@ -208,7 +208,7 @@ impl Notifications {
 
     /// Sends as many of the first messages as fit in one request, and returns their number. A rejected batch is halved,
     /// so [`Failure::Content`] always concerns the first message alone.
-    async fn send_first(
+    async fn send_leading_batch(
         &self,
         channel: &Channel,
         secrets: &Secrets,

@@ -68,7 +68,7 @@ async fn connect(
     Ok(connection)
 }
 
-async fn within<T>(limit: Duration, step: impl Future<Output = T>) -> Result<T, Failure> {
+async fn with_smtp_timeout<T>(limit: Duration, step: impl Future<Output = T>) -> Result<T, Failure> {
     let timed_out = |_| Failure::Retry(format!("Timed out after {} s waiting for the SMTP server", limit.as_secs()));
     timeout(limit, step).await.map_err(timed_out)
 }
@@ -101,14 +101,15 @@ pub(super) async fn send(
     let domain = public_url.parse::<Url>().ok().and_then(|url| url.domain().map(str::to_owned));
     let hello = domain.filter(|domain| domain.contains('.')).map(ClientId::Domain).unwrap_or_default();
     let confirm_timeout = if messages.iter().any(Message::is_test) { TEST_CONFIRM_TIMEOUT } else { CONFIRM_TIMEOUT };
-    let mut connection = within(TIMEOUT, Box::pin(connect(settings, url, password, &hello))).await?.map_err(failed)?;
-    let outcome = transfer(&mut connection, sender, envelope, &email, confirm_timeout).await;
+    let mut connection =
+        with_smtp_timeout(TIMEOUT, Box::pin(connect(settings, url, password, &hello))).await?.map_err(failed)?;
+    let outcome = send_over_connection(&mut connection, sender, envelope, &email, confirm_timeout).await;
     // The reply to QUIT does not change the outcome.
     let _ = timeout(QUIT_TIMEOUT, connection.abort()).await;
     outcome
 }
 
-async fn transfer(
+async fn send_over_connection(
     connection: &mut AsyncSmtpConnection,
     sender: Address,
     envelope: Vec<(String, Address)>,
@@ -120,10 +121,10 @@ async fn transfer(
     if !email.is_ascii() && connection.server_info().supports_feature(Extension::SmtpUtfEight) {
         parameters.extend([MailParameter::SmtpUtfEight, MailParameter::Body(MailBodyParameter::EightBitMime)]);
     }
-    within(TIMEOUT, connection.command(Mail::new(Some(sender), parameters))).await?.map_err(failed)?;
+    with_smtp_timeout(TIMEOUT, connection.command(Mail::new(Some(sender), parameters))).await?.map_err(failed)?;
     let (total, mut refusals) = (envelope.len(), Vec::new());
     for (recipient, address) in envelope {
-        match within(TIMEOUT, connection.command(Rcpt::new(address, Vec::new()))).await? {
+        match with_smtp_timeout(TIMEOUT, connection.command(Rcpt::new(address, Vec::new()))).await? {
             Ok(_) => {}
             Err(error) if error.status().is_none() => return Err(failed(error)),
             Err(error) => {
@@ -136,8 +137,8 @@ async fn transfer(
     if refusals.len() == total {
         return Err(Failure::Retry(describe_refusals(&refusals)));
     }
-    within(TIMEOUT, connection.command(Data)).await?.map_err(failed)?;
-    match within(confirm_timeout, connection.message(email)).await? {
+    with_smtp_timeout(TIMEOUT, connection.command(Data)).await?.map_err(failed)?;
+    match with_smtp_timeout(confirm_timeout, connection.message(email)).await? {
         Ok(_) => Ok(refusals),
         Err(error) if error.is_permanent() => {
             Err(Failure::Content(format!("The SMTP server rejected the email: {error}")))

@@ -125,7 +125,7 @@ pub(super) fn email(messages: &[Message]) -> (String, String) {
 
 /// The body for Alertmanager. A firing alert has no `endsAt`, so Alertmanager's `resolve_timeout` applies.
 pub(super) fn alertmanager(messages: &[Message]) -> Value {
-    let postable = |message: &Message| {
+    let to_alertmanager_alert = |message: &Message| {
         let mut body = json!({"labels": {"alertname": "QuorateTest"}, "generatorURL": message.link});
         let Some(alert) = &message.alert else {
             body["annotations"] = json!({"summary": message.title, "description": message.text});
@@ -151,7 +151,7 @@ pub(super) fn alertmanager(messages: &[Message]) -> Value {
         }
         body
     };
-    messages.iter().map(postable).collect()
+    messages.iter().map(to_alertmanager_alert).collect()
 }
 
 #[cfg(test)]
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn alertmanager_labels_are_valid_and_equal_on_resolution() {
+    fn alertmanager_labels_are_sanitized_and_unchanged_when_the_alert_resolves() {
         let body = alertmanager(&[message(None), message(Some(Timestamp(1000)))]);
         assert_eq!(body[0]["labels"]["label_k8s_io_zone"], "a");
         assert_eq!(body[0]["labels"], body[1]["labels"]);

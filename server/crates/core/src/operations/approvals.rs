@@ -20,8 +20,8 @@ use crate::permit::{Permit, RunPermit, act};
 use eligibility::UserAccess;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::operations::approval::{
-    ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, Decision, RULE_OFF_KIND,
-    normalize_reason,
+    ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, DISABLE_RULE_REQUEST_KIND,
+    Decision, normalize_reason,
 };
 use quorate_domain::operations::plan::PlanView;
 use quorate_domain::{ApprovalId, ClusterId, OperationId, Problem, ProblemKind, Scope};
@@ -75,7 +75,7 @@ impl Operations {
     /// Plans the request again and compares the result with the reviewed plan. Changes nothing.
     pub async fn check_approval(&self, permit: &RunPermit, id: &ApprovalId) -> Result<ApprovalCheck, CoreError> {
         let row = self.load_permitted_approval(permit, id).await?;
-        if row.request.kind == RULE_OFF_KIND {
+        if row.request.kind == DISABLE_RULE_REQUEST_KIND {
             return Err(CoreError::conflict("This request is to disable the two-person rule, so it has no plan"));
         }
         let plan = self.make_plan(permit, &row.request.kind, parse_stored_json(&row.params)?).await?;
@@ -99,8 +99,10 @@ impl Operations {
         self.check_approver(actor, &row).await?;
         let reason = normalize_reason(reason).map_err(|message| Problem::field("reason", message))?;
         self.auth.check_dangerous_action(actor, &request.title).await?;
-        let (approver_access, requester_access) =
-            (self.approver_access(actor).await?, self.requester_access_or_void(request, row.token.as_ref()).await?);
+        let (approver_access, requester_access) = (
+            self.approver_access(actor).await?,
+            self.requester_access_or_void_request(request, row.token.as_ref()).await?,
+        );
         let approval = ApprovalContext {
             request,
             approver: actor,
@@ -108,7 +110,7 @@ impl Operations {
             requester_access: &requester_access,
             approver_access: &approver_access,
         };
-        if request.kind == RULE_OFF_KIND {
+        if request.kind == DISABLE_RULE_REQUEST_KIND {
             self.disable_rule_with_approval(&approval).await?;
             return Ok(ApprovalOutcome::SwitchedOff);
         }
@@ -123,7 +125,7 @@ impl Operations {
             return Ok(ApprovalOutcome::PlanChanged { plan: Box::new(self.plan_view(&plan).await?) });
         };
         // Check the requester again: planning can take seconds, and rights or tokens may have been revoked since.
-        self.requester_access_or_void(request, row.token.as_ref()).await?;
+        self.requester_access_or_void_request(request, row.token.as_ref()).await?;
         let draft = AuditDraft::by_name(&request.requested_by, "", "operation.start", &plan.title);
         let started_by = StartedBy::Approval(&approval);
         let operation = self

@@ -5,7 +5,7 @@ use crate::error::CoreError;
 use crate::operations::Operations;
 use crate::permit::{RunPermit, scope_of};
 use quorate_domain::clusters::ClusterRecord;
-use quorate_domain::operations::References;
+use quorate_domain::operations::ReferencedResources;
 use quorate_domain::{Action, ClusterId, HostId, Problem, ProblemKind, Scope};
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ impl Operations {
         &self,
         permit: &RunPermit,
         cluster: Option<&ClusterId>,
-        References { hosts, snapshot }: References<'_>,
+        ReferencedResources { hosts, snapshot }: ReferencedResources<'_>,
     ) -> Result<(), CoreError> {
         let mut registered = Vec::new();
         for host in hosts {

@@ -7,7 +7,7 @@ use crate::permit::{Permit, RunPermit, act};
 use quorate_domain::backups::snapshots::SurvivorSummary;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::patroni::PatroniScope;
-use quorate_domain::operations::References;
+use quorate_domain::operations::ReferencedResources;
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{ClusterId, Problem, ProblemKind, Scope, SnapshotId};
 use quorate_store::StoreError;
@@ -35,7 +35,8 @@ impl Operations {
         if self.store.cluster(id).await?.is_none() {
             return Err(CoreError::not_found("cluster", id));
         }
-        self.check_references(permit, Some(id), References { hosts: Vec::new(), snapshot: extra_snapshot }).await?;
+        self.check_references(permit, Some(id), ReferencedResources { hosts: Vec::new(), snapshot: extra_snapshot })
+            .await?;
         Ok(self.engine()?.survivors(id, extra_snapshot).await?)
     }
 
@@ -58,7 +59,7 @@ impl Operations {
                 .into());
         }
         tx.delete_cluster(id).await.map_err(|error| match error {
-            StoreError::Claimed { holder: operation, .. } => CoreError::conflict(format!(
+            StoreError::Locked { holder: operation, .. } => CoreError::conflict(format!(
                 "Operation {operation} is in progress on {}; wait for it to finish",
                 record.name
             )),

@@ -156,10 +156,10 @@ impl Operations {
         let mut detail = format!("{}: no host", new.name);
         if let Some(host) = &host {
             let host = self.store.host(host).await?.ok_or_else(|| Problem::field("host", "Host not found"))?;
-            let taken =
+            let host_in_use_error =
                 || CoreError::from(Problem::field("host", format!("{} already hosts another member", host.name)));
             if host.clusters.contains(id) && listed.host.as_ref() != Some(&host.id) {
-                return Err(taken());
+                return Err(host_in_use_error());
             }
             let urls = [&listed.peer_urls[..], &listed.client_urls[..]].concat();
             let discovered = self.engine()?.planner().discover_member(&host, &urls).await;
@@ -167,7 +167,7 @@ impl Operations {
             let clusters = self.store.clusters_on_host(&host.id).await?;
             let occupies = |other: &ClusterMemberRecord| other.occupies(&host.id, &new.layout, &new.data_dir);
             if clusters.iter().any(|other| other.id != *id && other.members.iter().any(occupies)) {
-                return Err(taken());
+                return Err(host_in_use_error());
             }
             detail = format!("{}: {}", new.name, host.name);
         }

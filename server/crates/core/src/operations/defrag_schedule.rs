@@ -17,7 +17,7 @@ use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a scheduled run may be delayed. After that it is skipped, because the user chose a time with little load.
-const GRACE_MILLIS: u64 = 3_600_000;
+const MAX_START_DELAY_MILLIS: u64 = 3_600_000;
 
 #[derive(Debug, PartialEq)]
 enum DefragDecision {
@@ -36,10 +36,10 @@ fn decide_defrag_run(settings: &DefragSettings, view: &ClusterView, due: Timesta
     } else {
         None
     };
-    if now.since(due) >= GRACE_MILLIS {
+    if now.since(due) >= MAX_START_DELAY_MILLIS {
         return DefragDecision::Skip(obstacle.unwrap_or("The console was not running at the scheduled time"));
     }
-    match settings.fragmented(view) {
+    match settings.fragmented_members(view) {
         _ if obstacle.is_some() => DefragDecision::Wait,
         members if members.is_empty() => DefragDecision::Skip("No member reached the thresholds"),
         members => DefragDecision::Start(members),
@@ -50,7 +50,7 @@ impl Operations {
     pub(crate) fn start_defrag_schedule_job(&self, jobs: &Jobs) {
         // The first check comes after the first poll of each cluster.
         let run = |service: Self| async move { service.run_due_defrags().await };
-        jobs.every_after("defrag_schedule", CHECK_INTERVAL, CHECK_INTERVAL, self, run);
+        jobs.every_with_initial_delay("defrag_schedule", CHECK_INTERVAL, CHECK_INTERVAL, self, run);
     }
 
     /// The defragmentation schedule of the permit's cluster, if it has one.

@@ -27,7 +27,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TaskState {
     /// An operation has locked the host.
-    Claimed,
+    HostLocked,
     /// The host has a member again, which now owns the old member's files.
     Obsolete,
     /// The task predates the restore of the console's database, so it may have been completed or deliberately reverted
@@ -70,7 +70,7 @@ fn task_state(task: &HostTask, host: &HostSummary, restored: bool) -> TaskState 
         (Some(claimed_by), _, Some(attempt)) if task.fences_member && claimed_by == attempt && !restored => {
             TaskState::Fencing
         }
-        (Some(_), ..) => TaskState::Claimed,
+        (Some(_), ..) => TaskState::HostLocked,
         (None, Some(_), _) => TaskState::Obsolete,
         (None, None, _) if restored => TaskState::Restored,
         (None, None, Some(_)) => TaskState::StoppedByUser,
@@ -133,7 +133,7 @@ impl Operations {
 
     /// Lists the pending host tasks from removals in the permit's cluster, oldest first.
     pub async fn cluster_host_tasks(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<HostTask>, CoreError> {
-        Ok(self.store.host_tasks_left_by(permit.cluster()?).await?)
+        Ok(self.store.host_tasks_of_cluster(permit.cluster()?).await?)
     }
 
     /// Discards a task without running it or changing the host. Returns `Conflict` while an operation uses the host.
@@ -207,7 +207,7 @@ impl Operations {
         let clusters = self.store.clusters_on_host(&host.id).await?;
         let host = HostSummary { cluster: task.successor(&clusters), ..host };
         match task_state(&task, &host, restored) {
-            TaskState::Claimed => Ok(TaskOutcome::Idle),
+            TaskState::HostLocked => Ok(TaskOutcome::Idle),
             TaskState::Restored => {
                 let reason = "The console was restored from a backup, so this task may be out of date. Check the host, then \
                  retry or discard the task";

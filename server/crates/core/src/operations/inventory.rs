@@ -58,7 +58,7 @@ impl HostStore for ConsoleInventory {
     }
 
     async fn has_modified_host(&self, host: &HostId) -> Result<bool, StoreError> {
-        self.0.store.was_ever_claimed(host).await
+        self.0.store.was_ever_locked(host).await
     }
 
     fn report_host_key_change(&self, host: &HostId) {
@@ -279,7 +279,7 @@ impl SnapshotStore for ConsoleInventory {
             after: change.after.map(record),
             changed_later: change.changed_later,
         });
-        Ok(KeyChanges { keys: keys.collect(), checked_to: changed.checked_to })
+        Ok(KeyChanges { keys: keys.collect(), last_checked_revision: changed.last_checked_revision })
     }
 
     async fn backup_storage_problem(&self) -> Option<String> {
@@ -357,7 +357,7 @@ impl KeyFileStore for ConsoleInventory {
         self.0.store.key_file_part(id, number).await.map_err(CallError::from)
     }
 
-    async fn start_key_file(
+    async fn insert_unfinished_key_file(
         &self,
         id: &KeyFileId,
         cluster: &ClusterId,
@@ -383,7 +383,7 @@ impl KeyFileStore for ConsoleInventory {
             let Problem { title, detail, .. } = error.into();
             format!("{title}. {detail}")
         })?;
-        tx.start_key_file(&file).await?;
+        tx.insert_unfinished_key_file(&file).await?;
         tx.commit().await.map_err(CallError::from)
     }
 

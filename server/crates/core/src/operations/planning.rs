@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ended_plans_are_forgotten() {
+    fn dropping_the_guard_unregisters_a_plan_in_progress() {
         let (plans, actor) = (PlansInProgress::default(), Actor::cli());
         let (first, _second) = (plans.begin(&actor), plans.begin(&actor));
         assert_eq!(plans.plans().len(), 2);

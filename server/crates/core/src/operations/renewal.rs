@@ -18,14 +18,14 @@ const FIRST_CHECK_DELAY: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 /// How long automatic renewal is suspended after any renewal, so that the next check or restart does not repeat a
 /// renewal that a user rolled back.
-const PAUSE_MILLIS: u64 = 24 * 3_600_000;
+const RENEWAL_COOLDOWN_MILLIS: u64 = 24 * 3_600_000;
 /// How many of the cluster's latest operations are searched for a recent renewal.
-const RECENT_OPERATIONS: u32 = 10;
+const MAX_OPERATIONS_SEARCHED: u32 = 10;
 
 impl Operations {
     pub(crate) fn start_renewal_job(&self, jobs: &Jobs) {
         let run = |service: Self| async move { service.renew_due_certificates().await };
-        jobs.every_after("certificate_renewal", FIRST_CHECK_DELAY, CHECK_INTERVAL, self, run);
+        jobs.every_with_initial_delay("certificate_renewal", FIRST_CHECK_DELAY, CHECK_INTERVAL, self, run);
     }
 
     /// Checks all clusters. Fails if a due certificate cannot be renewed in any of them.
@@ -46,11 +46,10 @@ impl Operations {
             return Ok(());
         }
         let (kind, now) = (OperationKind::RenewCertificates.name(), self.clock.now());
-        let recent = self.store.operations(RECENT_OPERATIONS, None, Some(&cluster.id)).await?;
-        if recent
-            .iter()
-            .any(|row| row.state.is_unfinished() || row.kind == kind && now.since(row.started_at) < PAUSE_MILLIS)
-        {
+        let recent = self.store.operations(MAX_OPERATIONS_SEARCHED, None, Some(&cluster.id)).await?;
+        if recent.iter().any(|row| {
+            row.state.is_unfinished() || row.kind == kind && now.since(row.started_at) < RENEWAL_COOLDOWN_MILLIS
+        }) {
             return Ok(());
         }
         let params =

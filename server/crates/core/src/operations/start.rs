@@ -171,7 +171,7 @@ impl Operations {
             }
         };
         tx.insert_operation(&row).await.map_err(|error| match error {
-            StoreError::Claimed { holder: started_by, object: what } => locked_error(&started_by, &what),
+            StoreError::Locked { holder: started_by, object: what } => locked_error(&started_by, &what),
             other => other.into(),
         })?;
         draft.detail(&detail).write(&mut tx, now).await?;
@@ -203,7 +203,7 @@ impl Operations {
     ) -> Result<Option<OperationId>, CoreError> {
         let is_ending = |id: &OperationId| ending.iter().any(|row| row.id == *id);
         for host in &plan.hosts {
-            let holders = self.store.blocking_claims(host, &plan.kind, plan.cluster.as_ref()).await?;
+            let holders = self.store.blocking_locks(host, &plan.kind, plan.cluster.as_ref()).await?;
             if let Some(holder) = holders.into_iter().find(|holder| !is_ending(holder)) {
                 return Ok(Some(holder));
             }

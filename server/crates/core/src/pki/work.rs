@@ -52,7 +52,7 @@ impl Pki {
     pub(crate) async fn create_ca(&self, cluster: &ClusterId, slot: CaSlot) -> Result<(), CoreError> {
         let (name, mut tx) = (CertificateName::Ca(slot), self.store.begin().await?);
         if tx.certificate_with_key(cluster, &name).await?.is_none() {
-            let authority = Authority::generate(&format!("{cluster} {}", self.now().to_compact()), self.now())?;
+            let authority = Authority::generate(&format!("{cluster} {}", self.now().to_file_name_text()), self.now())?;
             tx.put_certificate(cluster, &name, &authority.pair().certificate, &authority.pair().key).await?;
         }
         Ok(tx.commit().await?)

@@ -59,7 +59,7 @@ impl Fixture {
     }
 
     pub async fn approve(&self, actor: &Actor, id: &ApprovalId) -> Result<ApprovalOutcome, Problem> {
-        let permit = self.console.auth.permit_decision(actor, id).await?;
+        let permit = self.console.auth.permit_approval_decision(actor, id).await?;
         self.console.operations.approve(&permit, id, "looks right").await.map_err(Problem::from)
     }
 
@@ -199,10 +199,10 @@ async fn concurrent_approvals_start_the_operation_once() {
 }
 
 #[tokio::test]
-async fn changed_plan_is_not_approved() {
+async fn approval_starts_no_operation_if_the_plan_has_changed() {
     let (mut fixture, anna, bea) = with_two_person_rule().await;
     let id = fixture.request_approval(&anna).await;
-    let permit = fixture.console.auth.permit_decision(&bea, &id).await.unwrap();
+    let permit = fixture.console.auth.permit_approval_decision(&bea, &id).await.unwrap();
     assert!(fixture.console.operations.check_approval(&permit, &id).await.unwrap().same);
     fixture.etcd.member_mut(0).kill();
     assert!(!fixture.console.operations.check_approval(&permit, &id).await.unwrap().same);
@@ -276,8 +276,8 @@ async fn only_approvers_reject_and_only_the_requester_withdraws() {
     let (fixture, anna, bea) = with_two_person_rule().await;
     let (console, id) = (&fixture.console, fixture.request_approval(&anna).await);
     let (anna_permit, bea_permit) = (
-        console.auth.permit_decision(&anna, &id).await.unwrap(),
-        console.auth.permit_decision(&bea, &id).await.unwrap(),
+        console.auth.permit_approval_decision(&anna, &id).await.unwrap(),
+        console.auth.permit_approval_decision(&bea, &id).await.unwrap(),
     );
     let kind = |result: Result<ApprovalRequest, CoreError>| expect_problem(result).kind;
     assert_eq!(kind(console.operations.reject(&anna_permit, &id, "no").await), ProblemKind::Forbidden);
@@ -291,7 +291,7 @@ async fn only_approvers_reject_and_only_the_requester_withdraws() {
     assert_eq!(console.operations.withdraw(&anna_permit, &second).await.unwrap().state, ApprovalState::Withdrawn);
     let viewer = fixture.add_user("vera", Role::Viewer).await;
     assert!(fixture.detail(&viewer, &id).await.decisions.is_empty());
-    assert!(console.auth.permit_decision(&viewer, &id).await.is_err());
+    assert!(console.auth.permit_approval_decision(&viewer, &id).await.is_err());
     assert_eq!(fixture.operation_count().await, 0);
 }
 

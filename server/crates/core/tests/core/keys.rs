@@ -78,7 +78,7 @@ async fn masked_value_is_revealed_only_on_request_and_audited() {
 }
 
 #[tokio::test]
-async fn descending_key_listing_pages_only_in_descending_order() {
+async fn descending_key_listing_is_paginated_only_from_the_key_index() {
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     for key in ["/a", "/b", "/c", "/d"] {
         fixture.put(key, "x").await;

@@ -225,7 +225,7 @@ async fn key_file_downloads_without_masked_values_and_can_be_deleted() {
 
 #[tokio::test]
 async fn uploads_evict_older_files_and_an_oversized_file_is_rejected() {
-    let fixture = Fixture::with_system_clock(1, |config| config.key_files_bytes = 100).await;
+    let fixture = Fixture::with_system_clock(1, |config| config.max_key_file_bytes_per_cluster = 100).await;
     let upload = async |length: usize| {
         let text = format!("{{\"key\":\"/a\",\"value\":\"{}\"}}", "x".repeat(length));
         fixture.store_key_file("f", &text).await

@@ -232,7 +232,8 @@ async fn revoking_a_lease_saves_its_keys_and_audits_their_names() {
     let empty = grant_lease(&fixture).await;
     fixture.console.keys.revoke_lease(&fixture.permit().await, empty).await.unwrap();
     assert_eq!(fixture.key_files().await.len(), 1);
-    let full = Fixture::with_config(EtcdCluster::start(1).await, |config| config.key_files_bytes = 10).await;
+    let full =
+        Fixture::with_config(EtcdCluster::start(1).await, |config| config.max_key_file_bytes_per_cluster = 10).await;
     let lease = grant_lease(&full).await;
     let attached = put_with_lease("/session/a", "of a", lease);
     full.put_key(&attached).await.unwrap();

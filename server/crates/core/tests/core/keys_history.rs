@@ -69,7 +69,7 @@ async fn key_history_spans_deletions_back_to_the_compaction() {
 #[tokio::test(flavor = "multi_thread")]
 async fn history_timeout_is_reported_and_a_longer_wait_returns_the_rest() {
     let fixture =
-        Fixture::with_config(EtcdCluster::start(1).await, |config| config.key_history_wait = Duration::ZERO).await;
+        Fixture::with_config(EtcdCluster::start(1).await, |config| config.key_history_timeout = Duration::ZERO).await;
     let first = fixture.write("/a", "1").await;
     let deleted_at = fixture.delete("/a", first).await.revision.0;
     let recreated_at = fixture.write("/a", "2").await;
@@ -198,7 +198,7 @@ async fn subscription_reports_changes_lost_to_compaction() {
     let original_url = fixture.etcd.member(0).client_url().to_owned();
     fixture.etcd.member_mut(0).kill();
     assert!(!next_key_update(&mut subscription).await.problem.is_empty());
-    fixture.etcd.member_mut(0).listen_at(&original_url.replace(":21000", ":24000"));
+    fixture.etcd.member_mut(0).set_client_url(&original_url.replace(":21000", ":24000"));
     fixture.etcd.member_mut(0).run();
     let client = fixture.etcd.client(0);
     for value in ["2", "3", "4"] {
@@ -208,7 +208,7 @@ async fn subscription_reports_changes_lost_to_compaction() {
     let last = fixture.get("/a").await.unwrap().mod_revision.cast_unsigned();
     fixture.compact(last).await;
     fixture.etcd.member_mut(0).kill();
-    fixture.etcd.member_mut(0).listen_at(&original_url);
+    fixture.etcd.member_mut(0).set_client_url(&original_url);
     fixture.etcd.member_mut(0).run();
 
     let missed = next_update_where(&mut subscription, |update| !update.missed.is_empty()).await;

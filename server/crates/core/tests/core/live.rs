@@ -269,7 +269,7 @@ async fn view_follows_membership_changes() {
 }
 
 #[tokio::test]
-async fn wrong_cluster_record_is_corrected_from_the_members() {
+async fn member_ids_derived_from_a_wrong_token_are_corrected_by_polling() {
     let etcd = EtcdCluster::start(3).await;
     let sink = Arc::new(MemorySink::default());
     let live = new_live(Arc::new(DirectEndpoints), sink.clone());

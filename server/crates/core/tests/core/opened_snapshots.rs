@@ -209,7 +209,7 @@ async fn interrupted_content_verification_restarts_with_the_console() {
     // The snapshot is good, but its content has not been verified.
     let snapshot = fixture.snapshot("one.db").await;
     let fixture = fixture.restart().await;
-    let content = fixture.wait_for_content(&snapshot.id).await.content.unwrap();
+    let content = fixture.wait_for_content_verification(&snapshot.id).await.content.unwrap();
     assert_eq!(content, quorate_etcd::content(&fixture.etcd.client(0), None).await.map(|state| state.content).unwrap());
     fixture.console.stop().await;
 }

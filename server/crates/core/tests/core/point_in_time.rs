@@ -26,9 +26,9 @@ use rand::{Rng, SeedableRng};
 use std::path::{Path, PathBuf};
 
 /// A revision and all keys at that revision.
-type State = (u64, Vec<Pair>);
+type KeyspaceAtRevision = (u64, Vec<Pair>);
 
-async fn state_at(client: &MemberClient, revision: u64) -> State {
+async fn state_at(client: &MemberClient, revision: u64) -> KeyspaceAtRevision {
     let range = Range { end: RangeEnd::Last, revision: revision.cast_signed(), ..Range::default() };
     let reply = client.range(&range, SETTLE_TIMEOUT).await.unwrap();
     (if revision == 0 { reply.revision.unsigned_abs() } else { revision }, reply.pairs)
@@ -64,22 +64,22 @@ fn segment_files(directory: &Path) -> Vec<PathBuf> {
 }
 
 impl Fixture {
-    async fn pitr_put(&self, key: &str, value: &str) -> State {
+    async fn pitr_put(&self, key: &str, value: &str) -> KeyspaceAtRevision {
         apply(&self.etcd.client(0), vec![TxnOp::put(key, value, None)]).await;
         state_at(&self.etcd.client(0), 0).await
     }
 
     /// Puts a key and waits until its revision is stored, so that each call writes one segment.
-    async fn pitr_record(&self, key: &str, value: &str) -> State {
+    async fn pitr_put_and_wait(&self, key: &str, value: &str) -> KeyspaceAtRevision {
         let state = self.pitr_put(key, value).await;
-        self.pitr_wait(state.0).await;
+        self.pitr_wait_for_revision(state.0).await;
         state
     }
 
     async fn pitr_enable(&self, vault: Option<VaultId>) {
         let settings = ContinuousBackupSettings { enabled: true, vault, retention_hours: None };
         self.console.backups.set_continuous_backup(&self.permit().await, settings).await.unwrap();
-        self.pitr_wait(state_at(&self.etcd.client(0), 0).await.0).await;
+        self.pitr_wait_for_revision(state_at(&self.etcd.client(0), 0).await.0).await;
     }
 
     async fn pitr_status(&self) -> ContinuousBackup {
@@ -91,7 +91,7 @@ impl Fixture {
     }
 
     /// Waits until the newest window reaches `revision`.
-    async fn pitr_wait(&self, revision: u64) {
+    async fn pitr_wait_for_revision(&self, revision: u64) {
         until(SETTLE_TIMEOUT, "the revision is recorded", async || {
             // Listing changes makes the recorder flush. The requested range does not exist, so no backup file is read.
             let range = change_range(u64::MAX, u64::MAX);
@@ -111,7 +111,12 @@ impl Fixture {
     }
 
     /// Builds the revision of `expected`, restores it into `target` and compares all keys.
-    async fn pitr_check(&self, target: &mut EtcdCluster, version: &str, expected: &State) {
+    async fn pitr_assert_restore_matches(
+        &self,
+        target: &mut EtcdCluster,
+        version: &str,
+        expected: &KeyspaceAtRevision,
+    ) {
         let built = self.pitr_build(expected.0).await.unwrap();
         assert_eq!((built.revision, built.etcd_checksum_valid), (Some(JsonU64(expected.0)), Some(true)));
         restore(target, version, &self.vault_dir().join(&built.name), &[]).await;
@@ -124,7 +129,7 @@ impl Fixture {
         self.console.start().await.unwrap();
     }
 
-    async fn pitr_maintain(&self) {
+    async fn pitr_run_maintenance(&self) {
         self.wait_until_healthy(self.etcd.len()).await;
         self.console.backups.maintain_continuous_backup(&self.id).await.unwrap();
     }
@@ -152,11 +157,11 @@ async fn accidental_change_is_found_and_the_state_before_it_is_restored() {
     let client = fixture.etcd.client(0);
     let lease = client.grant_lease(600, SETTLE_TIMEOUT).await.unwrap();
     apply(&client, vec![leased_put("/app/lock", lease), TxnOp::put("/other/x", "1", None)]).await;
-    let before = fixture.pitr_record("/app/a", "2").await;
+    let before = fixture.pitr_put_and_wait("/app/a", "2").await;
     let time = fixture.console.now().plus_millis(1000);
     fixture.clock.advance(MINUTE);
     apply(&client, vec![delete_prefix("/app/")]).await;
-    fixture.pitr_record("/app/a", "3").await;
+    fixture.pitr_put_and_wait("/app/a", "3").await;
     assert_eq!(fixture.pitr_windows().await, [(2, 6)]);
 
     let backups = &fixture.console.backups;
@@ -191,8 +196,8 @@ async fn soak_earlier_revision_is_rebuilt_from_a_snapshot_without_continuous_bac
     fixture.pitr_put("/a", "3").await;
     fixture.etcd.client(0).compact(JsonU64(3), SETTLE_TIMEOUT).await.unwrap();
     fixture.take_snapshot().await;
-    fixture.pitr_check(&mut EtcdCluster::start(1).await, VERSION, &wanted).await;
-    fixture.wait_for_content(&fixture.pitr_build(3).await.unwrap().id).await;
+    fixture.pitr_assert_restore_matches(&mut EtcdCluster::start(1).await, VERSION, &wanted).await;
+    fixture.wait_for_content_verification(&fixture.pitr_build(3).await.unwrap().id).await;
     assert!(fixture.pitr_build(2).await.unwrap_err().title.contains("revision 2 is compacted"));
     let changed = fixture.console.backups.changed_keys(&fixture.id, &change_range(4, 4)).await.unwrap();
     assert_eq!(changed.keys[0].before.as_ref().unwrap().value, b"2");
@@ -200,7 +205,7 @@ async fn soak_earlier_revision_is_rebuilt_from_a_snapshot_without_continuous_bac
 }
 
 /// Runs a random workload with console restarts, leader changes and compactions. `QUORATE_SEED` selects the workload.
-async fn random_revisions_equal_the_source(version: &str) {
+async fn assert_random_revisions_match_the_source(version: &str) {
     let seed: u64 = std::env::var("QUORATE_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("QUORATE_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
@@ -212,7 +217,7 @@ async fn random_revisions_equal_the_source(version: &str) {
     let mut samples = Vec::new();
     for round in 0..8 {
         let client = fixture.etcd.client(0);
-        let start = fixture.pitr_record("/round", &round.to_string()).await.0;
+        let start = fixture.pitr_put_and_wait("/round", &round.to_string()).await.0;
         match round % 4 {
             1 => fixture.console.stop().await,
             2 => {
@@ -247,42 +252,42 @@ async fn random_revisions_equal_the_source(version: &str) {
         if round % 4 == 1 {
             fixture.pitr_start_console().await;
         }
-        fixture.pitr_wait(end).await;
+        fixture.pitr_wait_for_revision(end).await;
         if round == 4 {
             fixture.clock.advance(DAY);
-            fixture.pitr_maintain().await;
+            fixture.pitr_run_maintenance().await;
         }
     }
-    fixture.pitr_maintain().await;
+    fixture.pitr_run_maintenance().await;
     let status = fixture.pitr_status().await;
     assert!(status.windows.len() == 1 && status.verified_at.is_some(), "{status:?}");
     let mut target = EtcdCluster::start_version(version, 1).await;
     for expected in &samples {
-        fixture.pitr_check(&mut target, version, expected).await;
+        fixture.pitr_assert_restore_matches(&mut target, version, expected).await;
     }
     fixture.console.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_snapshots_built_at_random_revisions_match_the_source_cluster_on_3_5() {
-    random_revisions_equal_the_source(ETCD_3_5).await;
+    assert_random_revisions_match_the_source(ETCD_3_5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_snapshots_built_at_random_revisions_match_the_source_cluster_on_3_6() {
-    random_revisions_equal_the_source(ETCD_3_6).await;
+    assert_random_revisions_match_the_source(ETCD_3_6).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_snapshots_built_at_random_revisions_match_the_source_cluster_on_3_7() {
-    random_revisions_equal_the_source(ETCD_3_7).await;
+    assert_random_revisions_match_the_source(ETCD_3_7).await;
 }
 
 #[tokio::test]
-async fn soak_missing_or_damaged_segment_is_an_error_and_a_gap() {
+async fn soak_missing_or_damaged_segment_fails_the_build_and_splits_the_restore_window() {
     let fixture = recording().await;
     for value in ["3", "4", "5"] {
-        fixture.pitr_record("/a", value).await;
+        fixture.pitr_put_and_wait("/a", value).await;
     }
     let segments = segment_files(&fixture.vault_dir());
     truncate(&segments[2], 50);
@@ -292,7 +297,7 @@ async fn soak_missing_or_damaged_segment_is_an_error_and_a_gap() {
     let missing = fixture.pitr_build(4).await.unwrap_err().title;
     assert!(missing.contains("revisions 4 to 4") && missing.contains("missing"), "{missing}");
     fixture.pitr_wait_for_finding(FindingCode::ContinuousBackupInvalid).await;
-    fixture.pitr_maintain().await;
+    fixture.pitr_run_maintenance().await;
     assert_eq!(fixture.pitr_windows().await, [(2, 3), (5, 5)]);
     fixture.console.stop().await;
 }
@@ -301,13 +306,13 @@ async fn soak_missing_or_damaged_segment_is_an_error_and_a_gap() {
 async fn soak_verification_against_a_base_snapshot_detects_an_event_missing_from_the_log() {
     let fixture = recording().await;
     apply(&fixture.etcd.client(0), vec![TxnOp::put("/a", "1", None), TxnOp::put("/b", "1", None)]).await;
-    fixture.pitr_wait(3).await;
+    fixture.pitr_wait_for_revision(3).await;
     let path = segment_files(&fixture.vault_dir()).remove(0);
     let mut segment = Segment::from_file(&std::fs::read(&path).unwrap()).unwrap();
     segment.revisions[0].events.pop();
     std::fs::write(&path, segment.to_file()).unwrap();
     fixture.clock.advance(DAY);
-    fixture.pitr_maintain().await;
+    fixture.pitr_run_maintenance().await;
     assert!(fixture.pitr_status().await.verification_problem.contains("does not match"));
     assert_eq!(fixture.pitr_windows().await, [(2, 2), (3, 3)]);
     fixture.console.stop().await;
@@ -317,7 +322,7 @@ async fn soak_verification_against_a_base_snapshot_detects_an_event_missing_from
 async fn soak_restore_outside_the_console_starts_a_new_timeline() {
     let mut fixture = recording().await;
     let file = fixture.vault_dir().join(fixture.take_snapshot().await.name);
-    let old = fixture.pitr_record("/a", "old history").await;
+    let old = fixture.pitr_put_and_wait("/a", "old history").await;
     fixture.console.stop().await;
     // The restored cluster keeps its ID, and its revision exceeds the last recorded one. The recorder can therefore
     // detect the restore only by comparing the digest of that revision.
@@ -325,32 +330,32 @@ async fn soak_restore_outside_the_console_starts_a_new_timeline() {
     fixture.pitr_put("/a", "new history").await;
     fixture.pitr_put("/b", "1").await;
     fixture.pitr_start_console().await;
-    fixture.pitr_wait(4).await;
+    fixture.pitr_wait_for_revision(4).await;
     assert_eq!(fixture.pitr_windows().await, [(2, 3), (4, 4)]);
     let windows = fixture.pitr_status().await.windows;
     assert_ne!(windows[0].timeline, windows[1].timeline);
-    fixture.pitr_check(&mut EtcdCluster::start(1).await, VERSION, &old).await;
+    fixture.pitr_assert_restore_matches(&mut EtcdCluster::start(1).await, VERSION, &old).await;
 
     restore(&mut fixture.etcd, VERSION, &file, &["--bump-revision=1000", "--mark-compacted"]).await;
-    fixture.pitr_wait(1002).await;
-    let bumped = fixture.pitr_record("/c", "1").await;
+    fixture.pitr_wait_for_revision(1002).await;
+    let bumped = fixture.pitr_put_and_wait("/c", "1").await;
     assert_eq!(fixture.pitr_windows().await, [(2, 3), (4, 4), (1002, 1003)]);
     assert!(fixture.pitr_build(4).await.is_ok(), "a revision bump reuses no revision number");
-    fixture.pitr_check(&mut EtcdCluster::start(1).await, VERSION, &bumped).await;
+    fixture.pitr_assert_restore_matches(&mut EtcdCluster::start(1).await, VERSION, &bumped).await;
     fixture.console.stop().await;
 }
 
 #[tokio::test]
 async fn soak_compaction_of_unrecorded_revisions_is_reported_as_a_gap() {
     let mut fixture = recording().await;
-    fixture.pitr_record("/a", "3").await;
+    fixture.pitr_put_and_wait("/a", "3").await;
     fixture.console.stop().await;
     for value in ["4", "5", "6"] {
         fixture.pitr_put("/a", value).await;
     }
     fixture.etcd.client(0).compact(JsonU64(6), SETTLE_TIMEOUT).await.unwrap();
     fixture.pitr_start_console().await;
-    fixture.pitr_wait(6).await;
+    fixture.pitr_wait_for_revision(6).await;
     assert_eq!(fixture.pitr_windows().await, [(2, 3), (6, 6)]);
     assert!(fixture.pitr_build(5).await.unwrap_err().title.contains("compacted"));
     fixture.pitr_wait_for_finding(FindingCode::ContinuousBackupGap).await;
@@ -360,7 +365,7 @@ async fn soak_compaction_of_unrecorded_revisions_is_reported_as_a_gap() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_long_backlog_is_filled_from_a_snapshot() {
     let mut fixture = recording().await;
-    fixture.pitr_record("/a", "3").await;
+    fixture.pitr_put_and_wait("/a", "3").await;
     fixture.console.stop().await;
     let client = fixture.etcd.client(0);
     for n in 0..10_001 {
@@ -369,7 +374,9 @@ async fn soak_long_backlog_is_filled_from_a_snapshot() {
     fixture.pitr_start_console().await;
     until(SETTLE_TIMEOUT, "the gap is filled", async || fixture.pitr_windows().await == [(2, 10_004)]).await;
     assert_eq!(fixture.store.base_snapshots(&fixture.id).await.unwrap().len(), 2);
-    fixture.pitr_check(&mut EtcdCluster::start(1).await, VERSION, &state_at(&client, 5000).await).await;
+    fixture
+        .pitr_assert_restore_matches(&mut EtcdCluster::start(1).await, VERSION, &state_at(&client, 5000).await)
+        .await;
     fixture.console.stop().await;
 }
 
@@ -377,13 +384,13 @@ async fn soak_long_backlog_is_filled_from_a_snapshot() {
 async fn soak_retention_deletes_only_segments_outside_the_restore_window() {
     let fixture = recording().await;
     for value in ["3", "4"] {
-        fixture.pitr_record("/a", value).await;
+        fixture.pitr_put_and_wait("/a", value).await;
         fixture.clock.advance(DAY);
-        fixture.pitr_maintain().await;
+        fixture.pitr_run_maintenance().await;
     }
     assert_eq!(fixture.pitr_windows().await, [(2, 4)]);
     fixture.clock.advance(2 * DAY + HOUR);
-    fixture.pitr_maintain().await;
+    fixture.pitr_run_maintenance().await;
     assert_eq!((fixture.pitr_windows().await, segment_files(&fixture.vault_dir()).len()), (vec![(3, 4)], 1));
     let snapshot_bytes: u64 = fixture.rows().await.iter().map(|row| row.bytes.0).sum();
     assert_eq!(fixture.vault().await.used.0, snapshot_bytes + fixture.pitr_status().await.log_bytes.0);
@@ -400,42 +407,42 @@ async fn soak_full_storage_interrupts_recording_without_loss() {
     });
     assert!(problem.await.contains("size limit"));
     fixture.set_budget(1 << 30).await;
-    fixture.pitr_wait(state.0).await;
+    fixture.pitr_wait_for_revision(state.0).await;
     assert_eq!(fixture.pitr_windows().await, [(2, 3)]);
     fixture.console.stop().await;
 }
 
 /// Records a continuous backup, then starts a console with an empty database and the same backup storage. Asserts that
 /// the new console finds the stored log and continues its timeline without a gap.
-async fn log_survives_the_loss_of_the_database(vault: NewVault, secrets: NewVaultSecrets) {
+async fn assert_log_survives_console_database_loss(vault: NewVault, secrets: NewVaultSecrets) {
     let lost = Fixture::with_data(1, 0).await;
     lost.pitr_put("/a", "2").await;
     lost.pitr_enable(Some(lost.create_vault(vault.clone(), secrets.clone()).await.unwrap().id)).await;
-    let expected = lost.pitr_record("/a", "3").await;
+    let expected = lost.pitr_put_and_wait("/a", "3").await;
     lost.console.stop().await;
     lost.pitr_put("/a", "4").await;
 
     let fixture = Fixture::with_config(lost.etcd, |_| {}).await;
     fixture.pitr_enable(Some(fixture.create_vault(vault, secrets).await.unwrap().id)).await;
     assert_eq!(fixture.pitr_windows().await, [(2, 4)]);
-    fixture.pitr_check(&mut EtcdCluster::start(1).await, VERSION, &expected).await;
+    fixture.pitr_assert_restore_matches(&mut EtcdCluster::start(1).await, VERSION, &expected).await;
     fixture.console.stop().await;
 }
 
 #[tokio::test]
-async fn soak_encrypted_log_survives_the_loss_of_the_database() {
+async fn soak_encrypted_revision_log_survives_console_database_loss() {
     let directory = tempfile::tempdir().unwrap();
     let (path, identity) = (directory.path().join("encrypted"), IDENTITY.into());
     let recipient = Some(quorate_backup_storage::recipient_of_identity(&identity).unwrap());
     let secrets = NewVaultSecrets { identity: Some(identity), ..Default::default() };
-    log_survives_the_loss_of_the_database(NewVault { recipient, ..local_vault("encrypted", &path) }, secrets).await;
+    assert_log_survives_console_database_loss(NewVault { recipient, ..local_vault("encrypted", &path) }, secrets).await;
     let segments = segment_files(&path);
     assert_eq!(segments.len(), 2);
     assert!(segments.iter().all(|path| std::fs::read(path).unwrap().starts_with(b"age-encryption.org")));
 }
 
 #[tokio::test]
-async fn soak_log_in_s3_survives_the_loss_of_the_database() {
+async fn soak_revision_log_in_s3_survives_console_database_loss() {
     let server = Server::start().await;
     let location = VaultLocation::S3 {
         endpoint: format!("http://{}", server.address),
@@ -449,5 +456,5 @@ async fn soak_log_in_s3_survives_the_loss_of_the_database() {
     };
     let secrets = NewVaultSecrets { secret_access_key: Some(SECRET_ACCESS_KEY.into()), ..Default::default() };
     let vault = NewVault { name: "far".into(), location, budget: None, recipient: None };
-    log_survives_the_loss_of_the_database(vault, secrets).await;
+    assert_log_survives_console_database_loss(vault, secrets).await;
 }

@@ -13,7 +13,7 @@ use quorate_testkit::until::until;
 use std::os::unix::fs::PermissionsExt;
 
 #[tokio::test]
-async fn snapshot_is_intact_private_and_has_a_manifest() {
+async fn snapshot_has_a_valid_checksum_owner_only_permissions_and_a_manifest() {
     let fixture = Fixture::with_data(3, 2).await;
     let leader = fixture.etcd.member(fixture.etcd.leader_among(&[0, 1, 2]).await).name().to_owned();
     let row = fixture.take_snapshot().await;

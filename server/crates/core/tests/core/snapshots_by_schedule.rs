@@ -27,7 +27,7 @@ async fn schedule_hourly(fixture: &Fixture, keep_last: u32) -> Schedule {
 /// Waits until there are `count` snapshots and all are good, and returns them.
 async fn wait_for_good_snapshots(fixture: &Fixture, count: usize) -> Vec<Snapshot> {
     fixture
-        .wait_for_rows("all snapshots have ended", |rows| {
+        .wait_for_snapshot_rows("all snapshots have ended", |rows| {
             rows.iter().all(|row| row.state == SnapshotState::Good) && rows.len() == count
         })
         .await
@@ -135,7 +135,7 @@ async fn snapshot_retention_keeps_manual_snapshots_and_open_downloads() {
     let first_chunk = stream.next().await.unwrap().unwrap();
     fixture.clock.advance(HOUR + 60_000);
     let remaining = fixture
-        .wait_for_rows("the old snapshot is deleted", |rows| {
+        .wait_for_snapshot_rows("the old snapshot is deleted", |rows| {
             rows.len() == 2 && rows.iter().all(|row| row.is_good() && row.id != first.id)
         })
         .await;
@@ -155,7 +155,7 @@ async fn full_vault_evicts_expired_snapshots_to_fit_a_new_snapshot() {
     let schedule = schedule_hourly(&fixture, 2).await;
     let wait_for_verified = async |count: usize| {
         fixture
-            .wait_for_rows("all snapshots are verified", |rows| {
+            .wait_for_snapshot_rows("all snapshots are verified", |rows| {
                 rows.len() == count && rows.iter().all(|row| row.content.is_some())
             })
             .await
@@ -167,7 +167,7 @@ async fn full_vault_evicts_expired_snapshots_to_fit_a_new_snapshot() {
     fixture.set_budget(both[0].bytes.0 * 5 / 2).await;
     fixture.clock.advance(HOUR + 60_000);
     let remaining = fixture
-        .wait_for_rows("the next snapshot is good", |rows| {
+        .wait_for_snapshot_rows("the next snapshot is good", |rows| {
             rows[0].id != both[0].id && rows.iter().all(Snapshot::is_good)
         })
         .await;

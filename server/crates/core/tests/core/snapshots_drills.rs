@@ -72,7 +72,7 @@ async fn drill_of_an_encrypted_snapshot_requires_the_age_identity() {
     let secrets = NewVaultSecrets { identity: Some(identity), ..NewVaultSecrets::default() };
     fixture.edit_vault(&id, encrypted_vault, secrets).await.unwrap();
     let fixture = fixture.restart().await;
-    fixture.wait_for_content(&row.id).await;
+    fixture.wait_for_content_verification(&row.id).await;
     let started = fixture.start_drill(&row.id, &NewDrill::default()).await.unwrap();
     assert_eq!(fixture.wait_for_drill(&started.id).await.problem, "");
     fixture.console.stop().await;
@@ -81,7 +81,7 @@ async fn drill_of_an_encrypted_snapshot_requires_the_age_identity() {
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_rejected_by_etcd_does_not_count_as_last_good() {
     let fixture = Fixture::with_data(1, 1).await;
-    let original = fixture.wait_for_content(&fixture.take_snapshot().await.id).await;
+    let original = fixture.wait_for_content_verification(&fixture.take_snapshot().await.id).await;
     // A valid database header followed by zeros, like a copy from a disk that lost data.
     let mut bytes = fixture.contents(&original);
     bytes.truncate(bytes.len() - 32);
@@ -141,7 +141,7 @@ async fn insert_upload_with_auth(fixture: &Fixture, secured: &SecuredEtcd, templ
 async fn snapshot_with_auth_is_verified_only_once_credentials_exist() {
     let (fixture, secured) = (Fixture::with_data(1, 0).await, SecuredEtcd::start().await);
     secured.enable_auth().await;
-    let original = fixture.wait_for_content(&fixture.take_snapshot().await.id).await;
+    let original = fixture.wait_for_content_verification(&fixture.take_snapshot().await.id).await;
     let id = insert_upload_with_auth(&fixture, &secured, &original).await.id;
     let fixture = fixture.restart().await;
     until(SETTLE_TIMEOUT, "verification was attempted", async || {
@@ -171,14 +171,14 @@ async fn snapshot_with_auth_is_verified_only_once_credentials_exist() {
     tx.assign_snapshot(&id, &cluster).await.unwrap();
     tx.commit().await.unwrap();
     let fixture = fixture.restart().await;
-    assert_eq!(fixture.wait_for_content(&id).await.problem, "");
+    assert_eq!(fixture.wait_for_content_verification(&id).await.problem, "");
     fixture.console.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_drill_restarts_once_and_scheduled_drills_skip_uploads() {
     let fixture = Fixture::with_data(1, 0).await;
-    let original = fixture.wait_for_content(&fixture.take_snapshot().await.id).await;
+    let original = fixture.wait_for_content_verification(&fixture.take_snapshot().await.id).await;
     fixture.clock.advance(1000);
     let uploaded = fixture.upload(&fixture.contents(&original)).await;
     assert!(uploaded.at > original.at);
@@ -250,6 +250,6 @@ async fn failed_content_verification_is_retried() {
     let _ = fs::remove_dir_all(&binaries_dir);
     fs::rename(&hidden_dir, &binaries_dir).unwrap();
     let fixture = fixture.restart().await;
-    assert_eq!(fixture.wait_for_content(&row.id).await.problem, "");
+    assert_eq!(fixture.wait_for_content_verification(&row.id).await.problem, "");
     fixture.console.stop().await;
 }

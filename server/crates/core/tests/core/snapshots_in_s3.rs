@@ -8,9 +8,9 @@ use quorate_core::backups::snapshots::{DownloadRange, NewUpload};
 use quorate_core::backups::storage::NewVaultSecrets;
 use quorate_domain::backups::snapshots::{NewVault, Snapshot, SnapshotState, Vault, VaultLocation};
 use quorate_domain::{Problem, ProblemKind, SecretId, VaultId};
-use quorate_store::{VAULT_SECRET, VaultRow};
+use quorate_store::{VAULT_SECRET_PURPOSE, VaultRow};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
-use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, CuttingProxy, SECRET_ACCESS_KEY, Server};
+use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, DisconnectingProxy, SECRET_ACCESS_KEY, Server};
 use quorate_testkit::until::until;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -58,10 +58,10 @@ async fn upload_bytes(
 async fn s3_outage_during_a_transfer_fails_the_snapshot_and_leaves_no_object() {
     let fixture = Fixture::with_data(1, 32).await;
     let server = Server::start().await;
-    let proxy = CuttingProxy::start(server.address, 12_000_000, false).await;
+    let proxy = DisconnectingProxy::start(server.address, 12_000_000, false).await;
     let vault = create_s3_vault(&fixture, proxy.address).await;
     let row = fixture.take_snapshot_in(&vault).await;
-    assert!(proxy.was_cut() && row.state == SnapshotState::Failed, "{row:?}");
+    assert!(proxy.reached_byte_limit() && row.state == SnapshotState::Failed, "{row:?}");
     assert!(row.problem.contains("is unreachable") && !row.problem.contains(SECRET_ACCESS_KEY), "{}", row.problem);
     assert_eq!(files(&objects_dir(&server)), Vec::<String>::new());
     // The failed snapshot does not block the next one.
@@ -79,7 +79,7 @@ async fn wrong_s3_key_is_reported_on_the_field_and_on_the_snapshot() {
     let (id, secret) = (VaultId::from_random([8; 10]), SecretId::from_random([8; 10]));
     let vault = Vault { id, name: "far".into(), location: s3_location(server.address, "one"), ..fixture.vault().await };
     let mut tx = fixture.store.begin().await.unwrap();
-    tx.put_secret(&secret, VAULT_SECRET, &"another".into(), vault.at).await.unwrap();
+    tx.put_secret(&secret, VAULT_SECRET_PURPOSE, &"another".into(), vault.at).await.unwrap();
     let row = VaultRow { vault: vault.clone(), secret: Some(secret), identity: None };
     tx.insert_vault(&row).await.unwrap();
     tx.commit().await.unwrap();
@@ -134,7 +134,7 @@ async fn soak_retention_waits_for_a_download_from_a_bucket() {
     // Wait until all snapshots are good and verified, so that only retention and open downloads affect deletion.
     let wait_for_verified = async |count: usize| {
         fixture
-            .wait_for_rows("all snapshots are verified", |rows| {
+            .wait_for_snapshot_rows("all snapshots are verified", |rows| {
                 rows.len() == count && rows.iter().all(|row| row.is_good() && row.content.is_some())
             })
             .await
@@ -156,7 +156,7 @@ async fn soak_retention_waits_for_a_download_from_a_bucket() {
     // Once the download has ended, the next run deletes the old snapshot.
     fixture.clock.advance(HOUR);
     fixture
-        .wait_for_rows("the old snapshots are deleted", |rows| {
+        .wait_for_snapshot_rows("the old snapshots are deleted", |rows| {
             rows.len() == 1 && rows.iter().all(|row| row.is_good() && row.id != first.id)
         })
         .await;
@@ -191,7 +191,7 @@ async fn snapshot_can_be_rechecked_after_s3_was_down_at_startup() {
     // between.
     let member_address: SocketAddr = fixture.etcd.member(0).client_url().trim_start_matches("http://").parse().unwrap();
     let proxy =
-        CuttingProxy::start_at(SocketAddr::new(member_address.ip(), 0), server.address, 200_000_000, false).await;
+        DisconnectingProxy::start_at(SocketAddr::new(member_address.ip(), 0), server.address, 200_000_000, false).await;
     let vault = create_s3_vault(&fixture, proxy.address).await;
     let good = fixture.take_snapshot_in(&vault).await;
     fixture.reset_to_in_progress(&good).await;
@@ -200,7 +200,7 @@ async fn snapshot_can_be_rechecked_after_s3_was_down_at_startup() {
     let fixture = fixture.restart().await;
     let row = fixture.wait_for_snapshot(&good.id).await;
     assert!(row.state == SnapshotState::Failed && row.problem.contains("verify the snapshot again"), "{}", row.problem);
-    let _proxy = CuttingProxy::start_at(address, server.address, 200_000_000, false).await;
+    let _proxy = DisconnectingProxy::start_at(address, server.address, 200_000_000, false).await;
     fixture.console.backups.check_snapshot(&fixture.permit().await, &good.id).await.unwrap();
     until(SETTLE_TIMEOUT, "the snapshot is good again", async || fixture.row(&good.id).await.is_good()).await;
     assert_eq!(fixture.row(&good.id).await.sha256, good.sha256);

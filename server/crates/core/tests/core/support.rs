@@ -4,7 +4,7 @@ pub mod keys;
 pub mod snapshots;
 
 use quorate_core::clock::{Clock, SystemClock, TestClock};
-use quorate_core::permit::Act;
+use quorate_core::permit::ActionMarker;
 use quorate_core::{Actor, AuthMethod, Config, Console, CoreError, Permit};
 use quorate_domain::audit::AuditEvent;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
@@ -119,7 +119,7 @@ impl Fixture {
         Scope::Keys(self.id.clone(), key.into())
     }
 
-    pub async fn key_permit<A: Act>(&self, key: &str) -> Permit<A> {
+    pub async fn key_permit<A: ActionMarker>(&self, key: &str) -> Permit<A> {
         self.permit_as(&Actor::cli(), self.key_scope(key)).await
     }
 
@@ -144,15 +144,15 @@ impl Fixture {
 
 impl<E> Fixture<E> {
     /// Returns the CLI's permit for the cluster, or a global permit if there is no cluster.
-    pub async fn permit<A: Act>(&self) -> Permit<A> {
+    pub async fn permit<A: ActionMarker>(&self) -> Permit<A> {
         self.permit_as(&Actor::cli(), self.scope.clone()).await
     }
 
-    pub async fn global_permit<A: Act>(&self) -> Permit<A> {
+    pub async fn global_permit<A: ActionMarker>(&self) -> Permit<A> {
         self.permit_as(&Actor::cli(), Scope::Global).await
     }
 
-    pub async fn permit_as<A: Act>(&self, actor: &Actor, scope: Scope) -> Permit<A> {
+    pub async fn permit_as<A: ActionMarker>(&self, actor: &Actor, scope: Scope) -> Permit<A> {
         self.console.auth.permit(actor, scope).await.unwrap()
     }
 

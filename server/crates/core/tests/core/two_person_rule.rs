@@ -34,7 +34,10 @@ async fn enabling_the_rule_takes_one_admin_and_disabling_takes_two() {
     let self_approval = fixture.approve(&anna, &request).await.unwrap_err();
     assert_eq!(self_approval.kind, ProblemKind::Forbidden);
     let operator = fixture.add_user("otto", Role::Operator).await;
-    assert!(fixture.console.auth.permit_decision(&operator, &request).await.is_err(), "only an admin may decide");
+    assert!(
+        fixture.console.auth.permit_approval_decision(&operator, &request).await.is_err(),
+        "only an admin may decide"
+    );
     assert_eq!(fixture.approve(&bea, &request).await.unwrap(), ApprovalOutcome::SwitchedOff);
     assert!(!is_rule_enabled(&fixture).await);
     assert_eq!(
@@ -56,7 +59,7 @@ async fn enabling_the_rule_takes_one_admin_and_disabling_takes_two() {
 }
 
 #[tokio::test]
-async fn rule_requires_an_approver_and_blocks_forgetting_the_cluster() {
+async fn rule_requires_an_approver_and_blocks_removing_the_cluster() {
     let (fixture, anna, bea) = with_two_person_rule().await;
 
     let forget = fixture.permit_as::<act::ForgetClusters>(&anna, fixture.cluster_scope()).await;

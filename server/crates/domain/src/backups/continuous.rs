@@ -4,7 +4,7 @@
 mod catalog;
 mod state;
 
-pub use catalog::{Base, LogRun, SegmentInfo, expired_bases, snapshot_with_revision, windows};
+pub use catalog::{Base, RecordedRevisionRange, SegmentInfo, expired_base_count, snapshot_with_revision, windows};
 pub use state::{LogGap, RecorderPosition, RecorderState, TimelineEnd};
 
 use crate::ids::{SnapshotId, TimelineId, VaultId};

@@ -18,7 +18,7 @@ pub use restore::{
     RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RevertRestoreParams, RevisionBump,
 };
 pub use retention::{Retention, RetentionCandidate};
-pub use revision_bump::{calculate_bump, current_history};
+pub use revision_bump::{calculate_bump, samples_since_last_restore};
 pub use schedule::{NewSchedule, NextRun, Schedule};
 pub use survivors::{
     LogPosition, MembershipDifference, RecoveryOption, SurvivingData, Survivor, SurvivorState, SurvivorSummary,

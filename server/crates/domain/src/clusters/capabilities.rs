@@ -51,10 +51,10 @@ pub fn capabilities(record: &ClusterRecord, pki: &ClusterPki) -> Vec<Capability>
 /// Whether `kind` can run on a cluster, and if not, what would enable it.
 pub fn capability(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Capability {
     let limits = [
-        version_limit(record, kind),
-        image_limit(record, kind),
-        member_limit(record, kind),
-        certificate_limit(record, pki, kind),
+        version_restriction(record, kind),
+        container_restriction(record, kind),
+        host_access_restriction(record, kind),
+        certificate_restriction(record, pki, kind),
     ];
     // Use the first refusal or, if there is no refusal, the first restriction.
     let limit = limits.into_iter().flatten().min_by_key(|limit| limit.possible);
@@ -150,7 +150,7 @@ fn required_access(kind: OperationKind) -> Option<(HostAccess, RequiredMembers)>
     })
 }
 
-fn version_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Restriction> {
+fn version_restriction(record: &ClusterRecord, kind: OperationKind) -> Option<Restriction> {
     use OperationKind as K;
     let changes_members = required_access(kind).is_some() || matches!(kind, K::MoveLeader | K::PromoteMember);
     if record.version >= Version::OLDEST_MANAGED
@@ -163,7 +163,7 @@ fn version_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Restrict
 }
 
 /// Why the console lacks `access` to a member.
-fn access_obstacle(member: &ClusterMemberRecord, access: HostAccess) -> Option<String> {
+fn missing_access_reason(member: &ClusterMemberRecord, access: HostAccess) -> Option<String> {
     if member.host.is_none() {
         return Some("its host is not registered in the console".into());
     }
@@ -171,16 +171,17 @@ fn access_obstacle(member: &ClusterMemberRecord, access: HostAccess) -> Option<S
     member.layout.check_controllable().err().or(unreadable.map(str::to_owned))
 }
 
-fn image_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Restriction> {
+fn container_restriction(record: &ClusterRecord, kind: OperationKind) -> Option<Restriction> {
     use OperationKind as K;
-    let owned =
+    let image_managed_kinds =
         [K::UpgradeCluster, K::DowngradeCluster, K::RotateCa, K::EnableTls, K::UpdateMemberUrls, K::ReturnFromRestore];
-    if (owned.contains(&kind) || kind == K::RenewCertificates)
+    if (image_managed_kinds.contains(&kind) || kind == K::RenewCertificates)
         && record.members.iter().any(|member| member.layout.container.is_some())
     {
         return refusal("The members run in containers", "Change the Compose file or the unit on one host at a time");
     }
-    let applies = owned.contains(&kind) && record.members.iter().any(|member| member.layout.is_static_pod());
+    let applies =
+        image_managed_kinds.contains(&kind) && record.members.iter().any(|member| member.layout.is_static_pod());
     refusal("The members are kubeadm's static pods", manager_remedy(Manager::StaticPod, kind)).filter(|_| applies)
 }
 
@@ -221,10 +222,10 @@ fn manager_remedy(manager: Manager, kind: OperationKind) -> &'static str {
     }
 }
 
-fn member_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Restriction> {
+fn host_access_restriction(record: &ClusterRecord, kind: OperationKind) -> Option<Restriction> {
     let (access, needed) = required_access(kind)?;
     let blocked: Vec<(&ClusterMemberRecord, String)> =
-        record.members.iter().filter_map(|member| Some((member, access_obstacle(member, access)?))).collect();
+        record.members.iter().filter_map(|member| Some((member, missing_access_reason(member, access)?))).collect();
     let first = blocked.first()?.0;
     // Registering another host does not help if a distribution manages the cluster.
     let mut managers = blocked.iter().filter_map(|(member, _)| member.layout.manager);
@@ -255,7 +256,7 @@ fn member_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Restricti
     Some(Restriction { possible: true, reason: format!("{consequence} ({details})"), remedy })
 }
 
-fn certificate_limit(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Option<Restriction> {
+fn certificate_restriction(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Option<Restriction> {
     use OperationKind as K;
     let plain = |url: &String| url.starts_with("http:");
     let client_tls = record.scheme == Scheme::Https;
@@ -366,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn distributions_allow_no_change_on_a_host_and_show_their_recovery_command() {
+    fn kubernetes_distributions_refuse_host_operations_and_show_their_recovery_command() {
         for (manager, command) in [
             (Some(Manager::K3s), "k3s server --cluster-reset"),
             (Some(Manager::Rke2), "rke2 server --cluster-reset"),

@@ -9,8 +9,8 @@ use crate::operations::plan::DiffLine;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub const QUOTA: &str = "quota-backend-bytes";
-const DEFAULT_QUOTA: u64 = 2 << 30;
+pub const QUOTA_SETTING: &str = "quota-backend-bytes";
+const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 
 /// A file on a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,15 +137,15 @@ pub fn differences(settings: &Settings, identity: &ExpectedIdentity, shared: &Se
 /// Returns the drift if the quota in `settings` is not the quota that the console set. A repair never lowers the quota,
 /// because that could raise a NOSPACE alarm.
 pub fn quota_drift(settings: &Settings, expected: u64) -> Option<Drift> {
-    let found = settings.get(QUOTA).map_or("", String::as_str);
+    let found = settings.get(QUOTA_SETTING).map_or("", String::as_str);
     let actual = match found.parse::<i64>() {
         // A negative value disables the quota.
         Ok(bytes) if bytes < 0 => u64::MAX,
         Ok(bytes) if bytes > 0 => bytes.unsigned_abs(),
-        _ => DEFAULT_QUOTA,
+        _ => DEFAULT_QUOTA_BYTES,
     };
     (actual != expected && !found.contains("$(")).then(|| Drift {
-        subject: QUOTA.into(),
+        subject: QUOTA_SETTING.into(),
         found: found.into(),
         expected: expected.to_string(),
         repairable: actual < expected,
@@ -217,7 +217,7 @@ mod tests {
     #[test]
     fn a_changed_quota_is_drift_and_is_never_lowered() {
         let repairable = |found: &str, expected: u64| {
-            quota_drift(&settings(&[(QUOTA, found)]), expected).map(|drift| drift.repairable)
+            quota_drift(&settings(&[(QUOTA_SETTING, found)]), expected).map(|drift| drift.repairable)
         };
         assert_eq!([repairable("5", 5), repairable("", 2 << 30), repairable("0", 2 << 30)], [None; 3]);
         assert_eq!([repairable("4", 5), repairable("", 4 << 30)], [Some(true); 2]);

@@ -2,14 +2,14 @@
 //!
 //! Most polls change nothing but timestamps, latencies and Raft indexes. Their differences take about 50 bytes,
 //! where a full view takes about 1,700. The format is the cluster ID, a space, and comma-separated differences in the
-//! order of [`map_numbers`]. Zeros are left empty and trailing zeros are omitted.
+//! order of [`map_volatile_numbers`]. Zeros are left empty and trailing zeros are omitted.
 
 use super::ClusterView;
 use crate::ids::ClusterId;
 use crate::json_u64::JsonU64;
 
 /// Replaces each number that changes during normal operation. Numbers that change on every poll come first.
-fn map_numbers(view: &mut ClusterView, map: &mut dyn FnMut(i64) -> i64) {
+fn map_volatile_numbers(view: &mut ClusterView, map: &mut dyn FnMut(i64) -> i64) {
     let map_u64 =
         |number: JsonU64, map: &mut dyn FnMut(i64) -> i64| JsonU64(map(number.0.cast_signed()).cast_unsigned());
     view.seq = map_u64(view.seq, map);
@@ -36,12 +36,12 @@ fn map_numbers(view: &mut ClusterView, map: &mut dyn FnMut(i64) -> i64) {
 /// Encodes the change from `old` to `new`. Returns `None` if anything other than numbers changed.
 pub fn encode(old: &ClusterView, new: &ClusterView) -> Option<String> {
     let mut targets = Vec::new();
-    map_numbers(&mut new.clone(), &mut |number| {
+    map_volatile_numbers(&mut new.clone(), &mut |number| {
         targets.push(number);
         number
     });
     let (mut patched, mut targets, mut differences) = (old.clone(), targets.into_iter(), Vec::new());
-    map_numbers(&mut patched, &mut |number| {
+    map_volatile_numbers(&mut patched, &mut |number| {
         let target = targets.next().unwrap_or(number);
         differences.push(if target == number { String::new() } else { target.wrapping_sub(number).to_string() });
         target
@@ -57,5 +57,5 @@ pub fn cluster(delta: &str) -> Option<ClusterId> {
 /// Applies an encoded change to the view that it was computed from.
 pub fn apply(view: &mut ClusterView, delta: &str) {
     let mut differences = delta.split([' ', ',']).skip(1).map(|text| text.parse::<i64>().unwrap_or(0));
-    map_numbers(view, &mut |number| number.wrapping_add(differences.next().unwrap_or(0)));
+    map_volatile_numbers(view, &mut |number| number.wrapping_add(differences.next().unwrap_or(0)));
 }

@@ -151,11 +151,11 @@ impl ClusterView {
             HealthReason::NotPolled => "Not polled yet".to_owned(),
             HealthReason::Unreachable => {
                 let error = self.voters().find_map(MemberView::connection_error);
-                format!("Unreachable: {}", error.unwrap_or_else(|| self.reachable_text()))
+                format!("Unreachable: {}", error.unwrap_or_else(|| self.describe_reachable_voters()))
             }
             HealthReason::NoQuorum => {
                 let since = self.no_quorum_since.map(|at| format!(" since {} UTC", &at.to_utc_text()[11..16]));
-                format!("No quorum{}: {}", since.unwrap_or_default(), self.reachable_text())
+                format!("No quorum{}: {}", since.unwrap_or_default(), self.describe_reachable_voters())
             }
             HealthReason::Electing => "Electing a leader".to_owned(),
             HealthReason::Alarm => format!("Alarm: {}", self.alarms.first().map_or("", String::as_str)),
@@ -175,7 +175,7 @@ impl ClusterView {
     }
 
     /// Describes the reachable voters of a cluster without quorum, such as "2 of 4 voters reachable, 3 needed".
-    pub fn reachable_text(&self) -> String {
+    pub fn describe_reachable_voters(&self) -> String {
         let (reachable, tolerance) = (self.reachable_voters(), self.tolerance);
         let cause = if reachable < tolerance.quorum {
             format!("{} needed", tolerance.quorum)

@@ -73,7 +73,7 @@ impl Layout {
 
     /// Checks that the console can stop and start this member's etcd. The error is the reason why it cannot.
     pub fn check_controllable(&self) -> Result<(), String> {
-        if self.unit.is_empty() && !self.runs_image() { Err(self.reason()) } else { Ok(()) }
+        if self.unit.is_empty() && !self.is_containerized() { Err(self.reason()) } else { Ok(()) }
     }
 
     /// A member that the console cannot stop, start or configure.
@@ -93,7 +93,7 @@ impl Layout {
     }
 
     /// Whether etcd is a static pod or a container that the console manages. Its binary is then in an image.
-    pub fn runs_image(&self) -> bool {
+    pub fn is_containerized(&self) -> bool {
         self.is_static_pod() || self.container.is_some()
     }
 

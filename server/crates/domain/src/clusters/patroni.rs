@@ -50,7 +50,7 @@ impl PatroniNode {
 }
 
 /// The advice for a node that [skips the login](PatroniNode::skips_login).
-pub const LOGIN_FIX: &str = "Upgrade Patroni to 3.3.9, 4.0.8, 4.1.1 or later";
+pub const PATRONI_UPGRADE_ADVICE: &str = "Upgrade Patroni to 3.3.9, 4.0.8, 4.1.1 or later";
 
 /// Lists the names of `nodes` with their versions.
 pub fn describe_nodes<'a>(nodes: impl IntoIterator<Item = &'a PatroniNode>) -> String {
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn client_and_etcd_login_behavior_depends_on_the_patch_version() {
+    fn patch_version_determines_if_patroni_skips_login_and_etcd_requires_it() {
         let skips = |text: &str| PatroniNode { name: "pg1".into(), version: text.parse().ok() }.skips_login();
         assert_eq!(["3.0.2", "3.3.8", "4.0.7", "4.1.0"].map(skips), [true; 4]);
         assert_eq!(["3.3.9", "4.0.8", "4.1.1", "4.2.0", "unknown"].map(skips), [false; 5]);

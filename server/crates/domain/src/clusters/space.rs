@@ -67,7 +67,7 @@ pub fn fragmentation(size: u64, in_use: u64) -> u8 {
 
 /// The database size below which a NOSPACE alarm is disarmed. With a larger database, client writes would raise the
 /// alarm again immediately.
-pub fn headroom_limit(quota: u64) -> u64 {
+pub fn nospace_disarm_threshold(quota: u64) -> u64 {
     quota / 10 * 9
 }
 
@@ -145,7 +145,7 @@ impl ConsistencyReport {
     }
 
     /// The members whose data differs from the majority's.
-    pub fn differing(&self) -> impl Iterator<Item = &MemberHash> {
+    pub fn diverged_members(&self) -> impl Iterator<Item = &MemberHash> {
         self.members.iter().filter(|member| member.differs)
     }
 
@@ -162,7 +162,7 @@ impl ConsistencyReport {
         match self.verdict {
             ConsistencyVerdict::Consistent => format!("All voting members have the same hash at revision {revision}"),
             ConsistencyVerdict::Diverged => {
-                let names: Vec<&str> = self.differing().map(|member| member.name.as_str()).collect();
+                let names: Vec<&str> = self.diverged_members().map(|member| member.name.as_str()).collect();
                 format!("The data of {} differs from the majority's at revision {revision}", names.join(", "))
             }
             ConsistencyVerdict::NoMajority => {
@@ -194,7 +194,7 @@ mod tests {
             differs: false,
         };
         let report = ConsistencyReport::compare(JsonU64(7), (1..).zip(hashes).map(member).collect());
-        (report.verdict, report.differing().map(|member| member.id.0).collect())
+        (report.verdict, report.diverged_members().map(|member| member.id.0).collect())
     }
 
     #[test]

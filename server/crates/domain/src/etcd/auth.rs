@@ -178,7 +178,7 @@ impl EtcdAuth {
             return Err(Problem::field("roles", format!("The role {unknown} does not exist")));
         }
         let loses_root = self.user(name).is_some_and(EtcdUser::is_root) && !roles.iter().any(|role| role == ROOT);
-        match self.dependency_reason(name).filter(|_| loses_root) {
+        match self.protected_user_reason(name).filter(|_| loses_root) {
             Some(reason) => Err(conflict(format!("Cannot remove the role root from {name}: {reason}"))),
             None => Ok(()),
         }
@@ -190,7 +190,7 @@ impl EtcdAuth {
     /// The user does not exist, or the console or etcd depends on it.
     pub fn check_delete_user(&self, name: &str) -> Result<(), Problem> {
         self.user(name).ok_or_else(|| Problem::new(ProblemKind::NotFound, format!("etcd user {name} not found")))?;
-        self.dependency_reason(name)
+        self.protected_user_reason(name)
             .map_or(Ok(()), |reason| Err(conflict(format!("Cannot delete the user {name}: {reason}"))))
     }
 
@@ -207,7 +207,7 @@ impl EtcdAuth {
         }
     }
 
-    fn dependency_reason(&self, name: &str) -> Option<&'static str> {
+    fn protected_user_reason(&self, name: &str) -> Option<&'static str> {
         if self.console_user.as_deref() == Some(name) {
             Some("the console authenticates as this user")
         } else {

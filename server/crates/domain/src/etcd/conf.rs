@@ -28,7 +28,7 @@ WantedBy=multi-user.target
 /// The drop-in for the standard unit. It starts etcd after the network is online, restarts it indefinitely with a
 /// delay, and disables the start timeout: etcd sends READY only when it has quorum, so a member of a new cluster must
 /// wait for its peers.
-pub const DROP_IN: &str = "# Written by Quorate; the unit itself is untouched.
+pub const DROP_IN_CONTENT: &str = "# Written by Quorate; the unit itself is untouched.
 [Unit]
 Wants=network-online.target
 After=network-online.target

@@ -104,7 +104,7 @@ impl Version {
 
     /// Whether a watch progress notification is sent only after all earlier events. Before 3.4.25 and 3.5.8, etcd sends
     /// it immediately (CHANGELOG-3.4, CHANGELOG-3.5).
-    pub fn orders_watch_progress(self) -> bool {
+    pub fn sends_watch_progress_in_order(self) -> bool {
         (self >= Self::new(3, 4, 25) && self < Self::new(3, 5, 0)) || self >= Self::new(3, 5, 8)
     }
 
@@ -207,8 +207,8 @@ pub enum IssueSeverity {
     DataLoss,
 }
 
-/// The date of the etcd changelogs from which [`NEWEST`] and the known issues were taken.
-pub const DATA_DATE: &str = "2026-11-14";
+/// /// The date of the etcd changelogs from which [`LATEST_RELEASES`] and the known issues were taken.
+pub const RELEASE_DATA_DATE: &str = "2026-11-14";
 
 /// The latest known release of each minor version, oldest first.
 pub const LATEST_RELEASES: [Version; 4] =
@@ -290,7 +290,7 @@ pub struct VersionOffer {
 impl VersionOffer {
     pub fn new(version: Version, available: bool) -> Self {
         let known_issues = version.known_issues().iter().map(|issue| issue.text.to_owned()).collect();
-        Self { version, available, known_issues, known_issues_date: DATA_DATE.to_owned() }
+        Self { version, available, known_issues, known_issues_date: RELEASE_DATA_DATE.to_owned() }
     }
 }
 
@@ -315,7 +315,7 @@ mod tests {
 
     #[test]
     fn old_releases_do_not_guarantee_the_order_of_watch_progress_notifications() {
-        let trusted = |minor, patch| Version::new(3, minor, patch).orders_watch_progress();
+        let trusted = |minor, patch| Version::new(3, minor, patch).sends_watch_progress_in_order();
         assert!(!trusted(4, 23) && !trusted(5, 0) && !trusted(5, 7));
         assert!(trusted(4, 25) && trusted(5, 8) && trusted(6, 0));
     }

@@ -107,22 +107,22 @@ impl FromStr for HistoryCursor {
 
 /// Returns the events for a change to a host. `routes` describes the connection before and after the change.
 pub fn change_events(before: &HostSummary, after: &HostSummary, routes: [&str; 2]) -> Vec<(HostEventKind, String)> {
-    let mut events = vec![(HostEventKind::Edited, edit_change(before, after, routes))];
+    let mut events = vec![(HostEventKind::Edited, describe_settings_change(before, after, routes))];
     if before.labels != after.labels {
-        events.push((HostEventKind::Labelled, label_change(&after.labels)));
+        events.push((HostEventKind::Labelled, describe_labels(&after.labels)));
     }
-    events.extend(trust_change(&before.trust, &after.trust));
+    events.extend(trust_change_event(&before.trust, &after.trust));
     events.extend(reachability_event(&before.contact, &after.contact));
     if let (Some(before), Some(after)) = (&before.facts, &after.facts) {
         events.push((HostEventKind::Machine, describe_machine_change(before, after)));
-        events.push((HostEventKind::Etcd, etcd_change(before, after)));
+        events.push((HostEventKind::Etcd, describe_etcd_version_change(before, after)));
     }
     events.retain(|(_, text)| !text.is_empty());
     events
 }
 
 /// Returns the event for a change of trust state, if there is one.
-fn trust_change(before: &Trust, after: &Trust) -> Option<(HostEventKind, String)> {
+fn trust_change_event(before: &Trust, after: &Trust) -> Option<(HostEventKind, String)> {
     match (before, after) {
         (Trust::Changed { .. }, Trust::Changed { .. }) => None,
         (_, Trust::Changed { .. }) => {
@@ -164,7 +164,7 @@ fn reachability_event(before: &Contact, after: &Contact) -> Option<(HostEventKin
 }
 
 /// Describes changes to the name and connection settings; empty if there are none.
-fn edit_change(before: &HostSummary, after: &HostSummary, routes: [&str; 2]) -> String {
+fn describe_settings_change(before: &HostSummary, after: &HostSummary, routes: [&str; 2]) -> String {
     let mut parts = Vec::new();
     if before.name != after.name {
         parts.push(format!("name {} → {}", before.name, after.name));
@@ -186,7 +186,7 @@ fn edit_change(before: &HostSummary, after: &HostSummary, routes: [&str; 2]) -> 
     join_as_sentence(&parts)
 }
 
-fn label_change(after: &[String]) -> String {
+fn describe_labels(after: &[String]) -> String {
     if after.is_empty() { "All labels removed".into() } else { format!("Labels: {}", after.join(", ")) }
 }
 
@@ -227,7 +227,7 @@ fn describe_machine_change(before: &HostFacts, after: &HostFacts) -> String {
 }
 
 /// Describes a change of the installed etcd version; empty if there is none.
-fn etcd_change(before: &HostFacts, after: &HostFacts) -> String {
+fn describe_etcd_version_change(before: &HostFacts, after: &HostFacts) -> String {
     match (before.etcd.binary_version, after.etcd.binary_version) {
         (old, new) if old == new => String::new(),
         (None, Some(new)) => format!("etcd {new} installed"),
@@ -285,10 +285,10 @@ mod tests {
             facts
         };
         let (old, new) = (with_version(Some(Version::new(3, 5, 16))), with_version(Some(Version::new(3, 5, 21))));
-        assert_eq!(etcd_change(&old, &new), "etcd 3.5.16 → 3.5.21");
-        assert_eq!(etcd_change(&with_version(None), &new), "etcd 3.5.21 installed");
-        assert_eq!(etcd_change(&new, &with_version(None)), "etcd 3.5.21 removed");
-        assert_eq!(etcd_change(&new, &new), "");
+        assert_eq!(describe_etcd_version_change(&old, &new), "etcd 3.5.16 → 3.5.21");
+        assert_eq!(describe_etcd_version_change(&with_version(None), &new), "etcd 3.5.21 installed");
+        assert_eq!(describe_etcd_version_change(&new, &with_version(None)), "etcd 3.5.21 removed");
+        assert_eq!(describe_etcd_version_change(&new, &new), "");
     }
 
     #[test]
@@ -296,7 +296,7 @@ mod tests {
         let (trusted, waiting) =
             (Trust::Trusted { keys: vec![key("a")], ca: None }, Trust::Waiting { offered: vec![key("a")] });
         let changed = Trust::Changed { pinned: vec![key("a")], offered: vec![key("b")] };
-        let kind = |before: &Trust, after: &Trust| trust_change(before, after).map(|(kind, _)| kind);
+        let kind = |before: &Trust, after: &Trust| trust_change_event(before, after).map(|(kind, _)| kind);
         assert_eq!(kind(&waiting, &trusted), Some(HostEventKind::Trusted));
         assert_eq!((kind(&trusted, &trusted), kind(&waiting, &waiting)), (None, None));
         assert_eq!(kind(&trusted, &waiting), Some(HostEventKind::Distrusted));
@@ -337,10 +337,10 @@ mod tests {
         let before = sample::host();
         let after = HostSummary { name: "db1".into(), elevation: Elevation::Sudo, ..before.clone() };
         assert_eq!(
-            edit_change(&before, &after, ["root@a:22", "ops@a:22"]),
+            describe_settings_change(&before, &after, ["root@a:22", "ops@a:22"]),
             "Name lab1 → db1; root@a:22 → ops@a:22; uses sudo without a password"
         );
-        assert_eq!(edit_change(&before, &before, ["a", "a"]), "");
+        assert_eq!(describe_settings_change(&before, &before, ["a", "a"]), "");
     }
 
     #[test]

@@ -37,7 +37,7 @@ impl HostList {
             list.read_lines(&text, inventory);
         } else if let Some(table) = Table::find(&text).filter(|_| !ssh_config::has_options(&text)) {
             table.read(&mut list);
-        } else if ssh_config::has_block(&text) {
+        } else if ssh_config::has_host_block(&text) {
             ssh_config::read(&text, &mut list);
         } else {
             list.read_lines(&text, inventory);

@@ -12,7 +12,7 @@ pub use connectivity::{client_port_check, forwarding_check, port_check};
 pub use install::install_checks;
 
 use crate::hosts::{DEFAULT_DATA_DIR, DEFAULT_PORTS, DiskLatency, HostFacts, HostSummary, Trust};
-use crate::operations::install::Footprint;
+use crate::operations::install::InstallLayout;
 use crate::operations::plan::{Check, Verdict};
 
 /// Minimum free space in the data directory's file system.
@@ -24,7 +24,7 @@ pub const MIN_BIN_FREE_BYTES: u64 = 200 << 20;
 pub const MAX_CLOCK_OFFSET_MILLIS: i64 = 500;
 /// The mean write latency above which a disk is certainly too slow. etcd's hardware recommendations require a WAL fsync
 /// p99 below 10 ms.
-pub const DISK_SLOW_MICROS: u32 = 10_000;
+pub const SLOW_DISK_LATENCY_MICROS: u32 = 10_000;
 
 fn check(name: &str, subject: &str, verdict: Verdict, message: impl Into<String>, advice: &str) -> Check {
     Check::new(name, subject, verdict, message, advice)
@@ -41,7 +41,7 @@ pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     let mut checks = machine_checks(host, facts);
     checks.extend(facts.disk.as_ref().map(|disk| disk_check(&host.name, disk)));
     if host.operation.is_none() && host.cluster.is_none() {
-        checks.extend(conflicts::checks(&host.name, facts, &Footprint::new(DEFAULT_DATA_DIR), DEFAULT_PORTS));
+        checks.extend(conflicts::checks(&host.name, facts, &InstallLayout::new(DEFAULT_DATA_DIR), DEFAULT_PORTS));
     }
     checks
 }
@@ -128,7 +128,7 @@ fn disk_check(name: &str, disk: &DiskLatency) -> Check {
     check(
         "disk_latency",
         name,
-        pass_or(disk.mean_micros <= DISK_SLOW_MICROS, Verdict::Warn),
+        pass_or(disk.mean_micros <= SLOW_DISK_LATENCY_MICROS, Verdict::Warn),
         format!(
             "{} synchronous writes of 2 KiB for {}: mean {}, max {}",
             disk.writes,

@@ -108,7 +108,7 @@ impl KeySettings {
 
     /// Returns the masked prefixes under `prefix` that would no longer be masked if their keys were copied to `to` in a
     /// cluster with the settings `destination`.
-    pub fn unmasked_by_copy(&self, prefix: &Key, to: &Key, destination: &Self) -> Vec<Key> {
+    pub fn prefixes_unmasked_by_copy(&self, prefix: &Key, to: &Key, destination: &Self) -> Vec<Key> {
         let unmasked = |masked: &Key| match masked.as_bytes().strip_prefix(prefix.as_bytes()) {
             Some(rest) => (!destination.masks(&[to.as_bytes(), rest].concat())).then(|| masked.clone()),
             None => {
@@ -171,8 +171,9 @@ mod tests {
     fn kubernetes_secrets_are_masked_by_default() {
         let settings = KeySettings::default();
         assert!(settings.masks(b"/registry/secrets/default/token") && !settings.masks(b"/registry/pods/x"));
-        let unmasks =
-            |from: &str, to: &str| !settings.unmasked_by_copy(&Key::raw(from), &Key::raw(to), &settings).is_empty();
+        let unmasks = |from: &str, to: &str| {
+            !settings.prefixes_unmasked_by_copy(&Key::raw(from), &Key::raw(to), &settings).is_empty()
+        };
         for (from, to) in
             [("/registry/secrets/", "/x/"), ("/registry/secrets/a/", "/x/"), ("/registry/", "/x/"), ("", "x")]
         {

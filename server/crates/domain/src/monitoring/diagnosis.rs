@@ -7,9 +7,11 @@ mod inspection;
 mod log;
 mod rules;
 
-pub use inspection::{ConfigError, Data, DataFile, Disk, FileReadError, MemberInspection, NextStart, Process};
+pub use inspection::{
+    ConfigError, Data, DataFileStatus, Disk, FileReadError, MemberInspection, NextStartConfig, Process,
+};
 pub use log::{fatal_line, reports_damaged_database};
-pub use rules::{Expected, causes};
+pub use rules::{ExpectedMemberState, causes};
 
 use crate::etcd::version::Version;
 use crate::monitoring::findings::Severity;

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn fsync_names_the_slowest_member() {
+    fn slowest_fsync_is_the_member_with_the_highest_latest_p99() {
         let members = [("a", [None, None, None, Some(0.002)]), ("b", [None, Some(0.9), Some(0.012), None])];
         let found = figures(Metric::WalFsyncP99Seconds, &members);
         assert_eq!((found.slowest_fsync, found.requests_per_ten_seconds), (Some(("b".to_owned(), 12_000)), None));

@@ -174,11 +174,11 @@ impl Finding {
     }
 
     fn with_fix_params(self, kind: OperationKind, params: Value) -> Self {
-        Self { fix_params: Some(params), ..self.with_form_fix(kind) }
+        Self { fix_params: Some(params), ..self.with_fix_needing_input(kind) }
     }
 
     /// Offers an operation whose parameters a user must choose.
-    fn with_form_fix(self, kind: OperationKind) -> Self {
+    fn with_fix_needing_input(self, kind: OperationKind) -> Self {
         Self { fix: Some(kind.name().to_owned()), ..self }
     }
 

@@ -105,7 +105,7 @@ pub const MINUTE_RETENTION_SECONDS: i64 = 86_400;
 /// How long samples are kept per hour, in seconds.
 pub const HOUR_RETENTION_SECONDS: i64 = 30 * 86_400;
 /// The fewest intervals that zooming shows.
-const MIN_POINTS: u32 = 4;
+const MIN_ZOOM_POINTS: u32 = 4;
 
 /// Consecutive intervals of equal length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,7 +125,7 @@ impl MetricWindow {
         let from = from.0.clamp(now.0 - HOUR_RETENTION_SECONDS * 1000, now.0 - length);
         let step_seconds: u32 = if now.0 - from <= MINUTE_RETENTION_SECONDS * 1000 { 60 } else { 3600 };
         // A short period is extended on both sides.
-        let extended = (length as u32).max(MIN_POINTS * step_seconds * 1000);
+        let extended = (length as u32).max(MIN_ZOOM_POINTS * step_seconds * 1000);
         let last = Timestamp(from + (length + i64::from(extended)) / 2 - 1).min(now);
         Self::ending_with(last, step_seconds, extended.div_ceil(step_seconds * 1000))
     }

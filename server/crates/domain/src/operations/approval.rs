@@ -18,7 +18,7 @@ const MAX_REASON_CHARS: usize = 300;
 /// Maximum number of open approval requests per cluster.
 pub const MAX_OPEN_REQUESTS: usize = 50;
 /// The `kind` of a request to turn off the two-person rule. It is not an operation kind.
-pub const RULE_OFF_KIND: &str = "two_person_rule_off";
+pub const DISABLE_RULE_REQUEST_KIND: &str = "two_person_rule_off";
 
 /// Whether the two-person rule covers an operation: it is dangerous, needs a typed confirmation, or deletes or replaces
 /// keys.

@@ -30,7 +30,7 @@ impl Default for DefragSettings {
 
 impl DefragSettings {
     /// The voting members that reach both thresholds. Learners do not serve Defragment requests.
-    pub fn fragmented(&self, view: &ClusterView) -> Vec<MemberId> {
+    pub fn fragmented_members(&self, view: &ClusterView) -> Vec<MemberId> {
         let exceeds_thresholds = |member: &&MemberView| {
             member.role != MemberRole::Learner
                 && member.status.as_ref().is_some_and(|status| {

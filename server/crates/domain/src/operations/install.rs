@@ -40,7 +40,7 @@ pub const BIN_DIR: &str = "/usr/bin";
 
 /// The paths, unit name and user that a new member uses on its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Footprint {
+pub struct InstallLayout {
     pub data_dir: String,
     /// The directory of etcd, etcdctl and etcdutl.
     pub bin_dir: String,
@@ -51,7 +51,7 @@ pub struct Footprint {
     pub unit_files: Vec<String>,
 }
 
-impl Footprint {
+impl InstallLayout {
     /// Returns the standard paths and names, with the data in `data_dir`.
     pub fn new(data_dir: &str) -> Self {
         Self {

@@ -184,7 +184,7 @@ impl OperationKind {
 /// The hosts and the snapshot that an operation's parameters refer to. The caller must be authorized for all of them
 /// before the planner accesses any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct References<'a> {
+pub struct ReferencedResources<'a> {
     pub hosts: Vec<&'a HostId>,
     /// The snapshot to restore or read.
     pub snapshot: Option<&'a SnapshotId>,
@@ -192,7 +192,7 @@ pub struct References<'a> {
 
 impl OperationParams {
     /// The hosts and the snapshot that these parameters refer to.
-    pub fn references(&self) -> References<'_> {
+    pub fn references(&self) -> ReferencedResources<'_> {
         fn hosts_of(members: &[InstallMember]) -> Vec<&HostId> {
             members.iter().map(|member| &member.host).collect()
         }
@@ -239,7 +239,7 @@ impl OperationParams {
             | Self::UpdateMemberUrls(_)
             | Self::UpgradeCluster(_) => (Vec::new(), None),
         };
-        References { hosts, snapshot }
+        ReferencedResources { hosts, snapshot }
     }
 
     /// Whether the operation deletes or overwrites keys in bulk. True for every kind that changes keys, except for a
@@ -261,7 +261,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn names_are_unique() {
+    fn operation_kind_names_round_trip() {
         for kind in OperationKind::ALL {
             assert_eq!(OperationKind::parse(kind.name()), Some(*kind));
         }
@@ -273,6 +273,6 @@ mod tests {
         let source = json!({"from": "database", "host": c});
         let json = json!({"cluster": ClusterId::from_random([1; 10]), "unfenced": [a], "left_out": [b], "way": source, "token": name});
         let params = OperationKind::RescueCluster.params(&json).expect("valid");
-        assert_eq!(params.references(), References { hosts: vec![&a, &b, &c], snapshot: None });
+        assert_eq!(params.references(), ReferencedResources { hosts: vec![&a, &b, &c], snapshot: None });
     }
 }

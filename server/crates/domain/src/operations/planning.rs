@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of host names in a message.
-const MAX_NAMES: usize = 5;
+const MAX_LISTED_HOSTS: usize = 5;
 
 /// The type of a pending SSH call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,10 +46,10 @@ impl PlanningWaits {
 }
 
 fn host_list(hosts: &[String]) -> String {
-    if hosts.len() <= MAX_NAMES {
+    if hosts.len() <= MAX_LISTED_HOSTS {
         return hosts.join(", ");
     }
-    format!("{} and {} more", hosts[..MAX_NAMES].join(", "), hosts.len() - MAX_NAMES)
+    format!("{} and {} more", hosts[..MAX_LISTED_HOSTS].join(", "), hosts.len() - MAX_LISTED_HOSTS)
 }
 
 #[cfg(test)]

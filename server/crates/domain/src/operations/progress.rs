@@ -174,10 +174,10 @@ mod tests {
 
     #[test]
     fn rollback_undoes_started_steps_in_reverse_order() {
-        let stuck = [(0, K::Started), (0, K::Succeeded), (1, K::Started), (1, K::Failed), (1, K::UndoRequested)];
-        assert!(replay(3, &[&stuck[..], &[(0, K::UndoStarted)]].concat()).is_err(), "not in reverse order");
+        let failed_log = [(0, K::Started), (0, K::Succeeded), (1, K::Started), (1, K::Failed), (1, K::UndoRequested)];
+        assert!(replay(3, &[&failed_log[..], &[(0, K::UndoStarted)]].concat()).is_err(), "not in reverse order");
         let rollback = [(1, K::UndoStarted), (1, K::UndoFinished), (0, K::UndoStarted), (0, K::UndoFinished)];
-        assert_eq!(replay(3, &[&stuck[..], &rollback[..]].concat()).expect("legal").state, O::RolledBack);
+        assert_eq!(replay(3, &[&failed_log[..], &rollback[..]].concat()).expect("legal").state, O::RolledBack);
     }
 
     #[test]

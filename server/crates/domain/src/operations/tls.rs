@@ -51,7 +51,7 @@ pub fn is_renewal_due(certificate: &CertificateInfo, ca: &CertificateInfo, now: 
 ///
 /// A lifetime below the default is kept only if a user chose it here. Another issuer renews its short certificates in
 /// its own way, and a certificate that ends together with one of `cas` was cut short.
-pub fn kept_lifetime_days(certificate: &CertificateInfo, cas: &[CertificateInfo]) -> Option<u32> {
+pub fn lifetime_days_to_preserve(certificate: &CertificateInfo, cas: &[CertificateInfo]) -> Option<u32> {
     let days = certificate.lifetime_days();
     let chosen = certificate.issued_by_console && cas.iter().all(|ca| ca.not_after != certificate.not_after);
     (days > DEFAULT_LIFETIME_DAYS || chosen && days < DEFAULT_LIFETIME_DAYS).then_some(days)
@@ -79,13 +79,13 @@ mod tests {
 
     #[test]
     fn renewed_certificate_keeps_a_custom_or_longer_lifetime() {
-        let lasting = |days: i64, issued_by_console| CertificateInfo {
+        let with_lifetime = |days: i64, issued_by_console| CertificateInfo {
             not_before: Timestamp(-3_600_000),
             not_after: Timestamp(days * 86_400_000),
             issued_by_console,
             ..CertificateInfo::default()
         };
-        let kept = |days, own| kept_lifetime_days(&lasting(days, own), &[lasting(20, true)]);
+        let kept = |days, own| lifetime_days_to_preserve(&with_lifetime(days, own), &[with_lifetime(20, true)]);
         assert_eq!([90, 365, 1825, 20].map(|days| kept(days, true)), [Some(90), None, Some(1825), None]);
         assert_eq!([1, 3650, 99_000].map(|days| kept(days, false)), [None, Some(3650), Some(MAX_LIFETIME_DAYS)]);
     }

@@ -6,7 +6,7 @@ use crate::operations::install::BinarySource;
 use serde::{Deserialize, Serialize};
 
 /// The oldest release from which the console upgrades.
-pub const OLDEST_UPGRADABLE: Version = Version::new(3, 4, 0);
+pub const OLDEST_UPGRADABLE_VERSION: Version = Version::new(3, 4, 0);
 
 /// The minimum patch release that etcd's upgrade guides require before an upgrade to the next minor version.
 const REQUIRED_PATCHES: [Version; 2] = [Version::new(3, 5, 32), Version::new(3, 6, 11)];
@@ -61,7 +61,7 @@ pub fn intermediate_releases(from: Version, to: Version) -> Result<Vec<Version>,
     if !to.is_installable() {
         return Err(format!("The console cannot install etcd {to}; use 3.5 or a later 3.x release"));
     }
-    if from < OLDEST_UPGRADABLE || from.major != to.major {
+    if from < OLDEST_UPGRADABLE_VERSION || from.major != to.major {
         return Err(format!("The cluster runs etcd {from}. Upgrade it to 3.4 manually first"));
     }
     let required = |minor| {

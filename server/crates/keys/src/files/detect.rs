@@ -76,15 +76,19 @@ fn detect(head: &str, name: &str) -> Option<ImportFormat> {
     } else if layout.is_some_and(|layout| layout.has_header()) {
         table
     } else if assigned_name(first).is_some() && (!path_then_value || second.and_then(assigned_name).is_some()) {
-        let dotted = lines.iter().filter_map(|line| assigned_name(line)).any(|name| name.contains('.'));
+        let has_dotted_names = lines.iter().filter_map(|line| assigned_name(line)).any(|name| name.contains('.'));
         let is_env = name.split('.').any(|part| matches!(part, "env" | "envrc"))
             || lines.iter().any(|line| line.starts_with("export "));
-        Some(if dotted && !is_env && !first.starts_with('/') { ImportFormat::Properties } else { ImportFormat::Env })
+        Some(if has_dotted_names && !is_env && !first.starts_with('/') {
+            ImportFormat::Properties
+        } else {
+            ImportFormat::Env
+        })
     } else if table.is_some() {
         table
     } else if first.contains(": ") || first.ends_with(':') {
         Some(ImportFormat::Yaml)
-    } else if head.starts_with(first) && (is_name(first) || path_then_value || is_hex(head)) {
+    } else if head.starts_with(first) && (looks_like_key_name(first) || path_then_value || is_hex(head)) {
         Some(ImportFormat::EtcdctlSimple)
     } else {
         format_by_extension
@@ -94,18 +98,19 @@ fn detect(head: &str, name: &str) -> Option<ImportFormat> {
 /// Whether the first map begins with a name that is not in double quotes, like `{a: 1}`.
 fn is_flow_yaml(head: &str) -> bool {
     let map = head.trim_start_matches(['[', ' ', '\t', '\r', '\n']).strip_prefix('{');
-    map.and_then(|entries| entries.split_once(": ")).is_some_and(|(name, _)| is_name(name.trim().trim_matches('\'')))
+    map.and_then(|entries| entries.split_once(": "))
+        .is_some_and(|(name, _)| looks_like_key_name(name.trim().trim_matches('\'')))
 }
 
 /// Whether `text` looks like a key name and not like a sentence, a table row or an assignment.
-pub(super) fn is_name(text: &str) -> bool {
+pub(super) fn looks_like_key_name(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "/._-:@".contains(c))
 }
 
 /// The name in a `NAME=value` line.
 fn assigned_name(line: &str) -> Option<&str> {
     let (name, _) = line.strip_prefix("export ").unwrap_or(line).split_once('=')?;
-    Some(name.trim()).filter(|name| is_name(&name.replace(['[', ']'], "")) && !name.ends_with(':'))
+    Some(name.trim()).filter(|name| looks_like_key_name(&name.replace(['[', ']'], "")) && !name.ends_with(':'))
 }
 
 /// Whether the first key is written like the output of `etcdctl get --hex`, or is a path in plain hexadecimal.

@@ -65,7 +65,7 @@ impl<'a> RecordEntry<'a> {
 
 /// Parses line `number` of a file that the console stored. Unlike an uploaded record, a stored record has exactly one
 /// valid form.
-pub(crate) fn stored_record(line: &str, number: u64) -> Result<KeyRecord, ImportError> {
+pub(crate) fn parse_stored_record(line: &str, number: u64) -> Result<KeyRecord, ImportError> {
     let entry = serde_json::from_str::<RecordEntry<'_>>(line).ok();
     entry.and_then(RecordEntry::into_record).ok_or_else(|| ImportError::at(number, "the stored record is corrupt."))
 }

@@ -14,7 +14,7 @@ const FIELD_NAMES: [&str; 8] =
 
 /// The program whose conventions a record follows.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Dialect {
+pub(super) enum RecordDialect {
     /// The key has escape sequences. The value is text, or base64 in `value_base64`.
     Quorate,
     /// The key and the value are base64. An empty value is omitted.
@@ -42,13 +42,13 @@ impl Fields {
         }
     }
 
-    pub fn emit(mut self, line: u64, dialect: Dialect, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    pub fn emit(mut self, line: u64, dialect: RecordDialect, sink: &mut Sink<'_>) -> Result<(), ImportError> {
         if self.known[0].is_none() {
             self.known[0] = self.name.take();
         }
         let unknown = self.unknown || self.name.is_some();
         let mut record = self.record(dialect).map_err(|reason| sink.invalid(line, &reason))?;
-        if dialect == Dialect::Quorate {
+        if dialect == RecordDialect::Quorate {
             if unknown {
                 sink.warn(ParseWarningKind::Ignored, Some(line), "the record has unknown fields, which were ignored.");
             }
@@ -57,7 +57,7 @@ impl Fields {
         sink.push(line, record)
     }
 
-    fn record(self, dialect: Dialect) -> Result<KeyRecord, String> {
+    fn record(self, dialect: RecordDialect) -> Result<KeyRecord, String> {
         if self.repeated {
             return Err("the record has the same field twice.".into());
         }
@@ -67,23 +67,23 @@ impl Fields {
             STANDARD.decode(encoded).map_err(|_| format!("the {part} is not valid base64."))
         };
         let value = match (dialect, value, value_base64) {
-            (Dialect::Quorate, None, None) => return Err(INVALID_RECORD_ERROR.into()),
-            (Dialect::Quorate, value, Some(encoded)) if !encoded.is_empty() => {
+            (RecordDialect::Quorate, None, None) => return Err(INVALID_RECORD_ERROR.into()),
+            (RecordDialect::Quorate, value, Some(encoded)) if !encoded.is_empty() => {
                 if value.is_some_and(|value| !value.is_empty()) {
                     return Err("the record has both \"value\" and \"value_base64\". Remove one.".into());
                 }
                 base64("value", encoded)?
             }
-            (Dialect::Quorate, value, _) => value.unwrap_or_default(),
+            (RecordDialect::Quorate, value, _) => value.unwrap_or_default(),
             (_, value, _) => base64("value", value.unwrap_or_default())?,
         };
         let lease = number("lease", lease, |text| {
-            let hex = u64::from_str_radix(text, 16).ok().filter(|_| dialect == Dialect::Quorate);
+            let hex = u64::from_str_radix(text, 16).ok().filter(|_| dialect == RecordDialect::Quorate);
             hex.or_else(|| text.parse().ok().map(i64::cast_unsigned))
         })?;
         let decimal = |name, field| number(name, field, |text| text.parse().ok()).map(|number| number.map(JsonU64));
         Ok(KeyRecord {
-            key: Key(if dialect == Dialect::Etcd { base64("key", key)? } else { key }),
+            key: Key(if dialect == RecordDialect::Etcd { base64("key", key)? } else { key }),
             value,
             lease: lease.map(LeaseId),
             create_revision: decimal("create_revision", create_revision)?,

@@ -10,12 +10,12 @@ use std::io::{self, BufRead, BufReader, Cursor, Read, Take};
 /// The number of leading bytes that format detection inspects.
 const HEAD_BYTES: u64 = 64 << 10;
 /// The size to which any input may expand, so that a small file is never refused for its expansion ratio.
-const MIN_EXPANSION_LIMIT: u64 = 16 << 20;
+const MIN_EXPANSION_LIMIT_BYTES: u64 = 16 << 20;
 /// The maximum gzip expansion ratio. Key exports compress by 10 to 50 times; Deflate's maximum is about 1,000.
 const MAX_GZIP_RATIO: u64 = 200;
 
 pub(super) fn expansion_limit(bytes: u64, ratio: u64) -> u64 {
-    bytes.saturating_mul(ratio).saturating_add(MIN_EXPANSION_LIMIT).min(MAX_FILE_BYTES)
+    bytes.saturating_mul(ratio).saturating_add(MIN_EXPANSION_LIMIT_BYTES).min(MAX_FILE_BYTES)
 }
 
 /// Returns the beginning of the text, and a reader of the whole text.
@@ -80,11 +80,11 @@ pub(super) fn document(input: impl Read) -> Result<Vec<u8>, ImportError> {
 /// Checks that `bytes`, which begin on line `first`, are UTF-8.
 pub(super) fn utf8(bytes: &[u8], first: u64) -> Result<&str, ImportError> {
     std::str::from_utf8(bytes).map_err(|error| {
-        let line = first + line_breaks(&bytes[..error.valid_up_to()]);
+        let line = first + count_line_breaks(&bytes[..error.valid_up_to()]);
         ImportError::at(line, "the text is not valid UTF-8. Save the file as UTF-8.")
     })
 }
 
-pub(super) fn line_breaks(bytes: &[u8]) -> u64 {
+pub(super) fn count_line_breaks(bytes: &[u8]) -> u64 {
     memchr::memchr_iter(b'\n', bytes).count() as u64
 }

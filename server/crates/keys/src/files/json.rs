@@ -2,8 +2,8 @@
 //! where each record ends, so that one record is in memory at a time. serde_json parses the record.
 
 use super::ImportError;
-use super::fields::{Dialect, Fields, INVALID_RECORD_ERROR};
-use super::input::{line_breaks, utf8};
+use super::fields::{Fields, INVALID_RECORD_ERROR, RecordDialect};
+use super::input::{count_line_breaks, utf8};
 use super::read::Sink;
 use crate::forms::json::parse;
 use quorate_domain::keys::{MAX_DOCUMENT_BYTES, ParseWarningKind};
@@ -16,7 +16,7 @@ use std::io::BufRead;
 /// Reads all records. With `responses`, a top-level object is a range response and not a record.
 pub(super) fn records(
     input: impl BufRead,
-    dialect: Dialect,
+    dialect: RecordDialect,
     responses: bool,
     sink: &mut Sink<'_>,
 ) -> Result<(), ImportError> {
@@ -41,7 +41,7 @@ pub(super) struct Position {
 impl Position {
     fn after(self, bytes: &[u8]) -> Self {
         match memchr::memrchr(b'\n', bytes) {
-            Some(last) => Self { line: self.line + line_breaks(bytes), column: bytes.len() - last - 1 },
+            Some(last) => Self { line: self.line + count_line_breaks(bytes), column: bytes.len() - last - 1 },
             None => Self { column: self.column + bytes.len(), ..self },
         }
     }
@@ -65,7 +65,7 @@ impl Position {
 struct Stream<R> {
     input: R,
     position: Position,
-    dialect: Dialect,
+    dialect: RecordDialect,
 }
 
 impl<R: BufRead> Stream<R> {

@@ -11,19 +11,19 @@ enum State {
     AfterQuote,
 }
 
-pub(super) struct Unpadded<R> {
+pub(super) struct UnpaddingReader<R> {
     input: R,
     delimiter: Option<u8>,
     state: State,
 }
 
-impl<R> Unpadded<R> {
+impl<R> UnpaddingReader<R> {
     /// Without a `delimiter`, the input passes unchanged.
     pub fn new(input: R, delimiter: Option<u8>) -> Self {
         Self { input, delimiter, state: State::CellStart }
     }
 
-    fn keeps(&mut self, byte: u8) -> bool {
+    fn should_keep_byte(&mut self, byte: u8) -> bool {
         self.state = match (self.state, byte) {
             (State::Quoted, b'"') => State::AfterQuote,
             (State::Quoted, _) | (State::CellStart | State::AfterQuote, b'"') => State::Quoted,
@@ -35,14 +35,14 @@ impl<R> Unpadded<R> {
     }
 }
 
-impl<R: Read> Read for Unpadded<R> {
+impl<R: Read> Read for UnpaddingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             let length = self.input.read(buffer)?;
             if length == 0 || self.delimiter.is_none() {
                 return Ok(length);
             }
-            let kept: Vec<u8> = buffer[..length].iter().copied().filter(|byte| self.keeps(*byte)).collect();
+            let kept: Vec<u8> = buffer[..length].iter().copied().filter(|byte| self.should_keep_byte(*byte)).collect();
             // Do not return 0 bytes while input remains, because the caller would treat that as the end of the file.
             if !kept.is_empty() {
                 buffer[..kept.len()].copy_from_slice(&kept);

@@ -2,7 +2,7 @@
 //! every key line is checked for signs that it continues the previous value.
 
 use super::ImportError;
-use super::detect::is_name;
+use super::detect::looks_like_key_name;
 use super::read::Sink;
 use quorate_domain::keys::{MAX_DOCUMENT_BYTES, ParseWarningKind};
 use std::io::{BufRead, Read as _};
@@ -31,12 +31,15 @@ pub(super) fn read(input: impl BufRead, sink: &mut Sink<'_>) -> Result<(), Impor
         let sorted = previous.as_ref().is_none_or(|previous| *previous < key);
         // Encoded keys and values have no line breaks.
         if sink.report.decode.is_none() {
-            let plausible =
-                if keys_are_paths { key.starts_with(b"/") } else { sorted && is_name(&String::from_utf8_lossy(&key)) };
-            if !plausible && sink.report.detected {
+            let looks_like_key = if keys_are_paths {
+                key.starts_with(b"/")
+            } else {
+                sorted && looks_like_key_name(&String::from_utf8_lossy(&key))
+            };
+            if !looks_like_key && sink.report.detected {
                 return Err(ambiguous("expected a key, but the line may continue the previous value"));
             }
-            if !plausible || !sorted {
+            if !looks_like_key || !sorted {
                 let message =
                     format!("the line was read as a key but may continue the previous value. {AMBIGUITY_ADVICE}");
                 sink.warn(ParseWarningKind::Ambiguous, Some(line), &message);

@@ -1,6 +1,6 @@
 //! Reads an import file: chooses the parser, then decodes, bounds and inspects the records that the parser finds.
 
-use super::fields::Dialect;
+use super::fields::RecordDialect;
 use super::{ImportError, KeyRecord, assignments, detect, input, json, plain, table, tree, with_record_number, yaml};
 use crate::bulk;
 use crate::forms::plain_text;
@@ -30,9 +30,9 @@ pub fn read(
     let mut sink =
         Sink { emit: &mut emit, report, records: 0, bytes_left: MAX_FILE_BYTES, all_empty: true, all_base64: true };
     match format {
-        ImportFormat::Ndjson | ImportFormat::Json => json::records(text, Dialect::Quorate, false, &mut sink),
-        ImportFormat::Consul => json::records(text, Dialect::Consul, false, &mut sink),
-        ImportFormat::Etcdctl => json::records(text, Dialect::Etcd, detect::is_range_response(&head), &mut sink),
+        ImportFormat::Ndjson | ImportFormat::Json => json::records(text, RecordDialect::Quorate, false, &mut sink),
+        ImportFormat::Consul => json::records(text, RecordDialect::Consul, false, &mut sink),
+        ImportFormat::Etcdctl => json::records(text, RecordDialect::Etcd, detect::is_range_response(&head), &mut sink),
         ImportFormat::JsonMap => tree::json_map(input::utf8(&input::document(text)?, 1)?, &mut sink),
         ImportFormat::Yaml => yaml::read(input::utf8(&input::document(text)?, 1)?, &mut sink),
         ImportFormat::EtcdctlSimple => plain::read(text, &mut sink),
@@ -65,7 +65,7 @@ impl Sink<'_> {
         self.bytes_left = self.bytes_left.checked_sub(size).ok_or_else(|| expansion_error(line))?;
         self.all_empty &= record.value.is_empty();
         self.all_base64 = self.all_base64 && is_base64_text(&record.key.0) && STANDARD.decode(&record.value).is_ok();
-        if let Some(reason) = bulk::oversized(&record) {
+        if let Some(reason) = bulk::oversize_warning(&record) {
             self.warn(ParseWarningKind::LargeValue, Some(line), &format!("{reason}. {}.", bulk::OVERSIZED_ADVICE));
         }
         record.line = Some(JsonU64(line));

@@ -1,9 +1,9 @@
 //! Reads CSV and TSV as spreadsheets save them.
 
 use super::ImportError;
-use super::detect::is_name;
-use super::input::line_breaks;
-use super::padding::Unpadded;
+use super::detect::looks_like_key_name;
+use super::input::count_line_breaks;
+use super::padding::UnpaddingReader;
 use super::read::Sink;
 use csv::{ByteRecord, ReaderBuilder, Terminator};
 use quorate_domain::keys::{ImportFormat, ParseWarningKind};
@@ -51,7 +51,7 @@ impl Layout {
             let first = String::from_utf8_lossy(&row[0]);
             !first.starts_with('/')
                 && !first.contains(": |")
-                && !first.split_once('=').is_some_and(|(name, _)| is_name(name))
+                && !first.split_once('=').is_some_and(|(name, _)| looks_like_key_name(name))
         });
         rows_above_data.enumerate().filter(|(_, row)| !row[0].contains(&b':')).find_map(|(index, row)| {
             let column = |name: &str| row.iter().position(|cell| title(cell).eq_ignore_ascii_case(name.as_bytes()));
@@ -69,8 +69,8 @@ impl Layout {
         let first_key = String::from_utf8_lossy(&rows.get(usize::from(header.is_some()))?[0]);
         // Prose has spaces and commas too, so a key with a space needs more evidence.
         let allows_spaces = rows.len() > 1 && (delimiter != b',' || first_key.starts_with('/'));
-        let is_key =
-            is_name(&first_key) || (allows_spaces && !first_key.contains(": ") && is_name(&first_key.replace(' ', "")));
+        let is_key = looks_like_key_name(&first_key)
+            || (allows_spaces && !first_key.contains(": ") && looks_like_key_name(&first_key.replace(' ', "")));
         let is_table = is_key && !first_key.ends_with(':') && rows.iter().take(2).all(|row| row.len() == 2);
         let padded = rows.iter().all(|row| row.get(1).is_some_and(|value| value.starts_with(b" ")));
         is_table.then(|| Self { header, padded, ..Self::plain(delimiter) })
@@ -103,7 +103,7 @@ pub(super) fn read(input: impl Read, head: &str, sink: &mut Sink<'_>) -> Result<
     let layout = Layout::find(head, delimiters).unwrap_or_else(|| Layout::plain(delimiters[0]));
     let (terminator, crlf) = (terminator(head), head.contains("\r\n"));
     let end = [terminator, END_MARKER];
-    let input = Unpadded::new(input, layout.has_padded_quotes().then_some(layout.delimiter));
+    let input = UnpaddingReader::new(input, layout.has_padded_quotes().then_some(layout.delimiter));
     let mut rows = parser(input.chain(&end[..]).take(MAX_ROW_BYTES), layout.delimiter, terminator);
     let (mut row, mut index) = (ByteRecord::new(), 0);
     let mut titles = ByteRecord::new();
@@ -111,7 +111,9 @@ pub(super) fn read(input: impl Read, head: &str, sink: &mut Sink<'_>) -> Result<
         // The parser's own start position is before any blank lines, so count back from the end of the row.
         let unclosed = row.as_slice().ends_with(&end);
         let line = match terminator {
-            b'\n' => rows.position().line().saturating_sub(line_breaks(row.as_slice()) + u64::from(!unclosed)).max(1),
+            b'\n' => {
+                rows.position().line().saturating_sub(count_line_breaks(row.as_slice()) + u64::from(!unclosed)).max(1)
+            }
             _ => rows.position().record(),
         };
         if unclosed {
@@ -145,7 +147,7 @@ pub(super) fn read(input: impl Read, head: &str, sink: &mut Sink<'_>) -> Result<
                 }
                 titles.clone_from(&row);
             }
-            Some(header) if index == header + 2 && layout.delimiter == b'|' && is_rule(&row) => {}
+            Some(header) if index == header + 2 && layout.delimiter == b'|' && is_separator_row(&row) => {}
             Some(_) if layout.is_same_header(&row, &titles) => {
                 sink.warn(ParseWarningKind::Ignored, Some(line), "a repeated header was ignored.");
             }
@@ -209,7 +211,7 @@ fn is_comment(row: &ByteRecord) -> bool {
 }
 
 /// Whether a row is the rule below the header of a Markdown or `psql` table.
-fn is_rule(row: &ByteRecord) -> bool {
+fn is_separator_row(row: &ByteRecord) -> bool {
     row.as_slice().iter().all(|byte| b"-:+ \r".contains(byte))
 }
 

@@ -202,7 +202,7 @@ proptest! {
     }
 
     #[test]
-    fn no_input_panics(file in proptest::collection::vec(any::<u8>(), 0..200), text in "[\\[\\]{}\",:;=/\\\\'&*<a-cué \r\n-]{0,60}") {
+    fn parsing_arbitrary_input_never_panics(file in proptest::collection::vec(any::<u8>(), 0..200), text in "[\\[\\]{}\",:;=/\\\\'&*<a-cué \r\n-]{0,60}") {
         for file in [file.as_slice(), text.as_bytes()] {
             for format in ImportFormat::ALL.map(Some).into_iter().chain([None]) {
                 match parse(file, "", ImportOptions { format, ..AUTO }) {

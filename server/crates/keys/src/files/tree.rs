@@ -1,6 +1,6 @@
 //! A JSON or YAML document in memory, and how its nested maps become keys.
 
-use super::input::{expansion_limit, line_breaks};
+use super::input::{count_line_breaks, expansion_limit};
 use super::json::{Position, content};
 use super::read::Sink;
 use super::{ImportError, v2};
@@ -136,7 +136,7 @@ pub(super) fn json_map(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportErro
             }
             Token::Scalar(scalar) => {
                 let offset = scalar.as_ptr().addr() - text.as_ptr().addr();
-                line += line_breaks(&text.as_bytes()[counted..offset]);
+                line += count_line_breaks(&text.as_bytes()[counted..offset]);
                 counted = offset;
                 let scalar = content(scalar).map_err(|error| Position { line, column: 0 }.error(&error))?;
                 Content::Scalar(scalar.into_bytes().into())

@@ -2,7 +2,7 @@
 //! target is never copied.
 
 use super::ImportError;
-use super::fields::{Dialect, Fields, INVALID_RECORD_ERROR};
+use super::fields::{Fields, INVALID_RECORD_ERROR, RecordDialect};
 use super::read::{Sink, decode, expansion_error};
 use super::tree::{self, Content, Node};
 use crate::forms::yaml::{events, reason};
@@ -13,7 +13,7 @@ use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 /// The size that each node adds to the size of its text, so that aliases of empty nodes also count toward the limit.
-const NODE_SIZE: u64 = 8;
+const NODE_OVERHEAD_BYTES: u64 = 8;
 
 #[derive(Clone)]
 struct MeasuredNode<'a> {
@@ -51,7 +51,14 @@ pub(super) fn read(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
         let (anchor, completed) = match event {
             Event::SequenceStart { anchor_id: anchor, .. } | Event::MappingStart { anchor_id: anchor, .. } => {
                 let is_map = matches!(event, Event::MappingStart { .. });
-                open.push(OpenCollection { line, anchor, is_map, children: Vec::new(), size: NODE_SIZE, height: 1 });
+                open.push(OpenCollection {
+                    line,
+                    anchor,
+                    is_map,
+                    children: Vec::new(),
+                    size: NODE_OVERHEAD_BYTES,
+                    height: 1,
+                });
                 continue;
             }
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
@@ -62,7 +69,7 @@ pub(super) fn read(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
                 (anchor, MeasuredNode { node: Rc::new(Node { line, content }), size, height })
             }
             Event::Scalar { value, style, anchor_id, tag, .. } => {
-                let size = NODE_SIZE + value.len() as u64;
+                let size = NODE_OVERHEAD_BYTES + value.len() as u64;
                 let content = scalar(value, style, tag.as_deref())
                     .ok_or_else(|| ImportError::at(line, "the !!binary value is not valid base64."))?;
                 (anchor_id, MeasuredNode { node: Rc::new(Node { line, content }), size, height: 0 })
@@ -164,5 +171,5 @@ fn record(item: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
         let nested = || sink.invalid(name.line, "a field is a list or a map. Quote it, or use a block scalar (|).");
         fields.set(name.name()?, content.ok_or_else(nested)?.to_vec());
     }
-    fields.emit(item.line, Dialect::Quorate, sink)
+    fields.emit(item.line, RecordDialect::Quorate, sink)
 }

@@ -166,7 +166,7 @@ fn text_that_an_edit_would_alter_is_not_editable() {
 }
 
 #[test]
-fn hex_has_offset_bytes_and_ascii() {
+fn hex_view_has_offset_hex_and_ascii_columns() {
     let rendered = view(b"0123456789abcdef\x00\xffz", Some(ValueFormat::Hex), false).text;
     let expected = "00000000  30 31 32 33 34 35 36 37  38 39 61 62 63 64 65 66  |0123456789abcdef|\n\
                     00000010  00 ff 7a                                          |..z|\n";

@@ -2,7 +2,7 @@
 //! replaces a newer revision of a key, and events before the index's revision are ignored as already applied.
 
 use super::block::{Block, DecodedKeys, IndexedMeta};
-use super::{BLOCK_KEYS, KeyIndex, MAX_BLOCK_BYTES, MAX_BLOCK_KEYS, MIN_BLOCK_KEYS, indexed_meta_of};
+use super::{KeyIndex, MAX_BLOCK_BYTES, MAX_BLOCK_KEYS, MIN_BLOCK_KEYS, TARGET_KEYS_PER_BLOCK, indexed_meta_of};
 use quorate_domain::Timestamp;
 use quorate_domain::keys::Key;
 use quorate_etcd::WatchedEvent;
@@ -18,7 +18,7 @@ pub(crate) struct IndexChange {
 
 impl IndexChange {
     pub fn bytes(&self) -> usize {
-        size_of::<Self>() + self.key.capacity() + super::ALLOCATION_OVERHEAD
+        size_of::<Self>() + self.key.capacity() + super::ALLOCATION_OVERHEAD_BYTES
     }
 }
 
@@ -102,8 +102,10 @@ impl KeyIndex {
             next.decode(keys);
             to += 1;
         }
-        let parts =
-            keys.split_ranges(if keys.len() <= MAX_BLOCK_KEYS { MAX_BLOCK_KEYS } else { BLOCK_KEYS }, MAX_BLOCK_BYTES);
+        let parts = keys.split_ranges(
+            if keys.len() <= MAX_BLOCK_KEYS { MAX_BLOCK_KEYS } else { TARGET_KEYS_PER_BLOCK },
+            MAX_BLOCK_BYTES,
+        );
         let new: Vec<Block> = parts.into_iter().map(|part| Block::encode(keys, part)).collect();
         new.iter().for_each(|block| self.add_to_totals(block));
         let removed: Vec<Block> = self.blocks.splice(block..to, new).collect();

@@ -3,7 +3,7 @@
 
 use super::block::IndexedMeta;
 use super::cursor::IndexCursor;
-use super::{ChangedSince, KeyIndex, MAX_BLOCK_KEYS};
+use super::{KeyIndex, MAX_BLOCK_KEYS, RevisionCutoff};
 use crate::matcher::Matcher;
 use crate::visible::{VisibleKeys, clip};
 use quorate_domain::json_u64::JsonU64;
@@ -81,7 +81,7 @@ pub(crate) struct IncrementalSearch<'a> {
     hits: Vec<Hit>,
     scanned: u64,
     total: u64,
-    changed: Option<ChangedSince>,
+    changed: Option<RevisionCutoff>,
 }
 
 impl<'a> IncrementalSearch<'a> {

@@ -6,7 +6,7 @@
 //! most `MAX_SAMPLES` samples, and old samples are downsampled first.
 
 use quorate_domain::Timestamp;
-use quorate_domain::backups::snapshots::current_history;
+use quorate_domain::backups::snapshots::samples_since_last_restore;
 use quorate_domain::json_u64::JsonU64;
 
 /// The maximum number of revision samples, which take about 300 KiB.
@@ -18,14 +18,14 @@ const MIN_SAMPLE_GAP_MILLIS: u64 = 1000;
 const MAX_NORMAL_GAP_MILLIS: u64 = 120_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ChangedSince {
+pub struct RevisionCutoff {
     pub first_revision: u64,
     /// A caveat for the user, or empty.
     pub note: String,
 }
 
 /// Like [`RevisionTimes::changed_since`] at `now`, but without an index. `history` is ordered oldest first.
-pub fn changed_since(history: &[(Timestamp, JsonU64)], moment: Timestamp, now: Timestamp) -> ChangedSince {
+pub fn changed_since(history: &[(Timestamp, JsonU64)], moment: Timestamp, now: Timestamp) -> RevisionCutoff {
     let times =
         history.last().map_or_else(RevisionTimes::default, |(_, last)| RevisionTimes::new(history, last.0, now));
     times.changed_since(moment)
@@ -48,7 +48,7 @@ impl RevisionTimes {
     pub fn new(history: &[(Timestamp, JsonU64)], last: u64, now: Timestamp) -> Self {
         let mut samples: Vec<(Timestamp, JsonU64)> = history.iter().copied().filter(|(at, _)| *at < now).collect();
         samples.push((now, JsonU64(last)));
-        let mut samples = current_history(&samples).iter().map(|(at, revision)| (revision.0, *at));
+        let mut samples = samples_since_last_restore(&samples).iter().map(|(at, revision)| (revision.0, *at));
         let (base, since) = samples.next().unwrap_or((last, now));
         Self { since: Some(since), base_revision: base, watched_since: now, samples: samples.collect() }
     }
@@ -90,9 +90,12 @@ impl RevisionTimes {
         self.samples.get(self.samples.partition_point(|(last, _)| *last < revision)).map(|(_, at)| *at)
     }
 
-    pub fn changed_since(&self, moment: Timestamp) -> ChangedSince {
+    pub fn changed_since(&self, moment: Timestamp) -> RevisionCutoff {
         let Some(since) = self.since else {
-            return ChangedSince { first_revision: u64::MAX, note: "Modification times are not available.".to_owned() };
+            return RevisionCutoff {
+                first_revision: u64::MAX,
+                note: "Modification times are not available.".to_owned(),
+            };
         };
         let next = self.samples.partition_point(|(_, at)| *at < moment);
         let (last, at) = next.checked_sub(1).map_or((self.base_revision, since), |before| self.samples[before]);
@@ -111,7 +114,7 @@ impl RevisionTimes {
             }
             _ => String::new(),
         };
-        ChangedSince { first_revision: last.saturating_add(1), note }
+        RevisionCutoff { first_revision: last.saturating_add(1), note }
     }
 
     pub fn bytes(&self) -> usize {
@@ -156,10 +159,10 @@ mod tests {
         let changed = |at: i64| times.changed_since(minute(at));
         assert_eq!(
             changed(11),
-            ChangedSince { first_revision: 101, note: String::new() },
+            RevisionCutoff { first_revision: 101, note: String::new() },
             "includes at most one extra minute"
         );
-        assert_eq!(changed(65), ChangedSince { first_revision: 211, note: String::new() });
+        assert_eq!(changed(65), RevisionCutoff { first_revision: 211, note: String::new() });
         assert_eq!(
             (times.time_of(100), times.time_of(120), times.time_of(205)),
             (None, Some(minute(12)), Some(minute(61)))

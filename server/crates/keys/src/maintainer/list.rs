@@ -25,7 +25,7 @@ const MAX_PAGE_KEYS: usize = 8000;
 const PAGE_SIZE: PageSize = PageSize { bytes: 8 << 20, max_growth: 16, max_keys: MAX_PAGE_KEYS };
 /// The maximum number of bytes that etcd should read for one page. etcd reads and discards the values even for a
 /// keys-only request.
-const MAX_READ_BYTES: u64 = 64 << 20;
+const MAX_READ_BYTES_PER_PAGE: u64 = 64 << 20;
 /// The memory limit for changes that are buffered during the listing.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
 
@@ -95,7 +95,7 @@ pub(super) async fn build(
 async fn list(client: &MemberClient, range: &Range, omits_leases: bool) -> Result<RangeReply, EtcdError> {
     let mut reply = client.range(range, REQUEST_TIMEOUT).await?;
     if omits_leases {
-        client.add_leases(range, &mut reply, REQUEST_TIMEOUT).await?;
+        client.fill_lease_ids(range, &mut reply, REQUEST_TIMEOUT).await?;
     }
     Ok(reply)
 }
@@ -128,7 +128,9 @@ async fn max_page_keys(client: &MemberClient, keys: u64) -> usize {
     let Ok(reply) = client.status(REQUEST_TIMEOUT).await else { return FIRST_PAGE_KEYS };
     let JsonU64(stored) = reply.status.db_size_in_use;
     let bytes_per_key = stored / keys.max(1);
-    usize::try_from(MAX_READ_BYTES / bytes_per_key.max(1)).unwrap_or(usize::MAX).clamp(FIRST_PAGE_KEYS, MAX_PAGE_KEYS)
+    usize::try_from(MAX_READ_BYTES_PER_PAGE / bytes_per_key.max(1))
+        .unwrap_or(usize::MAX)
+        .clamp(FIRST_PAGE_KEYS, MAX_PAGE_KEYS)
 }
 
 /// Appends a page to the index. Runs on a blocking thread, because a page can be large.

@@ -124,14 +124,19 @@ struct IndexIdentity {
     cluster_id: u64,
     revision: u64,
     keys: u64,
-    first_and_last: Option<[(Key, KeyMeta); 2]>,
+    first_and_last_keys: Option<[(Key, KeyMeta); 2]>,
 }
 
 impl IndexSlot {
     fn identity(&self) -> Option<IndexIdentity> {
         let index = self.index.as_ref()?;
         let (revision, keys) = (index.revision(), index.len() as u64);
-        Some(IndexIdentity { cluster_id: self.cluster_id, revision, keys, first_and_last: index.first_and_last() })
+        Some(IndexIdentity {
+            cluster_id: self.cluster_id,
+            revision,
+            keys,
+            first_and_last_keys: index.first_and_last_keys(),
+        })
     }
 }
 
@@ -154,7 +159,7 @@ async fn resume(client: &MemberClient, identity: IndexIdentity) -> Result<KeyWat
     if reply.count != identity.keys {
         return Err(mismatch());
     }
-    for (key, meta) in identity.first_and_last.into_iter().flatten() {
+    for (key, meta) in identity.first_and_last_keys.into_iter().flatten() {
         let single_key = Range { revision, keys_only: true, ..Range::single(key.0) };
         let actual = client
             .range(&single_key, REQUEST_TIMEOUT)
@@ -179,7 +184,7 @@ async fn count_keys(source: &dyn IndexSource) -> Option<u64> {
 }
 
 /// Estimates the memory for `current_keys` keys, given that `keys` keys need `needed` bytes.
-fn scaled_bytes(needed: usize, keys: u64, current_keys: u64) -> usize {
+fn estimate_index_bytes(needed: usize, keys: u64, current_keys: u64) -> usize {
     let bytes = needed as u128 * u128::from(current_keys) / u128::from(keys.max(1));
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
@@ -205,7 +210,7 @@ impl SharedIndex {
                 .read()
                 .reservation
                 .as_ref()
-                .is_some_and(|reservation| reservation.would_fit(scaled_bytes(needed, keys, current_keys)))
+                .is_some_and(|reservation| reservation.would_fit(estimate_index_bytes(needed, keys, current_keys)))
             {
                 return;
             }
@@ -219,9 +224,9 @@ mod tests {
 
     #[test]
     fn estimated_size_scales_with_the_key_count() {
-        assert_eq!(scaled_bytes(1000, 100, 10), 100);
-        assert_eq!(scaled_bytes(1000, 100, 200), 2000);
-        assert_eq!(scaled_bytes(0, 0, 5), 0);
-        assert_eq!(scaled_bytes(usize::MAX, 1, u64::MAX), usize::MAX);
+        assert_eq!(estimate_index_bytes(1000, 100, 10), 100);
+        assert_eq!(estimate_index_bytes(1000, 100, 200), 2000);
+        assert_eq!(estimate_index_bytes(0, 0, 5), 0);
+        assert_eq!(estimate_index_bytes(usize::MAX, 1, u64::MAX), usize::MAX);
     }
 }

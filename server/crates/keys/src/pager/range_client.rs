@@ -78,7 +78,7 @@ impl<'a> RangeClient<'a> {
             self.omits_leases = Some(self.client.omits_leases(self.time_remaining()).await);
         }
         if keys_only && self.omits_leases == Some(true) {
-            self.client.add_leases(&request, &mut reply, self.time_remaining()).await?;
+            self.client.fill_lease_ids(&request, &mut reply, self.time_remaining()).await?;
         }
         if request.revision == 0 {
             self.revision = reply.revision;

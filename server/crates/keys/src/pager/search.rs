@@ -2,7 +2,7 @@
 //! near a target size. A scan stops at its byte budget or deadline and returns a cursor.
 
 use super::range_client::RangeClient;
-use crate::index::{ChangedSince, MetaFilter, hit_limit, indexed_meta_of, join_notes, meta_of};
+use crate::index::{MetaFilter, RevisionCutoff, hit_limit, indexed_meta_of, join_notes, meta_of};
 use crate::matcher::Matcher;
 use crate::visible::{VisibleKeys, clip};
 use quorate_domain::json_u64::JsonU64;
@@ -68,7 +68,7 @@ pub async fn search_values(
     client: &MemberClient,
     search: &KeySearch,
     matcher: &Arc<Matcher>,
-    (visible, changed): (&VisibleKeys, Option<ChangedSince>),
+    (visible, changed): (&VisibleKeys, Option<RevisionCutoff>),
     budget_bytes: usize,
     deadline: Duration,
 ) -> Result<SearchPage, EtcdError> {
@@ -86,7 +86,7 @@ pub async fn search_keys(
     client: &MemberClient,
     search: &KeySearch,
     matcher: &Arc<Matcher>,
-    (visible, changed): (&VisibleKeys, Option<ChangedSince>),
+    (visible, changed): (&VisibleKeys, Option<RevisionCutoff>),
     deadline: Duration,
 ) -> Result<SearchPage, EtcdError> {
     // Only keys with the pattern's literal prefix can match.
@@ -101,7 +101,7 @@ async fn run_search(
     client: &MemberClient,
     search: &KeySearch,
     visible: &VisibleKeys,
-    changed: Option<ChangedSince>,
+    changed: Option<RevisionCutoff>,
     budget_bytes: Option<usize>,
     deadline: Duration,
     mut match_excerpt: impl Fn(&Pair) -> Option<String> + Send + 'static,

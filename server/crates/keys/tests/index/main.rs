@@ -19,7 +19,7 @@ fn large_budget() -> Arc<IndexMemoryBudget> {
     Arc::new(IndexMemoryBudget::new(64 << 20, 128 << 20))
 }
 
-async fn start_live(source: Arc<TestIndexSource>) -> IndexMaintainer {
+async fn start_live_index(source: Arc<TestIndexSource>) -> IndexMaintainer {
     let maintainer = IndexMaintainer::start(source, large_budget());
     wait_for_phase(&maintainer, IndexPhase::Live).await;
     maintainer
@@ -47,7 +47,7 @@ async fn index_matches_etcd_after_churn_compactions_and_restarts() {
     let mut cluster = EtcdCluster::start(1).await;
     fill(&cluster.client(0), 3000).await;
     let mut churn = Churn::start(cluster.client(0), 1);
-    let maintainer = start_live(TestIndexSource::from_members(&cluster, &[0])).await;
+    let maintainer = start_live_index(TestIndexSource::from_members(&cluster, &[0])).await;
     for round in 0..3 {
         churn.wait_for_writes(200).await;
         compact(&cluster.client(0)).await;
@@ -65,7 +65,7 @@ async fn index_matches_etcd_after_churn_compactions_and_restarts() {
 async fn index_fails_over_when_the_watched_member_is_killed() {
     let mut cluster = EtcdCluster::start(3).await;
     fill(&cluster.client(1), 1500).await;
-    let maintainer = start_live(TestIndexSource::from_members(&cluster, &[0, 1, 2])).await;
+    let maintainer = start_live_index(TestIndexSource::from_members(&cluster, &[0, 1, 2])).await;
     let mut churn = Churn::start(cluster.client(1), 7);
     churn.wait_for_writes(100).await;
     cluster.member_mut(0).kill();
@@ -80,7 +80,7 @@ async fn index_is_rebuilt_if_missed_changes_were_compacted() {
     let mut cluster = EtcdCluster::start(3).await;
     fill(&cluster.client(1), 500).await;
     let source = TestIndexSource::from_members(&cluster, &[0, 1]);
-    let maintainer = start_live(source.clone()).await;
+    let maintainer = start_live_index(source.clone()).await;
     source.close();
     cluster.member_mut(0).kill();
     wait_for_phase(&maintainer, IndexPhase::Behind).await;
@@ -99,7 +99,7 @@ async fn index_is_rebuilt_if_the_cluster_revision_decreases() {
     fill(&before.client(0), 400).await;
     put(&after.client(0), b"/restored", b"1").await;
     let source = TestIndexSource::from_members(&before, &[0]);
-    let maintainer = start_live(source.clone()).await;
+    let maintainer = start_live_index(source.clone()).await;
     source.switch_to(&after, &[0]);
     before.member_mut(0).kill();
     until(SETTLE_TIMEOUT, "the index is rebuilt", async || maintainer.read(|index| index.len()) == Some(1)).await;
@@ -116,7 +116,7 @@ async fn index_is_rebuilt_for_different_keys_with_the_same_count() {
     put(&before.client(0), b"/a", b"1").await;
     put(&after.client(0), b"/b", b"1").await;
     let source = TestIndexSource::from_members(&before, &[0]);
-    let maintainer = start_live(source.clone()).await;
+    let maintainer = start_live_index(source.clone()).await;
     source.switch_to(&after, &[0]);
     before.member_mut(0).kill();
     let has_new_key = async || maintainer.read(|index| index.get(b"/b").is_some()) == Some(true);
@@ -187,7 +187,7 @@ async fn etcd_pages_match_index_pages_for_unusual_keys() {
         put(&client, key, b"v").await;
     }
     fill(&client, 700).await;
-    let maintainer = start_live(TestIndexSource::from_members(&cluster, &[0])).await;
+    let maintainer = start_live_index(TestIndexSource::from_members(&cluster, &[0])).await;
     let restricted = VisibleKeys::from_prefixes([Key::raw("/a"), Key::raw("/b/2"), Key::raw("p")]);
     for visible in [VisibleKeys::all(), restricted] {
         for (prefix, separator, limit) in
@@ -273,7 +273,7 @@ async fn value_search_and_size_scan_respect_the_byte_budget() {
     }
     assert_eq!((sizes.len(), sizes[3].2, sizes[4].2), (40, 12, 100));
 
-    let maintainer = start_live(TestIndexSource::from_members(&cluster, &[0])).await;
+    let maintainer = start_live_index(TestIndexSource::from_members(&cluster, &[0])).await;
     maintainer.set_sizes(&sizes, Timestamp(77));
     assert_eq!(maintainer.state().sizes_at, Some(Timestamp(77)));
     let sized = maintainer.read(|index| index.get(b"/v/03")).flatten().expect("a key");
@@ -308,7 +308,7 @@ async fn value_search_scans_every_key_of_a_large_cluster() {
 async fn write_is_visible_after_the_index_reaches_the_write_revision() {
     let cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
-    let maintainer = start_live(TestIndexSource::from_members(&cluster, &[0])).await;
+    let maintainer = start_live_index(TestIndexSource::from_members(&cluster, &[0])).await;
     let lease = client.grant_lease(600, CALL_TIMEOUT).await.expect("a lease");
     let write = Write::Put { key: b"/mine".to_vec(), value: b"12345".to_vec(), lease: PutLease::Id(lease) };
     let revision = apply(&client, vec![write]).await;

@@ -3,20 +3,20 @@
 use crate::config::MemberConfig;
 use crate::error::CallError;
 use crate::steps::files::Ownership;
-use quorate_domain::operations::tls::kept_lifetime_days;
+use quorate_domain::operations::tls::lifetime_days_to_preserve;
 use quorate_domain::pki::CertificateInfo;
 use quorate_remote::{Command, Host};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
+pub enum TlsSide {
     Client,
     Peer,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyPairFiles {
-    pub sides: Vec<Side>,
+    pub sides: Vec<TlsSide>,
     pub certificate: String,
     pub key: String,
     /// Ownership of the certificate file.
@@ -26,8 +26,8 @@ pub struct KeyPairFiles {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TrustFile {
-    pub sides: Vec<Side>,
+pub struct TrustedCaFile {
+    pub sides: Vec<TlsSide>,
     pub path: String,
     pub ownership: Ownership,
     pub pem: String,
@@ -38,17 +38,17 @@ pub struct TrustFile {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
     pub pairs: Vec<KeyPairFiles>,
-    pub trust: Vec<TrustFile>,
+    pub trust: Vec<TrustedCaFile>,
 }
 
-const KEY_PAIR_SETTINGS: [(Side, &str, &str); 4] = [
-    (Side::Client, "cert-file", "key-file"),
-    (Side::Client, "client-cert-file", "client-key-file"),
-    (Side::Peer, "peer-cert-file", "peer-key-file"),
-    (Side::Peer, "peer-client-cert-file", "peer-client-key-file"),
+const KEY_PAIR_SETTINGS: [(TlsSide, &str, &str); 4] = [
+    (TlsSide::Client, "cert-file", "key-file"),
+    (TlsSide::Client, "client-cert-file", "client-key-file"),
+    (TlsSide::Peer, "peer-cert-file", "peer-key-file"),
+    (TlsSide::Peer, "peer-client-cert-file", "peer-client-key-file"),
 ];
-const TRUSTED_CA_SETTINGS: [(Side, &str); 2] =
-    [(Side::Client, "trusted-ca-file"), (Side::Peer, "peer-trusted-ca-file")];
+const TRUSTED_CA_SETTINGS: [(TlsSide, &str); 2] =
+    [(TlsSide::Client, "trusted-ca-file"), (TlsSide::Peer, "peer-trusted-ca-file")];
 
 /// Prints the ownership and certificates of each file. Only certificate blocks are printed, because a certificate file
 /// can also contain the private key.
@@ -81,10 +81,10 @@ impl TlsFiles {
     }
 
     /// The lifetime of a certificate that replaces `pair` or is modelled on it; `None` for the default.
-    pub fn kept_lifetime_days(&self, pair: &KeyPairFiles) -> Option<u32> {
+    pub fn lifetime_days_to_preserve(&self, pair: &KeyPairFiles) -> Option<u32> {
         let mut cas: Vec<CertificateInfo> = quorate_pki::inspect_each(&pair.info.pem).into_iter().skip(1).collect();
         cas.extend(self.trust.iter().flat_map(|file| file.cas.clone()));
-        kept_lifetime_days(&pair.info, &cas)
+        lifetime_days_to_preserve(&pair.info, &cas)
     }
 
     fn from_contents(config: &MemberConfig, contents: &BTreeMap<&str, (Ownership, &str)>) -> Result<Self, String> {
@@ -112,7 +112,7 @@ impl TlsFiles {
                 None => {
                     let (ownership, CertificateInfo { pem, .. }) = content(&path)?;
                     let cas = quorate_pki::inspect_each(&pem);
-                    files.trust.push(TrustFile { sides: vec![side], path, ownership, pem, cas });
+                    files.trust.push(TrustedCaFile { sides: vec![side], path, ownership, pem, cas });
                 }
             }
         }

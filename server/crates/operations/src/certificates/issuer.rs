@@ -57,16 +57,17 @@ fn check_usable(info: &CertificateInfo, files: &TlsFiles, now: Timestamp) -> Res
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::certificates::{Side, TrustFile};
+    use crate::certificates::{TlsSide, TrustedCaFile};
     use crate::steps::files::Ownership;
     use quorate_pki::{Authority, inspect};
 
     const NOW: Timestamp = Timestamp(1_800_000_000_000);
-    const YEAR: i64 = 365 * 86_400_000;
+    const YEAR_MILLIS: i64 = 365 * 86_400_000;
 
     fn tls_files_trusting(ca: &Authority) -> TlsFiles {
         let (ownership, pem) = (Ownership::new("root", "root", 0o644), ca.pair().certificate.clone());
-        let file = TrustFile { sides: vec![Side::Peer], path: "/ca.pem".into(), ownership, pem, cas: Vec::new() };
+        let file =
+            TrustedCaFile { sides: vec![TlsSide::Peer], path: "/ca.pem".into(), ownership, pem, cas: Vec::new() };
         TlsFiles { pairs: Vec::new(), trust: vec![file] }
     }
 
@@ -77,7 +78,7 @@ mod tests {
         let refusal = |pki, files, now| issuer(pki, "m1", &[], &files, false, now).expect_err("refused").message;
         assert_eq!(issuer(&pki, "m1", &[], &tls_files_trusting(&ca), false, NOW), Ok(Issuer::Ca(CaSlot::Current)));
         assert!(refusal(&pki, tls_files_trusting(&other), NOW).contains("/ca.pem"));
-        assert!(refusal(&pki, tls_files_trusting(&ca), NOW.plus_millis(11 * YEAR)).contains("expired"));
+        assert!(refusal(&pki, tls_files_trusting(&ca), NOW.plus_millis(11 * YEAR_MILLIS)).contains("expired"));
         assert!(refusal(&ClusterPki::default(), tls_files_trusting(&ca), NOW).contains("neither"));
     }
 
@@ -92,7 +93,7 @@ mod tests {
         };
         assert_eq!(choose("10.0.0.1", NOW), Ok(Issuer::Supplied { member: "m1".into() }));
         assert!(choose("10.0.0.2", NOW).expect_err("refused").message.ends_with("names 10.0.0.2"));
-        assert_eq!(choose("10.0.0.1", NOW.plus_millis(YEAR)), Ok(Issuer::Ca(CaSlot::Current)));
+        assert_eq!(choose("10.0.0.1", NOW.plus_millis(YEAR_MILLIS)), Ok(Issuer::Ca(CaSlot::Current)));
         let rsa_only = issuer(&pki, "m1", &[], &tls_files_trusting(&ca), true, NOW);
         assert!(rsa_only.expect_err("refused").message.contains("cipher-suites"));
     }

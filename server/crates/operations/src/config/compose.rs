@@ -1,7 +1,7 @@
 //! Derives the container of a Compose service from the project's files.
 
-use super::container::{self, ContainerSpec, Definition, short_mount, unsupported};
-use super::resolve::{Context, Resolved, Unresolved, is_setting, lookup, not_found};
+use super::container::{self, ContainerSpec, Definition, parse_short_mount, unsupported};
+use super::resolve::{Context, ResolveError, ResolvedConfig, is_setting, lookup, not_found};
 use super::{ConfigFile, FileRole, MemberConfig, env_file, text, unit};
 use quorate_domain::clusters::Container;
 use serde_json::Value;
@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 /// Encloses the name of a variable that has no value, so that it is an error only where it affects etcd.
 const UNSET: char = '\u{1}';
 
-fn parse(file: &ConfigFile) -> Result<Value, Unresolved> {
-    let invalid = |error: String| Unresolved::Invalid(format!("{} is not valid YAML: {error}", file.path));
+fn parse(file: &ConfigFile) -> Result<Value, ResolveError> {
+    let invalid = |error: String| ResolveError::Invalid(format!("{} is not valid YAML: {error}", file.path));
     let mut yaml: yaml_serde::Value = yaml_serde::from_str(&file.text).map_err(|error| invalid(error.to_string()))?;
     yaml.apply_merge().map_err(|error| invalid(error.to_string()))?;
     serde_json::to_value(yaml).map_err(|error| invalid(error.to_string()))
@@ -91,7 +91,7 @@ pub(super) fn resolve(
     identity: Container,
     files: Vec<ConfigFile>,
     context: Context,
-) -> Result<MemberConfig, Unresolved> {
+) -> Result<MemberConfig, ResolveError> {
     let on_host = |path: &str| text::absolute(&identity.directory, path);
     // The console runs Compose in the project's directory.
     let mut variables = BTreeMap::from([("PWD".to_owned(), identity.directory.clone())]);
@@ -110,7 +110,7 @@ pub(super) fn resolve(
             line => unit::words(&string(line), 0).into_iter().map(|word| word.text).collect(),
         }
     };
-    let (mut spec, mut resolved) = (ContainerSpec::default(), Resolved::default());
+    let (mut spec, mut resolved) = (ContainerSpec::default(), ResolvedConfig::default());
     let (mut environment, mut assigned, mut entrypoint, mut arguments) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let mut volume_names: BTreeMap<String, String> = BTreeMap::new();
@@ -130,7 +130,7 @@ pub(super) fn resolve(
                 "command" => arguments = words(value),
                 "ports" => spec.ports.extend(items(value).iter().filter(|port| port.is_string()).map(string)),
                 "volumes" => spec.mounts.extend(items(value).iter().filter_map(|mount| match mount {
-                    Value::String(_) => short_mount(&string(mount)),
+                    Value::String(_) => parse_short_mount(&string(mount)),
                     _ => mount.get("source").map(|source| (string(source), string(&mount["target"]))),
                 })),
                 "environment" => {
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn variable_from_a_shell_is_refused_if_it_affects_etcd() {
+    fn unset_variable_is_refused_only_if_it_affects_etcd() {
         let text = "services:\n  etcd:\n    volumes: [\"${PWD}/kv:/data\"]\n    environment: [\"TZ=$TZ\"]\n    \
                     env_file: etcd.env\n";
         let settings = ("/opt/etcd.env", "ETCD_DATA_DIR=/data\nETCD_NAME=${NODE}\n");

@@ -2,7 +2,7 @@
 //!
 //! Settings keep the container's paths. [`MemberConfig::path`] translates them through the mounts.
 
-use super::resolve::{Context, Resolved, Unresolved, flag_to_variable, is_setting, lookup, not_found};
+use super::resolve::{Context, ResolveError, ResolvedConfig, flag_to_variable, is_setting, lookup, not_found};
 use super::{ConfigFile, FileRole, MemberConfig, command, inline, secrets, text, unit, yaml};
 use quorate_domain::clusters::Container;
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// The long options of `run` that take no value.
-const SWITCHES: &str = "detach disable-content-trust env-host http-proxy init interactive no-healthcheck no-hosts \
+const RUN_OPTIONS_WITHOUT_VALUE: &str = "detach disable-content-trust env-host http-proxy init interactive no-healthcheck no-hosts \
                         oom-kill-disable passwd privileged publish-all quiet read-only read-only-tmpfs replace rm rmi \
                         rootfs sig-proxy tls-verify tty unsetenv-all";
 
@@ -49,17 +49,17 @@ impl ContainerSpec {
     }
 
     /// The entries that publish the host's `port`.
-    fn publishing(&self, port: u16) -> Vec<&String> {
+    fn port_mappings_for(&self, port: u16) -> Vec<&String> {
         self.ports.iter().filter(|entry| entry.rsplit(':').nth(1) == Some(port.to_string().as_str())).collect()
     }
 }
 
-pub(super) fn is_engine(name: &str) -> bool {
+pub(super) fn is_container_engine(name: &str) -> bool {
     matches!(name, "docker" | "podman")
 }
 
-pub(super) fn unsupported(reason: &str) -> Unresolved {
-    Unresolved::Unsupported(format!("unsupported container: {reason}"))
+pub(super) fn unsupported(reason: &str) -> ResolveError {
+    ResolveError::Unsupported(format!("unsupported container: {reason}"))
 }
 
 /// The program of `ExecStart=`, if only the unit's other commands call an engine. Kubespray installs such a unit, with
@@ -68,7 +68,8 @@ pub(super) fn wrapper_path(files: &[ConfigFile]) -> Option<String> {
     let directives: Vec<unit::Directive> = files.iter().flat_map(|file| unit::service_directives(&file.text)).collect();
     let program = |directive: &unit::Directive| directive.words().into_iter().next().map(|word| word.text);
     let calls_engine = |directive: &unit::Directive| {
-        directive.key.starts_with("Exec") && program(directive).is_some_and(|path| is_engine(text::file_name(&path)))
+        directive.key.starts_with("Exec")
+            && program(directive).is_some_and(|path| is_container_engine(text::file_name(&path)))
     };
     let start = directives.iter().rfind(|directive| directive.key == "ExecStart")?;
     let is_wrapped = !calls_engine(start) && directives.iter().any(calls_engine);
@@ -89,8 +90,8 @@ pub(super) fn from_run(
     variables: &BTreeMap<String, String>,
     files: &[ConfigFile],
     context: &Context,
-    resolved: &Resolved,
-) -> Result<Definition, Unresolved> {
+    resolved: &ResolvedConfig,
+) -> Result<Definition, ResolveError> {
     let mut words = arguments.into_iter().skip_while(|word| word == "container");
     if words.next().as_deref() != Some("run") {
         return Err(unsupported(&format!("ExecStart is not `{engine} run`")));
@@ -99,7 +100,7 @@ pub(super) fn from_run(
     spec.identity.engine = engine.to_owned();
     while let Some(word) = words.next() {
         let (option, value) = match word.strip_prefix("--") {
-            Some(long) if SWITCHES.split(' ').any(|switch| switch == long) => continue,
+            Some(long) if RUN_OPTIONS_WITHOUT_VALUE.split(' ').any(|switch| switch == long) => continue,
             Some(long) => long.split_once('=').map_or((long, None), |(option, value)| (option, Some(value))),
             None if word.starts_with('-') => {
                 let short = word[1..].trim_start_matches(['d', 'i', 't', 'P', 'q']);
@@ -117,7 +118,7 @@ pub(super) fn from_run(
             "name" => spec.identity.name = value,
             "net" | "network" => spec.host_network = value == "host",
             "p" | "publish" => spec.ports.push(value),
-            "v" | "volume" => spec.mounts.extend(short_mount(&value)),
+            "v" | "volume" => spec.mounts.extend(parse_short_mount(&value)),
             "mount" => {
                 let field = |keys: &[&str]| {
                     let mut fields = value.split(',').filter_map(|field| field.split_once('='));
@@ -152,7 +153,7 @@ pub(super) fn from_run(
 }
 
 /// Parses `SOURCE:TARGET[:OPTIONS]`.
-pub(super) fn short_mount(entry: &str) -> Option<(String, String)> {
+pub(super) fn parse_short_mount(entry: &str) -> Option<(String, String)> {
     let mut parts = entry.split(':').map(str::to_owned);
     parts.next().zip(parts.next())
 }
@@ -162,8 +163,8 @@ pub(super) fn resolve(
     definition: Definition,
     files: Vec<ConfigFile>,
     context: Context,
-    mut resolved: Resolved,
-) -> Result<MemberConfig, Unresolved> {
+    mut resolved: ResolvedConfig,
+) -> Result<MemberConfig, ResolveError> {
     let Definition { spec, environment, command: mut words } = definition;
     let mut variables = BTreeMap::new();
     for (name, value, file) in environment {
@@ -194,7 +195,7 @@ pub(super) fn resolve(
                 .ok_or_else(|| unsupported(&format!("{path} is not on a bind mount")))?;
             let file = lookup(&files, &context, FileRole::Yaml, &path)?.pop().ok_or_else(|| not_found(&path))?;
             resolved.settings = yaml::parse(&file.text)
-                .map_err(|reason| Unresolved::Invalid(format!("{path} is not valid YAML: {reason}")))?;
+                .map_err(|reason| ResolveError::Invalid(format!("{path} is not valid YAML: {reason}")))?;
         }
         None => resolved.merge(variables, flags, &files),
     }
@@ -284,7 +285,7 @@ pub(super) fn edits(file: &ConfigFile, name: &str, value: Option<&str>) -> Vec<S
 }
 
 /// The private values in a Compose file, or in the options of `run`. Each range extends to the end of its line.
-pub(super) fn private_values(file: &ConfigFile) -> Vec<Range<usize>> {
+pub(super) fn sensitive_value_ranges(file: &ConfigFile) -> Vec<Range<usize>> {
     let is_compose = file.role == FileRole::Compose;
     let is_private = |name: &str| {
         let is_variable = name.len() > 2 && text::is_variable(name) && name == name.to_uppercase();
@@ -319,17 +320,17 @@ impl MemberConfig {
 
     /// Whether the host's `port` is published on loopback only. `None` if etcd is on the host's network.
     pub(crate) fn publishes_locally(&self, port: u16) -> Option<bool> {
-        let entries = self.resolved.container.as_ref().filter(|spec| !spec.host_network)?.publishing(port);
+        let entries = self.resolved.container.as_ref().filter(|spec| !spec.host_network)?.port_mappings_for(port);
         Some(!entries.is_empty() && entries.iter().all(|entry| entry.starts_with("127.0.0.1:")))
     }
 
     /// Publishes the host's `port` on loopback only. A listener on the container's own loopback would be unreachable.
     pub(crate) fn with_local_port(&self, port: u16) -> Result<Self, String> {
         let failed = || format!("cannot publish port {port} on 127.0.0.1. Publish it once, as {port}:CONTAINER_PORT");
-        let entries = self.resolved.container.as_ref().map(|spec| spec.publishing(port)).unwrap_or_default();
+        let entries = self.resolved.container.as_ref().map(|spec| spec.port_mappings_for(port)).unwrap_or_default();
         let [entry] = entries.as_slice() else { return Err(failed()) };
         let local = format!("127.0.0.1:{port}:{}", entry.rsplit(':').next().unwrap_or_default());
-        let copy = self.command_copy();
+        let copy = self.override_with_exec_start();
         for file in self.files.iter().filter(|file| !file.packaged).chain(&copy) {
             // The entry can be written with variables, as in `${ADDRESS}:2379:2379`.
             let words = file.text.split(|c: char| c.is_whitespace() || "\"',[]=".contains(c));

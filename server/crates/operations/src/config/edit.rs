@@ -11,7 +11,7 @@ use super::{
 const OVERRIDE_NAME: &str = "zz-quorate.conf";
 const OVERRIDE_HEADER: &str = "# Written by Quorate to override settings without editing the unit.\n";
 
-pub(super) type Candidate = Vec<ConfigFile>;
+pub(super) type CandidateFiles = Vec<ConfigFile>;
 
 impl MemberConfig {
     /// Returns this configuration with `changes` applied. A setting that already has the requested value is left as
@@ -50,7 +50,7 @@ impl MemberConfig {
         if let Some(c) = value.unwrap_or_default().chars().find(is_forbidden) {
             return Err(format!("cannot set {name} in {}: the value must not contain {c:?}", main.path));
         }
-        let candidates: Vec<Candidate> = match value {
+        let candidates: Vec<CandidateFiles> = match value {
             _ if main.role == FileRole::Manifest => manifest::edits(&main.text, name, value)
                 .into_iter()
                 .map(|text| self.with_file_text(main, text))
@@ -59,13 +59,13 @@ impl MemberConfig {
             Some(value) => self.candidates_to_set(name, value),
             None => self.candidates_to_unset(name),
         };
-        let copy = self.command_copy();
+        let copy = self.override_with_exec_start();
         let container_files = self.files.iter().chain(&copy);
         let container_files = container_files.filter(|file| self.container().is_some() && !is_yaml && !file.packaged);
         let container_candidates = container_files.flat_map(|file| {
             container::edits(file, name, value).into_iter().map(move |text| self.with_file_text(file, text))
         });
-        let candidates: Vec<Candidate> = container_candidates.chain(candidates).collect();
+        let candidates: Vec<CandidateFiles> = container_candidates.chain(candidates).collect();
         let mut expected = self.settings().clone();
         expected.remove(name);
         expected.extend(value.map(|value| (name.to_owned(), value.to_owned())));
@@ -88,7 +88,7 @@ impl MemberConfig {
         }
     }
 
-    fn candidates_to_set(&self, name: &str, value: &str) -> Vec<Candidate> {
+    fn candidates_to_set(&self, name: &str, value: &str) -> Vec<CandidateFiles> {
         let variable = flag_to_variable(name);
         let mut candidates = Vec::new();
         if let Some(written) = self.inline_name(name) {
@@ -110,7 +110,7 @@ impl MemberConfig {
         candidates
     }
 
-    fn candidates_to_unset(&self, name: &str) -> Vec<Candidate> {
+    fn candidates_to_unset(&self, name: &str) -> Vec<CandidateFiles> {
         let variable = flag_to_variable(name);
         let without_flag = self.inline_name(name).and_then(|written| {
             self.occurrences(&[written]).into_iter().find_map(|(file, occurrence)| {
@@ -125,7 +125,7 @@ impl MemberConfig {
             false => ConfigFile { text: without_variable(file, &variable), ..file.clone() },
         });
         // etcd treats an empty variable as unset, which also overrides a packaged unit.
-        [removed.collect::<Candidate>()].into_iter().chain(base.candidates_to_assign(&variable, "")).collect()
+        [removed.collect::<CandidateFiles>()].into_iter().chain(base.candidates_to_assign(&variable, "")).collect()
     }
 
     /// The name of the flag or variable that sets `name` on the command line, if any.
@@ -143,18 +143,18 @@ impl MemberConfig {
 
     /// The override drop-in with a copy of a packaged `ExecStart=`, so that it can be edited. A new file cannot have
     /// hidden lines, so a container's command with a password is not copied.
-    pub(super) fn command_copy(&self) -> Option<ConfigFile> {
+    pub(super) fn override_with_exec_start(&self) -> Option<ConfigFile> {
         self.file(&self.resolved.command_file).filter(|file| file.packaged)?;
         let file = self.override_file();
         let text = unit::append(&file.text, &format!("ExecStart=\n{}", self.resolved.command));
         let copy = ConfigFile { text, ..file };
-        (self.container().is_none() || container::private_values(&copy).is_empty()).then_some(copy)
+        (self.container().is_none() || container::sensitive_value_ranges(&copy).is_empty()).then_some(copy)
     }
 
     /// The editable occurrences of `names`, last first.
     fn occurrences(&self, names: &[&str]) -> Vec<(ConfigFile, inline::Occurrence)> {
         let mut files: Vec<ConfigFile> = self.files.iter().rev().filter(|file| !file.packaged).cloned().collect();
-        files.extend(self.command_copy());
+        files.extend(self.override_with_exec_start());
         let in_file = |file: &ConfigFile| {
             let mut occurrences: Vec<_> = names.iter().flat_map(|name| inline::find(&file.text, name)).collect();
             occurrences.sort_by_key(|occurrences| occurrences.span.start);
@@ -165,7 +165,7 @@ impl MemberConfig {
 
     /// Returns the candidate edits that assign `variable`, in order of preference: in the file that assigns it now, in
     /// the main file, in an environment file, or in the override drop-in.
-    fn candidates_to_assign(&self, variable: &str, value: &str) -> Vec<Candidate> {
+    fn candidates_to_assign(&self, variable: &str, value: &str) -> Vec<CandidateFiles> {
         let current = self.resolved.assigned_in.get(variable).and_then(|path| self.file(path));
         let main = Some(self.main_file()).filter(|main| self.resolved.sources.values().any(|s| s.file == main.path));
         let existing = self.files.iter().rev().filter(|file| file.role == FileRole::Environment);
@@ -184,7 +184,7 @@ impl MemberConfig {
         existing.unwrap_or_else(|| ConfigFile::new(FileRole::DropIn, &path, OVERRIDE_HEADER))
     }
 
-    pub(super) fn with_file_text(&self, file: &ConfigFile, text: String) -> Candidate {
+    pub(super) fn with_file_text(&self, file: &ConfigFile, text: String) -> CandidateFiles {
         let (mut files, edited) = (self.files.clone(), ConfigFile { text, ..file.clone() });
         match files.iter().position(|old| old.path == file.path) {
             Some(index) => files[index] = edited,

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_follow_the_rules_of_systemd() {
+    fn parses_quotes_escapes_and_continuations_like_systemd() {
         for (text, expected) in [
             ("A=plain  \n", "plain"),
             ("  A = spaced out\n", "spaced out"),

@@ -1,6 +1,6 @@
 //! Resolves and edits the flags in the manifest of a static pod.
 
-use super::resolve::{Context, Resolved, Unresolved};
+use super::resolve::{Context, ResolveError, ResolvedConfig};
 use super::{ConfigFile, MemberConfig, command, inline, text};
 use serde_json::Value;
 
@@ -12,11 +12,11 @@ pub(super) fn defines_etcd(manifest: &str) -> bool {
     yaml_serde::from_str::<Value>(manifest).is_ok_and(|pod| pod["metadata"]["name"] == "etcd")
 }
 
-pub(super) fn resolve(files: Vec<ConfigFile>, context: Context) -> Result<MemberConfig, Unresolved> {
+pub(super) fn resolve(files: Vec<ConfigFile>, context: Context) -> Result<MemberConfig, ResolveError> {
     let path = files[0].path.clone();
-    let unsupported = |reason: &str| Unresolved::Unsupported(format!("cannot manage the pod: {path} {reason}"));
+    let unsupported = |reason: &str| ResolveError::Unsupported(format!("cannot manage the pod: {path} {reason}"));
     let pod: Value = yaml_serde::from_str(&files[0].text)
-        .map_err(|error| Unresolved::Invalid(format!("{path} is not valid YAML: {error}")))?;
+        .map_err(|error| ResolveError::Invalid(format!("{path} is not valid YAML: {error}")))?;
     let (spec, container) = (&pod["spec"], &pod["spec"]["containers"][0]);
     let words = items(&container["command"]).iter().chain(items(&container["args"])).filter_map(Value::as_str);
     let invocation = command::parse(words.map(str::to_owned).collect(), &Default::default());
@@ -47,7 +47,7 @@ pub(super) fn resolve(files: Vec<ConfigFile>, context: Context) -> Result<Member
         working_directory: "/".into(),
         files,
         context,
-        resolved: Resolved { settings, image: Some(image), ..Resolved::default() },
+        resolved: ResolvedConfig { settings, image: Some(image), ..ResolvedConfig::default() },
     })
 }
 

@@ -1,11 +1,11 @@
 //! Reads a configuration from a host. It uses the files on disk, so etcd does not have to run.
 
-use super::resolve::{Context, Unresolved, resolve};
+use super::resolve::{Context, ResolveError, resolve};
 use super::write::absent_marker;
 use super::{ConfigFile, FileRole, MemberConfig, container, manifest, text};
 use crate::error::CallError;
 use crate::service::container::ContainerService;
-use crate::service::static_pod::{self, KEPT_MANIFEST, MANIFEST};
+use crate::service::static_pod::{self, MANIFEST, PENDING_MANIFEST};
 use crate::steps::current_and_legacy_paths;
 use crate::steps::files::{Ownership, backup_path};
 use quorate_domain::clusters::{Container, Layout};
@@ -98,18 +98,18 @@ impl MemberConfig {
 
     /// Reads kubeadm's etcd pod. Also returns another file that defines the same pod.
     pub(crate) async fn read_static_pod(host: &Host) -> Result<(Self, Option<String>), ReadError> {
-        let (pattern, base) = (format!("{}/*", text::directory(MANIFEST)), format!("{KEPT_MANIFEST}.base"));
-        let files = parse(&run(host, &["pattern", &pattern, KEPT_MANIFEST, &base]).await?, FileRole::Manifest);
+        let (pattern, base) = (format!("{}/*", text::directory(MANIFEST)), format!("{PENDING_MANIFEST}.base"));
+        let files = parse(&run(host, &["pattern", &pattern, PENDING_MANIFEST, &base]).await?, FileRole::Manifest);
         let find = |path: &str| files.iter().find(|file| file.loaded_as == path);
         let is_pending = find(MANIFEST).is_none_or(|live| find(&base).is_some_and(|base| base.text == live.text));
-        let file = find(KEPT_MANIFEST).filter(|_| is_pending).or(find(MANIFEST));
+        let file = find(PENDING_MANIFEST).filter(|_| is_pending).or(find(MANIFEST));
         let file = file.ok_or_else(|| ReadError::Files(format!("{MANIFEST} not found")))?;
         let mut others =
-            files.iter().filter(|file| file.loaded_as != MANIFEST && !file.loaded_as.starts_with(KEPT_MANIFEST));
+            files.iter().filter(|file| file.loaded_as != MANIFEST && !file.loaded_as.starts_with(PENDING_MANIFEST));
         let other = others.find(|file| manifest::defines_etcd(&file.text)).map(|file| file.loaded_as.clone());
-        match resolve("", vec![ConfigFile { loaded_as: KEPT_MANIFEST.into(), ..file.clone() }], Context::default()) {
+        match resolve("", vec![ConfigFile { loaded_as: PENDING_MANIFEST.into(), ..file.clone() }], Context::default()) {
             Ok(config) => Ok((config, other)),
-            Err(Unresolved::Unsupported(reason)) => Err(ReadError::Unsupported(reason)),
+            Err(ResolveError::Unsupported(reason)) => Err(ReadError::Unsupported(reason)),
             Err(error) => Err(ReadError::Files(error.to_string())),
         }
     }
@@ -140,7 +140,7 @@ impl MemberConfig {
             group: next(),
             home: next(),
             etcd: next(),
-            continues_comments: next().parse::<u32>().is_ok_and(|systemd| systemd < 254),
+            allows_comment_continuation: next().parse::<u32>().is_ok_and(|systemd| systemd < 254),
             ..Context::default()
         };
         let mut files: Vec<ConfigFile> = Vec::new();
@@ -196,9 +196,9 @@ impl MemberConfig {
         loop {
             match resolve(unit, files.clone(), context.clone()) {
                 Ok(config) => return Box::pin(config.with_volumes(host)).await,
-                Err(Unresolved::Invalid(reason)) => return Err(ReadError::Files(reason)),
-                Err(Unresolved::Unsupported(reason)) => return Err(ReadError::Unsupported(reason)),
-                Err(Unresolved::Needs(role, pattern)) => {
+                Err(ResolveError::Invalid(reason)) => return Err(ReadError::Files(reason)),
+                Err(ResolveError::Unsupported(reason)) => return Err(ReadError::Unsupported(reason)),
+                Err(ResolveError::Needs(role, pattern)) => {
                     let mut matched = parse(&run(host, &["pattern", &pattern]).await?, role);
                     context.matches.insert(pattern, matched.iter().map(|file| file.loaded_as.clone()).collect());
                     matched.retain(|file| !files.contains(file));

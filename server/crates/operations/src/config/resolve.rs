@@ -15,7 +15,7 @@ pub(super) struct Context {
     pub home: String,
     pub etcd: String,
     /// Whether a comment in an environment file can continue on the next line, as it does before systemd 254.
-    pub continues_comments: bool,
+    pub allows_comment_continuation: bool,
     /// Each path or wildcard pattern that was looked up, with the files that it matched.
     pub matches: BTreeMap<String, Vec<String>>,
     /// The Compose service that the files define.
@@ -29,7 +29,7 @@ pub(super) struct Context {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Resolved {
+pub(super) struct ResolvedConfig {
     pub settings: BTreeMap<String, String>,
     /// The source of each setting; empty if etcd uses a YAML file.
     pub sources: BTreeMap<String, Source>,
@@ -58,7 +58,7 @@ pub(super) struct Source {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unresolved {
+pub(super) enum ResolveError {
     /// The path or pattern has not been looked up on the host.
     #[error("{1} not found")]
     Needs(FileRole, String),
@@ -93,7 +93,7 @@ struct Service {
     command: Vec<String>,
 }
 
-pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) -> Result<MemberConfig, Unresolved> {
+pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) -> Result<MemberConfig, ResolveError> {
     if files.first().is_some_and(|file| file.role == FileRole::Manifest) {
         return manifest::resolve(files, context);
     }
@@ -102,9 +102,9 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     }
     files.sort_by_key(|file| (file.role, (file.role == FileRole::DropIn).then(|| file.name().to_owned())));
     if files.first().is_none_or(|file| file.role != FileRole::Unit) {
-        return Err(Unresolved::Invalid(format!("unit file {name} not found")));
+        return Err(ResolveError::Invalid(format!("unit file {name} not found")));
     }
-    let mut resolved = Resolved::default();
+    let mut resolved = ResolvedConfig::default();
     let mut service = service(name, &files, &context, &mut resolved);
     if !context.wrapper.is_empty() {
         service.command = container::wrapper_command(&context.wrapper, &service.command);
@@ -131,13 +131,14 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     variables
         .retain(|name, value| !service.unset.contains(name) && !service.unset.contains(&format!("{name}={value}")));
 
-    if let Ok((engine, _, arguments)) = command::find_program(service.command.clone(), &variables, container::is_engine)
+    if let Ok((engine, _, arguments)) =
+        command::find_program(service.command.clone(), &variables, container::is_container_engine)
     {
         let definition = container::from_run((engine.as_str(), arguments), &variables, &files, &context, &resolved)?;
         return container::resolve(name, definition, files, context, resolved);
     }
     let invocation = command::parse(service.command.clone(), &variables).map_err(|reason| {
-        Unresolved::Unsupported(format!("cannot determine etcd's settings: ExecStart of {name} {reason}"))
+        ResolveError::Unsupported(format!("cannot determine etcd's settings: ExecStart of {name} {reason}"))
     })?;
     resolved.inline = invocation.flags.keys().chain(invocation.assignments.keys()).cloned().collect();
     variables.extend(invocation.assignments);
@@ -152,7 +153,7 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
             let path = text::absolute(&working_directory, &path);
             let file = lookup(&files, &context, FileRole::Yaml, &path)?.pop().ok_or_else(|| not_found(&path))?;
             resolved.settings = yaml::parse(&file.text)
-                .map_err(|reason| Unresolved::Invalid(format!("{path} is not valid YAML: {reason}")))?;
+                .map_err(|reason| ResolveError::Invalid(format!("{path} is not valid YAML: {reason}")))?;
             resolved.ignored.extend(variables.iter().map(|(variable, value)| format!("{variable}={value}")));
             resolved.ignored.extend(flags.iter().map(|(flag, value)| format!("--{flag}={value}")));
         }
@@ -164,7 +165,7 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
         "etcd" if !context.etcd.is_empty() => context.etcd.clone(),
         program if program.contains('/') => text::absolute(&working_directory, program),
         program => {
-            return Err(Unresolved::Invalid(format!(
+            return Err(ResolveError::Invalid(format!(
                 "{program} not found. Use an absolute path in ExecStart of {name}"
             )));
         }
@@ -172,7 +173,7 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     Ok(MemberConfig { unit: name.into(), user, group, binary, working_directory, files, context, resolved })
 }
 
-fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut Resolved) -> Service {
+fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut ResolvedConfig) -> Service {
     let mut service = Service::default();
     for file in files.iter().filter(|file| file.is_unit()) {
         for directive in unit::service_directives(&file.text) {
@@ -209,7 +210,7 @@ fn environment(
     files: &[ConfigFile],
     context: &Context,
     absent: &mut Vec<String>,
-) -> Result<Vec<(String, String, String)>, Unresolved> {
+) -> Result<Vec<(String, String, String)>, ResolveError> {
     let mut assignments = service.environment.clone();
     for entry in &service.environment_files {
         let pattern = entry.strip_prefix('-').unwrap_or(entry);
@@ -223,7 +224,8 @@ fn environment(
         for file in matched {
             let valid = env_file::parse(&file.text).into_iter().filter(|assignment| text::is_variable(assignment.name));
             let valid = valid.filter(|assignment| {
-                !(context.continues_comments && env_file::follows_continued_comment(&file.text, assignment.lines.start))
+                !(context.allows_comment_continuation
+                    && env_file::follows_continued_comment(&file.text, assignment.lines.start))
             });
             assignments
                 .extend(valid.map(|assignment| (assignment.name.to_owned(), assignment.value, file.path.clone())));
@@ -237,20 +239,20 @@ pub(super) fn lookup<'f>(
     context: &Context,
     role: FileRole,
     pattern: &str,
-) -> Result<Vec<&'f ConfigFile>, Unresolved> {
+) -> Result<Vec<&'f ConfigFile>, ResolveError> {
     let file = |path: &str| files.iter().find(|file| file.role == role && file.loaded_as == path);
     match (file(pattern), context.matches.get(pattern)) {
         (Some(file), _) => Ok(vec![file]),
         (None, Some(paths)) => Ok(paths.iter().filter_map(|path| file(path)).collect()),
-        (None, None) => Err(Unresolved::Needs(role, pattern.into())),
+        (None, None) => Err(ResolveError::Needs(role, pattern.into())),
     }
 }
 
-pub(super) fn not_found(path: &str) -> Unresolved {
-    Unresolved::Invalid(format!("{path} not found"))
+pub(super) fn not_found(path: &str) -> ResolveError {
+    ResolveError::Invalid(format!("{path} not found"))
 }
 
-impl Resolved {
+impl ResolvedConfig {
     /// Without a YAML file, etcd takes its settings from both variables and flags.
     pub(super) fn merge(
         &mut self,

@@ -57,7 +57,7 @@ impl MemberConfig {
     }
 
     fn without_private_values(&self, file: &ConfigFile) -> String {
-        self.private_values(file)
+        self.sensitive_value_ranges(file)
             .into_iter()
             .rev()
             .fold(file.text.clone(), |shown, (_, value)| hide_range(&shown, value))
@@ -83,15 +83,16 @@ impl MemberConfig {
     pub(super) fn hidden_lines(&self) -> BTreeSet<&str> {
         let mut lines = BTreeSet::new();
         for file in &self.files {
-            lines
-                .extend(self.private_values(file).into_iter().map(|(start, value)| file.text[start..value.end].trim()));
+            lines.extend(
+                self.sensitive_value_ranges(file).into_iter().map(|(start, value)| file.text[start..value.end].trim()),
+            );
         }
         lines
     }
 
     /// For each private value, in order: the start of its line, and the range from the value to the end of its last
     /// line.
-    fn private_values(&self, file: &ConfigFile) -> Vec<(usize, Range<usize>)> {
+    fn sensitive_value_ranges(&self, file: &ConfigFile) -> Vec<(usize, Range<usize>)> {
         if matches!(file.role, FileRole::Yaml | FileRole::Manifest) {
             return Vec::new();
         }
@@ -109,7 +110,7 @@ impl MemberConfig {
             values.extend(assignments.map(|assignment| assignment.raw.start..assignment.lines.end));
         }
         if self.container().is_some() && file.role != FileRole::Environment {
-            let mut found = container::private_values(file);
+            let mut found = container::sensitive_value_ranges(file);
             found.retain(|new| values.iter().all(|known| known.end <= new.start || new.end <= known.start));
             values.extend(found);
         }

@@ -197,7 +197,7 @@ fn private_variables_are_omitted_from_actions_and_preserved_on_disk() {
 }
 
 #[test]
-fn discovery_passwords_are_omitted_from_pages_plans_and_copies() {
+fn discovery_password_is_omitted_from_displayed_planned_and_copied_config() {
     let unit = "[Service]\nExecStart=/bin/etcd \\\n  --discovery-password=s3cret \\\n  --name=a\n";
     for before in [MemberConfig::from_yaml("discovery-password: s3cret\nname: a\n"), member(&[(LOCAL_UNIT_PATH, unit)])]
     {

@@ -45,7 +45,7 @@ impl MemberConfig {
             if old.is_none_or(|old| (&old.text, &old.ownership) != (&file.text, &file.ownership)) {
                 if file.role == FileRole::Manifest {
                     // The kubelet would restart etcd at once, so edit a copy that the next restart publishes.
-                    let copy = ConfigFile { path: static_pod::KEPT_MANIFEST.into(), ..file.clone() };
+                    let copy = ConfigFile { path: static_pod::PENDING_MANIFEST.into(), ..file.clone() };
                     let edit = ReversibleActions::run(static_pod::run(&["edit"]));
                     let mut work = edit.clone().then(back_up(&copy)).then(self.put(&copy, old, before));
                     work.undo.splice(..0, edit.actions);

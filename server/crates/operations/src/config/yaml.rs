@@ -21,7 +21,7 @@ const TLS_SETTINGS: [(&str, &str, &str); 10] = [
     ("skip-client-san-verification", "skip-client-san-verification", "peer-skip-client-san-verification"),
 ];
 /// The only top-level YAML key whose name differs from its flag, as (YAML key, flag).
-const CATCH_UP_ENTRIES: (&str, &str) =
+const CATCH_UP_ENTRIES_KEY_AND_FLAG: (&str, &str) =
     ("experimental-snapshot-catch-up-entries", "experimental-snapshot-catchup-entries");
 /// String settings whose values can look like a number or a boolean.
 const STRING_SETTINGS: [&str; 4] = ["name", "initial-cluster-token", "auto-compaction-retention", "proxy"];
@@ -44,8 +44,8 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
         ![CLIENT_TLS_SECTION, PEER_TLS_SECTION].contains(&key.as_str()) && nested_key(key).is_none()
     });
     let mut settings: BTreeMap<String, String> = flat.map(|(key, value)| (key.clone(), flatten(value))).collect();
-    if let Some(value) = settings.remove(CATCH_UP_ENTRIES.0) {
-        settings.insert(CATCH_UP_ENTRIES.1.into(), value);
+    if let Some(value) = settings.remove(CATCH_UP_ENTRIES_KEY_AND_FLAG.0) {
+        settings.insert(CATCH_UP_ENTRIES_KEY_AND_FLAG.1.into(), value);
     }
     for (key, client, peer) in TLS_SETTINGS {
         for (section, name) in [(CLIENT_TLS_SECTION, client), (PEER_TLS_SECTION, peer)] {
@@ -118,8 +118,8 @@ fn without_comment(value: &str) -> &str {
 }
 
 pub(super) fn edit(text: &str, name: &str, value: Option<&str>) -> String {
-    if name == CATCH_UP_ENTRIES.1 {
-        return edit(&edit_mapping(text, 0..text.len(), "", name, None), CATCH_UP_ENTRIES.0, value);
+    if name == CATCH_UP_ENTRIES_KEY_AND_FLAG.1 {
+        return edit(&edit_mapping(text, 0..text.len(), "", name, None), CATCH_UP_ENTRIES_KEY_AND_FLAG.0, value);
     }
     let Some((section, key)) = nested_key(name) else { return edit_mapping(text, 0..text.len(), "", name, value) };
     let Some(entry) = entries(text, 0..text.len()).into_iter().rfind(|entry| entry.key == section) else {
@@ -193,7 +193,7 @@ mod tests {
             ("x: 1", "snapshot-count", "5", "x: 1\nsnapshot-count: 5\n"),
             ("", "auto-compaction-retention", "0", "auto-compaction-retention: '0'\n"),
             ("initial-cluster: >\n  a=x,\n  b=y\n\nx: 1\n", "initial-cluster", "c=z", "initial-cluster: c=z\n\nx: 1\n"),
-            ("", CATCH_UP_ENTRIES.1, "9", "experimental-snapshot-catch-up-entries: 9\n"),
+            ("", CATCH_UP_ENTRIES_KEY_AND_FLAG.1, "9", "experimental-snapshot-catch-up-entries: 9\n"),
             ("log-outputs:\n- a\n", "log-outputs", "b,c", "log-outputs: ['b', 'c']\n"),
         ] {
             assert_eq!(edit(before, name, Some(value)), after);

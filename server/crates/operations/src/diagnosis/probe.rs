@@ -1,6 +1,6 @@
 //! Inspects one member on its host for a diagnosis.
 
-use crate::certificates::{Side, TlsFiles};
+use crate::certificates::{TlsFiles, TlsSide};
 use crate::config::{FileRole, MemberConfig, ReadError, process_settings};
 use crate::error::CallError;
 use crate::restoring::settings;
@@ -12,7 +12,7 @@ use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::clusters::config::Settings;
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::monitoring::diagnosis::{
-    ConfigError, Data, DataFile, Disk, FileReadError, MemberInspection, NextStart, Process,
+    ConfigError, Data, DataFileStatus, Disk, FileReadError, MemberInspection, NextStartConfig, Process,
 };
 use quorate_domain::names::split_url;
 use quorate_remote::{Command, Host, JournalStart};
@@ -25,7 +25,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) const LOG_LINES: u32 = 200;
 /// The uptime in seconds after which a process counts as stable. If the unit keeps failing, a younger process is about
 /// to exit again.
-const STABLE_SECONDS: u64 = 5;
+const MIN_STABLE_UPTIME_SECONDS: u64 = 5;
 
 /// The settings that etcd logs at startup in the format of its configuration.
 const LOGGED_SETTINGS: [&str; 6] = [
@@ -108,7 +108,8 @@ pub(super) async fn read(
     let records = output?.text().split('\0').filter_map(|record| record.split_once('=')).map(to_owned_pair).collect();
     let records = ProbeOutput(records);
 
-    let age = records.number("age").filter(|age| status.ready || status.restarts == 0 || *age >= STABLE_SECONDS);
+    let age =
+        records.number("age").filter(|age| status.ready || status.restarts == 0 || *age >= MIN_STABLE_UPTIME_SECONDS);
     let mut log = Vec::new();
     if down || age.is_none() {
         log = service.logs(host, &JournalStart::Last(LOG_LINES)).await?;
@@ -124,7 +125,7 @@ pub(super) async fn read(
         let next = next_start(config, &records, &tls, changed, now);
         // A missing file is a cause of its own.
         let tls_error = tls_error.filter(|_| next.unreadable_files.is_empty());
-        NextStart { tls_problem: tls_error.or(next.tls_problem), ..next }
+        NextStartConfig { tls_problem: tls_error.or(next.tls_problem), ..next }
     });
     let mut inspection = MemberInspection {
         unit: member.layout.unit.clone(),
@@ -206,9 +207,9 @@ fn process(records: &ProbeOutput) -> Process {
         settings,
         data_dir: db.rsplit_once("/member/snap/db").map(|(directory, _)| directory.to_owned()).unwrap_or_default(),
         data_file: match records.get("same_db") {
-            "yes" => DataFile::Same,
-            _ if db.ends_with("(deleted)") => DataFile::Deleted,
-            _ => DataFile::Different,
+            "yes" => DataFileStatus::Same,
+            _ if db.ends_with("(deleted)") => DataFileStatus::Deleted,
+            _ => DataFileStatus::Different,
         },
     }
 }
@@ -234,7 +235,7 @@ fn next_start(
     tls: &TlsFiles,
     changed: bool,
     now: Timestamp,
-) -> NextStart {
+) -> NextStartConfig {
     let accesses = [
         ("missing", FileReadError::Missing),
         ("denied", FileReadError::Denied),
@@ -252,13 +253,14 @@ fn next_start(
     // Such a unit corrects the owner itself.
     let sets_owner = config.files().iter().any(|file| file.text.contains("chown"));
     let inaccessible = records.get("inaccessible").split_once(' ').filter(|_| !sets_owner);
-    let peer_trust = tls.trust.iter().find(|file| file.sides.contains(&Side::Peer));
-    let peer_pair = tls.pairs.iter().find(|pair| pair.sides.contains(&Side::Peer));
-    let untrusting = peer_trust.zip(peer_pair).filter(|(ca, pair)| !quorate_pki::trusts(&ca.pem, &pair.info.pem, now));
-    let newest_ca = |file: &crate::certificates::TrustFile| {
+    let peer_trust = tls.trust.iter().find(|file| file.sides.contains(&TlsSide::Peer));
+    let peer_pair = tls.pairs.iter().find(|pair| pair.sides.contains(&TlsSide::Peer));
+    let untrusted_peer_pair =
+        peer_trust.zip(peer_pair).filter(|(ca, pair)| !quorate_pki::trusts(&ca.pem, &pair.info.pem, now));
+    let newest_ca = |file: &crate::certificates::TrustedCaFile| {
         Some((file.path.clone(), file.cas.iter().max_by_key(|ca| ca.not_after)?.clone()))
     };
-    NextStart {
+    NextStartConfig {
         file: config.main_file().path.clone(),
         settings: config.settings().clone(),
         conflicts: config.conflicts().to_vec(),
@@ -276,7 +278,8 @@ fn next_start(
             .collect(),
         certificates: tls.pairs.iter().map(|pair| (pair.certificate.clone(), pair.info.clone())).collect(),
         authorities: tls.trust.iter().filter_map(newest_ca).collect(),
-        tls_problem: untrusting.map(|(ca, _)| format!("its peer certificate is not signed by a CA in {}", ca.path)),
+        tls_problem: untrusted_peer_pair
+            .map(|(ca, _)| format!("its peer certificate is not signed by a CA in {}", ca.path)),
     }
 }
 

@@ -30,10 +30,10 @@ fn tolerated_causes(kind: OperationKind) -> Vec<CauseKind> {
 impl InspectedMember {
     /// Why the member must not be restarted. A member that is already stopped loses nothing by a failed start.
     fn restart_blocker(&self, tolerated: &[CauseKind]) -> Option<&Cause> {
-        let matters = |cause: &&Cause| {
+        let blocks_restart = |cause: &&Cause| {
             cause.kind == CauseKind::HarmfulSetting || cause.kind == CauseKind::DataLost || self.diagnosis.running
         };
-        self.diagnosis.blockers().filter(matters).find(|cause| !tolerated.contains(&cause.kind))
+        self.diagnosis.blockers().filter(blocks_restart).find(|cause| !tolerated.contains(&cause.kind))
     }
 }
 

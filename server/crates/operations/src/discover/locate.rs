@@ -42,7 +42,7 @@ impl<'p> Locator<'p> {
         Self { planner, hosts, chosen, running: BTreeMap::new() }
     }
 
-    pub async fn running_on(&mut self, host: &HostSummary) -> Result<Vec<EtcdServer>, CallError> {
+    pub async fn servers_running_on(&mut self, host: &HostSummary) -> Result<Vec<EtcdServer>, CallError> {
         self.inspect(vec![host.clone()], MATCHED_HOST_DEADLINE).await;
         self.running.get(&host.id).cloned().unwrap_or_else(|| Ok(Vec::new()))
     }
@@ -105,16 +105,17 @@ impl<'p> Locator<'p> {
     }
 
     /// Finds the member's etcd on `host`, running or stopped. If the member's address belongs to the host
-    /// (`addressed`), a matching port is enough.
+    /// (`host_has_member_address`), a matching port is enough.
     async fn find_on_host(
         &mut self,
         host: &HostSummary,
         urls: &[String],
-        addressed: bool,
+        host_has_member_address: bool,
     ) -> Result<Option<EtcdServer>, CallError> {
         let ports: Vec<u16> = urls.iter().filter_map(|url| Some(split_url(url).ok()?.1)).collect();
-        let running = self.running_on(host).await?;
-        let by_port = || running.iter().find(|p| addressed && ports.iter().any(|port| p.ports.contains(port)));
+        let running = self.servers_running_on(host).await?;
+        let by_port =
+            || running.iter().find(|p| host_has_member_address && ports.iter().any(|port| p.ports.contains(port)));
         if let Some(process) = running.iter().find(|p| advertises_member_url(p, urls, true)).or_else(by_port) {
             return Ok(Some(process.clone()));
         }
@@ -166,8 +167,8 @@ async fn resolve(planner: &Planner, peer: Option<&HostSummary>, urls: &[String])
 impl Planner {
     /// The layout and the data directory of the member with these peer and client URLs on `host`.
     pub async fn discover_member(&self, host: &HostSummary, urls: &[String]) -> Result<(Layout, String), CallError> {
-        let addressed = has_address(host, &addresses_of(urls));
-        let matched = Locator::new(self, &[], None).find_on_host(host, urls, addressed).await?;
+        let host_has_member_address = has_address(host, &addresses_of(urls));
+        let matched = Locator::new(self, &[], None).find_on_host(host, urls, host_has_member_address).await?;
         let process = matched.ok_or_else(|| {
             format!("No etcd process or unit on {} advertises {}. Choose another host", host.name, urls.join(" or "))
         })?;

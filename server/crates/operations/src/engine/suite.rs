@@ -166,11 +166,11 @@ impl Fixture {
     /// Runs a new engine, as after a restart, until the operation stops or the engine crashes.
     async fn run(&self, fault: Fault, abort_after: Option<u32>) -> OperationState {
         // Equivalent to `recover` for a known kind, but in a task that the test can join.
-        self.run_confirming(&self.engine(fault, abort_after)).await
+        self.run_and_confirm_steps(&self.engine(fault, abort_after)).await
     }
 
     /// Runs the operation and confirms every step that waits for the user.
-    async fn run_confirming(&self, engine: &Engine) -> OperationState {
+    async fn run_and_confirm_steps(&self, engine: &Engine) -> OperationState {
         loop {
             let state = self.run_until_idle(engine).await;
             if state != OperationState::Waiting {
@@ -184,7 +184,7 @@ impl Fixture {
         let id = self.id.clone();
         let task_engine = engine.clone();
         // A simulated crash is a panic in this task, so joining it covers both outcomes.
-        let _outcome = tokio::spawn(async move { task_engine.drive(&id).await }).await;
+        let _outcome = tokio::spawn(async move { task_engine.run_until_paused_or_finished(&id).await }).await;
         self.state().await
     }
 
@@ -202,7 +202,7 @@ impl Fixture {
     async fn apply_and_run(&self, action: OperationAction, fault: Fault) -> OperationState {
         let engine = self.engine(fault, None);
         self.apply_action(&engine, action).await;
-        self.run_confirming(&engine).await
+        self.run_and_confirm_steps(&engine).await
     }
 
     async fn rejects(&self, action: OperationAction) -> bool {
@@ -395,7 +395,7 @@ async fn confirmation_step_survives_a_restart_and_can_be_rolled_back() {
             assert_eq!(fixture.start_count().await, step);
         }
         assert!(fixture.rejects(OperationAction::Retry).await && fixture.rejects(OperationAction::Cancel).await);
-        assert_eq!(fixture.store.claims_of_hosts().await.expect("claims").len(), fixture.plan.hosts.len());
+        assert_eq!(fixture.store.lock_holders_by_host().await.expect("claims").len(), fixture.plan.hosts.len());
         // The console crashes after the confirmation and before the step starts.
         let engine = fixture.engine(Fault::None, None);
         fixture.apply_action(&engine, OperationAction::Proceed).await;
@@ -422,14 +422,14 @@ async fn finishing_manually_releases_claims_and_invalid_actions_fail() {
         let mut tx = fixture.store.begin().await.expect("begins");
         assert!(engine.apply_action(&mut tx, &row, OperationAction::Cancel, "tester").await.is_err());
         tx.rollback().await.expect("rolls back");
-        assert_eq!(fixture.store.claims_of_hosts().await.expect("claims").len(), fixture.plan.hosts.len());
-        let cluster_claims = fixture.store.claims_of_clusters().await.expect("claims");
+        assert_eq!(fixture.store.lock_holders_by_host().await.expect("claims").len(), fixture.plan.hosts.len());
+        let cluster_claims = fixture.store.lock_holders_by_cluster().await.expect("claims");
         assert_eq!(cluster_claims.is_empty(), fixture.plan.cluster_name.is_empty(), "{}", fixture.plan.kind);
         assert_eq!(
             fixture.apply_and_run(OperationAction::FinishManually, Fault::None).await,
             OperationState::FinishedManually
         );
-        assert!(fixture.store.claims_of_hosts().await.expect("claims").is_empty());
-        assert!(fixture.store.claims_of_clusters().await.expect("claims").is_empty());
+        assert!(fixture.store.lock_holders_by_host().await.expect("claims").is_empty());
+        assert!(fixture.store.lock_holders_by_cluster().await.expect("claims").is_empty());
     }
 }

@@ -3,7 +3,7 @@
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, LaneLocation};
 use crate::error::OperationError;
-use crate::steps::restore::processing_seconds;
+use crate::steps::restore::processing_timeout_seconds;
 use quorate_domain::clusters::{CORRUPT, NOSPACE};
 use quorate_etcd::{Alarm, EtcdError, MemberClient, StatusReply};
 use std::time::Duration;
@@ -62,7 +62,7 @@ impl StepExecutor {
     async fn reclaim_space(&self, location: &LaneLocation, members: &[NamedClient<'_>]) -> Result<(), OperationError> {
         for member @ (name, client) in members {
             let before = status(member).await?.status;
-            let deadline = super::seconds(processing_seconds(before.db_size.0));
+            let deadline = super::seconds(processing_timeout_seconds(before.db_size.0));
             client.compact(before.revision, deadline).await.map_err(etcd_error(name, "compact the history"))?;
             client.defragment(deadline).await.map_err(etcd_error(name, "defragment the database"))?;
             let (from, to) = (before.db_size.0 >> 20, status(member).await?.status.db_size.0 >> 20);

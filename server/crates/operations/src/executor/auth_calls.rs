@@ -80,7 +80,7 @@ impl StepExecutor {
                 if added { "added the user root with a random password" } else { "the user root keeps its password" }
             }
             (AuthCall::RegisterLogin, false) => {
-                client.register_login().await?;
+                client.create_login_as_root_user().await?;
                 "added the console's user with the role root"
             }
             (AuthCall::Enable, false) => enable_auth(&client).await?,

@@ -23,7 +23,7 @@ use quorate_keys::files::KeyRecord;
 use quorate_keys::{RangeReader, bulk};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tally::Tally;
+use tally::BulkKeyCounts;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -32,7 +32,7 @@ struct BulkRun<'a> {
     location: &'a LaneLocation,
     cluster: &'a ClusterTarget,
     client: Option<MemberClient>,
-    tally: Tally,
+    tally: BulkKeyCounts,
 }
 
 impl StepExecutor {
@@ -43,7 +43,7 @@ impl StepExecutor {
         cluster: &ClusterTarget,
         call: &KeysCall,
     ) -> Result<(), OperationError> {
-        let mut run = BulkRun { executor: self, location, cluster, client: None, tally: Tally::default() };
+        let mut run = BulkRun { executor: self, location, cluster, client: None, tally: BulkKeyCounts::default() };
         match call {
             KeysCall::Export { prefix, renamed, revision, into, purpose } => {
                 run.export(prefix, renamed.as_ref(), revision.0, into, purpose).await
@@ -212,15 +212,17 @@ impl BulkRun<'_> {
             self.executor.print(self.location, format!("already saved as {id}"));
             return Ok(None);
         }
-        self.start_file(file, purpose).await.map(Some)
+        self.create_or_replace_file(file, purpose).await.map(Some)
     }
 
     /// Creates a file, replacing the file of an earlier attempt.
-    async fn start_file(&mut self, file: &KeyFileRef, purpose: &str) -> Result<KeyFileWriter, CallError> {
+    async fn create_or_replace_file(&mut self, file: &KeyFileRef, purpose: &str) -> Result<KeyFileWriter, CallError> {
         let (id, task) = (self.file_id(file)?, &self.executor.task);
         let store = &self.executor.planner.key_files;
         let cluster = task.cluster.as_ref().ok_or("the operation has no cluster ID")?;
-        store.start_key_file(&id, cluster, &task.operation, &format!("{purpose} {}", task.operation)).await?;
+        store
+            .insert_unfinished_key_file(&id, cluster, &task.operation, &format!("{purpose} {}", task.operation))
+            .await?;
         KeyFileWriter::new(store, id)
     }
 

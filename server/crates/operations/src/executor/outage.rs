@@ -6,7 +6,7 @@ use crate::error::OperationError;
 use tokio::time::{Instant, sleep};
 
 #[derive(Default)]
-pub(super) struct Outage {
+pub(super) struct OutageRetryState {
     since: Option<Instant>,
     attempts: u32,
     reported: String,
@@ -18,7 +18,7 @@ impl StepExecutor {
     pub(super) async fn wait_before_retry(
         &self,
         location: &LaneLocation,
-        outage: &mut Outage,
+        outage: &mut OutageRetryState,
         error: OperationError,
     ) -> Result<(), OperationError> {
         let since = *outage.since.get_or_insert_with(Instant::now);
@@ -47,7 +47,7 @@ impl StepExecutor {
         effect: &Effect,
         action_index: usize,
     ) -> Result<(), OperationError> {
-        let mut outage = Outage::default();
+        let mut outage = OutageRetryState::default();
         loop {
             match self.run_effect(location, effect, action_index).await {
                 Err(error @ OperationError::MemberDown(_)) => {

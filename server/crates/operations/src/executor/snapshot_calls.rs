@@ -6,7 +6,7 @@
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, LaneLocation, SnapshotRef, SnapshotWork};
 use crate::error::{CallError, OperationError};
-use crate::steps::restore::transfer_seconds;
+use crate::steps::restore::transfer_timeout_seconds;
 use quorate_domain::backups::snapshots::ContentSummary;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::pluralize;
@@ -49,7 +49,7 @@ impl StepExecutor {
                 let local = self.fetch(snapshot).await?;
                 let (name, host) = self.connect_host(location).await?;
                 let destination = FileDestination { path, owner: "root", group: "root", mode: 0o600 };
-                let deadline = super::seconds(transfer_seconds(snapshot.bytes.0));
+                let deadline = super::seconds(transfer_timeout_seconds(snapshot.bytes.0));
                 let pushed = host.push_file(&local, &destination, deadline, &mut |_| {}).await;
                 pushed.map_err(|source| OperationError::Host { host: name, source })?;
                 self.print(location, format!("uploaded {} to {path}", snapshot.name));

@@ -3,9 +3,9 @@ use crate::effect::{ClusterTarget, LaneLocation, MemberTarget, SpaceCall};
 use crate::error::{CallError, OperationError};
 use crate::membership::alarms;
 use crate::space;
-use crate::steps::restore::processing_seconds;
+use crate::steps::restore::processing_timeout_seconds;
 use quorate_domain::clusters::MemberStatus;
-use quorate_domain::clusters::space::{ConsistencyVerdict, fragmentation, headroom_limit};
+use quorate_domain::clusters::space::{ConsistencyVerdict, fragmentation, nospace_disarm_threshold};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::format_bytes;
 use quorate_etcd::{EtcdError, MemberClient};
@@ -142,7 +142,7 @@ impl StepExecutor {
         for member in &cluster.members {
             let (client, status) = self.client_and_status(cluster, member).await?;
             let (size, quota) = (status.db_size.0, client.quota(DEADLINE).await.unwrap_or(quota));
-            if size >= headroom_limit(quota) {
+            if size >= nospace_disarm_threshold(quota) {
                 return Err(OperationError::Verify(no_headroom_message(&member.name, size, quota)));
             }
             self.print(location, format!("{}: {} of a {} quota", member.name, format_bytes(size), format_bytes(quota)));
@@ -175,7 +175,7 @@ impl StepExecutor {
 /// The timeout for a compaction or defragmentation. It is long, because etcd continues the work after the client times
 /// out.
 fn maintenance_timeout(status: &MemberStatus) -> Duration {
-    super::seconds(processing_seconds(status.db_size.0).max(600))
+    super::seconds(processing_timeout_seconds(status.db_size.0).max(600))
 }
 
 fn etcd_error(member: &MemberTarget, action: &str) -> impl Fn(EtcdError) -> OperationError + use<> {
@@ -203,7 +203,7 @@ fn no_headroom_message(member: &str, size: u64, quota: u64) -> String {
         true => ("exceeds", ""),
         false => ("is more than 90% of", ". To disarm the alarm anyway, skip this step"),
     };
-    let raise = match size < headroom_limit(MAX_QUOTA) {
+    let raise = match size < nospace_disarm_threshold(MAX_QUOTA) {
         true => format!("raise the quota to {}", format_bytes((size + size / 4).next_power_of_two().min(MAX_QUOTA))),
         false => "set quota-backend-bytes above the 8 GiB that etcd recommends".to_owned(),
     };

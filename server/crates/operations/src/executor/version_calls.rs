@@ -9,7 +9,7 @@ use quorate_etcd::{EtcdError, MemberClient, Versions};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(5);
-const FIRST_WITH_STORAGE_VERSION: (u16, u16) = (3, 6);
+const FIRST_MINOR_WITH_STORAGE_VERSION: (u16, u16) = (3, 6);
 
 impl StepExecutor {
     /// Whether `state` holds; the inner error says why not.
@@ -114,7 +114,7 @@ fn check_minor_version(reported: Versions, expected: Version, storage: bool) -> 
         None => Err(format!("no {label} version")),
     };
     check("cluster", reported.cluster)?;
-    if storage && reported.server.major_minor() >= FIRST_WITH_STORAGE_VERSION {
+    if storage && reported.server.major_minor() >= FIRST_MINOR_WITH_STORAGE_VERSION {
         check("storage", reported.storage)
     } else {
         Ok(())

@@ -55,7 +55,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn leader_is_last_and_a_single_member_needs_confirmation() {
+    fn defragments_the_leader_last_and_a_single_member_needs_confirmation() {
         let plan = sample_plan();
         assert_eq!(sample::step_keys(&plan), ["defragment_lab2", "defragment_lab3", "defragment_lab1", "verify"]);
         assert!(plan.can_start() && plan.confirm.is_none(), "{:?}", plan.checks);

@@ -105,7 +105,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn deleting_all_keys_needs_confirmation_and_a_failed_scan_blocks() {
+    fn deleting_all_keys_needs_confirmation_and_a_failed_scan_blocks_the_plan() {
         let scan = PrefixScan { revision: 9, keys: 2, scanned: 2, ..PrefixScan::default() };
         let all = plan_with("", Ok(scan));
         assert_eq!(all.confirm.as_deref(), Some("demo"));

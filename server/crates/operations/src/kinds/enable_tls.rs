@@ -5,7 +5,7 @@
 mod stages;
 
 use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca};
-use crate::certificates::{MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY, Side, credentials_id, managed_files};
+use crate::certificates::{MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY, TlsSide, credentials_id, managed_files};
 use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTION_BUG, MemberCall, PkiWork};
@@ -83,7 +83,7 @@ struct MigratingMember<'a> {
 
 impl MigratingMember<'_> {
     fn needs_tls_files(&self) -> bool {
-        [Side::Client, Side::Peer].into_iter().any(|side| !uses_tls(&self.node.config, side))
+        [TlsSide::Client, TlsSide::Peer].into_iter().any(|side| !uses_tls(&self.node.config, side))
     }
 
     fn has_plain_peer_url(&self) -> bool {
@@ -130,11 +130,11 @@ impl MigratingMember<'_> {
         let mut paths = paths.chain(files.trust.iter().map(|file| &file.path));
         let overwritten = self.needs_tls_files()
             && paths.any(|path| [MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY].contains(&path.as_str()));
-        let incomplete = |side: Side| {
-            let console = side == Side::Client && survey.context.record.scheme == Scheme::Http;
+        let incomplete = |side: TlsSide| {
+            let console = side == TlsSide::Client && survey.context.record.scheme == Scheme::Http;
             console || survey.nodes.iter().any(|node| !uses_tls(&node.config, side))
         };
-        let affected = |side: &Side| uses_tls(config, *side) && (overwritten || incomplete(*side));
+        let affected = |side: &TlsSide| uses_tls(config, *side) && (overwritten || incomplete(*side));
         let issued_by_console_ca =
             |pem: &str| survey.pki.current.as_ref().is_some_and(|ca| quorate_pki::trusts(&ca.pem, pem, survey.now));
         let pair =

@@ -97,7 +97,7 @@ fn build_plan(
         retirement.actions = [unchanged_config_guards(&task.layout, state), retirement.actions].concat();
         // The unit is now disabled and has no data, so its hold (start block) would only keep a new member from
         // starting.
-        retirement.actions.extend(state.held.then(|| service().lift_hold()).into_iter().flatten());
+        retirement.actions.extend(state.held.then(|| service().release_hold()).into_iter().flatten());
     }
     let retirement = Lane { diagnose: vec![service().log_tail()], ..Lane::new(location.clone(), retirement) };
     let host_suffix = if task.member == host.name { String::new() } else { format!(" on {}", host.name) };
@@ -109,7 +109,7 @@ fn build_plan(
             Step::new("close_task", "Mark the removal as finished", vec![Lane::new(location, cleanup)]),
         ],
         checks: vec![
-            contact_check(host, state),
+            host_reachable_check(host, state),
             free_host_check(host),
             membership.check(task),
             identity_check(task, host, state),
@@ -188,7 +188,7 @@ impl MembershipStatus {
     }
 }
 
-fn contact_check(host: &HostSummary, state: &Result<LeftoverState, CallError>) -> Check {
+fn host_reachable_check(host: &HostSummary, state: &Result<LeftoverState, CallError>) -> Check {
     let (verdict, message) = match state {
         Ok(_) => (Verdict::Pass, "reachable".to_owned()),
         Err(reason) => (Verdict::Fail, reason.to_string()),

@@ -118,12 +118,14 @@ pub(crate) mod tests {
 
     #[test]
     fn only_overwriting_import_modes_are_destructive() {
-        let replacing = |mode: &str| {
+        let mode_destroys_keys = |mode: &str| {
             let mut params = sample_plan().params;
             params["mode"] = mode.into();
             KIND.params(&params).expect("parameters").destroys_keys()
         };
-        assert!(replacing("overwrite") && replacing("only_if_unchanged") && !replacing("skip"));
+        assert!(
+            mode_destroys_keys("overwrite") && mode_destroys_keys("only_if_unchanged") && !mode_destroys_keys("skip")
+        );
     }
 
     #[test]

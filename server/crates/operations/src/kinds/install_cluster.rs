@@ -20,7 +20,7 @@ use quorate_domain::operations::plan::{Check, Verdict};
 
 mod steps;
 
-pub(super) use steps::{agreement_step, certificate_authority, register_step, verify_step, write_files};
+pub(super) use steps::{agreement_step, create_ca_step, register_step, verify_step, write_files};
 
 const KIND: OperationKind = OperationKind::InstallCluster;
 

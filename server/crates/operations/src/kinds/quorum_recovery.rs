@@ -18,10 +18,10 @@ use crate::restoring::settings::open_and_closed_configs;
 use crate::restoring::{
     self, InheritedAlarms, MemberRestore, RestorePlanBuilder, smallest_quota, unusable_config_check,
 };
-use crate::service::{PriorState, STOP_WITHOUT_QUORUM_SECONDS};
+use crate::service::{PriorState, STOP_TIMEOUT_WITHOUT_QUORUM_SECONDS};
 use crate::steps::binaries::Release;
 use crate::steps::rescue::RecoveryEtcd;
-use crate::steps::restore::processing_seconds;
+use crate::steps::restore::processing_timeout_seconds;
 use inspect::SurvivorReport;
 use quorate_domain::HostId;
 use quorate_domain::backups::snapshots::{
@@ -52,7 +52,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
         ));
     }
     let mut report = inspect::inspect_survivors(planner, &record, &params.token, &params.unfenced).await?;
-    Box::pin(restoring::etcdutl::supply(planner, &mut report.member_hosts, &params.token)).await;
+    Box::pin(restoring::etcdutl::select_releases(planner, &mut report.member_hosts, &params.token)).await;
     let source = match params.source.take() {
         Some(source) => source,
         None => best_source(&report)?,
@@ -73,7 +73,8 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
         None => report.member_data(source_host(&source)).and_then(|remains| remains.revision),
     };
     let newest_revision = report.survivors.iter().filter_map(|s| s.data.as_ref()?.revision).max();
-    restoring::fill_in_bump(planner, &mut params.bump, source_revision, Some(&record.id), newest_revision).await?;
+    restoring::resolve_revision_bump(planner, &mut params.bump, source_revision, Some(&record.id), newest_revision)
+        .await?;
     let mut relocation = relocation::relocate(&record, &mut params, &mut report)?;
     relocation.plan_certificates(planner, &params, &report).await;
     build_plan(&record, &params, &source, &report, &inputs, &relocation)
@@ -137,8 +138,8 @@ fn disposition<'a>(report: &'a SurvivorReport, member: &ClusterMemberRecord) -> 
         return MemberDisposition::Unknown;
     };
     let survivor = report.survivor(&member.name);
-    let presence = survivor.map_or(SurvivorState::Unknown, |survivor| survivor.state);
-    if matches!(presence, SurvivorState::Unreachable | SurvivorState::Unknown) {
+    let survivor_state = survivor.map_or(SurvivorState::Unknown, |survivor| survivor.state);
+    if matches!(survivor_state, SurvivorState::Unreachable | SurvivorState::Unknown) {
         return MemberDisposition::Unfenced(
             member_host,
             survivor.map_or_else(String::new, |survivor| survivor.problem.clone()),
@@ -217,7 +218,7 @@ fn build_plan(
                             member_host,
                             inspection,
                             open_config: open,
-                            closed_config: closed,
+                            loopback_only_config: closed,
                             spec,
                         });
                     }
@@ -242,8 +243,9 @@ fn build_plan(
         (None, None) => InheritedAlarms { quota, ..InheritedAlarms::default() },
     };
     checks.extend(inherited.checks());
-    let seconds =
-        report.member_data(source_host(source)).map_or(120, |member_data| processing_seconds(member_data.bytes.0));
+    let seconds = report
+        .member_data(source_host(source))
+        .map_or(120, |member_data| processing_timeout_seconds(member_data.bytes.0));
     let data_source = data_source(source, inputs, &restores, seconds);
     let hosts: Vec<&MemberHost> = restores
         .iter()
@@ -262,7 +264,7 @@ fn build_plan(
             },
             members: restores,
             inherited,
-            stop_seconds: STOP_WITHOUT_QUORUM_SECONDS,
+            stop_seconds: STOP_TIMEOUT_WITHOUT_QUORUM_SECONDS,
             content: inputs.snapshot.as_ref().and_then(|snapshot| snapshot.content.as_ref()),
             token: &params.token,
             // For a survivor's data, the revision is known only after the data is opened.

@@ -79,7 +79,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn full_cluster_can_reclaim_space_with_a_member_down() {
+    fn cluster_over_quota_can_reclaim_space_with_a_member_down() {
         let plan = plan_for(3, &[3]);
         let steps = ["compact", "defragment_lab2", "defragment_lab1", "headroom", "disarm", "verify"];
         assert_eq!(sample::step_keys(&plan), steps);

@@ -2,7 +2,7 @@
 //! SSH, so it also works after the certificates have expired.
 
 use super::tls::{Node, TlsSurvey, console_step, replace_pair, write_and_verify_lane};
-use crate::certificates::{self, KeyPairFiles, Side, TlsFiles, TrustFile};
+use crate::certificates::{self, KeyPairFiles, TlsFiles, TlsSide, TrustedCaFile};
 use crate::context::Planner;
 use crate::diagnosis::{InspectedMember, Symptoms};
 use crate::effect::{Issuer, PkiWork};
@@ -22,18 +22,18 @@ use quorate_domain::pki::{CaSlot, CertificateInfo};
 pub(super) async fn plan(planner: &Planner, mut params: RenewParams) -> Result<Plan, PlanError> {
     let survey = TlsSurvey::inspect(planner, &params.cluster).await?;
     super::ensure_token(planner, &mut params.token)?;
-    let mut revived = Vec::new();
+    let mut down_until_renewed = Vec::new();
     if !survey.context.down_member_names().is_empty() {
         let members = planner.inspect_members(&survey.context.record, &Symptoms::default()).await;
         let needs_renewal =
             |member: &InspectedMember| member.diagnosis.causes.iter().any(|cause| cause.remedy == Remedy::Renew);
-        revived.extend(members.into_iter().filter(needs_renewal).map(|member| member.record.name));
+        down_until_renewed.extend(members.into_iter().filter(needs_renewal).map(|member| member.record.name));
     }
-    build_plan(&survey, &params, &revived)
+    build_plan(&survey, &params, &down_until_renewed)
 }
 
-/// `revived` names the members that are down because of their certificates.
-fn build_plan(survey: &TlsSurvey, params: &RenewParams, revived: &[String]) -> Result<Plan, PlanError> {
+/// `down_until_renewed` names the members that are down because of their certificates.
+fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[String]) -> Result<Plan, PlanError> {
     if params.lifetime_days.is_some_and(|days| !(1..=MAX_LIFETIME_DAYS).contains(&days)) {
         return Err(PlanError::field("lifetime_days", format!("Enter 1 to {MAX_LIFETIME_DAYS} days")));
     }
@@ -45,7 +45,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, revived: &[String]) -> R
     let due =
         |info: &CertificateInfo| survey.pki.current.as_ref().is_some_and(|ca| is_renewal_due(info, ca, survey.now));
     let should_renew = |info: &CertificateInfo| !params.only_due || due(info);
-    let (target, down) = (survey.target(), members_staying_down(survey, revived));
+    let (target, down) = (survey.target(), members_staying_down(survey, down_until_renewed));
     let (mut lanes, mut refusals) = (Vec::new(), Vec::new());
     for node in &survey.nodes {
         plan.checks.extend(auto_tls_checks(node));
@@ -54,7 +54,8 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, revived: &[String]) -> R
             match issuer(survey, node, pair) {
                 Ok(issuer) => {
                     // An automatic renewal keeps the lifetime that a user chose.
-                    let days = params.lifetime_days.or(node.files.kept_lifetime_days(pair).filter(|_| params.only_due));
+                    let days =
+                        params.lifetime_days.or(node.files.lifetime_days_to_preserve(pair).filter(|_| params.only_due));
                     plan.warnings.extend(lifetime_change(survey, node, pair, &issuer, days));
                     work = work.then(replace_pair(node, pair, issuer, days, &params.token));
                 }
@@ -154,12 +155,17 @@ fn lifetime_change(
 }
 
 /// The members that are down for a reason other than an expired certificate.
-fn members_staying_down(survey: &TlsSurvey, revived: &[String]) -> Vec<String> {
+fn members_staying_down(survey: &TlsSurvey, down_until_renewed: &[String]) -> Vec<String> {
     if survey.context.observation.is_err() {
         return survey.unreadable.iter().map(|(name, _)| name.clone()).collect();
     }
     let expired = |name: &String| survey.nodes.iter().any(|node| node.name() == name && node.has_expired(survey.now));
-    survey.context.down_member_names().into_iter().filter(|name| !expired(name) && !revived.contains(name)).collect()
+    survey
+        .context
+        .down_member_names()
+        .into_iter()
+        .filter(|name| !expired(name) && !down_until_renewed.contains(name))
+        .collect()
 }
 
 /// The source of a replacement certificate that every verifier of `pair` accepts.
@@ -172,10 +178,10 @@ fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles) -> Result<Issuer
     let (mut names, mut verifiers) = (Vec::new(), TlsFiles::default());
     for side in &pair.sides {
         let (url, trust) = match side {
-            Side::Peer => (&node.member.peer_url, node.trust(Side::Peer).cloned()),
+            TlsSide::Peer => (&node.member.peer_url, node.trust(TlsSide::Peer).cloned()),
             // Clients verify the client-port certificate, and the console is the only client whose trusted CAs are
             // known.
-            Side::Client => (&node.member.client_url, Some(console_trust(survey, pair))),
+            TlsSide::Client => (&node.member.client_url, Some(console_trust(survey, pair))),
         };
         names.extend(split_url(url).ok().map(|(host, _)| host));
         verifiers.trust.extend(trust);
@@ -193,9 +199,9 @@ fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles) -> Result<Issuer
     Ok(issuer)
 }
 
-fn console_trust(survey: &TlsSurvey, pair: &KeyPairFiles) -> TrustFile {
-    TrustFile {
-        sides: vec![Side::Client],
+fn console_trust(survey: &TlsSurvey, pair: &KeyPairFiles) -> TrustedCaFile {
+    TrustedCaFile {
+        sides: vec![TlsSide::Client],
         path: "the console's credentials".into(),
         ownership: pair.ownership.clone(),
         pem: survey.pki.console_trust.clone(),
@@ -207,7 +213,7 @@ fn console_trust(survey: &TlsSurvey, pair: &KeyPairFiles) -> TrustFile {
 /// new certificate.
 fn renew_console_step(survey: &TlsSurvey, certificate: &CertificateInfo) -> Result<Step, Check> {
     let accepted = |ca: &CertificateInfo| {
-        let mut files = survey.nodes.iter().filter_map(|node| node.trust(Side::Client));
+        let mut files = survey.nodes.iter().filter_map(|node| node.trust(TlsSide::Client));
         ca.is_valid_at(survey.now) && files.all(|file| quorate_pki::trusts(&file.pem, &ca.pem, survey.now))
     };
     let Some(access) =
@@ -293,7 +299,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn unreachable_cluster_is_renewed_only_if_expired_with_a_valid_ca() {
+    fn unreachable_cluster_allows_renewal_only_if_certificates_expired_and_the_ca_is_valid() {
         assert!(failure_text(&plan_for(&unreachable_after_years(0), false)).contains("no response"));
         let plan = plan_for(&unreachable_after_years(2), false);
         assert_eq!((failure_text(&plan).as_str(), plan.logins.len()), ("", 3));

@@ -21,7 +21,7 @@ use quorate_domain::operations::plan::{Check, Verdict};
 
 const KIND: OperationKind = OperationKind::RepairCorruption;
 /// The disk space for the two WAL files that etcd preallocates.
-const WAL_BYTES: u64 = 128 << 20;
+const PREALLOCATED_WAL_BYTES: u64 = 128 << 20;
 
 pub(super) async fn plan(planner: &Planner, mut params: RepairCorruptionParams) -> Result<Plan, PlanError> {
     let context = PlanningContext::inspect(planner, &params.cluster).await?;
@@ -38,8 +38,8 @@ pub(super) async fn plan(planner: &Planner, mut params: RepairCorruptionParams) 
 /// The members to rebuild. Hash mismatches take precedence over alarms, because a corrupt leader raises the alarm for a
 /// healthy follower.
 fn members_to_rebuild(context: &PlanningContext, report: &ConsistencyReport) -> Vec<MemberId> {
-    if report.differing().next().is_some() {
-        return report.differing().map(|member| member.id).collect();
+    if report.diverged_members().next().is_some() {
+        return report.diverged_members().map(|member| member.id).collect();
     }
     let alarmed = alarms::active(context).into_iter().filter(|alarm| alarm.name == CORRUPT).map(|alarm| alarm.member);
     alarmed.filter(|id| report.members.iter().any(|member| member.id == *id)).collect()
@@ -81,7 +81,7 @@ fn build_plan(
             plan.checks.push(space::disk_check(
                 member,
                 disks,
-                space::space_for_database_copy(size) + WAL_BYTES,
+                space::space_for_database_copy(size) + PREALLOCATED_WAL_BYTES,
                 Verdict::Fail,
             ));
             // The leader sends its database to the new member, so the leader must have the majority's data.

@@ -14,7 +14,7 @@ use crate::restoring::{
     self, InheritedAlarms, MemberRestore, RestorePlanBuilder, members_check, settings, smallest_quota,
     unregistered_host_check, unusable_config_check,
 };
-use crate::service::STOP_SECONDS;
+use crate::service::STOP_TIMEOUT_SECONDS;
 use quorate_domain::backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::clusters::quorum::Tolerance;
@@ -34,8 +34,9 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) ->
     let (live, member_hosts) =
         tokio::join!(inspect::live_status(planner, &record), inspect::inspect_hosts(planner, &record, &params.token));
     let (mut member_hosts, unregistered) = member_hosts?;
-    Box::pin(restoring::etcdutl::supply(planner, &mut member_hosts, &params.token)).await;
-    restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, Some(&record.id), live.revision).await?;
+    Box::pin(restoring::etcdutl::select_releases(planner, &mut member_hosts, &params.token)).await;
+    restoring::resolve_revision_bump(planner, &mut params.bump, snapshot.revision, Some(&record.id), live.revision)
+        .await?;
     build_plan(&record, &params, &snapshot, &live, &member_hosts, &unregistered)
 }
 
@@ -72,7 +73,7 @@ fn build_plan(
                     member_host,
                     inspection,
                     open_config: open,
-                    closed_config: closed,
+                    loopback_only_config: closed,
                     spec,
                 });
             }
@@ -89,7 +90,7 @@ fn build_plan(
     checks.extend(inherited.checks());
     let builder = RestorePlanBuilder {
         inherited,
-        stop_seconds: STOP_SECONDS,
+        stop_seconds: STOP_TIMEOUT_SECONDS,
         target: ClusterTarget::from(record),
         members: restores,
         content: snapshot.content.as_ref(),

@@ -34,11 +34,12 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     let mut inspection = install_cluster::inspect(planner, params.install)
         .await
         .map_err(|error| prefix_error_fields("install", error))?;
-    restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, snapshot.cluster.as_ref(), None).await?;
+    restoring::resolve_revision_bump(planner, &mut params.bump, snapshot.revision, snapshot.cluster.as_ref(), None)
+        .await?;
     params.install = inspection.params.clone();
     let clusters = planner.clusters.all_clusters().await?;
     let login = source_login(planner, &snapshot, &clusters).await;
-    let tools = Box::pin(supply_etcdutl(&mut inspection)).await;
+    let tools = Box::pin(select_etcdutl_releases(&mut inspection)).await;
     let mut plan = build_plan(&params, &inspection, &tools, &snapshot, &clusters, login)?;
     let hosts = inspection.hosts.iter().zip(&inspection.survey.hosts);
     let staging = join_all(hosts.map(|(host, surveyed)| staging_check(host, surveyed, &snapshot))).await;
@@ -56,7 +57,7 @@ fn lacks_etcdutl(install: &InstallParams, etcd: &EtcdFacts) -> bool {
 }
 
 /// Selects a release for each host that lacks etcdutl, and adds the tool to that host's facts so that its checks pass.
-async fn supply_etcdutl(inspection: &mut InstallInspection) -> ToolReleases {
+async fn select_etcdutl_releases(inspection: &mut InstallInspection) -> ToolReleases {
     let (install, mut tools) = (&inspection.params, ToolReleases::new());
     for (index, surveyed) in inspection.survey.hosts.iter_mut().enumerate() {
         let Ok(facts) = &mut surveyed.facts else { continue };
@@ -153,11 +154,11 @@ fn build_plan(
 /// Fails if another cluster has the same token or a peer URL in common, because etcd could then confuse the members of
 /// the two clusters.
 fn isolation_check(target: &ClusterTarget, install: &InstallParams, others: &[ClusterRecord]) -> Check {
-    let shares = |other: &&ClusterRecord| {
+    let shares_token_or_peer_url = |other: &&ClusterRecord| {
         other.token == install.token
             || other.members.iter().any(|m| target.members.iter().any(|new| new.peer_url == m.peer_url))
     };
-    match others.iter().find(shares) {
+    match others.iter().find(shares_token_or_peer_url) {
         Some(other) => {
             let message = format!("{} already uses this token or one of these peer URLs", other.name);
             Check::new("apart", "", Verdict::Fail, message, "Choose other hosts or ports, and omit the token")
@@ -234,7 +235,7 @@ fn steps(
             Lane { unless: Some(spec.is_prepared()), ..member_host.lane(actions) }
         })
     }));
-    steps.extend(install_cluster::certificate_authority(install, target));
+    steps.extend(install_cluster::create_ca_step(install, target));
     if let Some((from, to)) = login.cloned().zip(target.access.clone()) {
         let copy = Effect::Auth { cluster: target.clone(), call: AuthCall::CopyLogin { from, to } };
         let lane = Lane::new(LaneLocation::Console, ReversibleActions { actions: vec![copy.into()], undo: Vec::new() });
@@ -244,9 +245,9 @@ fn steps(
     steps.push(hosts.step("place", "Move the restored data into place", |member_host| {
         with_spec(member_host, &|spec| hosts.place_data_lane(member_host, spec.move_into_place()))
     }));
-    steps.push(
-        hosts.step("start", "Enable and start etcd on all hosts", |member_host| hosts.start_restored(member_host)),
-    );
+    steps.push(hosts.step("start", "Enable and start etcd on all hosts", |member_host| {
+        hosts.start_restored_member_lane(member_host)
+    }));
     steps.push(install_cluster::agreement_step(target));
     steps.extend(snapshot.content.as_ref().map(|content| {
         let revision = restoring::initial_revision(snapshot, params.bump);
@@ -287,10 +288,13 @@ pub(crate) mod tests {
     use quorate_domain::operations::install::InstallMember;
 
     fn plan_with(others: &[ClusterRecord]) -> Plan {
-        plan_after(others, |_| ToolReleases::new())
+        plan_with_edited_inspection(others, |_| ToolReleases::new())
     }
 
-    fn plan_after(others: &[ClusterRecord], edit: impl FnOnce(&mut InstallInspection) -> ToolReleases) -> Plan {
+    fn plan_with_edited_inspection(
+        others: &[ClusterRecord],
+        edit: impl FnOnce(&mut InstallInspection) -> ToolReleases,
+    ) -> Plan {
         let hosts: Vec<HostSummary> = (1..=3).map(host).collect();
         let members = hosts.iter().map(|h| InstallMember {
             host: h.id.clone(),
@@ -340,7 +344,7 @@ pub(crate) mod tests {
 
     #[test]
     fn installed_etcd_without_etcdutl_fails_a_check_if_no_release_is_available() {
-        let plan = plan_after(&[], |inspection| {
+        let plan = plan_with_edited_inspection(&[], |inspection| {
             let facts = inspection.survey.hosts[1].facts.as_mut().expect("facts");
             facts.etcd.binary_version = Some(inspection.params.version);
             ToolReleases::new()
@@ -351,7 +355,7 @@ pub(crate) mod tests {
 
     #[test]
     fn uploaded_etcdutl_is_used_and_removed_only_on_its_host() {
-        let plan = plan_after(&[], |inspection| {
+        let plan = plan_with_edited_inspection(&[], |inspection| {
             ToolReleases::from([(1, inspection.release.for_arch(Arch::Amd64).expect("a release").clone())])
         });
         let uses_staging_dir = |key: &str| -> Vec<bool> {

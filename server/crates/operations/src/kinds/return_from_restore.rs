@@ -136,7 +136,7 @@ fn host_check(member_host: &MemberHost, saved: &SavedState) -> Check {
     let advice = "The revert must include all members. Fix this problem first";
     match (&member_host.inspection, &saved.config) {
         (Err(reason), _) => Check::new("contact", name, Verdict::Fail, reason, advice),
-        (Ok(inspection), _) if !inspection.has_aside_data => {
+        (Ok(inspection), _) if !inspection.has_moved_aside_data => {
             Check::new("kept", name, Verdict::Fail, "pre-restore data not found", advice)
         }
         (Ok(_), None) => Check::new("kept", name, Verdict::Fail, "pre-restore configuration not found", advice),
@@ -233,7 +233,7 @@ fn steps(
         revert.config.write(&revert.inspection.config, &params.token)
     }));
     steps.push(step_per_member("start", "Unblock etcd and start all members", &|revert| ReversibleActions {
-        actions: [revert.service().lift_hold(), revert.service().start()].concat(),
+        actions: [revert.service().release_hold(), revert.service().start()].concat(),
         undo: [revert.service().hold(), revert.stop()].concat(),
     }));
     steps.push(membership::verify_step(&target, &[], &[], &params.token));
@@ -254,7 +254,7 @@ impl MemberRevert<'_> {
         self.service().stop_and_verify(
             &self.member_host.member.data_dir,
             ports(&self.member_host.member),
-            service::STOP_SECONDS,
+            service::STOP_TIMEOUT_SECONDS,
         )
     }
 }
@@ -275,7 +275,7 @@ pub(crate) mod tests {
             MemberHost {
                 member,
                 host: host(n),
-                inspection: Ok(HostInspection { has_aside_data: true, ..inspection(n) }),
+                inspection: Ok(HostInspection { has_moved_aside_data: true, ..inspection(n) }),
             }
         };
         let mut member_hosts: Vec<MemberHost> = (1..=3).map(member_host).collect();
@@ -313,7 +313,9 @@ pub(crate) mod tests {
     #[test]
     fn revert_needs_matching_saved_data_and_configuration() {
         let fails = |change: fn(&mut Vec<MemberHost>, &mut Vec<SavedState>)| !plan_with(change).can_start();
-        assert!(fails(|member_hosts, _| member_hosts[2].inspection.as_mut().expect("found").has_aside_data = false));
+        assert!(fails(
+            |member_hosts, _| member_hosts[2].inspection.as_mut().expect("found").has_moved_aside_data = false
+        ));
         assert!(fails(|_, saved| saved[1].config = None));
         assert!(fails(|member_hosts, _| member_hosts[0].inspection = Err("no route".into())));
         assert!(fails(

@@ -3,7 +3,7 @@
 //! members get new certificates and stop trusting the old CA.
 
 use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca, replace_pair, write_and_verify_lane};
-use crate::certificates::{Side, TrustFile, credentials_id};
+use crate::certificates::{TlsSide, TrustedCaFile, credentials_id};
 use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, Issuer, PkiWork};
 use crate::error::PlanError;
@@ -71,9 +71,9 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
 }
 
 fn trust_check(node: &Node) -> Option<Check> {
-    let peer_certificate = node.files.pairs.iter().any(|pair| pair.sides.contains(&Side::Peer));
+    let peer_certificate = node.files.pairs.iter().any(|pair| pair.sides.contains(&TlsSide::Peer));
     let verifies_peers = peer_certificate && node.member.peer_url.starts_with("https:");
-    let uses_system_store = verifies_peers && node.trust(Side::Peer).is_none()
+    let uses_system_store = verifies_peers && node.trust(TlsSide::Peer).is_none()
         || node.files.trust.iter().any(|file| file.cas.len() > MAX_CAS);
     let advice = "Set trusted-ca-file and peer-trusted-ca-file to a file that only etcd uses";
     uses_system_store
@@ -105,7 +105,7 @@ impl CaRotation<'_> {
         steps.push(Step::new("certificates", title, lanes.collect()).with_confirmation(confirmation));
         steps.push(Step { key: "verify_certificates".into(), ..self.verify_cluster_step() });
         steps.push(self.activate_ca_step());
-        let trust_only_new_ca = |file: &TrustFile| ReversibleActions {
+        let trust_only_new_ca = |file: &TrustedCaFile| ReversibleActions {
             actions: vec![write_trust_file(file, CaSlot::Current, "")],
             undo: Vec::new(),
         };
@@ -145,7 +145,12 @@ impl CaRotation<'_> {
 
     /// One step per member that applies `change` to each CA file and restarts etcd, which reads these files only at
     /// startup.
-    fn restart_steps(&self, stage: &str, title: &str, change: impl Fn(&TrustFile) -> ReversibleActions) -> Vec<Step> {
+    fn restart_steps(
+        &self,
+        stage: &str,
+        title: &str,
+        change: impl Fn(&TrustedCaFile) -> ReversibleActions,
+    ) -> Vec<Step> {
         let (survey, target) = (self.survey, &self.target);
         let step = |node: &Node| {
             let member = survey.cluster_member(node)?;
@@ -162,7 +167,7 @@ impl CaRotation<'_> {
         survey.nodes.iter().filter_map(step).collect()
     }
 
-    fn trust_next_ca(&self, file: &TrustFile, extra_pem: &str) -> ReversibleActions {
+    fn trust_next_ca(&self, file: &TrustedCaFile, extra_pem: &str) -> ReversibleActions {
         let write =
             ReversibleActions { actions: vec![write_trust_file(file, CaSlot::Next, extra_pem)], undo: Vec::new() };
         files::back_up(&file.path, self.token).then(write)
@@ -170,7 +175,7 @@ impl CaRotation<'_> {
 
     fn certificates(&self, node: &Node) -> ReversibleActions {
         let replacements = node.files.pairs.iter().map(|pair| {
-            replace_pair(node, pair, Issuer::Ca(CaSlot::Next), node.files.kept_lifetime_days(pair), self.token)
+            replace_pair(node, pair, Issuer::Ca(CaSlot::Next), node.files.lifetime_days_to_preserve(pair), self.token)
         });
         replacements.fold(ReversibleActions::default(), ReversibleActions::then)
     }
@@ -193,7 +198,7 @@ impl CaRotation<'_> {
     }
 }
 
-fn write_trust_file(file: &TrustFile, ca: CaSlot, extra_pem: &str) -> Action {
+fn write_trust_file(file: &TrustedCaFile, ca: CaSlot, extra_pem: &str) -> Action {
     let (owner, group) = (file.ownership.owner.clone(), file.ownership.group.clone());
     PkiWork::WriteTrust { cas: vec![ca], extra_pem: extra_pem.into(), path: file.path.clone(), owner, group }.into()
 }

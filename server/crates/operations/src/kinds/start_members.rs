@@ -103,7 +103,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn member_that_cannot_start_is_left_out_or_refused() {
+    fn unstartable_member_is_skipped_by_default_and_blocks_the_plan_if_requested() {
         let mut members = sample::stopped_members();
         members[1].diagnosis.causes = vec![Cause::new(CauseKind::DataLost, "no data", Remedy::Replace)];
         let plan = plan_for(&[], &members);

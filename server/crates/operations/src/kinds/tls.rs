@@ -7,7 +7,7 @@ mod steps;
 
 pub(super) use steps::{Restart, console_step, create_ca, replace_pair, write_and_verify_lane};
 
-use crate::certificates::{Side, TlsFiles, TrustFile};
+use crate::certificates::{TlsFiles, TlsSide, TrustedCaFile};
 use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, LaneLocation, MemberTarget};
@@ -41,12 +41,12 @@ impl Node {
     }
 
     /// The file of the CAs that the member accepts on `side`.
-    pub fn trust(&self, side: Side) -> Option<&TrustFile> {
+    pub fn trust(&self, side: TlsSide) -> Option<&TrustedCaFile> {
         self.files.trust.iter().find(|file| file.sides.contains(&side))
     }
 
     /// A trust file in which all CAs have expired.
-    pub fn expired_trust(&self, now: Timestamp) -> Option<&TrustFile> {
+    pub fn expired_trust(&self, now: Timestamp) -> Option<&TrustedCaFile> {
         self.files.trust.iter().find(|file| file.cas.iter().all(|ca| has_expired(ca, now)))
     }
 

@@ -1,6 +1,6 @@
 //! Reverts the changes of a range of revisions in the live cluster. Keys that changed later are skipped.
 
-use crate::bulk::{self, MAX_SCAN_TIME, PROBE_TIMEOUT, REQUEST_TIMEOUT, SAMPLE_SIZE};
+use crate::bulk::{self, MAX_SAMPLE_KEYS, MAX_SCAN_TIME, PROBE_TIMEOUT, REQUEST_TIMEOUT};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, KeysCall};
 use crate::error::{CallError, PlanError};
@@ -19,23 +19,23 @@ use std::time::Instant;
 const KIND: OperationKind = OperationKind::UndoChanges;
 
 #[derive(Default)]
-struct Forecast {
+struct UndoPreview {
     keys: u64,
     /// The number of keys compared with the cluster before the scan reached its time limit.
     scanned: u64,
-    checked_to: u64,
+    last_checked_revision: u64,
     /// The number of keys, and the first keys, for each action.
     actions: BTreeMap<RevertAction, (u64, Vec<Key>)>,
     has_kubernetes_keys: bool,
 }
 
-impl Forecast {
+impl UndoPreview {
     fn add(&mut self, key: &Key, action: RevertAction) {
         self.scanned += 1;
         self.has_kubernetes_keys |= action.is_write() && key.0.starts_with(KUBERNETES_PREFIX.as_bytes());
         let (count, sample) = self.actions.entry(action).or_default();
         *count += 1;
-        if sample.len() < SAMPLE_SIZE {
+        if sample.len() < MAX_SAMPLE_KEYS {
             sample.push(key.clone());
         }
     }
@@ -46,13 +46,13 @@ impl Forecast {
             .iter()
             .map(|(action, (count, _))| format!("{} {}", format_thousands(*count), action.label()))
             .collect();
-        let scope = bulk::partial_scan_prefix(self.scanned, self.keys);
+        let scope = bulk::partial_scan_note(self.scanned, self.keys);
         let message = if self.keys == 0 { "no keys".to_owned() } else { format!("{scope}{}", counts.join(", ")) };
         let changes_nothing = self.scanned >= self.keys && !self.actions.keys().any(|action| action.is_write());
         let verdict = if changes_nothing { Verdict::Fail } else { Verdict::Pass };
         let mut checks = vec![Check::new("keys", "", verdict, message, "No keys would change")];
         for (action, (count, sample)) in self.actions.iter().filter(|(action, _)| **action != RevertAction::Same) {
-            let check = bulk::sample_check(sample, *count, &format!("keys {}", action.label()));
+            let check = bulk::sample_keys_check(sample, *count, &format!("keys {}", action.label()));
             checks.extend(check);
         }
         checks
@@ -72,11 +72,14 @@ async fn forecast(
     planner: &Planner,
     record: &ClusterRecord,
     params: &UndoChangesParams,
-) -> Result<Forecast, CallError> {
+) -> Result<UndoPreview, CallError> {
     let client = planner.any_voter_client(&ClusterTarget::from(record), PROBE_TIMEOUT).await?;
     let changes = planner.snapshots.changed_keys(&record.id, &params.range()).await?;
-    let mut forecast =
-        Forecast { keys: changes.keys.len() as u64, checked_to: changes.checked_to, ..Forecast::default() };
+    let mut forecast = UndoPreview {
+        keys: changes.keys.len() as u64,
+        last_checked_revision: changes.last_checked_revision,
+        ..UndoPreview::default()
+    };
     let deadline = Instant::now() + MAX_SCAN_TIME;
     for batch in changes.keys.chunks(BATCH_KEYS) {
         let keys: Vec<KeyRecord> = batch.iter().map(|change| change.key_record()).collect();
@@ -94,7 +97,7 @@ async fn forecast(
 fn build_plan(
     record: &ClusterRecord,
     params: &UndoChangesParams,
-    forecast: Result<Forecast, CallError>,
+    forecast: Result<UndoPreview, CallError>,
 ) -> Result<Plan, PlanError> {
     let target = ClusterTarget::from(record);
     // The title omits the prefix, because it goes to the audit log, where key names may have to be redacted.
@@ -125,7 +128,7 @@ fn build_plan(
             plan.notes.push(format!(
                 "Keys that changed later are skipped. The recorded history ends at revision {}; a key that was created \
                  and deleted again after that revision counts as unchanged.",
-                forecast.checked_to
+                forecast.last_checked_revision
             ));
         }
         Err(reason) => {
@@ -153,7 +156,7 @@ pub(crate) mod tests {
         let record = sample::context(3, &[]).record;
         let params = json!({"cluster": record.id, "from_revision": "5", "to_revision": "7", "prefix": prefix});
         let params: UndoChangesParams = serde_json::from_value(params).expect("parameters");
-        let mut forecast = Forecast { keys: actions.len() as u64, ..Forecast::default() };
+        let mut forecast = UndoPreview { keys: actions.len() as u64, ..UndoPreview::default() };
         for (number, action) in actions.iter().enumerate() {
             forecast.add(&Key::raw(format!("/app/{number}").as_str()), *action);
         }

@@ -266,7 +266,8 @@ impl<'p> UrlChange<'p> {
                 .then(on_rollback(only_if_restarted(restart)))
                 .then(file)
         } else {
-            let guarded_restart = [membership::before_restart(&self.both, self.member, self.outage), restart].concat();
+            let guarded_restart =
+                [membership::pre_restart_actions(&self.both, self.member, self.outage), restart].concat();
             marker
                 .then(on_rollback(only_if_restarted(guarded_restart)))
                 .then(file)
@@ -281,7 +282,7 @@ impl<'p> UrlChange<'p> {
     }
 
     fn restart_step(&self, context: &PlanningContext, location: LaneLocation) -> Step {
-        let mut actions = membership::before_restart(&self.both, self.member, self.outage);
+        let mut actions = membership::pre_restart_actions(&self.both, self.member, self.outage);
         actions.extend(start_marker(&self.params.token, "restart_urls").0.actions);
         actions.extend(membership::restart_actions(&self.after, &self.members_allowed_down(context), self.member));
         membership::restart_step_with(self.member, location, actions)

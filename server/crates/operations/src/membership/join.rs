@@ -150,7 +150,7 @@ impl JoinPlan {
         &self.hosts
     }
 
-    fn first_records(&self, count: usize) -> impl Iterator<Item = &ClusterMemberRecord> {
+    fn first_joining_records(&self, count: usize) -> impl Iterator<Item = &ClusterMemberRecord> {
         let returning = self.returning.iter().map(|member| &member.record);
         self.new_members.iter().map(|new| &new.record).chain(returning).take(count)
     }
@@ -158,25 +158,25 @@ impl JoinPlan {
     /// The remaining members and the first `joined` new members.
     pub fn target(&self, context: &PlanningContext, joined: usize) -> ClusterTarget {
         let mut target = context.target_without(&self.leaving_ids);
-        target.members.extend(self.first_records(joined).map(MemberTarget::from));
+        target.members.extend(self.first_joining_records(joined).map(MemberTarget::from));
         target
     }
 
     pub fn client_urls(&self) -> Vec<String> {
-        self.first_records(usize::MAX).map(|record| record.client_url.clone()).collect()
+        self.first_joining_records(usize::MAX).map(|record| record.client_url.clone()).collect()
     }
 
     /// `initial-cluster` with the first `joined` new members.
     pub fn initial_cluster(&self, context: &PlanningContext, joined: usize) -> String {
         let joined: Vec<(String, String)> =
-            self.first_records(joined).map(|m| (m.name.clone(), m.peer_url.clone())).collect();
+            self.first_joining_records(joined).map(|m| (m.name.clone(), m.peer_url.clone())).collect();
         initial_cluster(context, &self.leaving_ids, &joined)
     }
 
     /// The inventory after the first `joined` new members have joined.
     fn records(&self, context: &PlanningContext, joined: usize) -> Vec<ClusterMemberRecord> {
         let mut records = context.records_without(&self.leaving_ids);
-        records.extend(self.first_records(joined).cloned());
+        records.extend(self.first_joining_records(joined).cloned());
         records
     }
 
@@ -221,7 +221,7 @@ impl JoinPlan {
         let new = &self.new_members[member_host.index];
         let paths = new.files.iter().map(|file| &file.path).chain(&new.certificates.paths);
         let mut actions = paths
-            .map(|path| provision.preserve(member_host, path))
+            .map(|path| provision.back_up_before_overwrite(member_host, path))
             .fold(ReversibleActions::default(), ReversibleActions::then);
         actions.actions.extend(new.certificates.actions.iter().cloned());
         actions.actions.extend(new.files.iter().map(|file| file.put(None)));

@@ -9,7 +9,7 @@ use crate::steps::{ReversibleActions, start_marker};
 /// Returns the actions that must precede a restart of `member`, and the restart with its health check.
 pub(crate) fn guarded_restart(context: &PlanningContext, member: &ClusterMember) -> (Vec<Action>, Vec<Action>) {
     let target = context.target();
-    let guard = super::before_restart(&target, member, super::restart_is_an_outage(context, 0));
+    let guard = super::pre_restart_actions(&target, member, super::restart_is_an_outage(context, 0));
     (
         guard,
         [vec![member.service().reset_failure()], super::restart_actions(&target, &context.down_member_names(), member)]

@@ -2,11 +2,11 @@
 
 use crate::steps::accounts;
 use crate::steps::files::Ownership;
-use quorate_domain::operations::install::Footprint;
+use quorate_domain::operations::install::InstallLayout;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Blueprint {
-    pub footprint: Footprint,
+    pub footprint: InstallLayout,
     pub group: String,
     /// The home directory of a new user; empty for the host's default.
     pub home: String,
@@ -32,7 +32,7 @@ impl Blueprint {
             shared: false,
         };
         Self {
-            footprint: Footprint::new(data_dir),
+            footprint: InstallLayout::new(data_dir),
             group: accounts::USER.into(),
             home: String::new(),
             directories: vec![etcd_directory("/etc/etcd", 0o755), etcd_directory(data_dir, 0o700)],

@@ -34,7 +34,7 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before each read of the tunnel's error. ssh reports the error shortly after it closes the connection, so
 /// an earlier read would return the error of a previous connection.
 const ERROR_POLL_INTERVAL: Duration = Duration::from_millis(100);
-const ERROR_POLLS: u32 = 20;
+const MAX_ERROR_POLLS: u32 = 20;
 
 /// Tests the peer port of every pair, and every client port from the console. A host without a connection is skipped,
 /// because another check reports it.
@@ -63,7 +63,9 @@ pub(crate) async fn peer_port_checks(from: &PeerEndpoint<'_>, to: Vec<(&PeerEndp
     let mut checks = Vec::new();
     for ((endpoint, port), result) in to.into_iter().zip(results) {
         let check = preflight::port_check(from.name, endpoint.name, port, result);
-        checks.push(firewall::advise(check, endpoint.connection.map(Arc::as_ref), &endpoint.address, port).await);
+        checks.push(
+            firewall::add_open_port_advice(check, endpoint.connection.map(Arc::as_ref), &endpoint.address, port).await,
+        );
     }
     checks
 }
@@ -103,7 +105,7 @@ async fn probe_client_port(
     match connection_mode {
         ConnectionMode::Direct => {
             let check = preflight::client_port_check(name, address, port, connect(address, port).await);
-            firewall::advise(check, Some(host.as_ref()), address, port).await
+            firewall::add_open_port_advice(check, Some(host.as_ref()), address, port).await
         }
         ConnectionMode::Ssh => {
             preflight::forwarding_check(name, port, forwarding_error(host, address, port).await.as_deref())
@@ -144,7 +146,7 @@ async fn forwarding_error(host: &Arc<Host>, address: &str, port: u16) -> Option<
 
 /// The ssh error for the connection that was just closed; empty if there is none.
 async fn tunnel_error(host: &Host, address: &str, port: u16) -> String {
-    for _ in 0..ERROR_POLLS {
+    for _ in 0..MAX_ERROR_POLLS {
         sleep(ERROR_POLL_INTERVAL).await;
         if let Some(message) = host.tunnel_problem(address, port) {
             return message;

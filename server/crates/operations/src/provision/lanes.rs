@@ -11,15 +11,15 @@ use crate::service::Service;
 use crate::service::systemd::{self, Systemd};
 use crate::steps::files::{self, Ownership};
 use crate::steps::{ReversibleActions, accounts, binaries, packages, retire, start_marker, undo_dir};
-use quorate_domain::etcd::conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH};
+use quorate_domain::etcd::conf::{CONF_PATH, DROP_IN_CONTENT, DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH};
 use quorate_domain::hosts::packages::PackageManager;
 use quorate_domain::hosts::{DEFAULT_DATA_DIR, EtcdFacts, HostFacts, HostSummary};
-use quorate_domain::operations::install::{BIN_DIR, BinarySource, Footprint, InstallParams};
+use quorate_domain::operations::install::{BIN_DIR, BinarySource, InstallLayout, InstallParams};
 
 /// How long a started member may take to become ready. A leader election takes seconds, but slow disks need longer.
 const START_TIMEOUT_SECONDS: u32 = 120;
 /// The seconds allowed for a new member to contact its peers at its first start. Each peer takes up to a second.
-const PEER_CONTACT_SECONDS: u32 = 60;
+const PEER_CONTACT_TIMEOUT_SECONDS: u32 = 60;
 
 /// The hosts to provision and their parameters. `params.token` names the directory on each host that keeps the replaced
 /// files.
@@ -35,7 +35,7 @@ pub(crate) struct ProvisionHost<'a> {
     pub index: usize,
     facts: Option<&'a HostFacts>,
     surveyed: &'a SurveyedHost,
-    footprint: &'a Footprint,
+    footprint: &'a InstallLayout,
 }
 
 impl<'a> Provision<'a> {
@@ -180,7 +180,8 @@ impl<'a> Provision<'a> {
     }
 
     fn directories(&self, member_host: &ProvisionHost<'_>) -> ReversibleActions {
-        let (blueprint, Footprint { user, data_dir, .. }) = (&member_host.surveyed.blueprint, member_host.footprint);
+        let (blueprint, InstallLayout { user, data_dir, .. }) =
+            (&member_host.surveyed.blueprint, member_host.footprint);
         let existed = member_host.etcd().is_some_and(|e| e.user_exists);
         let mut work = accounts::service_user(user, &blueprint.group, &blueprint.home, existed, data_dir);
         for directory in &blueprint.directories {
@@ -197,7 +198,7 @@ impl<'a> Provision<'a> {
     }
 
     /// Prepares for overwriting `path`: the rollback restores the existing file, or removes the file if it is new.
-    pub fn preserve(&self, member_host: &ProvisionHost<'_>, path: &str) -> ReversibleActions {
+    pub fn back_up_before_overwrite(&self, member_host: &ProvisionHost<'_>, path: &str) -> ReversibleActions {
         if member_host.surveyed.ownership.contains_key(path) {
             files::back_up(path, &self.params.token)
         } else {
@@ -221,7 +222,7 @@ impl<'a> Provision<'a> {
         };
         let unit = files::put(unit_path, &root, UNIT, unit, token)
             .then(files::directory(drop_in_dir, &root_dir, member_host.surveyed.ownership.get(drop_in_dir)))
-            .then(files::put(DROP_IN_PATH, &root, DROP_IN, etcd.and_then(|e| e.drop_in.as_deref()), token));
+            .then(files::put(DROP_IN_PATH, &root, DROP_IN_CONTENT, etcd.and_then(|e| e.drop_in.as_deref()), token));
         conf.then(systemd::with_daemon_reload(unit))
     }
 
@@ -233,7 +234,7 @@ impl<'a> Provision<'a> {
     /// A misconfigured member, or one missing from its peers' member list, exits before that.
     pub fn start_until_wal_exists(&self, member_host: &ProvisionHost<'_>) -> Lane {
         let condition = Condition::exists(&format!("{}/member/wal", member_host.footprint.data_dir));
-        let wait = Effect::Wait { condition, deadline_seconds: PEER_CONTACT_SECONDS };
+        let wait = Effect::Wait { condition, deadline_seconds: PEER_CONTACT_TIMEOUT_SECONDS };
         self.start_lane(member_host, ReversibleActions { actions: vec![wait.into()], undo: Vec::new() })
     }
 
@@ -242,7 +243,7 @@ impl<'a> Provision<'a> {
         self.guarded_lane(member_host, "place", self.guard_unless_started(member_host, "place"), work)
     }
 
-    pub fn start_restored(&self, member_host: &ProvisionHost<'_>) -> Lane {
+    pub fn start_restored_member_lane(&self, member_host: &ProvisionHost<'_>) -> Lane {
         let work = member_host.enable_and_start().then(wait_until_ready(member_host));
         let lane = self.guarded_lane(member_host, "start", ReversibleActions::default(), work);
         Lane { diagnose: vec![member_host.service().log_tail()], ..lane }

@@ -48,7 +48,7 @@ pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> Resolved
         .hosts
         .iter()
         .filter_map(|surveyed| Some((surveyed.connection.as_deref(), surveyed.facts.as_ref().ok()?)));
-    let recipients = reachable.map(|(host, facts)| Recipient {
+    let recipients = reachable.map(|(host, facts)| ArchiveTarget {
         host,
         arch: facts.arch,
         needs_archive: facts.etcd.binary_version != Some(params.version),
@@ -56,7 +56,7 @@ pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> Resolved
     resolve_archives(params, recipients.collect()).await
 }
 
-pub(crate) struct Recipient<'a> {
+pub(crate) struct ArchiveTarget<'a> {
     pub host: Option<&'a Host>,
     pub arch: Option<Arch>,
     /// False if the host already has this version.
@@ -64,7 +64,7 @@ pub(crate) struct Recipient<'a> {
 }
 
 /// Like [`resolve`], for binaries that come from a release archive.
-pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<Recipient<'_>>) -> ResolvedRelease {
+pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<ArchiveTarget<'_>>) -> ResolvedRelease {
     let mut resolved = ResolvedRelease::default();
     // Probe every host even if the digest is built in, because the hosts must still be able to download the archive.
     let probes = if params.source == BinarySource::Push { Vec::new() } else { probe_hosts(params, &hosts).await };
@@ -170,7 +170,7 @@ impl DownloadProbe {
     }
 }
 
-async fn probe_hosts(params: &InstallParams, hosts: &[Recipient<'_>]) -> Vec<DownloadProbe> {
+async fn probe_hosts(params: &InstallParams, hosts: &[ArchiveTarget<'_>]) -> Vec<DownloadProbe> {
     let url = &releases::sums_url(&params.download_url, params.version);
     let reachable = hosts.iter().filter_map(|recipient| Some((recipient.host?, recipient.needs_archive)));
     let probes = reachable.map(|(host, needs_archive)| async move {

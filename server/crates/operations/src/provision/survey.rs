@@ -9,7 +9,7 @@ use crate::steps::{current_and_legacy_paths, undo_dir};
 use futures::future::join_all;
 use quorate_domain::etcd::conf;
 use quorate_domain::hosts::{DEFAULT_DATA_DIR, HostFacts, HostSummary, preflight};
-use quorate_domain::operations::install::{BinarySource, Footprint, InstallParams};
+use quorate_domain::operations::install::{BinarySource, InstallLayout, InstallParams};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_remote::{Command, Host, facts, packages};
 use std::collections::BTreeMap;
@@ -109,7 +109,7 @@ pub(crate) async fn gather(
     planner: &Planner,
     params: &InstallParams,
     host: &HostSummary,
-    footprint: &Footprint,
+    footprint: &InstallLayout,
 ) -> Result<(Arc<Host>, HostFacts), CallError> {
     let target = planner.hosts.target(&host.id).await?;
     let connection = planner.pool.host(&target).await?;

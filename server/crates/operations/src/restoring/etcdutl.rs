@@ -14,18 +14,18 @@ use quorate_domain::etcd::version::{Arch, Version};
 use quorate_remote::releases;
 
 /// Selects a release for each host that needs one. A host is left unchanged if the download source lacks its release.
-pub(crate) async fn supply(planner: &Planner, member_hosts: &mut [MemberHost], token: &str) {
+pub(crate) async fn select_releases(planner: &Planner, member_hosts: &mut [MemberHost], token: &str) {
     let base_url = planner.environment.download_url().trim_end_matches('/').to_owned();
     let mut lookups = Vec::new();
     for member_host in member_hosts {
         if let Ok(inspection) = &mut member_host.inspection {
-            lookups.push(supply_host(inspection, &base_url, token));
+            lookups.push(select_release_for_host(inspection, &base_url, token));
         }
     }
     join_all(lookups).await;
 }
 
-async fn supply_host(inspection: &mut HostInspection, base_url: &str, token: &str) {
+async fn select_release_for_host(inspection: &mut HostInspection, base_url: &str, token: &str) {
     let (Some(version), Some(arch)) = (inspection.etcd_version, inspection.arch) else { return };
     if inspection.etcdutl_version == Some(version) || !version.is_installable() {
         return;
@@ -33,7 +33,7 @@ async fn supply_host(inspection: &mut HostInspection, base_url: &str, token: &st
     let Some(release) = available_release(base_url, version, arch).await else { return };
     inspection.etcdutl = StagingDir::new(&inspection.config.binary, token).etcdutl(version);
     inspection.etcdutl_version = Some(version);
-    inspection.tool_release = Some(release);
+    inspection.etcdutl_release = Some(release);
 }
 
 /// The release, if the console can download it.
@@ -48,7 +48,7 @@ pub(crate) async fn available_release(base_url: &str, version: Version, arch: Ar
 /// The step that stages the selected releases; `None` if every host has its own tool.
 pub(crate) fn stage_step(members: &[MemberRestore<'_>]) -> Option<Step> {
     let lane = |restore: &MemberRestore<'_>| {
-        let release = restore.inspection.tool_release.as_ref()?;
+        let release = restore.inspection.etcdutl_release.as_ref()?;
         Some(upload_lane(&staging_dir(restore), release, |work| restore.lane(work)))
     };
     upload_step(members.iter().filter_map(lane).collect())
@@ -70,7 +70,7 @@ pub(crate) fn upload_step(lanes: Vec<Lane>) -> Option<Step> {
 
 /// The action that removes a member's staged release.
 pub(super) fn clean_up(restore: &MemberRestore<'_>) -> Option<Action> {
-    restore.inspection.tool_release.is_some().then(|| staging_dir(restore).remove())
+    restore.inspection.etcdutl_release.is_some().then(|| staging_dir(restore).remove())
 }
 
 fn staging_dir(restore: &MemberRestore<'_>) -> StagingDir {

@@ -68,7 +68,7 @@ pub(crate) struct HostInspection {
     pub etcdutl_version: Option<Version>,
     pub arch: Option<Arch>,
     /// The release that the plan stages to supply `etcdutl`; `None` if the host's own tool is used.
-    pub tool_release: Option<Release>,
+    pub etcdutl_release: Option<Release>,
     pub data_free_bytes: Option<u64>,
     /// Free space in the upload staging directory.
     pub staging_free_bytes: Option<u64>,
@@ -76,7 +76,7 @@ pub(crate) struct HostInspection {
     pub owner: String,
     pub token_used: bool,
     /// The data that this token's operation moved aside still exists.
-    pub has_aside_data: bool,
+    pub has_moved_aside_data: bool,
     pub held: bool,
     pub config: MemberConfig,
     /// The configuration before an unfinished operation restricted the listeners to loopback.
@@ -217,12 +217,12 @@ async fn inspect_host(
         etcdutl: field("etcdutl").to_owned(),
         etcdutl_version: field("etcdutl_version").parse().ok(),
         arch: Arch::from_uname(field("machine")),
-        tool_release: None,
+        etcdutl_release: None,
         data_free_bytes: field("free").parse().ok(),
         staging_free_bytes: connection.staging_dir_free_bytes().await.ok(),
         owner: field("owner").to_owned(),
         token_used: fields.contains_key("used"),
-        has_aside_data: fields.contains_key("kept"),
+        has_moved_aside_data: fields.contains_key("kept"),
         held: status.held,
         wal_dir: settings::wal_dir(&config),
         config,

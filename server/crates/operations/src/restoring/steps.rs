@@ -33,7 +33,7 @@ pub(crate) struct MemberRestore<'a> {
     /// The configuration once the cluster is open to clients.
     pub open_config: MemberConfig,
     /// The loopback-only configuration that the member uses until the cluster is opened to clients.
-    pub closed_config: MemberConfig,
+    pub loopback_only_config: MemberConfig,
     pub spec: RestoreSpec<'a>,
 }
 
@@ -82,7 +82,9 @@ impl RestorePlanBuilder<'_> {
             self.step_per_member("hold", "Block etcd from starting on every host, even after a reboot", |restore| {
                 let service = restore.service();
                 restore.lane(
-                    service.hold_clients(self.token).then(service.reversible_hold(restore.inspection.prior_state())),
+                    service
+                        .stop_control_plane(self.token)
+                        .then(service.reversible_hold(restore.inspection.prior_state())),
                 )
             });
         let stop = self.step_per_member("stop", "Stop all members and verify that they have stopped", |restore| {
@@ -110,7 +112,7 @@ impl RestorePlanBuilder<'_> {
             |restore| {
                 restore.lane(
                     restore
-                        .closed_config
+                        .loopback_only_config
                         .write(&restore.inspection.config, self.token)
                         .then(self.record_initial_revision()),
                 )
@@ -119,12 +121,12 @@ impl RestorePlanBuilder<'_> {
         steps.push(self.step_per_member("start", "Unblock etcd and start all members", |restore| {
             let undo = [restore.service().hold(), restore.stop(self.stop_seconds)].concat();
             restore.lane(ReversibleActions {
-                actions: [restore.service().lift_hold(), restore.service().start()].concat(),
+                actions: [restore.service().release_hold(), restore.service().start()].concat(),
                 undo,
             })
         }));
         steps.push(self.agreement_step());
-        steps.extend(self.content_step());
+        steps.extend(self.verify_content_step());
         steps.push(self.inherited.step(&self.partly_open_target(0), self.token));
         steps
     }
@@ -187,7 +189,7 @@ impl RestorePlanBuilder<'_> {
         )
     }
 
-    fn content_step(&self) -> Option<Step> {
+    fn verify_content_step(&self) -> Option<Step> {
         let content = self.content?;
         let closed = self.partly_open_target(0);
         Some(self.step_per_member("content", "Verify that every member matches the snapshot", |restore| {
@@ -200,7 +202,7 @@ impl RestorePlanBuilder<'_> {
     pub fn open_steps(&self) -> Vec<Step> {
         let open = |(i, restore): (usize, &MemberRestore<'_>)| {
             let name = &restore.member_host.member.name;
-            let mut actions = restore.open_config.overwrite(&restore.closed_config);
+            let mut actions = restore.open_config.overwrite(&restore.loopback_only_config);
             let member_ref = restore.member_ref();
             if self.members.len() > 1 {
                 actions.push(membership::member_call_action(
@@ -224,7 +226,7 @@ impl RestorePlanBuilder<'_> {
             if i == 0 { step.with_confirmation(self.confirmation()) } else { step }
         };
         let mut release = self.step_per_member("control_plane", "Start the Kubernetes control plane", |restore| {
-            restore.lane(ReversibleActions { actions: restore.service().release_clients(), undo: Vec::new() })
+            restore.lane(ReversibleActions { actions: restore.service().start_control_plane(), undo: Vec::new() })
         });
         release.lanes.retain(|lane| !lane.actions.is_empty());
         self.members.iter().enumerate().map(open).chain((!release.lanes.is_empty()).then_some(release)).collect()

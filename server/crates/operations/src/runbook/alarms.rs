@@ -4,7 +4,7 @@ use super::etcdctl::etcdctl_command;
 use super::members::endpoints;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::plan::Login;
-use crate::steps::restore::processing_seconds;
+use crate::steps::restore::processing_timeout_seconds;
 use quorate_domain::HostId;
 
 /// Returns the commands that clear the alarms. Each member is queried from its own host, because it may listen only on
@@ -12,7 +12,7 @@ use quorate_domain::HostId;
 pub fn clear(logins: &[(HostId, Login)], first: &Login, cluster: &ClusterTarget, quota: u64, corrupt: bool) -> String {
     // Cap the quota twice: at etcd's 8 GiB maximum for the timeout, and at `i64::MAX` because the shell compares signed
     // numbers.
-    let timeout = format!("--command-timeout={}s", processing_seconds(quota.min(8 << 30)));
+    let timeout = format!("--command-timeout={}s", processing_timeout_seconds(quota.min(8 << 30)));
     let quota = i64::try_from(quota).unwrap_or(i64::MAX);
     let etcdctl_on = |member: &MemberTarget, args: &[&str]| {
         let login =

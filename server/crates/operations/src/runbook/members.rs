@@ -101,7 +101,7 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
         etcdctl(login, cluster, &args).replace("QUORATE_ID'", "'\"$id\"")
     };
     // A change can succeed although etcdctl fails, for example when the queried member is the one being removed.
-    let ensure = |done: String, command: String| {
+    let retry_until_applied = |done: String, command: String| {
         format!(
             "SECONDS=0\nuntil {done} >/dev/null || {command} || {{ {list} && {done} >/dev/null; }}; do\n\
              [ $SECONDS -lt {seconds} ] || exit 1; sleep 1\ndone"
@@ -111,16 +111,16 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
         MemberCall::AddLearner(m) => {
             let peer_urls = format!("--peer-urls={}", m.peer_url);
             let add = etcdctl(login, cluster, &["member", "add", &m.name, "--learner", &peer_urls]);
-            format!("{list}\n{}", ensure(grep(m), add))
+            format!("{list}\n{}", retry_until_applied(grep(m), add))
         }
         MemberCall::Promote(m) => {
             let voter = format!("{} | grep -v ', true$'", grep(m));
-            format!("{}\n{}", require_id(m), ensure(voter, with_id(&["member", "promote"])))
+            format!("{}\n{}", require_id(m), retry_until_applied(voter, with_id(&["member", "promote"])))
         }
         MemberCall::Remove(m) => format!(
             "{list}\nid=$({} || true)\n{}",
             id_of(m),
-            ensure(format!("! {}", grep(m)), with_id(&["member", "remove"]))
+            retry_until_applied(format!("! {}", grep(m)), with_id(&["member", "remove"]))
         ),
         MemberCall::MoveLeader(m) => format!("{}\n{}", require_id(m), with_id(&["move-leader"])),
         MemberCall::StepDown(m) => {
@@ -142,7 +142,7 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
             format!(
                 "{}\n{}",
                 require_id(m),
-                ensure(updated, with_id(&["member", "update", &format!("--peer-urls={to}")]))
+                retry_until_applied(updated, with_id(&["member", "update", &format!("--peer-urls={to}")]))
             )
         }
     }

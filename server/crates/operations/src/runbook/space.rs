@@ -4,7 +4,7 @@ use super::etcdctl::etcdctl_command;
 use crate::effect::{ClusterTarget, MemberTarget, SpaceCall};
 use crate::plan::Login;
 use crate::shell::quote;
-use quorate_domain::clusters::space::headroom_limit;
+use quorate_domain::clusters::space::nospace_disarm_threshold;
 
 pub fn call(login: &Login, cluster: &ClusterTarget, call: &SpaceCall) -> String {
     let etcdctl = |endpoints: &str, args: &[&str]| {
@@ -35,7 +35,7 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &SpaceCall) -> String 
             "size=$({} | tail -n 1)\n[ \"$size\" -lt {} ] || {}",
             field(&all_endpoints, "DBSize"),
             // The shell compares signed numbers.
-            i64::try_from(headroom_limit(quota.0)).unwrap_or(i64::MAX),
+            i64::try_from(nospace_disarm_threshold(quota.0)).unwrap_or(i64::MAX),
             or_exit("the live data is more than 90% of the quota: raise quota-backend-bytes or delete keys"),
         ),
         SpaceCall::CompareHashes { except } => {

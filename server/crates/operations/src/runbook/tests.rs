@@ -37,7 +37,7 @@ fn host_cleanup_commands_are_printed_and_not_run() {
 }
 
 #[test]
-fn the_script_is_valid_shell_and_quotes_for_both_shells() {
+fn runbook_is_valid_shell_and_quotes_for_the_local_and_remote_shell() {
     let mut plan = crate::plan::tests::sample();
     plan.steps[0].lanes[0].actions = vec![
         Action::from(Run::new(["printf", "it's", "$(x)"]).allow_status(5)).unless(Condition::exists("/a b")),

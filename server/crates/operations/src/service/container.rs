@@ -3,7 +3,7 @@
 
 use super::static_pod::log_entry;
 use super::systemd::Systemd;
-use super::{STOP_SECONDS, Service, ServiceManager, ServiceStatus};
+use super::{STOP_TIMEOUT_SECONDS, Service, ServiceManager, ServiceStatus};
 use crate::effect::{Action, Condition, Run};
 use crate::steps::ReversibleActions;
 use async_trait::async_trait;
@@ -94,13 +94,13 @@ impl ServiceManager for ContainerService {
 
     fn enable_and_start(&self, was_enabled: bool) -> ReversibleActions {
         let mut undo = if was_enabled { Vec::new() } else { self.unless_absent("disable") };
-        undo.push(self.stop(STOP_SECONDS));
+        undo.push(self.stop(STOP_TIMEOUT_SECONDS));
         ReversibleActions { actions: [self.actions(&["enable"]), self.start()].concat(), undo }
     }
 
     fn retire(&self) -> ReversibleActions {
         let mut actions = self.unless_absent("disable");
-        actions.extend([self.stop(STOP_SECONDS), self.reset_failure()]);
+        actions.extend([self.stop(STOP_TIMEOUT_SECONDS), self.reset_failure()]);
         ReversibleActions { actions, undo: [self.unless_absent("enable"), self.unless_absent("start")].concat() }
     }
 
@@ -115,8 +115,8 @@ impl ServiceManager for ContainerService {
         self.systemd().map_or_else(|| self.actions(&["block", "hold"]), |unit| unit.hold())
     }
 
-    fn lift_hold(&self) -> Vec<Action> {
-        self.systemd().map_or_else(|| self.actions(&["unblock", "hold"]), |unit| unit.lift_hold())
+    fn release_hold(&self) -> Vec<Action> {
+        self.systemd().map_or_else(|| self.actions(&["unblock", "hold"]), |unit| unit.release_hold())
     }
 
     fn hold_path(&self) -> String {
@@ -242,7 +242,7 @@ mod tests {
     fn run_script(unit_file_state: &str, verbs: &[&[&str]]) -> (String, bool) {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path().to_str().unwrap();
-        let stand_ins = format!(
+        let stub_commands = format!(
             r#"sync() {{ :; }}
 timeout() {{ shift; "$@"; }}
 xargs() {{ shift; "$@" "$(cat)"; }}
@@ -253,7 +253,7 @@ docker() {{ echo "docker $*" >>{root}/calls; case $* in ps*) echo id ;; *Policy*
         let container = Container { engine: "docker".into(), name: "kv".into(), ..Container::default() };
         for verb in verbs {
             let mut argv = ContainerService::new(&container, "etcd.service").run(verb).argv;
-            argv[2] = format!("{stand_ins}{}", SCRIPT.replace("/etc/systemd/system", root));
+            argv[2] = format!("{stub_commands}{}", SCRIPT.replace("/etc/systemd/system", root));
             assert!(std::process::Command::new(&argv[0]).args(&argv[1..]).status().unwrap().success(), "{verb:?}");
         }
         let calls = std::fs::read_to_string(directory.path().join("calls")).unwrap();

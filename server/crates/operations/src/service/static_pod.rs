@@ -1,7 +1,7 @@
 //! Manages etcd as kubeadm's static pod. A stop moves the manifest out of the kubelet's directory.
 
 use super::systemd::Systemd;
-use super::{STOP_SECONDS, Service, ServiceManager, ServiceStatus};
+use super::{STOP_TIMEOUT_SECONDS, Service, ServiceManager, ServiceStatus};
 use crate::effect::{Action, Condition, Effect, Run};
 use crate::steps::ReversibleActions;
 use async_trait::async_trait;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 pub(crate) const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
 /// The manifest of a stopped pod, or an edit that the next restart applies.
-pub(crate) const KEPT_MANIFEST: &str = "/etc/kubernetes/quorate/etcd.yaml";
+pub(crate) const PENDING_MANIFEST: &str = "/etc/kubernetes/quorate/etcd.yaml";
 const SCRIPT: &str = include_str!("static_pod.sh");
 
 pub(crate) fn run(arguments: &[&str]) -> Run {
@@ -80,11 +80,11 @@ impl ServiceManager for StaticPod {
     }
 
     fn enable_and_start(&self, _was_enabled: bool) -> ReversibleActions {
-        ReversibleActions { actions: self.start(), undo: vec![self.stop(STOP_SECONDS)] }
+        ReversibleActions { actions: self.start(), undo: vec![self.stop(STOP_TIMEOUT_SECONDS)] }
     }
 
     fn retire(&self) -> ReversibleActions {
-        ReversibleActions { actions: vec![self.stop(STOP_SECONDS)], undo: self.start() }
+        ReversibleActions { actions: vec![self.stop(STOP_TIMEOUT_SECONDS)], undo: self.start() }
     }
 
     fn retire_command(&self) -> Run {
@@ -95,7 +95,7 @@ impl ServiceManager for StaticPod {
         vec![run(&["block", "hold"]).into()]
     }
 
-    fn lift_hold(&self) -> Vec<Action> {
+    fn release_hold(&self) -> Vec<Action> {
         vec![run(&["unblock", "hold"]).into()]
     }
 
@@ -111,16 +111,16 @@ impl ServiceManager for StaticPod {
         ReversibleActions { actions: vec![run(&["unblock", "fence"]).into()], undo: self.fence() }
     }
 
-    fn hold_clients(&self, token: &str) -> ReversibleActions {
+    fn stop_control_plane(&self, token: &str) -> ReversibleActions {
         let undo = vec![run(&["release-clients", token]).into()];
         ReversibleActions { actions: vec![run(&["hold-clients", token]).into()], undo }
     }
 
-    fn release_clients(&self) -> Vec<Action> {
-        [vec![Action::from(run(&["release-clients"]))], self.wait_for_clients()].concat()
+    fn start_control_plane(&self) -> Vec<Action> {
+        [vec![Action::from(run(&["release-clients"]))], self.wait_for_api_server()].concat()
     }
 
-    fn wait_for_clients(&self) -> Vec<Action> {
+    fn wait_for_api_server(&self) -> Vec<Action> {
         vec![Effect::Wait { condition: condition(&["clients-ready"]), deadline_seconds: 300 }.into()]
     }
 
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn log_times_honor_the_zone() {
+    fn log_timestamps_are_parsed_with_their_utc_offset() {
         let entry = log_entry("1970-01-01T01:30:02.5+01:30 stderr F a b").unwrap();
         assert_eq!((entry.micros, entry.message.as_str()), (2_500_000, "a b"));
     }

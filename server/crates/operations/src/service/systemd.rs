@@ -5,7 +5,7 @@
 //!
 //! A fence is one drop-in that tests for its own existence. It survives playbooks, which rewrite the unit file.
 
-use super::{STOP_SECONDS, Service, ServiceManager, ServiceStatus};
+use super::{STOP_TIMEOUT_SECONDS, Service, ServiceManager, ServiceStatus};
 use crate::effect::{Action, Condition, Effect, Run};
 use crate::steps::ReversibleActions;
 use async_trait::async_trait;
@@ -151,7 +151,11 @@ impl ServiceManager for Systemd {
     fn retire(&self) -> ReversibleActions {
         let systemctl = |arguments| self.unless_absent(self.systemctl(arguments));
         ReversibleActions {
-            actions: vec![systemctl(&["disable"]), self.unless_absent(self.stop(STOP_SECONDS)), self.reset_failure()],
+            actions: vec![
+                systemctl(&["disable"]),
+                self.unless_absent(self.stop(STOP_TIMEOUT_SECONDS)),
+                self.reset_failure(),
+            ],
             undo: vec![self.reset_failure(), systemctl(&["enable"]), systemctl(&["start", "--no-block"])],
         }
     }
@@ -175,7 +179,7 @@ impl ServiceManager for Systemd {
         ]
     }
 
-    fn lift_hold(&self) -> Vec<Action> {
+    fn release_hold(&self) -> Vec<Action> {
         let (directory, hold_file) = (self.drop_in_dir(), self.hold_path());
         let remove_directory = Run::new(["rmdir", "--ignore-fail-on-non-empty", &directory]);
         vec![
@@ -326,8 +330,8 @@ mod tests {
     fn rollback_unblocks_the_unit_and_starts_it_only_if_it_was_running() {
         let service = Systemd::service("etcd.service");
         let undo = |prior| service.reversible_hold(prior).undo;
-        assert_eq!(undo(PriorState::Running), [service.lift_hold(), service.start()].concat());
-        assert_eq!(undo(PriorState::Stopped), service.lift_hold());
+        assert_eq!(undo(PriorState::Running), [service.release_hold(), service.start()].concat());
+        assert_eq!(undo(PriorState::Stopped), service.release_hold());
         assert_eq!(undo(PriorState::Held), [], "another operation's hold stays");
     }
 

@@ -46,7 +46,7 @@ pub fn install(packages: &Packages, version: Version, etcd: &EtcdFacts, token: &
     let unheld: Vec<&PinnedPackage> = pins.iter().filter(|pin| packages.can_hold && !pin.held).collect();
     let mut work = ReversibleActions::default();
     if !missing.is_empty() {
-        work = work.then(back_up_and_mask(etcd, token)).then(install_packages(packages.manager, &missing));
+        work = work.then(back_up_files_and_mask_unit(etcd, token)).then(install_packages(packages.manager, &missing));
     }
     if !unheld.is_empty() {
         work = work.then(hold_packages(packages.manager, &names(&unheld).collect::<Vec<_>>()));
@@ -96,7 +96,7 @@ fn package_spec(manager: PackageManager, pin: &PinnedPackage) -> String {
 }
 
 /// Backs up the files that the packages overwrite, and masks the unit. The console's unit replaces the mask later.
-fn back_up_and_mask(etcd: &EtcdFacts, token: &str) -> ReversibleActions {
+fn back_up_files_and_mask_unit(etcd: &EtcdFacts, token: &str) -> ReversibleActions {
     let binaries = etcd.binaries.iter().map(|(name, _)| files::back_up(&format!("{BIN_DIR}/{name}"), token));
     let back_up = |content: &Option<String>, path: &str| match content {
         Some(_) => files::back_up(path, token),

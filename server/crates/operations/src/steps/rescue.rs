@@ -264,12 +264,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn force_new_cluster_is_set_in_one_file_and_only_for_a_copy() {
+    fn force_new_cluster_is_only_set_for_the_isolated_temp_etcd() {
         let temp_etcd =
             RecoveryEtcd { spec: spec(), installed_binary: "/usr/bin/etcd", release: None, timeout_seconds: 120 };
         let work = temp_etcd.save_snapshot().expect("the actions");
-        let forced = |action: &&Action| serde_json::to_string(action).expect("json").contains("force-new-cluster");
-        let files: Vec<&Action> = work.actions.iter().filter(forced).collect();
+        let mentions_force_new_cluster =
+            |action: &&Action| serde_json::to_string(action).expect("json").contains("force-new-cluster");
+        let files: Vec<&Action> = work.actions.iter().filter(mentions_force_new_cluster).collect();
         let [Action { effect: Effect::PutFile { path, content, mode, .. }, .. }] = files.as_slice() else {
             panic!("one file: {files:?}")
         };

@@ -5,7 +5,7 @@
 
 use super::{ReversibleActions, files};
 use crate::effect::{Action, ClusterTarget, Condition, Effect, Run, SnapshotRef, SnapshotWork};
-use crate::service::{self, STOP_SECONDS};
+use crate::service::{self, STOP_TIMEOUT_SECONDS};
 use quorate_domain::clusters::ClusterMemberRecord;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,11 +45,11 @@ const MIN_RESTORE_BYTES_PER_SECOND: u64 = 5 << 20;
 
 const MIN_TRANSFER_BYTES_PER_SECOND: u64 = 1 << 20;
 
-pub fn processing_seconds(bytes: u64) -> u32 {
+pub fn processing_timeout_seconds(bytes: u64) -> u32 {
     u32::try_from(120 + bytes / MIN_RESTORE_BYTES_PER_SECOND).unwrap_or(u32::MAX)
 }
 
-pub fn transfer_seconds(bytes: u64) -> u32 {
+pub fn transfer_timeout_seconds(bytes: u64) -> u32 {
     u32::try_from(60 + bytes / MIN_TRANSFER_BYTES_PER_SECOND).unwrap_or(u32::MAX)
 }
 
@@ -66,7 +66,7 @@ impl RestoreSpec<'_> {
         Some(format!("{}/.restore-{}", self.wal_dir?, self.token))
     }
 
-    fn aside_dir(&self) -> String {
+    fn old_data_dir(&self) -> String {
         format!("{}/aside-{}", self.data_dir, self.token)
     }
 
@@ -79,7 +79,7 @@ impl RestoreSpec<'_> {
     pub fn prepare(&self, snapshot: &SnapshotRef, has_checksum: bool) -> ReversibleActions {
         let database = self.database_path();
         let upload = SnapshotWork::Upload { snapshot: snapshot.clone(), path: database.clone() };
-        let seconds = processing_seconds(snapshot.bytes.0);
+        let seconds = processing_timeout_seconds(snapshot.bytes.0);
         let transfer = vec![
             Action::from(Effect::Snapshot(upload)).unless(Condition::exists(&database)),
             files::verify(&database, &snapshot.sha256).with_timeout(seconds).into(),
@@ -141,7 +141,7 @@ impl RestoreSpec<'_> {
 
     /// Moves a stopped member's data aside. The rollback moves it back.
     pub fn set_aside(&self) -> ReversibleActions {
-        let (member, aside) = (format!("{}/member", self.data_dir), self.aside_dir());
+        let (member, aside) = (format!("{}/member", self.data_dir), self.old_data_dir());
         let mut work = move_into(&member, &aside, "member");
         if let Some(wal) = self.wal_dir {
             work = work.then(move_wal(wal, &format!("{wal}/aside-{}", self.token)));
@@ -168,8 +168,8 @@ impl RestoreSpec<'_> {
         let mut work = ReversibleActions {
             actions: vec![rename(&prepared, &member), require_dir(&member), sync(self.data_dir)],
             undo: vec![
-                Action::from(Run::new(["mkdir", "--parents", &self.aside_dir()])).unless(Condition::absent(&member)),
-                rename(&member, &format!("{}/restored", self.aside_dir())),
+                Action::from(Run::new(["mkdir", "--parents", &self.old_data_dir()])).unless(Condition::absent(&member)),
+                rename(&member, &format!("{}/restored", self.old_data_dir())),
             ],
         };
         if let (Some(wal), Some(prepared_wal)) = (self.wal_dir, self.prepared_wal_dir()) {
@@ -237,7 +237,7 @@ fn move_wal(from: &str, to: &str) -> ReversibleActions {
 pub fn stop_follower(cluster: &ClusterTarget, member: &ClusterMemberRecord) -> ReversibleActions {
     let is_leader = Condition::Leads { cluster: cluster.clone(), member: member.into() };
     ReversibleActions {
-        actions: vec![service::of(&member.layout).stop(STOP_SECONDS).unless(is_leader)],
+        actions: vec![service::of(&member.layout).stop(STOP_TIMEOUT_SECONDS).unless(is_leader)],
         undo: Vec::new(),
     }
 }

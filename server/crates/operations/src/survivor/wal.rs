@@ -9,9 +9,9 @@ use quorate_domain::backups::snapshots::{LogPosition, WalState};
 use quorate_domain::json_u64::JsonU64;
 
 /// The frame header value that ends the WAL. Preallocated space reads as zeros, and a frame is never empty.
-const NO_FRAME: i64 = 0;
+const END_OF_WAL_HEADER: i64 = 0;
 /// The number of low bits of a frame's eight-byte header that hold the length. The top byte holds the padding.
-const LENGTH_BITS: u32 = 56;
+const FRAME_LENGTH_BITS: u32 = 56;
 /// The maximum size of a valid record. etcd accepts requests of a few megabytes at most.
 const MAX_RECORD_BYTES: usize = 128 << 20;
 /// The unit that a disk writes atomically.
@@ -113,12 +113,12 @@ impl SegmentParser {
     fn read_frame(&mut self, from: usize) -> Option<usize> {
         let length: [u8; 8] = self.buffer.get(from..from + 8)?.try_into().ok()?;
         let length = i64::from_le_bytes(length);
-        if length == NO_FRAME {
+        if length == END_OF_WAL_HEADER {
             self.end = Some((WalState::Intact, String::new()));
             return None;
         }
-        let pad = if length < 0 { (length.cast_unsigned() >> LENGTH_BITS) & 7 } else { 0 };
-        let record_len = usize::try_from(length.cast_unsigned() & ((1 << LENGTH_BITS) - 1)).unwrap_or(usize::MAX);
+        let pad = if length < 0 { (length.cast_unsigned() >> FRAME_LENGTH_BITS) & 7 } else { 0 };
+        let record_len = usize::try_from(length.cast_unsigned() & ((1 << FRAME_LENGTH_BITS) - 1)).unwrap_or(usize::MAX);
         if record_len > MAX_RECORD_BYTES {
             self.mark_damaged(from, "a record with an invalid length");
             return None;
@@ -229,7 +229,7 @@ mod tests {
         let pad = (8 - data.len() % 8) % 8;
         let mut length = data.len() as u64;
         if pad > 0 {
-            length |= (0x80 | pad as u64) << LENGTH_BITS;
+            length |= (0x80 | pad as u64) << FRAME_LENGTH_BITS;
         }
         [&length.to_le_bytes()[..], &data, &vec![0; pad]].concat()
     }

@@ -79,12 +79,12 @@ impl LabFixture {
 
     /// Like [`Self::new`], but first runs `script` on each host.
     pub async fn with_host_script(hosts: usize, members: usize, script: &str) -> Self {
-        let lab = Lab::lease(hosts).await;
+        let lab = Lab::reserve(hosts).await;
         for host in lab.hosts() {
             lab.exec(host, script).await;
         }
         let key = ConsoleKey::generate("quorate test").expect("a key");
-        lab.authorize(&key.public_line()).await;
+        lab.authorize(&key.public_key_line()).await;
         // The path must be short, because SSH sockets are created in it.
         let dir = tempfile::Builder::new().prefix("q").tempdir_in("/tmp").expect("a directory");
         let master = MasterKey::load_or_create(dir.path(), None).expect("a key");
@@ -138,7 +138,7 @@ impl LabFixture {
         }
     }
 
-    pub async fn on_console<T: Send + 'static>(
+    pub async fn run_on_console_runtime<T: Send + 'static>(
         &self,
         work: impl AsyncFnOnce(Engine, Store) -> T + Send + 'static,
     ) -> T {
@@ -153,7 +153,7 @@ impl LabFixture {
     /// Plans and starts an operation, asserting that its checks pass.
     pub async fn start(&self, kind: &'static str, params: Value) -> OperationId {
         let cluster = ClusterId::from_random([9; 10]);
-        self.on_console(async move |engine, store| {
+        self.run_on_console_runtime(async move |engine, store| {
             let kind = quorate_domain::operations::OperationKind::parse(kind).expect("a kind");
             let plan = engine
                 .plan(kind.params(&params).expect("valid parameters"))
@@ -172,7 +172,7 @@ impl LabFixture {
 
     pub async fn apply_action(&self, id: &OperationId, action: OperationAction) {
         let id = id.clone();
-        self.on_console(async move |engine, store| {
+        self.run_on_console_runtime(async move |engine, store| {
             let row = store.operation(&id).await.expect("read").expect("the operation exists");
             let mut tx = store.begin().await.expect("a transaction");
             engine.apply_action(&mut tx, &row, action, "tester").await.unwrap_or_else(|error| panic!("{error}"));
@@ -262,7 +262,7 @@ impl LabFixture {
 
     async fn content_at(&self, revision: Option<JsonU64>) -> ContentSummary {
         let (inventory, record) = (self.inventory.clone(), self.inventory.record());
-        self.on_console(async move |_, _| {
+        self.run_on_console_runtime(async move |_, _| {
             inventory
                 .scan_content(&ClusterTarget::from(&record), &record.members[0].name, revision)
                 .await

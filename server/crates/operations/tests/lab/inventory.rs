@@ -222,7 +222,7 @@ impl KeyFileStore for FakeInventory {
     async fn key_file_part(&self, _id: &KeyFileId, _number: u32) -> Result<SecretString, CallError> {
         Err("no files here".into())
     }
-    async fn start_key_file(
+    async fn insert_unfinished_key_file(
         &self,
         _id: &KeyFileId,
         _cluster: &ClusterId,

@@ -142,7 +142,7 @@ async fn soak_rescue_from_two_of_five_can_be_rolled_back_or_completed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rescue_takes_over_held_members_and_rollback_keeps_the_hold() {
+async fn soak_rescue_recovers_members_blocked_by_a_restore_and_rollback_keeps_them_blocked() {
     let fixture = LabFixture::new(3, 3).await;
     for n in 0..20 {
         fixture.etcdctl(&format!("put app/{n} value-{n}")).await;
@@ -165,7 +165,7 @@ async fn soak_rescue_takes_over_held_members_and_rollback_keeps_the_hold() {
     fixture.lab.kill(&lost).await;
     fixture.apply_action(&operation, OperationAction::FinishManually).await;
 
-    let hold_state = async || {
+    let start_block_state = async || {
         let mut output = String::new();
         for host in &fixture.lab.hosts()[..2] {
             let script = "ls /etc/systemd/system/etcd.service.d/quorate-hold; ls -d /var/lib/etcd/member; \
@@ -174,7 +174,7 @@ async fn soak_rescue_takes_over_held_members_and_rollback_keeps_the_hold() {
         }
         output
     };
-    let before = hold_state().await;
+    let before = start_block_state().await;
     assert_eq!(before.matches("quorate-hold").count(), 2, "{before} {reason} {steps:?}");
     assert_eq!(before.matches("=running").count(), 1, "{before}");
     let params = json!({
@@ -186,7 +186,7 @@ async fn soak_rescue_takes_over_held_members_and_rollback_keeps_the_hold() {
     fixture.wait_for_state(&operation, OperationState::Waiting).await;
     fixture.apply_action(&operation, OperationAction::Undo).await;
     fixture.wait_for_state(&operation, OperationState::RolledBack).await;
-    assert_eq!(hold_state().await, before, "rollback restores the previous hold state");
+    assert_eq!(start_block_state().await, before, "rollback restores the previous hold state");
     let operation = fixture.start("rescue_cluster", params).await;
     fixture.wait_for_state(&operation, OperationState::Waiting).await;
     fixture.apply_action(&operation, OperationAction::Proceed).await;

@@ -18,8 +18,8 @@ fn no_quorum_plan(fixture: &LabFixture) -> Plan {
     let condition = Condition::NoQuorum { cluster: ClusterTarget::from(&record), off: Vec::new() };
     let guard = Effect::Guard { condition, otherwise: "its members came back".into() };
     let id = HostId::from_random([host.number; 10]);
-    let place = LaneLocation::Host { id: id.clone(), name: host.name.clone() };
-    let lane = Lane::new(place, ReversibleActions { actions: vec![guard.into()], undo: Vec::new() });
+    let location = LaneLocation::Host { id: id.clone(), name: host.name.clone() };
+    let lane = Lane::new(location, ReversibleActions { actions: vec![guard.into()], undo: Vec::new() });
     let login = Login { destination: format!("{}@{}", logins::SUDO, host.address), port: 22, sudo: true };
     Plan {
         kind: "rescue_cluster".into(),

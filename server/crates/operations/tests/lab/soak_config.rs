@@ -116,11 +116,11 @@ async fn restart_and_read_settings(host: &Host) -> BTreeMap<String, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn config_model_matches_the_process_and_rollback_restores_every_byte() {
+async fn parsed_config_matches_the_running_process_and_rollback_restores_the_files_exactly() {
     let fixture = LabFixture::new(1, 1).await;
     let (number, name) = (fixture.lab.hosts()[0].number, fixture.lab.hosts()[0].name.clone());
     fixture
-        .on_console(async move |engine, _| {
+        .run_on_console_runtime(async move |engine, _| {
             let (planner, id) = (engine.planner().clone(), HostId::from_random([number; 10]));
             let host = planner.connect(&id, &name).await.expect("a connection");
             let task = StepContext {

@@ -21,7 +21,7 @@ async fn rollback_waits_for_a_running_job_and_reverts_its_changes() {
     let fixture = LabFixture::new(1, 1).await;
     let (number, name) = (fixture.lab.hosts()[0].number, fixture.lab.hosts()[0].name.clone());
     fixture
-        .on_console(async move |engine, _| {
+        .run_on_console_runtime(async move |engine, _| {
             let (planner, id) = (engine.planner().clone(), HostId::from_random([number; 10]));
             let host = planner.connect(&id, &name).await.expect("a connection");
             let job = Run::new(["/bin/sh", "-c", SLOW_JOB_SCRIPT]).with_timeout(60).as_job();

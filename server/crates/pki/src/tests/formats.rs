@@ -41,7 +41,7 @@ impl Sample {
 }
 
 #[test]
-fn reads_pem_as_editors_and_shells_save_it() {
+fn reads_pem_with_altered_whitespace_or_encoding() {
     let sample = Sample::new();
     let [leaf, middle, root] = &sample.chain;
     let text = format!("{root}{leaf}{}{middle}", sample.key);

@@ -54,7 +54,7 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
     let unreadable = |key| format!("{key} is {:?}, which is not a number", first(key).unwrap_or_default());
     let size_of = |key, part| {
         first(key)
-            .and_then(|text| parse_product(text.split_whitespace().nth(part)?))
+            .and_then(|text| parse_blocks_times_size(text.split_whitespace().nth(part)?))
             .map(JsonU64)
             .ok_or_else(|| unreadable(key))
     };
@@ -108,7 +108,7 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
 }
 
 /// Evaluates `blocks*size`.
-fn parse_product(text: &str) -> Option<u64> {
+fn parse_blocks_times_size(text: &str) -> Option<u64> {
     let (blocks, size) = text.split_once('*')?;
     Some(blocks.parse::<u64>().ok()?.saturating_mul(size.parse().ok()?))
 }

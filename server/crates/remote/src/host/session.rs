@@ -3,7 +3,7 @@
 
 use super::{Host, OutputSink};
 use crate::classify;
-use crate::command::{Command, Input, Output, START_MARKER, STDERR_CAP, portable, with_terminal, wrap};
+use crate::command::{Command, Input, MAX_STDERR_BYTES, Output, START_MARKER, portable, with_terminal, wrap};
 use crate::connection::SharedConnection;
 use crate::error::RemoteError;
 use openssh::{Child, ChildStdin, Session, Stdio};
@@ -93,7 +93,7 @@ impl Host {
         let action = command.name();
         let (stdout, stderr, mut no_sink) = (child.stdout().take(), child.stderr().take(), None);
         let (stdout, stderr) =
-            tokio::join!(collect(stdout, command.output_limit, sink), collect(stderr, STDERR_CAP, &mut no_sink));
+            tokio::join!(collect(stdout, command.output_limit, sink), collect(stderr, MAX_STDERR_BYTES, &mut no_sink));
         let status = match child.wait().await {
             Ok(status) => status.code().unwrap_or(-1),
             // openssh reports status 127 as an error of its own.
@@ -157,7 +157,7 @@ async fn collect(
     let marker = format!("{START_MARKER}\n");
     while !collected.bytes.ends_with(marker.as_bytes()) {
         // Only the end of a long banner is needed.
-        collected.bytes.drain(..collected.bytes.len().saturating_sub(STDERR_CAP));
+        collected.bytes.drain(..collected.bytes.len().saturating_sub(MAX_STDERR_BYTES));
         if (&mut from).take(4096).read_until(b'\n', &mut collected.bytes).await? == 0 {
             return Ok(collected);
         }

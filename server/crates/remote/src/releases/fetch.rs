@@ -287,7 +287,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn finds_the_body_at_any_chunk_boundary(split in 0usize..140, other_split in 0usize..140) {
+        fn strips_http_headers_split_at_any_chunk_boundary(split in 0usize..140, other_split in 0usize..140) {
             let mut stream = RESPONSE_HEADERS.to_vec();
             stream.extend_from_slice(b"a\r\n\r\nb");
             let (first, last) = (split.min(other_split).min(stream.len()), split.max(other_split).min(stream.len()));

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use tokio::time::Instant;
 
 #[tokio::test]
-async fn every_privileged_login_becomes_root() {
+async fn root_commands_run_as_root_for_root_and_sudo_logins() {
     let fixture = LabFixture::new(1).await;
     for (user, uid) in [("root", "0"), ("ops", "1000"), ("opspw", "1001")] {
         let host = fixture.host(0, user).await;
@@ -109,7 +109,7 @@ async fn reinstalled_host_is_rejected_until_its_new_key_is_trusted() {
     pool.host(&old).await.expect("trusted");
     pool.remove(&old.id).await;
     fixture.lab.wipe(fixture.leased(0)).await;
-    fixture.lab.authorize(&fixture.key.public_line()).await;
+    fixture.lab.authorize(&fixture.key.public_key_line()).await;
     let rejected = pool.host(&old).await.err().expect("the host key is rejected");
     let RemoteError::HostKeyChanged { offered, .. } = &rejected else { panic!("{rejected}") };
     assert!(!rejected.is_transient());

@@ -32,7 +32,7 @@ async fn password_installs_the_key_for_later_logins() {
     assert_eq!(install(&guest, "lab-guest").await.expect("the key is installed"), KeyInstallResult::Added);
     assert_eq!(install(&guest, "lab-guest").await.expect("the key is installed"), KeyInstallResult::Present);
     let after = fixture.exec(0, &format!("cat {file}")).await;
-    assert_eq!(after, format!("{before}{}\n{}\n", key.public_line(), key.describe().ecdsa_public_key));
+    assert_eq!(after, format!("{before}{}\n{}\n", key.public_key_line(), key.describe().ecdsa_public_key));
     let host = console.host(&guest).await;
     assert_eq!(user_name(&host).await, "guest");
 

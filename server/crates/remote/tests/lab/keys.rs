@@ -51,7 +51,7 @@ async fn each_host_is_offered_only_its_configured_key() {
     let key = import(&console.pool, &dir.path().join("guest"), "hush hush").await;
     let jump = Target { login: Login::Key(key), ..fixture.target(0, "guest") };
     let inner = import(&console.pool, &dir.path().join("ops"), "hush hush").await;
-    fixture.lab.authorize_on(fixture.leased(1), &inner.public_line()).await;
+    fixture.lab.authorize_on(fixture.leased(1), &inner.public_key_line()).await;
     let behind = Target { login: Login::Key(inner), ..fixture.target_via(1, "ops", &jump) };
     assert_eq!(user_name(&*console.host(&behind).await).await, "ops");
 }

@@ -48,9 +48,9 @@ impl TestConsole {
 impl LabFixture {
     /// Reserves `n` hosts; fails without a lab.
     pub async fn new(n: usize) -> Self {
-        let lab = Lab::lease(n).await;
+        let lab = Lab::reserve(n).await;
         let key = ConsoleKey::generate("quorate test").expect("key");
-        lab.authorize(&key.public_line()).await;
+        lab.authorize(&key.public_key_line()).await;
         let console = TestConsole::new(&key).await;
         Self { lab, key, console }
     }

@@ -1,7 +1,7 @@
 //! The forwarding position of each audit log sink. A cursor never moves back, and every entry up to it was delivered at
 //! least once.
 
-use crate::database::cells::Cells;
+use crate::database::cells::RowExt;
 use crate::database::tx::Db;
 use crate::{Result, Store, Tx};
 use quorate_domain::Timestamp;

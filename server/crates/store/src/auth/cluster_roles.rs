@@ -1,7 +1,7 @@
 //! Users' roles in individual clusters. A user's roles are replaced as a set. They are deleted with the user, but
 //! outlive their cluster. `quorate_domain::access` defines their permissions.
 
-use crate::database::cells::Cells;
+use crate::database::cells::RowExt;
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, Tx};
 use quorate_domain::{ClusterId, RoleAssignment, UserId};
@@ -102,7 +102,7 @@ impl Tx {
     }
 
     async fn set_cluster_roles_inner(&mut self, user: &UserId, roles: &[RoleAssignment]) -> Result<()> {
-        self.increment_epoch(user).await?;
+        self.increment_auth_epoch(user).await?;
         let delete = sqlx::query("DELETE FROM cluster_roles WHERE user = ?").bind(user.as_str());
         self.execute(delete, UPDATE_ACTION).await?;
         for assignment in roles {

@@ -1,7 +1,7 @@
 //! One-time codes. Only their hashes are stored. A single statement deletes and returns a code, so that only one of two
 //! concurrent attempts succeeds.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::{Result, Tx};
 use quorate_domain::{Timestamp, UserId};

@@ -1,7 +1,7 @@
 //! Single sign-on identities. An issuer's subject maps to one user, and a user has at most one identity, which is
 //! deleted with the user.
 
-use crate::database::cells::Cells;
+use crate::database::cells::RowExt;
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, Tx};
 use quorate_domain::{Timestamp, UserId};

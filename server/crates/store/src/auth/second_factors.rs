@@ -1,7 +1,7 @@
 //! TOTP second factors and recovery codes. The TOTP key is encrypted and bound to its user, and recovery codes are
 //! stored as hashes. A single statement consumes a code, so that only one of two concurrent attempts succeeds.
 
-use crate::database::cells::Cells;
+use crate::database::cells::RowExt;
 use crate::database::tx::{Db, Query};
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;
@@ -82,7 +82,7 @@ impl Tx {
 
     /// Stores an unconfirmed second factor, replacing any earlier unconfirmed factor. Returns `false` if the user
     /// already has a confirmed second factor.
-    pub async fn propose_second_factor(&mut self, user: &UserId, key: &SecretString) -> Result<bool> {
+    pub async fn put_unconfirmed_second_factor(&mut self, user: &UserId, key: &SecretString) -> Result<bool> {
         let encrypted = self.encrypt(encryption_context(user), key)?;
         let query = sqlx::query(
             "INSERT INTO second_factors (user, key_id, sealed, last_step) VALUES (?, ?, ?, 0)

@@ -1,7 +1,7 @@
 //! Browser sessions. The secret ID in the cookie is stored only as a hash, and can be rotated during a session. Lists
 //! and event streams use a separate public ID, which grants no access. Expiry is stored as a number, never as text.
 
-use crate::database::cells::Cells;
+use crate::database::cells::RowExt;
 use crate::database::tx::Db;
 use crate::{Result, Store, Tx};
 use quorate_domain::{SessionId, Timestamp, UserId};

@@ -1,6 +1,6 @@
 //! API tokens. Only their hashes are stored. A token is deleted with its owner.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::{ClusterId, Role, Timestamp, TokenId, TokenScope, UserId};

@@ -1,7 +1,7 @@
 //! Users. Names are unique, ignoring case. Every change of password, role or state increments `auth_epoch` in the same
 //! statement, which ends the user's sessions.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::auth::users::{UserKind, UserState};
@@ -143,7 +143,7 @@ impl Tx {
     }
 
     /// Invalidates the user's sessions and pending logins. Returns the new epoch.
-    pub async fn increment_epoch(&mut self, id: &UserId) -> Result<i64> {
+    pub async fn increment_auth_epoch(&mut self, id: &UserId) -> Result<i64> {
         let query = sqlx::query("UPDATE users SET auth_epoch = auth_epoch + 1 WHERE id = ? RETURNING auth_epoch");
         self.update_returning_epoch(id, query).await
     }

@@ -2,7 +2,7 @@
 //! files.
 
 use crate::database::backup::{BackupStamp, STAMP_SETTING};
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::backups::console_backup::{ConsoleBackup, ConsoleSchedule};
@@ -13,7 +13,7 @@ use sqlx::sqlite::SqliteRow;
 
 const READ_ACTION: &str = "reading console backups";
 /// The number of records to keep of failed backups, and of backups that are not in backup storage.
-const MAX_UNMANAGED_RECORDS: i64 = 20;
+const MAX_FAILED_OR_UNSTORED_RECORDS: i64 = 20;
 
 macro_rules! select {
     ($tail:literal) => {
@@ -121,7 +121,7 @@ impl Tx {
                  SELECT id, ROW_NUMBER() OVER (PARTITION BY state ORDER BY at DESC, rowid DESC) AS nth
                  FROM console_backups WHERE state = 'failed' OR (state = 'good' AND vault IS NULL)) WHERE nth > ?)",
         );
-        self.execute(query.bind(MAX_UNMANAGED_RECORDS), "deleting console backup records").await?;
+        self.execute(query.bind(MAX_FAILED_OR_UNSTORED_RECORDS), "deleting console backup records").await?;
         Ok(())
     }
 

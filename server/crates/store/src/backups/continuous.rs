@@ -1,9 +1,9 @@
 //! The settings and state of continuous backups, and the catalog of their log segments.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, Tx};
-use quorate_domain::backups::continuous::{LogRun, MinuteActivity, RecorderState, SegmentInfo};
+use quorate_domain::backups::continuous::{MinuteActivity, RecordedRevisionRange, RecorderState, SegmentInfo};
 use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ClusterId, Timestamp, VaultId};
@@ -13,7 +13,7 @@ const READ_ACTION: &str = "reading a continuous backup";
 const WRITE_ACTION: &str = "changing a continuous backup";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ContinuousRow {
+pub struct ContinuousBackupRow {
     pub cluster: ClusterId,
     pub vault: VaultId,
     pub enabled: bool,
@@ -29,8 +29,8 @@ fn number(row: &SqliteRow, column: &'static str) -> Result<u64> {
     Ok(row.cell::<i64>(column)?.unsigned_abs())
 }
 
-fn continuous_from_row(row: &SqliteRow) -> Result<ContinuousRow> {
-    Ok(ContinuousRow {
+fn continuous_backup_from_row(row: &SqliteRow) -> Result<ContinuousBackupRow> {
+    Ok(ContinuousBackupRow {
         cluster: row.parsed("cluster")?,
         vault: row.parsed("vault")?,
         enabled: row.cell("enabled")?,
@@ -54,24 +54,24 @@ fn segment_from_row(row: &SqliteRow) -> Result<SegmentInfo> {
 }
 
 /// Binds the five columns of the primary key.
-fn bind_key(query: Query, cluster: &ClusterId, segment: &SegmentInfo) -> Query {
+fn bind_primary_key(query: Query, cluster: &ClusterId, segment: &SegmentInfo) -> Query {
     let query = query.bind(cluster.as_str()).bind(segment.timeline.as_str());
     query.bind(to_i64(segment.last)).bind(to_i64(segment.first)).bind(segment.first_at.0)
 }
 
-async fn fetch(db: &mut impl Db, cluster: &ClusterId) -> Result<Option<ContinuousRow>> {
+async fn fetch(db: &mut impl Db, cluster: &ClusterId) -> Result<Option<ContinuousBackupRow>> {
     let query = sqlx::query("SELECT * FROM continuous_backups WHERE cluster = ?").bind(cluster.as_str());
-    db.optional(query, READ_ACTION).await?.as_ref().map(continuous_from_row).transpose()
+    db.optional(query, READ_ACTION).await?.as_ref().map(continuous_backup_from_row).transpose()
 }
 
 impl Store {
-    pub async fn continuous_backup(&self, cluster: &ClusterId) -> Result<Option<ContinuousRow>> {
+    pub async fn continuous_backup(&self, cluster: &ClusterId) -> Result<Option<ContinuousBackupRow>> {
         fetch(&mut self.reader(), cluster).await
     }
 
-    pub async fn continuous_backups(&self) -> Result<Vec<ContinuousRow>> {
+    pub async fn continuous_backups(&self) -> Result<Vec<ContinuousBackupRow>> {
         let query = sqlx::query("SELECT * FROM continuous_backups");
-        self.reader().all(query, READ_ACTION).await?.iter().map(continuous_from_row).collect()
+        self.reader().all(query, READ_ACTION).await?.iter().map(continuous_backup_from_row).collect()
     }
 
     /// The intact segments that have revisions in `after + 1..=to`, in order.
@@ -146,7 +146,7 @@ impl Store {
     }
 
     /// Merges the intact segments that overlap or adjoin.
-    pub async fn log_runs(&self, cluster: &ClusterId) -> Result<Vec<LogRun>> {
+    pub async fn recorded_revision_ranges(&self, cluster: &ClusterId) -> Result<Vec<RecordedRevisionRange>> {
         let query = sqlx::query(
             "WITH marked AS (
                  SELECT timeline, first_revision, last_revision, last_at, first_revision > 1 + COALESCE(MAX(last_revision)
@@ -159,9 +159,9 @@ impl Store {
              SELECT timeline, MIN(first_revision) AS low, MAX(last_revision) AS high, MAX(last_at) AS at
              FROM numbered GROUP BY timeline, run",
         );
-        let run = |row: &SqliteRow| -> Result<LogRun> {
+        let run = |row: &SqliteRow| -> Result<RecordedRevisionRange> {
             let (first, last) = (number(row, "low")?, number(row, "high")?);
-            Ok(LogRun { timeline: row.parsed("timeline")?, first, last, last_at: row.timestamp("at")? })
+            Ok(RecordedRevisionRange { timeline: row.parsed("timeline")?, first, last, last_at: row.timestamp("at")? })
         };
         self.reader().all(query.bind(cluster.as_str()), READ_ACTION).await?.iter().map(run).collect()
     }
@@ -197,11 +197,11 @@ impl Store {
 }
 
 impl Tx {
-    pub async fn continuous_backup(&mut self, cluster: &ClusterId) -> Result<Option<ContinuousRow>> {
+    pub async fn continuous_backup(&mut self, cluster: &ClusterId) -> Result<Option<ContinuousBackupRow>> {
         fetch(self, cluster).await
     }
 
-    pub async fn save_continuous_backup(&mut self, row: &ContinuousRow) -> Result<()> {
+    pub async fn save_continuous_backup(&mut self, row: &ContinuousBackupRow) -> Result<()> {
         let query = sqlx::query(
             "INSERT OR REPLACE INTO continuous_backups (cluster, vault, enabled, retention_hours, state)
              VALUES (?, ?, ?, ?, ?)",
@@ -223,7 +223,7 @@ impl Tx {
                  deletes, encrypted, bytes)
              VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING",
         );
-        let query = bind_key(query, cluster, segment).bind(segment.last_at.0).bind(vault.as_str());
+        let query = bind_primary_key(query, cluster, segment).bind(segment.last_at.0).bind(vault.as_str());
         let query = query.bind(to_i64(segment.puts)).bind(to_i64(segment.deletes)).bind(segment.encrypted);
         self.execute(query.bind(to_i64(segment.bytes)), WRITE_ACTION).await?;
         Ok(())
@@ -234,7 +234,7 @@ impl Tx {
             "DELETE FROM log_segments
              WHERE cluster = ? AND timeline = ? AND last_revision = ? AND first_revision = ? AND first_at = ?",
         );
-        self.execute(bind_key(query, cluster, segment), WRITE_ACTION).await?;
+        self.execute(bind_primary_key(query, cluster, segment), WRITE_ACTION).await?;
         Ok(())
     }
 
@@ -245,7 +245,7 @@ impl Tx {
              WHERE cluster = ?1 AND timeline = ?2 AND last_revision = ?3 AND first_revision = ?4 AND first_at = ?5",
         );
         let state = if wrong { "wrong" } else { "unreadable" };
-        self.execute(bind_key(query, cluster, segment).bind(state), WRITE_ACTION).await?;
+        self.execute(bind_primary_key(query, cluster, segment).bind(state), WRITE_ACTION).await?;
         Ok(())
     }
 

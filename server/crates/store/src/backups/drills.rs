@@ -2,7 +2,7 @@
 //! afterwards. The column `of_cluster` keeps the cluster ID permanently, and `cluster` only while the cluster is
 //! registered.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::backups::snapshots::Drill;

@@ -1,7 +1,7 @@
 //! Snapshot schedules. A schedule is deleted with its cluster. Its next run time is stored, so that a missed run is
 //! noticed after any downtime.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::backups::snapshots::Schedule;

@@ -4,7 +4,7 @@
 //! `failed`. Protected and in-progress snapshots cannot be deleted. The column `of_cluster` keeps the cluster ID after
 //! the cluster is removed.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotCursor, SnapshotState};
@@ -330,7 +330,7 @@ impl Tx {
 
     /// Records that etcd could not restore or start a good snapshot. It does not count as a backup until it is
     /// verified. Fails with `NotFound` if it is no longer good.
-    pub async fn mark_snapshot_refused(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
+    pub async fn mark_snapshot_rejected_by_etcd(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
         let query = sqlx::query("UPDATE snapshots SET refused = 1, problem = ? WHERE id = ? AND state = 'good'")
             .bind(problem.to_owned())
             .bind(id.as_str());

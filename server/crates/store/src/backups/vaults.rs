@@ -1,7 +1,7 @@
 //! Backup storage locations, in the table `vaults`. A row holds only the IDs of encrypted secrets. A location cannot be
 //! deleted while it has snapshots or schedules.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::SecretId;
@@ -11,8 +11,8 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::pluralize;
 use sqlx::sqlite::SqliteRow;
 
-pub const VAULT_SECRET: &str = "access key of a vault";
-pub const VAULT_IDENTITY: &str = "identity of a vault";
+pub const VAULT_SECRET_PURPOSE: &str = "access key of a vault";
+pub const VAULT_IDENTITY_PURPOSE: &str = "identity of a vault";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VaultRow {
@@ -77,7 +77,7 @@ impl Store {
     }
 
     /// Whether a user ever configured backup storage with this directory, according to the audit log.
-    pub async fn vault_directory_was_entered(&self, directory: &str) -> Result<bool> {
+    pub async fn vault_directory_was_ever_configured(&self, directory: &str) -> Result<bool> {
         let query =
             sqlx::query("SELECT 1 FROM audit WHERE action IN ('vault.create', 'vault.edit') AND detail = ? LIMIT 1");
         Ok(self.reader().optional(query.bind(directory.to_owned()), READ_ACTION).await?.is_some())

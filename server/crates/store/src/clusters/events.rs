@@ -1,7 +1,7 @@
 //! The cluster timeline. Sequence numbers increase across all clusters and are never reused. Events are deleted with
 //! their cluster, or after 90 days (`prune`).
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::clusters::{ClusterEvent, ClusterEventKind};

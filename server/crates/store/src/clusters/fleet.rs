@@ -2,7 +2,7 @@
 //! filters with their user. The page needs a fixed number of statements, regardless of the number of clusters.
 
 use crate::backups::{drills, snapshots};
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::backups::snapshots::{Drill, Schedule, Snapshot};

@@ -1,7 +1,7 @@
 //! Revision samples: a cluster's revision over time, at most one sample per minute. They are used to calculate the
 //! revision bump of a restore. Samples are deleted with their cluster, or when they expire (`prune`).
 
-use crate::database::cells::Cells;
+use crate::database::cells::RowExt;
 use crate::database::tx::Db;
 use crate::{Result, Store, Tx};
 use quorate_domain::json_u64::JsonU64;

@@ -20,7 +20,7 @@ use tokio::task::spawn_blocking;
 const TEMP_FILE_PREFIX: &str = "console-copy-";
 /// The space that must stay free after a backup, so that the database can still grow.
 const RESERVED_BYTES: u64 = 64 << 20;
-const BACKUPS_TABLE_MIGRATION: i64 = 7;
+const FIRST_SCHEMA_WITH_BACKUPS_TABLE: i64 = 7;
 /// The name of the setting that identifies a database file as a backup. A live database never has this setting.
 pub(crate) const STAMP_SETTING: &str = "copy_of";
 
@@ -154,7 +154,7 @@ async fn sanitize_and_verify(path: &Path, stamp: &BackupStamp) -> Result<i64> {
             sqlx::query(sql).execute(&backup).await.map_err(to_error)?;
         }
         let schema = schema_version(&backup).await?.unwrap_or_default();
-        if schema >= BACKUPS_TABLE_MIGRATION {
+        if schema >= FIRST_SCHEMA_WITH_BACKUPS_TABLE {
             // Drop the records of backups in progress. They describe either this backup or a backup whose result is not
             // known yet.
             let sql = "DELETE FROM console_backups WHERE state = 'taking'";

@@ -11,7 +11,7 @@ use sqlx::{ColumnIndex, Decode, Row, Sqlite, Type};
 use std::fmt::Display;
 use std::str::FromStr;
 
-pub(crate) trait Cells {
+pub(crate) trait RowExt {
     fn cell<'r, T>(&'r self, column: &'static str) -> Result<T>
     where
         T: Decode<'r, Sqlite> + Type<Sqlite>;
@@ -49,7 +49,7 @@ pub(crate) trait Cells {
     }
 }
 
-impl Cells for SqliteRow
+impl RowExt for SqliteRow
 where
     &'static str: ColumnIndex<SqliteRow>,
 {

@@ -19,7 +19,7 @@ pub struct DataDirLock {
 }
 
 impl DataDirLock {
-    /// Acquires the lock, creating the directory if needed. Fails with `Locked` if another process holds it.
+    /// Acquires the lock, creating the directory if needed. Fails with `DataDirInUse` if another process holds it.
     pub fn acquire(data_dir: &Path) -> Result<Self> {
         prepare(data_dir)?;
         let path = data_dir.join(SERVE_LOCK);
@@ -27,7 +27,7 @@ impl DataDirLock {
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                return Err(StoreError::Locked { path: data_dir.to_owned(), holder: describe_holder(&mut file) });
+                return Err(StoreError::DataDirInUse { path: data_dir.to_owned(), holder: describe_holder(&mut file) });
             }
             Err(TryLockError::Error(source)) => return Err(StoreError::io("locking", &path)(source)),
         }

@@ -16,7 +16,7 @@ pub const OUTPUT_RETENTION_DAYS: i64 = 30;
 const DAY_MILLIS: i64 = 24 * 60 * 60 * 1000;
 const BATCH_ROWS: i64 = 2000;
 /// The SQL statement that returns one batch of free 4 KiB pages to the file system.
-const VACUUM_BATCH: &str = "PRAGMA incremental_vacuum(2000)";
+const VACUUM_BATCH_SQL: &str = "PRAGMA incremental_vacuum(2000)";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct PruneCounts {
@@ -165,7 +165,7 @@ impl Store {
         let mut previous_free_pages = i64::MAX;
         loop {
             let mut conn = self.writer().acquire().await.map_err(to_error)?;
-            conn.execute(VACUUM_BATCH).await.map_err(to_error)?;
+            conn.execute(VACUUM_BATCH_SQL).await.map_err(to_error)?;
             let row = sqlx::query("PRAGMA freelist_count").fetch_one(&mut *conn).await.map_err(to_error)?;
             let free_pages: i64 = row.try_get(0).map_err(to_error)?;
             if free_pages == 0 || free_pages >= previous_free_pages {

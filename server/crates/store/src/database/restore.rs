@@ -176,7 +176,7 @@ fn move_existing_files_aside(data_dir: &Path, key: Option<&MasterKey>, now: Time
     if existing.is_empty() {
         return Ok(None);
     }
-    let aside_dir = data_dir.join(format!("replaced-{}", now.to_compact()));
+    let aside_dir = data_dir.join(format!("replaced-{}", now.to_file_name_text()));
     DirBuilder::new().mode(0o700).create(&aside_dir).map_err(StoreError::io("creating the directory", &aside_dir))?;
     // If the key stays in place, copy it too, because the old database is unusable without it.
     if !existing.contains(&data_dir.join(KEY_FILE)) && data_dir.join(KEY_FILE).exists() {

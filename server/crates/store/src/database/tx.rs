@@ -23,7 +23,7 @@ pub(crate) trait Db {
 
 /// An open transaction. Dropping it rolls it back.
 ///
-/// A rejection (`Conflict`, `Claimed`, `NotFound`, `IllegalOrder`) writes nothing and leaves the transaction usable.
+/// A rejection (`Conflict`, `Locked`, `NotFound`, `IllegalOrder`) writes nothing and leaves the transaction usable.
 /// After any other error or a cancelled call, the transaction is aborted and cannot commit. A task that holds a
 /// transaction must not start another or call a `Store` method that writes, because that would deadlock.
 #[must_use = "dropping a transaction takes its changes back"]

@@ -1,7 +1,7 @@
 //! SSH host CAs, and the host keys from pasted known_hosts lines. Only public keys are stored. A CA cannot be deleted
 //! while a host is trusted through it.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::hosts::ssh_key::SshPublicKey;

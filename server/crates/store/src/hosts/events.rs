@@ -3,7 +3,7 @@
 //! An event is written in the same transaction as the change that it describes. Events are deleted with their host, or
 //! after 90 days (`prune`). Events about etcd are visible only to users who can see that cluster.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::{Result, Store, Tx};
 use quorate_domain::hosts::history::{HistoryCursor, HostEvent, HostEventKind};

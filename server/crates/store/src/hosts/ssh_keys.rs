@@ -1,7 +1,7 @@
 //! SSH keys for logging in to hosts. A private key is encrypted and bound to its row. A key cannot be deleted while a
 //! host uses it. An agent's keys are not stored; they are queried when needed.
 
-use crate::database::cells::Cells;
+use crate::database::cells::RowExt;
 use crate::database::tx::Db;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::hosts::ssh_key::SshPublicKey;

@@ -1,7 +1,7 @@
 //! Pending cleanup tasks on hosts. There is one task per host and data directory. A task is deleted with its host, or
 //! in the transaction that puts a new member in the removed member's place.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::clusters::ClusterMemberRecord;
@@ -70,7 +70,7 @@ impl Store {
     }
 
     /// The tasks left by member removals from a cluster, oldest first.
-    pub async fn host_tasks_left_by(&self, cluster: &ClusterId) -> Result<Vec<HostTask>> {
+    pub async fn host_tasks_of_cluster(&self, cluster: &ClusterId) -> Result<Vec<HostTask>> {
         let query = select!("WHERE t.cluster = ? ORDER BY t.created_at, t.id").bind(cluster.as_str());
         self.reader().all(query, READ_ACTION).await?.iter().map(task_from_row).collect()
     }

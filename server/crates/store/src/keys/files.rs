@@ -4,7 +4,7 @@
 //! file becomes visible once all parts are stored. It is deleted with its cluster, or when it has expired and no
 //! unfinished operation needs it (`prune`).
 
-use crate::database::cells::{Cells, json};
+use crate::database::cells::{RowExt, json};
 use crate::database::tx::Db;
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;
@@ -168,7 +168,7 @@ impl Tx {
     }
 
     /// Starts a file, replacing an earlier one with the same ID. If it is never finished, it is deleted at `until`.
-    pub async fn start_key_file(&mut self, new: &KeyFile) -> Result<()> {
+    pub async fn insert_unfinished_key_file(&mut self, new: &KeyFile) -> Result<()> {
         self.delete_key_file(&new.id).await?;
         let query = sqlx::query(
             "INSERT INTO key_files (id, cluster, name, bytes, keys, at, actor, why, until) VALUES (?, ?, ?, 0, 0, ?, ?, ?, ?)",

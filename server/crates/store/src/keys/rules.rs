@@ -1,7 +1,7 @@
 //! Users' key rules and clusters' key settings. A user's rules are ordered, and are replaced as a set. They are deleted
 //! with the user, or with the cluster that they name. `quorate_domain::access` evaluates them.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, Tx};
 use quorate_domain::keys::{Key, KeyRule, KeySettings};

@@ -4,7 +4,7 @@
 //! etcd responds. Rows are deleted when they expire (`prune`), with their cluster, or oldest first when the cluster
 //! exceeds its quota.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;

@@ -1,6 +1,6 @@
 //! Alerts, and each cluster's settings for findings.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings};

@@ -1,7 +1,7 @@
 //! Metric history. It has a database file of its own, so that it is absent from console backups and its writes never
 //! delay an operation. Samples are kept per minute for a day and per hour for 30 days.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::data_dir;
 use crate::database::tx::{Db, Query};
 use crate::store::{base_options, single_connection_pool};

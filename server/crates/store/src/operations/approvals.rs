@@ -3,7 +3,7 @@
 //! The `UPDATE` statement itself ensures that a request is decided only once, and approved only before it expires.
 //! Lists omit the plans, which are large. Open requests are deleted with their cluster; decided requests are kept.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store, Tx};
 use quorate_domain::operations::approval::{ApprovalRequest, ApprovalState};

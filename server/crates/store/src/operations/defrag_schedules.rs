@@ -1,6 +1,6 @@
 //! Defragmentation schedules. A schedule is deleted with its cluster.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::{Result, Store, Tx};
 use quorate_domain::operations::defrag_schedule::{DefragRun, DefragSchedule, DefragSettings};

@@ -2,7 +2,7 @@
 //! are large.
 
 use super::{OperationRow, READ_ACTION, operation_from_row, select, state_from_row};
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Db, Query};
 use crate::{Result, Store};
 use quorate_domain::operations::{LogEntry, OperationSummary};
@@ -150,7 +150,7 @@ impl Store {
         self.reader().all(query, READ_ACTION).await?.iter().map(operation_from_row).collect()
     }
 
-    pub async fn claims_of_hosts(&self) -> Result<Vec<(HostId, OperationId)>> {
+    pub async fn lock_holders_by_host(&self) -> Result<Vec<(HostId, OperationId)>> {
         let query = sqlx::query("SELECT host, operation FROM operation_hosts WHERE held = 1 ORDER BY host");
         let rows = self.reader().all(query, READ_ACTION).await?;
         rows.iter().map(|row| Ok((row.parsed("host")?, row.parsed("operation")?))).collect()
@@ -163,12 +163,12 @@ impl Store {
     }
 
     /// Whether any operation has ever locked `host`.
-    pub async fn was_ever_claimed(&self, host: &HostId) -> Result<bool> {
+    pub async fn was_ever_locked(&self, host: &HostId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM operation_hosts WHERE host = ? LIMIT 1").bind(host.as_str());
         Ok(self.reader().optional(query, READ_ACTION).await?.is_some())
     }
 
-    pub async fn claims_of_clusters(&self) -> Result<Vec<(ClusterId, OperationId)>> {
+    pub async fn lock_holders_by_cluster(&self) -> Result<Vec<(ClusterId, OperationId)>> {
         let query = sqlx::query(
             "SELECT cluster, id FROM operations
              WHERE cluster IS NOT NULL AND state NOT IN ('done', 'unwound', 'handed_over') ORDER BY cluster",

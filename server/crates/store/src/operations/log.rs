@@ -3,7 +3,7 @@
 //! entries.
 
 use super::READ_ACTION;
-use crate::database::cells::Cells;
+use crate::database::cells::RowExt;
 use crate::database::tx::Db;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::operations::{LogEntry, LogKind, OperationState, Progress, StepState};

@@ -1,7 +1,7 @@
 //! The output of steps, which `quorate-operations` has already redacted. It is truncated at 4 KiB per line and 1 MiB
 //! per step, with a notice. Sequence numbers increase within an operation and are not reused after pruning.
 
-use crate::database::cells::{self, Cells};
+use crate::database::cells::{self, RowExt};
 use crate::database::tx::Db;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::operations::{OutputLine, StepProgress};

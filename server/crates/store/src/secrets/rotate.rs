@@ -8,7 +8,7 @@
 //! If an unknown table has a `sealed` column, the rotation fails before it changes anything.
 
 use crate::auth::second_factors;
-use crate::database::cells::Cells;
+use crate::database::cells::RowExt;
 use crate::database::data_dir::{self, DATABASE_FILE, KEY_FILE};
 use crate::database::tx::{Db, Query};
 use crate::keys::{files, undo};
@@ -44,7 +44,7 @@ fn old_key_path(key: &Path) -> PathBuf {
 /// Generates a new master key and re-encrypts all secrets. `key_file` is the key's path if it is outside the data
 /// directory. Running this again completes an interrupted rotation.
 ///
-/// Fails with `Locked` while a console runs. If a value cannot be decrypted, nothing is changed.
+/// Fails with `DataDirInUse` while a console runs. If a value cannot be decrypted, nothing is changed.
 pub async fn rotate_master_key(
     data_dir: &Path,
     key_file: Option<&Path>,

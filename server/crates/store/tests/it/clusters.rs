@@ -176,7 +176,7 @@ async fn cluster_cannot_be_deleted_during_an_operation() {
     tx.insert_cluster(&cluster("free", &[])).await.unwrap();
     tx.insert_operation(&operation("op", "demo", &[])).await.unwrap();
     let error = tx.delete_cluster(&cluster_id("demo")).await.unwrap_err();
-    assert!(matches!(error, StoreError::Claimed { .. }), "{error:?}");
+    assert!(matches!(error, StoreError::Locked { .. }), "{error:?}");
     tx.delete_cluster(&cluster_id("free")).await.unwrap();
     tx.commit().await.unwrap();
     assert_eq!(f.store.clusters().await.unwrap().len(), 1);

@@ -33,8 +33,8 @@ async fn host_task_round_trips_and_inserting_it_again_changes_nothing() {
     assert_eq!(f.store.host_task(&pending.id).await.unwrap(), Some(pending.clone()));
     assert_eq!(f.store.host_tasks_of(&pending.host).await.unwrap(), std::slice::from_ref(&pending));
     assert_eq!(f.store.host_tasks_of(&host_id("lab2")).await.unwrap(), []);
-    assert_eq!(f.store.host_tasks_left_by(&pending.cluster).await.unwrap(), std::slice::from_ref(&pending));
-    assert_eq!(f.store.host_tasks_left_by(&cluster_id("other")).await.unwrap(), []);
+    assert_eq!(f.store.host_tasks_of_cluster(&pending.cluster).await.unwrap(), std::slice::from_ref(&pending));
+    assert_eq!(f.store.host_tasks_of_cluster(&cluster_id("other")).await.unwrap(), []);
 
     // A later member removal for the same data directory replaces the task. The earlier member's data was either moved
     // aside or is still in that directory.
@@ -76,7 +76,7 @@ async fn task_created_by_quorum_recovery_fences_the_member() {
 }
 
 #[tokio::test]
-async fn task_attempt_is_the_newest_finish_removal_operation() {
+async fn task_links_to_its_finish_removal_operation_and_ignores_other_kinds() {
     let f = Fixture::new().await;
     let [host] = f.hosts(["lab1"]).await;
     let pending = new_task("lab1", "tok");

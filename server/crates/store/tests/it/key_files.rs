@@ -19,7 +19,7 @@ async fn fixture_with_files() -> Fixture {
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
     for n in 1..=2 {
-        tx.start_key_file(&key_file(n)).await.unwrap();
+        tx.insert_unfinished_key_file(&key_file(n)).await.unwrap();
         for number in 0..3 {
             tx.insert_key_file_part(&key_file(n).id, number, &part(number)).await.unwrap();
         }
@@ -65,7 +65,7 @@ async fn parts_are_encrypted_and_bound_to_their_position() {
 async fn restarting_a_key_file_discards_the_earlier_parts() {
     let f = fixture_with_files().await;
     let mut tx = f.store.begin().await.unwrap();
-    tx.start_key_file(&key_file(2)).await.unwrap();
+    tx.insert_unfinished_key_file(&key_file(2)).await.unwrap();
     tx.insert_key_file_part(&key_file(2).id, 0, &part(7)).await.unwrap();
     tx.finish_key_file(&key_file(2).id, 1, (40, 1), &Key::raw("/"), EXPIRES_AT).await.unwrap();
     tx.commit().await.unwrap();
@@ -93,7 +93,7 @@ async fn key_file_of_an_unfinished_operation_does_not_expire() {
     tx.insert_operation(&paused).await.unwrap();
     tx.append_log(&paused.id, 0, LogKind::Started, "", Timestamp(1)).await.unwrap();
     tx.append_log(&paused.id, 0, LogKind::Failed, "the database is full", Timestamp(2)).await.unwrap();
-    tx.start_key_file(&saved).await.unwrap();
+    tx.insert_unfinished_key_file(&saved).await.unwrap();
     tx.insert_key_file_part(&saved.id, 0, &part(0)).await.unwrap();
     tx.finish_key_file(&saved.id, 1, (40, 1), &Key::raw("/"), EXPIRES_AT).await.unwrap();
     tx.commit().await.unwrap();
@@ -114,7 +114,7 @@ async fn eviction_deletes_the_oldest_unneeded_uploads() {
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
     let saved = KeyFile { origin: "before delete_keys op-x".into(), actor: "op-x".into(), ..key_file(2) };
     for new in [key_file(1), saved, key_file(3), key_file(4)] {
-        tx.start_key_file(&new).await.unwrap();
+        tx.insert_unfinished_key_file(&new).await.unwrap();
         tx.insert_key_file_part(&new.id, 0, &part(0)).await.unwrap();
         tx.finish_key_file(&new.id, 1, (100, 1), &Key::raw("/"), EXPIRES_AT).await.unwrap();
     }

@@ -66,7 +66,7 @@ async fn undo_value_round_trips_and_is_encrypted() {
 }
 
 #[tokio::test]
-async fn undo_record_gets_a_revision_or_is_deleted() {
+async fn undo_revision_can_be_set_unless_the_record_is_deleted() {
     let f = fixture_with_undos().await;
     let mut tx = f.store.begin().await.unwrap();
     tx.set_key_undo_revision(&new_undo(1).id, JsonU64(9)).await.unwrap();

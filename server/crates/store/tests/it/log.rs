@@ -108,7 +108,7 @@ async fn operation_row_reflects_the_progress_in_the_log() {
 }
 
 #[tokio::test]
-async fn entries_and_audit_rows_cannot_be_changed_or_deleted() {
+async fn operation_log_and_audit_log_are_append_only() {
     let f = Fixture::new().await;
     f.insert_operation(&operation("op", "demo", &[])).await;
     let mut tx = f.store.begin().await.unwrap();

@@ -7,7 +7,6 @@
 mod approvals;
 mod audit_chain;
 mod certificates;
-mod claims;
 mod clusters;
 mod crash;
 mod database_backup;
@@ -20,6 +19,7 @@ mod identities;
 mod key_files;
 mod key_rules;
 mod key_undo;
+mod locks;
 mod log;
 mod master_key;
 mod migrations;

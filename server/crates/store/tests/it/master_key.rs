@@ -22,7 +22,7 @@ fn database_bytes(dir: &Path) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn files_are_private() {
+async fn data_dir_and_its_files_are_accessible_only_to_the_owner() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("made/for/it");
     let store = open(&data).await;
@@ -112,7 +112,7 @@ fn second_data_dir_lock_is_refused_with_the_pid_of_the_holder() {
     let dir = tempfile::tempdir().unwrap();
     let first = DataDirLock::acquire(dir.path()).unwrap();
     let error = DataDirLock::acquire(dir.path()).unwrap_err();
-    assert!(matches!(error, StoreError::Locked { .. }), "{error:?}");
+    assert!(matches!(error, StoreError::DataDirInUse { .. }), "{error:?}");
     assert!(error.to_string().contains(&format!("process {}", std::process::id())), "{error}");
     drop(first);
     DataDirLock::acquire(dir.path()).unwrap();

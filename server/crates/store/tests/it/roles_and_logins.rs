@@ -123,15 +123,15 @@ async fn second_factor_needs_confirmation_and_is_bound_to_its_user() {
     let (anna, key) = (user("anna").id, SecretString::from("JBSWY3DPEHPK3PXP"));
     let mut tx = f.store.begin().await.unwrap();
     assert!(!tx.confirm_second_factor(&anna, Timestamp(5), 7).await.unwrap(), "no factor was proposed");
-    assert!(tx.propose_second_factor(&anna, &SecretString::from("another")).await.unwrap());
-    assert!(tx.propose_second_factor(&anna, &key).await.unwrap(), "an unconfirmed factor is replaced");
+    assert!(tx.put_unconfirmed_second_factor(&anna, &SecretString::from("another")).await.unwrap());
+    assert!(tx.put_unconfirmed_second_factor(&anna, &key).await.unwrap(), "an unconfirmed factor is replaced");
     assert!(!tx.consume_totp_step(&anna, 7).await.unwrap(), "the factor is unconfirmed");
     tx.commit().await.unwrap();
     assert_eq!(f.store.users_with_second_factor().await.unwrap(), []);
     let mut tx = f.store.begin().await.unwrap();
     assert!(tx.confirm_second_factor(&anna, Timestamp(5), 7).await.unwrap());
     assert!(!tx.confirm_second_factor(&anna, Timestamp(6), 8).await.unwrap());
-    assert!(!tx.propose_second_factor(&anna, &SecretString::from("another")).await.unwrap());
+    assert!(!tx.put_unconfirmed_second_factor(&anna, &SecretString::from("another")).await.unwrap());
     tx.set_recovery_codes(&anna, &["a".into(), "b".into()]).await.unwrap();
     tx.commit().await.unwrap();
     let row = f.store.second_factor(&anna).await.unwrap().unwrap();
@@ -169,7 +169,7 @@ async fn totp_and_recovery_codes_are_used_once_under_a_race() {
     let anna = user("anna").id;
     let second_store = open(f.dir.path()).await;
     let mut tx = f.store.begin().await.unwrap();
-    tx.propose_second_factor(&anna, &SecretString::from("key")).await.unwrap();
+    tx.put_unconfirmed_second_factor(&anna, &SecretString::from("key")).await.unwrap();
     tx.confirm_second_factor(&anna, Timestamp(1), 10).await.unwrap();
     tx.set_recovery_codes(&anna, &["a".into(), "b".into()]).await.unwrap();
     tx.commit().await.unwrap();

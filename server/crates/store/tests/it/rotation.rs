@@ -16,9 +16,9 @@ async fn rotation_reencrypts_every_value_in_every_table() {
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
     tx.put_secret(&secret, "test", &SecretString::from("a secret"), Timestamp(1)).await.unwrap();
     tx.insert_user(&anna).await.unwrap();
-    assert!(tx.propose_second_factor(&anna.id, &SecretString::from("JBSWY3DPEHPK3PXP")).await.unwrap());
+    assert!(tx.put_unconfirmed_second_factor(&anna.id, &SecretString::from("JBSWY3DPEHPK3PXP")).await.unwrap());
     tx.set_encrypted_setting("name", &SecretString::from("a setting")).await.unwrap();
-    tx.start_key_file(&new_file).await.unwrap();
+    tx.insert_unfinished_key_file(&new_file).await.unwrap();
     for part in 0..40 {
         tx.insert_key_file_part(&file, part, &SecretString::from(format!("part {part}"))).await.unwrap();
     }

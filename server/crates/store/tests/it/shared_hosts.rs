@@ -23,7 +23,7 @@ async fn shared_host(f: &Fixture) -> (HostId, ClusterRecord) {
 }
 
 #[tokio::test]
-async fn host_lists_its_clusters_and_keeps_the_tasks_of_another_cluster() {
+async fn shared_host_lists_both_clusters_and_keeps_a_task_when_the_other_cluster_is_updated() {
     let f = Fixture::new().await;
     let (id, events) = shared_host(&f).await;
     let (demo, host) = (cluster_id("demo"), f.store.host(&id).await.unwrap().unwrap());
@@ -53,7 +53,7 @@ async fn clusters_share_a_host_lock_unless_an_operation_replaces_shared_files() 
         let other = NewOperation { kind: second.into(), ..operation("two", "events", &hosts) };
         match tx.insert_operation(&other).await {
             Ok(()) => assert!(runs, "{second} runs during {first}"),
-            Err(error) => assert!(!runs && matches!(error, StoreError::Claimed { .. }), "{second}: {error:?}"),
+            Err(error) => assert!(!runs && matches!(error, StoreError::Locked { .. }), "{second}: {error:?}"),
         }
     }
 }

@@ -8,7 +8,7 @@ use quorate_domain::backups::snapshots::{
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ClusterVisibility, DrillId, ScheduleId, SecretId, SnapshotId, Timestamp, VaultId};
-use quorate_store::{SnapshotFilter, StoreError, VAULT_IDENTITY, VAULT_SECRET, VaultRow};
+use quorate_store::{SnapshotFilter, StoreError, VAULT_IDENTITY_PURPOSE, VAULT_SECRET_PURPOSE, VaultRow};
 use secrecy::SecretString;
 
 fn vault(name: &str, n: u8) -> VaultRow {
@@ -178,7 +178,7 @@ async fn snapshot_list_filters_and_pages_past_deleted_rows() {
 }
 
 #[tokio::test]
-async fn failed_snapshot_can_become_good_and_is_listed_until_verified() {
+async fn failed_snapshot_marked_good_again_is_listed_as_unverified() {
     let f = fixture_with_vault().await;
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_snapshot(&new_snapshot(1)).await.unwrap();
@@ -197,7 +197,7 @@ async fn failed_snapshot_can_become_good_and_is_listed_until_verified() {
     };
     f.commit(async |tx| tx.set_snapshot_content(&intact.id, None, None, "no programs").await).await;
     assert_eq!(status().await, (1, true), "a failed verification attempt does not fail the snapshot");
-    f.commit(async |tx| tx.mark_snapshot_refused(&intact.id, "etcd does not restore it").await).await;
+    f.commit(async |tx| tx.mark_snapshot_rejected_by_etcd(&intact.id, "etcd does not restore it").await).await;
     assert_eq!(status().await, (0, false));
     assert_eq!(f.store.newest_snapshot(&demo, None).await.unwrap().unwrap().problem, "etcd does not restore it");
     let mut tx = f.store.begin().await.unwrap();
@@ -229,7 +229,9 @@ async fn encrypted_snapshots_and_drills_need_the_storage_age_identity() {
     assert_eq!(f.store.unverified_snapshots().await.unwrap().len(), 1);
     let identity = SecretId::from_random([4; 10]);
     let mut tx = f.store.begin().await.unwrap();
-    tx.put_secret(&identity, VAULT_IDENTITY, &SecretString::from("AGE-SECRET-KEY-1"), Timestamp(9)).await.unwrap();
+    tx.put_secret(&identity, VAULT_IDENTITY_PURPOSE, &SecretString::from("AGE-SECRET-KEY-1"), Timestamp(9))
+        .await
+        .unwrap();
     tx.update_vault(&VaultRow { identity: Some(identity), ..encrypted_vault }).await.unwrap();
     tx.commit().await.unwrap();
     assert!(!locked().await && !f.store.schedule(&row.id).await.unwrap().unwrap().drills_disabled);
@@ -301,7 +303,7 @@ async fn backup_storage_is_deleted_with_its_secrets_only_when_unused() {
     let secret = SecretId::from_random([3; 10]);
     let mut tx = f.store.begin().await.unwrap();
     assert_conflict(tx.insert_vault(&vault("DISK", 2)).await, "name");
-    tx.put_secret(&secret, VAULT_SECRET, &SecretString::from("half of a key"), Timestamp(1)).await.unwrap();
+    tx.put_secret(&secret, VAULT_SECRET_PURPOSE, &SecretString::from("half of a key"), Timestamp(1)).await.unwrap();
     let mut changed = VaultRow { secret: Some(secret.clone()), ..vault("renamed", 1) };
     changed.vault.budget = None;
     tx.update_vault(&changed).await.unwrap();
@@ -315,7 +317,7 @@ async fn backup_storage_is_deleted_with_its_secrets_only_when_unused() {
     assert!(matches!(tx.delete_vault(&id).await, Err(StoreError::Conflict { .. })), "the vault contains a snapshot");
     tx.fail_snapshot(&new_snapshot(1).id, "broken").await.unwrap();
     tx.delete_vault(&id).await.unwrap();
-    assert!(tx.secret(&secret, VAULT_SECRET).await.unwrap().is_none());
+    assert!(tx.secret(&secret, VAULT_SECRET_PURPOSE).await.unwrap().is_none());
     tx.commit().await.unwrap();
     assert_eq!(f.store.vaults().await.unwrap(), []);
 }

@@ -66,7 +66,7 @@ impl EtcdProcess {
 
     /// Changes the client URL from the next start on, so that a test can modify the data while the console cannot reach
     /// the member.
-    pub fn listen_at(&mut self, client_url: &str) {
+    pub fn set_client_url(&mut self, client_url: &str) {
         self.config.client_url = client_url.to_owned();
     }
 

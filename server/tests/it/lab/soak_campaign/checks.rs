@@ -15,7 +15,7 @@ const PREFIX: &str = "campaign/";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The tolerated delay between the start of a fault and the console stopping a member. The console may have checked
 /// quorum just before the fault.
-const REACTION_SECONDS: f64 = 4.0;
+const FAULT_DETECTION_GRACE_SECONDS: f64 = 4.0;
 
 /// Seconds since the epoch. All lab hosts share this machine's clock.
 pub(super) fn now() -> f64 {
@@ -101,9 +101,9 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    /// Returns the outage of a fault that lasted from `started_at` until now, without the first `REACTION_SECONDS`.
+    /// Returns the outage of a fault that lasted from `started_at` until now, without the first `FAULT_DETECTION_GRACE_SECONDS`.
     pub(super) fn of_fault(host: &LabHost, started_at: f64) -> Self {
-        Self { host: host.name.clone(), from: started_at + REACTION_SECONDS, to: now() }
+        Self { host: host.name.clone(), from: started_at + FAULT_DETECTION_GRACE_SECONDS, to: now() }
     }
 }
 

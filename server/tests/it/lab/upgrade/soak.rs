@@ -1,7 +1,7 @@
 //! Upgrades and downgrades across several minor versions, on every layout, with packages, with rollbacks and by
 //! runbook.
 
-use super::{FILES, TIMEOUT};
+use super::{FILE_CHECKSUMS_SCRIPT, TIMEOUT};
 use crate::lab::cluster::LabCluster;
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7};
@@ -72,7 +72,7 @@ async fn soak_upgrades_from_3_4_to_3_5_with_packages_and_to_3_7_with_archives() 
 
 /// etcd 3.5.16 persists promoted members as learners, and 3.6 does not start with that data.
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_an_installed_cluster_with_promoted_learners_survives_a_console_crash() {
+async fn soak_upgrade_of_a_cluster_with_promoted_learners_survives_console_crashes() {
     let mut cluster = LabCluster::with_members(1).await;
     let mut add = cluster.add_params(1);
     add["members"] = json!([{"host": cluster.env.host_ids[1]}, {"host": cluster.env.host_ids[2]}]);
@@ -93,21 +93,21 @@ async fn soak_an_installed_cluster_with_promoted_learners_survives_a_console_cra
 async fn soak_partial_upgrade_and_partial_downgrade_are_rolled_back() {
     let cluster = LabCluster::adopt_with_test_data("yaml", 3).await;
     cluster.exec_on_all_hosts("echo 'experimental-initial-corrupt-check: true' >>/etc/etcd/etcd.conf.yaml").await;
-    let before = cluster.exec_on_all_hosts(FILES).await;
+    let before = cluster.exec_on_all_hosts(FILE_CHECKSUMS_SCRIPT).await;
     cluster.fail_start_on_version(2, ETCD_3_6).await;
     let operation = cluster.run_until_failure("upgrade_cluster", ETCD_3_7).await;
     cluster.env.app.roll_back(&operation).await;
     cluster.assert_version("3.5.16").await;
-    assert_eq!(cluster.exec_on_all_hosts(FILES).await, before);
+    assert_eq!(cluster.exec_on_all_hosts(FILE_CHECKSUMS_SCRIPT).await, before);
 
     cluster.exec_on_all_hosts(": >/etc/refuse").await;
     cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_6)).await;
-    let before = cluster.exec_on_all_hosts(FILES).await;
+    let before = cluster.exec_on_all_hosts(FILE_CHECKSUMS_SCRIPT).await;
     cluster.fail_start_on_version(cluster.leader_index().await, ETCD_3_5).await;
     let operation = cluster.run_until_failure("downgrade_cluster", ETCD_3_5).await;
     cluster.env.app.roll_back(&operation).await;
     cluster.assert_version(ETCD_3_6).await;
-    assert_eq!(cluster.exec_on_all_hosts(FILES).await, before);
+    assert_eq!(cluster.exec_on_all_hosts(FILE_CHECKSUMS_SCRIPT).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const TIMEOUT: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn context(mut envs: HashMap<String, String>) -> Context {
     // Environment files often set unused variables to an empty value.
@@ -37,7 +37,8 @@ impl FileRead for SystemProvider {
 impl HttpSend for SystemProvider {
     async fn http_send(&self, request: http::Request<Bytes>) -> Result<http::Response<Bytes>> {
         let send = async {
-            let client = Client::builder().connect_timeout(CONNECT_TIMEOUT).timeout(TIMEOUT).redirect(Policy::none());
+            let client =
+                Client::builder().connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT).redirect(Policy::none());
             // Metadata services use plain HTTP on local addresses. A proxy would see the credentials, or return the
             // credentials of its own machine.
             let client = if request.uri().scheme_str() == Some("https") { client } else { client.no_proxy() };
@@ -57,7 +58,7 @@ impl CommandExecute for SystemProvider {
     async fn command_execute<'a>(&'a self, program: &'a str, args: &'a [&'a str]) -> Result<CommandOutput> {
         let mut command = tokio::process::Command::new(program);
         command.args(args).stdin(std::process::Stdio::null()).kill_on_drop(true);
-        let output = tokio::time::timeout(TIMEOUT, command.output()).await;
+        let output = tokio::time::timeout(REQUEST_TIMEOUT, command.output()).await;
         let output = output.map_err(|_| Error::unexpected(format!("{program} timed out")))??;
         // The library quotes stderr in its error, which users see. The program can print secrets there.
         let stderr = format!("run {program} as the console's user to see its error").into_bytes();

@@ -6,7 +6,7 @@ use super::{OidcError, VerifiedIdentity, enrollment};
 use crate::actor::Actor;
 use crate::audit::AuditDraft;
 use crate::auth::Auth;
-use crate::auth::sessions::{LoginMethod, LoginOutcome, PENDING_LOGIN_TTL_MILLIS, REAUTHENTICATION_MILLIS};
+use crate::auth::sessions::{LoginMethod, LoginOutcome, PENDING_LOGIN_TTL_MILLIS, REAUTHENTICATION_TTL_MILLIS};
 use crate::error::CoreError;
 use quorate_domain::audit::AuditOutcome;
 use quorate_domain::auth::oidc::OidcSettings;
@@ -204,7 +204,7 @@ impl Auth {
                 self.audit
                     .record(AuditDraft::by(actor, "session.reauthenticate", &actor.name).detail("by single sign-on"))
                     .await?;
-                Ok(OidcOutcome::Reauthenticated(now.plus_millis(REAUTHENTICATION_MILLIS)))
+                Ok(OidcOutcome::Reauthenticated(now.plus_millis(REAUTHENTICATION_TTL_MILLIS)))
             }
             (Some(_), _) => Err(unknown_attempt_error()),
         }
@@ -226,7 +226,7 @@ impl Auth {
         provider.check_callback_issuer(callback.iss.as_deref()).map_err(OidcError::into_problem)?;
         let not_before = attempt.reauthenticating_user.is_some().then_some(attempt.at);
         let expected = ExpectedLogin { nonce: &attempt.nonce, verifier: &attempt.verifier, not_before, now };
-        Ok(provider.redeem(settings, code, &expected).await.map_err(OidcError::into_problem)?)
+        Ok(provider.exchange_code_and_verify(settings, code, &expected).await.map_err(OidcError::into_problem)?)
     }
 
     async fn enabled_oidc_settings(&self) -> Result<OidcSettings, CoreError> {

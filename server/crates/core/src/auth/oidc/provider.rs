@@ -28,10 +28,10 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The allowed clock skew between the provider and the console.
-pub(super) const LEEWAY_MILLIS: i64 = 60_000;
+pub(super) const MAX_CLOCK_SKEW_MILLIS: i64 = 60_000;
 
 /// The accepted signing algorithms. HMAC is excluded, because anyone with the client secret could forge a token.
-const ALGORITHMS: [CoreJwsSigningAlgorithm; 9] = [
+const ACCEPTED_SIGNING_ALGORITHMS: [CoreJwsSigningAlgorithm; 9] = [
     CoreJwsSigningAlgorithm::RsaSsaPkcs1V15Sha256,
     CoreJwsSigningAlgorithm::RsaSsaPkcs1V15Sha384,
     CoreJwsSigningAlgorithm::RsaSsaPkcs1V15Sha512,
@@ -188,7 +188,7 @@ impl Provider {
     }
 
     /// Exchanges an authorization code for an ID token and verifies its claims.
-    pub(super) async fn redeem(
+    pub(super) async fn exchange_code_and_verify(
         &self,
         settings: &OidcSettings,
         code: &str,
@@ -204,13 +204,13 @@ impl Provider {
             tokens.id_token().ok_or_else(|| OidcError::invalid_provider("the token response has no ID token"))?;
         let to_datetime = |millis: i64| chrono::DateTime::from_timestamp_millis(millis).unwrap_or_default();
         let (expiry_cutoff, max_issue_time) =
-            (to_datetime(expected.now.0 - LEEWAY_MILLIS), to_datetime(expected.now.0 + LEEWAY_MILLIS));
-        let min_auth_time = expected.not_before.map(|at| to_datetime(at.0 - LEEWAY_MILLIS));
+            (to_datetime(expected.now.0 - MAX_CLOCK_SKEW_MILLIS), to_datetime(expected.now.0 + MAX_CLOCK_SKEW_MILLIS));
+        let min_auth_time = expected.not_before.map(|at| to_datetime(at.0 - MAX_CLOCK_SKEW_MILLIS));
         let omits_auth_time = self.omits_auth_time();
         let verifier = self
             .client
             .id_token_verifier()
-            .set_allowed_algs(ALGORITHMS)
+            .set_allowed_algs(ACCEPTED_SIGNING_ALGORITHMS)
             // `VerifiedIdentity::from_claims` accepts other audiences only in a token that was issued to this client.
             .set_other_audience_verifier_fn(|_| true)
             .set_time_fn(move || expiry_cutoff)
@@ -257,7 +257,7 @@ impl Provider {
     /// provider accepts the client ID and secret.
     pub(super) async fn test_configuration(&self, settings: &OidcSettings) -> Result<OidcTestResult, OidcError> {
         let supported = self.metadata.id_token_signing_alg_values_supported();
-        if !supported.iter().any(|algorithm| ALGORITHMS.contains(algorithm)) {
+        if !supported.iter().any(|algorithm| ACCEPTED_SIGNING_ALGORITHMS.contains(algorithm)) {
             return Err(OidcError::invalid_provider("none of the ID token signing algorithms is supported"));
         }
         let mut passed =

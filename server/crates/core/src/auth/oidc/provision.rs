@@ -59,7 +59,7 @@ impl Auth {
         }
         let Some(role) = role else {
             // A user who may no longer log in also loses all existing sessions.
-            tx.increment_epoch(&row.id).await?;
+            tx.increment_auth_epoch(&row.id).await?;
             tx.delete_user_sessions(&row.id).await?;
             return Ok(Err(false));
         };

@@ -15,7 +15,7 @@ const STEP_SECONDS: i64 = 30;
 const SKEW_STEPS: i64 = 1;
 const DIGITS: usize = 6;
 /// The blank border of the QR code, in modules. ISO/IEC 18004 requires four.
-const QUIET_ZONE: usize = 4;
+const QR_QUIET_ZONE_MODULES: usize = 4;
 const ISSUER: &str = "Quorate";
 
 /// Generates a base32 key of 160 bits, as RFC 4226 recommends.
@@ -45,7 +45,8 @@ pub(super) fn enrolment(key: &SecretString, name: &str) -> Result<TotpEnrolment,
     let uri = format!("otpauth://totp/{ISSUER}:{account}?secret={plain}&issuer={ISSUER}");
     let result = QrCode::with_error_correction_level(uri.as_bytes(), EcLevel::M);
     let code = result.map_err(|error| CoreError::caused("cannot generate the QR code", error))?;
-    let (picture, width) = (svg_path(&code), u32::try_from(code.width() + 2 * QUIET_ZONE).unwrap_or_default());
+    let (picture, width) =
+        (svg_path(&code), u32::try_from(code.width() + 2 * QR_QUIET_ZONE_MODULES).unwrap_or_default());
     Ok(TotpEnrolment { key: format_in_groups(plain), uri, qr_path: picture, width })
 }
 
@@ -58,7 +59,7 @@ fn svg_path(code: &QrCode) -> String {
             let run = row[x..].iter().take_while(|color| **color == Color::Dark).count();
             if run > 0 {
                 // Writing to a string never fails.
-                let _ = write!(path, "M{} {}h{run}v1h-{run}z", x + QUIET_ZONE, y + QUIET_ZONE);
+                let _ = write!(path, "M{} {}h{run}v1h-{run}z", x + QR_QUIET_ZONE_MODULES, y + QR_QUIET_ZONE_MODULES);
             }
             x += run.max(1);
         }

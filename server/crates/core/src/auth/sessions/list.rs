@@ -60,7 +60,7 @@ impl Auth {
         let mut tx = self.store.begin().await?;
         let row = load_user(&mut tx, user).await?;
         // Raising the epoch also invalidates pending logins.
-        tx.increment_epoch(user).await?;
+        tx.increment_auth_epoch(user).await?;
         let ended = tx.delete_user_sessions(user).await?;
         let draft = AuditDraft::by(permit.actor(), "session.end_all", &row.name).detail(&ended.to_string());
         draft.write(&mut tx, self.clock.now()).await?;

@@ -281,8 +281,8 @@ pub(crate) fn check(name: &str, password: &str) -> Result<(), String> {
     }
     let decoded = decode_leetspeak(&lowercase);
     // Digits and symbols at the start or end are padding ("2024!"). In the middle, they replace letters ("p@ssw0rd").
-    let core = decode_leetspeak(lowercase.trim_matches(|c: char| !c.is_alphabetic()));
-    let stems = [alphanumeric.trim_matches(|c: char| c.is_ascii_digit()), core.as_str()];
+    let unpadded = decode_leetspeak(lowercase.trim_matches(|c: char| !c.is_alphabetic()));
+    let stems = [alphanumeric.trim_matches(|c: char| c.is_ascii_digit()), unpadded.as_str()];
     let is_listed = |word: &str| COMMON_WORDS.contains(&word) || COMMON_PASSWORDS.contains(&word);
     let common = is_listed(&alphanumeric)
         || is_listed(&decoded)

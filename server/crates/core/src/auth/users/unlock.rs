@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 const UNLOCKS_SETTING: &str = "opened_logins";
 /// The duration of an unlock: long enough for one login.
-const UNLOCK_MILLIS: i64 = 10 * 60 * 1000;
+const UNLOCK_DURATION_MILLIS: i64 = 10 * 60 * 1000;
 
 type UnlockTimes = BTreeMap<UserId, Timestamp>;
 
@@ -52,5 +52,5 @@ impl Auth {
 }
 
 fn is_unlock_active(since: Timestamp, now: Timestamp) -> bool {
-    now < since.plus_millis(UNLOCK_MILLIS)
+    now < since.plus_millis(UNLOCK_DURATION_MILLIS)
 }

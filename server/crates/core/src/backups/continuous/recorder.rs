@@ -2,7 +2,7 @@
 //! a cluster that was restored by hand can keep its ID and reuse revision numbers.
 
 use super::segments::LogWriter;
-use super::{Session, Shared, blocking};
+use super::{Session, SharedRecorderState, blocking};
 use crate::backups::Backups;
 use crate::backups::snapshots::{candidates, locked};
 use crate::error::CoreError;
@@ -14,7 +14,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ClusterId, Problem, ProblemKind, VaultId};
 use quorate_etcd::{EtcdError, MemberClient, Pair, Range, RevisionWatch, WatchedRevision};
 use quorate_revision_log::{Event, KeyValue, Revision};
-use quorate_store::ContinuousRow;
+use quorate_store::ContinuousBackupRow;
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::io;
@@ -29,16 +29,16 @@ pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest backlog, in revisions, that is read through the watch. etcd's time to send a backlog grows quadratically
 /// with its size, and etcd delays writes meanwhile.
-const MAX_WATCH_BACKLOG: u64 = 10_000;
-const MAX_RETRY_SECONDS: u64 = 4;
+const MAX_WATCH_BACKLOG_REVISIONS: u64 = 10_000;
+const MAX_RECONNECT_DELAY_SECONDS: u64 = 4;
 /// The upper limit of the backoff between attempts to take a base snapshot. The backoff is reset after a connection has
 /// recorded for this long.
-const MAX_BASE_RETRY_SECONDS: u64 = 600;
-const MAX_SYNC_REQUESTS: usize = 64;
+const MAX_BASE_SNAPSHOT_RETRY_DELAY_SECONDS: u64 = 600;
+const SYNC_REQUEST_QUEUE_CAPACITY: usize = 64;
 
 struct Recorder {
     service: Backups,
-    shared: Arc<Shared>,
+    shared: Arc<SharedRecorderState>,
     cluster: ClusterId,
     vault: VaultId,
     log: LogWriter,
@@ -78,7 +78,7 @@ pub(super) async fn current_revision(client: &MemberClient) -> Result<(u64, Stri
 
 impl Backups {
     /// Records until the future is dropped.
-    pub(super) async fn run_recorder(&self, row: &ContinuousRow) {
+    pub(super) async fn run_recorder(&self, row: &ContinuousBackupRow) {
         let mut recorder = Recorder {
             service: self.clone(),
             shared: self.shared(&row.cluster),
@@ -97,8 +97,8 @@ impl Backups {
             recorder.disconnect().await;
             self.report_recorder_problem(&row.cluster, error);
             let seconds = match recorder.bases > bases {
-                true => 2_u64.saturating_pow(bases).min(MAX_BASE_RETRY_SECONDS),
-                false => 2_u64.saturating_pow(recorder.failures).min(MAX_RETRY_SECONDS),
+                true => 2_u64.saturating_pow(bases).min(MAX_BASE_SNAPSHOT_RETRY_DELAY_SECONDS),
+                false => 2_u64.saturating_pow(recorder.failures).min(MAX_RECONNECT_DELAY_SECONDS),
             };
             recorder.failures = recorder.failures.saturating_add(1);
             sleep(Duration::from_secs(seconds)).await;
@@ -130,7 +130,7 @@ impl Recorder {
         self.confirmed = false;
         let mut watch =
             client.watch_revisions(self.revision(), self.fragment, CALL_TIMEOUT).await.map_err(recording_error)?;
-        let (sync, mut requests) = mpsc::channel::<oneshot::Sender<()>>(MAX_SYNC_REQUESTS);
+        let (sync, mut requests) = mpsc::channel::<oneshot::Sender<()>>(SYNC_REQUEST_QUEUE_CAPACITY);
         locked(&self.shared.status).session = Some(Session { client: client.clone(), sync });
         let (connected, mut request) = (Instant::now(), None::<oneshot::Sender<()>>);
         loop {
@@ -140,7 +140,7 @@ impl Recorder {
                 let _ = request.send(());
             }
             self.failures = 0;
-            if connected.elapsed().as_secs() > MAX_BASE_RETRY_SECONDS {
+            if connected.elapsed().as_secs() > MAX_BASE_SNAPSHOT_RETRY_DELAY_SECONDS {
                 self.bases = 0;
             }
             while request.is_none() && Instant::now() < due {
@@ -176,7 +176,7 @@ impl Recorder {
     }
 
     /// Whether the connection must still deliver the last recorded revision.
-    fn awaits_confirmation(&self) -> bool {
+    fn awaits_last_recorded_revision(&self) -> bool {
         !self.confirmed && self.log.position.as_ref().is_some_and(|position| !position.digest.is_empty())
     }
 
@@ -185,9 +185,9 @@ impl Recorder {
         let at = self.service.now();
         let (target, _) = current_revision(client).await?;
         let mut due = Instant::now() + FLUSH_INTERVAL;
-        while self.revision() < target || self.awaits_confirmation() {
+        while self.revision() < target || self.awaits_last_recorded_revision() {
             let Ok(received) = timeout_at(Instant::now() + STALL_TIMEOUT, watch.next()).await else {
-                self.diverged = self.awaits_confirmation();
+                self.diverged = self.awaits_last_recorded_revision();
                 return Err(recording_error(format!("the watch stalled at revision {}", self.revision())));
             };
             self.receive(received, client).await?;
@@ -220,7 +220,7 @@ impl Recorder {
 
     async fn accept(&mut self, revision: Revision, client: &MemberClient) -> Result<(), CoreError> {
         let last = self.revision();
-        if revision.number == last + 1 && !self.awaits_confirmation() {
+        if revision.number == last + 1 && !self.awaits_last_recorded_revision() {
             self.confirmed = true;
             return self.log.push(revision, client).await;
         }
@@ -255,12 +255,12 @@ impl Recorder {
             let Some(digest) = self.base_digest(&position).await else { return Ok(false) };
             self.log.position = Some(RecorderPosition { digest, ..position.clone() });
         }
-        if backlog > MAX_WATCH_BACKLOG {
+        if backlog > MAX_WATCH_BACKLOG_REVISIONS {
             let vault = self.service.vault_row(&self.vault).await?.vault;
             if vault.recipient.is_some() && !vault.has_identity {
                 return Ok(false);
             }
-            self.fill_from_snapshot(&position, client).await?;
+            self.backfill_log_from_snapshot(&position, client).await?;
         }
         Ok(true)
     }
@@ -275,7 +275,7 @@ impl Recorder {
     }
 
     /// Takes a base snapshot and copies the missed revisions from its history to the log.
-    async fn fill_from_snapshot(
+    async fn backfill_log_from_snapshot(
         &mut self,
         position: &RecorderPosition,
         client: &MemberClient,

@@ -12,20 +12,24 @@ use quorate_domain::backups::continuous::{Base, RecorderPosition, SegmentInfo};
 use quorate_domain::backups::snapshots::{Manifest, Snapshot};
 use quorate_domain::{ClusterId, Timestamp};
 use quorate_revision_log::Segment;
-use quorate_store::ContinuousRow;
+use quorate_store::ContinuousBackupRow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
 /// The files of a backup storage location, sorted by name. Recorders that start together share one listing.
-pub(super) type Listing = Arc<OnceCell<Vec<VaultEntry>>>;
+pub(super) type SharedStorageListing = Arc<OnceCell<Vec<VaultEntry>>>;
 
 fn contains(files: &[VaultEntry], name: &str) -> bool {
     files.binary_search_by(|file| file.name.as_str().cmp(name)).is_ok()
 }
 
 impl Backups {
-    pub(super) async fn rescan(&self, row: &ContinuousRow, listing: &Listing) -> Result<(), CoreError> {
+    pub(super) async fn rescan(
+        &self,
+        row: &ContinuousBackupRow,
+        listing: &SharedStorageListing,
+    ) -> Result<(), CoreError> {
         let vault = self.vault_row(&row.vault).await?;
         let storage = self.open_storage(&vault).await?;
         self.require_vault(&vault.vault, &storage).await?;
@@ -38,24 +42,24 @@ impl Backups {
                 tx.commit().await?;
             }
         }
-        self.adopt_bases(row, &storage, files, known.is_empty()).await?;
-        self.adopt_segments(row, files).await?;
+        self.register_missing_base_snapshots(row, &storage, files, known.is_empty()).await?;
+        self.reconcile_segment_catalog(row, files).await?;
         self.recover_position(row, storage).await?;
-        self.check_log_end(&row.cluster).await
+        self.request_base_if_log_end_not_restorable(&row.cluster).await
     }
 
     /// Adds the cluster's base snapshots that the database lacks. A cluster that was adopted again has a new ID, and is
     /// recognized by its name and etcd's cluster ID. That needs a connection, so it is tried only if `is_new`.
-    async fn adopt_bases(
+    async fn register_missing_base_snapshots(
         &self,
-        row: &ContinuousRow,
+        row: &ContinuousBackupRow,
         storage: &Storage,
         files: &[VaultEntry],
         is_new: bool,
     ) -> Result<(), CoreError> {
         let record = self.clusters.load_cluster_record(&row.cluster).await?;
-        let example = names::snapshot(Timestamp(0), &record.name, false);
-        let suffix = &example[Timestamp(0).to_compact().len()..];
+        let sample_name = names::snapshot(Timestamp(0), &record.name, false);
+        let suffix = &sample_name[Timestamp(0).to_file_name_text().len()..];
         let mut etcd_cluster: Option<String> = None;
         for file in files {
             if !file.name.trim_end_matches(".age").ends_with(suffix) {
@@ -110,7 +114,11 @@ impl Backups {
     }
 
     /// Makes the catalog match the segment files of the cluster's timelines.
-    async fn adopt_segments(&self, row: &ContinuousRow, files: &[VaultEntry]) -> Result<(), CoreError> {
+    async fn reconcile_segment_catalog(
+        &self,
+        row: &ContinuousBackupRow,
+        files: &[VaultEntry],
+    ) -> Result<(), CoreError> {
         let mut timelines = self.store.log_timelines(&row.cluster).await?;
         timelines.extend(self.bases(&row.cluster).await?.into_iter().map(|base| base.timeline));
         timelines.sort();
@@ -147,7 +155,7 @@ impl Backups {
 
     /// Moves the recorder's position to the end of the stored log. If recording resumed at an earlier revision, one
     /// timeline could mix revisions from before and after a restore.
-    async fn recover_position(&self, row: &ContinuousRow, storage: Storage) -> Result<(), CoreError> {
+    async fn recover_position(&self, row: &ContinuousBackupRow, storage: Storage) -> Result<(), CoreError> {
         let snapshots = self.store.base_snapshots(&row.cluster).await?;
         let newest = snapshots.into_iter().rfind(Snapshot::is_good).filter(|snapshot| snapshot.vault == row.vault);
         let Some((base, snapshot)) = newest.as_ref().and_then(Base::of).zip(newest) else { return Ok(()) };

@@ -1,7 +1,7 @@
 //! Builds a snapshot of any revision, and lists the changes of a range of revisions.
 
 use super::blocking;
-use super::source::{Source, history_error};
+use super::source::{HistorySource, history_error};
 use crate::Actor;
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 const BUILD_ACTION: &str = "snapshot.build";
 /// Shorter than the server's request timeout, whose error would not say that the build continues.
-const BUILD_WAIT: Duration = Duration::from_secs(85);
+const SNAPSHOT_BUILD_WAIT_TIMEOUT: Duration = Duration::from_secs(85);
 
 impl Backups {
     /// Builds a snapshot of the requested revision or time, and returns when it is stored. Its content is verified
@@ -42,7 +42,7 @@ impl Backups {
                 tracing::warn!(%cluster, problem, error = chain(&error), "cannot record a failed snapshot build");
             }
         });
-        let Ok(result) = timeout(BUILD_WAIT, result).await else {
+        let Ok(result) = timeout(SNAPSHOT_BUILD_WAIT_TIMEOUT, result).await else {
             let detail = "The result will appear in the list of snapshots, or a failure in the audit log.";
             return Err(Problem::new(ProblemKind::Unavailable, "The build is still running")
                 .with_detail(detail)
@@ -73,7 +73,7 @@ impl Backups {
         &self,
         cluster: &ClusterId,
         request: &PointInTimeRequest,
-    ) -> Result<(Source, u64), CoreError> {
+    ) -> Result<(HistorySource, u64), CoreError> {
         self.sync_recorder(cluster).await;
         let (revision, timeline) = match (request.revision, request.time) {
             (Some(revision), None) if revision.0 > 0 => (revision.0, request.timeline.clone()),
@@ -129,7 +129,7 @@ impl Backups {
         Ok(changed.map_err(|error| history_error(&source.base, &error))?.keys.pop())
     }
 
-    async fn range_source(&self, cluster: &ClusterId, range: &ChangeRange) -> Result<Source, CoreError> {
+    async fn range_source(&self, cluster: &ClusterId, range: &ChangeRange) -> Result<HistorySource, CoreError> {
         self.clusters.load_cluster_record(cluster).await?;
         let (from, to) = (range.from_revision.0, range.to_revision.0);
         if !(1..=to).contains(&from) {

@@ -22,7 +22,7 @@ const MAX_SEGMENT_BYTES: usize = 8 << 20;
 const STORAGE_TIMEOUT: Duration = Duration::from_secs(120);
 const LEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of concurrent TTL requests. Further leases get the default TTL, so that recording keeps up.
-const MAX_LEASE_REQUESTS: usize = 256;
+const MAX_CONCURRENT_LEASE_TTL_REQUESTS: usize = 256;
 
 /// Appends revisions to the log of one cluster.
 pub(super) struct LogWriter {
@@ -81,7 +81,7 @@ impl LogWriter {
             self.pending_bytes += event.key_value.len();
             // A watch does not report lease grants, so the TTL must be queried while the lease exists.
             if let Some(lease) = event.lease()
-                && self.lease_requests.len() < MAX_LEASE_REQUESTS
+                && self.lease_requests.len() < MAX_CONCURRENT_LEASE_TTL_REQUESTS
                 && !self.pending.lease_ttls.contains_key(&lease)
             {
                 self.pending.lease_ttls.insert(lease, 0);
@@ -100,7 +100,7 @@ impl LogWriter {
         if self.position == self.saved {
             return Ok(());
         }
-        self.seal().await;
+        self.finish_pending_segment().await;
         let stored = match self.sealed.clone() {
             Some((info, file)) => Some(self.upload(info, file).await?),
             None => None,
@@ -115,7 +115,7 @@ impl LogWriter {
         Ok(())
     }
 
-    async fn seal(&mut self) {
+    async fn finish_pending_segment(&mut self) {
         while let Some(reply) = self.lease_requests.join_next().await {
             self.pending.lease_ttls.extend(reply.ok());
         }
@@ -146,7 +146,7 @@ impl LogWriter {
 
     async fn upload(&mut self, mut info: SegmentInfo, file: Bytes) -> Result<SegmentInfo, CoreError> {
         let bytes = file.len() as u64;
-        let row = self.service.make_space(&self.cluster, &self.vault, bytes).await?;
+        let row = self.service.prune_log_to_fit_budget(&self.cluster, &self.vault, bytes).await?;
         check_budget(&row.vault, bytes)?;
         // After an error, the storage is opened again, because its credentials may have been replaced.
         let storage = match self.storage.take() {
@@ -199,11 +199,11 @@ impl Backups {
             tx.exclude_log_segment(cluster, segment, wrong).await?;
         }
         self.commit_recorder_state(tx, cluster, |state| state.verification_problem = problem).await?;
-        self.check_log_end(cluster).await
+        self.request_base_if_log_end_not_restorable(cluster).await
     }
 
     /// Requests a base snapshot if the last stored revision is not in any restorable window.
-    pub(super) async fn check_log_end(&self, cluster: &ClusterId) -> Result<(), CoreError> {
+    pub(super) async fn request_base_if_log_end_not_restorable(&self, cluster: &ClusterId) -> Result<(), CoreError> {
         let Some(position) = self.recorder_status(cluster).state.position else { return Ok(()) };
         let windows = self.restore_windows(cluster).await?;
         let covered = windows

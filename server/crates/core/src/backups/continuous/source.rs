@@ -22,7 +22,7 @@ const CONCURRENT_READS: usize = 4;
 const MAX_SNAPSHOTS_SEARCHED: u32 = 1000;
 const MAX_LISTED_WINDOWS: usize = 5;
 
-pub(super) struct Source {
+pub(super) struct HistorySource {
     pub base: Snapshot,
     /// The timeline whose log follows `base`; `None` to use only the snapshot's own history.
     pub timeline: Option<TimelineId>,
@@ -39,7 +39,7 @@ fn scratch_error(error: io::Error) -> CoreError {
 }
 
 /// The error for a revision or time that no source has. It lists the newest windows.
-fn not_restorable(title: String, windows: &[RestoreWindow]) -> CoreError {
+fn not_restorable_error(title: String, windows: &[RestoreWindow]) -> CoreError {
     let describe = |window: &RestoreWindow| {
         let (from, to) = (window.from_time.to_utc_text(), window.to_time.to_utc_text());
         format!("revisions {} to {} ({from} to {to})", window.from_revision, window.to_revision)
@@ -53,7 +53,7 @@ fn not_restorable(title: String, windows: &[RestoreWindow]) -> CoreError {
 }
 
 /// The error for a revision whose number may also identify another revision. The parameter `field` selects the source.
-fn ambiguous(revision: u64, field: &str, source: &str) -> CoreError {
+fn ambiguous_revision_error(revision: u64, field: &str, source: &str) -> CoreError {
     let message = format!(
         "The cluster's revision {revision} is not backed up yet. A revision with that number exists from before a \
          restore. To use it, set `{field}` to {source}, or select a time."
@@ -69,12 +69,12 @@ impl Backups {
         (from, to): (u64, u64),
         timeline: Option<&TimelineId>,
         snapshot: Option<&SnapshotId>,
-    ) -> Result<Source, CoreError> {
+    ) -> Result<HistorySource, CoreError> {
         let revision_of = |snapshot: &Snapshot| snapshot.revision.map_or(1, |revision| revision.0);
         if let Some(id) = snapshot {
             let base = self.store.snapshot(id).await?.filter(|row| row.cluster.as_ref() == Some(cluster));
             let base = base.ok_or_else(|| CoreError::not_found("snapshot", id))?;
-            return Ok(Source { last: revision_of(&base), base, timeline: None });
+            return Ok(HistorySource { last: revision_of(&base), base, timeline: None });
         }
         Box::pin(self.verify_range(cluster, (from, to), timeline)).await?;
         let mut windows = self.restore_windows(cluster).await?;
@@ -86,14 +86,14 @@ impl Backups {
         if let Some(window) =
             windows.iter().rfind(|window| window.from_revision.0 <= from && to <= window.to_revision.0)
         {
-            if is_ambiguous(&window.timeline) && self.has_reached(cluster, to).await {
-                return Err(ambiguous(to, "timeline", window.timeline.as_str()));
+            if is_ambiguous(&window.timeline) && self.cluster_has_reached_revision(cluster, to).await {
+                return Err(ambiguous_revision_error(to, "timeline", window.timeline.as_str()));
             }
             let mut bases = self.bases(cluster).await?;
             bases.retain(|base| base.usable && base.timeline == window.timeline && base.revision <= from);
             if let Some(base) = bases.pop() {
                 let base = self.snapshot_row(&base.id).await?;
-                return Ok(Source { base, timeline: Some(window.timeline.clone()), last: window.to_revision.0 });
+                return Ok(HistorySource { base, timeline: Some(window.timeline.clone()), last: window.to_revision.0 });
             }
         }
         let state = Some(SnapshotState::Good);
@@ -110,20 +110,20 @@ impl Backups {
         let revisions: Vec<u64> = snapshots.iter().map(revision_of).collect();
         let Some(index) = snapshot_with_revision(&revisions, to) else {
             let range = if from == to { format!("revision {to}") } else { format!("revisions {from} to {to}") };
-            return Err(not_restorable(format!("No window and no snapshot contains {range}"), &windows));
+            return Err(not_restorable_error(format!("No window and no snapshot contains {range}"), &windows));
         };
         let (base, last) = (snapshots.swap_remove(index), revisions[index]);
         // A newer snapshot with a lower revision also shows a restore.
         let was_restored = timeline.is_none() && revisions[..index].iter().any(|newer| *newer < to);
         let may_be_reused = was_restored || Base::of(&base).is_some_and(|found| is_ambiguous(&found.timeline));
-        if may_be_reused && self.has_reached(cluster, to).await {
-            return Err(ambiguous(to, "snapshot", base.id.as_str()));
+        if may_be_reused && self.cluster_has_reached_revision(cluster, to).await {
+            return Err(ambiguous_revision_error(to, "snapshot", base.id.as_str()));
         }
-        Ok(Source { base, timeline: None, last })
+        Ok(HistorySource { base, timeline: None, last })
     }
 
     /// Whether the cluster responds and has a revision with this number.
-    async fn has_reached(&self, cluster: &ClusterId, revision: u64) -> bool {
+    async fn cluster_has_reached_revision(&self, cluster: &ClusterId, revision: u64) -> bool {
         let Ok(client) = Box::pin(self.connect_recorder(cluster)).await else { return false };
         current_revision(&client).await.is_ok_and(|(current, _)| current >= revision)
     }
@@ -138,7 +138,7 @@ impl Backups {
         let mut windows = self.restore_windows(cluster).await?;
         windows.retain(|window| timeline.is_none_or(|timeline| window.timeline == *timeline));
         let Some(window) = windows.iter().rfind(|window| (window.from_time..=window.to_time).contains(&time)) else {
-            return Err(not_restorable(format!("No window contains the time {}", time.to_utc_text()), &windows));
+            return Err(not_restorable_error(format!("No window contains the time {}", time.to_utc_text()), &windows));
         };
         let (first, last) = (window.from_revision.0, window.to_revision.0);
         let revision = match self.store.log_segment_at(cluster, &window.timeline, time).await? {
@@ -164,7 +164,7 @@ impl Backups {
     pub(super) async fn open_history(
         &self,
         cluster: &ClusterId,
-        source: &Source,
+        source: &HistorySource,
         log_after: Option<u64>,
         to: u64,
     ) -> Result<History, CoreError> {
@@ -219,7 +219,7 @@ impl Backups {
     }
 
     /// Opens the backup storage of the source's log. An unmounted disk must not make segments count as missing.
-    async fn log_storage(&self, source: &Source) -> Result<Storage, CoreError> {
+    async fn log_storage(&self, source: &HistorySource) -> Result<Storage, CoreError> {
         let row = self.vault_row(&source.base.vault).await?;
         let storage = self.open_storage(&row).await?;
         self.require_vault(&row.vault, &storage).await?;

@@ -2,19 +2,19 @@
 
 use super::blocking;
 use super::recorder::CALL_TIMEOUT;
-use super::source::{Source, history_error};
+use super::source::{HistorySource, history_error};
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
 use crate::backups::snapshots::{check_budget, locked};
 use crate::backups::storage::vault_problem;
 use crate::error::{CoreError, chain};
-use quorate_domain::backups::continuous::{Base, expired_bases};
+use quorate_domain::backups::continuous::{Base, expired_base_count};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::ids::TimelineId;
 use quorate_domain::{ClusterId, VaultId};
 use quorate_etcd::MemberClient;
-use quorate_store::{ContinuousRow, VaultRow};
+use quorate_store::{ContinuousBackupRow, VaultRow};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -49,15 +49,15 @@ impl Backups {
         let _running = shared.upkeep.lock().await;
         let Some(row) = self.store.continuous_backup(cluster).await? else { return Ok(false) };
         // One failing step must not prevent the others: retention can free the space that a snapshot needs.
-        let renewed = self.renew_base(&row).await;
+        let renewed = self.take_base_snapshot_if_due(&row).await;
         let verified = self.verify_log(cluster).await;
         let bases = self.bases(cluster).await?;
         let cutoff = self.now().plus_millis(-i64::from(row.retention_hours) * HOUR_MILLIS);
-        self.delete_bases(cluster, &bases, expired_bases(&bases, cutoff)).await?;
+        self.delete_bases(cluster, &bases, expired_base_count(&bases, cutoff)).await?;
         renewed.and(verified).map(|()| true)
     }
 
-    async fn renew_base(&self, row: &ContinuousRow) -> Result<(), CoreError> {
+    async fn take_base_snapshot_if_due(&self, row: &ContinuousBackupRow) -> Result<(), CoreError> {
         let status = self.recorder_status(&row.cluster);
         let (Some(session), Some(position)) = (status.session, status.state.position) else { return Ok(()) };
         let snapshots = self.store.base_snapshots(&row.cluster).await?;
@@ -70,11 +70,11 @@ impl Backups {
             let is_old = position.revision > base.revision && self.now() >= base.at.plus_millis(interval);
             let budget = self.vault_row(&row.vault).await?.vault.budget.map_or(u64::MAX, |budget| budget.0);
             let log_limit = snapshot.bytes.0.saturating_mul(4).max(MIN_LOG_BYTES_PER_BASE).min(budget / 4);
-            let is_long = self.store.log_bytes(&row.cluster, &base.timeline, base.revision).await? > log_limit;
+            let is_log_too_large = self.store.log_bytes(&row.cluster, &base.timeline, base.revision).await? > log_limit;
             // A watch does not report changes to users and roles, so only a new base snapshot captures them.
             let auth_revision = session.client.auth_revision(CALL_TIMEOUT).await.ok();
             let auth_changed = auth_revision.is_some() && auth_revision != status.state.auth_revision;
-            if !(is_old || is_long || auth_changed || self.was_upgraded(&row.cluster, snapshot)) {
+            if !(is_old || is_log_too_large || auth_changed || self.was_upgraded(&row.cluster, snapshot)) {
                 return Ok(());
             }
         }
@@ -101,7 +101,7 @@ impl Backups {
         let auth_revision = client.auth_revision(CALL_TIMEOUT).await.ok();
         let view = self.clusters.latest_view(cluster)?;
         let bytes = view.members.iter().filter_map(|member| Some(member.status.as_ref()?.db_size.0)).max();
-        let vault = self.make_space(cluster, vault, bytes.unwrap_or_default()).await?;
+        let vault = self.prune_log_to_fit_budget(cluster, vault, bytes.unwrap_or_default()).await?;
         let snapshot = self.take_base_snapshot(cluster, vault, timeline).await?;
         if snapshot.is_good() {
             locked(&self.shared(cluster).status).needs_base = false;
@@ -116,7 +116,7 @@ impl Backups {
     async fn verify_log(&self, cluster: &ClusterId) -> Result<(), CoreError> {
         let (mut result, mut intact) = (Ok(()), true);
         for (previous, base) in self.unverified_bases(cluster).await? {
-            match self.compare_base(cluster, &previous, &base).await {
+            match self.verify_log_between_bases(cluster, &previous, &base).await {
                 Ok(None) => {}
                 Ok(Some(matches)) => {
                     intact &= matches;
@@ -150,7 +150,7 @@ impl Backups {
             if is_selected
                 && previous.revision < to
                 && from < base.revision
-                && let Err(error) = self.compare_base(cluster, &previous, &base).await
+                && let Err(error) = self.verify_log_between_bases(cluster, &previous, &base).await
             {
                 tracing::warn!(%cluster, error = chain(&error), "cannot verify the log before reading it");
             }
@@ -169,7 +169,12 @@ impl Backups {
 
     /// Calculates the keys of `next` from `previous` and the log, and excludes that part of the log if they differ.
     /// Returns whether they match, or `None` if they cannot be compared.
-    async fn compare_base(&self, cluster: &ClusterId, previous: &Base, next: &Base) -> Result<Option<bool>, CoreError> {
+    async fn verify_log_between_bases(
+        &self,
+        cluster: &ClusterId,
+        previous: &Base,
+        next: &Base,
+    ) -> Result<Option<bool>, CoreError> {
         let (timeline, revision) = (&next.timeline, next.revision);
         if previous.timeline != *timeline || previous.revision >= revision {
             return Ok(None);
@@ -178,7 +183,7 @@ impl Backups {
         if base.locked {
             return Ok(None);
         }
-        let runs = self.store.log_runs(cluster).await?;
+        let runs = self.store.recorded_revision_ranges(cluster).await?;
         let is_complete = runs
             .iter()
             .any(|run| run.timeline == *timeline && run.first <= previous.revision + 1 && run.last >= revision);
@@ -186,7 +191,7 @@ impl Backups {
             return Ok(None);
         }
         let _verifying = self.recorders.verifying.lock().await;
-        let source = Source { base, timeline: Some(timeline.clone()), last: revision };
+        let source = HistorySource { base, timeline: Some(timeline.clone()), last: revision };
         let mut recorded = self.open_history(cluster, &source, None, revision).await?;
         let mut actual = self.open_snapshot_history(&next.id).await?;
         let matches = blocking(move || Ok(recorded.fingerprint(revision)? == actual.fingerprint(revision)?));
@@ -206,7 +211,7 @@ impl Backups {
 
     /// Deletes the cluster's oldest base snapshots and segments until `bytes` fit in the budget. The newest usable base
     /// snapshot is kept, so the space can still be insufficient. Returns the backup storage with its current usage.
-    pub(super) async fn make_space(
+    pub(super) async fn prune_log_to_fit_budget(
         &self,
         cluster: &ClusterId,
         vault: &VaultId,

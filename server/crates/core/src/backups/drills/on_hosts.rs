@@ -6,7 +6,7 @@ use crate::backups::Backups;
 use crate::backups::temporary_etcd::{TempEtcdFailure, temp_etcd_error};
 use crate::error::{CoreError, chain};
 use crate::jobs::Jobs;
-use crate::permit::{Act, Permit};
+use crate::permit::{ActionMarker, Permit};
 use futures::future::join_all;
 use quorate_domain::backups::snapshots::{Drill, Snapshot};
 use quorate_domain::etcd::version::Arch;
@@ -21,9 +21,9 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
-/// The timeout of a drill on a host is this base plus the transfer time at `MIN_BYTES_PER_SECOND`.
+/// The timeout of a drill on a host is this base plus the transfer time at `MIN_TRANSFER_BYTES_PER_SECOND`.
 const BASE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
-const MIN_BYTES_PER_SECOND: u64 = 2 << 20;
+const MIN_TRANSFER_BYTES_PER_SECOND: u64 = 2 << 20;
 
 /// The outcome of a drill on a host. `result` is `None` if the drill was cancelled.
 pub(super) struct HostDrillOutcome {
@@ -44,7 +44,7 @@ pub(super) struct DrillHost {
 }
 
 fn drill_timeout(bytes: u64) -> Duration {
-    BASE_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND)
+    BASE_TIMEOUT + Duration::from_secs(bytes / MIN_TRANSFER_BYTES_PER_SECOND)
 }
 
 impl Backups {
@@ -57,7 +57,7 @@ impl Backups {
 
     /// Returns the ID and name of a drill host, if the actor may use it for this cluster. If the host runs no member of
     /// the cluster, the actor needs the permission console-wide. `field` is the form field for errors.
-    pub(crate) async fn drill_host_for<A: Act>(
+    pub(crate) async fn drill_host_for<A: ActionMarker>(
         &self,
         permit: &Permit<A>,
         cluster: Option<&ClusterId>,

@@ -138,7 +138,8 @@ impl Backups {
         match result {
             Ok(at) => tx.set_snapshot_content(&snapshot.id, Some(at.revision), Some(&at.content), "").await?,
             Err(TempEtcdFailure { reason, rejected_by_etcd: true, .. }) => {
-                tx.mark_snapshot_refused(&snapshot.id, &format!("The snapshot cannot be restored: {reason}")).await?;
+                tx.mark_snapshot_rejected_by_etcd(&snapshot.id, &format!("The snapshot cannot be restored: {reason}"))
+                    .await?;
             }
             Err(TempEtcdFailure { reason, .. }) => {
                 let problem = format!("The snapshot's content could not be verified: {reason}");

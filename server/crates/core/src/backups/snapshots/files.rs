@@ -19,7 +19,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Range requests within this time count as the same download.
-const DOWNLOAD_WINDOW_MILLIS: i64 = 24 * 3600 * 1000;
+const DOWNLOAD_AUDIT_WINDOW_MILLIS: i64 = 24 * 3600 * 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DownloadRange {
@@ -168,7 +168,7 @@ impl Backups {
         let now = self.clock.now();
         let already_audited = {
             let mut downloads = locked(&self.snapshots.audited_downloads);
-            downloads.retain(|_, at| now.since(*at) < DOWNLOAD_WINDOW_MILLIS.unsigned_abs());
+            downloads.retain(|_, at| now.since(*at) < DOWNLOAD_AUDIT_WINDOW_MILLIS.unsigned_abs());
             downloads.insert((client, id.clone()), now).is_some()
         };
         if is_first_part || !already_audited { self.audit.record(draft).await } else { Ok(()) }

@@ -5,7 +5,7 @@ use quorate_domain::clusters::{CORRUPT, ClusterView, MemberRole, MemberStatus, M
 
 /// The number of Raft entries by which a follower may lag and still count as caught up. About as many entries can be
 /// committed while a snapshot starts.
-const MAX_LAG: u64 = 1000;
+const MAX_LAG_ENTRIES: u64 = 1000;
 
 /// Returns the eligible members, best first, or a message that explains why there are none.
 pub(crate) fn candidates(view: &ClusterView) -> Result<Vec<&MemberView>, String> {
@@ -58,7 +58,7 @@ fn ineligibility_reason(view: &ClusterView, member: &MemberView, term: u64) -> O
         return Some("it has a CORRUPT alarm".into());
     }
     let lag = view.lag(member).unwrap_or(u64::MAX);
-    (lag > MAX_LAG).then(|| format!("it is {lag} entries behind"))
+    (lag > MAX_LAG_ENTRIES).then(|| format!("it is {lag} entries behind"))
 }
 
 #[cfg(test)]

@@ -10,15 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 #[derive(Default)]
-pub(super) struct Readers(Mutex<ReaderState>);
+pub(super) struct SnapshotLocks(Mutex<SnapshotLockState>);
 
 #[derive(Default)]
-struct ReaderState {
+struct SnapshotLockState {
     reading: BTreeMap<SnapshotId, usize>,
     deleting: BTreeSet<SnapshotId>,
 }
 
-impl Readers {
+impl SnapshotLocks {
     /// Adds a reader. Returns false if the snapshot is being deleted.
     fn start_read(&self, id: &SnapshotId) -> bool {
         let mut state = locked(&self.0);
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn readers_and_deletions_exclude_each_other() {
-        let (readers, id) = (Readers::default(), SnapshotId::from_random([1; 10]));
+        let (readers, id) = (SnapshotLocks::default(), SnapshotId::from_random([1; 10]));
         assert!(readers.start_read(&id) && readers.start_read(&id));
         readers.end_read(&id);
         assert_eq!(readers.start_delete(&id, false), Err("is being read"));

@@ -21,7 +21,7 @@ fn current_revision(view: &ClusterView) -> Option<JsonU64> {
 
 impl Backups {
     pub(crate) fn start_revision_sample_job(&self, jobs: &Jobs) {
-        jobs.every_after(
+        jobs.every_with_initial_delay(
             "revision_mark",
             REVISION_SAMPLE_INTERVAL,
             REVISION_SAMPLE_INTERVAL,

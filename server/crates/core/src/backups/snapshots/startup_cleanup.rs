@@ -116,7 +116,7 @@ impl Backups {
 
     /// Marks the snapshot as good if all its files are present. Otherwise deletes them and marks it as failed.
     async fn recover_or_delete_snapshot(&self, row: &Snapshot, storage: &Storage) -> Result<(), CoreError> {
-        if let Some(manifest) = complete_manifest(storage, row).await.map_err(vault_problem)? {
+        if let Some(manifest) = read_manifest_if_complete(storage, row).await.map_err(vault_problem)? {
             return self.recover_snapshot(manifest.snapshot).await;
         }
         budget::delete_snapshot_files_if_owned(storage, &row.id, &row.name).await.map_err(vault_problem)?;
@@ -183,7 +183,7 @@ impl Backups {
 
 /// Returns the snapshot's manifest if all its files are present. Only the size is checked: the checksums were verified
 /// before the file got its final name, and the manifest was written after that.
-async fn complete_manifest(storage: &Storage, row: &Snapshot) -> Result<Option<Manifest>, VaultError> {
+async fn read_manifest_if_complete(storage: &Storage, row: &Snapshot) -> Result<Option<Manifest>, VaultError> {
     let Some(manifest) = budget::read_manifest_if_owned(storage, &row.id, &row.name).await? else { return Ok(None) };
     let good = &manifest.snapshot;
     let size_if_present = |size: Result<u64, VaultError>| match size {

@@ -10,7 +10,9 @@ use crate::permit::{Permit, act};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
-use quorate_backup_storage::{ContentKind, FileSummary, Unpacked, Vault as Storage, VaultError, Writer, names, unpack};
+use quorate_backup_storage::{
+    ContentKind, FileSummary, UnpackedDatabase, Vault as Storage, VaultError, Writer, names, unpack,
+};
 use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault};
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
@@ -177,7 +179,7 @@ impl Backups {
     async fn upload(&self, job: UploadJob, bytes: Option<u64>, body: Body) -> Result<Snapshot, CoreError> {
         let UploadJob { vault, storage, mut snapshot, cluster, cancel, draft } = job;
         let unpacked = cancel.run_until_cancelled(unpack(body)).await.ok_or_else(|| self.upload_cancelled_error())?;
-        let Unpacked { chunks, size } = unpacked.map_err(read_error)?;
+        let UnpackedDatabase { chunks, size } = unpacked.map_err(read_error)?;
         let bytes = size.or(bytes);
         snapshot.expected = JsonU64(bytes.unwrap_or_default());
         budget::check_budget(&vault, snapshot.expected.0)?;

@@ -89,7 +89,7 @@ impl Backups {
         let store = &self.store;
         let Some(VaultRow { vault, .. }) = store.vaults().await?.into_iter().next() else { return Ok(None) };
         let Some(path) = directory(&vault).filter(|path| path.ends_with(DEFAULT_DIRECTORY)) else { return Ok(None) };
-        let mut is_default = !store.vault_directory_was_entered(&describe_location(&vault.location)).await?;
+        let mut is_default = !store.vault_directory_was_ever_configured(&describe_location(&vault.location)).await?;
         // A user may have saved the default path unchanged. In that case, the storage's files are in the current data
         // directory.
         let filter =

@@ -26,7 +26,7 @@ const ROTATION_SETTING: &str = "ssh_key_renewed";
 /// The object name in audit records about the console's key.
 const AUDIT_OBJECT: &str = "console's SSH key";
 /// Limits how many hosts are changed at once, because each needs several ssh processes.
-static HOST_SLOTS: Semaphore = Semaphore::const_new(32);
+static HOST_CONCURRENCY_LIMIT: Semaphore = Semaphore::const_new(32);
 
 /// The operation that replaced the key, and the previous key that a rollback restores.
 #[derive(Serialize, Deserialize)]
@@ -265,7 +265,7 @@ impl Hosts {
         which: SshKeySlot,
         authorize: bool,
     ) -> Result<String, CoreError> {
-        let _slot = HOST_SLOTS.acquire().await;
+        let _slot = HOST_CONCURRENCY_LIMIT.acquire().await;
         let own = self.load_console_keys().await?;
         let Some(host) = self.store.host(id).await? else {
             return Ok("skipped: the host is no longer registered".into());

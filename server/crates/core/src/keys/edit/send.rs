@@ -70,7 +70,7 @@ impl Keys {
 
     async fn audit_and_send_edit(&self, edit: &Edit) -> Result<EditResult, CoreError> {
         let object = self.audit.audit_key_object(&edit.cluster, &edit.key).await?;
-        let undo = self.log_edit(edit, &object).await?;
+        let undo = self.store_undo_and_audit_intent(edit, &object).await?;
         let audit_draft = |outcome, detail: &str| edit.audit_draft(&object, outcome, detail);
         match self.send(edit).await {
             SendOutcome::Applied { revision, note } => {
@@ -153,7 +153,7 @@ impl Keys {
     }
 
     /// Stores the undo record and writes the first audit record. Runs before anything is sent.
-    async fn log_edit(&self, edit: &Edit, object: &str) -> Result<Option<KeyUndoId>, CoreError> {
+    async fn store_undo_and_audit_intent(&self, edit: &Edit, object: &str) -> Result<Option<KeyUndoId>, CoreError> {
         let hours = self.key_settings_of(&edit.cluster).await?.undo_hours;
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;

@@ -110,7 +110,7 @@ pub(in crate::live) fn no_leader(term: u64) -> Option<Option<RaftState>> {
 }
 
 pub(in crate::live) const REFUSED: Option<Option<RaftState>> = Some(None);
-pub(in crate::live) const LATE: Option<Option<RaftState>> = None;
+pub(in crate::live) const RESPONSE_PENDING: Option<Option<RaftState>> = None;
 
 #[test]
 fn three_agreeing_voters_are_healthy() {
@@ -175,10 +175,10 @@ fn unreachable_member_keeps_its_last_status() {
 #[test]
 fn pending_response_keeps_the_previous_state() {
     let mut fixture = ViewFixture::new(3);
-    let first = fixture.step(0, &[LATE, LATE, LATE]);
+    let first = fixture.step(0, &[RESPONSE_PENDING, RESPONSE_PENDING, RESPONSE_PENDING]);
     assert_eq!((first.health().level, first.no_quorum_since), (HealthLevel::Unknown, None));
     fixture.step(10, &[follows(5, 1), follows(5, 1), follows(5, 1)]);
-    let view = fixture.step(1000, &[follows(5, 1), follows(5, 1), LATE]);
+    let view = fixture.step(1000, &[follows(5, 1), follows(5, 1), RESPONSE_PENDING]);
     assert_eq!((view.members[2].reachability.clone(), view.tolerance.healthy), (Reachability::Answering, 3));
 }
 
@@ -292,13 +292,13 @@ fn listed_member_gets_its_host_and_name_from_the_record() {
 
 fn any_response() -> impl Strategy<Value = Option<Option<RaftState>>> {
     prop_oneof![
-        1 => Just(LATE),
+        1 => Just(RESPONSE_PENDING),
         2 => Just(REFUSED),
         5 => (1u64..5, proptest::option::weighted(0.8, 1u8..=5)).prop_map(|(term, leader)| Some(Some(RaftState(term, leader)))),
     ]
 }
 
-fn any_run() -> impl Strategy<Value = (u8, Vec<Vec<Option<Option<RaftState>>>>)> {
+fn any_poll_sequence() -> impl Strategy<Value = (u8, Vec<Vec<Option<Option<RaftState>>>>)> {
     (1u8..=5).prop_flat_map(|size| {
         let row = proptest::collection::vec(any_response(), usize::from(size));
         (Just(size), proptest::collection::vec(row, 1..12))
@@ -307,7 +307,7 @@ fn any_run() -> impl Strategy<Value = (u8, Vec<Vec<Option<Option<RaftState>>>>)>
 
 proptest! {
     #[test]
-    fn views_are_complete_and_unreachable_since_is_stable((size, rows) in any_run()) {
+    fn views_are_complete_and_unreachable_since_is_stable((size, rows) in any_poll_sequence()) {
         let mut fixture = ViewFixture::new(size);
         let mut before: Option<ClusterView> = None;
         for row in rows {
@@ -338,7 +338,7 @@ proptest! {
     #[test]
     fn majority_in_the_newest_term_determines_the_leader(
         size in 3u8..=5, stale in proptest::collection::vec(prop_oneof![Just(no_leader(1)), Just(no_leader(9)),
-        (1u64..5, 1u8..=5).prop_map(|(t, l)| follows(t, l)), Just(REFUSED), Just(LATE)], 1..=2),
+        (1u64..5, 1u8..=5).prop_map(|(t, l)| follows(t, l)), Just(REFUSED), Just(RESPONSE_PENDING)], 1..=2),
     ) {
         let minority = usize::from(size.div_ceil(2) - 1).min(stale.len());
         let mut row = vec![follows(5, 1); usize::from(size) - minority];
@@ -349,7 +349,7 @@ proptest! {
     }
 
     #[test]
-    fn lost_and_recovered_events_alternate((size, rows) in any_run()) {
+    fn lost_and_recovered_events_alternate((size, rows) in any_poll_sequence()) {
         let mut fixture = ViewFixture::new(size);
         let mut log: Vec<(ClusterEventKind, String)> = Vec::new();
         let mut before: Option<ClusterView> = None;

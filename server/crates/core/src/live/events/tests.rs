@@ -1,7 +1,7 @@
 //! Tests of the events that consecutive views produce.
 
 use super::*;
-use crate::live::assemble::tests::{LATE, REFUSED, ViewFixture, follows, no_leader};
+use crate::live::assemble::tests::{REFUSED, RESPONSE_PENDING, ViewFixture, follows, no_leader};
 use ClusterEventKind as K;
 use quorate_domain::clusters::MemberRole;
 
@@ -13,7 +13,7 @@ fn events_after(fixture: &mut ViewFixture, step: impl FnOnce(&mut ViewFixture)) 
 
 fn healthy_fixture() -> ViewFixture {
     let mut fixture = ViewFixture::new(3);
-    fixture.step(0, &[LATE, LATE, LATE]);
+    fixture.step(0, &[RESPONSE_PENDING, RESPONSE_PENDING, RESPONSE_PENDING]);
     fixture.step(10, &[follows(5, 1), follows(5, 1), follows(5, 1)]);
     fixture
 }
@@ -21,7 +21,7 @@ fn healthy_fixture() -> ViewFixture {
 #[test]
 fn first_poll_produces_no_event() {
     let mut fixture = ViewFixture::new(3);
-    fixture.step(0, &[LATE, LATE, LATE]);
+    fixture.step(0, &[RESPONSE_PENDING, RESPONSE_PENDING, RESPONSE_PENDING]);
     assert!(events_after(&mut fixture, |s| _ = s.step(10, &[follows(5, 1), follows(5, 1), REFUSED])).is_empty());
 }
 
@@ -73,20 +73,23 @@ fn no_leader_event_while_all_members_are_unreachable() {
 #[test]
 fn reports_added_promoted_and_removed_members() {
     let mut fixture = healthy_fixture();
-    let agreed = [follows(5, 1), follows(5, 1), follows(5, 1), follows(5, 1)];
+    let healthy_responses = [follows(5, 1), follows(5, 1), follows(5, 1), follows(5, 1)];
     let mut learner = fixture.members[2].clone();
     learner.id = MemberId(4);
     learner.name = "m4".into();
     learner.role = MemberRole::Learner;
     fixture.members.push(learner);
-    let added = events_after(&mut fixture, |s| _ = s.step(1000, &agreed[..3]));
+    let added = events_after(&mut fixture, |s| _ = s.step(1000, &healthy_responses[..3]));
     assert_eq!(added, [(K::MemberAdded, "m4 was added as a learner".into())]);
-    assert!(events_after(&mut fixture, |s| _ = s.step(1000, &agreed)).is_empty(), "a first response is not a recovery");
+    assert!(
+        events_after(&mut fixture, |s| _ = s.step(1000, &healthy_responses)).is_empty(),
+        "a first response is not a recovery"
+    );
     fixture.members[3].role = MemberRole::Voter;
-    let promoted = events_after(&mut fixture, |s| _ = s.step(1000, &agreed));
+    let promoted = events_after(&mut fixture, |s| _ = s.step(1000, &healthy_responses));
     assert_eq!(promoted, [(K::MemberPromoted, "m4 was promoted to voter".into())]);
     fixture.members.remove(3);
-    let removed = events_after(&mut fixture, |s| _ = s.step(1000, &agreed[..3]));
+    let removed = events_after(&mut fixture, |s| _ = s.step(1000, &healthy_responses[..3]));
     assert_eq!(removed, [(K::MemberRemoved, "m4 was removed".into())]);
 }
 

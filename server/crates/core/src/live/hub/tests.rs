@@ -1,7 +1,7 @@
 //! Tests of subscriptions: the full state comes first and after lag, and views never regress.
 
 use super::*;
-use crate::live::assemble::tests::{LATE, ViewFixture};
+use crate::live::assemble::tests::{RESPONSE_PENDING, ViewFixture};
 use quorate_domain::Timestamp;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::{OperationState, OperationSummary};
@@ -13,7 +13,7 @@ struct HubFixture {
 
 impl HubFixture {
     fn new() -> Self {
-        let view = ViewFixture::new(1).step(0, &[LATE]);
+        let view = ViewFixture::new(1).step(0, &[RESPONSE_PENDING]);
         let hub = Arc::new(Hub::new("1.2.3"));
         hub.open(&view.id);
         Self { hub, view }

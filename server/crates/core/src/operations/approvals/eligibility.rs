@@ -69,7 +69,7 @@ impl Operations {
     }
 
     /// Loads the requester's current access. Voids the request if the requester is no longer authorized.
-    pub(super) async fn requester_access_or_void(
+    pub(super) async fn requester_access_or_void_request(
         &self,
         request: &ApprovalRequest,
         token: Option<&TokenId>,

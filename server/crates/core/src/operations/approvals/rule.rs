@@ -11,7 +11,9 @@ use crate::operations::Operations;
 use crate::permit::{Permit, act};
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{ClusterEventKind, ClusterRecord};
-use quorate_domain::operations::approval::{RULE_OFF_KIND, TwoPersonRule, TwoPersonRuleStatus, normalize_reason};
+use quorate_domain::operations::approval::{
+    DISABLE_RULE_REQUEST_KIND, TwoPersonRule, TwoPersonRuleStatus, normalize_reason,
+};
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{Action, ApprovalId, ClusterId, Problem, ProblemKind, Scope};
 use quorate_store::{NewClusterEvent, Tx};
@@ -41,7 +43,7 @@ impl Operations {
             let new_request = NewApprovalRequest {
                 cluster: id,
                 cluster_name: &record.name,
-                kind: RULE_OFF_KIND,
+                kind: DISABLE_RULE_REQUEST_KIND,
                 class: OperationClass::Dangerous,
                 title: &title,
                 digest: String::new(),

@@ -22,11 +22,11 @@ fn task() -> HostTask {
 }
 
 #[test]
-fn task_state_depends_on_claims_reuse_and_earlier_attempts() {
+fn task_state_depends_on_running_operations_host_reuse_and_earlier_attempts() {
     let operation = Some(OperationId::from_random([5; 10]));
     assert_eq!(task_state(&task(), &host(), false), TaskState::Due);
-    let claimed = HostSummary { operation: operation.clone(), cluster: Some(task().cluster), ..host() };
-    assert_eq!(task_state(&task(), &claimed, false), TaskState::Claimed);
+    let locked = HostSummary { operation: operation.clone(), cluster: Some(task().cluster), ..host() };
+    assert_eq!(task_state(&task(), &locked, false), TaskState::HostLocked);
     let reused = HostSummary { cluster: Some(ClusterId::from_random([6; 10])), ..host() };
     assert_eq!(task_state(&task(), &reused, false), TaskState::Obsolete);
     let tried = HostTask { attempt: operation.clone(), ..task() };
@@ -34,14 +34,14 @@ fn task_state_depends_on_claims_reuse_and_earlier_attempts() {
     let working = HostSummary { operation, ..host() };
     assert_eq!(
         task_state(&tried, &working, false),
-        TaskState::Claimed,
+        TaskState::HostLocked,
         "a paused removal is not retried automatically"
     );
     let fence = HostTask { fences_member: true, ..tried };
     assert_eq!(task_state(&fence, &working, false), TaskState::Fencing);
     assert_eq!(
         task_state(&HostTask { attempt: None, ..fence.clone() }, &working, false),
-        TaskState::Claimed,
+        TaskState::HostLocked,
         "another operation claims the host"
     );
     assert_eq!(task_state(&fence, &host(), false), TaskState::StoppedByUser, "a user ended the operation");
@@ -51,13 +51,13 @@ fn task_state_depends_on_claims_reuse_and_earlier_attempts() {
 fn tasks_from_a_restored_database_wait_for_a_user() {
     assert_eq!(task_state(&task(), &host(), true), TaskState::Restored);
     let operation = Some(OperationId::from_random([5; 10]));
-    let claimed = HostSummary { operation: operation.clone(), cluster: Some(task().cluster), ..host() };
-    assert_eq!(task_state(&task(), &claimed, true), TaskState::Claimed, "a user started an operation");
+    let locked = HostSummary { operation: operation.clone(), cluster: Some(task().cluster), ..host() };
+    assert_eq!(task_state(&task(), &locked, true), TaskState::HostLocked, "a user started an operation");
     let fence = HostTask { fences_member: true, attempt: operation.clone(), ..task() };
     let working = HostSummary { operation, ..host() };
     assert_eq!(
         task_state(&fence, &working, true),
-        TaskState::Claimed,
+        TaskState::HostLocked,
         "fencing is not retried automatically after a restore"
     );
 }

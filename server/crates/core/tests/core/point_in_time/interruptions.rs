@@ -20,9 +20,9 @@ async fn abandon_build(fixture: &Fixture, revision: u64) {
 }
 
 #[tokio::test]
-async fn soak_build_outlasts_its_request_and_reports_its_result() {
+async fn soak_snapshot_build_continues_after_its_request_is_dropped() {
     let fixture = recording().await;
-    fixture.pitr_record("/a", "3").await;
+    fixture.pitr_put_and_wait("/a", "3").await;
     abandon_build(&fixture, 3).await;
     let built = until_some(SETTLE_TIMEOUT, "the snapshot is stored", async || {
         fixture.rows().await.into_iter().find(|row| row.origin == SnapshotOrigin::PointInTime && row.is_good())
@@ -41,12 +41,12 @@ async fn soak_build_outlasts_its_request_and_reports_its_result() {
 #[tokio::test]
 async fn soak_retention_during_a_build_gives_an_exact_snapshot_or_none() {
     let fixture = recording().await;
-    let expected = fixture.pitr_record("/a", "3").await;
-    fixture.pitr_record("/a", "4").await;
+    let expected = fixture.pitr_put_and_wait("/a", "3").await;
+    fixture.pitr_put_and_wait("/a", "4").await;
     fixture.clock.advance(DAY);
-    fixture.pitr_maintain().await;
+    fixture.pitr_run_maintenance().await;
     fixture.clock.advance(3 * DAY + HOUR);
-    let (built, ()) = tokio::join!(fixture.pitr_build(3), fixture.pitr_maintain());
+    let (built, ()) = tokio::join!(fixture.pitr_build(3), fixture.pitr_run_maintenance());
     assert_eq!(fixture.pitr_windows().await, [(4, 4)]);
     let mut target = EtcdCluster::start(1).await;
     match built {
@@ -57,17 +57,17 @@ async fn soak_retention_during_a_build_gives_an_exact_snapshot_or_none() {
         Err(_) => assert!(fixture.rows().await.iter().all(|row| row.origin != SnapshotOrigin::PointInTime)),
     }
     // The remaining base snapshot has the revision in its history.
-    fixture.pitr_check(&mut target, VERSION, &expected).await;
+    fixture.pitr_assert_restore_matches(&mut target, VERSION, &expected).await;
     fixture.console.stop().await;
 }
 
 #[tokio::test]
-async fn soak_clock_steps_keep_the_log_in_order() {
+async fn soak_revision_timestamps_never_decrease_when_the_clock_jumps() {
     let fixture = recording().await;
     let start = fixture.console.now();
     for (step, value) in [(HOUR, "3"), (-30 * MINUTE, "4"), (2 * HOUR, "5")] {
         fixture.clock.advance(step);
-        fixture.pitr_record("/a", value).await;
+        fixture.pitr_put_and_wait("/a", value).await;
     }
     assert_eq!(fixture.pitr_windows().await, [(2, 5)]);
     // Revision 4 gets the time of revision 3, because receipt times never decrease.
@@ -79,11 +79,11 @@ async fn soak_clock_steps_keep_the_log_in_order() {
 }
 
 #[tokio::test]
-async fn soak_change_of_roles_takes_a_base_snapshot() {
+async fn soak_etcd_role_change_triggers_a_new_base_snapshot() {
     let fixture = recording().await;
-    fixture.pitr_record("/a", "3").await;
+    fixture.pitr_put_and_wait("/a", "3").await;
     let bases = async || {
-        fixture.pitr_maintain().await;
+        fixture.pitr_run_maintenance().await;
         fixture.store.base_snapshots(&fixture.id).await.unwrap().len()
     };
     assert_eq!(bases().await, 1);
@@ -94,18 +94,18 @@ async fn soak_change_of_roles_takes_a_base_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_recorder_leaves_an_isolated_member() {
+async fn soak_recorder_fails_over_from_an_isolated_member() {
     let fixture = Fixture::with_data(3, 0).await;
     let leader = fixture.etcd.leader_among(&[0, 1, 2]).await;
     fixture.pitr_put("/a", "2").await;
     fixture.pitr_enable(None).await;
-    fixture.pitr_record("/a", "3").await;
+    fixture.pitr_put_and_wait("/a", "3").await;
     // The recorder watches one of the two followers.
     for (follower, revision) in [((leader + 1) % 3, 4), ((leader + 2) % 3, 5)] {
         fixture.etcd.isolate(follower).await;
         let writer = fixture.etcd.leader_among(&[(follower + 1) % 3, (follower + 2) % 3]).await;
         apply(&fixture.etcd.client(writer), vec![TxnOp::put("/a", "later", None)]).await;
-        fixture.pitr_wait(revision).await;
+        fixture.pitr_wait_for_revision(revision).await;
         fixture.etcd.heal(follower);
         fixture.etcd.leader_among(&[0, 1, 2]).await;
         fixture.wait_until_healthy(3).await;

@@ -8,7 +8,7 @@ use quorate_testkit::etcd::{SETTLE_TIMEOUT, VERSION};
 use quorate_testkit::until::until;
 
 /// Stops the console, and leaves the state of a crash directly after the first base snapshot.
-async fn stop_without_digest(fixture: &Fixture) {
+async fn simulate_crash_before_first_segment(fixture: &Fixture) {
     fixture.console.stop().await;
     let mut row = fixture.store.continuous_backup(&fixture.id).await.unwrap().unwrap();
     if let Some(position) = &mut row.state.position {
@@ -20,10 +20,10 @@ async fn stop_without_digest(fixture: &Fixture) {
 #[tokio::test]
 async fn soak_timeline_continues_after_a_crash_before_its_first_segment() {
     let mut fixture = recording().await;
-    stop_without_digest(&fixture).await;
+    simulate_crash_before_first_segment(&fixture).await;
     fixture.pitr_put("/a", "3").await;
     fixture.pitr_start_console().await;
-    fixture.pitr_wait(3).await;
+    fixture.pitr_wait_for_revision(3).await;
     assert_eq!(fixture.pitr_windows().await, [(2, 3)]);
     fixture.console.stop().await;
 }
@@ -35,20 +35,20 @@ async fn soak_restore_during_a_crash_before_the_first_segment_starts_a_new_timel
     let file = fixture.vault_dir().join(fixture.take_snapshot().await.name);
     fixture.pitr_put("/a", "old history").await;
     fixture.pitr_enable(None).await;
-    stop_without_digest(&fixture).await;
+    simulate_crash_before_first_segment(&fixture).await;
     restore(&mut fixture.etcd, VERSION, &file, &[]).await;
     fixture.pitr_put("/a", "new history").await;
     fixture.pitr_put("/b", "4").await;
     fixture.pitr_start_console().await;
-    fixture.pitr_wait(4).await;
+    fixture.pitr_wait_for_revision(4).await;
     assert_eq!(fixture.pitr_windows().await, [(3, 3), (4, 4)]);
     fixture.console.stop().await;
 }
 
 #[tokio::test]
-async fn soak_window_keeps_its_idle_time_after_recording_stops_and_after_its_timeline_ends() {
+async fn soak_idle_period_stays_restorable_after_recording_stops_and_the_timeline_ends() {
     let mut fixture = recording().await;
-    fixture.pitr_record("/a", "3").await;
+    fixture.pitr_put_and_wait("/a", "3").await;
     fixture.clock.advance(HOUR);
     let time = fixture.console.now();
     until(SETTLE_TIMEOUT, "the window grows", async || fixture.pitr_status().await.windows[0].to_time == time).await;
@@ -63,7 +63,7 @@ async fn soak_window_keeps_its_idle_time_after_recording_stops_and_after_its_tim
     fixture.etcd.client(0).compact(JsonU64(5), SETTLE_TIMEOUT).await.unwrap();
     fixture.pitr_enable(None).await;
     // This segment shows that the start of the new timeline is stored.
-    fixture.pitr_record("/a", "6").await;
+    fixture.pitr_put_and_wait("/a", "6").await;
     fixture = fixture.restart().await;
     assert_eq!(fixture.pitr_windows().await, [(2, 3), (5, 6)]);
     let built = fixture.pitr_build_with(PointInTimeRequest { time: Some(time), ..Default::default() }).await.unwrap();
@@ -73,7 +73,7 @@ async fn soak_window_keeps_its_idle_time_after_recording_stops_and_after_its_tim
 }
 
 #[tokio::test]
-async fn soak_snapshot_from_before_a_restore_must_be_named_for_a_reused_revision() {
+async fn soak_building_a_revision_reused_after_a_restore_requires_a_snapshot_id() {
     let mut fixture = Fixture::with_data(1, 0).await;
     fixture.pitr_put("/a", "2").await;
     let file = fixture.vault_dir().join(fixture.take_snapshot().await.name);

@@ -10,7 +10,7 @@ use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT, VERSION};
 use quorate_testkit::until::until;
 
 #[tokio::test]
-async fn soak_new_console_excludes_a_wrong_segment_before_an_older_base() {
+async fn soak_new_console_excludes_a_segment_that_mismatches_an_older_base_snapshot() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("shared");
     let vault = local_vault("shared", &path);
@@ -18,16 +18,16 @@ async fn soak_new_console_excludes_a_wrong_segment_before_an_older_base() {
     lost.pitr_put("/a", "2").await;
     lost.pitr_enable(Some(lost.create_vault(vault.clone(), NewVaultSecrets::default()).await.unwrap().id)).await;
     apply(&lost.etcd.client(0), vec![TxnOp::put("/a", "3", None), TxnOp::put("/b", "3", None)]).await;
-    lost.pitr_wait(3).await;
+    lost.pitr_wait_for_revision(3).await;
     let file = segment_files(&path).remove(0);
     let mut segment = Segment::from_file(&std::fs::read(&file).unwrap()).unwrap();
     segment.revisions[0].events.pop();
     std::fs::write(&file, segment.to_file()).unwrap();
     lost.clock.advance(DAY);
-    lost.pitr_maintain().await;
-    lost.pitr_record("/a", "4").await;
+    lost.pitr_run_maintenance().await;
+    lost.pitr_put_and_wait("/a", "4").await;
     lost.clock.advance(DAY);
-    lost.pitr_maintain().await;
+    lost.pitr_run_maintenance().await;
     assert_eq!(lost.pitr_windows().await, [(2, 2), (3, 4)]);
     lost.console.stop().await;
 
@@ -35,14 +35,14 @@ async fn soak_new_console_excludes_a_wrong_segment_before_an_older_base() {
     fixture.clock.advance(2 * DAY + HOUR);
     fixture.pitr_enable(Some(fixture.create_vault(vault, NewVaultSecrets::default()).await.unwrap().id)).await;
     until(SETTLE_TIMEOUT, "the catalog is rebuilt", async || fixture.pitr_windows().await == [(2, 4)]).await;
-    fixture.pitr_maintain().await;
+    fixture.pitr_run_maintenance().await;
     assert_eq!(fixture.pitr_windows().await, [(2, 2), (3, 4)]);
     assert!(fixture.pitr_status().await.verification_problem.contains("does not match"));
     fixture.console.stop().await;
 }
 
 #[tokio::test]
-async fn soak_new_console_does_not_build_from_a_wrong_segment_before_its_first_upkeep() {
+async fn soak_new_console_does_not_build_from_an_incomplete_segment_before_maintenance_runs() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("shared");
     let vault = local_vault("shared", &path);
@@ -55,13 +55,13 @@ async fn soak_new_console_does_not_build_from_a_wrong_segment_before_its_first_u
     let expected = state_at(&lost.etcd.client(0), 0).await;
     lost.pitr_put("/a", "4").await;
     lost.pitr_start_console().await;
-    lost.pitr_wait(4).await;
+    lost.pitr_wait_for_revision(4).await;
     let file = segment_files(&path).remove(0);
     let mut segment = Segment::from_file(&std::fs::read(&file).unwrap()).unwrap();
     segment.revisions[0].events.pop();
     std::fs::write(&file, segment.to_file()).unwrap();
     lost.clock.advance(DAY);
-    lost.pitr_maintain().await;
+    lost.pitr_run_maintenance().await;
     lost.console.stop().await;
 
     let fixture = Fixture::with_config(lost.etcd, |_| {}).await;
@@ -69,7 +69,7 @@ async fn soak_new_console_does_not_build_from_a_wrong_segment_before_its_first_u
     fixture.pitr_enable(Some(fixture.create_vault(vault, NewVaultSecrets::default()).await.unwrap().id)).await;
     until(SETTLE_TIMEOUT, "the catalog is rebuilt", async || fixture.pitr_windows().await == [(2, 4)]).await;
     // The history inside the second base snapshot replaces the wrong segment.
-    fixture.pitr_check(&mut EtcdCluster::start(1).await, VERSION, &expected).await;
+    fixture.pitr_assert_restore_matches(&mut EtcdCluster::start(1).await, VERSION, &expected).await;
     assert_eq!(fixture.pitr_windows().await, [(2, 2), (4, 4)]);
     fixture.console.stop().await;
 }

@@ -219,7 +219,7 @@ impl Fixture {
     }
 
     /// Waits until the snapshot's content has been verified, and returns its row.
-    pub async fn wait_for_content(&self, id: &SnapshotId) -> Snapshot {
+    pub async fn wait_for_content_verification(&self, id: &SnapshotId) -> Snapshot {
         until_some(SETTLE_TIMEOUT, "the content is verified", async || {
             let row = self.row(id).await;
             row.content.is_some().then_some(row)
@@ -248,7 +248,11 @@ impl Fixture {
         self.store.snapshots(&SnapshotFilter::default(), 50).await.unwrap()
     }
 
-    pub async fn wait_for_rows(&self, description: &str, ready: impl Fn(&[Snapshot]) -> bool) -> Vec<Snapshot> {
+    pub async fn wait_for_snapshot_rows(
+        &self,
+        description: &str,
+        ready: impl Fn(&[Snapshot]) -> bool,
+    ) -> Vec<Snapshot> {
         until_some(SETTLE_TIMEOUT, description, async || Some(self.rows().await).filter(|rows| ready(rows))).await
     }
 

@@ -44,7 +44,7 @@ impl SegmentInfo {
 
 /// Consecutive revisions in intact segments.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogRun {
+pub struct RecordedRevisionRange {
     pub timeline: TimelineId,
     pub first: u64,
     pub last: u64,
@@ -77,10 +77,10 @@ impl Base {
 }
 
 /// Returns the restorable windows. `bases` and the result are ordered oldest first.
-pub fn windows(bases: &[Base], runs: &[LogRun]) -> Vec<RestoreWindow> {
+pub fn windows(bases: &[Base], runs: &[RecordedRevisionRange]) -> Vec<RestoreWindow> {
     let mut windows: Vec<RestoreWindow> = Vec::new();
     for base in bases.iter().filter(|base| base.usable) {
-        let continues = |run: &&LogRun| run.timeline == base.timeline && run.first <= base.revision + 1;
+        let continues = |run: &&RecordedRevisionRange| run.timeline == base.timeline && run.first <= base.revision + 1;
         let run = runs.iter().filter(continues).find(|run| run.last > base.revision);
         let (to, to_time) = run.map_or((base.revision, base.at), |run| (run.last, run.last_at.max(base.at)));
         match windows.last_mut() {
@@ -100,7 +100,7 @@ pub fn windows(bases: &[Base], runs: &[LogRun]) -> Vec<RestoreWindow> {
 }
 
 /// Returns the number of leading `bases` (oldest first) that are not needed to restore any time from `cutoff` on.
-pub fn expired_bases(bases: &[Base], cutoff: Timestamp) -> usize {
+pub fn expired_base_count(bases: &[Base], cutoff: Timestamp) -> usize {
     bases.iter().rposition(|base| base.usable && base.at <= cutoff).unwrap_or(0)
 }
 
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn window_ends_at_a_missing_segment_and_at_a_new_timeline() {
-        let run = |n, first, last| LogRun { timeline: timeline(n), first, last, last_at: Timestamp(0) };
+        let run = |n, first, last| RecordedRevisionRange { timeline: timeline(n), first, last, last_at: Timestamp(0) };
         let failed = Base { usable: false, ..base(1, 55, 3) };
         let bases = [base(1, 10, 1), base(1, 30, 2), failed, base(1, 60, 4), base(2, 20, 5)];
         let found = windows(&bases, &[run(1, 11, 40), run(1, 50, 70)]);
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn retention_keeps_the_last_usable_base_before_the_cutoff() {
         let bases = [base(1, 1, 10), base(1, 2, 20), Base { usable: false, ..base(1, 3, 30) }, base(1, 4, 40)];
-        assert_eq!([5, 19, 20, 39, 99].map(|cutoff| expired_bases(&bases, Timestamp(cutoff))), [0, 0, 1, 1, 3]);
+        assert_eq!([5, 19, 20, 39, 99].map(|cutoff| expired_base_count(&bases, Timestamp(cutoff))), [0, 0, 1, 1, 3]);
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub fn calculate_bump(
 }
 
 fn bump_from_samples(samples: &[(Timestamp, JsonU64)], revision: JsonU64, now: Timestamp) -> JsonU64 {
-    let samples = current_history(samples);
+    let samples = samples_since_last_restore(samples);
     let Some((at, newest)) = samples.last() else { return JsonU64(FALLBACK_BUMP) };
     let Some(observed) = newest.0.checked_sub(revision.0) else { return JsonU64(FALLBACK_BUMP) };
     let unobserved = u128::from(now.since(*at)) * peak_write_rate(samples) / 60_000;
@@ -45,7 +45,7 @@ fn bump_from_samples(samples: &[(Timestamp, JsonU64)], revision: JsonU64, now: T
 
 /// Returns the revision samples since the revision last decreased. A decrease means a restore with a smaller bump, or
 /// the history of another cluster.
-pub fn current_history(samples: &[(Timestamp, JsonU64)]) -> &[(Timestamp, JsonU64)] {
+pub fn samples_since_last_restore(samples: &[(Timestamp, JsonU64)]) -> &[(Timestamp, JsonU64)] {
     let start = samples.windows(2).rposition(|pair| pair[1].1 < pair[0].1).map_or(0, |at| at + 1);
     samples.get(start..).unwrap_or_default()
 }

@@ -256,8 +256,8 @@ pub struct SurvivorSummary {
 pub fn rank_survivors(members: &mut [Survivor]) {
     let freshness = |member: &Survivor| {
         let data = member.data.as_ref();
-        let opens = data.is_some_and(SurvivingData::is_usable);
-        (opens, data.and_then(|r| r.last), data.and_then(|r| r.consistent_index))
+        let has_usable_data = data.is_some_and(SurvivingData::is_usable);
+        (has_usable_data, data.and_then(|r| r.last), data.and_then(|r| r.consistent_index))
     };
     members.sort_by(|a, b| freshness(b).cmp(&freshness(a)).then_with(|| a.member.cmp(&b.member)));
 }

@@ -22,11 +22,11 @@ pub(super) const GATE_VERSIONS: [(&str, u16); 11] = [
 const ANY_U32: Value = Number(0, u32::MAX as u64);
 const TLS_VERSION: Value = Choice(&["TLS1.2", "TLS1.3"]);
 const FREELIST: Value = Choice(&["array", "map"]);
-const IDENTITY: Value = Managed("It identifies the member or its data. Replace the member instead");
-const BOOTSTRAP: Value = Managed("Membership operations maintain it");
-const URLS: Value = Managed("Change the member's addresses instead");
-const TLS: Value = Managed("Use the TLS operations on the Security tab");
-const V2_PROXY: Value = Managed("It belongs to the v2 proxy, which is not a cluster member");
+const MANAGED_IDENTITY: Value = Managed("It identifies the member or its data. Replace the member instead");
+const MANAGED_BOOTSTRAP: Value = Managed("Membership operations maintain it");
+const MANAGED_URLS: Value = Managed("Change the member's addresses instead");
+const MANAGED_TLS: Value = Managed("Use the TLS operations on the Security tab");
+const MANAGED_V2_PROXY: Value = Managed("It belongs to the v2 proxy, which is not a cluster member");
 
 const fn setting(name: &'static str, value: Value) -> Setting {
     let since = Version::new(3, 0, 0);
@@ -185,33 +185,33 @@ pub(super) const SETTINGS: &[Setting] = &[
         .renamed("warning-unary-request-duration"),
     experimental("experimental-watch-progress-notify-interval", Duration).renamed("watch-progress-notify-interval"),
     // Managed by other operations
-    setting("name", IDENTITY),
-    setting("data-dir", IDENTITY),
-    setting("wal-dir", IDENTITY),
+    setting("name", MANAGED_IDENTITY),
+    setting("data-dir", MANAGED_IDENTITY),
+    setting("wal-dir", MANAGED_IDENTITY),
     setting("config-file", Managed("It selects the source of all other settings")),
     setting("force-new-cluster", Managed("Use quorum recovery instead")),
-    setting("initial-cluster*", BOOTSTRAP),
-    setting("discovery", BOOTSTRAP).until(6).obsolete(),
-    setting("discovery-fallback", BOOTSTRAP).until(5).obsolete(),
-    setting("discovery-proxy", BOOTSTRAP).until(6).obsolete(),
-    setting("discovery-srv*", BOOTSTRAP),
-    setting("discovery-*", BOOTSTRAP).since(6, 0).obsolete(),
-    setting("proxy*", V2_PROXY).until(5).obsolete(),
-    setting("advertise-client-urls", URLS),
-    setting("initial-advertise-peer-urls", URLS),
+    setting("initial-cluster*", MANAGED_BOOTSTRAP),
+    setting("discovery", MANAGED_BOOTSTRAP).until(6).obsolete(),
+    setting("discovery-fallback", MANAGED_BOOTSTRAP).until(5).obsolete(),
+    setting("discovery-proxy", MANAGED_BOOTSTRAP).until(6).obsolete(),
+    setting("discovery-srv*", MANAGED_BOOTSTRAP),
+    setting("discovery-*", MANAGED_BOOTSTRAP).since(6, 0).obsolete(),
+    setting("proxy*", MANAGED_V2_PROXY).until(5).obsolete(),
+    setting("advertise-client-urls", MANAGED_URLS),
+    setting("initial-advertise-peer-urls", MANAGED_URLS),
     setting("listen-client-http-urls", Managed("It moves the HTTP API away from the client URLs")).since(5, 8),
-    setting("listen-client-urls", URLS),
-    setting("listen-peer-urls", URLS),
-    setting("auto-tls", TLS),
-    setting("cert-file", TLS),
-    setting("client-cert-auth", TLS),
-    setting("client-cert-file", TLS),
-    setting("client-key-file", TLS),
-    setting("key-file", TLS),
-    setting("trusted-ca-file", TLS),
-    setting("peer-auto-tls", TLS),
-    setting("peer-cert-file", TLS),
-    setting("peer-client-*", TLS),
-    setting("peer-key-file", TLS),
-    setting("peer-trusted-ca-file", TLS),
+    setting("listen-client-urls", MANAGED_URLS),
+    setting("listen-peer-urls", MANAGED_URLS),
+    setting("auto-tls", MANAGED_TLS),
+    setting("cert-file", MANAGED_TLS),
+    setting("client-cert-auth", MANAGED_TLS),
+    setting("client-cert-file", MANAGED_TLS),
+    setting("client-key-file", MANAGED_TLS),
+    setting("key-file", MANAGED_TLS),
+    setting("trusted-ca-file", MANAGED_TLS),
+    setting("peer-auto-tls", MANAGED_TLS),
+    setting("peer-cert-file", MANAGED_TLS),
+    setting("peer-client-*", MANAGED_TLS),
+    setting("peer-key-file", MANAGED_TLS),
+    setting("peer-trusted-ca-file", MANAGED_TLS),
 ];

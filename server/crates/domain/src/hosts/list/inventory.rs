@@ -169,8 +169,8 @@ impl Inventory {
     fn inherited_variables(&self, host: &Host) -> Variables {
         let mut groups: Vec<(usize, &str)> = vec![(0, "all")];
         for group in host.groups.iter().map(String::as_str) {
-            for name in self.ancestry(group).into_iter().flatten().filter(|name| *name != "all") {
-                groups.push((self.ancestry(name).len(), name));
+            for name in self.ancestor_groups(group).into_iter().flatten().filter(|name| *name != "all") {
+                groups.push((self.ancestor_groups(name).len(), name));
             }
         }
         groups.sort_unstable();
@@ -179,7 +179,7 @@ impl Inventory {
     }
 
     /// The group, its parents, their parents and so on, by generation.
-    fn ancestry<'a>(&'a self, group: &'a str) -> Vec<Vec<&'a str>> {
+    fn ancestor_groups<'a>(&'a self, group: &'a str) -> Vec<Vec<&'a str>> {
         let parents = |generation: &Vec<&'a str>| {
             let groups = generation.iter().filter_map(|name| self.groups.get(*name));
             let mut names: Vec<&str> = groups.flat_map(|group| &group.parents).map(String::as_str).collect();

@@ -5,14 +5,14 @@ use super::{HostList, new_host};
 
 /// A `Host` block, or the options before the first block.
 #[derive(Default)]
-struct Block {
+struct HostBlock {
     line: usize,
     patterns: Vec<String>,
     /// Keywords in lower case, with their values.
     options: Vec<(String, String)>,
 }
 
-impl Block {
+impl HostBlock {
     fn applies_to(&self, alias: &str) -> bool {
         let excludes = |pattern: &String| pattern.strip_prefix('!').is_some_and(|pattern| is_match(pattern, alias));
         self.patterns.iter().any(|pattern| is_match(pattern, alias)) && !self.patterns.iter().any(excludes)
@@ -20,7 +20,7 @@ impl Block {
 }
 
 /// Whether `text` has a `Host` line.
-pub(super) fn has_block(text: &str) -> bool {
+pub(super) fn has_host_block(text: &str) -> bool {
     text.lines().any(|line| has_keyword(line, &["host"]))
 }
 
@@ -42,7 +42,7 @@ fn split_option(line: &str) -> Option<(&str, &str)> {
 }
 
 pub(super) fn read(text: &str, list: &mut HostList) {
-    let mut blocks = vec![Block { patterns: vec!["*".to_owned()], ..Block::default() }];
+    let mut blocks = vec![HostBlock { patterns: vec!["*".to_owned()], ..HostBlock::default() }];
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if !line.is_empty()
             && !line.starts_with('#')
@@ -64,13 +64,13 @@ pub(super) fn read(text: &str, list: &mut HostList) {
     }
 }
 
-fn read_line(number: usize, line: &str, blocks: &mut Vec<Block>, list: &mut HostList) -> Result<(), String> {
+fn read_line(number: usize, line: &str, blocks: &mut Vec<HostBlock>, list: &mut HostList) -> Result<(), String> {
     let (keyword, value) = split_option(line).ok_or("Expected an ssh_config option such as HostName 10.0.0.11")?;
     let lowercase = keyword.to_ascii_lowercase();
     match lowercase.as_str() {
-        "host" => blocks.push(Block { line: number, patterns: split_words(value)?, ..Block::default() }),
+        "host" => blocks.push(HostBlock { line: number, patterns: split_words(value)?, ..HostBlock::default() }),
         "match" => {
-            blocks.push(Block::default());
+            blocks.push(HostBlock::default());
             list.skip(number, "Match blocks are not evaluated, so their options do not apply");
         }
         "include" => list.skip(number, "Included files are not read. Paste their content"),
@@ -85,7 +85,7 @@ fn read_line(number: usize, line: &str, blocks: &mut Vec<Block>, list: &mut Host
     Ok(())
 }
 
-fn resolve(line: usize, alias: &str, blocks: &[Block], list: &mut HostList) {
+fn resolve(line: usize, alias: &str, blocks: &[HostBlock], list: &mut HostList) {
     let options: Vec<&(String, String)> =
         blocks.iter().filter(|block| block.applies_to(alias)).flat_map(|block| &block.options).collect();
     let option = |name: &str| options.iter().find(|(keyword, _)| keyword == name).map(|(_, value)| value.as_str());

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::net::IpAddr;
 
 /// The number of leading rows that are searched for the header.
-const SAMPLE_ROWS: usize = 10;
+const HEADER_SEARCH_ROWS: usize = 10;
 
 // Column titles in order of preference, in lower case and without punctuation.
 const ADDRESS_TITLES: &[&str] =
@@ -102,7 +102,7 @@ impl Table {
         };
         let (header, columns) = rows
             .iter()
-            .take(SAMPLE_ROWS)
+            .take(HEADER_SEARCH_ROWS)
             .enumerate()
             .filter(|(index, row)| has_titles(*index, row))
             .filter_map(|(index, row)| Some((index, Columns::find(&row.cells)?)))

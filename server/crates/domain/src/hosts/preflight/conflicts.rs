@@ -4,11 +4,11 @@
 use super::{MIN_BIN_FREE_BYTES, MIN_DATA_FREE_BYTES, check, format_mib, pass_or};
 use crate::etcd::conf::{DROP_IN_PATH, FENCE_DROP_IN, LOCAL_UNIT_PATH, UNIT, UNIT_PATH};
 use crate::hosts::{EtcdFacts, HostFacts};
-use crate::operations::install::Footprint;
+use crate::operations::install::InstallLayout;
 use crate::operations::plan::{Check, Verdict};
 
 /// Checks the host `name` for conflicts with a new etcd that uses the paths in `footprint` and listens on `ports`.
-pub(super) fn checks(name: &str, facts: &HostFacts, footprint: &Footprint, ports: [u16; 2]) -> Vec<Check> {
+pub(super) fn checks(name: &str, facts: &HostFacts, footprint: &InstallLayout, ports: [u16; 2]) -> Vec<Check> {
     let (etcd, data_dir) = (&facts.etcd, &footprint.data_dir);
     let mut checks = vec![
         check(
@@ -65,7 +65,7 @@ pub(super) fn checks(name: &str, facts: &HostFacts, footprint: &Footprint, ports
 }
 
 /// Checks that systemd would load only the unit and drop-ins that the plan writes.
-fn unit_check(name: &str, etcd: &EtcdFacts, footprint: &Footprint) -> Check {
+fn unit_check(name: &str, etcd: &EtcdFacts, footprint: &InstallLayout) -> Check {
     let failed = |message: String, advice: &str| check("unit", name, Verdict::Fail, message, advice);
     let unit = &footprint.unit;
     let planned = |path: &str| footprint.unit_files.iter().any(|file| file == path);
@@ -115,7 +115,7 @@ mod tests {
     use crate::ids::{ClusterId, OperationId};
 
     /// Facts of a host that runs an etcd that the console does not manage.
-    fn facts_with_foreign_etcd() -> HostFacts {
+    fn facts_with_existing_etcd() -> HostFacts {
         let mut facts = sample::facts();
         facts.etcd.running = true;
         facts.etcd.data_dir_has_member = true;
@@ -129,10 +129,10 @@ mod tests {
     }
 
     #[test]
-    fn free_host_with_a_foreign_etcd_fails_its_checks() {
+    fn unassigned_host_with_an_unmanaged_etcd_fails_the_conflict_checks() {
         assert_eq!(failed_checks(&sample::host(), &sample::facts()), Vec::<String>::new());
         let expected = ["etcd_running", "unit", "data_dir", "port_2379", "port_2380"];
-        assert_eq!(failed_checks(&sample::host(), &facts_with_foreign_etcd()), expected);
+        assert_eq!(failed_checks(&sample::host(), &facts_with_existing_etcd()), expected);
     }
 
     #[test]
@@ -140,7 +140,7 @@ mod tests {
         let in_cluster = HostSummary { cluster: Some(ClusterId::from_random([1; 10])), ..sample::host() };
         let claimed = HostSummary { operation: Some(OperationId::from_random([1; 10])), ..sample::host() };
         for host in [in_cluster, claimed] {
-            assert_eq!(failed_checks(&host, &facts_with_foreign_etcd()), Vec::<String>::new());
+            assert_eq!(failed_checks(&host, &facts_with_existing_etcd()), Vec::<String>::new());
         }
     }
 
@@ -151,7 +151,7 @@ mod tests {
             let non_empty = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
             (facts.etcd.unit_load, facts.etcd.unit_path) = (non_empty(load), non_empty(path));
             facts.etcd.unit_drop_ins = drop_ins.iter().map(|path| (*path).to_owned()).collect();
-            let results = checks("lab1", &facts, &Footprint::new(DEFAULT_DATA_DIR), DEFAULT_PORTS);
+            let results = checks("lab1", &facts, &InstallLayout::new(DEFAULT_DATA_DIR), DEFAULT_PORTS);
             let unit = results.into_iter().find(|c| c.name == "unit").expect("checked");
             assert_eq!(unit.verdict == Verdict::Pass, unit.advice.is_empty());
             unit.verdict
@@ -174,7 +174,7 @@ mod tests {
             let mut facts = sample::facts();
             facts.etcd.unit_load = Some("loaded".into());
             (facts.etcd.unit_path, facts.etcd.local_unit) = (Some(LOCAL_UNIT_PATH.into()), Some(text.into()));
-            unit_check("lab1", &facts.etcd, &Footprint::new(DEFAULT_DATA_DIR)).verdict
+            unit_check("lab1", &facts.etcd, &InstallLayout::new(DEFAULT_DATA_DIR)).verdict
         };
         assert_eq!((verdict(UNIT), verdict("[Service]\n")), (Verdict::Pass, Verdict::Fail));
     }

@@ -2,7 +2,7 @@
 
 use super::{check, conflicts, disk_check, machine_checks, pass_or, source};
 use crate::hosts::{DiskLatency, HostFacts, HostSummary};
-use crate::operations::install::{Footprint, InstallParams};
+use crate::operations::install::{InstallLayout, InstallParams};
 use crate::operations::plan::{Check, Verdict};
 
 /// Returns the checks of one host for an installation. `address` and `footprint` are those of the new member.
@@ -11,7 +11,7 @@ pub fn install_checks(
     facts: &HostFacts,
     params: &InstallParams,
     address: &str,
-    footprint: &Footprint,
+    footprint: &InstallLayout,
 ) -> Vec<Check> {
     let name = host.name.as_str();
     let mut checks = machine_checks(host, facts);
@@ -71,7 +71,7 @@ mod tests {
     use crate::json_u64::JsonU64;
 
     fn failed_checks(facts: &HostFacts) -> Vec<String> {
-        install_checks(&host(), facts, &params(), "10.77.0.11", &Footprint::new("/var/lib/etcd"))
+        install_checks(&host(), facts, &params(), "10.77.0.11", &InstallLayout::new("/var/lib/etcd"))
             .into_iter()
             .filter(|c| c.verdict == Verdict::Fail)
             .map(|c| c.name)
@@ -107,7 +107,8 @@ mod tests {
             let mut broken = facts();
             break_facts(&mut broken);
             assert_eq!(failed_checks(&broken), [name]);
-            let checks = install_checks(&host(), &broken, &params(), "10.77.0.11", &Footprint::new("/var/lib/etcd"));
+            let checks =
+                install_checks(&host(), &broken, &params(), "10.77.0.11", &InstallLayout::new("/var/lib/etcd"));
             assert!(checks.iter().filter(|c| c.verdict != Verdict::Pass).all(|c| !c.advice.is_empty()));
         }
     }
@@ -118,7 +119,7 @@ mod tests {
         host_facts.disk =
             Some(DiskLatency { mean_micros: 800, max_micros: 900, writes: 50, dir: "/var/lib/etcd".into() });
         let verdict = |data_dir: &str| {
-            let checks = install_checks(&host(), &host_facts, &params(), "10.77.0.11", &Footprint::new(data_dir));
+            let checks = install_checks(&host(), &host_facts, &params(), "10.77.0.11", &InstallLayout::new(data_dir));
             let mut disk_checks = checks.into_iter().filter(|c| c.name == "disk_latency");
             let result = disk_checks.next().map(|c| (c.verdict, c.message)).expect("a disk latency check");
             assert_eq!(disk_checks.next(), None);
@@ -132,7 +133,7 @@ mod tests {
     #[test]
     fn install_check_names_are_unique() {
         let mut names: Vec<String> =
-            install_checks(&host(), &facts(), &params(), "10.77.0.11", &Footprint::new("/var/lib/etcd"))
+            install_checks(&host(), &facts(), &params(), "10.77.0.11", &InstallLayout::new("/var/lib/etcd"))
                 .into_iter()
                 .map(|c| c.name)
                 .collect();

@@ -15,7 +15,7 @@ pub struct MemberInspection {
     /// The file that keeps etcd from starting, if it exists.
     pub hold: Option<String>,
     pub running: Option<Process>,
-    pub next: Result<NextStart, ConfigError>,
+    pub next: Result<NextStartConfig, ConfigError>,
     /// The host's addresses. Empty if they are unknown, or if the host may listen on any address.
     pub addresses: Vec<IpAddr>,
     /// The listening sockets of other processes: address, port and process name.
@@ -46,12 +46,12 @@ pub struct Process {
     pub settings: Settings,
     pub all_settings_known: bool,
     pub data_dir: String,
-    pub data_file: DataFile,
+    pub data_file: DataFileStatus,
 }
 
 /// Whether the next start would use the database that the running process has open.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DataFile {
+pub enum DataFileStatus {
     #[default]
     Same,
     Different,
@@ -59,7 +59,7 @@ pub enum DataFile {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NextStart {
+pub struct NextStartConfig {
     /// The file that holds most of the settings.
     pub file: String,
     pub settings: Settings,

@@ -1,6 +1,8 @@
 //! Turns the inspection of one member into causes.
 
-use super::inspection::{ConfigError, Data, DataFile, Disk, FileReadError, MemberInspection, NextStart, Process};
+use super::inspection::{
+    ConfigError, Data, DataFileStatus, Disk, FileReadError, MemberInspection, NextStartConfig, Process,
+};
 use super::{Cause, CauseKind as Kind, Remedy, Repair, log};
 use crate::Timestamp;
 use crate::backups::snapshots::SurvivorState;
@@ -29,12 +31,12 @@ const ERRORS_WITH_HOST_CHECKS: [&str; 7] = [
 ];
 
 /// A member without a working cluster may be the last one with the original data.
-const WHICH_CLUSTER_ADVICE: &str = "Check which side has your keys. If the other members do, replace this member. \
+const SPLIT_CLUSTER_ADVICE: &str = "Check which side has your keys. If the other members do, replace this member. \
                                     Otherwise, stop them and recover the cluster from this member";
 
 /// What the console knows about the member and its cluster.
 #[derive(Clone, Copy)]
-pub struct Expected<'a> {
+pub struct ExpectedMemberState<'a> {
     pub member: &'a ClusterMemberRecord,
     /// Whether the member responds and follows the leader.
     pub healthy: bool,
@@ -43,7 +45,7 @@ pub struct Expected<'a> {
     /// etcd's cluster ID in hex, if it is known.
     pub cluster_id: Option<&'a str>,
     /// The ID of another cluster that answers at the member's endpoint, and whether that cluster has a leader.
-    pub answers_as: Option<(&'a str, bool)>,
+    pub foreign_cluster: Option<(&'a str, bool)>,
     /// Whether the console can issue certificates that the members trust.
     pub can_renew: bool,
     /// Whether the cluster has other members.
@@ -52,12 +54,12 @@ pub struct Expected<'a> {
 }
 
 /// The causes of one member, worst first.
-pub fn causes(host: &MemberInspection, expected: &Expected<'_>) -> Vec<Cause> {
-    let mut causes = Vec::from_iter(expected.answers_as.map(|(id, has_leader)| {
+pub fn causes(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Vec<Cause> {
+    let mut causes = Vec::from_iter(expected.foreign_cluster.map(|(id, has_leader)| {
         let evidence = format!("its endpoint serves another cluster (ID {id}), so clients can reach the wrong data");
         match has_leader {
             true => Cause::new(Kind::OtherCluster, evidence, Remedy::Replace),
-            false => Cause::manual(Kind::OtherCluster, evidence, WHICH_CLUSTER_ADVICE),
+            false => Cause::manual(Kind::OtherCluster, evidence, SPLIT_CLUSTER_ADVICE),
         }
     }));
     causes.extend(unit_cause(host));
@@ -69,10 +71,11 @@ pub fn causes(host: &MemberInspection, expected: &Expected<'_>) -> Vec<Cause> {
         }
         Ok(next) => {
             causes.extend(setting_causes(next));
-            causes.extend(lone_bootstrap(next, host.running.as_ref(), expected));
+            causes.extend(single_member_bootstrap_cause(next, host.running.as_ref(), expected));
             // A container's binary is in its image.
-            causes
-                .extend(binary(next, host.running.as_ref(), expected).filter(|_| !expected.member.layout.runs_image()));
+            causes.extend(
+                binary(next, host.running.as_ref(), expected).filter(|_| !expected.member.layout.is_containerized()),
+            );
             causes.extend(host.disk.as_ref().and_then(disk));
             causes.extend(data_cause(host, next, expected));
             causes.extend(permission_causes(host, next));
@@ -107,7 +110,7 @@ fn unit_cause(host: &MemberInspection) -> Option<Cause> {
     }
 }
 
-fn setting_causes(next: &NextStart) -> Vec<Cause> {
+fn setting_causes(next: &NextStartConfig) -> Vec<Cause> {
     let mut causes = Vec::new();
     let is_true = |value: &String| matches!(value.to_lowercase().as_str(), "true" | "t" | "1" | "yes" | "on");
     if next.settings.get("force-new-cluster").is_some_and(is_true) {
@@ -123,7 +126,11 @@ fn setting_causes(next: &NextStart) -> Vec<Cause> {
 }
 
 /// kubeadm lists only the node itself in `initial-cluster` on the first node, and on every node after an upgrade.
-fn lone_bootstrap(next: &NextStart, running: Option<&Process>, expected: &Expected<'_>) -> Option<Cause> {
+fn single_member_bootstrap_cause(
+    next: &NextStartConfig,
+    running: Option<&Process>,
+    expected: &ExpectedMemberState<'_>,
+) -> Option<Cause> {
     let bootstraps_alone = |settings: &Settings| {
         settings.get("initial-cluster").is_some_and(|peers| !peers.contains(','))
             && settings.get("initial-cluster-state").is_none_or(|state| state != "existing")
@@ -141,7 +148,7 @@ fn lone_bootstrap(next: &NextStart, running: Option<&Process>, expected: &Expect
     })
 }
 
-fn binary(next: &NextStart, running: Option<&Process>, expected: &Expected<'_>) -> Option<Cause> {
+fn binary(next: &NextStartConfig, running: Option<&Process>, expected: &ExpectedMemberState<'_>) -> Option<Cause> {
     let (path, cluster) = (&next.binary, expected.version);
     let (major, minor) = cluster.major_minor();
     let evidence = match next.version {
@@ -179,17 +186,19 @@ fn disk(disk: &Disk) -> Option<Cause> {
     Some(Cause::manual(Kind::Disk, evidence, "Free space on the host, but do not delete files in the data directory"))
 }
 
-fn data_cause(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>) -> Option<Cause> {
+fn data_cause(host: &MemberInspection, next: &NextStartConfig, expected: &ExpectedMemberState<'_>) -> Option<Cause> {
     let configured = &next.data_dir;
-    let elsewhere = |actual: &String| {
+    let wrong_data_dir_cause = |actual: &String| {
         let evidence = format!("its data is in {actual}, but {} sets data-dir to {configured}", next.file);
         repair(Kind::DataDirectory, evidence, Repair::Setting("data-dir", Some(actual.clone())))
     };
     if let Some(running) = &host.running {
         return match running.data_file {
-            DataFile::Same => None,
-            DataFile::Different if *configured != expected.member.data_dir => Some(elsewhere(&running.data_dir)),
-            DataFile::Different | DataFile::Deleted => Some(Cause::manual(
+            DataFileStatus::Same => None,
+            DataFileStatus::Different if *configured != expected.member.data_dir => {
+                Some(wrong_data_dir_cause(&running.data_dir))
+            }
+            DataFileStatus::Different | DataFileStatus::Deleted => Some(Cause::manual(
                 Kind::DataLost,
                 format!("the database in {configured} was moved or deleted while etcd was running"),
                 "Take a snapshot now. Then move the data back, or stop etcd and replace the member",
@@ -200,12 +209,12 @@ fn data_cause(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>
         Data::Present(id) if id.is_empty() || expected.cluster_id.is_none_or(|expected| expected == id) => return None,
         Data::Present(id) => {
             let evidence = format!("the data in {configured} belongs to another cluster (ID {id})");
-            Cause::manual(Kind::OtherCluster, evidence, WHICH_CLUSTER_ADVICE)
+            Cause::manual(Kind::OtherCluster, evidence, SPLIT_CLUSTER_ADVICE)
         }
         Data::Damaged(problem) => {
             Cause::new(Kind::DataDamaged, format!("the data in {configured} is damaged: {problem}"), Remedy::Replace)
         }
-        Data::Elsewhere { directory, recent: true } => elsewhere(directory),
+        Data::Elsewhere { directory, recent: true } => wrong_data_dir_cause(directory),
         Data::Elsewhere { directory, recent: false } => Cause::manual(
             Kind::DataDirectory,
             format!("{configured} has no member data, and the data in {directory} is more than a day old"),
@@ -218,7 +227,7 @@ fn data_cause(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>
     })
 }
 
-fn permission_causes(host: &MemberInspection, next: &NextStart) -> Vec<Cause> {
+fn permission_causes(host: &MemberInspection, next: &NextStartConfig) -> Vec<Cause> {
     let user = &next.user;
     let file = |(path, access): &(String, FileReadError)| match access {
         FileReadError::Missing => {
@@ -246,7 +255,7 @@ fn permission_causes(host: &MemberInspection, next: &NextStart) -> Vec<Cause> {
         .collect()
 }
 
-fn certificate_cause(next: &NextStart, expected: &Expected<'_>) -> Option<Cause> {
+fn certificate_cause(next: &NextStartConfig, expected: &ExpectedMemberState<'_>) -> Option<Cause> {
     let renewal = if expected.can_renew { Remedy::Renew } else { Remedy::RotateCa };
     for (files, remedy) in [(&next.authorities, Remedy::RotateCa), (&next.certificates, renewal)] {
         if let Some((path, info)) = files.iter().find(|(_, info)| info.not_after < expected.now) {
@@ -266,7 +275,7 @@ fn certificate_cause(next: &NextStart, expected: &Expected<'_>) -> Option<Cause>
     Some(Cause::manual(Kind::Certificate, evidence, "Restore the CA file or the certificate from before the change"))
 }
 
-fn listener_causes(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>) -> Vec<Cause> {
+fn listener_causes(host: &MemberInspection, next: &NextStartConfig, expected: &ExpectedMemberState<'_>) -> Vec<Cause> {
     let mut causes = Vec::new();
     let ClusterMemberRecord { peer_url, client_url, .. } = expected.member;
     for (setting, url) in [("listen-peer-urls", peer_url), ("listen-client-urls", client_url)] {
@@ -287,7 +296,7 @@ fn listener_causes(host: &MemberInspection, next: &NextStart, expected: &Expecte
             }
             None => {}
         }
-        causes.extend(list.split(',').find_map(|url| unavailable_socket(host, url.trim())));
+        causes.extend(list.split(',').find_map(|url| bind_failure_cause(host, url.trim())));
     }
     causes.dedup();
     causes
@@ -308,7 +317,7 @@ fn is_wildcard(address: &str) -> bool {
     matches!(address, "0.0.0.0" | "::" | "*")
 }
 
-fn unavailable_socket(host: &MemberInspection, url: &str) -> Option<Cause> {
+fn bind_failure_cause(host: &MemberInspection, url: &str) -> Option<Cause> {
     let (address, port) = split_url(url).ok()?;
     let is_foreign = |ip: IpAddr| !ip.is_loopback() && !ip.is_unspecified() && !host.addresses.contains(&ip);
     if !host.addresses.is_empty() && address.parse().is_ok_and(is_foreign) {
@@ -324,7 +333,7 @@ fn unavailable_socket(host: &MemberInspection, url: &str) -> Option<Cause> {
 }
 
 /// Reports differences between the running member and its next start, because any such change can break a restart.
-fn pending_changes(running: &Process, next: &NextStart) -> Option<Cause> {
+fn pending_changes(running: &Process, next: &NextStartConfig) -> Option<Cause> {
     let items = |value: Option<&String>| -> BTreeSet<String> {
         value.iter().flat_map(|list| list.split(',')).map(|item| item.trim().trim_end_matches('/').to_owned()).collect()
     };

@@ -21,9 +21,15 @@ fn healthy_host() -> MemberInspection {
             settings: settings.clone(),
             all_settings_known: true,
             data_dir: data_dir.clone(),
-            data_file: DataFile::Same,
+            data_file: DataFileStatus::Same,
         }),
-        next: Ok(NextStart { settings, version, data_dir, binary: "/usr/bin/etcd".into(), ..NextStart::default() }),
+        next: Ok(NextStartConfig {
+            settings,
+            version,
+            data_dir,
+            binary: "/usr/bin/etcd".into(),
+            ..NextStartConfig::default()
+        }),
         addresses: vec!["10.0.0.1".parse().unwrap()],
         listeners: Vec::new(),
         disk: Some(Disk { free: 1 << 30, ..Disk::default() }),
@@ -52,12 +58,12 @@ fn diagnose_layout(host: &MemberInspection, layout: Layout) -> Vec<Cause> {
         data_dir: "/var/lib/etcd".into(),
         layout,
     };
-    let expected = Expected {
+    let expected = ExpectedMemberState {
         member: &member,
         healthy: host.running.is_some(),
         version: VERSION,
         cluster_id: Some("c1"),
-        answers_as: None,
+        foreign_cluster: None,
         can_renew: true,
         has_peers: true,
         now: Timestamp(0),
@@ -65,7 +71,7 @@ fn diagnose_layout(host: &MemberInspection, layout: Layout) -> Vec<Cause> {
     causes(host, &expected)
 }
 
-fn diagnose_next_start(change: impl Fn(&mut NextStart)) -> Vec<(Kind, Severity)> {
+fn diagnose_next_start(change: impl Fn(&mut NextStartConfig)) -> Vec<(Kind, Severity)> {
     let mut host = healthy_host();
     change(host.next.as_mut().unwrap());
     diagnose(&host).into_iter().map(|cause| (cause.kind, cause.severity)).collect()
@@ -122,13 +128,17 @@ fn binary_may_be_at_most_one_minor_version_ahead() {
 #[test]
 fn failure_is_explained_by_the_last_fatal_line() {
     let full = r#"{"level":"fatal","msg":"failed to save","error":"no space left on device"}"#;
-    let novel = r#"{"level":"fatal","msg":"discovery failed","error":"something new"}"#;
+    let unknown_error = r#"{"level":"fatal","msg":"discovery failed","error":"something new"}"#;
     let panic = "panic: freepages: failed to get all reachable pages";
     for (log, kind, evidence) in [
-        (&["Starting etcd", novel, "Starting etcd"][..], Kind::Unknown, "“discovery failed: something new”"),
+        (&["Starting etcd", unknown_error, "Starting etcd"][..], Kind::Unknown, "“discovery failed: something new”"),
         (&["Starting etcd", panic, "goroutine 1 [running]:"], Kind::DataDamaged, panic),
         (&["Starting etcd", full], Kind::Stopped, "etcd is stopped"),
-        (&[novel, "Starting etcd", "ready to serve client requests", "killed"], Kind::Stopped, "etcd is stopped"),
+        (
+            &[unknown_error, "Starting etcd", "ready to serve client requests", "killed"],
+            Kind::Stopped,
+            "etcd is stopped",
+        ),
     ] {
         let causes = diagnose(&failed_host(log));
         assert!(

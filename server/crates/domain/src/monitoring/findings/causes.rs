@@ -40,14 +40,14 @@ fn restart_hazard_finding(member: &MemberView, diagnosis: &MemberDiagnosis) -> O
 pub(super) fn member_down(member: &MemberView, diagnosis: &MemberDiagnosis, effect: &str) -> Option<Finding> {
     let evidence = format!("{} {effect}", describe_causes(diagnosis)?);
     let code = if diagnosis.running && !diagnosis.is_up() { Code::SplitCluster } else { Code::MemberDown };
-    let critical = code == Code::SplitCluster || start_is_harmful(diagnosis);
+    let critical = code == Code::SplitCluster || has_harmful_setting(diagnosis);
     let severity = if critical { Severity::Critical } else { Severity::Warning };
     let finding = Finding::new(code, severity, evidence).with_subject(&diagnosis.member);
     Some(with_member_fix(finding, member, diagnosis))
 }
 
 /// A setting that is only a warning must not displace the fix for the member's actual failure.
-fn start_is_harmful(diagnosis: &MemberDiagnosis) -> bool {
+fn has_harmful_setting(diagnosis: &MemberDiagnosis) -> bool {
     diagnosis.blockers().any(|cause| cause.kind == CauseKind::HarmfulSetting)
 }
 
@@ -56,7 +56,7 @@ fn with_member_fix(finding: Finding, member: &MemberView, diagnosis: &MemberDiag
     let needs = |remedy: Remedy| diagnosis.causes.iter().any(|cause| cause.remedy == remedy);
     let needs_manual_fix = diagnosis.blockers().any(|cause| cause.remedy == Remedy::Manual);
     let repair = json!({"members": [member.id]});
-    if start_is_harmful(diagnosis) {
+    if has_harmful_setting(diagnosis) {
         finding.with_fix_params(Kind::RepairDrift, repair)
     } else if needs_manual_fix {
         finding
@@ -88,7 +88,7 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
     let voters = view.members.iter().filter(|member| member.role == MemberRole::Voter);
     let voters: Vec<&MemberDiagnosis> = voters.filter_map(|member| diagnosis.member(&member_name(member))).collect();
     if voters.iter().all(|voter| !voter.problem.is_empty()) && diagnosis.console.is_none() {
-        return summary.clone().with_form_fix(Kind::RescueCluster);
+        return summary.clone().with_fix_needing_input(Kind::RescueCluster);
     }
     let mut causes: Vec<&Cause> = voters.iter().flat_map(|voter| &voter.causes).chain(&diagnosis.console).collect();
     causes.sort_by_key(|cause| (!cause.prevents_start(), cause.kind == CauseKind::Unknown));
@@ -98,8 +98,9 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
     let mut evidence = vec![summary.evidence.clone()];
     evidence.extend(diagnosis.console.iter().map(|cause| format_causes("The console cannot connect", &[cause])));
     for voter in voters.iter().filter(|voter| all_up || !voter.running || !is_waiting(voter)) {
-        let uninspected = || format!("{} cannot be inspected: {}.", voter.member, voter.problem.trim_end_matches('.'));
-        evidence.extend(describe_causes(voter).or_else(|| (!voter.problem.is_empty()).then(uninspected)));
+        let inspection_failure =
+            || format!("{} cannot be inspected: {}.", voter.member, voter.problem.trim_end_matches('.'));
+        evidence.extend(describe_causes(voter).or_else(|| (!voter.problem.is_empty()).then(inspection_failure)));
     }
     let cause = causes.first().map(|cause| cause.kind);
     let finding = Finding { evidence: evidence.join(" "), cause, ..summary.clone() };
@@ -143,7 +144,7 @@ fn recovery(mut finding: Finding, view: &ClusterView, voters: &[&MemberDiagnosis
     // The console cannot stop a member that it cannot inspect, so only a silent host can be taken for powered off.
     let responds = |name: &String| view.members.iter().any(|member| member.name == *name && !member.poll_failed());
     if voters.iter().any(|voter| !voter.problem.is_empty() && (!voter.host_unreachable || responds(&voter.member))) {
-        return finding.with_form_fix(Kind::RescueCluster);
+        return finding.with_fix_needing_input(Kind::RescueCluster);
     }
     let lost = voters.iter().filter(|voter| voter.host_unreachable);
     let hosts: Vec<_> = lost.filter_map(|voter| voter.host.as_ref()).collect();

@@ -96,7 +96,7 @@ impl Incidents {
     pub fn advance(
         &mut self,
         current: &[FindingStatus],
-        undecided: &[Code],
+        unevaluated_codes: &[Code],
         labels: &[String],
         now: Timestamp,
     ) -> Vec<Alert> {
@@ -109,7 +109,7 @@ impl Incidents {
         let mut changes = Vec::new();
         self.0.retain_mut(|incident| {
             let status = current().find(|status| same_incident(&incident.finding, &status.finding));
-            if undecided.contains(&incident.finding.code) || status.is_some_and(|status| status.silenced) {
+            if unevaluated_codes.contains(&incident.finding.code) || status.is_some_and(|status| status.silenced) {
                 incident.absent_since = None;
                 return incident.alert.is_some();
             }
@@ -140,13 +140,13 @@ impl Incident {
     fn observe(&mut self, status: &FindingStatus, labels: &[String], now: Timestamp) -> Option<Alert> {
         let finding = &status.finding;
         self.absent_since = None;
-        let lasted = now.since(*self.since.get_or_insert(now));
+        let active_millis = now.since(*self.since.get_or_insert(now));
         match &self.alert {
             // Report a rise in severity, because channels for critical alerts have not been notified yet.
             Some(alert) => {
                 (finding.severity > alert.finding.severity).then(|| Alert { finding: finding.clone(), ..alert.clone() })
             }
-            None => (lasted >= alert_delays(finding.code).0 * 1000).then(|| Alert {
+            None => (active_millis >= alert_delays(finding.code).0 * 1000).then(|| Alert {
                 id: 0,
                 cluster: status.cluster.clone(),
                 cluster_name: status.cluster_name.clone(),

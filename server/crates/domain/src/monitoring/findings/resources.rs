@@ -119,9 +119,9 @@ fn latency_finding(
     limit: u32,
     micros: fn(&RecentMemberMetrics) -> Option<u32>,
 ) -> Option<Finding> {
-    let measured =
+    let latencies =
         members(observed).into_iter().filter_map(|(member, _, recent)| Some((member, micros(recent?)? / 1000)));
-    let (member, millis) = measured.max_by_key(|(_, millis)| *millis).filter(|(_, millis)| *millis > limit)?;
+    let (member, millis) = latencies.max_by_key(|(_, millis)| *millis).filter(|(_, millis)| *millis > limit)?;
     let severity = if code == Code::SlowFsync && millis / 2 > limit { Severity::Critical } else { Severity::Warning };
     let evidence = format!("{metric} p99 on {} is {millis} ms; the threshold is {limit} ms.", member_name(member));
     Some(Finding::new(code, severity, evidence))

@@ -39,28 +39,29 @@ pub struct ClusterObservation<'a> {
 pub struct Evaluation {
     pub findings: Vec<Finding>,
     /// Codes that cannot be evaluated now. Their alerts neither fire nor resolve.
-    pub undecided: Vec<Code>,
+    pub unevaluated_codes: Vec<Code>,
 }
 
 /// The findings of one cluster.
 pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     let ClusterObservation { view, operation, now, .. } = *observed;
     let outage = outage_finding(view, observed.diagnosis);
-    let mut undecided = Vec::new();
+    let mut unevaluated_codes = Vec::new();
     if outage.is_some() || !view.is_polled() {
         // Suspend the other alerts, so that an outage fires only one alert. Unreachable members also report nothing
         // that could resolve an older alert.
-        let independent = [Code::NoQuorum, Code::Unreachable, Code::Unfenced];
-        undecided.extend(Code::ALL.iter().copied().filter(|code| !view.is_polled() || !independent.contains(code)));
+        let outage_codes = [Code::NoQuorum, Code::Unreachable, Code::Unfenced];
+        unevaluated_codes
+            .extend(Code::ALL.iter().copied().filter(|code| !view.is_polled() || !outage_codes.contains(code)));
     }
     if observed.backups.is_none() {
-        undecided.extend([Code::BackupFailed, Code::BackupOverdue, Code::DrillFailed, Code::DrillOverdue]);
+        unevaluated_codes.extend([Code::BackupFailed, Code::BackupOverdue, Code::DrillFailed, Code::DrillOverdue]);
     }
     if observed.diagnosis.is_none() {
-        undecided.extend([Code::UnsafeRestart, Code::PendingChange, Code::LoginFailed]);
+        unevaluated_codes.extend([Code::UnsafeRestart, Code::PendingChange, Code::LoginFailed]);
     }
     if observed.inspection.is_none() {
-        undecided.extend([Code::LowDisk, Code::CertificateExpiry, Code::NotRestorable, Code::ZoneRisk]);
+        unevaluated_codes.extend([Code::LowDisk, Code::CertificateExpiry, Code::NotRestorable, Code::ZoneRisk]);
     }
 
     let mut findings = match outage {
@@ -80,19 +81,19 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     let mut hidden = operation.map(|operation| expected_findings(operation, view)).unwrap_or_default();
     if view.is_polled() && hidden.contains(&Code::NoQuorum) {
         // A planned outage fires no alert, so an overdue confirmation must still fire its own alert.
-        undecided.retain(|code| *code != Code::OperationPaused);
+        unevaluated_codes.retain(|code| *code != Code::OperationPaused);
     }
     if findings.iter().any(|finding| finding.code == Code::NoSpace) {
         hidden.extend([Code::QuotaUsage, Code::Fragmentation]);
     }
     findings.retain(|finding| !hidden.contains(&finding.code));
-    undecided.extend(hidden);
+    unevaluated_codes.extend(hidden);
     // The parameters of `finish_removal` name only the task.
-    let about_cluster = findings.iter_mut().filter(|finding| finding.code != Code::Unfenced);
-    for params in about_cluster.filter_map(|finding| finding.fix_params.as_mut()) {
+    let cluster_findings = findings.iter_mut().filter(|finding| finding.code != Code::Unfenced);
+    for params in cluster_findings.filter_map(|finding| finding.fix_params.as_mut()) {
         params["cluster"] = json!(view.id);
     }
-    Evaluation { findings, undecided }
+    Evaluation { findings, unevaluated_codes }
 }
 
 /// The findings that an operation can cause while it proceeds as planned.
@@ -125,7 +126,7 @@ fn outage_finding(view: &ClusterView, diagnosis: Option<&Diagnosis>) -> Option<F
         HealthReason::Unreachable => (Code::Unreachable, "The console cannot reach a quorum of the members"),
         _ => return None,
     };
-    let mut evidence = format!("{summary}: {}.", view.reachable_text());
+    let mut evidence = format!("{summary}: {}.", view.describe_reachable_voters());
     let unreachable: Vec<String> = view.members.iter().filter(|member| member.poll_failed()).map(member_name).collect();
     if let Some(error) = view.members.iter().find_map(MemberView::connection_error) {
         evidence += &format!(" No response from {} ({error}).", unreachable.join(", "));
@@ -133,7 +134,7 @@ fn outage_finding(view: &ClusterView, diagnosis: Option<&Diagnosis>) -> Option<F
     let finding = Finding::new(code, Severity::Critical, evidence);
     Some(match diagnosis {
         Some(diagnosis) => causes::outage(&finding, view, diagnosis),
-        None => finding.with_form_fix(OperationKind::RescueCluster),
+        None => finding.with_fix_needing_input(OperationKind::RescueCluster),
     })
 }
 
@@ -167,7 +168,7 @@ fn member_down(view: &ClusterView, member: &MemberView, diagnosis: Option<&Diagn
     } else if member.role == MemberRole::Learner || member.name.is_empty() {
         finding.with_fix_params(OperationKind::RemoveMember, json!({"member": member.id}))
     } else {
-        finding.with_form_fix(OperationKind::ReplaceMember)
+        finding.with_fix_needing_input(OperationKind::ReplaceMember)
     })
 }
 
@@ -202,7 +203,7 @@ fn unfenced(host: &str, observed: &ClusterObservation<'_>) -> Finding {
     let is_fence = |task: &&HostTask| task.fences_member && task.cluster == observed.view.id && task.host_name == host;
     match observed.tasks.iter().find(is_fence) {
         Some(task) => finding.with_fix_params(OperationKind::FinishRemoval, json!({"task": task.id})),
-        None => finding.with_form_fix(OperationKind::FinishRemoval),
+        None => finding.with_fix_needing_input(OperationKind::FinishRemoval),
     }
 }
 
@@ -212,8 +213,8 @@ pub fn paused_operation(operation: &OperationSummary, now: Timestamp) -> Option<
     let (severity, evidence) = match operation.state {
         OperationState::Stuck => (Severity::Warning, format!("“{title}” stopped at “{current}”: {reason}")),
         OperationState::Waiting => {
-            let forgotten = now.since(operation.updated_at) >= CONFIRMATION_OVERDUE_MILLIS;
-            let severity = if forgotten { Severity::Warning } else { Severity::Advice };
+            let is_overdue = now.since(operation.updated_at) >= CONFIRMATION_OVERDUE_MILLIS;
+            let severity = if is_overdue { Severity::Warning } else { Severity::Advice };
             (severity, format!("“{title}” needs a confirmation for “{current}”."))
         }
         _ => return None,

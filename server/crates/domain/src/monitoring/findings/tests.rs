@@ -111,7 +111,7 @@ impl Cluster {
         let mut sent = Vec::new();
         for _ in 0..seconds {
             self.now = self.now.plus_millis(1000);
-            let Evaluation { findings, undecided } = self.evaluate();
+            let Evaluation { findings, unevaluated_codes } = self.evaluate();
             let status = |finding: Finding| FindingStatus {
                 cluster: None,
                 cluster_name: String::new(),
@@ -120,7 +120,7 @@ impl Cluster {
                 finding,
             };
             let current: Vec<_> = findings.into_iter().map(status).collect();
-            for alert in self.incidents.advance(&current, &undecided, &[], self.now) {
+            for alert in self.incidents.advance(&current, &unevaluated_codes, &[], self.now) {
                 sent.push(format!(
                     "{}{}",
                     if alert.resolved_at.is_some() { '-' } else { '+' },
@@ -318,8 +318,11 @@ fn expiry_finding_offers_a_renewal_only_with_the_ca_key() {
 
 #[test]
 fn expiry_finding_reports_the_certificate_that_expires_first() {
-    let ending = |label: &str, usage, day: i64| (label.to_owned(), usage, Timestamp(day * DAY));
-    let certificates = vec![ending("m1 peer port", CertificateUse::Peer, 50), ending("CA", CertificateUse::Ca, 40)];
+    let certificate_expiring = |label: &str, usage, day: i64| (label.to_owned(), usage, Timestamp(day * DAY));
+    let certificates = vec![
+        certificate_expiring("m1 peer port", CertificateUse::Peer, 50),
+        certificate_expiring("CA", CertificateUse::Ca, 40),
+    ];
     let inspection = Inspection { certificates, ..Inspection::default() };
     let finding_on_day = |day: i64| expiring_certificates(&inspection, 30, Timestamp(day * DAY));
     assert_eq!(finding_on_day(9), None);

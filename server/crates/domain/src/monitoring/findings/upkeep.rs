@@ -107,7 +107,7 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
         findings.extend(expiring_certificates(inspection, observed.thresholds.certificate_days, observed.now));
         findings.extend(inspection.not_restorable.clone());
         findings.extend(drift_finding(inspection));
-        findings.extend(inspection.former_endpoints.iter().filter_map(unknown_cluster));
+        findings.extend(inspection.former_endpoints.iter().filter_map(unknown_cluster_finding));
         findings.extend((!inspection.critical_zones.is_empty()).then(|| {
             let zones = inspection.critical_zones.join(" or ");
             let evidence =
@@ -185,7 +185,7 @@ pub fn expiring_certificates(inspection: &Inspection, days: u32, now: Timestamp)
     })
 }
 
-fn unknown_cluster(endpoint: &FormerEndpoint) -> Option<Finding> {
+fn unknown_cluster_finding(endpoint: &FormerEndpoint) -> Option<Finding> {
     let FormerEndpoint { host_name, client_url, serves_etcd, .. } = endpoint;
     serves_etcd.then(|| {
         let evidence = format!(
@@ -224,6 +224,6 @@ fn version_issues_finding(view: &ClusterView) -> Option<Finding> {
     let is_fixed = |patch: &Version| *patch > running && !patch.known_issues().contains(&worst);
     Some(match newest.and_then(Version::latest_patch).filter(is_fixed) {
         Some(version) => finding.with_fix_params(OperationKind::UpgradeCluster, json!({"version": version})),
-        None => finding.with_form_fix(OperationKind::UpgradeCluster),
+        None => finding.with_fix_needing_input(OperationKind::UpgradeCluster),
     })
 }

@@ -58,14 +58,14 @@ impl HostNetwork {
     fn has_lost_address(&self, ip: IpAddr, peer_url: &str, settings: &Settings) -> bool {
         let is_bound = LISTENERS.into_iter().any(|key| listeners(settings, key).any(|url| ip_of(url) == Some(ip)));
         // A wildcard listener is no evidence, but a host that the console reaches at a local address needs no NAT.
-        let on_wildcard =
+        let listens_on_wildcard =
             listeners(settings, PEER_LISTENERS).any(|url| split_url(url).is_ok_and(|(host, _)| is_wildcard(&host)));
         let is_direct = self.ssh.is_some_and(|ssh| self.addresses.contains(&ssh));
-        self.lacks_address(ip) && (is_bound || (on_wildcard && is_direct && ip_of(peer_url) == Some(ip)))
+        self.lacks_address(ip) && (is_bound || (listens_on_wildcard && is_direct && ip_of(peer_url) == Some(ip)))
     }
 
     /// Whether the member cannot rejoin after a restart, because its peers cannot connect to it.
-    pub fn isolates(&self, peer_url: &str, settings: &Settings) -> bool {
+    pub fn is_member_isolated(&self, peer_url: &str, settings: &Settings) -> bool {
         let urls = listeners(settings, PEER_LISTENERS).chain([peer_url]);
         urls.filter_map(ip_of).any(|ip| self.has_lost_address(ip, peer_url, settings))
     }
@@ -237,7 +237,7 @@ mod tests {
         ] {
             let (network, old, settings) = (network(addresses, ssh), urls("10.0.0.1"), listening_on(listen));
             assert_eq!(network.propose(&old, None, &settings).ok(), expected.map(urls), "{addresses} {ssh} {listen}");
-            assert_eq!(network.isolates(&old.peer_url, &settings), expected != Some("10.0.0.1"));
+            assert_eq!(network.is_member_isolated(&old.peer_url, &settings), expected != Some("10.0.0.1"));
         }
     }
 

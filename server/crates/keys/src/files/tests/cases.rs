@@ -18,11 +18,11 @@ fn encodings(file: &[u8]) -> Vec<Vec<u8>> {
     let mut all = vec![file.to_vec()];
     if let Ok(text) = std::str::from_utf8(file) {
         let crlf = text.replace("\r\n", "\n").replace('\n', "\r\n");
-        let marked = format!("\u{feff}{crlf}");
-        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let with_bom = format!("\u{feff}{crlf}");
+        let utf16: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
         all.extend([gzip(&utf16), utf16[2..].to_vec(), utf16]);
-        all.push(marked.encode_utf16().flat_map(u16::to_be_bytes).collect());
-        all.extend([gzip(file), crlf.into_bytes(), marked.into_bytes()]);
+        all.push(with_bom.encode_utf16().flat_map(u16::to_be_bytes).collect());
+        all.extend([gzip(file), crlf.into_bytes(), with_bom.into_bytes()]);
     }
     all
 }
@@ -96,7 +96,7 @@ fn files_without_values_cause_a_warning() {
 }
 
 #[test]
-fn hex_is_decoded_and_reported() {
+fn hex_encoded_file_is_decoded_and_its_encoding_is_reported() {
     for name in ["etcdctl-hex.txt", "workbench.txt"] {
         assert_reads(case(name), AUTO, ImportFormat::EtcdctlSimple, APP, &[]);
         assert_eq!(parse(&case(name), name, AUTO).unwrap().1.decode, Some(ImportDecoding::Hex));

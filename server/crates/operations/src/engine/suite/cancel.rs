@@ -24,7 +24,7 @@ impl Fixture {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::select! { _outcome = self.run_confirming(&engine) => {}, () = cancel => {} }
+        tokio::select! { _outcome = self.run_and_confirm_steps(&engine) => {}, () = cancel => {} }
     }
 
     /// The steps that have applied at least one lane.

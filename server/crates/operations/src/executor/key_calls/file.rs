@@ -4,7 +4,7 @@ use crate::context::KeyFileStore;
 use crate::error::CallError;
 use quorate_domain::KeyFileId;
 use quorate_domain::keys::Key;
-use quorate_keys::bulk::{self, PartWriter};
+use quorate_keys::bulk::{self, NdjsonPartWriter};
 use quorate_keys::files::KeyRecord;
 use secrecy::{ExposeSecret, SecretString};
 use std::collections::VecDeque;
@@ -84,13 +84,13 @@ impl KeyFileReader {
 pub(super) struct KeyFileWriter {
     store: Arc<dyn KeyFileStore>,
     id: KeyFileId,
-    writer: PartWriter,
+    writer: NdjsonPartWriter,
     parts: u32,
 }
 
 impl KeyFileWriter {
     pub(super) fn new(store: &Arc<dyn KeyFileStore>, id: KeyFileId) -> Result<Self, CallError> {
-        let writer = PartWriter::new().map_err(|error| error.to_string())?;
+        let writer = NdjsonPartWriter::new().map_err(|error| error.to_string())?;
         Ok(Self { store: store.clone(), id, writer, parts: 0 })
     }
 

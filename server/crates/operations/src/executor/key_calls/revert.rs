@@ -23,7 +23,7 @@ impl BulkRun<'_> {
         let Some(mut after) = self.create_file(&KeyFileRef::Backup, "before undo_changes").await? else {
             return Ok(());
         };
-        let mut before = self.start_file(&KeyFileRef::Copied, "taken by undo_changes").await?;
+        let mut before = self.create_or_replace_file(&KeyFileRef::Copied, "taken by undo_changes").await?;
         let executor = self.executor;
         let cluster =
             executor.task.cluster.as_ref().ok_or_else(|| CallError::from("the operation has no cluster ID"))?;
@@ -58,7 +58,7 @@ impl BulkRun<'_> {
     }
 
     pub(super) async fn revert(&mut self) -> Result<(), OperationError> {
-        self.transition(&KeyFileRef::Backup, &KeyFileRef::Copied, true).await
+        self.apply_transition(&KeyFileRef::Backup, &KeyFileRef::Copied, true).await
     }
 
     pub(super) async fn undo_revert(&mut self) -> Result<(), OperationError> {
@@ -67,11 +67,11 @@ impl BulkRun<'_> {
             return Ok(());
         }
         // The reverted keys have new revisions, so only their content identifies them.
-        self.transition(&KeyFileRef::Copied, &KeyFileRef::Backup, false).await
+        self.apply_transition(&KeyFileRef::Copied, &KeyFileRef::Backup, false).await
     }
 
     /// Changes the keys from their state in the file `from` to their state in the file `to`.
-    async fn transition(
+    async fn apply_transition(
         &mut self,
         from: &KeyFileRef,
         to: &KeyFileRef,

@@ -8,7 +8,7 @@ use quorate_domain::operations::{StepProgress, format_thousands};
 use std::time::Instant;
 
 #[derive(Default)]
-pub(super) struct Tally {
+pub(super) struct BulkKeyCounts {
     pub(super) applied: u64,
     pub(super) unchanged: u64,
     pub(super) skipped: u64,
@@ -49,7 +49,7 @@ impl BulkRun<'_> {
     }
 
     pub(super) fn print_summary(&self, done_label: &str, unchanged_label: &str, skipped_label: &str) {
-        let Tally { applied: done, unchanged, skipped, .. } = &self.tally;
+        let BulkKeyCounts { applied: done, unchanged, skipped, .. } = &self.tally;
         let parts = [(done, done_label), (unchanged, unchanged_label), (skipped, skipped_label)];
         let labels: Vec<String> = parts
             .into_iter()

@@ -22,7 +22,7 @@ pub(super) fn target(params: &AdoptParams) -> ClusterTarget {
 }
 
 /// Connects to the first of `params.endpoint` that responds.
-pub(super) async fn first_member(
+pub(super) async fn connect_to_first_endpoint(
     planner: &Planner,
     locator: &mut Locator<'_>,
     params: &AdoptParams,

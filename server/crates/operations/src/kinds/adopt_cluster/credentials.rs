@@ -34,7 +34,7 @@ const KEY_PAIR_SETTINGS: [(&str, &str); 5] = [
 
 /// The TLS files that an adoption plan imports. Contains no private key.
 #[derive(Default)]
-pub(super) struct Imports {
+pub(super) struct TlsImports {
     pub steps: Vec<Step>,
     /// The ID under which the imported credentials will be stored.
     pub access: Option<SecretId>,
@@ -48,8 +48,8 @@ pub(super) async fn prepare(
     locator: &mut Locator<'_>,
     seed: &Result<SeedMember, CallError>,
     params: &AdoptParams,
-) -> Result<(Imports, Planner), PlanError> {
-    let (mut imports, mut planner) = (Imports::default(), planner.clone());
+) -> Result<(TlsImports, Planner), PlanError> {
+    let (mut imports, mut planner) = (TlsImports::default(), planner.clone());
     let entered = match &params.access {
         Some(id) => planner.secrets.credentials(id).await.map_err(|error| PlanError::field("endpoint", error))?,
         None => Access::default(),
@@ -195,8 +195,8 @@ fn choose_tls_files(
     let file = |name: &str| certificates.get_key_value(&setting_path(config, name)?);
     let rank = |cas: &str, chain: &str| {
         let issuers: Vec<String> = inspect_each(chain).into_iter().map(|info| info.issuer).collect();
-        let works = trusts(cas, chain, now) && check_dates(chain, now).is_ok();
-        (!works, !inspect_each(cas).iter().any(|ca| issuers.contains(&ca.subject)))
+        let is_valid_chain = trusts(cas, chain, now) && check_dates(chain, now).is_ok();
+        (!is_valid_chain, !inspect_each(cas).iter().any(|ca| issuers.contains(&ca.subject)))
     };
     let server = file("cert-file").map_or("", |(_, pem)| pem.as_str());
     let (ca, ca_pem) = CA_SETTINGS.into_iter().filter_map(file).min_by_key(|(_, pem)| rank(pem, server))?;

@@ -1,7 +1,7 @@
 //! Inspects a cluster for adoption without changing it. An unreachable member or host becomes a check; only a failure
 //! to obtain any member list is an error.
 
-use super::credentials::{self, Imports};
+use super::credentials::{self, TlsImports};
 use super::seed::{self, SeedMember};
 use super::{connect, offline};
 use crate::context::Planner;
@@ -24,7 +24,7 @@ pub(super) struct ClusterInspection {
     pub version: String,
     /// If no member responds: the file that supplied the member list, and the connection error.
     pub offline: Option<(String, CallError)>,
-    pub imports: Imports,
+    pub imports: TlsImports,
     pub members: Vec<InspectedMember>,
     /// Whether a majority confirmed the member list, or why not.
     pub confirmed: Result<(), CallError>,
@@ -219,7 +219,7 @@ async fn live_membership(
     locator: &mut Locator<'_>,
     params: &AdoptParams,
 ) -> Result<(String, Membership), CallError> {
-    let (client, status) = connect::first_member(planner, locator, params).await?;
+    let (client, status) = connect::connect_to_first_endpoint(planner, locator, params).await?;
     let members = member_list(&client).await?.members;
     let url = client.endpoint().url.clone();
     Ok((url, Membership { client: Some(client), version: status.status.version, members, offline: None }))

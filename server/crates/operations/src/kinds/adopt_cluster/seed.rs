@@ -41,7 +41,7 @@ pub(super) async fn find(
 ) -> Result<SeedMember, CallError> {
     let host = hosts.iter().find(|host| params.host.as_ref() == Some(&host.id)).ok_or("Host not found")?;
     let endpoint = params.endpoint.as_str();
-    let mut servers = locator.running_on(host).await?;
+    let mut servers = locator.servers_running_on(host).await?;
     let is_new = |server: &EtcdServer| owner(clusters, host, server).is_none();
     if !servers.iter().any(|server| (endpoint.is_empty() && is_new(server)) || serves(server, endpoint)) {
         let connection = planner.connect(&host.id, &host.name).await?;

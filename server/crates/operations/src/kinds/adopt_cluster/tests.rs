@@ -1,4 +1,4 @@
-use super::credentials::Imports;
+use super::credentials::TlsImports;
 use super::*;
 use crate::config::MemberConfig;
 use crate::discover::EtcdServer;
@@ -39,7 +39,7 @@ fn inspection() -> ClusterInspection {
     ClusterInspection {
         version: "3.5.16".into(),
         offline: None,
-        imports: Imports::default(),
+        imports: TlsImports::default(),
         members: (1..=3).map(member).collect(),
         confirmed: Ok(()),
         managed_as: None,
@@ -75,7 +75,7 @@ fn verdict(plan: &Plan, name: &str, subject: &str) -> Option<Verdict> {
 }
 
 #[test]
-fn adoption_only_records_the_inspected_cluster() {
+fn adoption_plan_has_one_step_that_registers_the_cluster() {
     let plan = plan(&inspection());
     assert!(plan.can_start() && plan.steps.len() == 1 && plan.hosts.len() == 3);
     let new = registered_cluster(&plan);
@@ -106,7 +106,7 @@ fn uninspected_members_get_warnings_and_stay_unmanaged() {
 #[test]
 fn a_cluster_that_is_down_is_adopted_with_the_imported_credentials() {
     let access = Some(SecretId::from_random([4; 10]));
-    let imports = Imports { access: access.clone(), ..Imports::default() };
+    let imports = TlsImports { access: access.clone(), ..TlsImports::default() };
     let offline = Some(("db on lab1".to_owned(), "connection refused".into()));
     let plan = plan(&ClusterInspection { offline, imports, ..inspection() });
     assert!(plan.can_start() && plan.params["access"].is_null());

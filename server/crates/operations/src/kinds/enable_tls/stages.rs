@@ -1,6 +1,6 @@
 //! The intermediate and final configurations of a member during the migration from HTTP to HTTPS.
 
-use crate::certificates::{Side, managed_settings};
+use crate::certificates::{TlsSide, managed_settings};
 use crate::config::{MemberConfig, SettingChange};
 
 const CLIENT_LISTENERS: [&str; 2] = ["listen-client-urls", "listen-client-http-urls"];
@@ -25,7 +25,7 @@ impl Stages {
         peer_url: &str,
         initial_cluster: &str,
     ) -> Result<Self, String> {
-        let side_of = |name: &str| if name.starts_with("peer-") { Side::Peer } else { Side::Client };
+        let side_of = |name: &str| if name.starts_with("peer-") { TlsSide::Peer } else { TlsSide::Client };
         let mut dual_changes: Vec<SettingChange> = managed_settings();
         dual_changes.retain(|(name, _)| !uses_tls(config, side_of(name)));
         let mut https_only_changes: Vec<SettingChange> = Vec::new();
@@ -62,8 +62,8 @@ impl Stages {
     }
 }
 
-pub(super) fn uses_tls(config: &MemberConfig, side: Side) -> bool {
-    let name = if side == Side::Peer { "listen-peer-urls" } else { "listen-client-urls" };
+pub(super) fn uses_tls(config: &MemberConfig, side: TlsSide) -> bool {
+    let name = if side == TlsSide::Peer { "listen-peer-urls" } else { "listen-client-urls" };
     urls(config, name).iter().any(|url| url.starts_with("https://"))
 }
 

@@ -118,8 +118,9 @@ fn removes_the_start_block_from_the_removed_members_unit() {
             &MembershipStatus::NotMember,
         )
     };
-    let lifts = |plan: &Plan| serde_json::to_string(&plan.steps[0]).expect("json").contains("quorate-hold");
-    assert!(lifts(&plan(true)) && !lifts(&plan(false)));
+    let removes_start_block =
+        |plan: &Plan| serde_json::to_string(&plan.steps[0]).expect("json").contains("quorate-hold");
+    assert!(removes_start_block(&plan(true)) && !removes_start_block(&plan(false)));
 }
 
 #[test]

@@ -16,7 +16,7 @@ const LEADER_WAIT_SECONDS: u32 = 60;
 
 pub(super) fn build(params: &InstallParams, hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
     let mut steps = hosts.preparation_steps();
-    steps.extend(certificate_authority(params, target));
+    steps.extend(create_ca_step(params, target));
     steps.push(write_files(params, hosts, target, InitialState::New));
     steps.extend(start(hosts, target));
     steps.push(agreement_step(target));
@@ -41,7 +41,7 @@ pub(in crate::kinds) fn register_step(params: &InstallParams, target: &ClusterTa
     step
 }
 
-pub(in crate::kinds) fn certificate_authority(params: &InstallParams, target: &ClusterTarget) -> Option<Step> {
+pub(in crate::kinds) fn create_ca_step(params: &InstallParams, target: &ClusterTarget) -> Option<Step> {
     let (access, slot) = (target.access.clone().filter(|_| params.scheme == Scheme::Https)?, CaSlot::Current);
     let credentials =
         PkiWork::ConsoleCredentials { access, issuer: Some(slot), trust: vec![slot], extra_pem: String::new() };
@@ -142,8 +142,8 @@ fn render_conf(
         return plain;
     }
     // Editing the console's own YAML cannot fail. If it did, etcd would refuse https listeners without certificates.
-    let secured = MemberConfig::from_yaml(&plain).with(&certificates::managed_settings());
-    secured.map_or(plain, |config| config.main_file().text.clone())
+    let tls_config = MemberConfig::from_yaml(&plain).with(&certificates::managed_settings());
+    tls_config.map_or(plain, |config| config.main_file().text.clone())
 }
 
 fn wait_for_agreement(target: &ClusterTarget) -> Action {

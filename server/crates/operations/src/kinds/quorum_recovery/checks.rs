@@ -188,11 +188,11 @@ pub(super) fn source_check(
 ) -> Check {
     let options = report.options(inputs.snapshot.as_ref());
     let option = options.iter().find(|option| option.source == *source);
-    let taking_part = |host: &HostId| restores.iter().any(|restore| restore.member_host.host.id == *host);
+    let is_restored_host = |host: &HostId| restores.iter().any(|restore| restore.member_host.host.id == *host);
     let (verdict, message) = match (option, source_host(source)) {
         (Some(option), _) if !option.refused.is_empty() => (Verdict::Fail, option.refused.clone()),
         (None, _) => (Verdict::Fail, "no data found on the selected host".into()),
-        (Some(_), Some(host)) if !taking_part(host) => {
+        (Some(_), Some(host)) if !is_restored_host(host) => {
             (Verdict::Fail, "the selected host cannot take part in the recovery".into())
         }
         (Some(_), None) if restores.is_empty() => {

@@ -67,7 +67,7 @@ impl SurvivorReport {
         let mut survivors = self.survivors.clone();
         for MemberHost { member, host, inspection } in &self.member_hosts {
             if let (Some(network), Ok(inspection)) = (self.networks.get(&host.id), inspection)
-                && network.isolates(&member.peer_url, inspection.open_config().settings())
+                && network.is_member_isolated(&member.peer_url, inspection.open_config().settings())
                 && let Some(survivor) = survivors.iter_mut().find(|survivor| survivor.member == member.name)
             {
                 survivor.state = SurvivorState::Failed;
@@ -135,13 +135,13 @@ pub(super) async fn inspect_survivors(
     let recorded = record.members.iter().filter_map(|member| Some((&member.name, member.host.as_ref()?)));
     let hosts: Vec<_> =
         recorded.chain(late_hosts.iter().map(|member_host| (&member_host.member.name, &member_host.host.id))).collect();
-    let off_names: Vec<String> =
+    let powered_off_names: Vec<String> =
         hosts.iter().filter(|(_, host)| off.contains(host)).map(|(name, _)| (*name).clone()).collect();
     let contacts = join_all(hosts.iter().map(async |(name, host)| {
         let error = check_host_reachable(planner, host, name, off.contains(host)).await.err()?;
         Some(((*host).clone(), error))
     }));
-    let (probe, contacts) = tokio::join!(planner.probe_quorum(&target, &off_names), contacts);
+    let (probe, contacts) = tokio::join!(planner.probe_quorum(&target, &powered_off_names), contacts);
     let unreachable: BTreeMap<HostId, CallError> = contacts.into_iter().flatten().collect();
     let (mut member_hosts, _) = inspect_hosts_except(planner, record, token, &unreachable).await?;
     member_hosts.extend(late_hosts);

@@ -1,7 +1,7 @@
 //! Moves members to new URLs during a quorum recovery, because their hosts have new addresses. Changes no host.
 
 use super::{MemberDisposition, SurvivorReport, disposition};
-use crate::certificates::{Side, TlsFiles};
+use crate::certificates::{TlsFiles, TlsSide};
 use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::error::{CallError, PlanError};
@@ -113,7 +113,7 @@ async fn reissue(
 ) -> Result<ReversibleActions, Check> {
     let MemberHost { member, host, .. } = member_host;
     let mut moves = Vec::new();
-    for (side, url) in [(Side::Peer, &member.peer_url), (Side::Client, &member.client_url)] {
+    for (side, url) in [(TlsSide::Peer, &member.peer_url), (TlsSide::Client, &member.client_url)] {
         if let Ok((to, _)) = split_url(url)
             && url.starts_with("https:")
         {

@@ -16,7 +16,7 @@ use crate::restoring::{MemberRestore, RestorePlanBuilder, ports};
 use crate::service::{self, PriorState, Service};
 use crate::steps::ReversibleActions;
 use crate::steps::rescue::{self, DATABASE, RecoveryEtcd, RequiredData, cold_copy, copy_path};
-use crate::steps::restore::{RestoreSpec, processing_seconds, transfer_seconds};
+use crate::steps::restore::{RestoreSpec, processing_timeout_seconds, transfer_timeout_seconds};
 use crate::steps::retire::Retirement;
 use quorate_domain::HostId;
 use quorate_domain::backups::snapshots::SurvivingData;
@@ -188,12 +188,12 @@ impl RecoveryPlanBuilder<'_> {
         let token = self.restore.token;
         let included = self.restore.members.iter().zip(&self.member_data).filter_map(|(restore, data)| {
             let (seconds, required) =
-                (processing_seconds((*data)?.bytes.0), self.source.required_data(&restore.member_host.host.id));
+                (processing_timeout_seconds((*data)?.bytes.0), self.source.required_data(&restore.member_host.host.id));
             Some(restore.lane(cold_copy(restore.spec.data_dir, restore.spec.wal_dir, token, seconds, required)))
         });
         let excluded = self.excluded.iter().filter(|excluded| excluded.has_data);
         let excluded = excluded.map(|excluded| {
-            let seconds = processing_seconds(excluded.bytes);
+            let seconds = processing_timeout_seconds(excluded.bytes);
             excluded.lane(cold_copy(&excluded.member.data_dir, excluded.wal_dir, token, seconds, RequiredData::Nothing))
         });
         let lanes: Vec<Lane> = included.chain(excluded).collect();
@@ -246,7 +246,7 @@ impl RecoveryPlanBuilder<'_> {
             };
             let transfer = self.transfer_action(restore, host, &path, bytes);
             // The checksum is unknown at planning time. The file moves only between these hosts, through the console.
-            let work = restore.spec.prepare_from(vec![transfer], processing_seconds(bytes), false);
+            let work = restore.spec.prepare_from(vec![transfer], processing_timeout_seconds(bytes), false);
             Lane { unless: Some(restore.spec.is_prepared()), ..restore.lane(work) }
         })
     }
@@ -255,7 +255,7 @@ impl RecoveryPlanBuilder<'_> {
         let spec: &RestoreSpec<'_> = &restore.spec;
         let database = spec.database_path();
         if restore.member_host.host.id == *host {
-            return rescue::copy_for_restore(path, &database, processing_seconds(bytes));
+            return rescue::copy_for_restore(path, &database, processing_timeout_seconds(bytes));
         }
         let name = self.member_restore(host).map_or("", |from| from.member_host.host.name.as_str());
         Effect::Snapshot(SnapshotWork::CopyFromHost {
@@ -263,7 +263,7 @@ impl RecoveryPlanBuilder<'_> {
             from_name: name.to_owned(),
             source: path.to_owned(),
             path: database,
-            deadline_seconds: transfer_seconds(bytes),
+            deadline_seconds: transfer_timeout_seconds(bytes),
         })
         .into()
     }
@@ -299,7 +299,11 @@ impl ExcludedMember<'_> {
     /// Stops the member and verifies that it has stopped, so that old data is never served alongside the recovered
     /// cluster.
     fn stop(&self) -> Vec<Action> {
-        self.service().stop_and_verify(&self.member.data_dir, ports(self.member), service::STOP_WITHOUT_QUORUM_SECONDS)
+        self.service().stop_and_verify(
+            &self.member.data_dir,
+            ports(self.member),
+            service::STOP_TIMEOUT_WITHOUT_QUORUM_SECONDS,
+        )
     }
 
     /// Moves the data aside, disables the unit, and replaces its hold with a fence.
@@ -307,6 +311,6 @@ impl ExcludedMember<'_> {
         let retirement =
             Retirement { service: self.service(), data_dir: &self.member.data_dir, wal_dir: self.wal_dir, token }
                 .with_fence();
-        retirement.then(ReversibleActions { actions: self.service().lift_hold(), undo: Vec::new() })
+        retirement.then(ReversibleActions { actions: self.service().release_hold(), undo: Vec::new() })
     }
 }

@@ -313,7 +313,7 @@ fn hold_and_stop_steps_first_verify_that_there_is_no_quorum() {
 }
 
 #[test]
-fn snapshot_from_a_newer_etcd_is_a_refused_option() {
+fn snapshot_from_a_newer_etcd_is_rejected_as_a_recovery_source() {
     let (record, mut report) = survivor_report(3, 1);
     let newer = Snapshot {
         id: quorate_domain::SnapshotId::from_random([8; 10]),

@@ -3,7 +3,7 @@
 use crate::config::{MemberConfig, SettingChange};
 use crate::diagnosis::{InspectedHost, InspectedMember};
 use crate::effect::Run;
-use crate::provision::{Recipient, resolve_archives};
+use crate::provision::{ArchiveTarget, resolve_archives};
 use crate::restoring::settings;
 use crate::service;
 use crate::steps::{ReversibleActions, binaries, files};
@@ -76,7 +76,7 @@ async fn reinstall_binaries(
         let transfer = if source == BinarySource::Push { binaries::push } else { binaries::download };
         let params =
             InstallParams { version, source, download_url: download_url.into(), ..InstallParams::new("", Vec::new()) };
-        let recipient = Recipient { host: host.connection.as_deref(), arch: facts.arch, needs_archive: true };
+        let recipient = ArchiveTarget { host: host.connection.as_deref(), arch: facts.arch, needs_archive: true };
         let resolved = resolve_archives(&params, vec![recipient]).await;
         let available = resolved.checks.iter().all(|check| check.verdict != Verdict::Fail);
         if let Some(release) = facts.arch.and_then(|arch| resolved.for_arch(arch)).filter(|_| available) {

@@ -19,12 +19,12 @@ pub(in crate::kinds) fn inspection(n: u8) -> HostInspection {
         etcdutl: "/usr/bin/etcdutl".into(),
         etcdutl_version: Some(Version::new(3, 5, 16)),
         arch: None,
-        tool_release: None,
+        etcdutl_release: None,
         data_free_bytes: Some(8 << 30),
         staging_free_bytes: Some(8 << 30),
         owner: "etcd:etcd".into(),
         token_used: false,
-        has_aside_data: false,
+        has_moved_aside_data: false,
         held: false,
         config: MemberConfig::from_yaml(&CONF.replace("lab1", &format!("lab{n}"))),
         config_before: None,
@@ -63,7 +63,7 @@ fn lanes<'p>(plan: &'p Plan, key: &str) -> &'p [Lane] {
 }
 
 #[test]
-fn restore_precedes_start_and_admits_clients_after_confirmation() {
+fn restores_data_before_starting_members_and_admits_clients_after_confirmation() {
     let plan = sample_plan();
     let keys: Vec<&str> = plan.steps.iter().map(|s| s.key.as_str()).collect();
     let expected = [
@@ -203,7 +203,7 @@ fn distinguishes_a_separate_wal_directory_from_the_default() {
 }
 
 #[test]
-fn runbook_is_valid_shell_and_prompts_before_opening() {
+fn runbook_is_valid_shell_and_prompts_before_admitting_clients() {
     let script = crate::runbook::render(&sample_plan());
     let check = std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs");
     assert!(check.success(), "{script}");
@@ -218,12 +218,13 @@ fn runbook_is_valid_shell_and_prompts_before_opening() {
 #[test]
 fn etcdutl_is_staged_before_the_outage_only_where_it_is_missing() {
     let plan = plan_with(|member_hosts, _, _| {
-        member_hosts[1].inspection.as_mut().expect("inspected").tool_release = Some(crate::steps::binaries::Release {
-            version: Version::new(3, 5, 16),
-            arch: quorate_domain::etcd::version::Arch::Amd64,
-            sha256: "ab".repeat(32),
-            base_url: "http://mirror.invalid".into(),
-        });
+        member_hosts[1].inspection.as_mut().expect("inspected").etcdutl_release =
+            Some(crate::steps::binaries::Release {
+                version: Version::new(3, 5, 16),
+                arch: quorate_domain::etcd::version::Arch::Amd64,
+                sha256: "ab".repeat(32),
+                base_url: "http://mirror.invalid".into(),
+            });
     });
     let keys: Vec<&str> = plan.steps.iter().map(|step| step.key.as_str()).collect();
     assert_eq!(keys[..4], ["save", "fetch", "etcdutl", "prepare"]);

@@ -1,6 +1,8 @@
 //! Detects Patroni and Kubernetes from their keys in etcd, and reports how authentication affects them.
 
-use quorate_domain::clusters::patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login};
+use quorate_domain::clusters::patroni::{
+    PATRONI_UPGRADE_ADVICE, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login,
+};
 use quorate_domain::etcd::auth::{EtcdAuth, ROOT};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::keys::Key;
@@ -70,7 +72,8 @@ fn patroni_version_check(scope: &PatroniScope, nodes: &[PatroniNode], etcd: Vers
     } else {
         format!("{old}: works with authentication on etcd {etcd}, but fails from etcd 3.5.28 and 3.6.9 on")
     };
-    (!old.is_empty()).then(|| Check::new("patroni_version", scope.name(), Verdict::Warn, message, LOGIN_FIX))
+    (!old.is_empty())
+        .then(|| Check::new("patroni_version", scope.name(), Verdict::Warn, message, PATRONI_UPGRADE_ADVICE))
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 use super::{Node, TlsSurvey};
-use crate::certificates::{KeyPairFiles, Side, TlsFiles, TrustFile, credentials_id};
+use crate::certificates::{KeyPairFiles, TlsFiles, TlsSide, TrustedCaFile, credentials_id};
 use crate::config::MemberConfig;
 use crate::effect::MemberTarget;
 use crate::membership::{PlanningContext, sample};
@@ -41,7 +41,7 @@ pub fn secured() -> TlsSurvey {
         let pair = ca.issue_member(name, &[name.to_owned()], NOW).expect("issued");
         inspect(&pair.certificate).expect("readable")
     };
-    let (sides, ownership) = (vec![Side::Client, Side::Peer], Ownership::new("etcd", "etcd", 0o644));
+    let (sides, ownership) = (vec![TlsSide::Client, TlsSide::Peer], Ownership::new("etcd", "etcd", 0o644));
     for node in &mut survey.nodes {
         let pair = KeyPairFiles {
             sides: sides.clone(),
@@ -52,7 +52,7 @@ pub fn secured() -> TlsSurvey {
         };
         let (pem, cas) = (info.pem.clone(), vec![info.clone()]);
         let trust =
-            TrustFile { sides: sides.clone(), path: "/pki/ca.crt".into(), ownership: ownership.clone(), pem, cas };
+            TrustedCaFile { sides: sides.clone(), path: "/pki/ca.crt".into(), ownership: ownership.clone(), pem, cas };
         node.files = TlsFiles { pairs: vec![pair], trust: vec![trust] };
     }
     survey.context.record.access = Some(credentials_id("demo", "install"));

@@ -87,7 +87,7 @@ impl Restart<'_> {
     ) -> Step {
         let (key, service) = (format!("{stage}_{}", self.node.name()), self.node.config.service());
         let (marker, not_started) = start_marker(self.token, stage);
-        let prepare = membership::before_restart(self.before, self.member, self.outage);
+        let prepare = membership::pre_restart_actions(self.before, self.member, self.outage);
         let restart = vec![service.reset_failure(), service.restart()];
         let agree = |target: &ClusterTarget| vec![membership::wait_for_agreement(target, &[])];
         // In a cluster without failure tolerance, a member that failed to start leaves no quorum for a leadership

@@ -1,6 +1,6 @@
 //! Makes sure that a member's certificates are valid for its new URLs.
 
-use crate::certificates::{Side, TlsFiles, issuer};
+use crate::certificates::{TlsFiles, TlsSide, issuer};
 use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::PkiWork;
@@ -14,7 +14,7 @@ use quorate_domain::pki::ClusterPki;
 
 /// A TLS listener that moves to another name or address.
 pub(in crate::kinds) struct AddressChange {
-    pub side: Side,
+    pub side: TlsSide,
     pub from: String,
     pub to: String,
 }
@@ -29,8 +29,8 @@ pub(super) async fn reissue(
     let (name, member_ref) = (member.name(), member.member_ref());
     let client = member.record.as_ref().map_or(&member_ref.client_url, |record| &record.client_url);
     let urls = [
-        (Side::Peer, member_ref.peer_url.clone(), params.peer_url.clone()),
-        (Side::Client, client.clone(), super::new_client_url(member, params)),
+        (TlsSide::Peer, member_ref.peer_url.clone(), params.peer_url.clone()),
+        (TlsSide::Client, client.clone(), super::new_client_url(member, params)),
     ];
     let moves: Vec<AddressChange> = urls
         .into_iter()
@@ -78,7 +78,7 @@ pub(in crate::kinds) fn reissue_actions(
             issuer,
             common_name: pair.info.common_name.clone(),
             names: [pair.info.names.clone(), missing].concat(),
-            lifetime_days: tls.kept_lifetime_days(pair),
+            lifetime_days: tls.lifetime_days_to_preserve(pair),
             rsa: config.needs_rsa_key(),
             keep_mode: true,
             certificate: pair.certificate.clone(),

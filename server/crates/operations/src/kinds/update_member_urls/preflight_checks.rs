@@ -52,7 +52,7 @@ impl UrlPreflight {
                 context.members.iter().filter(|other| other.listed.id != params.member).collect();
             let checks = join_all(others.iter().map(|other| peer_port_check(other, &member_ref.name, &to))).await;
             for check in checks.into_iter().flatten() {
-                result.checks.push(firewall::advise(check, Some(connection.as_ref()), &to.0, to.1).await);
+                result.checks.push(firewall::add_open_port_advice(check, Some(connection.as_ref()), &to.0, to.1).await);
             }
         }
         if member_ref.client_url != params.client_url

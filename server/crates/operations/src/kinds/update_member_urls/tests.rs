@@ -51,7 +51,7 @@ fn json(actions: &[Action]) -> String {
 }
 
 #[test]
-fn updates_etcd_first_and_the_other_members_last() {
+fn updates_the_member_list_first_and_config_files_of_other_members_last() {
     let plan = sample_plan();
     assert!(plan.can_start() && plan.confirm.is_none(), "{:?}", plan.checks);
     let expected = ["update_peer_url", "write_urls", "restart_lab2", "record", "other_configurations", "verify"];
@@ -99,7 +99,7 @@ fn each_step_targets_the_members_current_urls() {
 }
 
 #[test]
-fn rollback_reverts_peer_url_then_file_then_restart() {
+fn rollback_reverts_the_peer_url_then_the_config_file_then_restarts_the_member() {
     let plan = sample_plan();
     let undo = &plan.steps[1].lanes[0].undo;
     let position = |text: &str| {

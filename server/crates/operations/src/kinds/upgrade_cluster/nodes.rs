@@ -14,7 +14,7 @@ use quorate_remote::{Command, Host, RemoteError, packages};
 use std::ops::Range;
 use std::time::Duration;
 
-const RELEASE_BYTES: u64 = 100 << 20;
+const DISK_BYTES_PER_RELEASE: u64 = 100 << 20;
 
 /// The releases whose etcdutl checks both the v2 store and the WAL.
 const V2_CHECK_VERSIONS: Range<Version> = Version::new(3, 5, 32)..Version::new(3, 6, 0);
@@ -105,7 +105,7 @@ async fn read_facts(host: &Host, binary: &str) -> Result<Facts, RemoteError> {
 impl Node<'_> {
     /// A release to stage only for its etcdutl, which must check the v2 store before an upgrade to 3.6. Many
     /// installations lack etcdutl.
-    pub fn tool_release(&self, path: &[Version]) -> Option<Version> {
+    pub fn etcdutl_release(&self, path: &[Version]) -> Option<Version> {
         let next = path.iter().find(|version| **version > self.running)?;
         let usable = self.facts.etcdutl.is_some_and(|etcdutl| V2_CHECK_VERSIONS.contains(&etcdutl));
         (V2_CHECK_VERSIONS.contains(&self.running) && *next >= V2_CHECK_VERSIONS.end && !usable).then_some(self.running)
@@ -113,7 +113,7 @@ impl Node<'_> {
 
     pub fn checks(&self, releases: usize) -> Vec<Check> {
         let (name, binary) = (self.member.name(), &self.config.binary);
-        let (free, needed) = (self.facts.free, RELEASE_BYTES * releases as u64);
+        let (free, needed) = (self.facts.free, DISK_BYTES_PER_RELEASE * releases as u64);
         let verdict = if free < needed { Verdict::Fail } else { Verdict::Pass };
         let message = format!("{} free next to {binary}, {} required", format_bytes(free), format_bytes(needed));
         let mut checks = vec![Check::new("staging_space", &name, verdict, message, "Free some space on the host")];

@@ -2,7 +2,7 @@
 
 use super::nodes::Node;
 use crate::error::PlanError;
-use crate::provision::{Recipient, ResolvedRelease, resolve_archives};
+use crate::provision::{ArchiveTarget, ResolvedRelease, resolve_archives};
 use crate::steps::ReversibleActions;
 use crate::steps::staging::StagingDir;
 use futures::future::join_all;
@@ -27,12 +27,13 @@ pub(super) struct Releases {
 /// Finds the releases, and completes `via` and `source` in `params`.
 pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut UpgradeParams) -> Result<Releases, PlanError> {
     let to = params.version;
-    let stops = upgrade::intermediate_releases(from, to).map_err(|reason| PlanError::field("version", reason))?;
+    let intermediate_versions =
+        upgrade::intermediate_releases(from, to).map_err(|reason| PlanError::field("version", reason))?;
     let offers: Vec<Option<Packages>> = nodes.iter().map(offered_packages).collect();
     let packaged = shared_releases(offers.iter().map(Option::as_ref));
     let packaged_intermediate =
         |stop: &Version| packaged.iter().copied().find(|v| v.major_minor() == stop.major_minor() && v >= stop);
-    let packaged_via: Option<Vec<Version>> = stops.iter().map(packaged_intermediate).collect();
+    let packaged_via: Option<Vec<Version>> = intermediate_versions.iter().map(packaged_intermediate).collect();
     let source = params.source.clone().unwrap_or(match packaged_via {
         Some(_) if packaged.contains(&to) => BinarySource::Package,
         _ => BinarySource::Download,
@@ -42,7 +43,10 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
         (None, Some(via)) if source == BinarySource::Package => via,
         (None, _) => {
             let arch = nodes.iter().find_map(|node| node.facts.arch).unwrap_or(Arch::Amd64);
-            join_all(stops.iter().map(|&stop| newest_intermediate_patch(&params.download_url, stop, arch))).await
+            join_all(
+                intermediate_versions.iter().map(|&stop| newest_intermediate_patch(&params.download_url, stop, arch)),
+            )
+            .await
         }
     };
     let path = upgrade::upgrade_path(from, &via, to).map_err(|reason| PlanError::field("via", reason))?;
@@ -82,13 +86,13 @@ pub(super) fn pins(node: &Node, version: Version) -> Option<(PackageManager, Vec
 
 /// The releases that at least one host needs.
 pub(super) fn staged(nodes: &[Node], path: &[Version]) -> BTreeSet<Version> {
-    nodes.iter().filter_map(|node| node.tool_release(path)).chain(path.iter().copied()).collect()
+    nodes.iter().filter_map(|node| node.etcdutl_release(path)).chain(path.iter().copied()).collect()
 }
 
 fn packages(nodes: &[Node], path: &[Version]) -> Releases {
     let check = |node: &Node| {
         let missing =
-            path.iter().copied().chain(node.tool_release(path)).find(|&version| pins(node, version).is_none());
+            path.iter().copied().chain(node.etcdutl_release(path)).find(|&version| pins(node, version).is_none());
         let (verdict, message, advice) = match (&node.facts.packages, missing) {
             (None, _) => {
                 let message = format!("{} does not belong to a package", node.config.binary);
@@ -117,7 +121,7 @@ fn packages(nodes: &[Node], path: &[Version]) -> Releases {
 async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, base_url: &str) -> Releases {
     let recipients = || {
         let hosts = nodes.iter().map(|node| (node.member.connection.as_deref(), node.facts.arch));
-        hosts.map(|(host, arch)| Recipient { host, arch, needs_archive: true }).collect()
+        hosts.map(|(host, arch)| ArchiveTarget { host, arch, needs_archive: true }).collect()
     };
     let install = |&version: &Version| InstallParams {
         version,

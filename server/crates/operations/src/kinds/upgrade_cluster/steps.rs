@@ -20,7 +20,7 @@ use quorate_domain::operations::plan::{Check, Verdict};
 /// How long to wait for a new cluster version. The leader updates it every 4 s.
 const CLUSTER_VERSION_WAIT_SECONDS: u32 = 60;
 /// The first minor version without the v2 store.
-const FIRST_WITHOUT_V2_STORE: (u16, u16) = (3, 6);
+const FIRST_MINOR_WITHOUT_V2_STORE: (u16, u16) = (3, 6);
 
 struct PlannedMember<'a> {
     node: &'a Node<'a>,
@@ -28,8 +28,8 @@ struct PlannedMember<'a> {
     config: MemberConfig,
     /// The staged release that the member runs; `None` for its original binaries.
     release: Option<Version>,
-    /// See [`Node::tool_release`].
-    tool_release: Option<Version>,
+    /// See [`Node::etcdutl_release`].
+    etcdutl_release: Option<Version>,
 }
 
 impl PlannedMember<'_> {
@@ -79,7 +79,7 @@ pub(super) fn add_steps(
         stage: StagingDir::new(&node.config.binary, token),
         config: node.config.clone(),
         release: None,
-        tool_release: node.tool_release(&releases.path),
+        etcdutl_release: node.etcdutl_release(&releases.path),
     });
     let (members, is_upgrade) = (members.collect(), nodes.iter().any(|node| node.running < to));
     let mut builder = StepBuilder {
@@ -126,7 +126,7 @@ impl StepBuilder<'_> {
         for version in staged(nodes, &releases.path) {
             let pending = if releases.path.contains(&version) { self.pending_members(version) } else { Vec::new() };
             let needs_release = |(index, member): &(usize, &PlannedMember)| {
-                pending.contains(index) || member.tool_release == Some(version)
+                pending.contains(index) || member.etcdutl_release == Some(version)
             };
             let lanes = self.members.iter().enumerate().filter(needs_release).filter_map(
                 |(_, PlannedMember { node, stage, .. })| {
@@ -198,7 +198,7 @@ impl StepBuilder<'_> {
             let title = format!("Verify that the cluster version is {}", minor_version(oldest));
             self.cluster_step("cluster_version".into(), title, reset_actions, Vec::new());
         }
-        if to.major_minor() == FIRST_WITHOUT_V2_STORE {
+        if to.major_minor() == FIRST_MINOR_WITHOUT_V2_STORE {
             // etcd before 3.5.20 leaves promoted members as learners in the v3 store, and 3.6 does not start with two.
             // A later 3.5 corrects an entry only when that member restarts or is updated.
             let save = vec![Effect::SaveMembers { cluster: self.target.clone() }.into()];
@@ -208,7 +208,7 @@ impl StepBuilder<'_> {
     }
 
     fn add_v2_removal_steps(&mut self, v2: &V2Data) {
-        let has_v2 = |member: &PlannedMember| member.version().major_minor() < FIRST_WITHOUT_V2_STORE;
+        let has_v2 = |member: &PlannedMember| member.version().major_minor() < FIRST_MINOR_WITHOUT_V2_STORE;
         for index in self.leader_last(has_v2) {
             let member = self.members[index].node.member;
             match v2.disable_step(self.context, member, &mut self.members[index].config, self.token) {
@@ -221,7 +221,7 @@ impl StepBuilder<'_> {
             }
         }
         for index in self.leader_last(has_v2) {
-            let PlannedMember { node, config, stage, tool_release: tools, .. } = &self.members[index];
+            let PlannedMember { node, config, stage, etcdutl_release: tools, .. } = &self.members[index];
             let etcdutl = tools.map_or_else(|| config.tool("etcdutl"), |version| stage.etcdutl(version));
             match v2.cleanup_step(self.context, node.member, config, &etcdutl, self.token) {
                 Ok(step) => self.plan.steps.push(step),
@@ -262,7 +262,7 @@ impl StepBuilder<'_> {
         let translation = translate(planned.config.settings(), from, to);
         let mut changes: Vec<SettingChange> =
             translation.changes.iter().map(|(name, value)| (name.as_str(), value.clone())).collect();
-        if from.major_minor() < FIRST_WITHOUT_V2_STORE && to.major_minor() == FIRST_WITHOUT_V2_STORE {
+        if from.major_minor() < FIRST_MINOR_WITHOUT_V2_STORE && to.major_minor() == FIRST_MINOR_WITHOUT_V2_STORE {
             changes.extend(v2.settings());
         }
         let config = planned.config.with(&changes)?;

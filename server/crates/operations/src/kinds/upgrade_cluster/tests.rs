@@ -87,7 +87,7 @@ fn members_that_already_run_a_release_are_not_restarted() {
 }
 
 #[test]
-fn rejects_a_target_in_the_wrong_direction() {
+fn rejects_an_upgrade_to_an_older_version_and_a_downgrade_to_a_newer_one() {
     let context = sample::context(3, &[]);
     let nodes = nodes(&context, "3.6.17");
     let error = |kind, to: &str| starting_version(kind, &nodes, versions(to)[0]).expect_err(to);

@@ -10,7 +10,7 @@ use crate::steps::files::Ownership;
 use quorate_domain::clusters::{DEFAULT_UNIT, Layout};
 use quorate_domain::etcd::conf::UNIT;
 use quorate_domain::hosts::EtcdFacts;
-use quorate_domain::operations::install::Footprint;
+use quorate_domain::operations::install::InstallLayout;
 use std::collections::BTreeMap;
 
 pub(super) const LISTENER_SETTINGS: [&str; 4] =
@@ -164,7 +164,7 @@ impl Template {
         let paths: Vec<String> = files.iter().map(|file| file.path.clone()).collect();
         let unit_files = paths.iter().filter(|path| path.contains("/systemd/")).cloned().collect();
         Blueprint {
-            footprint: Footprint { data_dir: data_dir.clone(), unit_files, ..self.footprint() },
+            footprint: InstallLayout { data_dir: data_dir.clone(), unit_files, ..self.footprint() },
             group: config.group.clone(),
             home: self.translate_path(translation, config.home()),
             directories: directories.into_values().collect(),

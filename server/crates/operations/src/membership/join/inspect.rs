@@ -4,7 +4,7 @@ use super::copy::UnitSource;
 use super::identity::{Identity, Translation, same_network, url_address};
 use super::neighbors::has_neighbors;
 use super::template::Template;
-use super::tls::{Sources, shared_certificate_warning};
+use super::tls::{CertificateSources, shared_certificate_warning};
 use super::{JoinPlan, JoinRequest, NewMember};
 use crate::certificates::{KeyPairFiles, TlsFiles};
 use crate::context::Planner;
@@ -35,7 +35,7 @@ pub(crate) async fn inspect_hosts(
     let mut hosts = provision::load_hosts(planner, request.members).await?;
     hosts.iter_mut().for_each(|host| free_host_if_member_removed(context, host));
     let mut joining = JoinPlan::new(context, &request, hosts);
-    if context.record.members.iter().any(|member| member.layout.runs_image()) {
+    if context.record.members.iter().any(|member| member.layout.is_containerized()) {
         for (member, host) in request.members.iter_mut().zip(joining.hosts.clone()) {
             let result = Box::pin(joining.returning_member(planner, context, &host)).await;
             match result {
@@ -118,7 +118,12 @@ pub(crate) async fn inspect_hosts(
     let pki = planner.secrets.pki(&context.record.id).await.map_err(|reason| PlanError::field("cluster", reason))?;
     for (new, surveyed) in joining.new_members.iter_mut().zip(&joining.survey.hosts) {
         let present = existing_certificates(&template, new, surveyed).await;
-        let sources = Sources { pki: &pki, present: &present, shared: &new.shared_tls, now: planner.environment.now() };
+        let sources = CertificateSources {
+            pki: &pki,
+            present: &present,
+            shared: &new.shared_tls,
+            now: planner.environment.now(),
+        };
         new.certificates = template.certificates(&new.translation, &new.config, &sources);
         checks.extend(member_checks(&template, new, surveyed));
     }

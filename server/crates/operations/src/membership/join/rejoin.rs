@@ -16,7 +16,7 @@ use quorate_domain::hosts::HostSummary;
 use std::path::Path;
 
 /// How long a new member may take to contact its peers and create its WAL.
-const FIRST_START_SECONDS: u32 = 120;
+const FIRST_START_TIMEOUT_SECONDS: u32 = 120;
 
 pub(super) struct ReturningMember {
     pub record: ClusterMemberRecord,
@@ -27,7 +27,7 @@ pub(super) struct ReturningMember {
 impl ReturningMember {
     /// For a systemd unit, creates a missing data directory before `start` and waits for the WAL afterwards.
     fn with_unit_start_checks(&self, start: ReversibleActions) -> ReversibleActions {
-        if self.record.layout.runs_image() {
+        if self.record.layout.is_containerized() {
             return start;
         }
         let (config, data_dir) = (&self.after, self.record.data_dir.as_str());
@@ -46,7 +46,8 @@ impl ReturningMember {
         let create = Action::from(create).unless(Condition::exists(data_dir));
         // Without this wait, a failed start would be reported only when the catch-up step times out.
         let wal_dir = settings::wal_dir(config).unwrap_or_else(|| format!("{data_dir}/member/wal"));
-        let wait = Effect::Wait { condition: Condition::exists(&wal_dir), deadline_seconds: FIRST_START_SECONDS };
+        let wait =
+            Effect::Wait { condition: Condition::exists(&wal_dir), deadline_seconds: FIRST_START_TIMEOUT_SECONDS };
         ReversibleActions {
             actions: [vec![create], start.actions, vec![Action::from(wait)]].concat(),
             undo: start.undo,
@@ -155,7 +156,7 @@ impl JoinPlan {
             steps.push(add);
             let start = set_aside_on_rollback(&data_dir, &format!("{token}-new"))
                 .then(service.release_fence())
-                .then(ReversibleActions { actions: service.lift_hold(), undo: Vec::new() })
+                .then(ReversibleActions { actions: service.release_hold(), undo: Vec::new() })
                 .then(service.enable_and_start(false));
             let start = member.with_unit_start_checks(start);
             steps.push(on_host("start", format!("Start etcd on {}", host.name), start));
@@ -164,7 +165,7 @@ impl JoinPlan {
                 let (title, call) =
                     (format!("Promote {name} to a voting member"), MemberCall::Promote(member_ref.clone()));
                 steps.push(membership::member_call_step(&format!("promote_{name}"), &title, &after, call, remove()));
-                let wait = ReversibleActions { actions: service.release_clients(), undo: Vec::new() };
+                let wait = ReversibleActions { actions: service.start_control_plane(), undo: Vec::new() };
                 if !wait.actions.is_empty() {
                     steps.push(on_host("control_plane", format!("Wait for the API server on {}", host.name), wait));
                 }

@@ -12,7 +12,7 @@ use quorate_domain::MemberId;
 use quorate_domain::clusters::is_local_url;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::{check_address, split_url};
-use quorate_domain::operations::install::{BIN_DIR, Footprint};
+use quorate_domain::operations::install::{BIN_DIR, InstallLayout};
 use quorate_remote::{Command, Host, packages};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -74,11 +74,13 @@ impl Template {
         let remaining: Vec<&ClusterMember> =
             context.members.iter().filter(|member| !without.contains(&member.listed.id)).collect();
         let port = |url: &str| split_url(url).map_or(0, |(_, port)| port);
-        let unusual = |member: &ClusterMember| {
+        let has_unusual_ports = |member: &ClusterMember| {
             (port(&member.member_ref().client_url), port(&member.member_ref().peer_url)) != context.ports()
         };
         let readable = remaining.iter().filter_map(|member| Some((*member, member.config.as_ref().ok()?)));
-        let Some((member, config)) = readable.min_by_key(|(member, _)| (!member.state.healthy, unusual(member))) else {
+        let Some((member, config)) =
+            readable.min_by_key(|(member, _)| (!member.state.healthy, has_unusual_ports(member)))
+        else {
             let describe_error =
                 |member: &&ClusterMember| Some(format!("{}: {}", member.name(), member.config.as_ref().err()?));
             return Err(remaining.iter().filter_map(describe_error).collect::<Vec<_>>().join("; "));
@@ -110,8 +112,8 @@ impl Template {
         Ok((member, template))
     }
 
-    pub fn footprint(&self) -> Footprint {
-        Footprint {
+    pub fn footprint(&self) -> InstallLayout {
+        InstallLayout {
             data_dir: self.data_dir.clone(),
             bin_dir: parent(&self.config.binary).into(),
             unit: self.config.unit.clone(),

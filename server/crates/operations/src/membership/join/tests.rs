@@ -1,8 +1,8 @@
 use super::identity::Identity;
 use super::inspect::{assume_member_removed, check_names_are_free, default_binary_source, template_checks};
-use super::tls::{Sources, shared_certificate_warning};
+use super::tls::{CertificateSources, shared_certificate_warning};
 use super::*;
-use crate::certificates::{KeyPairFiles, Side, TlsFiles, TrustFile};
+use crate::certificates::{KeyPairFiles, TlsFiles, TlsSide, TrustedCaFile};
 use crate::effect::{Effect, PkiWork};
 use crate::error::PlanError;
 use crate::kinds::install_cluster::tests::{facts, host};
@@ -105,7 +105,7 @@ fn checks_on_a_reused_host_ignore_only_conflicts_with_the_member_being_removed()
 }
 
 #[test]
-fn removed_member_is_not_listed() {
+fn member_being_removed_is_omitted_from_initial_cluster() {
     let context = sample::context(3, &[3]);
     let joining = join_plan(&context, &[4], &[&context.members[2]]);
     assert_eq!(sample::names(&joining.target(&context, 1)), ["lab1", "lab2", "lab4"]);
@@ -130,7 +130,7 @@ fn rejects_the_name_or_address_of_an_existing_member() {
 }
 
 #[test]
-fn only_member_specific_settings_change() {
+fn new_member_config_differs_from_the_template_only_in_member_specific_settings() {
     let mut context = sample::context(1, &[]);
     context.members[0].config = Ok(MemberConfig::from_environment(
         "ETCD_NAME=lab1\nETCD_DATA_DIR=/data/lab1.etcd\nETCD_WAL_DIR=/wal\nETCD_DISCOVERY_SRV=example.net\n\
@@ -160,17 +160,17 @@ fn only_member_specific_settings_change() {
 }
 
 #[test]
-fn default_source_is_the_package_only_if_used_and_available() {
+fn binary_source_defaults_to_package_only_if_the_cluster_uses_it_and_the_version_is_available() {
     let version = Version::new(3, 5, 16);
-    let offering = |offered: &str| {
+    let host_facts_with_package = |offered: &str| {
         let package = Package { name: "etcd".into(), installed: None, held: false, offered: vec![offered.into()] };
         let mut facts = facts(&host(4));
         facts.packages = Some(Packages { manager: PackageManager::Dnf, can_hold: true, packages: vec![package] });
         [Some(facts)]
     };
-    assert_eq!(default_binary_source(true, version, &offering("3.5.16-1")), BinarySource::Package);
-    assert_eq!(default_binary_source(true, version, &offering("3.5.30-1")), BinarySource::Download);
-    assert_eq!(default_binary_source(false, version, &offering("3.5.16-1")), BinarySource::Download);
+    assert_eq!(default_binary_source(true, version, &host_facts_with_package("3.5.16-1")), BinarySource::Package);
+    assert_eq!(default_binary_source(true, version, &host_facts_with_package("3.5.30-1")), BinarySource::Download);
+    assert_eq!(default_binary_source(false, version, &host_facts_with_package("3.5.16-1")), BinarySource::Download);
 }
 
 #[test]
@@ -179,10 +179,10 @@ fn certificate_is_issued_or_reused_with_an_allowed_common_name() {
     let files = |common_name: &str, names: &[&str]| {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let info = inspect(&ca.issue_member(common_name, &names, NOW).expect("issued").certificate).expect("valid");
-        let (sides, ownership) = (vec![Side::Peer], Ownership::new("root", "root", 0o644));
+        let (sides, ownership) = (vec![TlsSide::Peer], Ownership::new("root", "root", 0o644));
         let (certificate, key, pem) = ("/tls/own.pem".into(), "/tls/own.key".into(), ca.pair().certificate.clone());
         let pair = KeyPairFiles { sides: sides.clone(), certificate, key, ownership: ownership.clone(), info };
-        let trust = TrustFile { sides, path: "/tls/ca.pem".into(), ownership, pem, cas: Vec::new() };
+        let trust = TrustedCaFile { sides, path: "/tls/ca.pem".into(), ownership, pem, cas: Vec::new() };
         TlsFiles { pairs: vec![pair], trust: vec![trust] }
     };
     let mut context = sample::context(1, &[]);
@@ -190,10 +190,10 @@ fn certificate_is_issued_or_reused_with_an_allowed_common_name() {
     let mut template = template(&context);
     template.tls = files("lab1", &["10.77.0.11", "lab1", "balancer.example.net"]);
     let new = join_plan(&context, &[4], &[]).new_members.remove(0);
-    let plan_next_to = |pki: &ClusterPki, present: &TlsFiles, shared: &TlsFiles| {
-        template.certificates(&new.translation, &new.config, &Sources { pki, present, shared, now: NOW })
+    let plan_with_shared_files = |pki: &ClusterPki, present: &TlsFiles, shared: &TlsFiles| {
+        template.certificates(&new.translation, &new.config, &CertificateSources { pki, present, shared, now: NOW })
     };
-    let plan = |pki: &ClusterPki, present: &TlsFiles| plan_next_to(pki, present, &TlsFiles::default());
+    let plan = |pki: &ClusterPki, present: &TlsFiles| plan_with_shared_files(pki, present, &TlsFiles::default());
     let verdict = |present: &TlsFiles| plan(&ClusterPki::default(), present).checks[0].verdict;
     assert_eq!(verdict(&TlsFiles::default()), Verdict::Fail);
     assert_eq!(verdict(&files("peers", &["10.77.0.14"])), Verdict::Pass);
@@ -213,7 +213,7 @@ fn certificate_is_issued_or_reused_with_an_allowed_common_name() {
 
     // The files of another cluster's member are kept, even if the console could issue a certificate.
     for (address, expected) in [("10.77.0.14", Verdict::Pass), ("10.77.0.15", Verdict::Fail)] {
-        let kept = plan_next_to(&pki, &TlsFiles::default(), &files("peers", &[address]));
+        let kept = plan_with_shared_files(&pki, &TlsFiles::default(), &files("peers", &[address]));
         assert!(kept.actions.is_empty() && kept.paths.is_empty(), "{:?}", kept.actions);
         assert_eq!(kept.checks.iter().map(|check| check.verdict).collect::<Vec<_>>(), [Verdict::Pass, expected]);
     }
@@ -240,7 +240,7 @@ fn warning_lists_the_names_that_a_shared_certificate_lacks() {
     let warning = |names: &[&str]| {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let info = inspect(&ca.issue_member("etcd", &names, NOW).expect("issued").certificate).expect("valid");
-        let (sides, ownership) = (vec![Side::Client, Side::Peer], Ownership::new("root", "root", 0o644));
+        let (sides, ownership) = (vec![TlsSide::Client, TlsSide::Peer], Ownership::new("root", "root", 0o644));
         let pair =
             KeyPairFiles { sides, certificate: "/tls/all.pem".into(), key: "/tls/all.key".into(), ownership, info };
         shared_certificate_warning(&pair, &new.translation, &new.config)

@@ -3,7 +3,7 @@
 use super::copy::NewFile;
 use super::identity::{Translation, distinct, url_address};
 use super::template::Template;
-use crate::certificates::{self, KeyPairFiles, Side, TlsFiles};
+use crate::certificates::{self, KeyPairFiles, TlsFiles, TlsSide};
 use crate::config::MemberConfig;
 use crate::effect::{Action, Issuer, PkiWork};
 use quorate_domain::Timestamp;
@@ -23,7 +23,7 @@ pub(super) struct Certificates {
     pub checks: Vec<Check>,
 }
 
-pub(super) struct Sources<'a> {
+pub(super) struct CertificateSources<'a> {
     pub pki: &'a ClusterPki,
     /// The files that the new host already has at the new member's paths.
     pub present: &'a TlsFiles,
@@ -46,7 +46,7 @@ impl Template {
         &self,
         translation: &Translation,
         config: &MemberConfig,
-        sources: &Sources<'_>,
+        sources: &CertificateSources<'_>,
     ) -> Certificates {
         let mut planned = Certificates::default();
         for trust in
@@ -84,7 +84,7 @@ impl Template {
                         issuer,
                         common_name: requirements.common_name(translation.rename(&pair.info.common_name)),
                         names: requirements.subject_alt_names(translation, config, &pair.info),
-                        lifetime_days: self.tls.kept_lifetime_days(pair),
+                        lifetime_days: self.tls.lifetime_days_to_preserve(pair),
                         rsa: config.needs_rsa_key(),
                         keep_mode: false,
                         certificate,
@@ -151,10 +151,10 @@ struct CertificateRequirements<'a> {
 impl<'a> CertificateRequirements<'a> {
     fn new(config: &'a MemberConfig, pair: &KeyPairFiles, member: &'a str) -> Self {
         let (mut names, mut allowed) = (Vec::new(), Vec::new());
-        if pair.sides.contains(&Side::Client) {
+        if pair.sides.contains(&TlsSide::Client) {
             names.extend(list_setting(config, "advertise-client-urls").map(url_address));
         }
-        if pair.sides.contains(&Side::Peer) {
+        if pair.sides.contains(&TlsSide::Peer) {
             names.extend(list_setting(config, "initial-advertise-peer-urls").map(url_address));
             let hostnames: Vec<&str> = list_setting(config, "peer-cert-allowed-hostname").collect();
             if !hostnames.iter().any(|hostname| names.iter().any(|name| name == hostname)) {

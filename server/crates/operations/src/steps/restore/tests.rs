@@ -97,19 +97,19 @@ fn stopped_check_requires_inactive_unit_free_ports_and_closed_files() {
 
 #[test]
 fn transfer_timeout_assumes_a_fifth_of_the_disk_speed() {
-    assert_eq!((processing_seconds(5 << 30), transfer_seconds(5 << 30)), (120 + 1024, 60 + 5120));
+    assert_eq!((processing_timeout_seconds(5 << 30), transfer_timeout_seconds(5 << 30)), (120 + 1024, 60 + 5120));
 }
 
 /// Runs file actions locally, honoring their skip conditions.
 fn run(actions: &[Action]) {
-    let holds = |condition: &Condition| match condition {
+    let is_satisfied = |condition: &Condition| match condition {
         Condition::Succeeds { argv } => {
             std::process::Command::new(&argv[0]).args(&argv[1..]).status().expect("runs").success()
         }
         _ => panic!("expected a file test"),
     };
     for action in actions {
-        if action.unless.as_ref().is_some_and(holds) {
+        if action.unless.as_ref().is_some_and(is_satisfied) {
             continue;
         }
         let Effect::Run(run) = &action.effect else { panic!("a command") };

@@ -130,7 +130,7 @@ async fn rotation_fails_with_a_running_console_or_a_bad_key() {
     let dir = data_dir_with_secrets().await;
     let lock = DataDirLock::acquire(dir.path()).unwrap();
     let rotate = async || rotate_master_key(dir.path(), None, "cli", NOW).await.unwrap_err();
-    assert!(matches!(rotate().await, StoreError::Locked { .. }));
+    assert!(matches!(rotate().await, StoreError::DataDirInUse { .. }));
     drop(lock);
     let path = dir.path().join(KEY_FILE);
     let correct_key = key_file_content(dir.path());

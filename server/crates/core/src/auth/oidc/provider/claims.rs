@@ -1,6 +1,6 @@
 //! Reads verified claims. A claim of an unexpected type counts as missing.
 
-use super::{LEEWAY_MILLIS, OidcError};
+use super::{MAX_CLOCK_SKEW_MILLIS, OidcError};
 use openidconnect::core::CoreGenderClaim;
 use openidconnect::{AdditionalClaims, IdTokenClaims};
 use quorate_domain::Timestamp;
@@ -59,7 +59,7 @@ impl VerifiedIdentity {
         let not_yet_valid = json
             .get("nbf")
             .and_then(Value::as_i64)
-            .is_some_and(|not_before| not_before > (now.0 + LEEWAY_MILLIS) / 1000);
+            .is_some_and(|not_before| not_before > (now.0 + MAX_CLOCK_SKEW_MILLIS) / 1000);
         if not_yet_valid {
             return Err(OidcError::verification_failed(
                 "the ID token is not valid yet; check the clocks of the provider and the console",

@@ -87,7 +87,7 @@ fn unmounted_disk_must_be_mounted_or_its_host_excluded() {
 }
 
 #[test]
-fn only_the_source_hosts_copy_must_be_complete() {
+fn data_copy_must_succeed_only_on_the_recovery_source_host() {
     let (record, report) = survivor_report(5, 2);
     let required = |source: RecoverySource| -> Vec<bool> {
         let plan = plan_for(

@@ -5,9 +5,9 @@ use quorate_domain::Timestamp;
 use quorate_domain::operations::{LogKind, OperationState};
 use quorate_store::{NewOperation, StoreError};
 
-fn expect_claimed(result: Result<(), StoreError>) -> (String, String) {
+fn expect_lock_conflict(result: Result<(), StoreError>) -> (String, String) {
     match result {
-        Err(StoreError::Claimed { holder, object }) => (holder.to_string(), object),
+        Err(StoreError::Locked { holder, object }) => (holder.to_string(), object),
         other => panic!("not claimed: {other:?}"),
     }
 }
@@ -21,24 +21,24 @@ async fn two_installs_cannot_share_a_host_or_a_name() {
 
     let mut tx = f.store.begin().await.unwrap();
     let shares_host = tx.insert_operation(&operation("two", "other", &[c.clone(), b.clone()])).await;
-    assert_eq!(expect_claimed(shares_host), (holder.clone(), "host lab2".into()));
+    assert_eq!(expect_lock_conflict(shares_host), (holder.clone(), "host lab2".into()));
     let mut by_name = operation("three", "DEMO", std::slice::from_ref(&c));
     by_name.cluster = Some(cluster_id("quite another"));
-    assert_eq!(expect_claimed(tx.insert_operation(&by_name).await), (holder.clone(), "cluster DEMO".into()));
+    assert_eq!(expect_lock_conflict(tx.insert_operation(&by_name).await), (holder.clone(), "cluster DEMO".into()));
     let mut by_id = operation("four", "renamed", std::slice::from_ref(&c));
     by_id.cluster = Some(cluster_id("demo"));
-    assert_eq!(expect_claimed(tx.insert_operation(&by_id).await).0, holder);
+    assert_eq!(expect_lock_conflict(tx.insert_operation(&by_id).await).0, holder);
     tx.commit().await.unwrap();
 
     assert_eq!(f.store.unfinished_operations().await.unwrap().len(), 1, "rejected operations leave no rows");
-    assert_eq!(f.store.claims_of_hosts().await.unwrap().len(), 2);
-    assert_eq!(f.store.claims_of_clusters().await.unwrap(), [(cluster_id("demo"), operation_id("one"))]);
+    assert_eq!(f.store.lock_holders_by_host().await.unwrap().len(), 2);
+    assert_eq!(f.store.lock_holders_by_cluster().await.unwrap(), [(cluster_id("demo"), operation_id("one"))]);
     assert_eq!(f.store.host(&a).await.unwrap().unwrap().operation, Some(operation_id("one")));
     f.insert_operation(&operation("five", "other", &[c])).await;
 }
 
 #[tokio::test]
-async fn unique_indexes_enforce_claims_against_raw_sql() {
+async fn unique_indexes_enforce_operation_locks_against_raw_sql() {
     let f = Fixture::new().await;
     let [a] = f.hosts(["lab1"]).await;
     f.insert_operation(&operation("one", "demo", &[a])).await;
@@ -84,14 +84,14 @@ async fn only_one_of_several_concurrent_operations_starts() {
     for attempt in attempts {
         match attempt.await.unwrap() {
             Ok(()) => started += 1,
-            Err(error) => assert!(matches!(error, StoreError::Claimed { .. }), "{error:?}"),
+            Err(error) => assert!(matches!(error, StoreError::Locked { .. }), "{error:?}"),
         }
     }
     assert_eq!(started, 1);
 }
 
 #[tokio::test]
-async fn every_final_state_releases_the_claims() {
+async fn every_final_state_releases_the_operation_locks() {
     use LogKind as K;
     let f = Fixture::new().await;
     let [a] = f.hosts(["lab1"]).await;
@@ -108,24 +108,28 @@ async fn every_final_state_releases_the_claims() {
     for (name, entries, final_state) in cases {
         f.insert_operation(&operation(name, "demo", std::slice::from_ref(&a))).await;
         for (i, (step, kind)) in entries.iter().enumerate() {
-            assert_eq!(f.store.claims_of_hosts().await.unwrap().len(), 1, "{name} holds its claim before entry {i}");
+            assert_eq!(
+                f.store.lock_holders_by_host().await.unwrap().len(),
+                1,
+                "{name} holds its claim before entry {i}"
+            );
             f.commit(async |tx| tx.append_log(&operation_id(name), *step, *kind, "", Timestamp(200)).await).await;
         }
         assert_eq!(f.store.operation(&operation_id(name)).await.unwrap().unwrap().state, final_state);
-        assert!(f.store.claims_of_hosts().await.unwrap().is_empty(), "{name} must release its host");
-        assert!(f.store.claims_of_clusters().await.unwrap().is_empty(), "{name} must release its cluster");
+        assert!(f.store.lock_holders_by_host().await.unwrap().is_empty(), "{name} must release its host");
+        assert!(f.store.lock_holders_by_cluster().await.unwrap().is_empty(), "{name} must release its cluster");
     }
 }
 
 #[tokio::test]
-async fn unknown_host_cannot_be_claimed_and_claimed_host_cannot_be_deleted() {
+async fn unknown_host_cannot_be_locked_and_locked_host_cannot_be_deleted() {
     let f = Fixture::new().await;
     let [a] = f.hosts(["lab1"]).await;
     let mut tx = f.store.begin().await.unwrap();
     let unknown = crate::support::host_id("nobody");
     assert_not_found(tx.insert_operation(&operation("one", "demo", &[a.clone(), unknown])).await);
     tx.insert_operation(&operation("two", "demo", std::slice::from_ref(&a))).await.unwrap();
-    assert_eq!(expect_claimed(tx.delete_host(&a).await).1, "host lab1");
+    assert_eq!(expect_lock_conflict(tx.delete_host(&a).await).1, "host lab1");
     tx.commit().await.unwrap();
     assert!(f.store.operation(&operation_id("one")).await.unwrap().is_none());
 }
@@ -142,7 +146,7 @@ async fn console_wide_operations_are_exclusive_per_kind() {
     f.insert_operation(&without_cluster("one", "rotate")).await;
     f.insert_operation(&without_cluster("other", "another")).await;
     let mut tx = f.store.begin().await.unwrap();
-    let second = expect_claimed(tx.insert_operation(&without_cluster("two", "rotate")).await);
+    let second = expect_lock_conflict(tx.insert_operation(&without_cluster("two", "rotate")).await);
     assert_eq!(second, (operation_id("one").to_string(), "this kind of operation".into()));
     for kind in [LogKind::Started, LogKind::Failed, LogKind::FinishedManually] {
         tx.append_log(&operation_id("one"), 0, kind, "", Timestamp(10)).await.unwrap();
