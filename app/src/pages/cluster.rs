@@ -159,8 +159,10 @@ fn overview(page: ClusterPage, activity: Vec<Entry>) -> AnyView {
     };
     view! {
         {cluster_header(view.clone())}
-        <div class="overview-top">{figures::panel(view.clone())}{map::panel(view.clone())}</div>
-        {findings::panel(view.clone(), tasks)}
+        <div class="overview-summary">
+            <div class="overview-top">{figures::panel(view.clone())}{map::panel(view.clone())}</div>
+            {findings::panel(view.clone(), tasks)}
+        </div>
         {host_tasks(cleanups, reload_tasks)}
         <section class="panel" aria-label="Members">
             {panel_head("Members", buttons)}

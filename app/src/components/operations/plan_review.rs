@@ -173,11 +173,12 @@ fn confirm_field(name: &str, confirmation: RwSignal<String>, task: Task) -> AnyV
     .boxed()
 }
 
-/// One entry of a plan's `warnings`, styled as information if it is a note.
-fn warning_item(text: &str, is_note: bool) -> AnyView {
+/// One box with a plan's warnings, or with those of them that are only notes.
+fn warning_box(plan: &PlanView, is_note: bool) -> Option<AnyView> {
     let (class, icon) = if is_note { ("note tone-info", Icon::Info) } else { ("note tone-risk", Icon::Risk) };
-    let text = text.to_owned();
-    view! { <li class=class>{icon.view()}<p>{text}</p></li> }.boxed()
+    let texts = plan.warnings.iter().filter(|text| plan.notes.contains(text) == is_note);
+    let items: Vec<AnyView> = texts.map(|text| view! { <li>{text.clone()}</li> }.boxed()).collect();
+    (!items.is_empty()).then(|| view! { <div class=class>{icon.view()}<ul>{items}</ul></div> }.boxed())
 }
 
 pub(crate) fn review_body(plan: &PlanView) -> AnyView {
@@ -185,7 +186,6 @@ pub(crate) fn review_body(plan: &PlanView) -> AnyView {
     let manual = kind.map(|kind| manual_link(section_for_operation(kind)));
     let merged = checks::merge_warnings(&plan.checks);
     let worst = checks::worst_verdict(&merged);
-    let warnings = plan.warnings.iter().map(|text| warning_item(text, plan.notes.contains(text))).collect_view();
     view! {
         <header class="review-head">
             <h2>{plan.title.clone()}</h2>
@@ -196,7 +196,8 @@ pub(crate) fn review_body(plan: &PlanView) -> AnyView {
             {manual}
         </header>
         {print_header(cluster_name(plan), plan.digest.clone(), ("Reviewed by", untrack(|| Session::get().name())), None)}
-        <ul class="review-warnings">{warnings}</ul>
+        {warning_box(plan, false)}
+        {warning_box(plan, true)}
         <section class="panel" aria-label="Checks">
             <h3>"Checks "{badge(worst.into(), checks::verdict_summary(&merged))}</h3>
             {checks::check_list_for_operation(kind, &merged, true)}

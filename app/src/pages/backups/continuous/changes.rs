@@ -24,7 +24,7 @@ const fn columns(name: &'static str) -> [Column; 5] {
         Column::text(name),
         Column::number("Puts"),
         Column::number("Deletes"),
-        Column::text("Revisions"),
+        Column::number("Revisions"),
         Column::actions(),
     ]
 }
@@ -259,10 +259,10 @@ fn count_row(count: &ChangeCount, actions: Vec<RowAction>) -> Row {
 
 fn totals(range: &ChangeRange, summary: &ChangeSummary) -> String {
     let prefix = range.prefix.as_ref().filter(|prefix| !prefix.is_empty());
+    let (from, to) = (range.from_revision, range.to_revision);
+    let revisions = if from == to { format!("Revision {to}") } else { format!("Revisions {from} to {to}") };
     format!(
-        "Revisions {} to {} changed {}{}: {}, {}",
-        range.from_revision,
-        range.to_revision,
+        "{revisions} changed {}{}: {}, {}",
         format::plural_grouped(summary.changed_keys.0, "key"),
         prefix.map(|prefix| format!(" under {prefix}")).unwrap_or_default(),
         format::plural_grouped(summary.puts.0, "put"),
