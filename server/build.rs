@@ -40,8 +40,9 @@ fn build_site(repo_root: &Path) -> Result<PathBuf, String> {
     for input in ["app", "public", "style", "server/crates/domain", "Cargo.lock"] {
         println!("cargo::rerun-if-changed={}", repo_root.join(input).display());
     }
-    let library = Command::new(env_var("RUSTC")).args(["--print", "target-libdir", "--target", WASM_TARGET]).output();
-    if !library.is_ok_and(|output| Path::new(String::from_utf8_lossy(&output.stdout).trim()).exists()) {
+    let target_libdir =
+        Command::new(env_var("RUSTC")).args(["--print", "target-libdir", "--target", WASM_TARGET]).output();
+    if !target_libdir.is_ok_and(|output| Path::new(String::from_utf8_lossy(&output.stdout).trim()).exists()) {
         return Err(format!("The Rust target {WASM_TARGET} is not installed. Run `rustup target add {WASM_TARGET}`."));
     }
     let out = PathBuf::from(env_var("OUT_DIR"));

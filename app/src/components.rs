@@ -18,4 +18,4 @@ mod task;
 
 pub(crate) use keyed::keyed;
 pub(crate) use load::load;
-pub(crate) use task::Task;
+pub(crate) use task::RequestTask;

@@ -26,7 +26,7 @@ enum Payload {
         /// The JSON to embed in the HTML. Empty in the browser.
         text: Arc<str>,
     },
-    Text(Arc<str>),
+    Json(Arc<str>),
 }
 
 impl Payload {
@@ -42,7 +42,7 @@ impl Payload {
     fn get<T: DeserializeOwned + Clone + 'static>(&self) -> Option<T> {
         match self {
             Self::Value { value, .. } => value.downcast_ref::<T>().cloned(),
-            Self::Text(text) => json::parse(text).and_then(json::from_value),
+            Self::Json(text) => json::parse(text).and_then(json::from_value),
         }
     }
 }
@@ -64,14 +64,14 @@ fn swap_quotes(text: &str) -> String {
 impl Serialize for Payload {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            Self::Value { text, .. } | Self::Text(text) => serializer.serialize_str(&swap_quotes(text)),
+            Self::Value { text, .. } | Self::Json(text) => serializer.serialize_str(&swap_quotes(text)),
         }
     }
 }
 
 impl<'de> Deserialize<'de> for Payload {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer).map(|text| Self::Text(swap_quotes(&text).into()))
+        String::deserialize(deserializer).map(|text| Self::Json(swap_quotes(&text).into()))
     }
 }
 
@@ -152,14 +152,14 @@ fn resource(key: Signal<String>, fetch: Arc<dyn Fn(String) -> FetchFuture + Send
     Resource::new(move || key.get(), move |key| fetch(key))
 }
 
-pub(crate) trait Boxed {
+pub(crate) trait BoxedView {
     /// Erases the view's type.
     fn boxed(self) -> AnyView;
 }
 
 /// Removes the `View` wrapper that `view!` adds. Nested elements have no wrapper, so this avoids compiling an extra
 /// type.
-impl<T: IntoAny> Boxed for View<T> {
+impl<T: IntoAny> BoxedView for View<T> {
     fn boxed(self) -> AnyView {
         self.into_inner().into_any()
     }
@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn payload_round_trips_both_kinds_of_quotes() {
         let strings = vec!["it's \"so\" \\' ü".to_owned()];
-        let payload = Payload::Text(serde_json::to_string(&strings).expect("json").into());
+        let payload = Payload::Json(serde_json::to_string(&strings).expect("json").into());
         let text = serde_json::to_string(&payload).expect("json");
         assert!(text.starts_with("\"['it"), "{text}");
         assert_eq!(serde_json::from_str::<Payload>(&text).expect("payload").get(), Some(strings));

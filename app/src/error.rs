@@ -52,7 +52,7 @@ fn set_response_status(kind: ProblemKind) {
 fn set_response_status(_kind: ProblemKind) {}
 
 impl FromServerFnError for AppError {
-    type Encoder = json::Encoding;
+    type Encoder = json::CompactJsonEncoding;
 
     fn from_server_fn_error(error: ServerFnErrorErr) -> Self {
         use ServerFnErrorErr as E;

@@ -148,7 +148,7 @@ pub fn check_label(name: &str) -> String {
 }
 
 /// The label of a `KeyFile::origin`, without the ID of the operation that saved the file.
-pub fn key_file_origin(source: &str) -> String {
+pub fn key_file_origin_label(source: &str) -> String {
     let with_id = source.rsplit_once(' ').filter(|(_, id)| id.parse::<quorate_domain::OperationId>().is_ok());
     match with_id.map_or(source, |(origin, _)| origin) {
         "before copy_keys" => "backup before copy".to_owned(),

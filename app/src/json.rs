@@ -26,17 +26,17 @@ pub(crate) fn from_value<T: DeserializeOwned>(value: Value) -> Option<T> {
 
 /// Decodes server function errors with this module's reader. Leptos' `JsonEncoding` would add a second serde_json
 /// parser, for byte slices, to the wasm (2 KB compressed).
-pub struct Encoding;
+pub struct CompactJsonEncoding;
 
-impl ContentType for Encoding {
+impl ContentType for CompactJsonEncoding {
     const CONTENT_TYPE: &'static str = "application/json";
 }
 
-impl FormatType for Encoding {
+impl FormatType for CompactJsonEncoding {
     const FORMAT_TYPE: Format = Format::Text;
 }
 
-impl<T: Serialize> Encodes<T> for Encoding {
+impl<T: Serialize> Encodes<T> for CompactJsonEncoding {
     type Error = serde_json::Error;
 
     fn encode(output: &T) -> Result<Bytes, Self::Error> {
@@ -44,7 +44,7 @@ impl<T: Serialize> Encodes<T> for Encoding {
     }
 }
 
-impl<T: DeserializeOwned> Decodes<T> for Encoding {
+impl<T: DeserializeOwned> Decodes<T> for CompactJsonEncoding {
     type Error = DecodeError;
 
     fn decode(bytes: Bytes) -> Result<T, Self::Error> {
@@ -108,7 +108,7 @@ impl<'de> Deserializer<'de> for ValueReader<'_> {
         match self.0 {
             Value::Null => visitor.visit_unit(),
             Value::Bool(value) => visitor.visit_bool(*value),
-            Value::Number(_) => self.number(visitor),
+            Value::Number(_) => self.visit_number(visitor),
             Value::String(text) => visitor.visit_str(text),
             Value::Array(items) => visitor.visit_seq(ArrayReader(items.iter())),
             Value::Object(entries) => visitor.visit_map(ObjectReader::new(entries)),
@@ -203,7 +203,7 @@ impl<'de> Deserializer<'de> for ValueReader<'_> {
     }
 
     fn deserialize_i64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        self.number(visitor)
+        self.visit_number(visitor)
     }
 
     serde::forward_to_deserialize_any! {
@@ -211,30 +211,30 @@ impl<'de> Deserializer<'de> for ValueReader<'_> {
     }
 
     fn deserialize_i8<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        self.number(visitor)
+        self.visit_number(visitor)
     }
     fn deserialize_i16<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        self.number(visitor)
+        self.visit_number(visitor)
     }
     fn deserialize_i32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        self.number(visitor)
+        self.visit_number(visitor)
     }
     fn deserialize_u8<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        self.number(visitor)
+        self.visit_number(visitor)
     }
     fn deserialize_u16<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        self.number(visitor)
+        self.visit_number(visitor)
     }
     fn deserialize_u32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        self.number(visitor)
+        self.visit_number(visitor)
     }
     fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        self.number(visitor)
+        self.visit_number(visitor)
     }
 }
 
 impl ValueReader<'_> {
-    fn number<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+    fn visit_number<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         match (self.0.as_u64(), self.0.as_i64()) {
             (Some(value), _) => visitor.visit_u64(value),
             (_, Some(value)) => visitor.visit_i64(value),

@@ -14,7 +14,7 @@ pub(crate) enum EntryPoint {
     /// A form for the entire cluster. The function returns the form's path.
     ClusterForm(fn(&ClusterId) -> String),
     /// The operation starts on a page whose path needs more than a cluster ID.
-    Elsewhere,
+    OtherPage,
 }
 
 /// Returns the page that starts `kind`, and the kind's label in the command palette if it is listed there.
@@ -57,7 +57,7 @@ pub(crate) fn entry_point(kind: OperationKind) -> (EntryPoint, Option<&'static s
         | K::InstallCluster
         | K::RestoreInPlace
         | K::RestoreNew
-        | K::RotateSshKey => (EntryPoint::Elsewhere, None),
+        | K::RotateSshKey => (EntryPoint::OtherPage, None),
     }
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn path(id: &ClusterId, kind: OperationKind, member: Option<MemberId>
         EntryPoint::Review(_) => format!("/clusters/{id}/change/{}/{member}", kind.name()),
         EntryPoint::MemberForm(segment) => format!("/clusters/{id}/{segment}/{member}"),
         EntryPoint::ClusterForm(path) => path(id),
-        EntryPoint::Elsewhere => routes::cluster(id),
+        EntryPoint::OtherPage => routes::cluster(id),
     }
 }
 
@@ -105,11 +105,11 @@ pub(crate) fn review_path(id: &ClusterId, kind: OperationKind, params: &serde_js
 
 /// Returns the permission that a user needs for the UI to offer `kind`.
 pub(crate) fn permission(kind: OperationKind) -> Action {
-    let traits = kind.traits();
+    let properties = kind.properties();
     match kind {
         OperationKind::UndoChanges => Action::ReadSnapshots,
-        _ if traits.changes_keys => Action::WriteKeys,
-        _ => traits.class.action(),
+        _ if properties.changes_keys => Action::WriteKeys,
+        _ => properties.class.action(),
     }
 }
 

@@ -63,10 +63,10 @@ pub(crate) enum StreamState {
 }
 
 /// Returns the time since which a view has been stale, or `None` if it is fresh.
-pub(crate) fn stale_since(taken_at: Timestamp, now: Timestamp, tick_millis: u32) -> Option<Timestamp> {
-    let tick = u64::from(tick_millis).max(MIN_POLL_INTERVAL_MILLIS);
+pub(crate) fn stale_since(taken_at: Timestamp, now: Timestamp, poll_interval_millis: u32) -> Option<Timestamp> {
+    let poll_interval = u64::from(poll_interval_millis).max(MIN_POLL_INTERVAL_MILLIS);
     // Allow an extra half poll interval for network latency.
-    (now.since(taken_at) > MAX_MISSED_POLLS * tick + tick / 2).then_some(taken_at)
+    (now.since(taken_at) > MAX_MISSED_POLLS * poll_interval + poll_interval / 2).then_some(taken_at)
 }
 
 /// Whether `new` replaces `old`. Compares timestamps, because `seq` resets when the console restarts.
@@ -161,7 +161,7 @@ impl Live {
     }
 
     /// Returns the ID and name of every cluster in arbitrary order.
-    pub(crate) fn names(self) -> Vec<(ClusterId, String)> {
+    pub(crate) fn cluster_names(self) -> Vec<(ClusterId, String)> {
         let id_and_name = |(id, view): (&ClusterId, &ClusterSignal)| (id.clone(), view.with(|view| view.name.clone()));
         self.clusters.with(|clusters| clusters.iter().map(id_and_name).collect())
     }
@@ -174,18 +174,18 @@ impl Live {
         self.backups
     }
 
-    pub(crate) fn unfinished_operations(self) -> usize {
+    pub(crate) fn unfinished_operation_count(self) -> usize {
         self.operations.with(|operations| operations.iter().filter(|o| o.state.is_unfinished()).count())
     }
 
     /// Counts the requests that are waiting for approval.
-    pub(crate) fn pending_approvals(self) -> usize {
+    pub(crate) fn pending_approval_count(self) -> usize {
         self.clusters.get().values().map(|view| view.with(|view| view.notes.requests as usize)).sum()
     }
 
-    /// Seeds the store with a page's data. If `complete` is true, clusters that are not in `views` are removed.
-    pub(crate) fn seed(self, views: Vec<ClusterView>, complete: bool) {
-        if complete {
+    /// Seeds the store with a page's data. If `is_full_list` is true, clusters that are not in `views` are removed.
+    pub(crate) fn seed(self, views: Vec<ClusterView>, is_full_list: bool) {
+        if is_full_list {
             let present: BTreeSet<&ClusterId> = views.iter().map(|view| &view.id).collect();
             if self.clusters.with_untracked(|clusters| clusters.keys().any(|id| !present.contains(id))) {
                 self.clusters.update(|clusters| clusters.retain(|id, _| present.contains(id)));
@@ -242,7 +242,7 @@ impl Live {
         }
     }
 
-    /// Keeps data that a page loaded current, until the current owner is dropped.
+    /// Keeps a page's loaded data up to date until the current owner is dropped.
     ///
     /// `apply` receives every message. `reload` runs whenever messages may have been missed: once as soon as the
     /// stream is open, because the data was loaded before that, and again after every reconnection.
@@ -284,13 +284,13 @@ impl Live {
     }
 
     /// Whether the stream was down (a hidden tab or a console restart), rather than briefly reopened by
-    /// [`Live::watch`]. Meant for handlers of `LiveMessage::Hello`.
+    /// [`Live::subscribe_to_topic`]. Meant for handlers of `LiveMessage::Hello`.
     pub(crate) fn was_interrupted(self) -> bool {
         self.interrupted.get_value()
     }
 
     /// Subscribes to a topic until the current owner is dropped. Only one subscription is active at a time.
-    pub(crate) fn watch(self, topic: Subscription) {
+    pub(crate) fn subscribe_to_topic(self, topic: Subscription) {
         self.subscription.set_value(Some(topic.clone()));
         // Do not reopen a stream that already watches these keys, because that would leave a gap.
         let already_watching = matches!(topic, Subscription::Keys(..))
@@ -347,7 +347,7 @@ impl Live {
                 self.interrupted.set_value(true);
                 self.state.set(StreamState::Lost);
                 self.stream.set_value(None);
-                stream::retry(self);
+                stream::schedule_reconnect(self);
             }
             LiveMessage::ClusterEvent { .. }
             | LiveMessage::Approval { .. }

@@ -73,22 +73,22 @@ fn browser_url() -> Option<String> {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Navigator {
-    requested: RwSignal<Option<(String, bool)>>,
+    pending_navigation: RwSignal<Option<(String, bool)>>,
     guard: NavigationGuard,
 }
 
 impl Navigator {
     /// Must be called inside the router.
     pub(crate) fn provide() -> Self {
-        let requested = RwSignal::new(None::<(String, bool)>);
+        let pending_navigation = RwSignal::new(None::<(String, bool)>);
         let navigate = use_navigate();
         Effect::new(move |_| {
-            if let Some((path, replace)) = requested.get() {
-                requested.set(None);
+            if let Some((path, replace)) = pending_navigation.get() {
+                pending_navigation.set(None);
                 navigate(&path, NavigateOptions { replace, scroll: !replace, ..NavigateOptions::default() });
             }
         });
-        let navigator = Self { requested, guard: expect_context() };
+        let navigator = Self { pending_navigation, guard: expect_context() };
         provide_context(navigator);
         navigator
     }
@@ -101,13 +101,13 @@ impl Navigator {
     pub(crate) fn go(self, path: impl Into<String>) {
         let path = path.into();
         if !self.guard.intercept(&path) {
-            self.requested.set(Some((path, false)));
+            self.pending_navigation.set(Some((path, false)));
         }
     }
 
     /// Navigates to `path`, replacing the current history entry.
     pub(crate) fn replace(self, path: impl Into<String>) {
-        self.requested.set(Some((path.into(), true)));
+        self.pending_navigation.set(Some((path.into(), true)));
     }
 
     /// Blocks navigation while `unsaved` is true and passes the destination to `on_blocked` instead. `current_url`

@@ -14,7 +14,7 @@ pub(crate) mod notifications;
 pub(crate) mod operations;
 
 use crate::components::load;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{BoxedView, PageData, memo};
 use crate::error::AppError;
 use leptos::prelude::*;
 use leptos_meta::Title;
@@ -56,7 +56,7 @@ where
 ///
 /// The server evaluates `text` immediately. Leptos reads the title again during rendering, possibly on another thread,
 /// where reading the page's signals panics.
-pub(crate) fn tab_title(text: impl Fn() -> String + Send + Sync + 'static) -> AnyView {
+pub(crate) fn browser_tab_title(text: impl Fn() -> String + Send + Sync + 'static) -> AnyView {
     #[cfg(feature = "ssr")]
     let text = untrack(text);
     view! { <Title text=text/> }.boxed()

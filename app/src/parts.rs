@@ -217,15 +217,15 @@ const WASM_PART_META_NAME: &str = "part";
 /// a full page load.
 #[cfg(not(feature = "ssr"))]
 async fn load_wasm_part(_: &'static str, loading: WasmPartFuture) -> AnyView {
-    let url = target_url();
-    set_busy(true);
+    let url = navigation_target_url();
+    set_main_aria_busy(true);
     let result = loading.await;
-    set_busy(false);
+    set_main_aria_busy(false);
     match result {
         Ok(view) => view,
         Err(_) => {
             // Do nothing if the user has navigated elsewhere in the meantime.
-            if url == target_url() {
+            if url == navigation_target_url() {
                 full_page_load(&url);
             }
             // Keep showing the previous page until the browser has navigated.
@@ -236,7 +236,7 @@ async fn load_wasm_part(_: &'static str, loading: WasmPartFuture) -> AnyView {
 
 /// Returns the URL that the router is navigating to. The address bar is updated only later.
 #[cfg(not(feature = "ssr"))]
-fn target_url() -> String {
+fn navigation_target_url() -> String {
     let location = leptos_router::hooks::use_location();
     let search = location.search.get_untracked();
     let separator = if search.is_empty() { "" } else { "?" };
@@ -254,7 +254,7 @@ fn full_page_load(path: &str) {
 /// Sets `aria-busy` on the main element while a part loads. `style/_frame.scss` shows the indicator after a short
 /// delay.
 #[cfg(not(feature = "ssr"))]
-fn set_busy(busy: bool) {
+fn set_main_aria_busy(busy: bool) {
     if let Some(main) = document().get_element_by_id("main") {
         let _ = if busy { main.set_attribute("aria-busy", "true") } else { main.remove_attribute("aria-busy") };
     }

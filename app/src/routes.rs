@@ -275,7 +275,7 @@ pub fn path_after_login(step: LoginStep, next: &str) -> String {
 }
 
 /// Whether `path` belongs to the sidebar entry `entry`.
-pub(crate) fn is_in_section(entry: &str, path: &str) -> bool {
+pub(crate) fn is_in_sidebar_section(entry: &str, path: &str) -> bool {
     match entry {
         FLEET => path == FLEET || path.starts_with("/clusters"),
         OPERATIONS => path.starts_with("/operations") || path.starts_with("/approvals"),
@@ -300,11 +300,11 @@ mod tests {
         ] {
             let highlighted: Vec<&str> = [FLEET, HOSTS, OPERATIONS, BACKUPS, AUDIT, SETTINGS]
                 .into_iter()
-                .filter(|e| is_in_section(e, path))
+                .filter(|e| is_in_sidebar_section(e, path))
                 .collect();
             assert_eq!(highlighted, [entry], "{path}");
         }
-        assert!(!is_in_section(HOSTS, "/hosts-x"));
+        assert!(!is_in_sidebar_section(HOSTS, "/hosts-x"));
     }
 
     #[test]

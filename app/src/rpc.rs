@@ -36,7 +36,7 @@ pub(crate) use wire::{decode_error, decode_response, network_error};
 
 #[cfg(feature = "ssr")]
 mod prelude {
-    pub(super) use crate::session::{caller, redirect_form, request};
+    pub(super) use crate::session::{caller, redirect_if_form_post, request};
     pub(super) use quorate_core::permit::act;
     pub(super) use quorate_domain::Scope;
 
@@ -46,19 +46,19 @@ mod prelude {
     use quorate_domain::SnapshotId;
 
     /// Returns the console and the caller's console-wide permit for `A`.
-    pub(super) async fn permitted<A: ActionMarker>() -> Result<(Console, Permit<A>), AppError> {
-        permitted_in(Scope::Global).await
+    pub(super) async fn authorize<A: ActionMarker>() -> Result<(Console, Permit<A>), AppError> {
+        authorize_in(Scope::Global).await
     }
 
     /// Returns the console and the caller's permit for `A` on a snapshot.
-    pub(super) async fn permitted_snapshot<A: ActionMarker>(id: &SnapshotId) -> Result<(Console, Permit<A>), AppError> {
+    pub(super) async fn authorize_snapshot<A: ActionMarker>(id: &SnapshotId) -> Result<(Console, Permit<A>), AppError> {
         let (console, actor) = caller()?;
         let permit = console.auth.permit_snapshot::<A>(&actor, id).await?;
         Ok((console, permit))
     }
 
     /// Returns the console and the caller's permit for `A` in `scope`.
-    pub(super) async fn permitted_in<A: ActionMarker>(scope: Scope) -> Result<(Console, Permit<A>), AppError> {
+    pub(super) async fn authorize_in<A: ActionMarker>(scope: Scope) -> Result<(Console, Permit<A>), AppError> {
         let (console, actor) = caller()?;
         let permit = console.auth.permit::<A>(&actor, scope).await?;
         Ok((console, permit))

@@ -132,13 +132,13 @@ impl Session {
     /// or if the session ID was rotated while a request was in flight.
     pub(crate) fn recheck(self) {
         spawn_local(async move {
-            self.confirm_session_ended().await;
+            self.refresh_session_ended().await;
         });
     }
 
     /// Asks the server whether the session has ended and, if so, marks it as ended. A failed request counts as not
     /// ended.
-    pub(crate) async fn confirm_session_ended(self) -> bool {
+    pub(crate) async fn refresh_session_ended(self) -> bool {
         let ended = self.query_session_ended().await;
         // A page without a user has no session to end.
         if ended && self.info.with_untracked(Option::is_some) {
@@ -256,7 +256,7 @@ mod request {
     }
 
     /// Redirects a native form post to `path`. With wasm, the page navigates by itself.
-    pub(crate) fn redirect_form(path: &str) {
+    pub(crate) fn redirect_if_form_post(path: &str) {
         if is_native_form_post() {
             leptos_axum::redirect(path);
         }

@@ -22,11 +22,11 @@ pub(crate) mod shrink_cluster;
 pub(crate) mod update_member_urls;
 pub(crate) mod upgrade;
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Icon, ProblemBox};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, prevent_default, select_options};
 use crate::components::operations::plan_review::PlanReview;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{BoxedView, PageData, memo};
 use crate::error::AppError;
 use crate::pages::{load_by_path_id, page_head};
 use crate::rpc;
@@ -52,7 +52,7 @@ fn option(value: &str, label: &str) -> (String, String) {
 }
 
 /// The options for the source of the etcd binaries.
-fn source_options() -> Vec<(String, String)> {
+fn binary_source_options() -> Vec<(String, String)> {
     select_options(&[
         ("download", "Download on each host"),
         ("push", "Download and verify on the console, then upload (for offline hosts)"),
@@ -61,7 +61,7 @@ fn source_options() -> Vec<(String, String)> {
     ])
 }
 
-fn connection_options() -> Vec<(String, String)> {
+fn connection_mode_options() -> Vec<(String, String)> {
     select_options(&[("direct", "Directly to the client port"), ("ssh", "Through each host's SSH connection")])
 }
 
@@ -71,22 +71,26 @@ fn parse_connection_mode(value: &str) -> ConnectionMode {
 
 /// The binary source fields of the wizards that install etcd on hosts.
 #[derive(Clone, Copy)]
-struct SourceFields {
+struct BinarySourceFields {
     source: RwSignal<String>,
     download_url: RwSignal<String>,
     /// Whether to offer the option that uses the same binary source as the existing members.
-    automatic: bool,
+    offers_automatic_source: bool,
 }
 
-impl SourceFields {
+impl BinarySourceFields {
     /// Defaults to a download on each host from the console's default URL.
     fn new() -> Self {
-        Self { source: RwSignal::new("download".into()), download_url: RwSignal::new(String::new()), automatic: false }
+        Self {
+            source: RwSignal::new("download".into()),
+            download_url: RwSignal::new(String::new()),
+            offers_automatic_source: false,
+        }
     }
 
     /// Defaults to no explicit source, so that the planner chooses the source.
     fn for_new_members() -> Self {
-        Self { source: RwSignal::new(String::new()), automatic: true, ..Self::new() }
+        Self { source: RwSignal::new(String::new()), offers_automatic_source: true, ..Self::new() }
     }
 
     fn source(self) -> Option<BinarySource> {
@@ -97,14 +101,16 @@ impl SourceFields {
         self.download_url.read_untracked().trim().to_owned()
     }
 
-    fn view(self, task: Task) -> AnyView {
+    fn view(self, task: RequestTask) -> AnyView {
         let needs_url = memo(move || self.source.with(|value| parse_binary_source(value).uses_archive()));
         let url = move || {
             view! { <Field label="Download URL" name="download_url" mono=true value=self.download_url error=task.field_error("download_url") hint="Leave empty to use the console's default. A mirror must use the upstream directory layout."/> }
                 .boxed()
         };
-        let automatic = self.automatic.then(|| option("", "Like the other members (package or download)"));
-        let options: Vec<(String, String)> = automatic.into_iter().chain(source_options()).collect();
+        let offers_automatic_source =
+            self.offers_automatic_source.then(|| option("", "Like the other members (package or download)"));
+        let options: Vec<(String, String)> =
+            offers_automatic_source.into_iter().chain(binary_source_options()).collect();
         view! {
             <Select label="Binaries" name="source" value=self.source options=options/>
             {move || needs_url.get().then(&url)}
@@ -123,12 +129,12 @@ fn trim_member(member: &InstallMember) -> InstallMember {
 }
 
 /// Renders a wizard's form. `submit` requests the plan with `task`.
-fn wizard_form(task: Task, fields: AnyView, submit: impl Fn() + 'static) -> AnyView {
+fn wizard_form(task: RequestTask, fields: AnyView, submit: impl Fn() + 'static) -> AnyView {
     view! { <form class="form wizard" on:submit=prevent_default(submit)>{fields}{form_footer(task)}</form> }.boxed()
 }
 
 /// The general error, the planning progress and the submit button at the end of every wizard form.
-fn form_footer(task: Task) -> AnyView {
+fn form_footer(task: RequestTask) -> AnyView {
     view! {
         <ProblemBox problem=task.general_error()/>
         {planning::note_while_busy(task)}
@@ -138,7 +144,7 @@ fn form_footer(task: Task) -> AnyView {
 }
 
 /// Loads the cluster in the URL path and all hosts.
-fn cluster_and_hosts() -> PageData<(ClusterView, Vec<HostSummary>)> {
+fn load_cluster_and_hosts() -> PageData<(ClusterView, Vec<HostSummary>)> {
     load_by_path_id("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id).await?;
         Ok((page.view, rpc::hosts::hosts().await?))
@@ -223,7 +229,7 @@ fn plan_request(kind: OperationKind, params: &impl Serialize) -> Result<PlanRequ
 }
 
 /// Requests a plan. Validation errors appear at the fields of `task`'s form.
-fn request_plan(task: Task, request: Result<PlanRequest, Vec<FieldError>>, plan: RwSignal<Option<PlanView>>) {
+fn request_plan(task: RequestTask, request: Result<PlanRequest, Vec<FieldError>>, plan: RwSignal<Option<PlanView>>) {
     task.run(move || async move {
         let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
         let response = rpc::operations::plan(request).await?;
@@ -238,7 +244,7 @@ fn request_plan(task: Task, request: Result<PlanRequest, Vec<FieldError>>, plan:
 /// above the plan.
 fn review_page(
     (heading, run_label): (&'static str, &'static str),
-    (task, plan): (Task, RwSignal<Option<PlanView>>),
+    (task, plan): (RequestTask, RwSignal<Option<PlanView>>),
     loading_text: &'static str,
     back: Callback<()>,
     options: Option<AnyView>,
@@ -258,7 +264,7 @@ fn review_page(
 }
 
 /// Renders the wizard's progress steps, followed by the form or, once there is a plan, its review.
-fn wizard_stages(
+fn form_or_review(
     plan: RwSignal<Option<PlanView>>,
     run_label: &'static str,
     form: impl Fn() -> AnyView + Send + Sync + 'static,

@@ -13,20 +13,20 @@ const UTC_STORAGE_KEY: &str = "quorate-utc";
 
 thread_local! {
     // Not a context, because event handlers and background tasks also format times.
-    static LOCAL: ArcRwSignal<bool> = ArcRwSignal::new(false);
+    static USE_LOCAL_ZONE: ArcRwSignal<bool> = ArcRwSignal::new(false);
 }
 
 /// Applies the stored choice after hydration.
 pub(crate) fn restore() {
     Effect::new(move |_| {
         let utc = storage().and_then(|storage| storage.get_item(UTC_STORAGE_KEY).ok().flatten());
-        LOCAL.with(|signal| signal.set(utc.is_none()));
+        USE_LOCAL_ZONE.with(|signal| signal.set(utc.is_none()));
     });
 }
 
 /// Applies and stores a choice. Works only in the browser.
 pub(crate) fn select(local: bool) {
-    LOCAL.with(|signal| signal.set(local));
+    USE_LOCAL_ZONE.with(|signal| signal.set(local));
     if let Some(storage) = storage() {
         let _ = if local { storage.remove_item(UTC_STORAGE_KEY) } else { storage.set_item(UTC_STORAGE_KEY, "true") };
     }
@@ -34,7 +34,7 @@ pub(crate) fn select(local: bool) {
 
 /// Whether times are shown in the browser's zone. Reactive readers are notified of a change.
 pub(crate) fn is_local() -> bool {
-    cfg!(feature = "hydrate") && LOCAL.with(|signal| signal.get())
+    cfg!(feature = "hydrate") && USE_LOCAL_ZONE.with(|signal| signal.get())
 }
 
 /// The minutes by which the selected zone is ahead of UTC at the time `at`.

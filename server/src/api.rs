@@ -250,14 +250,14 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .split_for_parts();
     for item in document.paths.paths.values_mut() {
         for operation in [&mut item.get, &mut item.put, &mut item.post, &mut item.delete, &mut item.patch] {
-            operation.iter_mut().for_each(complete_responses);
+            operation.iter_mut().for_each(add_response_defaults);
         }
     }
     (router, document)
 }
 
 /// Fills in the response descriptions that OpenAPI requires, and adds the default error response.
-fn complete_responses(operation: &mut Operation) {
+fn add_response_defaults(operation: &mut Operation) {
     for (status, response) in &mut operation.responses.responses {
         if let RefOr::T(response) = response
             && response.description.is_empty()

@@ -38,10 +38,10 @@ pub fn serve(method: &Method, path: &str, headers: &HeaderMap) -> Option<Respons
     let (file, encoding) = select_encoding(key, uncompressed, headers);
     let tag = etag(&file, encoding);
     let client_tags = headers.get(header::IF_NONE_MATCH).and_then(|value| value.to_str().ok());
-    let fresh = client_tags.is_some_and(|client_tags| {
+    let etag_matches = client_tags.is_some_and(|client_tags| {
         client_tags.split(',').any(|client_tag| client_tag.trim().trim_start_matches("W/") == tag)
     });
-    let mut response = if fresh {
+    let mut response = if etag_matches {
         StatusCode::NOT_MODIFIED.into_response()
     } else {
         let length = file.data.len();
@@ -58,8 +58,8 @@ pub fn serve(method: &Method, path: &str, headers: &HeaderMap) -> Option<Respons
         response
     };
     let headers = response.headers_mut();
-    let caching = if is_content_hashed(key) { "public, max-age=31536000, immutable" } else { "no-cache" };
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(caching));
+    let cache_control = if is_content_hashed(key) { "public, max-age=31536000, immutable" } else { "no-cache" };
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(cache_control));
     headers.insert(header::VARY, HeaderValue::from_static("accept-encoding"));
     if let Ok(tag) = HeaderValue::from_str(&tag) {
         headers.insert(header::ETAG, tag);

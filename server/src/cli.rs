@@ -302,7 +302,8 @@ fn log_to_stderr(settings: &Settings, command: &Command) {
         eprintln!("quorate: --log {directives}: {error}; using info");
         EnvFilter::new("info")
     });
-    let filter = NOISY_LIBRARIES.iter().filter(|(library, _)| !directives.contains(library)).fold(filter, limit_level);
+    let filter =
+        NOISY_LIBRARIES.iter().filter(|(library, _)| !directives.contains(library)).fold(filter, add_library_directive);
     let ansi = std::io::stderr().is_terminal();
     tracing_subscriber::fmt().with_env_filter(filter).with_ansi(ansi).with_writer(std::io::stderr).init();
 }
@@ -315,7 +316,7 @@ const NOISY_LIBRARIES: [(&str, &str); 2] = [
     ("tower_sessions", "error"),
 ];
 
-fn limit_level(filter: EnvFilter, (library, level): &(&str, &str)) -> EnvFilter {
+fn add_library_directive(filter: EnvFilter, (library, level): &(&str, &str)) -> EnvFilter {
     match format!("{library}={level}").parse() {
         Ok(directive) => filter.add_directive(directive),
         Err(_) => filter,

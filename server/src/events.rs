@@ -56,13 +56,13 @@ pub struct EventsQuery {
     /// The sequence number of the last output line that the tab has received.
     #[serde(default)]
     pub after: i64,
-    /// Send a `delta` event instead of a full cluster view when only numbers changed.
+    /// Send a `delta_event` event instead of a full cluster view when only numbers changed.
     #[serde(default)]
     pub deltas: bool,
 }
 
 /// `GET /events`: the event stream of a browser tab.
-pub async fn tab_stream(
+pub async fn browser_tab_stream(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
     Extension(PublicSessionId(session)): Extension<PublicSessionId>,
@@ -85,9 +85,9 @@ pub async fn tab_stream(
     if let Some(cluster) = query.keys {
         let scope = Scope::Keys(cluster.clone(), query.key_prefix.0.clone());
         match state.console.auth.permit::<act::ReadValues>(&actor, scope).await {
-            Ok(permit) => state.console.keys.follow_keys(&permit, &mut live).await?,
+            Ok(permit) => state.console.keys.watch_keys(&permit, &mut live).await?,
             // Keep serving the other events. A tab whose stream is refused would reconnect forever.
-            Err(error) => live.attach_channel(key_watch_refusal(cluster, query.key_prefix, error)),
+            Err(error) => live.attach_channel(key_watch_refusal_channel(cluster, query.key_prefix, error)),
         }
     }
     let (console, original_actor) = (state.console.clone(), actor.clone());
@@ -95,7 +95,7 @@ pub async fn tab_stream(
         let (console, session, original_actor) = (console.clone(), session.clone(), original_actor.clone());
         Box::pin(async move {
             // A temporary database error does not end the stream. Only an ended session does.
-            let valid = session::is_still_valid(&console, &session, &original_actor).await.unwrap_or(true);
+            let valid = session::is_session_still_valid(&console, &session, &original_actor).await.unwrap_or(true);
             (!valid).then(|| "The session ended; log in again".to_owned())
         })
     });
@@ -105,7 +105,7 @@ pub async fn tab_stream(
 }
 
 /// Returns a channel with one message that explains why the key watch was refused.
-fn key_watch_refusal(cluster: ClusterId, prefix: Key, error: CoreError) -> mpsc::Receiver<LiveMessage> {
+fn key_watch_refusal_channel(cluster: ClusterId, prefix: Key, error: CoreError) -> mpsc::Receiver<LiveMessage> {
     let (sender, receiver) = mpsc::channel(1);
     let (changes, missed, problem) = (Vec::new(), String::new(), Problem::from(error).title);
     let news = KeyWatchEvents { prefix, changes, revision: JsonU64(0), missed, problem };
@@ -154,7 +154,7 @@ pub async fn key_stream(
     let clusters = caller.permit::<act::ViewClusters>(console).await?;
     let permit = console.auth.permit::<act::ReadValues>(actor, Scope::Keys(cluster, prefix.0)).await?;
     let mut live = console.clusters.subscribe(&clusters, state.stop.child_token())?;
-    console.keys.follow_keys(&permit, &mut live).await?;
+    console.keys.watch_keys(&permit, &mut live).await?;
     let mut event_stream = EventStream::new(live, actor, token_access_check(console, actor, headers), state.clone());
     event_stream.topic = StreamTopic::Keys;
     Ok(into_response(event_stream))
@@ -217,7 +217,7 @@ struct EventStream {
     /// Messages to send before any live message.
     backlog: VecDeque<LiveMessage>,
     topic: StreamTopic,
-    recheck: Interval,
+    recheck_interval: Interval,
     finished: bool,
     /// The last view sent for each cluster. `None` if the client did not ask for deltas.
     sent_views: Option<HashMap<ClusterId, Arc<SerializedMessage>>>,
@@ -227,8 +227,8 @@ impl EventStream {
     fn new(live: LiveSubscription, actor: &Actor, access_check: AccessCheck, state: AppState) -> Self {
         let AppState { console, stop, .. } = state;
         let (rights, ends_at) = (actor.rights.clone(), actor.expires_at());
-        let mut recheck = interval_at(Instant::now() + RECHECK_INTERVAL, RECHECK_INTERVAL);
-        recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut recheck_interval = interval_at(Instant::now() + RECHECK_INTERVAL, RECHECK_INTERVAL);
+        recheck_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (backlog, topic) = (VecDeque::new(), StreamTopic::Everything);
         Self {
             live,
@@ -239,18 +239,18 @@ impl EventStream {
             stop,
             backlog,
             topic,
-            recheck,
+            recheck_interval,
             finished: false,
             sent_views: None,
         }
     }
 
-    /// Returns a `delta` event to send instead of a full cluster view. Returns `None` unless the client asked for
+    /// Returns a `delta_event` event to send instead of a full cluster view. Returns `None` unless the client asked for
     /// deltas, has an earlier view, and the change can be expressed as a delta.
-    fn delta(&mut self, shared: &Arc<SerializedMessage>) -> Option<Event> {
-        let LiveMessage::Cluster { view } = shared.message() else { return None };
-        let previous = self.sent_views.as_mut()?.insert(view.id.clone(), shared.clone())?;
-        Some(Event::default().event("delta").data(shared.delta_from(&previous)?))
+    fn delta_event(&mut self, serialized: &Arc<SerializedMessage>) -> Option<Event> {
+        let LiveMessage::Cluster { view } = serialized.message() else { return None };
+        let previous = self.sent_views.as_mut()?.insert(view.id.clone(), serialized.clone())?;
+        Some(Event::default().event("delta").data(serialized.delta_from(&previous)?))
     }
 
     /// Returns the `Goodbye` message if the stream must end.
@@ -277,17 +277,17 @@ impl EventStream {
                     self.finished = true;
                     return None;
                 }
-                _ = self.recheck.tick() => {
+                _ = self.recheck_interval.tick() => {
                     if let Some(goodbye) = self.goodbye_if_access_lost().await {
                         return Some(goodbye);
                     }
                 }
-                shared = self.live.next_serialized() => match shared {
+                serialized = self.live.next_serialized() => match serialized {
                     None => return None,
                     Some(_) if self.is_expired() => return self.goodbye_if_access_lost().await,
-                    Some(shared) if self.should_send(shared.message()) => {
-                        self.finished = self.is_last_message(shared.message());
-                        return Some(shared);
+                    Some(serialized) if self.should_send(serialized.message()) => {
+                        self.finished = self.is_last_message(serialized.message());
+                        return Some(serialized);
                     }
                     Some(_) => {}
                 },
@@ -297,7 +297,7 @@ impl EventStream {
     }
 
     fn should_send(&self, message: &LiveMessage) -> bool {
-        let allowed = self.rights.allows(required_action(message), &scope_of(message));
+        let allowed = self.rights.allows(required_action(message), &message_scope(message));
         let on_topic = match (&self.topic, message) {
             (StreamTopic::Everything, _) | (_, LiveMessage::Hello { .. } | LiveMessage::Goodbye { .. }) => true,
             (StreamTopic::Operation(id), LiveMessage::Operation { summary, .. }) => summary.id == *id,
@@ -320,7 +320,7 @@ impl EventStream {
 }
 
 /// Returns the scope in which a message is authorized.
-fn scope_of(message: &LiveMessage) -> Scope {
+fn message_scope(message: &LiveMessage) -> Scope {
     let cluster = match message {
         LiveMessage::Cluster { view } => Some(&view.id),
         LiveMessage::ClusterGone { cluster }
@@ -369,8 +369,8 @@ fn required_action(message: &LiveMessage) -> Action {
 fn into_response(event_stream: EventStream) -> Response {
     let gauge_guard = crate::metrics::StreamGaugeGuard::new();
     let events = stream::unfold((event_stream, gauge_guard), |(mut event_stream, gauge_guard)| async move {
-        let shared = event_stream.next().await?;
-        let event = event_stream.delta(&shared).unwrap_or_else(|| sse_event(&shared));
+        let serialized = event_stream.next().await?;
+        let event = event_stream.delta_event(&serialized).unwrap_or_else(|| sse_event(&serialized));
         Some((Ok::<_, Infallible>(event), (event_stream, gauge_guard)))
     });
     sse(batch_events(events))
@@ -401,10 +401,10 @@ fn sse(events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static) -
     response
 }
 
-fn sse_event(shared: &SerializedMessage) -> Event {
-    let (name, text) = shared.text();
+fn sse_event(serialized: &SerializedMessage) -> Event {
+    let (name, text) = serialized.text();
     let event = Event::default().event(name).data(text);
-    match shared.message() {
+    match serialized.message() {
         // Only operation output is replayed after a reconnect, so only output events set the ID that a browser sends
         // back in `Last-Event-ID`.
         LiveMessage::Output { lines, .. } => match lines.last() {
@@ -447,7 +447,7 @@ mod tests {
             Rights::from_role(Role::Viewer),
             Rights { key_rules: vec![rule.clone()], ..Rights::from_role(Role::Viewer) },
         ] {
-            assert!(rights.allows(required_action(&message), &scope_of(&message)));
+            assert!(rights.allows(required_action(&message), &message_scope(&message)));
         }
     }
 
@@ -457,9 +457,9 @@ mod tests {
         let clusters = vec![RoleAssignment { cluster: cluster.clone(), role: ClusterRole::None }];
         let rights = Rights { clusters, ..Rights::from_role(Role::Admin) };
         for message in [LiveMessage::ClusterGone { cluster: cluster.clone() }, key_message(cluster)] {
-            assert!(!rights.allows(required_action(&message), &scope_of(&message)));
+            assert!(!rights.allows(required_action(&message), &message_scope(&message)));
         }
         let other = LiveMessage::ClusterGone { cluster: ClusterId::from_random([2; 10]) };
-        assert!(rights.allows(required_action(&other), &scope_of(&other)));
+        assert!(rights.allows(required_action(&other), &message_scope(&other)));
     }
 }

@@ -48,12 +48,12 @@ async fn index() -> Html<String> {
         let sections = section_links(&path, page, "manual-section");
         content += &format!(r#"<section><h2><a href="{path}">{title}</a></h2><ul>{sections}</ul></section>"#);
     }
-    document("Manual", "", &(content + "</div>"))
+    render_document("Manual", "", &(content + "</div>"))
 }
 
 async fn page_or_image(Path(name): Path<String>) -> Response {
     if let Some(page) = PAGES.get(name.trim_end_matches(".md")) {
-        return document(&page.title, &section_links("", page, "rail-link"), &page.html).into_response();
+        return render_document(&page.title, &section_links("", page, "rail-link"), &page.html).into_response();
     }
     if let Some(file) = Docs::get(&name) {
         let content_type = mime_guess::from_path(&name).first_or_octet_stream().to_string();
@@ -61,7 +61,7 @@ async fn page_or_image(Path(name): Path<String>) -> Response {
     }
     let content =
         format!(r#"<h1>Not found</h1><p>The manual has no such page. See the <a href="{INDEX}">index</a>.</p>"#);
-    (StatusCode::NOT_FOUND, document("Not found", "", &content)).into_response()
+    (StatusCode::NOT_FOUND, render_document("Not found", "", &content)).into_response()
 }
 
 /// Renders a list item for each section of the page at `path`.
@@ -74,7 +74,7 @@ fn section_links(path: &str, page: &Page, class: &str) -> String {
 }
 
 /// Wraps `content` in the console's layout. `sections` are the list items for the sidebar.
-fn document(title: &str, sections: &str, content: &str) -> Html<String> {
+fn render_document(title: &str, sections: &str, content: &str) -> Html<String> {
     Html(format!(
         include_str!("manual/document.html"),
         title = escape(title),

@@ -50,28 +50,28 @@ const ENROL_PAGE: &str = "/login/enrol";
 /// Builds the router with all routes and middleware.
 pub fn build(state: &AppState) -> Router {
     let https = state.peer_policy.public_url.is_https();
-    let browser = pages::router(state)
+    let browser_routes = pages::router(state)
         .merge(transfers::router(state))
         .merge(sign_on::router(state))
         .merge(manual::router())
         .layer(middleware::from_fn(enforce_timeout))
-        .merge(Router::new().route("/events", routing::get(events::tab_stream)).with_state(state.clone()))
+        .merge(Router::new().route("/events", routing::get(events::browser_tab_stream)).with_state(state.clone()))
         .layer(middleware::from_fn_with_state(state.clone(), require_login))
         .layer(middleware::from_fn_with_state(state.clone(), session::load))
         .layer(session::layer(state.console.clone(), &state.peer_policy.public_url))
         .layer(middleware::from_fn_with_state(state.peer_policy.public_url.clone(), session::jar::apply_cookies))
         .layer(middleware::from_fn(csrf::check))
         .layer(middleware::from_fn(serve_static_files));
-    let cookieless = Router::new()
+    let cookieless_routes = Router::new()
         .route("/healthz", routing::get(health::healthz))
         .route("/readyz", routing::get(health::readyz))
         .route("/metrics", routing::get(health::metrics))
         .merge(api::router(state).layer(middleware::from_fn(enforce_timeout)))
         .with_state(state.clone());
     Router::new()
-        .merge(cookieless)
+        .merge(cookieless_routes)
         .route("/api/{*rest}", routing::any(api_not_found))
-        .fallback_service(browser)
+        .fallback_service(browser_routes)
         .layer(DefaultBodyLimit::disable())
         .layer(middleware::from_fn(limit_body))
         .layer(middleware::from_fn(convert_api_rejections))
@@ -194,9 +194,9 @@ async fn login_redirect(
 }
 
 pub(crate) fn percent_encoded(text: &str) -> String {
-    const PERCENT_ENCODED: &AsciiSet =
+    const CHARS_TO_ENCODE: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-    utf8_percent_encode(text, PERCENT_ENCODED).to_string()
+    utf8_percent_encode(text, CHARS_TO_ENCODE).to_string()
 }
 
 /// Logs each request. The query is omitted because it can contain user input.

@@ -161,12 +161,12 @@ pub async fn serve(settings: Settings) -> Result<(), StartError> {
     let console = Console::new(store, Arc::new(SystemClock), config);
     console.start().await?;
     let stop = CancellationToken::new();
-    let on_signal = stop.clone();
+    let stop_on_signal = stop.clone();
     let mut signals = ShutdownSignals::new()?;
     tokio::spawn(async move {
         signals.wait().await;
         tracing::info!("stopping");
-        on_signal.cancel();
+        stop_on_signal.cancel();
         // A second signal forces an immediate exit.
         signals.wait().await;
         std::process::exit(130);

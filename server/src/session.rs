@@ -158,7 +158,7 @@ async fn current_actor(
     is_activity: bool,
 ) -> Result<Option<(Actor, SessionId)>, CoreError> {
     let Some(login) = session.get::<Login>(LOGIN_KEY).await.map_err(session_error)? else { return Ok(None) };
-    let actor = actor_of(console, &login, source).await?;
+    let actor = actor_for_login(console, &login, source).await?;
     if actor.is_none() {
         session.flush().await.map_err(session_error)?;
     } else if is_activity && console.now().since(login.last_seen) >= LAST_SEEN_WRITE_INTERVAL_MILLIS {
@@ -178,7 +178,7 @@ async fn record_activity(console: &Console, session: &Session) {
     }
 }
 
-async fn actor_of(console: &Console, login: &Login, source: &str) -> Result<Option<Actor>, CoreError> {
+async fn actor_for_login(console: &Console, login: &Login, source: &str) -> Result<Option<Actor>, CoreError> {
     if console.now() >= login.logged_in_at.plus_millis(MAX_LIFETIME_MILLIS) {
         return Ok(None);
     }
@@ -187,15 +187,19 @@ async fn actor_of(console: &Console, login: &Login, source: &str) -> Result<Opti
 
 /// Whether a stream's session is still valid, even after ID rotation, and its user still has the rights of
 /// `original_actor`.
-pub async fn is_still_valid(console: &Console, session: &SessionId, original_actor: &Actor) -> Result<bool, CoreError> {
+pub async fn is_session_still_valid(
+    console: &Console,
+    session: &SessionId,
+    original_actor: &Actor,
+) -> Result<bool, CoreError> {
     let Some(data) = console.auth.session_by_public_id(session).await? else { return Ok(false) };
     let Some(login) = store::decode_login(&data) else { return Ok(false) };
-    let current = actor_of(console, &login, &original_actor.source).await?;
+    let current = actor_for_login(console, &login, &original_actor.source).await?;
     Ok(current.is_some_and(|current| current.rights == original_actor.rights))
 }
 
 fn session_error(error: tower_sessions::session::Error) -> CoreError {
-    let Some(reason) = store::backend_message(&error) else {
+    let Some(reason) = store::backend_error_message(&error) else {
         return CoreError::caused("cannot save the session", error);
     };
     Problem::new(ProblemKind::Unavailable, "Session storage is temporarily unavailable").with_detail(reason).into()

@@ -157,15 +157,15 @@ pub enum SettingsError {
          --tls-key FILE, or --tls-self-signed), listen on 127.0.0.1, or put a TLS-terminating proxy in front and name both: \
          --trusted-proxy <its address> --public-url https://…"
     )]
-    PlainText(SocketAddr),
+    PlainHttpNotLoopback(SocketAddr),
     #[error("--tls-cert and --tls-key must be used together and cannot be combined with --tls-self-signed")]
     InvalidTlsOptions,
     #[error("--public-url must start with https:// when TLS is enabled, but is {0}")]
-    PlainUrl(PublicUrl),
+    PublicUrlNotHttps(PublicUrl),
     #[error("--listen {0} is a wildcard address; set the console's URL with --public-url https://NAME[:PORT]")]
     MissingPublicUrl(SocketAddr),
     #[error("--audit-webhook requires a signing secret; set --audit-webhook-secret FILE")]
-    NoSecret,
+    MissingWebhookSecret,
     #[error("cannot read {}", path.display())]
     File {
         path: PathBuf,
@@ -173,7 +173,7 @@ pub enum SettingsError {
         source: std::io::Error,
     },
     #[error("the secret in {} must be at least 16 characters long", .0.display())]
-    ShortSecret(PathBuf),
+    WebhookSecretTooShort(PathBuf),
     #[error("cannot use {} as audit_ca", .0.display())]
     InvalidCa(PathBuf, #[source] quorate_pki::PkiError),
 }
@@ -231,7 +231,7 @@ where
 }
 
 /// Names the key as it is written in the file. figment's own message prefixes it with the profile, `default`.
-fn invalid_value(error: &figment::Error, config: Option<&Path>) -> SettingsError {
+fn invalid_value_error(error: &figment::Error, config: Option<&Path>) -> SettingsError {
     let key = error.path.first().map_or_else(|| "configuration".to_owned(), |key| format!("setting {key}"));
     let file = config.map(|path| format!(" in {}", path.display())).unwrap_or_default();
     SettingsError::Value { place: format!("{key}{file}"), reason: error.kind.to_string() }
@@ -259,7 +259,7 @@ impl Settings {
             figment = figment.merge(Toml::file_exact(path));
         }
         let merged = figment.merge(Serialized::defaults(overrides));
-        let mut settings: Self = merged.extract().map_err(|error| invalid_value(&error, config))?;
+        let mut settings: Self = merged.extract().map_err(|error| invalid_value_error(&error, config))?;
         // Only a wildcard address gives no URL of its own.
         if let Some(path) = config
             && settings.public_url.is_none()
@@ -282,7 +282,7 @@ impl Settings {
         let url = self.public_url();
         if self.tls()?.is_some() {
             if !url.is_https() {
-                return Err(SettingsError::PlainUrl(url));
+                return Err(SettingsError::PublicUrlNotHttps(url));
             }
             if self.public_url.is_none() && self.listen.ip().is_unspecified() {
                 return Err(SettingsError::MissingPublicUrl(self.listen));
@@ -292,7 +292,7 @@ impl Settings {
         if self.listen.ip().is_loopback() || (url.is_https() && !self.trusted_proxy.is_empty()) {
             Ok(())
         } else {
-            Err(SettingsError::PlainText(self.listen))
+            Err(SettingsError::PlainHttpNotLoopback(self.listen))
         }
     }
 
@@ -325,18 +325,18 @@ impl Settings {
             let file = std::fs::read(path).map_err(|source| SettingsError::File { path: path.clone(), source })?;
             quorate_pki::read_cas(&file, "").map_err(|error| SettingsError::InvalidCa(path.clone(), error))
         };
-        let authorities = self.audit_ca.as_ref().map(read_cas).transpose()?;
+        let ca_certificates = self.audit_ca.as_ref().map(read_cas).transpose()?;
         let mut sinks = Vec::new();
         if let Some(server) = self.audit_syslog.clone() {
-            sinks.push(AuditSink::Syslog { server, ca_pem: authorities.clone() });
+            sinks.push(AuditSink::Syslog { server, ca_pem: ca_certificates.clone() });
         }
         if let Some(url) = self.audit_webhook.clone() {
-            let path = self.audit_webhook_secret.as_ref().ok_or(SettingsError::NoSecret)?;
+            let path = self.audit_webhook_secret.as_ref().ok_or(SettingsError::MissingWebhookSecret)?;
             let secret = SecretString::from(read(path)?.trim().to_owned());
             if secrecy::ExposeSecret::expose_secret(&secret).chars().count() < 16 {
-                return Err(SettingsError::ShortSecret(path.clone()));
+                return Err(SettingsError::WebhookSecretTooShort(path.clone()));
             }
-            sinks.push(AuditSink::Webhook { url, secret, ca_pem: authorities });
+            sinks.push(AuditSink::Webhook { url, secret, ca_pem: ca_certificates });
         }
         Ok(sinks)
     }
@@ -460,7 +460,7 @@ mod tests {
         settings.listen = "0.0.0.0:443".parse().expect("address");
         assert!(matches!(settings.check_transport_security(), Err(SettingsError::MissingPublicUrl(_))));
         settings.public_url = Some("http://quorate.example.net".parse().expect("url"));
-        assert!(matches!(settings.check_transport_security(), Err(SettingsError::PlainUrl(_))));
+        assert!(matches!(settings.check_transport_security(), Err(SettingsError::PublicUrlNotHttps(_))));
         settings.public_url = Some("https://quorate.example.net".parse().expect("url"));
         assert!(settings.check_transport_security().is_ok());
         settings.tls_cert = Some("cert.pem".into());
@@ -475,10 +475,10 @@ mod tests {
     fn audit_webhook_requires_a_long_enough_secret() {
         let url = Some("https://siem.example.net/in".parse().expect("url"));
         let mut settings = Settings { audit_webhook: url, ..Settings::default() };
-        assert!(matches!(settings.audit_sinks(), Err(SettingsError::NoSecret)));
+        assert!(matches!(settings.audit_sinks(), Err(SettingsError::MissingWebhookSecret)));
         let secret = file("short\n");
         settings.audit_webhook_secret = Some(secret.path().to_owned());
-        assert!(matches!(settings.audit_sinks(), Err(SettingsError::ShortSecret(_))));
+        assert!(matches!(settings.audit_sinks(), Err(SettingsError::WebhookSecretTooShort(_))));
         std::fs::write(secret.path(), "0123456789abcdef\n").expect("write");
         settings.audit_syslog = Some("tls://log.example.net".parse().expect("server"));
         let targets: Vec<String> = settings.audit_sinks().expect("sinks").iter().map(AuditSink::target).collect();

@@ -25,9 +25,9 @@ pub fn link_file(data_dir: &Path) -> PathBuf {
 /// Publishes a setup link while there is no user, and replaces it when it expires. Deletes the link file after setup.
 pub async fn publish_until_set_up(console: Console, url: PublicUrl, data_dir: PathBuf, stop: CancellationToken) {
     let path = link_file(&data_dir);
-    let mut current: Option<OneTimeCode> = None;
+    let mut current_code: Option<OneTimeCode> = None;
     loop {
-        let needs_code = current.as_ref().is_none_or(|code| code.expires_at <= console.now());
+        let needs_code = current_code.as_ref().is_none_or(|code| code.expires_at <= console.now());
         match next_step(&console, needs_code).await {
             Ok(SetupStep::Done) => {
                 let _ = fs::remove_file(&path);
@@ -36,7 +36,7 @@ pub async fn publish_until_set_up(console: Console, url: PublicUrl, data_dir: Pa
             Ok(SetupStep::Wait) => {}
             Ok(SetupStep::Show(code)) => {
                 publish_link(&url, &code, &path);
-                current = Some(code);
+                current_code = Some(code);
             }
             Err(error) => {
                 tracing::error!(error = %quorate_domain::Problem::from(error), "cannot create a setup link")

@@ -54,9 +54,9 @@ pub enum TlsError {
     },
     /// The key is unreadable, is not supported, or does not match the certificate.
     #[error("cannot use tls_key")]
-    Pair(#[source] quorate_pki::PkiError),
+    InvalidKeyPair(#[source] quorate_pki::PkiError),
     #[error("cannot configure TLS")]
-    Setup(#[source] rustls::Error),
+    Config(#[source] rustls::Error),
 }
 
 impl TlsError {
@@ -103,7 +103,7 @@ impl Certificates {
     pub fn config(self: &Arc<Self>) -> Result<ServerConfig, TlsError> {
         let provider = Arc::new(quorate_pki::provider());
         let builder = ServerConfig::builder_with_provider(provider);
-        let builder = builder.with_safe_default_protocol_versions().map_err(TlsError::Setup)?;
+        let builder = builder.with_safe_default_protocol_versions().map_err(TlsError::Config)?;
         let resolver: Arc<dyn ResolvesServerCert> = Arc::clone(self) as _;
         let mut config = builder.with_no_client_auth().with_cert_resolver(resolver);
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -137,7 +137,7 @@ impl Certificates {
     }
 
     /// Renews the self-signed certificate if it is due. The new file is then loaded like any other change.
-    fn renew(&self, url: &PublicUrl, now: Timestamp) -> Result<(), TlsError> {
+    fn renew_if_due(&self, url: &PublicUrl, now: Timestamp) -> Result<(), TlsError> {
         match &self.self_signed_dir {
             Some(data_dir) if self_signed::renewal_reason(&self.current().info, url, now).is_some() => {
                 self_signed::ensure(data_dir, url, now).map(drop)
@@ -156,19 +156,19 @@ impl Certificates {
     pub fn auto_reload(self: Arc<Self>, console: Console, url: PublicUrl) -> impl Future<Output = ()> {
         // Install the SIGHUP handler and read the file metadata before the future is first polled. Otherwise an early
         // SIGHUP would terminate the process, and an early file change would be missed.
-        let (sighup, last_stamps) = (signal(SignalKind::hangup()).ok(), self.read_file_metadata());
-        async move { self.watch(console, url, sighup, last_stamps).await }
+        let (sighup, last_file_metadata) = (signal(SignalKind::hangup()).ok(), self.read_file_metadata());
+        async move { self.run_reload_loop(console, url, sighup, last_file_metadata).await }
     }
 
-    async fn watch(
+    async fn run_reload_loop(
         &self,
         console: Console,
         url: PublicUrl,
         mut sighup: Option<Signal>,
-        mut last_stamps: CertificateFileMetadata,
+        mut last_file_metadata: CertificateFileMetadata,
     ) {
         let mut last_warning = tokio::time::Instant::now();
-        let mut renewals = LastRenewalError::default();
+        let mut last_renewal_error = LastRenewalError::default();
         loop {
             let signalled = async {
                 match &mut sighup {
@@ -176,16 +176,16 @@ impl Certificates {
                     None => std::future::pending().await,
                 }
             };
-            let forced = tokio::select! {
+            let sighup_received = tokio::select! {
                 _ = signalled => true,
                 () = tokio::time::sleep(POLL_INTERVAL) => false,
             };
-            if let Some(message) = renewals.record(self.renew(&url, console.now())) {
+            if let Some(message) = last_renewal_error.record(self.renew_if_due(&url, console.now())) {
                 tracing::error!(error = message, "cannot renew the self-signed certificate");
             }
-            let stamps = self.read_file_metadata();
-            if forced || stamps != last_stamps {
-                last_stamps = stamps;
+            let file_metadata = self.read_file_metadata();
+            if sighup_received || file_metadata != last_file_metadata {
+                last_file_metadata = file_metadata;
                 let problem = match self.reload() {
                     Ok(()) => {
                         self.log_certificate(&console);
@@ -210,19 +210,24 @@ impl Certificates {
     }
 
     fn log_certificate(&self, console: &Console) {
-        let facts = &self.current().info;
-        let until = facts.not_after.to_utc_text();
-        tracing::info!(sha256 = facts.fingerprint, until, names = facts.names.join(" "), "serving this certificate");
+        let certificate_info = &self.current().info;
+        let until = certificate_info.not_after.to_utc_text();
+        tracing::info!(
+            sha256 = certificate_info.fingerprint,
+            until,
+            names = certificate_info.names.join(" "),
+            "serving this certificate"
+        );
         self.report_expiry(console);
     }
 
     fn report_expiry(&self, console: &Console) {
-        let facts = &self.current().info;
-        crate::metrics::metrics().tls_not_after = Some(facts.not_after.0 as f64 / 1000.0);
-        let until = facts.not_after.to_utc_text();
-        if facts.not_after <= console.now() {
+        let certificate_info = &self.current().info;
+        crate::metrics::metrics().tls_not_after = Some(certificate_info.not_after.0 as f64 / 1000.0);
+        let until = certificate_info.not_after.to_utc_text();
+        if certificate_info.not_after <= console.now() {
             tracing::error!(until, "the TLS certificate has EXPIRED and is still being served; replace it");
-        } else if facts.not_after <= console.now().plus_millis(EXPIRY_WARNING_DAYS * 86_400_000) {
+        } else if certificate_info.not_after <= console.now().plus_millis(EXPIRY_WARNING_DAYS * 86_400_000) {
             tracing::warn!(until, "the TLS certificate expires soon; replace it");
         }
     }

@@ -29,18 +29,18 @@ impl Asset {
 
 pub struct SiteDir {
     root: PathBuf,
-    stamps: BuildCache,
+    build_cache: BuildCache,
     files: BTreeSet<String>,
-    quick: bool,
+    fast_compression: bool,
 }
 
 impl SiteDir {
-    /// Creates the directory if needed and loads the previous run's input fingerprints. `quick` trades compression
+    /// Creates the directory if needed and loads the previous run's input fingerprints. `fast_compression` trades compression
     /// ratio for speed.
-    pub fn open(root: &Path, quick: bool) -> Result<Self> {
+    pub fn open(root: &Path, fast_compression: bool) -> Result<Self> {
         fs::create_dir_all(root).with_context(|| format!("creating {}", root.display()))?;
-        let stamps = BuildCache::read(root.with_extension("stamps"));
-        Ok(Self { root: root.to_owned(), stamps, files: BTreeSet::new(), quick })
+        let build_cache = BuildCache::read(root.with_extension("stamps"));
+        Ok(Self { root: root.to_owned(), build_cache, files: BTreeSet::new(), fast_compression })
     }
 
     /// Builds one part of the site, unless its inputs are unchanged and its output files still exist.
@@ -50,9 +50,9 @@ impl SiteDir {
         inputs: &[&Path],
         build: impl FnOnce() -> Result<Vec<Asset>>,
     ) -> Result<()> {
-        let input_hash = format!("{}{}", fingerprint(inputs)?, if self.quick { "-quick" } else { "" });
+        let input_hash = format!("{}{}", fingerprint(inputs)?, if self.fast_compression { "-quick" } else { "" });
         let cached = self
-            .stamps
+            .build_cache
             .cached_files(name, &input_hash)
             .filter(|files| files.iter().all(|f| self.root.join(f).exists()));
         let files = match cached {
@@ -62,7 +62,7 @@ impl SiteDir {
         for file in &files {
             ensure!(self.files.insert(file.clone()), "{file} is made by two parts of the site");
         }
-        self.stamps.record(name, input_hash, files);
+        self.build_cache.record(name, input_hash, files);
         Ok(())
     }
 
@@ -74,7 +74,7 @@ impl SiteDir {
             let variants = if is_compressed {
                 Vec::new()
             } else {
-                vec![("br", brotli(&asset.bytes, self.quick)?), ("gz", gzip(&asset.bytes)?)]
+                vec![("br", brotli(&asset.bytes, self.fast_compression)?), ("gz", gzip(&asset.bytes)?)]
             };
             for (extension, bytes) in variants {
                 // A variant that is not smaller would only enlarge the server binary, which embeds the site.
@@ -109,7 +109,7 @@ impl SiteDir {
                 fs::remove_file(&file).with_context(|| format!("removing {}", file.display()))?;
             }
         }
-        self.stamps.save()?;
+        self.build_cache.save()?;
         for path in self.files.iter().filter(|path| !path.ends_with(".br") && !path.ends_with(".gz")) {
             let size = |extension: &str| {
                 fs::metadata(self.root.join(format!("{path}{extension}"))).map(|meta| meta.len()).ok()
@@ -122,7 +122,7 @@ impl SiteDir {
 }
 
 /// Reads all files under `folder`, except hidden ones, as assets with relative paths.
-pub fn read_folder(folder: &Path) -> Result<Vec<Asset>> {
+pub fn read_assets(folder: &Path) -> Result<Vec<Asset>> {
     let mut assets = Vec::new();
     for file in list_files_recursively(folder)? {
         let path = file.strip_prefix(folder)?.to_string_lossy().into_owned();
@@ -134,11 +134,11 @@ pub fn read_folder(folder: &Path) -> Result<Vec<Asset>> {
     Ok(assets)
 }
 
-fn brotli(bytes: &[u8], quick: bool) -> Result<Vec<u8>> {
+fn brotli(bytes: &[u8], fast_compression: bool) -> Result<Vec<u8>> {
     let mut compressed = Vec::new();
     // These settings were tuned on the wasm file: smaller blocks and font mode save 2 KB out of 300 KB.
     let params = BrotliEncoderParams {
-        quality: if quick { 2 } else { 11 },
+        quality: if fast_compression { 2 } else { 11 },
         lgwin: 22,
         lgblock: 16,
         mode: BrotliEncoderMode::BROTLI_MODE_FONT,
@@ -166,7 +166,7 @@ fn format_kib(size: Option<u64>) -> String {
 mod tests {
     use super::*;
 
-    fn site(root: &Path) -> SiteDir {
+    fn open_site(root: &Path) -> SiteDir {
         SiteDir::open(root, true).expect("opens")
     }
 
@@ -178,13 +178,13 @@ mod tests {
         fs::write(&input, "one").expect("writes");
         let text = || Ok(vec![Asset::new("pkg/a.txt".to_owned(), vec![b'a'; 4000])]);
 
-        let mut first = site(&root);
+        let mut first = open_site(&root);
         first.build_part("text", &[&input], text).expect("first build");
         first.finish(Instant::now()).expect("finished");
         assert!(root.join("pkg/a.txt.br").exists() && root.join("pkg/a.txt.gz").exists());
 
         fs::write(root.join("pkg/old.js"), "left over").expect("writes");
-        let mut second = site(&root);
+        let mut second = open_site(&root);
         second
             .build_part("text", &[&input], || anyhow::bail!("rebuilt although the input is unchanged"))
             .expect("cached build");
@@ -192,7 +192,7 @@ mod tests {
         assert!(root.join("pkg/a.txt").exists() && !root.join("pkg/old.js").exists());
 
         fs::write(&input, "two").expect("writes");
-        let mut third = site(&root);
+        let mut third = open_site(&root);
         assert!(third.build_part("text", &[&input], || anyhow::bail!("rebuilt")).is_err());
     }
 

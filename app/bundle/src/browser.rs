@@ -4,20 +4,20 @@
 //! Leptos' `HydrationScripts` loads the JavaScript module and the main wasm file by name.
 
 use crate::assets::Asset;
-use crate::{NAME, dead_code, parts};
+use crate::{OUTPUT_NAME, dead_code, parts};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::Path;
 use wasm_bindgen_cli_support::Bindgen;
 
 /// Returns the JavaScript module, the main wasm file, its lazily loaded parts and the imported snippets.
-pub fn bindings(wasm: &Path) -> Result<Vec<Asset>> {
+pub fn generate_bindings(wasm: &Path) -> Result<Vec<Asset>> {
     ensure!(wasm.exists(), "{} is missing: build quorate-frontend for wasm32-unknown-unknown first", wasm.display());
     let compiled = fs::read(wasm).with_context(|| format!("reading {}", wasm.display()))?;
     let parts = parts::split(&dead_code::strip_dead_code(&compiled, wasm)?)?;
     let mut output = Bindgen::new()
-        .input_bytes(NAME, parts.main_module)
-        .out_name(NAME)
+        .input_bytes(OUTPUT_NAME, parts.main_module)
+        .out_name(OUTPUT_NAME)
         .web(true)?
         .typescript(false)
         .remove_name_section(true)
@@ -31,8 +31,8 @@ pub fn bindings(wasm: &Path) -> Result<Vec<Asset>> {
         .with_context(|| format!("binding {}", wasm.display()))?;
 
     let mut assets = parts.assets;
-    assets.push(Asset::new(format!("pkg/{NAME}.js"), strip_indentation(output.js()).into_bytes()));
-    assets.push(Asset::new(format!("pkg/{NAME}.wasm"), output.wasm_mut().emit_wasm()));
+    assets.push(Asset::new(format!("pkg/{OUTPUT_NAME}.js"), strip_indentation(output.js()).into_bytes()));
+    assets.push(Asset::new(format!("pkg/{OUTPUT_NAME}.wasm"), output.wasm_mut().emit_wasm()));
     for (package, texts) in output.snippets() {
         for (index, text) in texts.iter().enumerate() {
             assets.push(Asset::new(format!("pkg/snippets/{package}/inline{index}.js"), text.clone().into_bytes()));

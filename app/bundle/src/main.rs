@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 /// Name of the JavaScript, wasm and CSS files; the server is compiled with the same `LEPTOS_OUTPUT_NAME`.
-const NAME: &str = "quorate";
+const OUTPUT_NAME: &str = "quorate";
 
 struct BundleOptions {
     wasm: PathBuf,
@@ -26,17 +26,17 @@ struct BundleOptions {
     public: PathBuf,
     site: PathBuf,
     /// Prefer compression speed to compression ratio.
-    quick: bool,
+    fast_compression: bool,
 }
 
 fn main() -> Result<()> {
     let started = Instant::now();
     let options = parse_args(std::env::args().skip(1))?;
-    let mut site = assets::SiteDir::open(&options.site, options.quick)?;
+    let mut site = assets::SiteDir::open(&options.site, options.fast_compression)?;
 
-    site.build_part("browser", &[&options.wasm], || browser::bindings(&options.wasm))?;
+    site.build_part("browser", &[&options.wasm], || browser::generate_bindings(&options.wasm))?;
     site.build_part("style", &[parent_dir(&options.style)], || style::compile(&options.style))?;
-    site.build_part("public", &[&options.public], || assets::read_folder(&options.public))?;
+    site.build_part("public", &[&options.public], || assets::read_assets(&options.public))?;
 
     site.finish(started)
 }
@@ -47,11 +47,11 @@ fn parse_args(mut args: impl Iterator<Item = String>) -> Result<BundleOptions> {
         style: "style/main.scss".into(),
         public: "public".into(),
         site: "target/site".into(),
-        quick: false,
+        fast_compression: false,
     };
     while let Some(arg) = args.next() {
         if arg == "--quick" {
-            options.quick = true;
+            options.fast_compression = true;
             continue;
         }
         let value = args.next().with_context(|| format!("{arg} wants a path"))?;

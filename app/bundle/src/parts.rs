@@ -3,7 +3,7 @@
 //! Each part's file name contains its content hash, so browsers can cache it forever. `pkg/parts.json` lists the files
 //! that each part of the app needs, so that the server can preload them.
 
-use crate::NAME;
+use crate::OUTPUT_NAME;
 use crate::assets::Asset;
 use anyhow::{Context, Result, anyhow, ensure};
 use sha2::{Digest, Sha256};
@@ -24,9 +24,9 @@ pub struct SplitWasm {
 pub fn split(wasm: &[u8]) -> Result<SplitWasm> {
     let temp_dir = tempfile::tempdir().context("making a folder for the parts")?;
     let main_path = temp_dir.path().join("first.wasm");
-    let loader = format!("{NAME}_parts.js");
+    let loader = format!("{OUTPUT_NAME}_parts.js");
     let mut options = Options::new(wasm);
-    let (main, link) = (format!("./{NAME}.js"), format!("./{loader}"));
+    let (main, link) = (format!("./{OUTPUT_NAME}.js"), format!("./{loader}"));
     options.output_dir = temp_dir.path();
     options.main_out_path = &main_path;
     options.main_module = &main;
@@ -34,7 +34,7 @@ pub fn split(wasm: &[u8]) -> Result<SplitWasm> {
     let output = transform(options).map_err(|e| anyhow!("splitting: {e:?}"))?;
 
     let mut assets = Vec::new();
-    let mut names = BTreeMap::new();
+    let mut hashed_names = BTreeMap::new();
     let mut script = fs::read_to_string(temp_dir.path().join(&loader)).context("reading the parts' script")?;
     for file in output.split_modules {
         let stem = file.file_stem().and_then(|stem| stem.to_str()).context("a part without a name")?.to_owned();
@@ -44,11 +44,11 @@ pub fn split(wasm: &[u8]) -> Result<SplitWasm> {
         if script.contains(&old_reference) {
             script = script.replace(&old_reference, &format!("\"./{name}\""));
             assets.push(Asset::new(format!("pkg/{name}"), bytes));
-            names.insert(stem, name);
+            hashed_names.insert(stem, name);
         }
     }
     let files: BTreeMap<String, Vec<&String>> = (output.prefetch_map.into_iter())
-        .map(|(part, stems)| (part, stems.iter().filter_map(|stem| names.get(stem)).collect()))
+        .map(|(part, stems)| (part, stems.iter().filter_map(|stem| hashed_names.get(stem)).collect()))
         .collect();
     ensure!(!files.is_empty(), "the browser half has no parts");
     assets.push(Asset::new("pkg/parts.json".to_owned(), serde_json::to_vec(&files)?));

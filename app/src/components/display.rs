@@ -14,7 +14,7 @@ mod table;
 pub(crate) mod time;
 
 pub(crate) use badge::{Tone, badge};
-pub(crate) use copy::{CopyBox, copy_id, copy_text};
+pub(crate) use copy::{CopyBox, copy_text, copyable_id};
 pub(crate) use empty::{empty_state, empty_state_with_action};
 pub(crate) use facts::fact_list;
 pub(crate) use icon::Icon;

@@ -9,7 +9,7 @@ mod radio;
 mod search;
 mod upload;
 
-pub(crate) use button::{Button, ButtonVariant, close_button, link_button, open_button};
+pub(crate) use button::{Button, ButtonVariant, close_dialog_button, link_button, open_dialog_button};
 pub(crate) use certificate::{CertificateField, passphrase_field};
 pub(crate) use confirm::ConfirmDialog;
 pub(crate) use field::{CheckBox, Field, Select, TextArea, bind_checked, bind_select, bind_text_input, select_options};

@@ -4,7 +4,7 @@
 //! boundary, which keeps the wasm small. With `SsrMode::Async`, the initial HTML already contains the content.
 
 use crate::components::display::problem_page;
-use crate::data::{Boxed, PageData, ViewLoader};
+use crate::data::{BoxedView, PageData, ViewLoader};
 use crate::error::AppError;
 use leptos::prelude::*;
 use serde::Serialize;

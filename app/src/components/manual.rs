@@ -1,6 +1,6 @@
 //! Links to the manual, which the server renders outside this app.
 
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::kinds;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;

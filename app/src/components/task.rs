@@ -16,14 +16,14 @@ type RequestFuture = Pin<Box<dyn Future<Output = Result<(), AppError>>>>;
 type RequestFactory = Arc<dyn Fn() -> RequestFuture + Send + Sync>;
 
 #[derive(Clone, Copy)]
-pub(crate) struct Task {
+pub(crate) struct RequestTask {
     pub(crate) busy: RwSignal<bool>,
     pub(crate) problem: RwSignal<Option<Problem>>,
     reauth: Option<Reauth>,
     session: Session,
 }
 
-impl Task {
+impl RequestTask {
     pub(crate) fn new() -> Self {
         Self {
             busy: RwSignal::new(false),

@@ -38,8 +38,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// An open event stream. The connection is closed on drop.
 pub(super) struct Stream {
     source: EventSource,
-    _message: Closure<dyn FnMut(MessageEvent)>,
-    _error: Closure<dyn FnMut(Event)>,
+    _on_message: Closure<dyn FnMut(MessageEvent)>,
+    _on_error: Closure<dyn FnMut(Event)>,
 }
 
 impl Drop for Stream {
@@ -91,7 +91,7 @@ pub(super) fn open(live: Live) {
         }
         None => "/events?deltas=true".to_owned(),
     });
-    let Ok(source) = EventSource::new(&url) else { return retry(live) };
+    let Ok(source) = EventSource::new(&url) else { return schedule_reconnect(live) };
     let mut decoder = Decoder::default();
     let message = Closure::<dyn FnMut(MessageEvent)>::new(move |event: MessageEvent| {
         let parsed = event.data().as_string().and_then(|text| decoder.decode(&event.type_(), &text));
@@ -108,20 +108,20 @@ pub(super) fn open(live: Live) {
         live.state.set(StreamState::Lost);
         // The browser reconnects after a network error, but not after the server refused the stream.
         if error_source.ready_state() == EventSource::CLOSED {
-            retry(live);
+            schedule_reconnect(live);
         }
     });
     source.set_onerror(Some(error.as_ref().unchecked_ref()));
-    live.stream.set_value(Some(SendWrapper::new(Stream { source, _message: message, _error: error })));
+    live.stream.set_value(Some(SendWrapper::new(Stream { source, _on_message: message, _on_error: error })));
 }
 
 /// Reconnects after a delay, unless the session has ended. The session is checked twice, because the `Ended` state is
 /// final and a false positive would never be corrected.
-pub(super) fn retry(live: Live) {
+pub(super) fn schedule_reconnect(live: Live) {
     set_timeout(
         move || {
             spawn_local(async move {
-                if live.session.query_session_ended().await && live.session.confirm_session_ended().await {
+                if live.session.query_session_ended().await && live.session.refresh_session_ended().await {
                     live.state.set(StreamState::Ended);
                 } else if is_tab_hidden() {
                     live.state.set(StreamState::Paused);

@@ -11,7 +11,7 @@ use crate::components::display::{
 };
 use crate::components::forms::{Button, ButtonVariant, Field, Select, link_button, prevent_default};
 use crate::components::load;
-use crate::data::{Boxed, PageData};
+use crate::data::{BoxedView, PageData};
 use crate::navigate::Navigator;
 use crate::pages::page_head;
 use crate::{format, routes, rpc};
@@ -68,7 +68,7 @@ pub(crate) fn Audit() -> AnyView {
     view! {
         {page_head("Audit log", export_links.into_any())}
         {filter_form(query)}
-        {load(data, move |page| audit_log(page, &query.with_untracked(|query| AuditUrlQuery::parse(query))))}
+        {load(data, move |page| audit_log_view(page, &query.with_untracked(|query| AuditUrlQuery::parse(query))))}
     }
     .boxed()
 }
@@ -159,8 +159,8 @@ fn filter_form(query: Memo<String>) -> AnyView {
     .boxed()
 }
 
-fn audit_log(page: AuditPage, params: &AuditUrlQuery) -> AnyView {
-    let shipping = page.shipping.iter().map(forwarding_status).collect_view();
+fn audit_log_view(page: AuditPage, params: &AuditUrlQuery) -> AnyView {
+    let shipping = page.shipping.iter().map(forwarding_status_view).collect_view();
     view! {
         {shipping}
         {event_table(&page, params)}
@@ -200,7 +200,7 @@ fn pagination(next: Option<i64>, params: &AuditUrlQuery) -> AnyView {
 }
 
 /// Shows the forwarding status of one target, as a warning if forwarding fails.
-fn forwarding_status(target_status: &AuditShipping) -> AnyView {
+fn forwarding_status_view(target_status: &AuditShipping) -> AnyView {
     let pending = target_status.waiting.unsigned_abs();
     let pending = format!("{} pending", format::plural_grouped(pending, "event"));
     if target_status.problem.is_empty() {

@@ -26,8 +26,8 @@ pub(crate) use upload::{UploadTarget, upload_dialog};
 use crate::clock::Clock;
 use crate::components::clusters::backup_status;
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, badge, panel_head, table_or_empty, titled_panel};
-use crate::components::forms::{Select, open_button};
-use crate::data::{Boxed, PageData, memo};
+use crate::components::forms::{Select, open_dialog_button};
+use crate::data::{BoxedView, PageData, memo};
 use crate::live::Live;
 use crate::pages::load_page;
 use crate::rpc::console::ConsoleBackupsPage;
@@ -78,7 +78,7 @@ fn content(page: BackupsPageData) -> AnyView {
     vaults::reload_on_snapshot_change(vaults);
     let list = SnapshotList::new(page.snapshots, None);
     let uploading = RwSignal::new(false);
-    let upload = Session::get().can(Action::ManageSnapshots).then(|| open_button("Upload…", uploading));
+    let upload = Session::get().can(Action::ManageSnapshots).then(|| open_dialog_button("Upload…", uploading));
     let mut cluster_options = vec![(String::new(), "All clusters".to_owned())];
     cluster_options.extend(clusters.iter().map(|(id, name)| (id.to_string(), name.clone())));
     view! {

@@ -31,19 +31,19 @@ pub(crate) use metrics::Metrics;
 pub(crate) use security::Security;
 
 use crate::clock::Clock;
-use crate::components::clusters::timeline::Entry;
+use crate::components::clusters::timeline::TimelineEntry;
 use crate::components::clusters::{backup_status, fleet_rows};
 use crate::components::display::{Cell, DataTable, Icon, Tone, fact_list, panel_head, problem_page, text_note};
 use crate::components::forms::{ConfirmDialog, Field};
 use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::layout::Toasts;
-use crate::components::{Task, load};
-use crate::data::{Boxed, memo, refresh_signal};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, memo, refresh_signal};
 use crate::live::{ClusterSignal, Live, StreamState, stale_since};
 use crate::navigate::Navigator;
-use crate::pages::operations::approvals::pending_panel;
-use crate::pages::operations::operation_rows;
-use crate::pages::{load_by_path_id, not_found_error, tab_title};
+use crate::pages::operations::approvals::pending_approvals_panel;
+use crate::pages::operations::operations_table;
+use crate::pages::{browser_tab_title, load_by_path_id, not_found_error};
 use crate::rpc::clusters::ClusterPage;
 use crate::session::Session;
 use crate::{kinds, routes, rpc};
@@ -77,7 +77,8 @@ pub(crate) fn Operations() -> AnyView {
     });
     load(data, |(page, requests, operations)| {
         cluster_tab(page, |id, _| {
-            view! { {pending_panel(requests, Some(id.clone()))}{operation_rows(operations, Some(id))} }.boxed()
+            view! { {pending_approvals_panel(requests, Some(id.clone()))}{operations_table(operations, Some(id))} }
+                .boxed()
         })
     })
 }
@@ -90,7 +91,7 @@ fn load_cluster_tab(content: fn(ClusterSignal) -> AnyView) -> AnyView {
 /// Renders the header of a loaded cluster, followed by `content`.
 pub(super) fn cluster_tab(page: ClusterPage, content: impl FnOnce(ClusterId, ClusterSignal) -> AnyView) -> AnyView {
     let id = page.view.id.clone();
-    let Some(view) = seed_cluster(page) else { return cluster_not_found() };
+    let Some(view) = seed_cluster(page) else { return cluster_not_found_page() };
     view! { {cluster_header(view.clone())}{content(id, view)} }.boxed()
 }
 
@@ -105,14 +106,14 @@ fn seed_cluster(page: ClusterPage) -> Option<ClusterSignal> {
     live.cluster(&id)
 }
 
-fn cluster_not_found() -> AnyView {
+fn cluster_not_found_page() -> AnyView {
     problem_page(&not_found_error("cluster").0)
 }
 
-fn overview(page: ClusterPage, activity: Vec<Entry>) -> AnyView {
+fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
     let id = page.view.id.clone();
     let (events, tasks) = (page.events.clone(), RwSignal::new(page.tasks.clone()));
-    let Some(view) = seed_cluster(page) else { return cluster_not_found() };
+    let Some(view) = seed_cluster(page) else { return cluster_not_found_page() };
     let cluster_id = id.clone();
     let reload_tasks = reload_tasks_callback(id.clone(), tasks);
     let reload = move || {
@@ -138,11 +139,11 @@ fn overview(page: ClusterPage, activity: Vec<Entry>) -> AnyView {
         let view = view.clone();
         memo(move || view.with(|view| members::rows(view, can_run_guarded, can_run_dangerous)))
     };
-    let (selected_member, detailed_member) = (RwSignal::new(None), RwSignal::new(None));
+    let (selected_member, details_dialog_member) = (RwSignal::new(None), RwSignal::new(None));
     let (navigator, cluster) = (Navigator::get(), id.clone());
     let on_action = Callback::new(move |(member, action): (String, &'static str)| {
         if action == members::DETAILS_ACTION_ID {
-            detailed_member.set(Some(member));
+            details_dialog_member.set(Some(member));
         } else if action != members::REMOVE_ACTION_ID {
             selected_member.set(Some(member));
         } else if let Ok(member) = member.parse::<MemberId>() {
@@ -170,7 +171,7 @@ fn overview(page: ClusterPage, activity: Vec<Entry>) -> AnyView {
             {add_host_shortcuts}
         </section>
         {member_actions::dialog(view.clone(), selected_member)}
-        {member_details::dialog(view.clone(), detailed_member)}
+        {member_details::dialog(view.clone(), details_dialog_member)}
         {capabilities::panel(view.clone())}
         {patroni::panel(id.clone())}
         <div class="columns">
@@ -229,7 +230,7 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
     };
     let facts = memo(move || {
         let backups = backups.with(|b| b.as_ref().map(|b| format!(" · {}", backup_status::summary(b, clock.now()))));
-        format!("{}{}", facts.with(header_facts), backups.unwrap_or_default())
+        format!("{}{}", facts.with(header_facts_text), backups.unwrap_or_default())
     });
     let cluster_findings = findings::Findings::get();
     let operation = memo(move || {
@@ -243,7 +244,7 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
     };
     let may = |action| Session::get().can_in(Some(&id), action);
     view! {
-        {tab_title(move || title.with(|v| v.name.clone()))}
+        {browser_tab_title(move || title.with(|v| v.name.clone()))}
         <header class="page-head cluster-head">
             <h1>{move || name.with(|v| v.name.clone())}</h1>
             <div class="cluster-health" role="status" aria-live="polite">{move || health.get().view()}</div>
@@ -251,12 +252,12 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
             {menu}
         </header>
         {notes::labels(notes_view.clone())}
-        {notes::banner(notes_view)}
-        {two_person_rule::note(approval_view)}
+        {notes::maintenance_banner(notes_view)}
+        {two_person_rule::pending_requests_note(approval_view)}
         {move || operation.get().map(|id| view! {
             <a class="note tone-busy" href=routes::operation(&id)>{Icon::Busy.view()}<span>"An operation is in progress on this cluster"</span></a>
         })}
-        {findings::notices(&id, path)}
+        {findings::urgent_notices(&id, path)}
         <nav aria-label="Cluster"><ul class="tabs">
             {tab(routes::cluster(&id), "Overview")}
             {tab(routes::cluster_metrics(&id), "Metrics")}
@@ -290,13 +291,13 @@ fn redirect_on_cluster_removal(id: ClusterId) {
 
 /// Formats the header's facts, such as `leader lab2 · etcd 3.5.16 · rev 19 204`. Adds the fault tolerance unless the
 /// health badge already shows it.
-fn header_facts(view: &ClusterView) -> String {
+fn header_facts_text(view: &ClusterView) -> String {
     let mut facts = Vec::new();
-    let leaderless = if view.reachable_voters() == 0 { "leader unknown" } else { "no leader" };
-    facts.push(view.leader_member().map_or(leaderless.to_owned(), |m| format!("leader {}", m.name)));
-    let versions = fleet_rows::versions(view);
-    if !versions.is_empty() {
-        facts.push(format!("etcd {versions}"));
+    let no_leader_text = if view.reachable_voter_count() == 0 { "leader unknown" } else { "no leader" };
+    facts.push(view.leader_member().map_or(no_leader_text.to_owned(), |m| format!("leader {}", m.name)));
+    let versions_text = fleet_rows::versions_text(view);
+    if !versions_text.is_empty() {
+        facts.push(format!("etcd {versions_text}"));
     }
     if let Some(revision) = fleet_rows::revision(view) {
         facts.push(format!("rev {}", crate::format::count(revision)));
@@ -306,7 +307,7 @@ fn header_facts(view: &ClusterView) -> String {
         HealthReason::Healthy | HealthReason::Hazard | HealthReason::VoterDown | HealthReason::Unfenced
     );
     if view.tolerance.has_quorum() && !shown_in_health {
-        facts.push(match view.tolerance.can_lose() {
+        facts.push(match view.tolerance.tolerated_failures() {
             0 => "can lose no more members".to_owned(),
             n => format!("can lose {n} more"),
         });
@@ -345,7 +346,7 @@ fn poll_interval_text(millis: u32) -> String {
 #[component]
 fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let typed_name = RwSignal::new(String::new());
-    let task = Task::new();
+    let task = RequestTask::new();
     let toasts = Toasts::get();
     let live = Live::get();
     let navigator = Navigator::get();
@@ -382,10 +383,10 @@ mod tests {
 
     #[test]
     fn header_shows_the_leader_and_fault_tolerance() {
-        assert_eq!(header_facts(&sample::view("demo", 3, 3)), "leader lab1 · etcd 3.5.16 · rev 19\u{202f}204");
+        assert_eq!(header_facts_text(&sample::view("demo", 3, 3)), "leader lab1 · etcd 3.5.16 · rev 19\u{202f}204");
         let out_of_space = |healthy| ClusterView { alarms: vec!["NOSPACE".into()], ..sample::view("demo", 3, healthy) };
-        assert!(header_facts(&out_of_space(3)).ends_with(" · can lose 1 more"));
-        assert!(header_facts(&out_of_space(2)).ends_with(" · can lose no more members"));
-        assert!(header_facts(&sample::view("demo", 3, 1)).starts_with("no leader"));
+        assert!(header_facts_text(&out_of_space(3)).ends_with(" · can lose 1 more"));
+        assert!(header_facts_text(&out_of_space(2)).ends_with(" · can lose no more members"));
+        assert!(header_facts_text(&sample::view("demo", 3, 1)).starts_with("no leader"));
     }
 }

@@ -5,12 +5,12 @@ mod checklist;
 mod filter;
 
 use crate::clock::{Clock, sleep};
-use crate::components::clusters::findings::fleet_panel;
+use crate::components::clusters::findings::fleet_findings_panel;
 use crate::components::clusters::{backup_status, fleet_rows};
 use crate::components::display::{DataTable, Sort, empty_state_with_action};
 use crate::components::forms::{ButtonVariant, link_button, query_param_signal};
 use crate::components::load;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{BoxedView, PageData, memo};
 use crate::live::{Live, StreamState, stale_since};
 use crate::pages::page_head;
 use crate::rpc::fleet::{FleetPage, PAGE_SIZE};
@@ -48,8 +48,8 @@ pub(crate) fn Fleet() -> AnyView {
             query.with_untracked(|query| (query.get("q").unwrap_or_default(), page_number(query.get_str("page"))));
         async move {
             let page = rpc::fleet::list_clusters(filter, None, page).await?;
-            let setup = if can_set_up { rpc::checklist::get_checklist().await? } else { None };
-            Ok((page, rpc::fleet::saved_filters().await?, rpc::findings::fleet_findings().await?, setup))
+            let setup_checklist = if can_set_up { rpc::checklist::get_checklist().await? } else { None };
+            Ok((page, rpc::fleet::saved_filters().await?, rpc::findings::fleet_findings().await?, setup_checklist))
         }
     });
     let can_install = Session::get().can(Action::RunDangerous);
@@ -64,8 +64,8 @@ pub(crate) fn Fleet() -> AnyView {
     };
     view! {
         {page_head("Clusters", actions().into_any())}
-        {load(data, |(page, filters, findings, setup)| {
-            view! { {fleet_panel(findings)} {checklist::panel(setup)} {list(page, filters)} }.boxed()
+        {load(data, |(page, filters, findings, setup_checklist)| {
+            view! { {fleet_findings_panel(findings)} {checklist::panel(setup_checklist)} {cluster_list(page, filters)} }.boxed()
         })}
     }
     .boxed()
@@ -83,7 +83,7 @@ fn seed_listing(live: Live, page: FleetPage) -> ClusterListing {
     ClusterListing { ids, page: page.page, matching: page.matching, total: page.total }
 }
 
-fn list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
+fn cluster_list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
     let (live, clock, filter_text) = (Live::get(), Clock::get(), query_param_signal("q"));
     let (listing, sort) = (RwSignal::new(seed_listing(live, page)), RwSignal::new(None));
     keep_listing_current(listing, filter_text, sort);
@@ -131,12 +131,12 @@ fn keep_listing_current(listing: RwSignal<ClusterListing>, filter_text: RwSignal
             page_number(query.get_str("page").filter(|_| query.get_str("q").unwrap_or_default() == filter_text.get()))
         })
     });
-    let selection =
+    let listing_params =
         move || Some((filter_text.try_get_untracked()?, sort.try_get_untracked()?, page.try_get_untracked()?));
     let reload = move || async move {
-        let Some(requested) = selection() else { return };
+        let Some(requested) = listing_params() else { return };
         let response = rpc::fleet::list_clusters(requested.0.clone(), requested.1, requested.2).await;
-        if let Some(page) = response.ok().filter(|_| selection() == Some(requested)) {
+        if let Some(page) = response.ok().filter(|_| listing_params() == Some(requested)) {
             listing.set(seed_listing(live, page));
         }
     };

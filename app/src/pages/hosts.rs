@@ -20,7 +20,7 @@ use crate::components::display::{DataTable, empty_state_with_action};
 use crate::components::forms::{ButtonVariant, link_button};
 use crate::components::hosts::{known_hosts, trust};
 use crate::components::{keyed, load};
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{BoxedView, PageData, memo};
 use crate::live::Live;
 use crate::pages::page_head;
 use crate::rpc::bulk_hosts::HostsPage;
@@ -31,7 +31,7 @@ use leptos::prelude::*;
 use live::reload_hosts;
 use quorate_domain::Action;
 use quorate_domain::hosts::HostSummary;
-use rows::{COLUMNS, evaluate, row};
+use rows::{COLUMNS, evaluate_hosts, row};
 
 /// The number of rows rendered on the server. The browser adds the rest after hydration.
 const MAX_SERVER_RENDERED_ROWS: usize = 60;
@@ -56,12 +56,12 @@ fn add_button() -> Option<AnyView> {
 fn hosts(page: HostsPage) -> AnyView {
     let (all_hosts, params, sweep) =
         (live_hosts(page.hosts), HostListParams::new(), bulk_actions::live_check_progress(page.sweep));
-    let evaluated = memo(move || all_hosts.with(|hosts| evaluate(hosts)));
-    let visible = memo(move || evaluated.with(|evaluated| params.matching(evaluated)));
+    let evaluated = memo(move || all_hosts.with(|hosts| evaluate_hosts(hosts)));
+    let visible = memo(move || evaluated.with(|evaluated| params.matching_hosts(evaluated)));
     let row_limit = RwSignal::new(MAX_SERVER_RENDERED_ROWS);
     Effect::new(move |_| row_limit.set(usize::MAX));
     let live = Live::get();
-    let clusters = memo(move || live.names());
+    let clusters = memo(move || live.cluster_names());
     let rows = memo(move || {
         all_hosts.with(|all_hosts| {
             clusters.with(|clusters| {
@@ -117,7 +117,7 @@ fn trust_cards(all_hosts: RwSignal<Vec<HostSummary>>, pending: Memo<Vec<HostSumm
         trust::trust_card(host, Callback::new(move |()| reload_hosts(all_hosts, vec![id.clone()])))
     };
     view! {
-        {move || has_pending.get().then(|| view! { <div class="many">{known_hosts::paste_button()}</div> }.boxed())}
+        {move || has_pending.get().then(|| view! { <div class="many">{known_hosts::verify_hosts_button()}</div> }.boxed())}
         <div class="trust-list" aria-live="polite">
             {keyed(cards, render_key, card)}
             <p class="table-none">{move || overflow_note.get()}</p>

@@ -7,8 +7,8 @@ use crate::components::display::{
 };
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::layout::{Toasts, dialog_open_signal};
-use crate::components::{Task, load};
-use crate::data::{Boxed, PageData, memo, refresh_signal};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, PageData, memo, refresh_signal};
 use crate::pages::auth::settings;
 use crate::rpc;
 use editor::ChannelToEdit;
@@ -76,7 +76,7 @@ fn last_error(channel: &Channel) -> Option<String> {
 fn panel(channels: Vec<Channel>) -> AnyView {
     let channels = RwSignal::new(channels);
     let (editing, deleting) = (RwSignal::new(None::<ChannelToEdit>), RwSignal::new(None::<Channel>));
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let reload = move || refresh_signal(channels, rpc::notifications::channels(), identity);
     Effect::new(move |_| {
         if let Ok(timer) = set_interval_with_handle(reload, REFRESH_INTERVAL) {
@@ -131,13 +131,13 @@ fn panel(channels: Vec<Channel>) -> AnyView {
             {list}
         </section>
         {editor::dialog(editing, on_change)}
-        {confirm_removal(deleting, on_change)}
+        {removal_dialog(deleting, on_change)}
     }
     .boxed()
 }
 
-fn confirm_removal(deleting: RwSignal<Option<Channel>>, on_change: Callback<()>) -> AnyView {
-    let (open, task, toasts) = (dialog_open_signal(deleting), Task::new(), Toasts::get());
+fn removal_dialog(deleting: RwSignal<Option<Channel>>, on_change: Callback<()>) -> AnyView {
+    let (open, task, toasts) = (dialog_open_signal(deleting), RequestTask::new(), Toasts::get());
     let title = Signal::derive(move || deleting.get().map(|c| format!("Remove {}?", c.name)).unwrap_or_default());
     let remove = task.callback_for_selected(deleting, move |channel| async move {
         rpc::notifications::delete_channel(channel.id).await?;

@@ -6,9 +6,9 @@ pub(crate) mod operation;
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, table_or_empty};
 use crate::components::forms::{ButtonVariant, link_button};
 use crate::components::load;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{BoxedView, PageData, memo};
 use crate::live::Live;
-use crate::pages::operations::approvals::pending_panel;
+use crate::pages::operations::approvals::pending_approvals_panel;
 use crate::pages::page_head;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -49,7 +49,7 @@ fn row(operation: &OperationSummary) -> Row {
                 value: operation.steps_done.into(),
                 text: format!("{} of {}", operation.steps_done, operation.steps_total),
             },
-            Cell::Text(started_by(operation)),
+            Cell::Text(started_by_text(operation)),
             Cell::Ago(operation.started_at),
             if state.is_unfinished() {
                 Cell::Empty
@@ -61,7 +61,7 @@ fn row(operation: &OperationSummary) -> Row {
 }
 
 /// Formats the initiator, such as `anna` or `anna, approved by bea`.
-fn started_by(operation: &OperationSummary) -> String {
+fn started_by_text(operation: &OperationSummary) -> String {
     match operation.approved_by.as_str() {
         "" => operation.actor.clone(),
         approver => format!("{}, approved by {approver}", operation.actor),
@@ -93,7 +93,7 @@ pub(crate) fn Operations() -> AnyView {
     });
     view! {
         {page_head("Operations", link_button(ButtonVariant::Bare, routes::APPROVALS.to_owned(), "Approvals"))}
-        {load(data, |(operations, requests)| view! { {pending_panel(requests, None)}{operation_rows(operations, None)} }.into_any())}
+        {load(data, |(operations, requests)| view! { {pending_approvals_panel(requests, None)}{operations_table(operations, None)} }.into_any())}
     }
     .boxed()
 }
@@ -107,7 +107,7 @@ fn belongs_in_list(operations: &[OperationSummary], updated: &OperationSummary, 
 }
 
 /// A live table of the operations of one cluster, or of all clusters.
-pub(crate) fn operation_rows(mut operations: Vec<OperationSummary>, cluster: Option<ClusterId>) -> AnyView {
+pub(crate) fn operations_table(mut operations: Vec<OperationSummary>, cluster: Option<ClusterId>) -> AnyView {
     sort_operations(&mut operations);
     let list = RwSignal::new(operations);
     let cluster_filter = cluster.clone();

@@ -55,7 +55,7 @@ pub(crate) async fn redeem_setup(code: SecretInput, name: String, password: Secr
     let code = code.into_secret();
     let user = context.console.auth.redeem_setup(&code, &name, password.into_secret(), &context.source).await?;
     context.session.log_in(user).await?;
-    redirect_form(crate::routes::ADD_HOSTS);
+    redirect_if_form_post(crate::routes::ADD_HOSTS);
     Ok(())
 }
 
@@ -71,7 +71,7 @@ pub(crate) async fn log_in(
     let outcome =
         context.console.auth.login(&name, password.into_secret(), &context.source, known_browser.as_ref()).await?;
     let step = context.apply_login(outcome).await?;
-    redirect_form(&crate::routes::path_after_login(step, &next));
+    redirect_if_form_post(&crate::routes::path_after_login(step, &next));
     Ok(step)
 }
 
@@ -82,7 +82,7 @@ pub(crate) async fn redeem_invite(code: SecretInput, password: SecretInput) -> R
     let code = code.into_secret();
     let outcome = context.console.auth.redeem_invite(&code, password.into_secret(), &context.source).await?;
     let step = context.apply_login(outcome).await?;
-    redirect_form(&crate::routes::path_after_login(step, ""));
+    redirect_if_form_post(&crate::routes::path_after_login(step, ""));
     Ok(step)
 }
 
@@ -93,7 +93,7 @@ pub(crate) async fn log_out() -> Result<(), AppError> {
         context.console.auth.logout(actor).await?;
     }
     context.session.log_out().await?;
-    redirect_form(crate::routes::LOGIN);
+    redirect_if_form_post(crate::routes::LOGIN);
     Ok(())
 }
 

@@ -17,7 +17,7 @@ pub(crate) async fn finish_login(code: SecretInput, #[server(default)] next: Str
     let user =
         context.console.auth.finish_login(&context.pending_login()?, &code.into_secret(), &context.source).await?;
     context.session.log_in(user).await?;
-    redirect_form(crate::routes::safe_redirect_path(&next));
+    redirect_if_form_post(crate::routes::safe_redirect_path(&next));
     Ok(())
 }
 

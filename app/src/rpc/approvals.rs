@@ -25,7 +25,7 @@ pub(crate) struct ApprovalResult {
 /// Lists the approval requests of one cluster or of all clusters, open requests first.
 #[server(prefix = "/rpc", endpoint = "approvals", protocol = Wire)]
 pub(crate) async fn approvals(cluster: Option<ClusterId>) -> Result<Vec<ApprovalRequest>, AppError> {
-    let (console, permit) = permitted::<act::ViewOperations>().await?;
+    let (console, permit) = authorize::<act::ViewOperations>().await?;
     Ok(console.operations.approvals(&permit, cluster).await?)
 }
 
@@ -81,6 +81,6 @@ pub(crate) async fn set_two_person_rule(
     on: bool,
     reason: String,
 ) -> Result<Option<ApprovalId>, AppError> {
-    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(cluster)).await?;
+    let (console, permit) = authorize_in::<act::RunDangerous>(Scope::Cluster(cluster)).await?;
     Ok(console.operations.set_two_person_rule(&permit, TwoPersonRule { on, reason }).await?.request)
 }

@@ -36,20 +36,20 @@ pub(crate) struct ClusterPage {
 
 #[server(prefix = "/rpc", endpoint = "fleet", protocol = Wire)]
 pub(crate) async fn fleet() -> Result<Vec<ClusterView>, AppError> {
-    let (console, permit) = permitted::<act::ViewClusters>().await?;
+    let (console, permit) = authorize::<act::ViewClusters>().await?;
     Ok(console.clusters.fleet(&permit).await?)
 }
 
 /// Returns a cluster with its latest events.
 #[server(prefix = "/rpc", endpoint = "cluster", protocol = Wire)]
 pub(crate) async fn cluster(id: ClusterId) -> Result<ClusterPage, AppError> {
-    let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id.clone())).await?;
+    let (console, permit) = authorize_in::<act::ViewClusters>(Scope::Cluster(id.clone())).await?;
     let view = console.clusters.cluster(&permit).await?;
     let events = console.clusters.cluster_events(&permit, None, 50).await?;
     let tasks = console.operations.cluster_host_tasks(&permit).await?;
     let capabilities = console.operations.capabilities(&permit).await?;
     let findings = console.monitoring.cluster_findings(&permit)?;
-    let (_, permit) = permitted_in::<act::ViewSnapshots>(Scope::Cluster(id)).await?;
+    let (_, permit) = authorize_in::<act::ViewSnapshots>(Scope::Cluster(id)).await?;
     Ok(ClusterPage {
         view,
         events,
@@ -63,7 +63,7 @@ pub(crate) async fn cluster(id: ClusterId) -> Result<ClusterPage, AppError> {
 /// Returns a page of events older than `before`.
 #[server(prefix = "/rpc", endpoint = "cluster_events", protocol = Wire)]
 pub(crate) async fn cluster_events(id: ClusterId, before: Option<i64>) -> Result<Vec<ClusterEvent>, AppError> {
-    let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     Ok(console.clusters.cluster_events(&permit, before, 50).await?)
 }
 
@@ -77,7 +77,7 @@ pub(crate) async fn store_credentials(
     user: String,
     password: SecretInput,
 ) -> Result<SecretId, AppError> {
-    let (console, permit) = permitted::<act::RunDangerous>().await?;
+    let (console, permit) = authorize::<act::RunDangerous>().await?;
     let [key, passphrase, password] = [key, passphrase, password].map(SecretInput::into_secret);
     Ok(console
         .clusters
@@ -103,7 +103,7 @@ pub(crate) async fn set_connection(
     reach: ConnectionMode,
     credentials: NewCredentials,
 ) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
     let NewCredentials { ca, certificate, key, passphrase, user, password } = credentials;
     let [key, passphrase, password] = [key, passphrase, password].map(SecretInput::into_secret);
     let material = RawCredentials { ca, certificate, key, passphrase, user, password };
@@ -113,7 +113,7 @@ pub(crate) async fn set_connection(
 /// Verifies and saves which host a member runs on.
 #[server(prefix = "/rpc", endpoint = "set_member_host", protocol = Wire)]
 pub(crate) async fn set_member_host(id: ClusterId, member: String, host: Option<HostId>) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
     console.operations.set_member_host(&permit, &member, host).await?;
     Ok(())
 }
@@ -121,7 +121,7 @@ pub(crate) async fn set_member_host(id: ClusterId, member: String, host: Option<
 /// Reads the members' configuration from their hosts.
 #[server(prefix = "/rpc", endpoint = "configurations", protocol = Wire)]
 pub(crate) async fn configurations(id: ClusterId) -> Result<Vec<MemberConfig>, AppError> {
-    let (console, permit) = permitted_in::<act::CheckHosts>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::CheckHosts>(Scope::Cluster(id)).await?;
     Ok(console.operations.configurations(&permit).await?)
 }
 
@@ -141,21 +141,21 @@ pub(crate) async fn survivors(id: ClusterId, also: Option<SnapshotId>) -> Result
 /// Reads the peer links and zones of a cluster.
 #[server(prefix = "/rpc", name = LoadClusterLinks, endpoint = "cluster_links", protocol = Wire)]
 pub(crate) async fn cluster_links(id: ClusterId) -> Result<ClusterLinks, AppError> {
-    let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     Ok(console.clusters.links(&permit).await?)
 }
 
 /// Queries the Patroni scopes that store their state in a cluster.
 #[server(prefix = "/rpc", endpoint = "patroni", protocol = Wire)]
 pub(crate) async fn patroni(id: ClusterId) -> Result<Vec<PatroniScope>, AppError> {
-    let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     Ok(console.operations.patroni(&permit).await?)
 }
 
 /// Removes a cluster from the inventory. Its members keep running.
 #[server(prefix = "/rpc", endpoint = "forget_cluster", protocol = Wire)]
 pub(crate) async fn forget_cluster(id: ClusterId) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::ForgetClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::ForgetClusters>(Scope::Cluster(id)).await?;
     console.operations.remove_cluster(&permit).await?;
     Ok(())
 }

@@ -22,7 +22,7 @@ pub(crate) struct ConsoleBackupsPage {
 /// Returns the console backups and the available backup storage locations.
 #[server(prefix = "/rpc", endpoint = "console_backups", protocol = Wire)]
 pub(crate) async fn console_backups() -> Result<ConsoleBackupsPage, AppError> {
-    let (console, permit) = permitted::<act::ViewSnapshots>().await?;
+    let (console, permit) = authorize::<act::ViewSnapshots>().await?;
     Ok(ConsoleBackupsPage {
         backups: console.backups.console_backups(&permit).await?,
         vaults: console.backups.vaults(&permit).await?,
@@ -32,7 +32,7 @@ pub(crate) async fn console_backups() -> Result<ConsoleBackupsPage, AppError> {
 /// Backs up the console's database and waits for the result.
 #[server(prefix = "/rpc", endpoint = "back_up_console", protocol = Wire)]
 pub(crate) async fn back_up_console(vault: Option<VaultId>) -> Result<console_backup::ConsoleBackup, AppError> {
-    let (console, permit) = permitted::<act::ManageSnapshots>().await?;
+    let (console, permit) = authorize::<act::ManageSnapshots>().await?;
     Ok(console.backups.back_up_console(&permit, vault.as_ref()).await?)
 }
 
@@ -41,6 +41,6 @@ pub(crate) async fn back_up_console(vault: Option<VaultId>) -> Result<console_ba
 pub(crate) async fn set_console_schedule(
     given: console_backup::NewConsoleSchedule,
 ) -> Result<console_backup::ConsoleSchedule, AppError> {
-    let (console, permit) = permitted::<act::ManageSnapshots>().await?;
+    let (console, permit) = authorize::<act::ManageSnapshots>().await?;
     Ok(console.backups.set_console_schedule(&permit, given).await?)
 }

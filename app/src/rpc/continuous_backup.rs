@@ -20,7 +20,7 @@ pub(crate) struct RecordingPage {
 /// Returns the status, and the activity since `since`, which defaults to one hour ago.
 #[server(prefix = "/rpc", endpoint = "continuous_backup", protocol = Wire)]
 pub(crate) async fn recording(cluster: ClusterId, since: Option<Timestamp>) -> Result<RecordingPage, AppError> {
-    let (console, permit) = permitted_in::<act::ViewSnapshots>(Scope::Cluster(cluster)).await?;
+    let (console, permit) = authorize_in::<act::ViewSnapshots>(Scope::Cluster(cluster)).await?;
     let at = console.now();
     let since = since.unwrap_or(at.plus_millis(-3_600_000));
     let activity = console.backups.recorded_activity(&permit, Some(since), None).await?;
@@ -33,7 +33,7 @@ pub(crate) async fn set_continuous_backup(
     cluster: ClusterId,
     settings: continuous::ContinuousBackupSettings,
 ) -> Result<continuous::ContinuousBackup, AppError> {
-    let (console, permit) = permitted_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
+    let (console, permit) = authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
     Ok(console.backups.set_continuous_backup(&permit, settings).await?)
 }
 
@@ -42,7 +42,7 @@ pub(crate) async fn build_point_in_time(
     cluster: ClusterId,
     point: continuous::PointInTimeRequest,
 ) -> Result<snapshots::Snapshot, AppError> {
-    let (console, permit) = permitted_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
+    let (console, permit) = authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
     Ok(console.backups.build_point_in_time(&permit, point).await?)
 }
 
@@ -51,7 +51,7 @@ pub(crate) async fn summarize_changes(
     cluster: ClusterId,
     range: continuous::ChangeRange,
 ) -> Result<continuous::ChangeSummary, AppError> {
-    let (console, permit) = permitted_in::<act::ReadSnapshots>(Scope::Cluster(cluster)).await?;
+    let (console, permit) = authorize_in::<act::ReadSnapshots>(Scope::Cluster(cluster)).await?;
     Ok(console.backups.change_summary(&permit, &range).await?)
 }
 
@@ -62,6 +62,6 @@ pub(crate) async fn read_recorded_change(
     key: keys::Key,
     reveal: bool,
 ) -> Result<continuous::RecordedChange, AppError> {
-    let (console, permit) = permitted_in::<act::ReadSnapshots>(Scope::Cluster(cluster)).await?;
+    let (console, permit) = authorize_in::<act::ReadSnapshots>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.recorded_change(&permit, &range, &key, reveal).await?)
 }

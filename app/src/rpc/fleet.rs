@@ -41,8 +41,8 @@ pub(crate) async fn list_clusters(
     sort: Option<(usize, bool)>,
     page: usize,
 ) -> Result<FleetPage, AppError> {
-    let (console, clusters) = permitted::<act::ViewClusters>().await?;
-    let (_, snapshots) = permitted::<act::ViewSnapshots>().await?;
+    let (console, clusters) = authorize::<act::ViewClusters>().await?;
+    let (_, snapshots) = authorize::<act::ViewSnapshots>().await?;
     let (views, total) = console.clusters.matching(&clusters, &filter).await?;
     let mut backups: std::collections::HashMap<_, _> = console.fleet_backups(&snapshots).await?.into_iter().collect();
     let matching = views.len();
@@ -54,7 +54,7 @@ pub(crate) async fn list_clusters(
 /// The user's saved filters.
 #[server(prefix = "/rpc", endpoint = "saved_filters", protocol = Wire)]
 pub(crate) async fn saved_filters() -> Result<Vec<SavedFilter>, AppError> {
-    let (console, permit) = permitted::<act::ViewClusters>().await?;
+    let (console, permit) = authorize::<act::ViewClusters>().await?;
     Ok(console.clusters.saved_filters(&permit).await?)
 }
 
@@ -75,7 +75,7 @@ pub(crate) async fn cluster_charts(
     range: MetricRange,
     zoom: Option<(Timestamp, Timestamp)>,
 ) -> Result<Charts, AppError> {
-    let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     let now = console.now();
     let window = zoom.map_or(range.window(now), |(from, to)| MetricWindow::between(from, to, now));
     let history = console.history.metrics_in_window(&permit, window).await?;
@@ -85,7 +85,7 @@ pub(crate) async fn cluster_charts(
 /// Replaces a cluster's labels.
 #[server(prefix = "/rpc", endpoint = "set_labels", protocol = Wire)]
 pub(crate) async fn set_labels(id: ClusterId, labels: Vec<String>) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
     console.clusters.set_labels(&permit, &labels).await?;
     Ok(())
 }
@@ -93,7 +93,7 @@ pub(crate) async fn set_labels(id: ClusterId, labels: Vec<String>) -> Result<(),
 /// Records the other tool that manages a cluster. An empty name clears it.
 #[server(prefix = "/rpc", endpoint = "set_managed_by", protocol = Wire)]
 pub(crate) async fn set_managed_by(id: ClusterId, tool: String) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
     console.clusters.set_managed_by(&permit, &tool).await?;
     Ok(())
 }
@@ -106,7 +106,7 @@ pub(crate) async fn set_maintenance(
     for_minutes: u32,
     reason: String,
 ) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
     let add_minutes = |from: Timestamp, minutes: u32| from.plus_millis(i64::from(minutes) * 60_000);
     let from = add_minutes(console.now(), in_minutes);
     let window = NewMaintenance { from: Some(from), until: add_minutes(from, for_minutes), reason };
@@ -117,7 +117,7 @@ pub(crate) async fn set_maintenance(
 /// Ends a cluster's maintenance window.
 #[server(prefix = "/rpc", endpoint = "end_maintenance", protocol = Wire)]
 pub(crate) async fn end_maintenance(id: ClusterId) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
     console.clusters.end_maintenance(&permit).await?;
     Ok(())
 }
@@ -125,13 +125,13 @@ pub(crate) async fn end_maintenance(id: ClusterId) -> Result<(), AppError> {
 /// Saves a filter and returns all saved filters.
 #[server(prefix = "/rpc", endpoint = "save_filter", protocol = Wire)]
 pub(crate) async fn save_filter(name: String, query: String) -> Result<Vec<SavedFilter>, AppError> {
-    let (console, permit) = permitted::<act::ViewClusters>().await?;
+    let (console, permit) = authorize::<act::ViewClusters>().await?;
     Ok(console.clusters.save_filter(&permit, SavedFilter { name, query }).await?)
 }
 
 /// Deletes a saved filter and returns the remaining filters.
 #[server(prefix = "/rpc", endpoint = "delete_filter", protocol = Wire)]
 pub(crate) async fn delete_filter(name: String) -> Result<Vec<SavedFilter>, AppError> {
-    let (console, permit) = permitted::<act::ViewClusters>().await?;
+    let (console, permit) = authorize::<act::ViewClusters>().await?;
     Ok(console.clusters.delete_filter(&permit, &name).await?)
 }

@@ -11,7 +11,7 @@ use quorate_domain::auth::oidc;
 
 #[server(prefix = "/rpc", endpoint = "single_sign_on", protocol = Wire)]
 pub(crate) async fn single_sign_on() -> Result<oidc::Oidc, AppError> {
-    let (console, permit) = permitted::<act::ViewUsers>().await?;
+    let (console, permit) = authorize::<act::ViewUsers>().await?;
     Ok(console.auth.oidc(&permit).await?)
 }
 
@@ -21,7 +21,7 @@ pub(crate) async fn set_single_sign_on(
     settings: oidc::OidcSettings,
     client_secret: Option<SecretInput>,
 ) -> Result<(), AppError> {
-    let (console, permit) = permitted::<act::ManageUsers>().await?;
+    let (console, permit) = authorize::<act::ManageUsers>().await?;
     Ok(console.auth.set_oidc(&permit, settings, client_secret.map(SecretInput::into_secret)).await?)
 }
 
@@ -31,6 +31,6 @@ pub(crate) async fn test_single_sign_on(
     settings: oidc::OidcSettings,
     client_secret: Option<SecretInput>,
 ) -> Result<oidc::OidcTestResult, AppError> {
-    let (console, permit) = permitted::<act::ManageUsers>().await?;
+    let (console, permit) = authorize::<act::ManageUsers>().await?;
     Ok(console.auth.test_oidc(&permit, settings, client_secret.map(SecretInput::into_secret)).await?)
 }

@@ -13,14 +13,14 @@ use quorate_domain::{ClusterId, keys};
 /// Opens a snapshot, or returns it if it is already open.
 #[server(prefix = "/rpc", endpoint = "open_snapshot", protocol = Wire)]
 pub(crate) async fn open_snapshot(id: SnapshotId) -> Result<snapshots::OpenedSnapshot, AppError> {
-    let (console, permit) = permitted_snapshot::<act::ReadSnapshots>(&id).await?;
+    let (console, permit) = authorize_snapshot::<act::ReadSnapshots>(&id).await?;
     Ok(console.keys.open_snapshot(&permit, &id).await?)
 }
 
 /// Lists the snapshots that are open or being opened.
 #[server(prefix = "/rpc", endpoint = "opened_snapshots", protocol = Wire)]
 pub(crate) async fn opened_snapshots() -> Result<Vec<snapshots::OpenedSnapshot>, AppError> {
-    let (console, permit) = permitted::<act::ReadSnapshots>().await?;
+    let (console, permit) = authorize::<act::ReadSnapshots>().await?;
     Ok(console.keys.opened_snapshots(&permit).await?)
 }
 
@@ -56,7 +56,7 @@ pub(crate) async fn keys_from_snapshot(
 /// Starts a restore drill on the console or on a host.
 #[server(prefix = "/rpc", endpoint = "drill", protocol = Wire)]
 pub(crate) async fn start_drill(id: SnapshotId, wanted: snapshots::NewDrill) -> Result<snapshots::Drill, AppError> {
-    let (console, permit) = permitted_snapshot::<act::TakeSnapshots>(&id).await?;
+    let (console, permit) = authorize_snapshot::<act::TakeSnapshots>(&id).await?;
     Ok(console.backups.start_drill(&permit, &id, &wanted).await?)
 }
 
@@ -70,6 +70,6 @@ pub(crate) async fn cancel_drill(id: DrillId) -> Result<(), AppError> {
 /// Lists the latest drills of one cluster or of all clusters.
 #[server(prefix = "/rpc", endpoint = "drills", protocol = Wire)]
 pub(crate) async fn drills(cluster: Option<ClusterId>) -> Result<Vec<snapshots::Drill>, AppError> {
-    let (console, permit) = permitted::<act::ViewSnapshots>().await?;
+    let (console, permit) = authorize::<act::ViewSnapshots>().await?;
     Ok(console.backups.drills(&permit, cluster.as_ref()).await?)
 }

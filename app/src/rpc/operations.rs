@@ -49,7 +49,7 @@ pub(crate) async fn start(start: StartRequest) -> Result<StartResult, AppError> 
 /// Lists the operations of one cluster or of all clusters, newest first.
 #[server(prefix = "/rpc", endpoint = "operations", protocol = Wire)]
 pub(crate) async fn operations(cluster: Option<ClusterId>) -> Result<Vec<OperationSummary>, AppError> {
-    let (console, permit) = permitted::<act::ViewOperations>().await?;
+    let (console, permit) = authorize::<act::ViewOperations>().await?;
     Ok(console.operations.operations(&permit, cluster, None, quorate_core::operations::MAX_LISTED).await?)
 }
 

@@ -19,14 +19,14 @@ use {
 /// Reads the certificates in use from the members.
 #[server(prefix = "/rpc", endpoint = "certificates", protocol = Wire)]
 pub(crate) async fn certificates(id: ClusterId) -> Result<Vec<CertificateStatus>, AppError> {
-    let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     Ok(console.pki.certificates(&permit).await?)
 }
 
 /// The stored CAs and member certificates.
 #[server(prefix = "/rpc", endpoint = "stored_pki", protocol = Wire)]
 pub(crate) async fn stored_pki(id: ClusterId) -> Result<ClusterPki, AppError> {
-    let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     Ok(console.pki.cluster_pki(&permit).await?)
 }
 
@@ -39,7 +39,7 @@ pub(crate) async fn import_cluster_ca(
     passphrase: SecretInput,
     rotation: bool,
 ) -> Result<ClusterPki, AppError> {
-    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
     let [key, passphrase] = [key, passphrase].map(|input| input.into_secret().expose_secret().to_owned());
     Ok(console.pki.import_ca(&permit, ImportCa { certificate, key, passphrase, rotation }).await?)
 }
@@ -53,7 +53,7 @@ pub(crate) async fn supply_certificate(
     key: SecretInput,
     passphrase: SecretInput,
 ) -> Result<ClusterPki, AppError> {
-    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
     let [key, passphrase] = [key, passphrase].map(|input| input.into_secret().expose_secret().to_owned());
     Ok(console.pki.supply_certificate(&permit, &member, MemberCertificate { certificate, key, passphrase }).await?)
 }
@@ -61,14 +61,14 @@ pub(crate) async fn supply_certificate(
 /// Deletes an externally issued member certificate from the console.
 #[server(prefix = "/rpc", endpoint = "delete_supplied_certificate", protocol = Wire)]
 pub(crate) async fn delete_supplied_certificate(id: ClusterId, member: String) -> Result<ClusterPki, AppError> {
-    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
     Ok(console.pki.delete_supplied_certificate(&permit, &member).await?)
 }
 
 /// Enables or disables automatic certificate renewal.
 #[server(prefix = "/rpc", endpoint = "set_auto_renew", protocol = Wire)]
 pub(crate) async fn set_auto_renew(id: ClusterId, enabled: bool) -> Result<ClusterPki, AppError> {
-    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
     Ok(console.pki.set_auto_renew(&permit, enabled).await?)
 }
 
@@ -78,14 +78,14 @@ pub(crate) async fn issue_client_certificate(
     id: ClusterId,
     wanted: NewClientCertificate,
 ) -> Result<ClientCertificate, AppError> {
-    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
     Ok(console.pki.issue_client_certificate(&permit, wanted).await?)
 }
 
 /// Reads the users and roles from etcd.
 #[server(prefix = "/rpc", endpoint = "etcd_users", protocol = Wire)]
 pub(crate) async fn etcd_users(id: ClusterId) -> Result<EtcdAuth, AppError> {
-    let (console, permit) = permitted_in::<act::ManageKeys>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::ManageKeys>(Scope::Cluster(id)).await?;
     Ok(console.keys.etcd_auth(&permit).await?)
 }
 
@@ -97,7 +97,7 @@ pub(crate) async fn put_etcd_user(
     password: Option<SecretInput>,
     roles: Vec<String>,
 ) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
     let change = EtcdAuthChange::PutUser { password: password.map(SecretInput::into_secret), roles: Some(roles) };
     Ok(console.keys.change_etcd_auth(&permit, name, change).await?)
 }
@@ -105,7 +105,7 @@ pub(crate) async fn put_etcd_user(
 /// Deletes an etcd user.
 #[server(prefix = "/rpc", endpoint = "delete_etcd_user", protocol = Wire)]
 pub(crate) async fn delete_etcd_user(id: ClusterId, name: String) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
     Ok(console.keys.change_etcd_auth(&permit, name, EtcdAuthChange::DeleteUser).await?)
 }
 
@@ -116,13 +116,13 @@ pub(crate) async fn put_etcd_role(
     name: String,
     permissions: Vec<EtcdPermission>,
 ) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
     Ok(console.keys.change_etcd_auth(&permit, name, EtcdAuthChange::PutRole(permissions)).await?)
 }
 
 /// Deletes an etcd role.
 #[server(prefix = "/rpc", endpoint = "delete_etcd_role", protocol = Wire)]
 pub(crate) async fn delete_etcd_role(id: ClusterId, name: String) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let (console, permit) = authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
     Ok(console.keys.change_etcd_auth(&permit, name, EtcdAuthChange::DeleteRole).await?)
 }

@@ -9,6 +9,6 @@ use quorate_domain::auth::serving::ServingInfo;
 
 #[server(prefix = "/rpc", endpoint = "serving", protocol = Wire)]
 pub(crate) async fn get_serving() -> Result<ServingInfo, AppError> {
-    let (console, permit) = permitted::<act::ViewClusters>().await?;
+    let (console, permit) = authorize::<act::ViewClusters>().await?;
     Ok(console.auth.serving(&permit))
 }

@@ -24,7 +24,7 @@ pub(crate) struct BackupPage {
 
 #[server(prefix = "/rpc", endpoint = "backups", protocol = Wire)]
 pub(crate) async fn backups(cluster: ClusterId) -> Result<BackupPage, AppError> {
-    let (console, permit) = permitted_in::<act::ViewSnapshots>(Scope::Cluster(cluster.clone())).await?;
+    let (console, permit) = authorize_in::<act::ViewSnapshots>(Scope::Cluster(cluster.clone())).await?;
     let filter = quorate_core::SnapshotFilter { cluster: Some(cluster), ..Default::default() };
     Ok(BackupPage {
         health: console.backups.backup_health(&permit).await?,
@@ -37,7 +37,7 @@ pub(crate) async fn backups(cluster: ClusterId) -> Result<BackupPage, AppError> 
 /// Returns the backup health of every cluster.
 #[server(prefix = "/rpc", endpoint = "backup_healths", protocol = Wire)]
 pub(crate) async fn backup_healths() -> Result<Vec<(ClusterId, snapshots::BackupHealth)>, AppError> {
-    let (console, permit) = permitted::<act::ViewSnapshots>().await?;
+    let (console, permit) = authorize::<act::ViewSnapshots>().await?;
     Ok(console.backups.backup_healths(&permit).await?)
 }
 
@@ -48,35 +48,35 @@ pub(crate) async fn list_snapshots(
     state: Option<snapshots::SnapshotState>,
     after: Option<snapshots::SnapshotCursor>,
 ) -> Result<Vec<snapshots::Snapshot>, AppError> {
-    let (console, permit) = permitted::<act::ViewSnapshots>().await?;
+    let (console, permit) = authorize::<act::ViewSnapshots>().await?;
     let filter = quorate_core::SnapshotFilter { cluster, state, after, ..Default::default() };
     Ok(console.backups.snapshots(&permit, &filter, PAGE_SIZE).await?)
 }
 
 #[server(prefix = "/rpc", endpoint = "snapshot", protocol = Wire)]
 pub(crate) async fn snapshot(id: SnapshotId) -> Result<snapshots::Snapshot, AppError> {
-    let (console, permit) = permitted_snapshot::<act::ViewSnapshots>(&id).await?;
+    let (console, permit) = authorize_snapshot::<act::ViewSnapshots>(&id).await?;
     Ok(console.backups.snapshot(&permit, &id).await?)
 }
 
 /// Returns the metadata bundle that is stored with a snapshot.
 #[server(prefix = "/rpc", endpoint = "snapshot_bundle", protocol = Wire)]
 pub(crate) async fn snapshot_bundle(id: SnapshotId) -> Result<snapshots::SnapshotBundle, AppError> {
-    let (console, permit) = permitted_snapshot::<act::ReadSnapshots>(&id).await?;
+    let (console, permit) = authorize_snapshot::<act::ReadSnapshots>(&id).await?;
     Ok(console.backups.snapshot_bundle(&permit, &id).await?)
 }
 
 /// Starts a snapshot. `vault` defaults to the oldest backup storage location.
 #[server(prefix = "/rpc", endpoint = "take_snapshot", protocol = Wire)]
 pub(crate) async fn take_snapshot(cluster: ClusterId, vault: Option<VaultId>) -> Result<snapshots::Snapshot, AppError> {
-    let (console, permit) = permitted_in::<act::TakeSnapshots>(Scope::Cluster(cluster)).await?;
+    let (console, permit) = authorize_in::<act::TakeSnapshots>(Scope::Cluster(cluster)).await?;
     Ok(console.backups.take_snapshot(&permit, vault.as_ref()).await?)
 }
 
 /// Cancels a snapshot that is being taken or uploaded.
 #[server(prefix = "/rpc", endpoint = "cancel_snapshot", protocol = Wire)]
 pub(crate) async fn cancel_snapshot(id: SnapshotId) -> Result<(), AppError> {
-    let (console, permit) = permitted_snapshot::<act::TakeSnapshots>(&id).await?;
+    let (console, permit) = authorize_snapshot::<act::TakeSnapshots>(&id).await?;
     console.backups.cancel_snapshot(&permit, &id).await?;
     Ok(())
 }
@@ -84,21 +84,21 @@ pub(crate) async fn cancel_snapshot(id: SnapshotId) -> Result<(), AppError> {
 /// Sets whether a snapshot is protected from deletion.
 #[server(prefix = "/rpc", endpoint = "protect_snapshot", protocol = Wire)]
 pub(crate) async fn protect_snapshot(id: SnapshotId, protected: bool) -> Result<snapshots::Snapshot, AppError> {
-    let (console, permit) = permitted_snapshot::<act::ManageSnapshots>(&id).await?;
+    let (console, permit) = authorize_snapshot::<act::ManageSnapshots>(&id).await?;
     Ok(console.backups.protect_snapshot(&permit, &id, protected).await?)
 }
 
 /// Starts verifying a failed snapshot again. An intact snapshot becomes usable.
 #[server(prefix = "/rpc", endpoint = "check_snapshot", protocol = Wire)]
 pub(crate) async fn check_snapshot(id: SnapshotId) -> Result<snapshots::Snapshot, AppError> {
-    let (console, permit) = permitted_snapshot::<act::ManageSnapshots>(&id).await?;
+    let (console, permit) = authorize_snapshot::<act::ManageSnapshots>(&id).await?;
     Ok(console.backups.check_snapshot(&permit, &id).await?)
 }
 
 /// Deletes a snapshot and its related files. With `forget`, only its record is deleted.
 #[server(prefix = "/rpc", endpoint = "delete_snapshot", protocol = Wire)]
 pub(crate) async fn delete_snapshot(id: SnapshotId, forget: bool) -> Result<(), AppError> {
-    let (console, permit) = permitted_snapshot::<act::ManageSnapshots>(&id).await?;
+    let (console, permit) = authorize_snapshot::<act::ManageSnapshots>(&id).await?;
     console.backups.delete_snapshot(&permit, &id, forget).await?;
     Ok(())
 }
@@ -110,7 +110,7 @@ pub(crate) async fn save_schedule(
     id: Option<ScheduleId>,
     given: snapshots::NewSchedule,
 ) -> Result<snapshots::Schedule, AppError> {
-    let (console, permit) = permitted_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
+    let (console, permit) = authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
     match id {
         Some(id) => Ok(console.backups.edit_schedule(&permit, &id, given).await?),
         None => Ok(console.backups.create_schedule(&permit, given).await?),
@@ -120,14 +120,14 @@ pub(crate) async fn save_schedule(
 /// Returns the next run times of a cron expression.
 #[server(prefix = "/rpc", endpoint = "schedule_runs", protocol = Wire)]
 pub(crate) async fn schedule_runs(cron: String, time_zone: String) -> Result<Vec<snapshots::NextRun>, AppError> {
-    let (console, permit) = permitted::<act::ViewSnapshots>().await?;
+    let (console, permit) = authorize::<act::ViewSnapshots>().await?;
     Ok(console.backups.schedule_runs(&permit, &cron, &time_zone)?)
 }
 
 /// Deletes a schedule but keeps its snapshots.
 #[server(prefix = "/rpc", endpoint = "delete_schedule", protocol = Wire)]
 pub(crate) async fn delete_schedule(cluster: ClusterId, id: ScheduleId) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
+    let (console, permit) = authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
     console.backups.delete_schedule(&permit, &id).await?;
     Ok(())
 }

@@ -32,8 +32,8 @@ pub(crate) struct TokensPage {
 /// Returns the tokens, and the clusters and service accounts that a new token can use.
 #[server(prefix = "/rpc", endpoint = "tokens", protocol = Wire)]
 pub(crate) async fn tokens() -> Result<TokensPage, AppError> {
-    let (console, permit) = permitted::<act::ManageOwnTokens>().await?;
-    let (_, cluster_access) = permitted::<act::ViewClusters>().await?;
+    let (console, permit) = authorize::<act::ManageOwnTokens>().await?;
+    let (_, cluster_access) = authorize::<act::ViewClusters>().await?;
     let clusters = console
         .clusters
         .fleet(&cluster_access)
@@ -48,14 +48,14 @@ pub(crate) async fn tokens() -> Result<TokensPage, AppError> {
 #[server(prefix = "/rpc", endpoint = "create_token", protocol = Wire)]
 pub(crate) async fn create_token(wanted: quorate_domain::auth::tokens::CreateToken) -> Result<NewToken, AppError> {
     use secrecy::ExposeSecret;
-    let (console, permit) = permitted::<act::ManageOwnTokens>().await?;
+    let (console, permit) = authorize::<act::ManageOwnTokens>().await?;
     let (summary, token) = console.auth.create_token(&permit, wanted).await?;
     Ok(NewToken { summary, token: token.expose_secret().to_owned() })
 }
 
 #[server(prefix = "/rpc", endpoint = "revoke_token", protocol = Wire)]
 pub(crate) async fn revoke_token(token: TokenId) -> Result<(), AppError> {
-    let (console, permit) = permitted::<act::ManageOwnTokens>().await?;
+    let (console, permit) = authorize::<act::ManageOwnTokens>().await?;
     console.auth.revoke_token(&permit, &token).await?;
     Ok(())
 }

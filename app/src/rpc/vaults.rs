@@ -13,7 +13,7 @@ use quorate_domain::backups::snapshots;
 /// Lists all backup storage locations, oldest first.
 #[server(prefix = "/rpc", endpoint = "vaults", protocol = Wire)]
 pub(crate) async fn vaults() -> Result<Vec<snapshots::Vault>, AppError> {
-    let (console, permit) = permitted::<act::ViewSnapshots>().await?;
+    let (console, permit) = authorize::<act::ViewSnapshots>().await?;
     Ok(console.backups.vaults(&permit).await?)
 }
 
@@ -25,7 +25,7 @@ pub(crate) async fn create_vault(
     session_token: Option<SecretInput>,
     identity: Option<SecretInput>,
 ) -> Result<snapshots::Vault, AppError> {
-    let (console, permit) = permitted::<act::ManageSnapshots>().await?;
+    let (console, permit) = authorize::<act::ManageSnapshots>().await?;
     let [secret_access_key, session_token, identity] =
         [secret_access_key, session_token, identity].map(|input| input.map(SecretInput::into_secret));
     let secrets = quorate_core::backups::storage::NewVaultSecrets { secret_access_key, session_token, identity };
@@ -41,7 +41,7 @@ pub(crate) async fn edit_vault(
     session_token: Option<SecretInput>,
     identity: Option<SecretInput>,
 ) -> Result<snapshots::Vault, AppError> {
-    let (console, permit) = permitted::<act::ManageSnapshots>().await?;
+    let (console, permit) = authorize::<act::ManageSnapshots>().await?;
     let [secret_access_key, session_token, identity] =
         [secret_access_key, session_token, identity].map(|input| input.map(SecretInput::into_secret));
     let secrets = quorate_core::backups::storage::NewVaultSecrets { secret_access_key, session_token, identity };
@@ -51,7 +51,7 @@ pub(crate) async fn edit_vault(
 /// Removes a backup storage location from the console without deleting its files.
 #[server(prefix = "/rpc", endpoint = "delete_vault", protocol = Wire)]
 pub(crate) async fn delete_vault(id: VaultId) -> Result<(), AppError> {
-    let (console, permit) = permitted::<act::ManageSnapshots>().await?;
+    let (console, permit) = authorize::<act::ManageSnapshots>().await?;
     console.backups.delete_vault(&permit, &id).await?;
     Ok(())
 }
@@ -59,6 +59,6 @@ pub(crate) async fn delete_vault(id: VaultId) -> Result<(), AppError> {
 /// Writes, reads and deletes a test object. A failure is reported in the `problem` field of the response.
 #[server(prefix = "/rpc", endpoint = "try_vault", protocol = Wire)]
 pub(crate) async fn test_vault(id: VaultId) -> Result<snapshots::Vault, AppError> {
-    let (console, permit) = permitted::<act::ManageSnapshots>().await?;
+    let (console, permit) = authorize::<act::ManageSnapshots>().await?;
     Ok(console.backups.test_vault(&permit, &id).await?)
 }

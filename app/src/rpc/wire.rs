@@ -86,16 +86,17 @@ fn parse_response(ok: bool, text: &str) -> Result<Value, AppError> {
 /// Sends a request and parses the response as JSON.
 fn post(path: String, body: String) -> ResponseFuture {
     Box::pin(SendWrapper::new(async move {
-        let on_error = |_: JsValue| network_error();
+        let to_network_error = |_: JsValue| network_error();
         let init = web_sys::RequestInit::new();
         init.set_method("POST");
         init.set_body(&body.into());
-        let headers = web_sys::Headers::new().map_err(on_error)?;
-        headers.set("content-type", "application/json").map_err(on_error)?;
+        let headers = web_sys::Headers::new().map_err(to_network_error)?;
+        headers.set("content-type", "application/json").map_err(to_network_error)?;
         init.set_headers(&headers);
-        let response = JsFuture::from(window().fetch_with_str_and_init(&path, &init)).await.map_err(on_error)?;
-        let response: web_sys::Response = response.dyn_into().map_err(on_error)?;
-        let text = JsFuture::from(response.text().map_err(on_error)?).await.map_err(on_error)?;
+        let response =
+            JsFuture::from(window().fetch_with_str_and_init(&path, &init)).await.map_err(to_network_error)?;
+        let response: web_sys::Response = response.dyn_into().map_err(to_network_error)?;
+        let text = JsFuture::from(response.text().map_err(to_network_error)?).await.map_err(to_network_error)?;
         parse_response(response.ok(), &text.as_string().ok_or_else(decode_error)?)
     }))
 }

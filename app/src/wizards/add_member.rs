@@ -1,14 +1,14 @@
 //! The wizard for `add_member`.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::CheckBox;
-use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
-use crate::data::{Boxed, memo};
+use crate::components::hosts::host_choice::{HostPicker, reusable_hosts};
+use crate::data::{BoxedView, memo};
 use crate::format;
 use crate::pages::load_page;
 use crate::wizards::{
-    SourceFields, cluster_and_hosts, plan_request, planning, query_param, request_plan, trim_member, wizard_form,
-    wizard_stages,
+    BinarySourceFields, form_or_review, load_cluster_and_hosts, plan_request, planning, query_param, request_plan,
+    trim_member, wizard_form,
 };
 use leptos::prelude::*;
 use quorate_domain::clusters::quorum::{Tolerance, quorum};
@@ -22,7 +22,7 @@ use quorate_domain::operations::plan::PlanView;
 #[component]
 pub(crate) fn AddMember() -> AnyView {
     let host = query_param("host");
-    load_page("Add members", cluster_and_hosts(), move |(view, hosts)| wizard(&view, hosts, &host))
+    load_page("Add members", load_cluster_and_hosts(), move |(view, hosts)| wizard(&view, hosts, &host))
 }
 
 #[derive(Clone, Copy)]
@@ -30,17 +30,17 @@ struct AddMemberForm {
     params: StoredValue<AddMemberParams>,
     voters: usize,
     picker: HostPicker,
-    source: SourceFields,
+    source: BinarySourceFields,
     learner: RwSignal<bool>,
     restart: RwSignal<bool>,
-    task: Task,
+    task: RequestTask,
 }
 
 /// Renders the wizard. If the URL names a host (`host_id` is not empty), selects that host and requests the plan
 /// immediately. The form then appears only if planning fails or the user goes back.
 fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_id: &str) -> AnyView {
-    let (plan, task) = (RwSignal::new(None), Task::new());
-    let reusable = orphaned_hosts(view, &hosts);
+    let (plan, task) = (RwSignal::new(None), RequestTask::new());
+    let reusable_hosts = reusable_hosts(view, &hosts);
     let selected = hosts.iter().find(|host| host.id.as_str() == host_id).map(|host| InstallMember {
         host: host.id.clone(),
         name: String::new(),
@@ -49,8 +49,8 @@ fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_id: &str) -> AnyView
     let form = AddMemberForm {
         params: StoredValue::new(AddMemberParams::new(view.id.clone(), [])),
         voters: view.members.iter().filter(|m| m.role == MemberRole::Voter).count(),
-        picker: HostPicker::new(hosts, task, usize::MAX, reusable).with_automatic_names(),
-        source: SourceFields::for_new_members(),
+        picker: HostPicker::new(hosts, task, usize::MAX, reusable_hosts).with_automatic_names(),
+        source: BinarySourceFields::for_new_members(),
         learner: RwSignal::new(false),
         restart: RwSignal::new(false),
         task,
@@ -70,7 +70,7 @@ fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_id: &str) -> AnyView
         });
     }
     let name = view.name.clone();
-    wizard_stages(plan, "Add", move || {
+    form_or_review(plan, "Add", move || {
         if !skip_form.get() {
             return form_view(form, plan, &name);
         }
@@ -97,18 +97,18 @@ impl AddMemberForm {
 fn quorum_summary(voters: usize, added: usize, learners: bool) -> String {
     let current = format::plural(voters, "voter");
     match (added, learners) {
-        (0, _) => format!("Currently {current}, can lose {}.", Tolerance::new(voters, voters).can_lose()),
+        (0, _) => format!("Currently {current}, can lose {}.", Tolerance::new(voters, voters).tolerated_failures()),
         (_, true) => format!("Still {current}: learners do not vote."),
         (n, false) => {
             let total = voters + n;
-            let can_lose = Tolerance::new(total, total).can_lose();
+            let tolerated_failures = Tolerance::new(total, total).tolerated_failures();
             let even_note = if total.is_multiple_of(2) {
                 " An even number of voters does not improve fault tolerance."
             } else {
                 ""
             };
             format!(
-                "{total} voters after this change: {} needed for a quorum, can lose {can_lose}.{even_note}",
+                "{total} voters after this change: {} needed for a quorum, can lose {tolerated_failures}.{even_note}",
                 quorum(total)
             )
         }

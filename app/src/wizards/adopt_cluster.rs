@@ -3,7 +3,7 @@
 //! Credentials are sent once and stored encrypted before planning. The plan and the start request contain only their
 //! ID.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::{CertificateField, CheckBox, Field, Select, passphrase_field};
 use crate::data::PageData;
 use crate::error::AppError;
@@ -27,7 +27,7 @@ pub(crate) fn AdoptCluster() -> AnyView {
 fn wizard(hosts: Vec<HostSummary>) -> AnyView {
     let plan = RwSignal::new(None);
     let form = AdoptForm::new();
-    super::wizard_stages(plan, "Adopt", move || form_view(form, &hosts, plan))
+    super::form_or_review(plan, "Adopt", move || form_view(form, &hosts, plan))
 }
 
 #[derive(Clone, Copy)]
@@ -44,7 +44,7 @@ struct AdoptForm {
     passphrase: RwSignal<String>,
     user: RwSignal<String>,
     password: RwSignal<String>,
-    task: Task,
+    task: RequestTask,
 }
 
 /// The form's values at the time of submission.
@@ -60,7 +60,7 @@ struct AdoptDraft {
 }
 
 impl AdoptDraft {
-    fn has_secrets(&self) -> bool {
+    fn has_credentials(&self) -> bool {
         [&self.ca, &self.certificate, &self.key, &self.user, &self.password].iter().any(|text| !text.trim().is_empty())
     }
 }
@@ -81,7 +81,7 @@ impl AdoptForm {
             passphrase: empty(),
             user: empty(),
             password: empty(),
-            task: Task::new(),
+            task: RequestTask::new(),
         }
     }
 
@@ -117,7 +117,7 @@ impl AdoptForm {
                 return Err(AppError(Problem::invalid(errors)));
             }
             let mut params = draft.params.clone();
-            if draft.has_secrets() {
+            if draft.has_credentials() {
                 let AdoptDraft { ca, certificate, key, passphrase, user, password, .. } = draft;
                 let [key, passphrase, password] = [key, passphrase, password].map(SecretInput::new);
                 params.access =
@@ -135,12 +135,13 @@ impl AdoptForm {
 
 fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanView>>) -> AnyView {
     let task = form.task;
-    let mut choices = vec![super::option("", "None: use the endpoint")];
-    choices.extend(hosts.iter().map(|host| super::option(host.id.as_str(), &host.name)));
-    let connection_modes = super::connection_options();
-    let secrets = ["ca", "certificate", "key", "passphrase", "user", "password"];
+    let mut host_options = vec![super::option("", "None: use the endpoint")];
+    host_options.extend(hosts.iter().map(|host| super::option(host.id.as_str(), &host.name)));
+    let connection_modes = super::connection_mode_options();
+    let credential_fields = ["ca", "certificate", "key", "passphrase", "user", "password"];
     let has_credential_error = Signal::derive(move || {
-        task.problem.with(|p| p.as_ref().is_some_and(|p| secrets.iter().any(|field| p.message_for(field).is_some())))
+        task.problem
+            .with(|p| p.as_ref().is_some_and(|p| credential_fields.iter().any(|field| p.message_for(field).is_some())))
     });
     let no_host = Signal::derive(move || form.host.with(String::is_empty));
     // Show these fields' errors at the host selector, because a checkbox cannot display an error.
@@ -153,7 +154,7 @@ fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanV
             <h2>"Cluster"</h2>
             <Field label="Cluster name" name="name" value=form.name error=task.field_error("name") hint="The name shown in this console."/>
             <Field label="Endpoint" name="endpoint" mono=true value=form.endpoint error=task.field_error("endpoint") placeholder="https://10.0.0.11:2379" hint="Client URL of any member, or a comma-separated list. The scheme and port are optional."/>
-            <Select label="Or a member's host" name="host" value=form.host options=choices error=host_error hint="Discovery starts from the etcd on this host. It also works if the cluster is down."/>
+            <Select label="Or a member's host" name="host" value=form.host options=host_options error=host_error hint="Discovery starts from the etcd on this host. It also works if the cluster is down."/>
             <CheckBox label="Read the TLS credentials from the host" name="credentials_from_host" value=form.credentials_from_host disabled=no_host/>
             <CheckBox label="Import the CA key from the host, so that the console can issue certificates" name="import_ca_key" value=form.import_ca_key disabled=no_host/>
             <Select label="Connection mode" name="reach" value=form.connection_mode options=connection_modes hint="SSH needs registered hosts. The console switches to it if the client ports cannot be reached directly."/>

@@ -1,8 +1,8 @@
 //! The plan review page for operation kinds whose parameters all come from the URL path.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::{Button, Field, prevent_default};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::kinds::{self, EntryPoint};
 use crate::navigate::Navigator;
 use crate::pages::{not_found_error, path_id, path_param};
@@ -24,7 +24,7 @@ pub(crate) fn ChangeMember() -> AnyView {
         Some((kind @ OperationKind::ReplaceMember, _)) if params.is_some() => (kind, "Replace"),
         _ => return crate::components::display::problem_page(&not_found_error("page").0),
     };
-    let task = Task::new();
+    let task = RequestTask::new();
     let mut request = request_from_path(kind, &id.get_untracked(), &member.get_untracked());
     if let Some(params) = params.filter(|params| params["cluster"] == request.params["cluster"]) {
         request.params = params;
@@ -39,7 +39,7 @@ pub(crate) fn ChangeMember() -> AnyView {
 }
 
 /// Plans a certificate renewal again with another lifetime.
-fn certificate_lifetime_form(task: Task, request: PlanRequest, plan: RwSignal<Option<PlanView>>) -> AnyView {
+fn certificate_lifetime_form(task: RequestTask, request: PlanRequest, plan: RwSignal<Option<PlanView>>) -> AnyView {
     let days = RwSignal::new(String::new());
     let submit = move || {
         let (mut request, text) = (request.clone(), days.get_untracked());

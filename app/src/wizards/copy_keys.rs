@@ -1,13 +1,13 @@
 //! The wizard for `copy_keys`: source, destination and the handling of existing keys.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::{Field, Select};
 use crate::pages::keys::{KEY_HINT, parse_prefix};
 use crate::pages::{load_by_path_id, load_page};
 use crate::rpc;
 use crate::wizards::{
-    empty_prefix_warning, option, plan_request, plan_signal, prefix_from_query, query_param, request_plan, wizard_form,
-    wizard_stages,
+    empty_prefix_warning, form_or_review, option, plan_request, plan_signal, prefix_from_query, query_param,
+    request_plan, wizard_form,
 };
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -26,7 +26,7 @@ pub(crate) fn CopyKeys() -> AnyView {
     });
     load_page("Copy keys", data, move |(from, targets)| {
         let form = CopyForm::new(&from.id, prefix, &targets, &to);
-        wizard_stages(plan, "Copy", move || form_view(form, &from, &targets, plan))
+        form_or_review(plan, "Copy", move || form_view(form, &from, &targets, plan))
     })
 }
 
@@ -36,7 +36,7 @@ struct CopyForm {
     to: RwSignal<String>,
     to_prefix: RwSignal<String>,
     mode: RwSignal<String>,
-    task: Task,
+    task: RequestTask,
 }
 
 /// Returns the initial destination: the cluster named in the link, or else another cluster, or else the first target.
@@ -62,7 +62,7 @@ impl CopyForm {
             to: RwSignal::new(default_destination(from, targets, requested)),
             to_prefix: RwSignal::new(prefix.get_untracked()),
             mode: RwSignal::new(ImportMode::Skip.as_str().to_owned()),
-            task: Task::new(),
+            task: RequestTask::new(),
         }
     }
 

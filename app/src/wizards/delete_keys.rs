@@ -1,13 +1,13 @@
 //! The wizard for `delete_keys`. It asks only for a prefix; the plan shows the key count, sample keys and the backup
 //! step.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::Field;
 use crate::pages::keys::{KEY_HINT, parse_prefix};
 use crate::pages::load_page;
 use crate::wizards::{
-    empty_prefix_warning, load_cluster, plan_request, plan_signal, prefix_from_query, request_plan, wizard_form,
-    wizard_stages,
+    empty_prefix_warning, form_or_review, load_cluster, plan_request, plan_signal, prefix_from_query, request_plan,
+    wizard_form,
 };
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -21,8 +21,8 @@ use quorate_domain::problem::FieldError;
 pub(crate) fn DeleteKeys() -> AnyView {
     let (plan, prefix) = (plan_signal(), prefix_from_query());
     load_page("Delete keys by prefix", load_cluster(), move |cluster| {
-        let task = Task::new();
-        wizard_stages(plan, "Delete", move || form_view(&cluster, prefix, task, plan))
+        let task = RequestTask::new();
+        form_or_review(plan, "Delete", move || form_view(&cluster, prefix, task, plan))
     })
 }
 
@@ -31,7 +31,12 @@ fn delete_request(cluster: ClusterId, prefix: &str) -> Result<PlanRequest, Vec<F
     plan_request(OperationKind::DeleteKeys, &DeleteKeysParams { cluster, prefix, revision: None })
 }
 
-fn form_view(cluster: &ClusterView, prefix: RwSignal<String>, task: Task, plan: RwSignal<Option<PlanView>>) -> AnyView {
+fn form_view(
+    cluster: &ClusterView,
+    prefix: RwSignal<String>,
+    task: RequestTask,
+    plan: RwSignal<Option<PlanView>>,
+) -> AnyView {
     let id = cluster.id.clone();
     let warning = format!("All keys in {} will be deleted. You must type the cluster name to confirm.", cluster.name);
     let fields = view! {

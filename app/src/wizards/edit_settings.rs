@@ -1,11 +1,11 @@
 //! The wizard for `edit_settings`, which changes settings on all members. An empty field leaves its setting unchanged.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::{Field, Select, TextArea, select_options};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::pages::load_page;
 use crate::wizards::{
-    MIB, load_cluster, plan_request, plan_signal, request_plan, running_versions, wizard_form, wizard_stages,
+    MIB, form_or_review, load_cluster, plan_request, plan_signal, request_plan, running_versions, wizard_form,
 };
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -23,7 +23,7 @@ use std::str::FromStr;
 pub(crate) fn EditSettings() -> AnyView {
     let (plan, form) = (plan_signal(), SettingsForm::new());
     load_page("Change settings", load_cluster(), move |cluster| {
-        wizard_stages(plan, "Change", move || form_view(form, &cluster, plan))
+        form_or_review(plan, "Change", move || form_view(form, &cluster, plan))
     })
 }
 
@@ -31,12 +31,12 @@ pub(crate) fn EditSettings() -> AnyView {
 struct SettingsForm {
     quota_mib: RwSignal<String>,
     compaction_hours: RwSignal<String>,
-    heartbeat: RwSignal<String>,
-    election: RwSignal<String>,
+    heartbeat_ms: RwSignal<String>,
+    election_timeout_ms: RwSignal<String>,
     snapshot_count: RwSignal<String>,
     log_level: RwSignal<String>,
     flags: RwSignal<String>,
-    task: Task,
+    task: RequestTask,
 }
 
 /// Parses a number. Returns `None` for an empty field, and also adds an error for invalid text.
@@ -73,12 +73,12 @@ impl SettingsForm {
         Self {
             quota_mib: empty(),
             compaction_hours: empty(),
-            heartbeat: empty(),
-            election: empty(),
+            heartbeat_ms: empty(),
+            election_timeout_ms: empty(),
             snapshot_count: empty(),
             log_level: empty(),
             flags: empty(),
-            task: Task::new(),
+            task: RequestTask::new(),
         }
     }
 
@@ -93,8 +93,8 @@ impl SettingsForm {
                 "auto_compaction_hours",
                 &mut errors,
             ),
-            heartbeat_millis: parse_number(&self.heartbeat.read_untracked(), "heartbeat_millis", &mut errors),
-            election_millis: parse_number(&self.election.read_untracked(), "election_millis", &mut errors),
+            heartbeat_millis: parse_number(&self.heartbeat_ms.read_untracked(), "heartbeat_millis", &mut errors),
+            election_millis: parse_number(&self.election_timeout_ms.read_untracked(), "election_millis", &mut errors),
             snapshot_count: parse_number(&self.snapshot_count.read_untracked(), "snapshot_count", &mut errors),
             log_level: Some(level).filter(|level| !level.is_empty()),
             flags: parse_flags(&self.flags.read_untracked(), &mut errors),
@@ -142,8 +142,8 @@ fn form_view(form: SettingsForm, cluster: &ClusterView, plan: RwSignal<Option<Pl
             <div class="form-grid">
                 <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=task.field_error("quota") hint="Writes stop when the database reaches this size."/>
                 <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=task.field_error("auto_compaction_hours") hint="0 disables it. Use 0 for Kubernetes, which runs its own compaction."/>
-                <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat error=task.field_error("heartbeat_millis") hint="About the round-trip time between members."/>
-                <Field label="Election timeout (ms)" name="election" value=form.election error=task.field_error("election_millis") hint="Typically 10 times the heartbeat interval."/>
+                <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat_ms error=task.field_error("heartbeat_millis") hint="About the round-trip time between members."/>
+                <Field label="Election timeout (ms)" name="election" value=form.election_timeout_ms error=task.field_error("election_millis") hint="Typically 10 times the heartbeat interval."/>
                 <Field label="Snapshot count" name="snapshot_count" value=form.snapshot_count error=task.field_error("snapshot_count") hint="Number of Raft entries between snapshots."/>
                 <Select label="Log level" name="log_level" value=form.log_level options=levels error=task.field_error("log_level")/>
             </div>

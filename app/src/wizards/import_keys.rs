@@ -7,11 +7,11 @@ mod preview;
 
 use crate::components::display::{ProblemBox, time, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, Select, Upload, prevent_default};
-use crate::components::{Task, keyed};
-use crate::data::{Boxed, memo};
+use crate::components::{RequestTask, keyed};
+use crate::data::{BoxedView, memo};
 use crate::pages::keys::file_size_text;
 use crate::pages::{load_by_path_id, load_page};
-use crate::wizards::{form_footer, option, plan_request, query_param, request_plan, wizard_stages};
+use crate::wizards::{form_footer, form_or_review, option, plan_request, query_param, request_plan};
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use options::OptionFields;
@@ -31,7 +31,7 @@ pub(crate) fn ImportKeys() -> AnyView {
     });
     load_page("Import keys", data, move |(view, files)| {
         let wizard = ImportWizard::new(&view, files, requested.as_ref());
-        wizard_stages(wizard.plan, "Import", move || wizard.form(&view))
+        form_or_review(wizard.plan, "Import", move || wizard.form(&view))
     })
 }
 
@@ -45,7 +45,7 @@ struct ImportWizard {
     preview: Preview,
     plan: RwSignal<Option<PlanView>>,
     upload: Upload,
-    upload_task: Task,
+    upload_task: RequestTask,
     options: OptionFields,
     /// Whether the browser has the selected file, so that it can be uploaded again with other options.
     has_local_file: RwSignal<bool>,
@@ -62,7 +62,7 @@ impl ImportWizard {
             preview: Preview::new(),
             plan: RwSignal::new(None),
             upload: Upload::new(),
-            upload_task: Task::new(),
+            upload_task: RequestTask::new(),
             options: OptionFields::new(),
             has_local_file: RwSignal::new(false),
         };
@@ -95,7 +95,7 @@ impl ImportWizard {
     }
 
     fn form(self, view: &ClusterView) -> AnyView {
-        let plan_task = Task::new();
+        let plan_task = RequestTask::new();
         let file_error = plan_task.field_error("file");
         let has_file = memo(move || self.selected.with(Option::is_some));
         let heading = format!("File to import into {}", view.name);
@@ -227,7 +227,7 @@ impl ImportWizard {
             <li class="kept-file kept-choice">
                 <div>
                     <p><bdi>{file.name.clone()}</bdi></p>
-                    <p class="muted">{file_size_text(file)}", "{format::key_file_origin(&file.origin)}" "{time::ago(file.at)}</p>
+                    <p class="muted">{file_size_text(file)}", "{format::key_file_origin_label(&file.origin)}" "{time::ago(file.at)}</p>
                 </div>
                 <Button label="Select" variant=ButtonVariant::Bare on_press=select/>
             </li>

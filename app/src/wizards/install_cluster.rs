@@ -25,5 +25,5 @@ pub(crate) fn InstallCluster() -> AnyView {
 fn wizard(hosts: Vec<HostSummary>) -> AnyView {
     let (plan, form) = (RwSignal::new(None), InstallForm::new(hosts));
     let submit = Callback::new(move |()| super::request_plan(form.task, form.draft().request(), plan));
-    super::wizard_stages(plan, "Install", move || view(form, ().into_any(), submit))
+    super::form_or_review(plan, "Install", move || view(form, ().into_any(), submit))
 }

@@ -1,9 +1,9 @@
 //! The note that is shown while a plan is being created, with the hosts that the planner is waiting for.
 
 use crate::clock::sleep;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Note, Tone};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::rpc;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -12,7 +12,7 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Shows the note while `task` is busy.
-pub(super) fn note_while_busy(task: Task) -> AnyView {
+pub(super) fn note_while_busy(task: RequestTask) -> AnyView {
     let content = move || task.busy.get().then(|| note("Running the checks. Creating a plan changes nothing."));
     view! { <div role="status">{move || content()}</div> }.boxed()
 }

@@ -1,11 +1,12 @@
 //! The wizard for `replace_member`. It asks for the new member's host.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{problem_page, titled_panel};
-use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
+use crate::components::hosts::host_choice::{HostPicker, reusable_hosts};
 use crate::pages::{load_page, not_found_error, path_param};
 use crate::wizards::{
-    SourceFields, cluster_and_hosts, plan_request, plan_signal, request_plan, trim_member, wizard_form, wizard_stages,
+    BinarySourceFields, form_or_review, load_cluster_and_hosts, plan_request, plan_signal, request_plan, trim_member,
+    wizard_form,
 };
 use leptos::prelude::*;
 use quorate_domain::clusters::{ClusterView, MemberView};
@@ -26,7 +27,7 @@ pub(crate) fn ReplaceMember() -> AnyView {
             None => problem_page(&not_found_error("member").0),
         }
     };
-    load_page("Replace a member", cluster_and_hosts(), wizard)
+    load_page("Replace a member", load_cluster_and_hosts(), wizard)
 }
 
 #[derive(Clone, Copy)]
@@ -34,8 +35,8 @@ struct ReplaceForm {
     cluster: StoredValue<ClusterId>,
     member: MemberId,
     picker: HostPicker,
-    source: SourceFields,
-    task: Task,
+    source: BinarySourceFields,
+    task: RequestTask,
 }
 
 fn wizard(
@@ -44,18 +45,18 @@ fn wizard(
     hosts: Vec<HostSummary>,
     plan: RwSignal<Option<PlanView>>,
 ) -> AnyView {
-    let task = Task::new();
-    let mut reusable = orphaned_hosts(view, &hosts);
-    reusable.extend(member.host.clone());
+    let task = RequestTask::new();
+    let mut reusable_hosts = reusable_hosts(view, &hosts);
+    reusable_hosts.extend(member.host.clone());
     let form = ReplaceForm {
         cluster: StoredValue::new(view.id.clone()),
         member: member.id,
-        picker: HostPicker::new(hosts, task, 1, reusable).with_automatic_names(),
-        source: SourceFields::for_new_members(),
+        picker: HostPicker::new(hosts, task, 1, reusable_hosts).with_automatic_names(),
+        source: BinarySourceFields::for_new_members(),
         task,
     };
     let name = member.name.clone();
-    wizard_stages(plan, "Replace", move || form_view(form, plan, &name))
+    form_or_review(plan, "Replace", move || form_view(form, plan, &name))
 }
 
 impl ReplaceForm {

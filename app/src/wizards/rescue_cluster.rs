@@ -13,13 +13,13 @@ mod unreachable_hosts;
 
 use super::restore_fields::BumpFields;
 use crate::clock::{Clock, browser_now, sleep};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{DataTable, Note, ProblemBox, Tone, text_note, time};
 use crate::components::forms::{Button, ButtonVariant, Field, link_button};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::error::AppError;
 use crate::pages::load_page;
-use crate::wizards::{load_cluster, plan_request, query_param, request_plan, wizard_form, wizard_stages};
+use crate::wizards::{form_or_review, load_cluster, plan_request, query_param, request_plan, wizard_form};
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -30,7 +30,7 @@ use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
 use quorate_domain::problem::FieldError;
 use quorate_domain::{ClusterId, HostId, SnapshotId, Timestamp};
-use sources::{OptionsUpdate, source_value};
+use sources::{RecoveryOptionsUpdate, source_value};
 use std::time::Duration;
 
 /// The minimum pause between inspections. The pause is also at least `INSPECTION_INTERVAL_FACTOR` times the duration of
@@ -51,7 +51,7 @@ struct RecoveryWizard {
     report: RwSignal<Option<SurvivorSummary>>,
     inspected_at: RwSignal<Option<Timestamp>>,
     /// Tracks manual refreshes, and holds the error of any inspection.
-    inspect_task: Task,
+    inspect_task: RequestTask,
     /// The number of inspections started, to detect stale responses: a manual refresh can finish before an automatic
     /// refresh that started earlier.
     generation: StoredValue<u32>,
@@ -68,7 +68,7 @@ struct RecoveryWizard {
     urls: UrlFields,
     bump: BumpFields,
     token: RwSignal<String>,
-    task: Task,
+    task: RequestTask,
     plan: RwSignal<Option<PlanView>>,
 }
 
@@ -79,7 +79,7 @@ impl RecoveryWizard {
             name: StoredValue::new(view.name.clone()),
             report: RwSignal::new(None),
             inspected_at: RwSignal::new(None),
-            inspect_task: Task::new(),
+            inspect_task: RequestTask::new(),
             generation: StoredValue::new(0),
             clock: Clock::get(),
             source: RwSignal::new(String::new()),
@@ -90,13 +90,13 @@ impl RecoveryWizard {
             urls: UrlFields::new(view),
             bump: BumpFields::new("reckoned"),
             token: RwSignal::new(String::new()),
-            task: Task::new(),
+            task: RequestTask::new(),
             plan: RwSignal::new(None),
         };
         // Effects run only in the browser. Server-side rendering must never contact a host.
         Effect::new(move |previous_run: Option<()>| {
             if previous_run.is_none() {
-                spawn_local(wizard.poll());
+                spawn_local(wizard.inspect_periodically());
             }
         });
         wizard
@@ -104,7 +104,7 @@ impl RecoveryWizard {
 
     /// Inspects the members repeatedly while the page is open. Failed members may come back online, which makes
     /// recovery unnecessary.
-    async fn poll(self) {
+    async fn inspect_periodically(self) {
         while let Some(busy) = self.inspect_task.busy.try_get_untracked() {
             let started_at = browser_now();
             // Skip this round if a manual refresh is running.
@@ -149,8 +149,11 @@ impl RecoveryWizard {
         };
         let requested = requested.map(|snapshot| source_value(&RecoverySource::Snapshot { snapshot }));
         let previous = self.report.try_with_untracked(|report| report.as_ref().map(|report| report.options.clone()));
-        let update =
-            OptionsUpdate { previous: previous.flatten().unwrap_or_default(), current: &report.options, requested };
+        let update = RecoveryOptionsUpdate {
+            previous: previous.flatten().unwrap_or_default(),
+            current: &report.options,
+            requested,
+        };
         if let Some(source) = self.source.try_with_untracked(|source| update.next_selection(source)).flatten() {
             let _ = self.source.try_set(source);
         }
@@ -169,7 +172,7 @@ impl RecoveryWizard {
         let has_report = memo(move || self.report.with(Option::is_some));
         let body = move || {
             if has_report.get() {
-                return wizard_stages(self.plan, "Recover", move || self.form(refresh));
+                return form_or_review(self.plan, "Recover", move || self.form(refresh));
             }
             if self.inspect_task.problem.with(Option::is_some) {
                 return view! { <Button label="Refresh" variant=ButtonVariant::Primary busy=self.inspect_task.busy on_press=refresh/> }
@@ -233,13 +236,21 @@ impl RecoveryWizard {
         let bump = self.bump.bump().map_err(|error| errors.push(error)).ok();
         let (Some(source), Some(unfenced), Some(bump)) = (source, unfenced, bump) else { return Err(errors) };
         let (source, token) = (Some(source.source.clone()), self.token.read_untracked().trim().to_owned());
-        let (cluster, left_out) = (
+        let (cluster, excluded_host_ids) = (
             self.cluster.get_value(),
             unreachable_hosts::excluded_hosts(&report.members, &self.excluded.read_untracked()),
         );
         plan_request(
             OperationKind::RescueCluster,
-            &RescueParams { cluster, source, unfenced, excluded: left_out, urls: self.urls.urls(), bump, token },
+            &RescueParams {
+                cluster,
+                source,
+                unfenced,
+                excluded: excluded_host_ids,
+                urls: self.urls.urls(),
+                bump,
+                token,
+            },
         )
     }
 

@@ -2,10 +2,10 @@
 //!
 //! Each option states its consequences before a plan is created. Invalid input is reported at its field.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{empty_state_with_action, time};
 use crate::components::forms::{ButtonVariant, Field, RadioOption, link_button, radio_group};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::SnapshotId;
@@ -35,7 +35,7 @@ impl BumpFields {
     }
 
     /// Renders the options with an explanation of each.
-    pub(super) fn view(self, task: Task) -> AnyView {
+    pub(super) fn view(self, task: RequestTask) -> AnyView {
         let option = |value: &str, name: &'static str, note: &'static str| RadioOption {
             value: value.to_owned(),
             label: name.into_any(),
@@ -131,7 +131,7 @@ impl SnapshotPicker {
         self.selected.get_untracked().parse().map_err(missing)
     }
 
-    pub(super) fn view(self, task: Task) -> AnyView {
+    pub(super) fn view(self, task: RequestTask) -> AnyView {
         let options = self.snapshots.with_value(|snapshots| snapshots.iter().map(snapshot_option).collect());
         radio_group("Snapshot", "snapshot", self.selected, options, task.field_error("snapshot"))
     }
@@ -181,18 +181,18 @@ fn snapshot_summary(snapshot: &Snapshot) -> String {
 /// Describes the writes that a restore would lose. `live` is the target cluster's current revision, if the cluster is
 /// reachable and the snapshot was taken from that cluster.
 pub(super) fn data_loss_message(snapshot: &Snapshot, live: Option<u64>) -> String {
-    let after = snapshot.data_loss_period();
+    let loss_period = snapshot.describe_data_loss_period();
     match (snapshot.revision, live) {
         (Some(snapshot_revision), Some(live)) if live > snapshot_revision.0 => {
             format!(
-                "Everything written {after} is lost: {}.",
+                "Everything written {loss_period} is lost: {}.",
                 format::plural_grouped(live - snapshot_revision.0, "revision")
             )
         }
         (Some(snapshot_revision), Some(live)) if live == snapshot_revision.0 => {
             "Nothing was written after this snapshot. No revisions are lost.".to_owned()
         }
-        _ => format!("Everything written {after} is lost. The number of lost revisions is unknown."),
+        _ => format!("Everything written {loss_period} is lost. The number of lost revisions is unknown."),
     }
 }
 

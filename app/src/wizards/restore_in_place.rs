@@ -3,15 +3,15 @@
 //! The outage and the data loss are shown next to the selection, before a plan is created.
 
 use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot_view};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::clusters::fleet_rows;
 use crate::components::display::{Icon, Note, Tone};
 use crate::components::forms::Field;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{BoxedView, PageData, memo};
 use crate::live::Live;
 use crate::pages::{load_page, not_found_error, path_id};
 use crate::rpc;
-use crate::wizards::{plan_request, query_param, request_plan, wizard_form, wizard_stages};
+use crate::wizards::{form_or_review, plan_request, query_param, request_plan, wizard_form};
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{RestoreInPlaceParams, Snapshot, SnapshotState};
 use quorate_domain::clusters::ClusterView;
@@ -50,11 +50,11 @@ fn wizard(view: ClusterView, snapshots: Vec<Snapshot>, requested: Option<Snapsho
         picker,
         bump: BumpFields::new("reckoned"),
         token: RwSignal::new(String::new()),
-        task: Task::new(),
+        task: RequestTask::new(),
         plan: RwSignal::new(None),
     };
     Live::get().seed(vec![view.clone()], false);
-    wizard_stages(form.plan, "Restore", move || form.view(&view))
+    form_or_review(form.plan, "Restore", move || form.view(&view))
 }
 
 #[derive(Clone, Copy)]
@@ -63,7 +63,7 @@ struct RestoreForm {
     picker: SnapshotPicker,
     bump: BumpFields,
     token: RwSignal<String>,
-    task: Task,
+    task: RequestTask,
     plan: RwSignal<Option<PlanView>>,
 }
 

@@ -8,7 +8,7 @@ use super::restore_fields::BumpFields;
 use crate::components::display::{Tone, problem_view, text_note, time};
 use crate::error::AppError;
 use crate::pages::{load_by_path_id, load_page};
-use crate::wizards::{plan_request, wizard_stages};
+use crate::wizards::{form_or_review, plan_request};
 use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{RestoreNewParams, Snapshot};
@@ -55,7 +55,9 @@ fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
             Ok(())
         });
     });
-    wizard_stages(plan, "Restore", move || install_cluster::view(form, snapshot_section(&snapshot, bump, form), submit))
+    form_or_review(plan, "Restore", move || {
+        install_cluster::view(form, snapshot_section(&snapshot, bump, form), submit)
+    })
 }
 
 /// Suggests a name such as `billing-restored`, so that the two clusters can be told apart.
@@ -105,7 +107,7 @@ fn snapshot_section(snapshot: &Snapshot, bump: BumpFields, form: install_cluster
             <h2>"Snapshot"</h2>
             <p><bdi class="snapshot-name">{snapshot.name.clone()}</bdi></p>
             <p class="muted">{time::ago(snapshot.at)}{revision}" · "{format::bytes(snapshot.bytes.0)}{version}</p>
-            <p>{format!("The new cluster does not contain data written {}.", snapshot.data_loss_period())}</p>
+            <p>{format!("The new cluster does not contain data written {}.", snapshot.describe_data_loss_period())}</p>
             {original_note.map(|text| text_note(Tone::Info, text))}
         </section>
         {bump.view(form.task)}

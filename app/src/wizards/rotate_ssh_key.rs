@@ -2,7 +2,7 @@
 //! parameter, it finishes the last rotation on the remaining hosts.
 
 use super::{plan_request, query_param, request_plan, review_page};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::navigate::Navigator;
 use crate::routes;
 use leptos::prelude::*;
@@ -13,7 +13,7 @@ use quorate_domain::operations::OperationKind;
 pub(crate) fn RotateSshKey() -> AnyView {
     let finish = !query_param("finish").is_empty();
     let (heading, label) = if finish { ("Finish SSH key rotation", "Finish") } else { ("Rotate SSH key", "Rotate") };
-    let (task, plan) = (Task::new(), RwSignal::new(None));
+    let (task, plan) = (RequestTask::new(), RwSignal::new(None));
     Effect::new(move |_| {
         request_plan(task, plan_request(OperationKind::RotateSshKey, &RotateSshKeyParams { finish }), plan)
     });

@@ -1,11 +1,11 @@
 //! The wizard for `shrink_cluster`. It asks for the number of voters to keep; the plan decides which members are
 //! removed and in which order.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::Field;
 use crate::format;
 use crate::pages::load_page;
-use crate::wizards::{cluster_and_hosts, plan_request, plan_signal, request_plan, wizard_form, wizard_stages};
+use crate::wizards::{form_or_review, load_cluster_and_hosts, plan_request, plan_signal, request_plan, wizard_form};
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterView;
@@ -17,9 +17,9 @@ use quorate_domain::problem::FieldError;
 #[component]
 pub(crate) fn ShrinkCluster() -> AnyView {
     let plan = plan_signal();
-    load_page("Shrink the cluster", cluster_and_hosts(), move |(cluster, _)| {
-        let (voters, task) = (RwSignal::new(suggested_size(&cluster)), Task::new());
-        wizard_stages(plan, "Shrink", move || form_view(&cluster, voters, task, plan))
+    load_page("Shrink the cluster", load_cluster_and_hosts(), move |(cluster, _)| {
+        let (voters, task) = (RwSignal::new(suggested_size(&cluster)), RequestTask::new());
+        form_or_review(plan, "Shrink", move || form_view(&cluster, voters, task, plan))
     })
 }
 
@@ -37,7 +37,12 @@ fn shrink_request(cluster: ClusterId, voters: &str) -> Result<PlanRequest, Vec<F
     plan_request(OperationKind::ShrinkCluster, &ShrinkParams { cluster, voters, token: String::new() })
 }
 
-fn form_view(cluster: &ClusterView, voters: RwSignal<String>, task: Task, plan: RwSignal<Option<PlanView>>) -> AnyView {
+fn form_view(
+    cluster: &ClusterView,
+    voters: RwSignal<String>,
+    task: RequestTask,
+    plan: RwSignal<Option<PlanView>>,
+) -> AnyView {
     let id = cluster.id.clone();
     let current_size = format!("{} currently has {}.", cluster.name, format::plural(cluster.tolerance.voters, "voter"));
     let fields = view! {

@@ -1,11 +1,11 @@
 //! The wizard for `update_member_urls`. The fields start with the member's current URLs, and the planner validates
 //! them.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::problem_page;
 use crate::components::forms::Field;
 use crate::pages::{load_page, not_found_error, path_param};
-use crate::wizards::{cluster_and_hosts, plan_request, plan_signal, request_plan, wizard_form, wizard_stages};
+use crate::wizards::{form_or_review, load_cluster_and_hosts, plan_request, plan_signal, request_plan, wizard_form};
 use leptos::prelude::*;
 use quorate_domain::clusters::{ClusterView, MemberView};
 use quorate_domain::hosts::HostSummary;
@@ -25,7 +25,7 @@ pub(crate) fn UpdateMemberUrls() -> AnyView {
             None => problem_page(&not_found_error("member").0),
         }
     };
-    load_page("Change member URLs", cluster_and_hosts(), wizard)
+    load_page("Change member URLs", load_cluster_and_hosts(), wizard)
 }
 
 #[derive(Clone, Copy)]
@@ -34,7 +34,7 @@ struct MemberUrlsForm {
     member: MemberId,
     peer_url: RwSignal<String>,
     client_url: RwSignal<String>,
-    task: Task,
+    task: RequestTask,
 }
 
 fn wizard(view: &ClusterView, member: &MemberView, plan: RwSignal<Option<PlanView>>) -> AnyView {
@@ -44,10 +44,10 @@ fn wizard(view: &ClusterView, member: &MemberView, plan: RwSignal<Option<PlanVie
         member: member.id,
         peer_url: first_url(&member.peer_urls),
         client_url: first_url(&member.client_urls),
-        task: Task::new(),
+        task: RequestTask::new(),
     };
     let name = member.name.clone();
-    wizard_stages(plan, "Change", move || form_view(form, plan, &name))
+    form_or_review(plan, "Change", move || form_view(form, plan, &name))
 }
 
 impl MemberUrlsForm {

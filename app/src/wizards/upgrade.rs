@@ -1,14 +1,14 @@
 //! The wizard for `upgrade_cluster` and `downgrade_cluster`. The user selects the target version, and the plan adds the
 //! intermediate releases.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::{CheckBox, Field, Select};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::pages::load_page;
 use crate::wizards::install_cluster::known_issues;
 use crate::wizards::{
-    SourceFields, load_cluster, option, plan_request, plan_signal, query_param, request_plan, running_versions,
-    source_options, wizard_form, wizard_stages,
+    BinarySourceFields, binary_source_options, form_or_review, load_cluster, option, plan_request, plan_signal,
+    query_param, request_plan, running_versions, wizard_form,
 };
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -32,29 +32,29 @@ pub(crate) fn DowngradeCluster() -> AnyView {
 }
 
 fn page(kind: OperationKind, heading: &'static str, run_label: &'static str) -> AnyView {
-    let (plan, linked) = (plan_signal(), query_param("version"));
+    let (plan, requested_version) = (plan_signal(), query_param("version"));
     load_page(heading, load_cluster(), move |cluster| {
-        let form = UpgradeForm::new(kind, &cluster, &linked);
-        wizard_stages(plan, run_label, move || form.view(&cluster, plan))
+        let form = UpgradeForm::new(kind, &cluster, &requested_version);
+        form_or_review(plan, run_label, move || form.view(&cluster, plan))
     })
 }
 
 /// Returns the known releases that the cluster can be upgraded or downgraded to, depending on `kind`, newest first.
-fn targets(kind: OperationKind, running: &[Version]) -> Vec<Version> {
+fn target_versions(kind: OperationKind, running: &[Version]) -> Vec<Version> {
     let is_at_or_beyond = if kind == OperationKind::UpgradeCluster { Version::ge } else { Version::le };
-    let reachable = |target: &Version| {
+    let is_valid_target = |target: &Version| {
         running.iter().all(|version| is_at_or_beyond(target, version))
             && running.iter().any(|version| version != target)
     };
-    let mut targets: Vec<Version> = OFFERED_VERSIONS.into_iter().filter(reachable).collect();
-    crate::sorting::sort_by_key(&mut targets, |target| std::cmp::Reverse(*target));
-    targets
+    let mut target_versions: Vec<Version> = OFFERED_VERSIONS.into_iter().filter(is_valid_target).collect();
+    crate::sorting::sort_by_key(&mut target_versions, |target| std::cmp::Reverse(*target));
+    target_versions
 }
 
 /// Returns the newest release of the nearest minor version.
-fn suggested_target(kind: OperationKind, targets: &[Version]) -> Option<Version> {
-    let nearest = if kind == OperationKind::UpgradeCluster { targets.last() } else { targets.first() }?;
-    targets.iter().copied().find(|target| target.major_minor() == nearest.major_minor())
+fn suggested_target(kind: OperationKind, target_versions: &[Version]) -> Option<Version> {
+    let nearest = if kind == OperationKind::UpgradeCluster { target_versions.last() } else { target_versions.first() }?;
+    target_versions.iter().copied().find(|target| target.major_minor() == nearest.major_minor())
 }
 
 #[derive(Clone, Copy)]
@@ -62,25 +62,25 @@ struct UpgradeForm {
     kind: OperationKind,
     selected: RwSignal<String>,
     custom_version: RwSignal<String>,
-    source: SourceFields,
+    source: BinarySourceFields,
     ignore_client_checks: RwSignal<bool>,
-    task: Task,
+    task: RequestTask,
 }
 
 impl UpgradeForm {
-    fn new(kind: OperationKind, cluster: &ClusterView, linked: &str) -> Self {
-        let targets = targets(kind, &running_versions(cluster));
-        let selected = match linked {
-            "" => suggested_target(kind, &targets),
-            _ => linked.parse().ok().filter(|version| targets.contains(version)),
+    fn new(kind: OperationKind, cluster: &ClusterView, requested_version: &str) -> Self {
+        let target_versions = target_versions(kind, &running_versions(cluster));
+        let selected = match requested_version {
+            "" => suggested_target(kind, &target_versions),
+            _ => requested_version.parse().ok().filter(|version| target_versions.contains(version)),
         };
         Self {
             kind,
             selected: RwSignal::new(selected.map_or_else(|| OTHER_VERSION.into(), |version| version.to_string())),
-            custom_version: RwSignal::new(linked.to_owned()),
-            source: SourceFields::for_new_members(),
+            custom_version: RwSignal::new(requested_version.to_owned()),
+            source: BinarySourceFields::for_new_members(),
             ignore_client_checks: RwSignal::new(false),
-            task: Task::new(),
+            task: RequestTask::new(),
         }
     }
 
@@ -108,14 +108,14 @@ impl UpgradeForm {
             versions => format!("{} runs etcd {versions}.", cluster.name),
         };
         let known_versions =
-            targets(self.kind, &running).into_iter().map(|version| (version.to_string(), version.to_string()));
+            target_versions(self.kind, &running).into_iter().map(|version| (version.to_string(), version.to_string()));
         let versions: Vec<_> = known_versions.chain([option(OTHER_VERSION, "Other…")]).collect();
         let is_other = memo(move || self.selected.with(|selected| selected == OTHER_VERSION));
         let other = move || {
             view! { <Field label="Other version" name="other_version" value=self.custom_version placeholder="3.6.14"/> }
                 .boxed()
         };
-        let mut sources = source_options();
+        let mut sources = binary_source_options();
         sources.retain(|(value, _)| value != "installed");
         sources.insert(0, option("", "Automatic (package or download)"));
         let (version_error, via_error) = (task.field_error("version"), task.field_error("via"));
@@ -158,13 +158,13 @@ mod tests {
     fn suggests_the_newest_release_of_the_nearest_minor_version() {
         let [_, v5, v6, v7] = LATEST_RELEASES;
         let up = |running: &[Version]| {
-            suggested_target(OperationKind::UpgradeCluster, &targets(OperationKind::UpgradeCluster, running))
+            suggested_target(OperationKind::UpgradeCluster, &target_versions(OperationKind::UpgradeCluster, running))
         };
         assert_eq!(
             [up(&[Version::new(3, 5, 16)]), up(&[v5]), up(&[v5, v6]), up(&[v7])],
             [Some(v5), Some(v6), Some(v6), None]
         );
-        let down = targets(OperationKind::DowngradeCluster, &[v7]);
+        let down = target_versions(OperationKind::DowngradeCluster, &[v7]);
         assert_eq!(suggested_target(OperationKind::DowngradeCluster, &down), Some(v6));
     }
 }

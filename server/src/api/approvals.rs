@@ -84,7 +84,7 @@ pub async fn approve_request(
 ) -> Result<Response, ApiProblem> {
     let permit = state.console.auth.permit_approval_decision(&caller.0, &id).await?;
     Ok(match state.console.operations.approve(&permit, &id, &decision.reason).await? {
-        ApprovalOutcome::PlanChanged { plan } => problem::request_outdated_response(plan),
+        ApprovalOutcome::PlanChanged { plan } => problem::approval_outdated_response(plan),
         outcome @ ApprovalOutcome::SwitchedOff => (StatusCode::ACCEPTED, Json(outcome)).into_response(),
         ApprovalOutcome::Started { operation } => {
             let location = [(header::LOCATION, format!("/api/v1/operations/{operation}"))];

@@ -94,7 +94,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
             // Report only the field. serde's message quotes the value that failed to parse, which could be a secret in
             // the wrong field.
             let detail = match &rejection {
-                JsonRejection::JsonDataError(error) => field_hint(&error.body_text()),
+                JsonRejection::JsonDataError(error) => describe_invalid_field(&error.body_text()),
                 _ => String::new(),
             };
             Problem::new(ProblemKind::Invalid, title).with_detail(detail).into()
@@ -103,7 +103,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
 }
 
 /// Reduces a serde error such as `hosts[0].target: invalid type: …` to a message that names the field but no value.
-fn field_hint(text: &str) -> String {
+fn describe_invalid_field(text: &str) -> String {
     let inner = text.rsplit_once("target type: ").map_or(text, |(_, inner)| inner);
     if let Some(start) = inner.find("missing field") {
         return inner[start..].split(" at line").next().unwrap_or_default().to_owned();
@@ -166,9 +166,9 @@ mod tests {
     #[test]
     fn body_error_includes_the_field_name_but_never_its_value() {
         let text = "Failed to deserialize the JSON body into the target type: role: unknown variant `hunter2-secret`";
-        assert_eq!(field_hint(text), "Check the field `role`.");
+        assert_eq!(describe_invalid_field(text), "Check the field `role`.");
         let text = "Failed to deserialize the JSON body into the target type: missing field `name` at line 1 column 2";
-        assert_eq!(field_hint(text), "missing field `name`");
-        assert!(!field_hint("something else `hunter2-secret`").contains("hunter2"));
+        assert_eq!(describe_invalid_field(text), "missing field `name`");
+        assert!(!describe_invalid_field("something else `hunter2-secret`").contains("hunter2"));
     }
 }

@@ -122,7 +122,7 @@ pub async fn get_cluster_links(
 /// Pagination of cluster events.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct PageQuery {
+pub struct ClusterEventsQuery {
     /// The `seq` of the last event on the previous page.
     pub before: Option<i64>,
     /// Page size, at most 200.
@@ -138,12 +138,12 @@ fn default_page_size() -> u32 {
 ///
 /// Sorted newest first.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/events", tag = "clusters",
-    params(("id" = ClusterId, Path), PageQuery), responses((status = 200, body = Vec<ClusterEvent>)))]
+    params(("id" = ClusterId, Path), ClusterEventsQuery), responses((status = 200, body = Vec<ClusterEvent>)))]
 pub async fn list_cluster_events(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-    Params(query): Params<PageQuery>,
+    Params(query): Params<ClusterEventsQuery>,
 ) -> Result<Json<Vec<ClusterEvent>>, ApiProblem> {
     let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
     let limit = query.limit.clamp(1, 200);

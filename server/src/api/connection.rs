@@ -51,8 +51,8 @@ pub async fn set_cluster_connection(
     Body(change): Body<ConnectionChange>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = state.console.auth.permit::<act::RunDangerous>(&caller.0, Scope::Cluster(id)).await?;
-    let material = change.credentials.map(RawCredentials::from).unwrap_or_default();
-    state.console.operations.set_connection(&permit, change.reach, material).await?;
+    let raw_credentials = change.credentials.map(RawCredentials::from).unwrap_or_default();
+    state.console.operations.set_connection(&permit, change.reach, raw_credentials).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -132,7 +132,7 @@ pub async fn save_filter(
 /// Identifies a saved filter.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct FilterQuery {
+pub struct SavedFilterQuery {
     /// Filter name (case-insensitive).
     pub name: String,
 }
@@ -140,12 +140,12 @@ pub struct FilterQuery {
 /// Delete a saved filter
 ///
 /// Returns your remaining filters.
-#[utoipa::path(delete, path = "/api/v1/filters", tag = "clusters", params(FilterQuery),
+#[utoipa::path(delete, path = "/api/v1/filters", tag = "clusters", params(SavedFilterQuery),
     responses((status = 200, body = Vec<SavedFilter>)))]
 pub async fn delete_filter(
     State(state): State<AppState>,
     caller: Caller,
-    Params(query): Params<FilterQuery>,
+    Params(query): Params<SavedFilterQuery>,
 ) -> Result<Json<Vec<SavedFilter>>, ApiProblem> {
     let permit = caller.permit::<act::ViewClusters>(&state.console).await?;
     Ok(Json(state.console.clusters.delete_filter(&permit, &query.name).await?))

@@ -169,7 +169,7 @@ pub async fn set_host_labels(
 /// Pagination of host events.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct HistoryQuery {
+pub struct HostEventsQuery {
     /// The `mark` of the last event on the previous page.
     pub before: Option<String>,
     /// Page size, at most 200.
@@ -184,13 +184,13 @@ fn default_page_size() -> u32 {
 /// List host events
 ///
 /// Includes the operations that ran on the host. Sorted newest first.
-#[utoipa::path(get, path = "/api/v1/hosts/{id}/events", tag = "hosts", params(("id" = HostId, Path), HistoryQuery),
+#[utoipa::path(get, path = "/api/v1/hosts/{id}/events", tag = "hosts", params(("id" = HostId, Path), HostEventsQuery),
     responses((status = 200, body = Vec<HostEvent>)))]
 pub async fn list_host_events(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<HostId>,
-    Params(query): Params<HistoryQuery>,
+    Params(query): Params<HostEventsQuery>,
 ) -> Result<Json<Vec<HostEvent>>, ApiProblem> {
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
     Ok(Json(state.console.hosts.host_events(&permit, &id, query.before.as_deref(), query.limit).await?))

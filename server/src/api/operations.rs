@@ -19,7 +19,7 @@ use utoipa::IntoParams;
 /// Query parameters for listing operations.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct ListQuery {
+pub struct OperationsQuery {
     /// Return only operations on this cluster.
     pub cluster: Option<ClusterId>,
     /// ID of the last operation on the previous page.
@@ -36,12 +36,12 @@ fn default_page_size() -> u32 {
 /// List operations
 ///
 /// Sorted newest first.
-#[utoipa::path(get, path = "/api/v1/operations", tag = "operations", params(ListQuery),
+#[utoipa::path(get, path = "/api/v1/operations", tag = "operations", params(OperationsQuery),
     responses((status = 200, body = Vec<OperationSummary>)))]
 pub async fn list_operations(
     State(state): State<AppState>,
     caller: Caller,
-    Params(query): Params<ListQuery>,
+    Params(query): Params<OperationsQuery>,
 ) -> Result<Json<Vec<OperationSummary>>, ApiProblem> {
     let permit = caller.permit::<act::ViewOperations>(&state.console).await?;
     Ok(Json(state.console.operations.operations(&permit, query.cluster, query.before, query.limit).await?))
@@ -101,8 +101,8 @@ async fn start(
             (Some(operation), response)
         }
         // A repeated request returns the same approval request, so the idempotency key need not be stored.
-        StartOutcome::Requested { request } => (None, approval_response(request)),
-        StartOutcome::PlanChanged { plan } => (None, problem::plan_changed(plan)),
+        StartOutcome::Requested { request } => (None, approval_requested_response(request)),
+        StartOutcome::PlanChanged { plan } => (None, problem::plan_changed_response(plan)),
     })
 }
 
@@ -112,7 +112,7 @@ fn started_response(operation: &OperationId) -> Response {
     (StatusCode::ACCEPTED, location, body).into_response()
 }
 
-fn approval_response(request: ApprovalId) -> Response {
+fn approval_requested_response(request: ApprovalId) -> Response {
     let location = [(header::LOCATION, format!("/api/v1/approvals/{request}"))];
     (StatusCode::ACCEPTED, location, Json(StartOutcome::Requested { request })).into_response()
 }
@@ -132,7 +132,7 @@ pub async fn get_operation(
 /// The position from which to resume an operation's output.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct AfterQuery {
+pub struct OutputCursorQuery {
     /// The `seq` of the last line received. Use 0 for all lines.
     #[serde(default)]
     pub after: i64,
@@ -142,12 +142,12 @@ pub struct AfterQuery {
 ///
 /// Returns the output lines of its steps, oldest first.
 #[utoipa::path(get, path = "/api/v1/operations/{id}/output", tag = "operations",
-    params(("id" = OperationId, Path), AfterQuery), responses((status = 200, body = Vec<OutputLine>)))]
+    params(("id" = OperationId, Path), OutputCursorQuery), responses((status = 200, body = Vec<OutputLine>)))]
 pub async fn get_operation_output(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<OperationId>,
-    Params(query): Params<AfterQuery>,
+    Params(query): Params<OutputCursorQuery>,
 ) -> Result<Json<Vec<OutputLine>>, ApiProblem> {
     let permit = state.console.auth.permit_operation::<act::ViewOperations>(&caller.0, &id).await?;
     Ok(Json(state.console.operations.output(&permit, &id, query.after).await?))
@@ -158,14 +158,14 @@ pub async fn get_operation_output(
 /// Streams progress and output as server-sent events. The data of each event is a `LiveMessage`. Output is replayed
 /// from `after` or `Last-Event-ID`. The stream ends when the operation ends.
 #[utoipa::path(get, path = "/api/v1/operations/{id}/events", tag = "operations",
-    params(("id" = OperationId, Path), AfterQuery),
+    params(("id" = OperationId, Path), OutputCursorQuery),
     responses((status = 200, content_type = "text/event-stream", body = String)))]
 pub async fn stream_operation_events(
     State(state): State<AppState>,
     caller: Caller,
     headers: HeaderMap,
     Id(id): Id<OperationId>,
-    Params(query): Params<AfterQuery>,
+    Params(query): Params<OutputCursorQuery>,
 ) -> Result<Response, ApiProblem> {
     let after = events::last_event_id(&headers).unwrap_or(query.after);
     events::operation_stream(&state, &caller, &headers, id, after).await
@@ -175,13 +175,13 @@ async fn apply_action(
     state: &AppState,
     caller: &Caller,
     id: &OperationId,
-    choice: OperationAction,
+    action: OperationAction,
 ) -> Result<Json<OperationSummary>, ApiProblem> {
-    Ok(Json(state.console.operations.apply_action(&caller.0, id, choice).await?))
+    Ok(Json(state.console.operations.apply_action(&caller.0, id, action).await?))
 }
 
 macro_rules! operation_action_handlers {
-    ($($(#[$doc:meta])* $name:ident $path:literal $choice:ident;)+) => {
+    ($($(#[$doc:meta])* $name:ident $path:literal $action:ident;)+) => {
         $(
             $(#[$doc])*
             #[utoipa::path(post, path = $path, tag = "operations", params(("id" = OperationId, Path)),
@@ -191,7 +191,7 @@ macro_rules! operation_action_handlers {
                 caller: Caller,
                 Id(id): Id<OperationId>,
             ) -> Result<Json<OperationSummary>, ApiProblem> {
-                apply_action(&state, &caller, &id, OperationAction::$choice).await
+                apply_action(&state, &caller, &id, OperationAction::$action).await
             }
         )+
     };

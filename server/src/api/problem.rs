@@ -92,14 +92,14 @@ pub async fn convert_rejections(request: Request, next: Next) -> Response {
 }
 
 /// Returns 409 with the current plan, for a plan that has changed since its review.
-pub fn plan_changed(plan: Box<PlanView>) -> Response {
+pub fn plan_changed_response(plan: Box<PlanView>) -> Response {
     let problem = Problem::new(ProblemKind::Conflict, "The plan has changed since it was created")
         .with_detail("Nothing was started. Review the plan in this response and send its digest and params.");
     problem_response(problem, Some(plan))
 }
 
 /// Returns 409 with the current plan, for a plan that has changed since approval was requested.
-pub fn request_outdated_response(plan: Box<PlanView>) -> Response {
+pub fn approval_outdated_response(plan: Box<PlanView>) -> Response {
     let problem = Problem::new(ProblemKind::Conflict, OUTDATED_REQUEST_TITLE)
         .with_detail("Nothing was started. The requester must create a new plan and request approval again.");
     problem_response(problem, Some(plan))
@@ -107,7 +107,7 @@ pub fn request_outdated_response(plan: Box<PlanView>) -> Response {
 
 fn problem_response(problem: Problem, plan: Option<Box<PlanView>>) -> Response {
     let status = StatusCode::from_u16(problem.kind.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let (kind, seconds) = (problem.kind, problem.detail.parse::<u64>().ok());
+    let (kind, retry_after_seconds) = (problem.kind, problem.detail.parse::<u64>().ok());
     let mut response = (status, Json(ProblemBody::new(problem, plan))).into_response();
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(PROBLEM_JSON));
@@ -116,7 +116,7 @@ fn problem_response(problem: Problem, plan: Option<Box<PlanView>>) -> Response {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"quorate\""));
         }
         ProblemKind::Throttled => {
-            headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds.unwrap_or(1)));
+            headers.insert(header::RETRY_AFTER, HeaderValue::from(retry_after_seconds.unwrap_or(1)));
         }
         _ => {}
     }

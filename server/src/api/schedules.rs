@@ -15,7 +15,7 @@ use utoipa::IntoParams;
 /// A cron expression to preview.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct RunsQuery {
+pub struct CronPreviewQuery {
     /// Cron expression (minute, hour, day of month, month, day of week), such as `0 */6 * * *`.
     pub cron: String,
     /// Time zone of the expression, such as `Europe/Berlin` or `UTC`.
@@ -25,12 +25,12 @@ pub struct RunsQuery {
 /// Preview the next runs of a cron expression
 ///
 /// No schedule is created.
-#[utoipa::path(get, path = "/api/v1/schedules/runs", tag = "snapshots", params(RunsQuery),
+#[utoipa::path(get, path = "/api/v1/schedules/runs", tag = "snapshots", params(CronPreviewQuery),
     responses((status = 200, body = Vec<NextRun>)))]
 pub async fn list_schedule_runs(
     State(state): State<AppState>,
     caller: Caller,
-    Params(query): Params<RunsQuery>,
+    Params(query): Params<CronPreviewQuery>,
 ) -> Result<Json<Vec<NextRun>>, ApiProblem> {
     let permit = state.console.auth.permit::<act::ViewSnapshots>(&caller.0, Scope::Global).await?;
     Ok(Json(state.console.backups.schedule_runs(&permit, &query.cron, &query.time_zone)?))

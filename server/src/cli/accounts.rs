@@ -152,18 +152,18 @@ pub(super) async fn run(command: UserCommand, settings: &Settings) -> Result<(),
 async fn run_with_permit(command: UserCommand, console: &Console) -> Result<(), StartError> {
     let auth = &console.auth;
     let permit = auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await?;
-    let id = async |name: String| auth.user_id_by_name(&name).await;
+    let user_id = async |name: String| auth.user_id_by_name(&name).await;
     match command {
         UserCommand::AddService { name, role } => _ = auth.add_service_account(&permit, &name, role).await?,
-        UserCommand::SetRole { name, role } => _ = auth.set_role(&permit, &id(name).await?, role).await?,
+        UserCommand::SetRole { name, role } => _ = auth.set_role(&permit, &user_id(name).await?, role).await?,
         UserCommand::SetClusterRole { name, cluster, role } => {
             set_cluster_role(console, &permit, &name, &cluster, role).await?;
         }
-        UserCommand::Enable { name } => _ = auth.set_disabled(&permit, &id(name).await?, false).await?,
-        UserCommand::Disable { name } => _ = auth.set_disabled(&permit, &id(name).await?, true).await?,
-        UserCommand::ResetTotp { name } => auth.reset_second_factor(&permit, &id(name).await?).await?,
-        UserCommand::Unlock { name } => auth.unlock_user(&permit, &id(name).await?).await?,
-        UserCommand::EndSessions { name } => _ = auth.end_sessions(&permit, &id(name).await?).await?,
+        UserCommand::Enable { name } => _ = auth.set_disabled(&permit, &user_id(name).await?, false).await?,
+        UserCommand::Disable { name } => _ = auth.set_disabled(&permit, &user_id(name).await?, true).await?,
+        UserCommand::ResetTotp { name } => auth.reset_second_factor(&permit, &user_id(name).await?).await?,
+        UserCommand::Unlock { name } => auth.unlock_user(&permit, &user_id(name).await?).await?,
+        UserCommand::EndSessions { name } => _ = auth.end_sessions(&permit, &user_id(name).await?).await?,
         UserCommand::RequireTotp { of: requirement } => {
             let second_factor = match requirement {
                 TotpRequirement::Nobody => TwoFactorRequirement::Nobody,
@@ -205,10 +205,10 @@ async fn list_users(console: &Console) -> Result<(), StartError> {
             UserState::Active => "active",
             UserState::Disabled => "disabled",
         };
-        let factor = if user.second_factor { "totp" } else { "-" };
+        let second_factor_label = if user.second_factor { "totp" } else { "-" };
         let clusters = if clusters.is_empty() { "-".to_owned() } else { clusters.join(",") };
         let kind = if user.kind.can_log_in() { "person" } else { "service" };
-        println!("{}\t{}\t{clusters}\t{factor}\t{state}\t{kind}", user.name, user.role);
+        println!("{}\t{}\t{clusters}\t{second_factor_label}\t{state}\t{kind}", user.name, user.role);
     }
     Ok(())
 }

@@ -69,9 +69,9 @@ impl BackupArgs {
         let store = serve::open_store_unmigrated(settings).await?;
         let console = serve::console(store, settings, Arc::new(SystemClock));
         if let Some(target) = &self.to {
-            let copy = console.backups.copy_database().await?;
+            let copy = console.backups.create_database_backup().await?;
             write_backup(&copy, target)?;
-            report_file_backup(&copy, target);
+            print_file_backup_result(&copy, target);
             // A read-only database can still be backed up, so this failure is only a warning.
             if let Err(error) = console.backups.record_cli_backup(&copy, &display_name(target)).await {
                 eprintln!(
@@ -88,7 +88,7 @@ impl BackupArgs {
     }
 }
 
-fn report_file_backup(copy: &DatabaseBackup, target: &Path) {
+fn print_file_backup_result(copy: &DatabaseBackup, target: &Path) {
     let (bytes, sha256, schema) = (copy.bytes, &copy.sha256, copy.schema);
     eprintln!("Backup written to {}: {bytes} bytes, SHA-256 {sha256}, schema {schema}.", display_name(target));
     eprintln!(
@@ -147,8 +147,8 @@ fn write_temp_file(from: &mut File, temp_path: &Path) -> io::Result<()> {
 }
 
 fn sync_parent_dir(target: &Path) -> io::Result<()> {
-    let folder = target.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(folder)?.sync_all()
+    let parent_dir = target.parent().filter(|parent_dir| !parent_dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    File::open(parent_dir)?.sync_all()
 }
 
 impl RestoreArgs {

@@ -57,7 +57,7 @@ pub(super) async fn run(command: TokenCommand, settings: &Settings) -> Result<()
                 clusters.push(console.auth.cluster_id_by_name(name).await?);
             }
             let request = CreateToken { destructive, clusters, expires, ..CreateToken::new(name, role) };
-            let (summary, token) = console.auth.create_token_for(user.as_deref(), request).await?;
+            let (summary, token) = console.auth.create_cli_token(user.as_deref(), request).await?;
             match summary.expires_at {
                 Some(expires_at) => eprintln!("quorate: this token expires on {}", expires_at.to_utc_text()),
                 None => eprintln!("quorate: this token never expires; revoke it when it is no longer needed"),

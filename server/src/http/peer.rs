@@ -40,22 +40,22 @@ impl PeerPolicy {
     }
 
     /// Returns the client's address: the last forwarded address that is not itself a trusted proxy.
-    fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
+    fn client_ip(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         if !self.trusts(peer) {
             return peer;
         }
         let forwarded = headers.get_all("x-forwarded-for").iter().filter_map(|value| value.to_str().ok());
         let hops: Vec<&str> = forwarded.flat_map(|value| value.split(',')).map(str::trim).collect();
-        let mut client = peer;
+        let mut client_ip = peer;
         for hop in hops.into_iter().rev() {
             // An invalid entry and all entries to its left were not written by a trusted proxy.
             let Ok(address) = hop.parse::<IpAddr>() else { break };
-            client = address;
+            client_ip = address;
             if !self.trusts(address) {
                 break;
             }
         }
-        client
+        client_ip
     }
 }
 
@@ -65,8 +65,8 @@ pub async fn check(State(policy): State<PeerPolicy>, mut request: Request, next:
         return ApiProblem(Problem::new(ProblemKind::Internal, "Cannot determine the client address")).into_response();
     };
     let peer = peer.ip().to_canonical();
-    let client = policy.client(peer, request.headers()).to_canonical();
-    request.extensions_mut().insert(ClientAddress(client));
+    let client_ip = policy.client_ip(peer, request.headers()).to_canonical();
+    request.extensions_mut().insert(ClientAddress(client_ip));
     // Skip the `Host` check for health probes. A load balancer knows only the IP address, and the responses reveal
     // nothing.
     if matches!(request.uri().path(), "/healthz" | "/readyz") {
@@ -108,14 +108,18 @@ mod tests {
             trusted_proxies: trusted,
             serves_tls: false,
         };
-        let client = |peer: &str, forwarded: &str| {
+        let client_ip = |peer: &str, forwarded: &str| {
             let mut headers = HeaderMap::new();
             headers.insert("x-forwarded-for", forwarded.parse().expect("value"));
-            policy.client(peer.parse().expect("address"), &headers).to_string()
+            policy.client_ip(peer.parse().expect("address"), &headers).to_string()
         };
-        assert_eq!(client("192.0.2.9", "1.2.3.4"), "192.0.2.9");
-        assert_eq!(client("10.0.0.1", "1.2.3.4"), "1.2.3.4");
-        assert_eq!(client("10.0.0.1", "6.6.6.6, 1.2.3.4, 10.0.0.2"), "1.2.3.4", "client-supplied entries are ignored");
-        assert_eq!(client("10.0.0.1", "6.6.6.6, junk"), "10.0.0.1");
+        assert_eq!(client_ip("192.0.2.9", "1.2.3.4"), "192.0.2.9");
+        assert_eq!(client_ip("10.0.0.1", "1.2.3.4"), "1.2.3.4");
+        assert_eq!(
+            client_ip("10.0.0.1", "6.6.6.6, 1.2.3.4, 10.0.0.2"),
+            "1.2.3.4",
+            "client-supplied entries are ignored"
+        );
+        assert_eq!(client_ip("10.0.0.1", "6.6.6.6, junk"), "10.0.0.1");
     }
 }

@@ -18,7 +18,7 @@ pub struct PublicUrl {
 impl PublicUrl {
     /// The URL of a console that users reach at its listen address.
     pub fn from_listen_address(listen: SocketAddr, https: bool) -> Self {
-        Self { https, authority: normalize(&listen.to_string(), https) }
+        Self { https, authority: normalize_authority(&listen.to_string(), https) }
     }
 
     /// Like `from_listen_address`, for plain HTTP.
@@ -46,7 +46,7 @@ impl PublicUrl {
 
     /// Whether a `Host` header matches this URL.
     pub fn matches_host_header(&self, host: &str) -> bool {
-        normalize(host, self.https) == self.authority
+        normalize_authority(host, self.https) == self.authority
     }
 
     /// Whether a `Host` header matches this URL or is a loopback name. Any other name could be a DNS rebinding attack.
@@ -56,7 +56,7 @@ impl PublicUrl {
 }
 
 /// Converts an authority to lowercase and removes the default port.
-fn normalize(authority: &str, https: bool) -> String {
+fn normalize_authority(authority: &str, https: bool) -> String {
     let lowercase = authority.to_ascii_lowercase();
     let default_port = if https { ":443" } else { ":80" };
     lowercase.strip_suffix(default_port).map_or(lowercase.clone(), str::to_owned)
@@ -66,20 +66,20 @@ fn is_loopback_name(host: &str) -> bool {
     let name = if let Some(rest) = host.strip_prefix('[') {
         match rest.split_once(']') {
             Some((inner, "")) => inner,
-            Some((inner, port)) if is_port(port) => inner,
+            Some((inner, port)) if is_port_suffix(port) => inner,
             _ => return false,
         }
     } else {
         match host.split_once(':') {
             None => host,
-            Some((name, port)) if is_port(&format!(":{port}")) => name,
+            Some((name, port)) if is_port_suffix(&format!(":{port}")) => name,
             Some(_) => return false,
         }
     };
     name.eq_ignore_ascii_case("localhost") || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-fn is_port(text: &str) -> bool {
+fn is_port_suffix(text: &str) -> bool {
     text.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok())
 }
 
@@ -98,7 +98,7 @@ impl FromStr for PublicUrl {
         if uri.path() != "/" || uri.query().is_some() || text.contains('#') || authority.contains('@') {
             return Err(invalid());
         }
-        Ok(Self { https, authority: normalize(authority, https) })
+        Ok(Self { https, authority: normalize_authority(authority, https) })
     }
 }
 

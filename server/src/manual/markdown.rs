@@ -14,7 +14,7 @@ pub(super) struct Page {
     pub html: String,
 }
 
-enum Target {
+enum LinkTarget {
     Url(String),
     /// A file of the repository that is outside `docs/`, and therefore not embedded.
     SourceFile(String),
@@ -41,11 +41,11 @@ pub(super) fn render(name: &str, source: &str) -> Page {
                 }
             }
             Event::Start(Tag::Link { link_type, dest_url, .. } | Tag::Image { link_type, dest_url, .. }) => {
-                match resolve(name, dest_url) {
+                match resolve_link(name, dest_url) {
                     // The renderer adds the scheme to an email address.
                     _ if *link_type == LinkType::Email => {}
-                    Target::Url(url) => *dest_url = url.into(),
-                    Target::SourceFile(path) => {
+                    LinkTarget::Url(url) => *dest_url = url.into(),
+                    LinkTarget::SourceFile(path) => {
                         source_files.push(Some(path));
                         continue;
                     }
@@ -106,10 +106,10 @@ fn unique_anchor(heading: &str, counts: &mut HashMap<String, usize>) -> String {
 }
 
 /// Resolves a link on the page `name`.
-fn resolve(name: &str, link: &str) -> Target {
+fn resolve_link(name: &str, link: &str) -> LinkTarget {
     let (relative, fragment) = link.split_at(link.find('#').unwrap_or(link.len()));
     if relative.is_empty() || relative.contains(':') {
-        return Target::Url(link.to_owned());
+        return LinkTarget::Url(link.to_owned());
     }
     let mut segments: Vec<&str> = iter::once("docs").chain(name.split('/')).collect();
     segments.pop();
@@ -122,7 +122,7 @@ fn resolve(name: &str, link: &str) -> Target {
     }
     let path = segments.join("/");
     match path.strip_prefix("docs/") {
-        Some(file) => Target::Url(manual::path(file.trim_end_matches(".md")) + fragment),
-        None => Target::SourceFile(path),
+        Some(file) => LinkTarget::Url(manual::path(file.trim_end_matches(".md")) + fragment),
+        None => LinkTarget::SourceFile(path),
     }
 }

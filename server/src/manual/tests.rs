@@ -13,7 +13,7 @@ fn exists(section: &str) -> bool {
 }
 
 /// Returns each text in `html` that is between `start` and `end`.
-fn between<'a>(html: &'a str, start: &str, end: char) -> Vec<&'a str> {
+fn substrings_between<'a>(html: &'a str, start: &str, end: char) -> Vec<&'a str> {
     html.split(start).skip(1).map(|rest| rest.split_once(end).unwrap().0).collect()
 }
 
@@ -32,17 +32,17 @@ fn every_link_and_image_in_the_manual_resolves() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut links = Vec::new();
     for (name, page) in PAGES.iter() {
-        for section in between(&page.html, "<a href=\"/manual/", '"') {
+        for section in substrings_between(&page.html, "<a href=\"/manual/", '"') {
             links.push((name, section, exists(section)));
         }
-        for anchor in between(&page.html, "<a href=\"#", '"') {
+        for anchor in substrings_between(&page.html, "<a href=\"#", '"') {
             links.push((name, anchor, exists(&format!("{name}#{anchor}"))));
         }
         // The CSP blocks images from other sites.
-        for image in between(&page.html, "<img src=\"", '"') {
+        for image in substrings_between(&page.html, "<img src=\"", '"') {
             links.push((name, image, image.strip_prefix("/manual/").is_some_and(exists)));
         }
-        for file in between(&page.html, "<code class=\"manual-source\">", '<') {
+        for file in substrings_between(&page.html, "<code class=\"manual-source\">", '<') {
             links.push((name, file, repository.join(file).exists()));
         }
     }

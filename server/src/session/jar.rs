@@ -58,8 +58,8 @@ impl CookieKind {
 pub struct Jar {
     name: Arc<str>,
     https: bool,
-    incoming: Arc<HeaderMap>,
-    outgoing: Arc<Mutex<HeaderMap>>,
+    request_cookies: Arc<HeaderMap>,
+    response_headers: Arc<Mutex<HeaderMap>>,
 }
 
 impl fmt::Debug for Jar {
@@ -70,22 +70,22 @@ impl fmt::Debug for Jar {
 
 impl Jar {
     fn new(url: &PublicUrl, headers: &HeaderMap) -> Self {
-        let mut incoming = HeaderMap::new();
+        let mut request_cookies = HeaderMap::new();
         for cookies in headers.get_all(header::COOKIE) {
-            incoming.append(header::COOKIE, cookies.clone());
+            request_cookies.append(header::COOKIE, cookies.clone());
         }
         Self {
             name: cookie_name(url).into(),
             https: url.is_https(),
-            incoming: Arc::new(incoming),
-            outgoing: Arc::default(),
+            request_cookies: Arc::new(request_cookies),
+            response_headers: Arc::default(),
         }
     }
 
     /// Returns a cookie's value without verifying its signature.
     pub(super) fn raw_value(&self, kind: CookieKind) -> Option<String> {
         let name = format!("{}-{}", self.name, kind.name());
-        let texts = self.incoming.get_all(header::COOKIE).iter().filter_map(|cookies| cookies.to_str().ok());
+        let texts = self.request_cookies.get_all(header::COOKIE).iter().filter_map(|cookies| cookies.to_str().ok());
         let mut cookies = texts.flat_map(|text| Cookie::split_parse(text.to_owned())).filter_map(Result::ok);
         cookies.find(|cookie| cookie.name() == name).map(|cookie| cookie.value().to_owned())
     }
@@ -119,24 +119,24 @@ impl Jar {
 
     /// Sets a cookie whose value is already signed.
     pub(super) fn set_signed(&self, kind: CookieKind, text: &str) {
-        self.set(&format!("-{}", kind.name()), text, Some(kind.max_age_seconds()));
+        self.set_cookie(&format!("-{}", kind.name()), text, Some(kind.max_age_seconds()));
     }
 
     /// Deletes a cookie if the browser sent it.
     pub(super) fn remove(&self, kind: CookieKind) {
         if self.raw_value(kind).is_some() {
-            self.set(&format!("-{}", kind.name()), "", Some(0));
+            self.set_cookie(&format!("-{}", kind.name()), "", Some(0));
         }
     }
 
     /// Sets the session cookie to a new ID.
     pub(super) fn renew_session(&self, id: &Id) {
-        self.set("", &id.to_string(), None);
+        self.set_cookie("", &id.to_string(), None);
     }
 
     /// Deletes the session cookie.
     pub(super) fn end_session(&self) {
-        self.set("", "", Some(0));
+        self.set_cookie("", "", Some(0));
     }
 
     /// Clears the browser's storage, which records the keys that the user viewed.
@@ -144,20 +144,20 @@ impl Jar {
     /// Cookies are not cleared, because that would affect other sites in the domain. The cache is kept too, because it
     /// has only public files.
     pub(super) fn clear_storage(&self) {
-        self.add(CLEAR_SITE_DATA, HeaderValue::from_static("\"storage\""));
+        self.add_response_header(CLEAR_SITE_DATA, HeaderValue::from_static("\"storage\""));
     }
 
-    fn set(&self, suffix: &str, value: &str, seconds: Option<i64>) {
+    fn set_cookie(&self, suffix: &str, value: &str, seconds: Option<i64>) {
         let age = seconds.map_or_else(String::new, |seconds| format!("; Max-Age={seconds}"));
         let secure = if self.https { "; Secure" } else { "" };
         let cookie = format!("{}{suffix}={value}; HttpOnly; SameSite=Lax{secure}; Path=/{age}", self.name);
         if let Ok(cookie) = HeaderValue::from_str(&cookie) {
-            self.add(header::SET_COOKIE, cookie);
+            self.add_response_header(header::SET_COOKIE, cookie);
         }
     }
 
-    fn add(&self, name: HeaderName, value: HeaderValue) {
-        self.outgoing.lock().unwrap_or_else(PoisonError::into_inner).append(name, value);
+    fn add_response_header(&self, name: HeaderName, value: HeaderValue) {
+        self.response_headers.lock().unwrap_or_else(PoisonError::into_inner).append(name, value);
     }
 }
 
@@ -168,8 +168,8 @@ pub async fn apply_cookies(State(url): State<PublicUrl>, mut request: Request, n
     request.extensions_mut().insert(jar.clone());
     let mut response = next.run(request).await;
     drop_cookie_removals(response.headers_mut());
-    let outgoing = std::mem::take(&mut *jar.outgoing.lock().unwrap_or_else(PoisonError::into_inner));
-    for (name, value) in &outgoing {
+    let response_headers = std::mem::take(&mut *jar.response_headers.lock().unwrap_or_else(PoisonError::into_inner));
+    for (name, value) in &response_headers {
         response.headers_mut().append(name, value.clone());
     }
     response

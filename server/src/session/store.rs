@@ -98,7 +98,7 @@ pub async fn rotate_id(console: &Console, old_id: &Id, login: &Login) -> Result<
 }
 
 /// Returns the message of a storage backend error, or `None` for other errors.
-pub fn backend_message(error: &tower_sessions::session::Error) -> Option<String> {
+pub fn backend_error_message(error: &tower_sessions::session::Error) -> Option<String> {
     match error {
         tower_sessions::session::Error::Store(Error::Backend(reason)) => Some(reason.clone()),
         _ => None,

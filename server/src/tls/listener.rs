@@ -113,11 +113,11 @@ async fn accept_tls_connections(
     url: Arc<str>,
 ) {
     let mut handshakes = JoinSet::new();
-    let mut sources: HashMap<task::Id, IpAddr> = HashMap::new();
+    let mut handshake_addresses: HashMap<task::Id, IpAddr> = HashMap::new();
     loop {
         tokio::select! {
             (stream, peer) = accept(&mut tcp), if handshakes.len() < MAX_HANDSHAKES => {
-                if sources.values().filter(|source| **source == peer.ip()).count() >= MAX_HANDSHAKES_PER_ADDRESS {
+                if handshake_addresses.values().filter(|source| **source == peer.ip()).count() >= MAX_HANDSHAKES_PER_ADDRESS {
                     continue;
                 }
                 let (acceptor, sender, url) = (acceptor.clone(), sender.clone(), Arc::clone(&url));
@@ -127,11 +127,11 @@ async fn accept_tls_connections(
                         let _ = sender.send((stream, peer)).await;
                     }
                 });
-                sources.insert(task.id(), peer.ip());
+                handshake_addresses.insert(task.id(), peer.ip());
             }
             Some(result) = handshakes.join_next_with_id() => {
                 let id = result.map_or_else(|error| error.id(), |(id, ())| id);
-                sources.remove(&id);
+                handshake_addresses.remove(&id);
             }
         }
     }
@@ -143,8 +143,8 @@ async fn handshake(
     peer: SocketAddr,
     url: &str,
 ) -> Option<TlsStream<TcpStream>> {
-    let mut first = [0];
-    if stream.peek(&mut first).await.is_ok() && first[0].is_ascii_uppercase() {
+    let mut first_byte = [0];
+    if stream.peek(&mut first_byte).await.is_ok() && first_byte[0].is_ascii_uppercase() {
         // This looks like plain HTTP, from a user or a probe. Explain the problem instead of dropping the connection.
         reject_plain_http(stream, url).await;
         return None;

@@ -23,18 +23,18 @@ pub(super) struct CertificatePair {
 /// Reads a certificate chain and its key. `passphrase` is the file with the passphrase of an encrypted key.
 pub(super) fn read(certificate: &Path, key: &Path, passphrase: Option<&Path>) -> Result<CertificatePair, TlsError> {
     let invalid = |problem: String| TlsError::Content { path: certificate.to_owned(), problem };
-    let content = |path: &Path| std::fs::read(path).map(Zeroizing::new).map_err(TlsError::file(path));
-    let passphrase = passphrase.map(content).transpose()?.unwrap_or_default();
+    let read_file = |path: &Path| std::fs::read(path).map(Zeroizing::new).map_err(TlsError::file(path));
+    let passphrase = passphrase.map(read_file).transpose()?.unwrap_or_default();
     let passphrase = String::from_utf8_lossy(&passphrase);
     let passphrase = passphrase.trim_start_matches('\u{feff}').lines().next().unwrap_or_default();
-    let (chain, secret) = (content(certificate)?, content(key)?);
+    let (chain, key_bytes) = (read_file(certificate)?, read_file(key)?);
     // The reader would fall back to the other file, and serve a chain that the operator did not configure.
     if chain.is_empty() {
         return Err(invalid("is empty".into()));
     }
-    let pair = certified_key(&chain, &secret, passphrase).map_err(|error| match error.field {
+    let pair = certified_key(&chain, &key_bytes, passphrase).map_err(|error| match error.field {
         "certificate" => invalid(format!("is invalid: {error}")),
-        _ => TlsError::Pair(error),
+        _ => TlsError::InvalidKeyPair(error),
     })?;
     let info = pair
         .cert
@@ -48,7 +48,7 @@ fn certificate_info(leaf: &CertificateDer<'_>) -> Option<ServedCertificate> {
     let (_, parsed) = X509Certificate::from_der(leaf).ok()?;
     let san_extension = parsed.subject_alternative_name().ok().flatten();
     let names = san_extension
-        .map(|names| names.value.general_names.iter().filter_map(format_name).collect())
+        .map(|names| names.value.general_names.iter().filter_map(format_san).collect())
         .unwrap_or_default();
     let digest = Sha256::digest(leaf);
     let fingerprint: Vec<String> = digest.iter().map(|byte| format!("{byte:02X}")).collect();
@@ -61,7 +61,7 @@ fn certificate_info(leaf: &CertificateDer<'_>) -> Option<ServedCertificate> {
     })
 }
 
-fn format_name(name: &GeneralName<'_>) -> Option<String> {
+fn format_san(name: &GeneralName<'_>) -> Option<String> {
     match name {
         GeneralName::DNSName(name) => Some((*name).to_owned()),
         GeneralName::IPAddress(bytes) => match *bytes {

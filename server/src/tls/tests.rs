@@ -13,7 +13,7 @@ fn write_pair(dir: &Path, certificate: &str, key: &str) -> TlsMode {
 }
 
 const NOW: Timestamp = Timestamp(1_795_000_000_000);
-const DAY: i64 = 86_400_000;
+const DAY_MILLIS: i64 = 86_400_000;
 
 fn url() -> PublicUrl {
     "https://quorate.example.net:8443".parse().expect("url")
@@ -26,27 +26,27 @@ fn reload_rejects_an_invalid_key_pair_and_keeps_the_previous_certificate() {
     let (valid, other) = (pki.member(&["quorate.example.net", "10.0.0.1"]), pki.member(&["other"]));
     let tls = write_pair(dir.path(), &valid.certificate, &other.key);
     let error = Certificates::open(&tls, dir.path(), &url(), NOW).expect_err("the key of another certificate");
-    assert!(matches!(error, TlsError::Pair(_)), "{error}");
+    assert!(matches!(error, TlsError::InvalidKeyPair(_)), "{error}");
     let tls = write_pair(dir.path(), &valid.certificate, &valid.key);
-    let served = Certificates::open(&tls, dir.path(), &url(), NOW).expect("served");
-    let first = served.status(&url(), "").certificate.expect("certificate");
+    let certificates = Certificates::open(&tls, dir.path(), &url(), NOW).expect("served");
+    let first = certificates.status(&url(), "").certificate.expect("certificate");
     assert_eq!(first.names, ["quorate.example.net", "10.0.0.1"]);
     assert_eq!(first.fingerprint.len(), 95);
     for (certificate, key) in
         [("", valid.key.as_str()), ("nonsense", ""), (&other.certificate, &valid.key), (&valid.certificate, "")]
     {
-        let before = served.read_file_metadata();
+        let before = certificates.read_file_metadata();
         write_pair(dir.path(), certificate, key);
-        assert_ne!(served.read_file_metadata(), before);
-        let error = served.reload().expect_err("broken");
+        assert_ne!(certificates.read_file_metadata(), before);
+        let error = certificates.reload().expect_err("broken");
         assert!(!error.to_string().contains("BEGIN"), "{error}");
-        assert_eq!(served.status(&url(), "").certificate.expect("certificate").fingerprint, first.fingerprint);
+        assert_eq!(certificates.status(&url(), "").certificate.expect("certificate").fingerprint, first.fingerprint);
     }
     write_pair(dir.path(), &other.certificate, &other.key);
-    served.reload().expect("a new pair");
-    assert_ne!(served.status(&url(), "").certificate.expect("certificate").fingerprint, first.fingerprint);
+    certificates.reload().expect("a new pair");
+    assert_ne!(certificates.status(&url(), "").certificate.expect("certificate").fingerprint, first.fingerprint);
     fs::remove_file(dir.path().join("key.pem")).expect("removed");
-    assert!(matches!(served.reload(), Err(TlsError::File { .. })));
+    assert!(matches!(certificates.reload(), Err(TlsError::File { .. })));
 }
 
 #[test]
@@ -70,14 +70,15 @@ fn self_signed_certificate_is_renewed_with_the_same_key() {
         text.split_once("-----BEGIN PRIVATE KEY-----").expect("a key").1.to_owned()
     };
     let open = |url: &PublicUrl, days: i64| {
-        let served = Certificates::open(&TlsMode::SelfSigned, dir.path(), url, NOW.plus_millis(days * DAY));
-        served.expect("served").status(url, "").certificate.expect("certificate")
+        let certificates =
+            Certificates::open(&TlsMode::SelfSigned, dir.path(), url, NOW.plus_millis(days * DAY_MILLIS));
+        certificates.expect("served").status(url, "").certificate.expect("certificate")
     };
     let first = open(&url(), 0);
     let secret = key();
     assert_eq!(open(&url(), 790), first, "the fingerprint must not change before renewal is due");
     let second = open(&url(), 800);
-    assert!(second.fingerprint != first.fingerprint && second.not_after.0 > NOW.0 + 1600 * DAY);
+    assert!(second.fingerprint != first.fingerprint && second.not_after.0 > NOW.0 + 1600 * DAY_MILLIS);
     assert_eq!(key(), secret, "renewal must keep the private key");
     let other: PublicUrl = "https://[2001:DB8::7]:8443".parse().expect("url");
     let third = open(&other, 801);
@@ -88,13 +89,13 @@ fn self_signed_certificate_is_renewed_with_the_same_key() {
 #[test]
 fn logs_a_renewal_failure_only_once() {
     let disk_full = || Err(TlsError::file(Path::new("self-signed.part"))(std::io::ErrorKind::StorageFull.into()));
-    let mut renewals = LastRenewalError::default();
-    assert_eq!(renewals.record(Ok(())), None);
-    let message = renewals.record(disk_full()).expect("a reason").to_owned();
+    let mut last_renewal_error = LastRenewalError::default();
+    assert_eq!(last_renewal_error.record(Ok(())), None);
+    let message = last_renewal_error.record(disk_full()).expect("a reason").to_owned();
     assert!(message.contains("self-signed.part"), "{message}");
-    assert_eq!(renewals.record(disk_full()), None, "the same error is not logged twice");
-    assert_eq!(renewals.record(Ok(())), None);
-    assert_eq!(renewals.record(disk_full()), Some(message.as_str()));
+    assert_eq!(last_renewal_error.record(disk_full()), None, "the same error is not logged twice");
+    assert_eq!(last_renewal_error.record(Ok(())), None);
+    assert_eq!(last_renewal_error.record(disk_full()), Some(message.as_str()));
 }
 
 #[test]
@@ -112,6 +113,6 @@ fn serves_a_pkcs12_file_with_a_passphrase() {
         Certificates::open(&tls, dir.path(), &url(), NOW)
     };
     assert!(chain(&open(None).expect_err("no passphrase")).contains("is encrypted"));
-    let served = open(Some(dir.path().join("passphrase"))).expect("served");
-    assert_eq!(served.status(&url(), "").certificate.expect("certificate").names, ["quorate.example.net"]);
+    let certificates = open(Some(dir.path().join("passphrase"))).expect("served");
+    assert_eq!(certificates.status(&url(), "").certificate.expect("certificate").names, ["quorate.example.net"]);
 }

@@ -89,7 +89,7 @@ pub async fn download_response(
 ) -> Result<Response, ApiProblem> {
     let permit = state.console.auth.permit_snapshot::<act::ReadSnapshots>(actor, id).await?;
     let download = state.console.backups.download_snapshot(&permit, id).await?;
-    let (tag, bytes) = (download.etag(), download.bytes());
+    let (etag_value, bytes) = (download.etag(), download.bytes());
     let mut response_headers = HeaderMap::new();
     let mut set = |name, value: &str| {
         if let Ok(value) = HeaderValue::from_str(value) {
@@ -99,11 +99,12 @@ pub async fn download_response(
     set(header::CONTENT_TYPE, "application/octet-stream");
     set(header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{}\"", download.name()));
     set(header::ACCEPT_RANGES, "bytes");
-    set(header::ETAG, &tag);
-    if has_etag(headers, header::IF_NONE_MATCH, &tag) {
+    set(header::ETAG, &etag_value);
+    if has_etag(headers, header::IF_NONE_MATCH, &etag_value) {
         return Ok((StatusCode::NOT_MODIFIED, response_headers).into_response());
     }
-    let requested = if *method == Method::HEAD { RangeRequest::Full } else { requested_range(headers, &tag, bytes) };
+    let requested =
+        if *method == Method::HEAD { RangeRequest::Full } else { requested_range(headers, &etag_value, bytes) };
     let (status, read_range) = match requested {
         RangeRequest::Unsatisfiable => {
             set(header::CONTENT_RANGE, &format!("bytes */{bytes}"));
@@ -135,11 +136,11 @@ enum RangeRequest {
 }
 
 /// Evaluates `Range` and `If-Range`. Multiple ranges, an invalid header or a changed file result in the full file.
-fn requested_range(headers: &HeaderMap, tag: &str, bytes: u64) -> RangeRequest {
+fn requested_range(headers: &HeaderMap, etag_value: &str, bytes: u64) -> RangeRequest {
     let Some(range) = headers.get(header::RANGE).and_then(|range| range.to_str().ok()) else {
         return RangeRequest::Full;
     };
-    if headers.contains_key(header::IF_RANGE) && !has_etag(headers, header::IF_RANGE, tag) {
+    if headers.contains_key(header::IF_RANGE) && !has_etag(headers, header::IF_RANGE, etag_value) {
         return RangeRequest::Full;
     }
     let Ok(parsed) = parse_range_header(range) else { return RangeRequest::Full };
@@ -152,9 +153,9 @@ fn requested_range(headers: &HeaderMap, tag: &str, bytes: u64) -> RangeRequest {
     }
 }
 
-fn has_etag(headers: &HeaderMap, name: header::HeaderName, tag: &str) -> bool {
+fn has_etag(headers: &HeaderMap, name: header::HeaderName, etag_value: &str) -> bool {
     let value = headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    value.split(',').any(|candidate| candidate.trim() == tag)
+    value.split(',').any(|candidate| candidate.trim() == etag_value)
 }
 
 #[cfg(test)]
@@ -164,8 +165,8 @@ mod tests {
     fn evaluate_range(range: &str, if_range: Option<&str>) -> RangeRequest {
         let mut headers = HeaderMap::new();
         headers.insert(header::RANGE, range.parse().expect("a header"));
-        if let Some(tag) = if_range {
-            headers.insert(header::IF_RANGE, tag.parse().expect("a header"));
+        if let Some(etag_value) = if_range {
+            headers.insert(header::IF_RANGE, etag_value.parse().expect("a header"));
         }
         requested_range(&headers, "\"abc\"", 100)
     }

@@ -24,8 +24,8 @@ pub async fn download(
 /// Authorizes `actor` and returns the bundle as a file.
 pub async fn bundle_response(state: &AppState, actor: &Actor, id: ClusterId) -> Result<Response, ApiProblem> {
     let permit = state.console.auth.permit::<act::CheckHosts>(actor, Scope::Cluster(id.clone())).await?;
-    let viewer = state.console.auth.permit::<act::ViewClusters>(actor, Scope::Cluster(id)).await?;
-    let bundle = Box::pin(state.console.support_bundle(&permit, &viewer)).await?;
+    let view_permit = state.console.auth.permit::<act::ViewClusters>(actor, Scope::Cluster(id)).await?;
+    let bundle = Box::pin(state.console.support_bundle(&permit, &view_permit)).await?;
     let headers = [
         (header::CONTENT_TYPE, "application/gzip".to_owned()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}\"", bundle.file_name)),

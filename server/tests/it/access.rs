@@ -362,7 +362,7 @@ async fn cluster_role_applies_to_its_cluster_and_console_role_elsewhere() {
         let highest_role = cluster_role.role().map_or(role, |cluster_role| cluster_role.max(role));
         let name = format!("{role}-{cluster_role}");
         let new_token = CreateToken { destructive: true, ..CreateToken::new(name, highest_role) };
-        let created = app.console.auth.create_token_for(Some(role.as_str()), new_token).await;
+        let created = app.console.auth.create_cli_token(Some(role.as_str()), new_token).await;
         let token = created.expect("token").1;
         // Skip `take_keys_of_snapshot`, which needs permissions on both an opened snapshot and a cluster.
         for row in access_table().into_iter().filter(|row| row.id != "take_keys_of_snapshot") {

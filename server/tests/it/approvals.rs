@@ -19,7 +19,7 @@ impl ClusterFixture {
         assert_eq!(status, StatusCode::CONFLICT, "the rule needs a second admin: {problem}");
         fixture.app.add_user("second", Role::Admin).await;
         let new_token = CreateToken { destructive: true, ..CreateToken::new("second", Role::Admin) };
-        let second_token = fixture.app.console.auth.create_token_for(Some("second"), new_token).await;
+        let second_token = fixture.app.console.auth.create_cli_token(Some("second"), new_token).await;
         let second = Api::new(fixture.app.address, second_token.expect("token").1.expose_secret());
         let (status, rule_state) = fixture.send(Role::Admin, Method::PUT, "/two-person-rule", &on).await;
         assert_eq!((status, rule_state), (StatusCode::OK, json!({"on": true, "request": null})));

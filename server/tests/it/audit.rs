@@ -3,7 +3,7 @@
 use crate::support::{Api, App, assert_contains_all};
 use quorate_domain::audit::{AuditEvent, AuditOutcome, AuditPage, AuditVerdict};
 use quorate_domain::{Role, Timestamp};
-use quorate_store::{DATABASE_FILE, NewAudit};
+use quorate_store::{DATABASE_FILE, NewAuditEntry};
 use quorate_testkit::json::ReplyExt;
 use reqwest::{Method, Response, StatusCode};
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{ConnectOptions, SqliteConnection};
 
 /// Appends audit records through a second connection to the console's database.
-async fn append_records(app: &App, rows: impl IntoIterator<Item = NewAudit>) {
+async fn append_records(app: &App, rows: impl IntoIterator<Item = NewAuditEntry>) {
     let store = app.open_store().await;
     let mut tx = store.begin().await.expect("transaction");
     for row in rows {
@@ -21,8 +21,8 @@ async fn append_records(app: &App, rows: impl IntoIterator<Item = NewAudit>) {
     store.close().await;
 }
 
-fn row(n: i64, actor: &str, action: &str, object: &str) -> NewAudit {
-    NewAudit {
+fn row(n: i64, actor: &str, action: &str, object: &str) -> NewAuditEntry {
+    NewAuditEntry {
         at: Timestamp(1_700_000_000_000 + n * 60_000),
         actor: actor.into(),
         source: "192.0.2.7".into(),

@@ -76,10 +76,10 @@ async fn syslog_server_receives_every_record_in_order_after_an_outage() {
     app.add_user("otto", Role::Viewer).await;
 
     let (listener, received) = (socket.listen(16).expect("the same port"), ReceivedLines::default());
-    let sink = Arc::clone(&received);
+    let shared_lines = Arc::clone(&received);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            read_frames(stream, &sink).await;
+            read_frames(stream, &shared_lines).await;
         }
     });
     until(TIMEOUT, "all rows arrived", async || {
@@ -109,11 +109,11 @@ async fn syslog_over_tls_verifies_the_server_certificate() {
     let acceptor =
         TlsAcceptor::from(Arc::new(config.with_no_client_auth().with_single_cert(chain, key).expect("pair")));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
-    let (server, sink) = (format!("tls://{}", listener.local_addr().expect("address")), Arc::clone(&received));
+    let (server, shared_lines) = (format!("tls://{}", listener.local_addr().expect("address")), Arc::clone(&received));
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             if let Ok(stream) = acceptor.accept(stream).await {
-                read_frames(stream, &sink).await;
+                read_frames(stream, &shared_lines).await;
             }
         }
     });

@@ -92,12 +92,12 @@ async fn an_imported_ca_issues_client_certificates_that_etcd_accepts() {
 
     let audit = cluster.app.audit_log().await.join("\n");
     assert!(audit.contains("ca.import|ok") && audit.contains("OU=ops, CN=root"), "{audit}");
-    let mut readable = format!("{audit}{stored}").into_bytes();
+    let mut searched_content = format!("{audit}{stored}").into_bytes();
     for file in std::fs::read_dir(cluster.app.data_dir()).unwrap() {
-        readable.extend(std::fs::read(file.unwrap().path()).unwrap_or_default());
+        searched_content.extend(std::fs::read(file.unwrap().path()).unwrap_or_default());
     }
-    let readable = String::from_utf8_lossy(&readable);
-    assert!(keys.iter().all(|key| !readable.contains(key.lines().nth(2).unwrap())));
+    let searched_content = String::from_utf8_lossy(&searched_content);
+    assert!(keys.iter().all(|key| !searched_content.contains(key.lines().nth(2).unwrap())));
 
     cluster.call_ok(Method::DELETE, "", Value::Null).await;
     assert!(cluster.app.open_store().await.certificates(&cluster.id.parse().unwrap()).await.unwrap().is_empty());
@@ -142,10 +142,10 @@ async fn x509_v1_client_certificate_is_accepted_and_a_ca_used_as_server_certific
     };
     // OpenSSL before 3.2 creates an X.509 version 1 certificate with this command.
     let PemPair { certificate, key } = create("| openssl x509 -req");
-    let material = RawCredentials { certificate, key: key.into(), ..etcd.credentials() };
-    etcd.client(&material).status(CALL_TIMEOUT).await.unwrap();
+    let raw_credentials = RawCredentials { certificate, key: key.into(), ..etcd.credentials() };
+    etcd.client(&raw_credentials).status(CALL_TIMEOUT).await.unwrap();
 
     etcd.serve(&create("-x509"));
-    let error = etcd.client(&material).status(CALL_TIMEOUT).await.unwrap_err().to_string();
+    let error = etcd.client(&raw_credentials).status(CALL_TIMEOUT).await.unwrap_err().to_string();
     assert!(error.contains("basicConstraints=CA:FALSE"), "{error}");
 }

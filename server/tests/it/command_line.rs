@@ -353,8 +353,8 @@ async fn master_key_rotates_only_while_stopped_and_keeps_secrets() {
 
 #[test]
 fn commands_accept_a_master_key_outside_the_data_directory() {
-    let (dir, etc) = (temp_dir(), temp_dir());
-    let key = etc.path().join("the.key");
+    let (dir, key_dir) = (temp_dir(), temp_dir());
+    let key = key_dir.path().join("the.key");
     std::fs::write(&key, "ab".repeat(32)).expect("write");
     let name = key.display().to_string();
     assert_ok(&run(dir.path(), &["migrate", "--master-key", &name]));

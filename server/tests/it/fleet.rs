@@ -3,7 +3,7 @@
 use crate::keys::ClusterFixture;
 use crate::support::{send_json, until};
 use quorate_domain::Role;
-use quorate_testkit::json::{ReplyExt, start_body};
+use quorate_testkit::json::{ReplyExt, start_request_body};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -30,13 +30,13 @@ impl ClusterFixture {
     }
 
     /// Tries to start an ordinary operation, which deletes one key.
-    async fn try_operation(&self) -> (StatusCode, Value) {
+    async fn try_start_key_deletion(&self) -> (StatusCode, Value) {
         // The key already exists if the previous attempt was rejected.
         let key = json!({"key": "/gone/a", "seen": "0", "value": "x"});
         self.send(Role::Admin, Method::PUT, "/keys/value", &key).await;
         let params = json!({"cluster": self.cluster, "prefix": "/gone/"});
         let plan = self.admin.plan("delete_keys", params).await;
-        let start = start_body("delete_keys", &plan);
+        let start = start_request_body("delete_keys", &plan);
         send_json(self.request(Role::Admin, Method::POST, "/operations").json(&start)).await
     }
 
@@ -103,7 +103,7 @@ async fn maintenance_window_blocks_other_users_until_it_ends() {
     let fixture = ClusterFixture::new(1).await;
     let window = json!({"until": fixture.now() + HOUR_MILLIS, "reason": "new disks"});
     fixture.set_maintenance(Role::Operator, window.clone()).await.assert_status(StatusCode::OK);
-    let problem = fixture.try_operation().await.assert_status(StatusCode::CONFLICT);
+    let problem = fixture.try_start_key_deletion().await.assert_status(StatusCode::CONFLICT);
     let title = problem["title"].as_str().unwrap_or_default();
     assert!(title.contains("maintenance window on orders until") && title.ends_with(": new disks"), "{title}");
     let (status, problem) = fixture.set_maintenance(Role::Admin, window.clone()).await;
@@ -116,7 +116,7 @@ async fn maintenance_window_blocks_other_users_until_it_ends() {
 
     // A window does not block its owner, and it expires automatically.
     assert_eq!(fixture.set_maintenance(Role::Admin, window.clone()).await.0, StatusCode::OK);
-    let started = fixture.try_operation().await.assert_status(StatusCode::ACCEPTED);
+    let started = fixture.try_start_key_deletion().await.assert_status(StatusCode::ACCEPTED);
     fixture.wait_until_done(&started).await;
     fixture.app.clock.advance(HOUR_MILLIS);
     until("the window has expired", async || fixture.get("", &[]).await["notes"]["maintenance"].is_null()).await;
@@ -134,10 +134,10 @@ async fn scheduled_maintenance_window_starts_on_time() {
     let planned =
         json!({"from": fixture.now() + HOUR_MILLIS, "until": fixture.now() + 2 * HOUR_MILLIS, "reason": "kernel"});
     assert_eq!(fixture.set_maintenance(Role::Operator, planned).await.0, StatusCode::OK);
-    assert_eq!(fixture.try_operation().await.0, StatusCode::ACCEPTED);
+    assert_eq!(fixture.try_start_key_deletion().await.0, StatusCode::ACCEPTED);
     until("the operation has ended", async || fixture.get("", &[]).await["operation"].is_null()).await;
     fixture.app.clock.advance(HOUR_MILLIS);
-    assert_eq!(fixture.try_operation().await.0, StatusCode::CONFLICT);
+    assert_eq!(fixture.try_start_key_deletion().await.0, StatusCode::CONFLICT);
     let invalid = json!({"until": fixture.now(), "reason": ""});
     assert_eq!(fixture.end_maintenance(Role::Operator).await, StatusCode::NO_CONTENT);
     let problem = fixture.set_maintenance(Role::Operator, invalid).await.assert_invalid("until");
@@ -171,7 +171,7 @@ async fn metrics_endpoint_exports_cluster_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trend_covers_the_last_hour_in_steps() {
+async fn trend_has_one_point_per_step_for_the_last_hour() {
     let fixture = ClusterFixture::new(1).await;
     let point_counts = async || {
         let trend = fixture.get("/trend", &[("step", "60")]).await;

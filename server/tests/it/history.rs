@@ -7,7 +7,7 @@ use quorate_testkit::json::ValueExt;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
-fn values(history: &Value, metric: &str) -> Vec<Value> {
+fn metric_values(history: &Value, metric: &str) -> Vec<Value> {
     let series = history["series"].items().find(|series| series["metric"] == metric);
     series.and_then(|series| series["values"].as_array()).cloned().unwrap_or_default()
 }
@@ -16,11 +16,11 @@ fn values(history: &Value, metric: &str) -> Vec<Value> {
 async fn members_are_sampled_without_a_browser_and_missing_data_is_null() {
     let fixture = ClusterFixture::new(1).await;
     let read = async |range: &str| fixture.get("/metrics", &[("range", range)]).await;
-    let sampled = async || values(&read("1h").await, "memory_bytes").last().is_some_and(Value::is_number);
+    let sampled = async || metric_values(&read("1h").await, "memory_bytes").last().is_some_and(Value::is_number);
     until("the first sample is taken", sampled).await;
     for (range, points) in [("1h", 60), ("6h", 360), ("24h", 288), ("7d", 168), ("30d", 720)] {
         let history = read(range).await;
-        let quota = values(&history, "quota_bytes");
+        let quota = metric_values(&history, "quota_bytes");
         assert_eq!((quota.len(), quota[points - 1].as_f64()), (points, Some(2_147_483_648.0)), "{range}");
         assert!(quota[..points - 1].iter().all(Value::is_null), "{range}: {quota:?}");
         assert_eq!(history["series"][0]["member"], "m0");

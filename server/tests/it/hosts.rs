@@ -11,7 +11,7 @@ const ED25519_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6U
 
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_host_name_or_address_is_rejected() {
-    let (_app, api) = App::with_api().await;
+    let (_app, api) = App::with_admin_api().await;
     let hosts = json!({"hosts": [{"target": "root@127.0.0.1:9", "name": "one"}, {"target": "root@127.0.0.2:9", "name": "two"}]});
     let rows = api.try_post("/hosts", hosts).await.assert_status(StatusCode::CREATED);
 
@@ -37,7 +37,7 @@ async fn duplicate_host_name_or_address_is_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn jump_host_chain_is_acyclic_bounded_and_protected_from_deletion() {
-    let (_app, api) = App::with_api().await;
+    let (_app, api) = App::with_admin_api().await;
     let host_entry =
         |n: usize, jump: Value| json!({"target": format!("root@127.0.0.{n}:9"), "name": format!("h{n}"), "jump": jump});
     let mut ids = vec![Value::Null];
@@ -74,7 +74,7 @@ async fn jump_host_chain_is_acyclic_bounded_and_protected_from_deletion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn imported_ssh_key_stays_secret_and_cannot_be_deleted_while_in_use() {
-    let (_app, api) = App::with_api().await;
+    let (_app, api) = App::with_admin_api().await;
     let dir = tempfile::tempdir().expect("directory");
     let file = dir.path().join("key");
     let keygen = ["-q", "-t", "ed25519", "-N", "hush hush", "-f"];
@@ -126,7 +126,7 @@ async fn imported_ssh_key_stays_secret_and_cannot_be_deleted_while_in_use() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_or_unmatched_known_hosts_lines_are_rejected() {
-    let (_app, api) = App::with_api().await;
+    let (_app, api) = App::with_admin_api().await;
     let hosts = json!([{"target": "root@127.0.0.1:9", "name": "one"}]);
     for (lines, host_cas, expected) in [
         (
@@ -158,7 +158,7 @@ async fn invalid_or_unmatched_known_hosts_lines_are_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn host_ca_is_validated_unique_and_removable() {
-    let (_app, api) = App::with_api().await;
+    let (_app, api) = App::with_admin_api().await;
     let ca_body =
         |name: &str, patterns: &str, key: &str| json!({"name": name, "patterns": patterns, "public_key": key});
     let corp = ca_body("corp", "*.corp, 10.0.*", &format!("{ED25519_KEY} our authority"));
@@ -186,7 +186,7 @@ async fn late_key_scan_result_is_not_applied_to_a_changed_address() {
     /// The connection count that shows that a second key scan has started. One scan opens four connections: a port
     /// probe and one request for each of three key types.
     const CONNECTIONS_WHEN_SECOND_SCAN_STARTS: usize = 5;
-    let (_app, api) = App::with_api().await;
+    let (_app, api) = App::with_admin_api().await;
     let silent_listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("port");
     let target = format!("root@{}", silent_listener.local_addr().expect("bound"));
     let (_, rows) = api.try_post("/hosts", json!({"hosts": [{"target": target, "name": "one"}]})).await;

@@ -106,7 +106,7 @@ impl LabEnv {
     }
 
     /// Reserves hosts that authorize the console's SSH key, and registers none of them.
-    async fn unregistered(hosts: usize) -> Self {
+    async fn with_unregistered_hosts(hosts: usize) -> Self {
         let env = Self::unauthorized(hosts, &[]).await;
         env.authorize().await;
         env

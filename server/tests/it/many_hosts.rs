@@ -15,7 +15,7 @@ struct HostsFixture {
 impl HostsFixture {
     /// Registers the hosts `h1`, `h2`, … with these labels.
     async fn with_labels(labels: &[&[&str]]) -> Self {
-        let (app, api) = App::with_api().await;
+        let (app, api) = App::with_admin_api().await;
         let host_entry = |(n, labels): (usize, &&[&str])| json!({"target": format!("root@127.0.0.{}:9", n + 1), "name": format!("h{}", n + 1), "labels": labels});
         let entries: Vec<Value> = labels.iter().enumerate().map(host_entry).collect();
         let rows = api.try_post("/hosts", json!({ "hosts": entries })).await.assert_status(StatusCode::CREATED);

@@ -107,7 +107,7 @@ async fn notification_queue_survives_a_crash_key_rotation_and_restore() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn channels_receive_matching_alerts_while_another_channel_hangs() {
-    let (app, api) = App::with_api().await;
+    let (app, api) = App::with_admin_api().await;
     // The kernel accepts connections, and nothing ever responds.
     let silent_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (unfiltered, prod, chat) =
@@ -140,7 +140,7 @@ async fn channels_receive_matching_alerts_while_another_channel_hangs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn queued_notifications_use_the_edited_url_and_expire_after_a_day() {
-    let (app, api) = App::with_api().await;
+    let (app, api) = App::with_admin_api().await;
 
     let (broken, working) = (WebhookReceiver::start().await, WebhookReceiver::start().await);
     broken.respond_with(StatusCode::SERVICE_UNAVAILABLE);

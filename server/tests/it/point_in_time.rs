@@ -15,8 +15,8 @@ use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// A console that records a one-member cluster.
-struct Recording {
+/// A console with continuous backup enabled for a single-member cluster.
+struct ContinuousBackupFixture {
     app: App,
     etcd: EtcdCluster,
     client: MemberClient,
@@ -48,8 +48,8 @@ fn root_client(etcd: &EtcdCluster) -> MemberClient {
     MemberClient::connect(&etcd.endpoint(0).with_access(login.access().expect("a login"))).expect("a client URL")
 }
 
-impl Recording {
-    /// The base snapshot has revision 2, and the log has revision 3.
+impl ContinuousBackupFixture {
+    /// The base snapshot has revision 2, and the change log has revision 3.
     async fn start(version: &str, with_auth: bool) -> Self {
         let etcd = EtcdCluster::start_version(version, 1).await;
         commit(&etcd.client(0), vec![put("/base", "2")]).await;
@@ -64,10 +64,10 @@ impl Recording {
         app.run("adopt_cluster", params).await;
         let path = format!("/clusters/{}", text(&app.get("/clusters").await[0]["id"]));
         app.try_put(&format!("{path}/continuous-backup"), json!({"enabled": true})).await.assert_success();
-        let recording = Self { app, client: root_client(&etcd), etcd, path, _dir };
-        recording.wait_until_recorded(2).await;
-        recording.record(vec![put("/log", "3")]).await;
-        recording
+        let fixture = Self { app, client: root_client(&etcd), etcd, path, _dir };
+        fixture.wait_until_recorded(2).await;
+        fixture.commit_and_wait_until_recorded(vec![put("/log", "3")]).await;
+        fixture
     }
 
     async fn status(&self) -> Value {
@@ -97,14 +97,14 @@ impl Recording {
         .await;
     }
 
-    async fn record(&self, writes: Vec<Write>) -> i64 {
+    async fn commit_and_wait_until_recorded(&self, writes: Vec<Write>) -> i64 {
         let revision = commit(&self.client, writes).await;
         self.wait_until_recorded(revision).await;
         revision
     }
 
     /// Asserts that one window reaches `last`, and that the log has this number of puts after revision 3.
-    async fn assert_log_is_complete(&self, last: i64, puts: i64) {
+    async fn assert_change_log_is_complete(&self, last: i64, puts: i64) {
         self.wait_until_recorded(last).await;
         assert_eq!(self.windows().await, [(2, last)]);
         let changes = self.app.get(&format!("{}/changes?from_revision=4&to_revision={last}", self.path)).await;
@@ -137,8 +137,8 @@ impl Recording {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_sigkill_during_recording_loses_no_revision() {
-    let mut recording = Recording::start(VERSION, false).await;
-    let (client, stop) = (recording.client.clone(), CancellationToken::new());
+    let mut fixture = ContinuousBackupFixture::start(VERSION, false).await;
+    let (client, stop) = (fixture.client.clone(), CancellationToken::new());
     let write = async {
         let mut last = 3_i64;
         while !stop.is_cancelled() {
@@ -156,59 +156,61 @@ async fn soak_sigkill_during_recording_loses_no_revision() {
         let mut killed_at = Vec::new();
         // The delays spread the kills over a flush: before the upload, before the commit, and after it.
         for millis in [0, 2, 4, 6, 9, 13, 20, 40] {
-            recording.wait_until_recorded(read_all(&client, 0).await.0).await;
+            fixture.wait_until_recorded(read_all(&client, 0).await.0).await;
             sleep(Duration::from_millis(300)).await;
-            let _ = timeout(Duration::from_millis(millis), recording.flush()).await;
-            recording.app.kill().await;
+            let _ = timeout(Duration::from_millis(millis), fixture.flush()).await;
+            fixture.app.kill().await;
             killed_at.push(read_all(&client, 0).await.0);
-            recording.app.launch().await;
+            fixture.app.launch().await;
         }
         stop.cancel();
         killed_at
     };
     let (last, mut revisions) = tokio::join!(write, kill);
-    recording.assert_log_is_complete(last, 2 * (last - 3)).await;
+    fixture.assert_change_log_is_complete(last, 2 * (last - 3)).await;
     revisions.push(last);
-    recording.assert_restorable(VERSION, &revisions).await;
+    fixture.assert_restorable(VERSION, &revisions).await;
 }
 
-async fn log_continues_across_an_upgrade(old: &str, new: &str) {
-    let mut recording = Recording::start(old, false).await;
-    link_etcd_binaries(recording.app.data_dir(), new);
-    let before = recording.record(vec![put("/a", "old"), Write::Delete { key: "/base".into() }]).await;
-    recording.restart_etcd(new).await;
-    let after = recording.record(vec![put("/a", "new"), Write::Delete { key: "/log".into() }]).await;
-    recording.assert_restorable(new, &[before, after]).await;
+async fn assert_change_log_survives_upgrade(old: &str, new: &str) {
+    let mut fixture = ContinuousBackupFixture::start(old, false).await;
+    link_etcd_binaries(fixture.app.data_dir(), new);
+    let before =
+        fixture.commit_and_wait_until_recorded(vec![put("/a", "old"), Write::Delete { key: "/base".into() }]).await;
+    fixture.restart_etcd(new).await;
+    let after =
+        fixture.commit_and_wait_until_recorded(vec![put("/a", "new"), Write::Delete { key: "/log".into() }]).await;
+    fixture.assert_restorable(new, &[before, after]).await;
 
     // The next upkeep pass takes a base snapshot of the new version, which verifies the log of both versions.
-    let path = format!("{}/continuous-backup", recording.path);
+    let path = format!("{}/continuous-backup", fixture.path);
     let has_verification_result =
         |status: &Value| !status["verified_at"].is_null() || status["verification_problem"] != "";
-    assert_eq!(recording.app.wait_for(&path, has_verification_result).await["verification_problem"], "");
-    let last = recording.record(vec![put("/b", "new")]).await;
-    recording.assert_log_is_complete(last, 3).await;
-    recording.assert_restorable(new, &[last]).await;
+    assert_eq!(fixture.app.wait_for(&path, has_verification_result).await["verification_problem"], "");
+    let last = fixture.commit_and_wait_until_recorded(vec![put("/b", "new")]).await;
+    fixture.assert_change_log_is_complete(last, 3).await;
+    fixture.assert_restorable(new, &[last]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_log_continues_across_an_upgrade_to_3_6() {
-    log_continues_across_an_upgrade(ETCD_3_5, ETCD_3_6).await;
+async fn soak_change_log_continues_across_an_upgrade_to_3_6() {
+    assert_change_log_survives_upgrade(ETCD_3_5, ETCD_3_6).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_log_continues_across_an_upgrade_to_3_7() {
-    log_continues_across_an_upgrade(ETCD_3_6, ETCD_3_7).await;
+async fn soak_change_log_continues_across_an_upgrade_to_3_7() {
+    assert_change_log_survives_upgrade(ETCD_3_6, ETCD_3_7).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_cluster_with_authentication_is_recorded_and_restored_with_its_users() {
     for version in [VERSION, ETCD_3_7] {
-        let mut recording = Recording::start(version, true).await;
+        let mut fixture = ContinuousBackupFixture::start(version, true).await;
         // A restart invalidates the recorder's token.
-        recording.restart_etcd(version).await;
-        let last = recording.record(vec![put("/a", "secret")]).await;
-        recording.assert_log_is_complete(last, 1).await;
-        let restored = recording.assert_restorable(version, &[3, last]).await;
+        fixture.restart_etcd(version).await;
+        let last = fixture.commit_and_wait_until_recorded(vec![put("/a", "secret")]).await;
+        fixture.assert_change_log_is_complete(last, 1).await;
+        let restored = fixture.assert_restorable(version, &[3, last]).await;
         let error = restored.client(0).range(&Range::single("/a"), CALL_TIMEOUT).await.expect_err("no login");
         assert!(format!("{error:?}").contains("user name is empty"), "{error:?}");
     }
@@ -216,14 +218,14 @@ async fn soak_cluster_with_authentication_is_recorded_and_restored_with_its_user
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_revisions_split_across_watch_fragments_are_recorded_completely() {
-    let mut recording = Recording::start(VERSION, false).await;
-    recording.app.kill().await;
+    let mut fixture = ContinuousBackupFixture::start(VERSION, false).await;
+    fixture.app.kill().await;
     // etcd sends this backlog as one response of 72 MB, so the recorder must request fragments. A fragment has five of
     // these events, and most fragments therefore end inside a revision.
     for round in 0..60_u8 {
-        commit(&recording.client, ["/a", "/b", "/c"].map(|key| put(key, vec![round; 400_000])).into()).await;
+        commit(&fixture.client, ["/a", "/b", "/c"].map(|key| put(key, vec![round; 400_000])).into()).await;
     }
-    recording.app.launch().await;
-    recording.assert_log_is_complete(63, 180).await;
-    recording.assert_restorable(VERSION, &[5, 7, 63]).await;
+    fixture.app.launch().await;
+    fixture.assert_change_log_is_complete(63, 180).await;
+    fixture.assert_restorable(VERSION, &[5, 7, 63]).await;
 }

@@ -18,7 +18,7 @@ async fn app_with_allowed_buckets(buckets: &[String]) -> (App, Api) {
 
 impl Api {
     /// Asserts that creating the storage fails with an error on `field`, and returns the error message.
-    async fn storage_error(&self, body: &Value, field: &str) -> String {
+    async fn expect_storage_error(&self, body: &Value, field: &str) -> String {
         let problem = self.try_post("/vaults", body.clone()).await.assert_invalid(field);
         text(&problem["fields"][0]["message"])
     }
@@ -43,9 +43,9 @@ async fn a_session_token_is_stored_with_its_key_and_never_returned() {
     let server =
         Server::start_with_requirements(Requirements { session_token: Some(TOKEN), ..Requirements::default() }).await;
     let ((app, api), mut body) = (app_with_allowed_buckets(&[]).await, storage_body("http", &server));
-    assert!(api.storage_error(&body, "session_token").await.contains("InvalidToken"));
+    assert!(api.expect_storage_error(&body, "session_token").await.contains("InvalidToken"));
     body["session_token"] = json!("two\u{1}parts");
-    assert!(api.storage_error(&body, "session_token").await.contains("invalid character"));
+    assert!(api.expect_storage_error(&body, "session_token").await.contains("invalid character"));
     body["session_token"] = json!(format!("{TOKEN}\n"));
     let path = api.create_storage(&body).await;
 
@@ -55,7 +55,7 @@ async fn a_session_token_is_stored_with_its_key_and_never_returned() {
     let (_, problem) = api.try_put(&path, storage_body("http", &server)).await;
     assert_eq!(problem["fields"][0]["field"], "session_token", "a new key drops the old token: {problem}");
     body["secret_access_key"] = Value::Null;
-    assert!(api.storage_error(&body, "session_token").await.contains("Enter the secret access key"));
+    assert!(api.expect_storage_error(&body, "session_token").await.contains("Enter the secret access key"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,7 +72,7 @@ async fn an_endpoint_with_a_private_ca_is_trusted_only_with_its_certificate() {
         (&pki.client("key").key, "Remove the private key"),
     ] {
         body["place"]["ca_certificate"] = json!(pem);
-        let message = api.storage_error(&body, "ca_certificate").await;
+        let message = api.expect_storage_error(&body, "ca_certificate").await;
         assert!(message.contains(expected), "{message}");
     }
     let indented_bundle = format!("\u{feff}{other_ca}# comment\n{}", pki.ca_pem()).replace('\n', "\r\n  ");
@@ -84,7 +84,7 @@ async fn an_endpoint_with_a_private_ca_is_trusted_only_with_its_certificate() {
 async fn a_bucket_with_object_lock_accepts_uploads_with_checksums() {
     let server = Server::start_with_requirements(Requirements { object_lock: true, ..Requirements::default() }).await;
     let ((_app, api), mut body) = (app_with_allowed_buckets(&[]).await, storage_body("http", &server));
-    assert!(api.storage_error(&body, "checksums").await.contains("requires upload checksums"));
+    assert!(api.expect_storage_error(&body, "checksums").await.contains("requires upload checksums"));
     body["place"]["checksums"] = json!(true);
     api.create_storage(&body).await;
 }
@@ -96,7 +96,7 @@ async fn aws_credential_chain_requires_an_allowed_bucket_and_deletes_the_stored_
     let location = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "credentials": "aws_chain"});
     let (body, entry) = (json!({"name": "remote", "place": location}), format!("{endpoint}/{BUCKET}"));
     let (_app, api) = app_with_allowed_buckets(&[]).await;
-    let message = api.storage_error(&body, "credentials").await;
+    let message = api.expect_storage_error(&body, "credentials").await;
     assert!(message.contains(&format!("Add \"{entry}\" to aws_credential_buckets")), "{message}");
 
     let (app, api) = app_with_allowed_buckets(&[entry]).await;

@@ -61,7 +61,7 @@ async fn secrets_never_leak() {
     assert!(added.status().is_success(), "{}", added.text().await.expect("text"));
     let change = json!({"current": PASSWORD, "new": markers[2]});
     let ci = CreateToken { destructive: true, ..CreateToken::new("ci", Role::Admin) };
-    let token = app.console.auth.create_token_for(Some("anna"), ci).await.expect("token").1;
+    let token = app.console.auth.create_cli_token(Some("anna"), ci).await.expect("token").1;
     let token = secrecy::ExposeSecret::expose_secret(&token).to_owned();
 
     // Read every resource, and send malformed bodies that contain a secret.

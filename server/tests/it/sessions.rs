@@ -45,7 +45,7 @@ async fn users_list_and_end_their_own_sessions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn admin_lists_and_ends_the_sessions_of_all_users() {
-    let (app, api) = App::with_api().await;
+    let (app, api) = App::with_admin_api().await;
     let (operator, viewer) = (app.logged_in("operator").await, app.logged_in("viewer").await);
     let delete = async |path: &str| api.call(Method::DELETE, path, Value::Null).await.0;
     let sessions = api.get("/sessions").await;

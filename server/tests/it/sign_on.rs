@@ -33,10 +33,10 @@ pub async fn assert_sign_on_error(browser: &Browser<'_>, expected: &str) {
 }
 
 pub async fn save_oidc_settings(app: &App, settings: OidcSettings) {
-    save_oidc_secret(app, settings, CLIENT_SECRET).await;
+    save_oidc_settings_with_secret(app, settings, CLIENT_SECRET).await;
 }
 
-async fn save_oidc_secret(app: &App, settings: OidcSettings, secret: &str) {
+async fn save_oidc_settings_with_secret(app: &App, settings: OidcSettings, secret: &str) {
     let permit = app.manage_users_permit().await;
     app.console.auth.set_oidc(&permit, settings, Some(SecretString::from(secret))).await.expect("set");
 }
@@ -72,7 +72,7 @@ pub async fn sign_on(browser: &Browser<'_>, name: &str) -> String {
     location(&browser.cross_site_get(&callback_url).await)
 }
 
-const REJECTED_URL: &str = "/login?refused=1&next=/hosts";
+const REJECTED_LOGIN_URL: &str = "/login?refused=1&next=/hosts";
 
 /// Returns the number of session rows, including anonymous ones.
 async fn session_count(app: &App) -> i64 {
@@ -159,13 +159,13 @@ async fn rejected_sign_on_shows_the_reason_and_is_audited() {
 
     // A local admin has the same name. Signing on must not take over that account.
     let browser = app.browser();
-    assert_eq!(sign_on(&browser, "admin").await, REJECTED_URL);
+    assert_eq!(sign_on(&browser, "admin").await, REJECTED_LOGIN_URL);
     assert_sign_on_error(&browser, "user named admin already exists").await;
     assert!(browser.user_name().await.is_none() && !app.user("admin").await.provider);
-    let page = browser.html(REJECTED_URL).await;
+    let page = browser.html(REJECTED_LOGIN_URL).await;
     assert!(page.contains("user named admin already exists"));
 
-    assert_eq!(sign_on(&browser, "nora").await, REJECTED_URL);
+    assert_eq!(sign_on(&browser, "nora").await, REJECTED_LOGIN_URL);
     assert_sign_on_error(&browser, "did not return the groups claim groups").await;
 
     // Without a mapped group, sign-on fails and existing sessions end.
@@ -174,7 +174,7 @@ async fn rejected_sign_on_shows_the_reason_and_is_audited() {
         [(json!(["other", "Ops"]), "returned by the provider: 2."), (json!([]), "empty list of groups")]
     {
         provider.set_users(groups(user_groups)).await;
-        assert_eq!(sign_on(&browser, "anna").await, REJECTED_URL);
+        assert_eq!(sign_on(&browser, "anna").await, REJECTED_LOGIN_URL);
         let message = sign_on_error(&browser).await;
         assert_contains_all(&message, &["None of your groups has access to this console", expected]);
     }
@@ -184,7 +184,7 @@ async fn rejected_sign_on_shows_the_reason_and_is_audited() {
     let permit = app.manage_users_permit().await;
     let anna = app.user_id("anna").await;
     app.console.auth.set_disabled(&permit, &anna, true).await.expect("disabled");
-    assert_eq!(sign_on(&browser, "anna").await, REJECTED_URL);
+    assert_eq!(sign_on(&browser, "anna").await, REJECTED_LOGIN_URL);
     assert_sign_on_error(&browser, "disabled").await;
     assert!(app.console.auth.reset_password(&permit, &anna).await.is_err(), "the user has no password");
     app.console.auth.set_disabled(&permit, &anna, false).await.expect("enabled");
@@ -197,7 +197,7 @@ async fn rejected_sign_on_shows_the_reason_and_is_audited() {
     let auth_url = location(&browser.page("/login/oidc?next=/hosts").await);
     let callback_url = UserAgent::default().deny(&auth_url).await;
     assert!(callback_url.contains("error=access_denied"), "{callback_url}");
-    assert_eq!(location(&browser.cross_site_get(&callback_url).await), REJECTED_URL);
+    assert_eq!(location(&browser.cross_site_get(&callback_url).await), REJECTED_LOGIN_URL);
     let message = sign_on_error(&browser).await;
     assert!(message.contains("denied access") && !message.contains("not you"), "{message}");
     let audit = app.audit_log().await;
@@ -277,17 +277,17 @@ async fn unreachable_provider_and_wrong_client_secret_are_reported() {
     let other_issuer = OidcSettings { issuer: "https://login.example.net".into(), ..good.clone() };
     assert_field_error(test_settings(&other_issuer, None).await, "client_secret");
 
-    save_oidc_secret(&app, good.clone(), "another secret").await;
+    save_oidc_settings_with_secret(&app, good.clone(), "another secret").await;
     let browser = app.browser();
-    assert_eq!(sign_on(&browser, "anna").await, REJECTED_URL);
+    assert_eq!(sign_on(&browser, "anna").await, REJECTED_LOGIN_URL);
     assert_sign_on_error(&browser, "rejected the client ID or client secret").await;
     save_oidc_settings(&app, good.clone()).await;
     let auth_url = location(&browser.page("/login/oidc?next=/hosts").await);
     let callback_url = UserAgent::default().log_in(&auth_url, "anna").await;
     provider.stop().await;
-    assert_eq!(location(&browser.cross_site_get(&callback_url).await), REJECTED_URL);
+    assert_eq!(location(&browser.cross_site_get(&callback_url).await), REJECTED_LOGIN_URL);
     assert_sign_on_error(&browser, "Cannot reach the provider").await;
-    assert_eq!(location(&browser.page("/login/oidc?next=/hosts").await), REJECTED_URL);
+    assert_eq!(location(&browser.page("/login/oidc?next=/hosts").await), REJECTED_LOGIN_URL);
     assert_field_error(test_settings(&good, None).await, "issuer");
     assert_eq!(browser.log_in("admin", PASSWORD).await.status(), StatusCode::OK);
 }

@@ -23,9 +23,9 @@ pub async fn start_reauthentication(browser: &Browser<'_>) -> String {
 async fn fresh_login_at_the_provider_counts_as_reauthentication() {
     let (app, mut provider) = app_with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["dba"]}, "otto": {"groups": ["dba"]}})).await;
-    let (browser, person) = (app.browser(), UserAgent::default());
+    let (browser, provider_user_agent) = (app.browser(), UserAgent::default());
     let auth_url = location(&browser.page("/login/oidc").await);
-    assert_eq!(location(&browser.cross_site_get(&person.log_in(&auth_url, "anna").await).await), "/");
+    assert_eq!(location(&browser.cross_site_get(&provider_user_agent.log_in(&auth_url, "anna").await).await), "/");
     assert_eq!(try_protected_action(&browser).await, StatusCode::FORBIDDEN, "a login is not a re-authentication");
     let session = browser.rpc_json("session", json!({})).await;
     assert_eq!(session["password"], false, "{session}");
@@ -49,7 +49,7 @@ async fn fresh_login_at_the_provider_counts_as_reauthentication() {
     app.clock.advance(61_000);
     assert_eq!(browser.user_name().await.as_deref(), Some("anna"));
     app.clock.advance(-61_000);
-    let callback_url = person.log_in(&auth_url, "anna").await;
+    let callback_url = provider_user_agent.log_in(&auth_url, "anna").await;
     assert_eq!(location(&browser.cross_site_get(&callback_url).await), "/login/again");
     assert_eq!(browser.user_name().await.as_deref(), Some("anna"));
     assert_eq!(try_protected_action(&browser).await, StatusCode::OK);

@@ -7,7 +7,7 @@ use serde_json::json;
 use std::time::Duration;
 
 /// Returns whether `expected` appears in the stream within five seconds.
-pub(crate) async fn read_until(stream: &mut Response, expected: &str) -> bool {
+pub(crate) async fn stream_yields_text(stream: &mut Response, expected: &str) -> bool {
     read_stream(stream, expected, 5).await.contains(expected)
 }
 
@@ -21,7 +21,7 @@ async fn stream_requires_a_login_and_starts_with_hello() {
     let app = App::with_users().await;
     assert_eq!(app.browser().page("/events").await.status(), StatusCode::UNAUTHORIZED);
     let browser = app.logged_in("viewer").await;
-    assert!(read_until(&mut browser.events().await, "event: hello").await);
+    assert!(stream_yields_text(&mut browser.events().await, "event: hello").await);
 }
 
 /// An event that ends a session and its stream.
@@ -70,9 +70,9 @@ async fn stream_ends_whenever_its_session_ends() {
         app.add_user(&name, Role::Operator).await;
         let browser = app.logged_in(&name).await;
         let mut stream = browser.events().await;
-        assert!(read_until(&mut stream, "event: hello").await, "{end:?}");
+        assert!(stream_yields_text(&mut stream, "event: hello").await, "{end:?}");
         end_session(&app, end, &name, &browser).await;
-        assert!(read_until(&mut stream, "event: goodbye").await, "{end:?}");
+        assert!(stream_yields_text(&mut stream, "event: goodbye").await, "{end:?}");
         assert_stream_ends(stream).await;
         assert!(browser.user_name().await.is_none(), "{end:?}");
     }
@@ -83,7 +83,7 @@ async fn the_console_stops_with_streams_open() {
     let app = App::with_users().await;
     let (viewer, admin) = (app.logged_in("viewer").await, app.logged_in("admin").await);
     let (mut first, second) = (viewer.events().await, admin.events().await);
-    assert!(read_until(&mut first, "event: hello").await);
+    assert!(stream_yields_text(&mut first, "event: hello").await);
     app.stop.cancel();
     let stopped = tokio::time::timeout(Duration::from_secs(5), async {
         assert_stream_ends(first).await;

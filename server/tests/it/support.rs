@@ -13,7 +13,7 @@ use quorate_server::settings::Settings;
 use quorate_store::{MasterKey, Store};
 use quorate_testkit::app::{App as Process, is_active};
 use quorate_testkit::etcd::{SETTLE_TIMEOUT, VERSION, link_etcd_binaries};
-use quorate_testkit::json::{ValueExt, start_body};
+use quorate_testkit::json::{ValueExt, start_request_body};
 use quorate_testkit::s3;
 use quorate_testkit::until::until_some;
 use reqwest::redirect::Policy;
@@ -105,7 +105,7 @@ impl App {
     }
 
     /// Starts a console with one user per role, and returns it with an admin's non-destructive API client.
-    pub async fn with_api() -> (Self, Api) {
+    pub async fn with_admin_api() -> (Self, Api) {
         let app = Self::with_users().await;
         let api = app.api_as(Role::Admin, false).await;
         (app, api)
@@ -128,7 +128,7 @@ impl App {
     /// Creates a token, as the command line does, for the user that is named after `role`.
     pub async fn token(&self, role: Role, destructive: bool) -> String {
         let new_token = CreateToken { destructive, ..CreateToken::new(role.as_str(), role) };
-        let created = self.console.auth.create_token_for(Some(role.as_str()), new_token).await;
+        let created = self.console.auth.create_cli_token(Some(role.as_str()), new_token).await;
         created.expect("token").1.expose_secret().to_owned()
     }
 
@@ -251,7 +251,7 @@ impl Api {
 
     /// Plans and starts an operation, and waits until it is done.
     pub async fn run(&self, kind: &str, params: Value) {
-        let started = self.post("/operations", start_body(kind, &self.plan(kind, params).await)).await;
+        let started = self.post("/operations", start_request_body(kind, &self.plan(kind, params).await)).await;
         self.wait_until_done(started["operation"].expect_str()).await;
     }
 

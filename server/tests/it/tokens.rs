@@ -1,7 +1,7 @@
 //! API tokens: permissions, expiry and revocation.
 
 use crate::keys::ClusterFixture;
-use crate::streams::read_until;
+use crate::streams::stream_yields_text;
 use crate::support::{App, PASSWORD, collect_stream, send_json};
 use quorate_core::actor::Actor;
 use quorate_core::permit::act;
@@ -98,7 +98,7 @@ async fn viewer_with_write_rules_must_reauthenticate_to_create_a_token() {
 #[tokio::test(flavor = "multi_thread")]
 async fn token_cannot_create_a_more_powerful_token() {
     let app = App::with_users().await;
-    let created = app.console.auth.create_token_for(Some("admin"), CreateToken::new("weak", Role::Viewer)).await;
+    let created = app.console.auth.create_cli_token(Some("admin"), CreateToken::new("weak", Role::Viewer)).await;
     let viewer_token = created.expect("token").1;
     let create = async |role: &str, destructive: bool| {
         let request = Client::new().post(app.url("/api/v1/tokens")).bearer_auth(viewer_token.expose_secret());
@@ -111,7 +111,7 @@ async fn token_cannot_create_a_more_powerful_token() {
     let created: Value = created.json().await.expect("json");
     let child = created["token"].expect_str();
     assert_eq!(get_status(&app, child, "/tokens").await, StatusCode::FORBIDDEN, "needs a CLI token");
-    assert!(app.console.auth.create_token_for(Some("viewer"), CreateToken::new("x", Role::Admin)).await.is_err());
+    assert!(app.console.auth.create_cli_token(Some("viewer"), CreateToken::new("x", Role::Admin)).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,7 +136,7 @@ async fn rejects_malformed_and_unknown_tokens() {
 async fn expired_token_is_rejected_and_its_use_is_audited_once() {
     let app = App::with_users().await;
     let new_token = CreateToken { expires: TokenExpiry::Days(30), ..CreateToken::new("ci", Role::Viewer) };
-    let (summary, token) = app.console.auth.create_token_for(Some("viewer"), new_token).await.expect("token");
+    let (summary, token) = app.console.auth.create_cli_token(Some("viewer"), new_token).await.expect("token");
     let token = token.expose_secret();
     let expires_at = summary.expires_at.expect("expiry");
     assert_eq!(expires_at, app.console.now().plus_millis(30 * DAY_MILLIS));
@@ -214,7 +214,7 @@ async fn cluster_token_cannot_reach_other_clusters_or_change_the_console() {
     let (app, cluster_id) = (&fixture.app, &fixture.cluster);
     let clusters = vec![cluster_id.parse().expect("id")];
     let new_token = CreateToken { clusters, ..destructive_token("one") };
-    let (summary, token) = app.console.auth.create_token_for(Some("admin"), new_token).await.expect("token");
+    let (summary, token) = app.console.auth.create_cli_token(Some("admin"), new_token).await.expect("token");
     assert_eq!(summary.clusters.len(), 1);
     let token = token.expose_secret();
     let call = async |method: Method, path: &str, body: Value| app.api(token, method, path, body).await;
@@ -275,7 +275,7 @@ async fn token_role_is_capped_by_the_owners_role_in_its_clusters() {
     let create = async |role: Role, clusters: &[&str]| {
         let clusters = clusters.iter().map(|id| id.parse().expect("id")).collect();
         let new_token = CreateToken { clusters, ..CreateToken::new("ci", role) };
-        fixture.app.console.auth.create_token_for(Some("viewer"), new_token).await
+        fixture.app.console.auth.create_cli_token(Some("viewer"), new_token).await
     };
     let cluster_id = fixture.cluster.as_str();
     assert!(create(Role::Admin, &[cluster_id]).await.is_err(), "exceeds the owner's cluster role");
@@ -305,15 +305,15 @@ async fn stream_ends_when_its_token_is_revoked_or_expires() {
     let permit = app.console.auth.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await.expect("permit");
     let open = async |name: &str| {
         let new_token = CreateToken { expires: TokenExpiry::Days(1), ..CreateToken::new(name, Role::Operator) };
-        let (summary, token) = app.console.auth.create_token_for(Some("admin"), new_token).await.expect("token");
+        let (summary, token) = app.console.auth.create_cli_token(Some("admin"), new_token).await.expect("token");
         let request = fixture.http.get(app.url(&path)).bearer_auth(token.expose_secret());
         let mut stream = request.send().await.expect("stream");
-        assert!(read_until(&mut stream, "event: hello").await);
+        assert!(stream_yields_text(&mut stream, "event: hello").await);
         (summary, stream)
     };
     let (summary, mut stream) = open("revoked").await;
     app.console.auth.revoke_token(&permit, &summary.id).await.expect("revoked");
-    assert!(read_until(&mut stream, "The token revoked was revoked; create a new token").await);
+    assert!(stream_yields_text(&mut stream, "The token revoked was revoked; create a new token").await);
     let (_, stream) = open("over").await;
     app.clock.advance(DAY_MILLIS);
     // Events after the expiry are not delivered, however soon they happen.

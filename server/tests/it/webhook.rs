@@ -14,8 +14,8 @@ use tokio::net::TcpListener;
 #[derive(Default)]
 struct ReceiverState {
     status: StatusCode,
-    redirect: HeaderMap,
-    requests: usize,
+    redirect_headers: HeaderMap,
+    request_count: usize,
     accepted: Vec<(HeaderMap, String)>,
 }
 
@@ -41,12 +41,12 @@ impl WebhookReceiver {
 
     pub fn redirect_to(&self, url: &str) {
         self.respond_with(StatusCode::TEMPORARY_REDIRECT);
-        self.state.lock().expect("lock").redirect.insert("location", url.parse().expect("URL"));
+        self.state.lock().expect("lock").redirect_headers.insert("location", url.parse().expect("URL"));
     }
 
     /// The number of requests, including rejected ones.
     pub fn count(&self) -> usize {
-        self.state.lock().expect("lock").requests
+        self.state.lock().expect("lock").request_count
     }
 
     pub fn accepted(&self) -> Vec<(HeaderMap, String)> {
@@ -64,11 +64,11 @@ async fn receive(
     body: String,
 ) -> impl IntoResponse {
     let mut state = state.lock().expect("lock");
-    state.requests += 1;
+    state.request_count += 1;
     if state.status.is_success() {
         state.accepted.push((headers, body));
     }
-    (state.status, state.redirect.clone())
+    (state.status, state.redirect_headers.clone())
 }
 
 /// Verifies the header `Quorate-Signature: t=<seconds>,v1=<HMAC>`.

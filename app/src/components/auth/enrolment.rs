@@ -3,10 +3,10 @@
 //! Both are secrets that are shown once. The browser fetches them, so they never appear in server-rendered HTML, and
 //! they are dropped with the view.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::CopyBox;
 use crate::components::forms::{Button, ButtonVariant, Field, form, submit_button};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 use quorate_domain::auth::users::{RecoveryCodes, TotpEnrolment};
 
@@ -17,7 +17,7 @@ pub(crate) const CODE_HINT: &str = "Enter the 6-digit code from your authenticat
 pub(crate) fn enrol_form(
     enrolment: TotpEnrolment,
     code: RwSignal<String>,
-    task: Task,
+    task: RequestTask,
     confirm: Callback<()>,
 ) -> AnyView {
     let TotpEnrolment { key, uri, qr_path: svg_path, width } = enrolment;

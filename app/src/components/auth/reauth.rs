@@ -8,9 +8,9 @@
 
 use super::enrolment::CODE_HINT;
 use crate::components::display::ProblemBox;
-use crate::components::forms::{Button, ButtonVariant, Field, close_button, prevent_default};
+use crate::components::forms::{Button, ButtonVariant, Field, close_dialog_button, prevent_default};
 use crate::components::layout::Dialog;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::session::{SecretInput, Session};
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -132,7 +132,7 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
                 <ProblemBox problem=problem/>
                 <div class="form-actions">
                     {move || has_inputs().then(|| view! { <Button label="Continue" variant=ButtonVariant::Primary submit=true busy=busy/> })}
-                    {close_button("Cancel", reauth.open)}
+                    {close_dialog_button("Cancel", reauth.open)}
                 </div>
             </form>
         </Dialog>

@@ -7,7 +7,7 @@ use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::BackupHealth;
 
 /// Returns the alarms, most severe first. Empty if the backups are healthy.
-pub(crate) fn alarms(health: &BackupHealth, now: Timestamp) -> Vec<(Tone, String)> {
+pub(crate) fn alarm_messages(health: &BackupHealth, now: Timestamp) -> Vec<(Tone, String)> {
     let mut messages = Vec::new();
     if let Some(due) = health.overdue_since {
         let last = match health.last_good {
@@ -30,7 +30,7 @@ pub(crate) fn alarms(health: &BackupHealth, now: Timestamp) -> Vec<(Tone, String
 
 /// Returns all status messages, alarms first.
 pub(crate) fn status_messages(health: &BackupHealth, now: Timestamp) -> Vec<(Tone, String)> {
-    let mut messages = alarms(health, now);
+    let mut messages = alarm_messages(health, now);
     messages.push(match health.last_good {
         Some(at) => {
             let tone = if health.overdue_since.is_some() { Tone::Quiet } else { Tone::Ok };
@@ -84,21 +84,21 @@ mod tests {
     const HOUR: i64 = 3_600_000;
     const NOW: Timestamp = Timestamp(100 * HOUR);
 
-    fn healthy_status() -> BackupHealth {
+    fn healthy_backups() -> BackupHealth {
         BackupHealth { last_good: Some(Timestamp(98 * HOUR)), scheduled: true, ..BackupHealth::default() }
     }
 
     #[test]
     fn healthy_backups_raise_no_alarm() {
-        let health = healthy_status();
-        assert_eq!(alarms(&health, NOW), []);
+        let health = healthy_backups();
+        assert_eq!(alarm_messages(&health, NOW), []);
         assert_eq!(summary(&health, NOW), "backup 2 h ago");
         assert_eq!(cell(Some(&health), NOW), Cell::Ago(Timestamp(98 * HOUR)));
         let messages = status_messages(&health, NOW);
         assert_eq!(messages[0], (Tone::Ok, "Last good snapshot 2 h ago".to_owned()));
         assert_eq!(messages[1].1, "No restore drill yet");
         let undecryptable = BackupHealth { drills_disabled: true, ..health };
-        assert_eq!(alarms(&undecryptable, NOW), []);
+        assert_eq!(alarm_messages(&undecryptable, NOW), []);
         assert!(
             status_messages(&undecryptable, NOW).iter().any(|(_, text)| text.starts_with("Restore drills are off"))
         );
@@ -106,14 +106,14 @@ mod tests {
 
     #[test]
     fn overdue_alarm_shows_the_due_time_and_last_good_snapshot() {
-        let health = BackupHealth { overdue_since: Some(Timestamp(99 * HOUR)), ..healthy_status() };
+        let health = BackupHealth { overdue_since: Some(Timestamp(99 * HOUR)), ..healthy_backups() };
         assert_eq!(
-            alarms(&health, NOW),
+            alarm_messages(&health, NOW),
             [(Tone::Bad, "Snapshot overdue: due 1 h ago, last good snapshot 2 h ago".to_owned())]
         );
         assert_eq!(cell(Some(&health), NOW), Cell::badge(Tone::Bad, "2 h ago, overdue"));
         let never = BackupHealth { last_good: None, ..health };
-        assert!(alarms(&never, NOW)[0].1.ends_with("no good snapshot exists"));
+        assert!(alarm_messages(&never, NOW)[0].1.ends_with("no good snapshot exists"));
         assert_eq!(summary(&never, NOW), "no backup yet");
     }
 
@@ -123,7 +123,7 @@ mod tests {
             problem: "the disk is full".into(),
             drill_problem: "The restored database has 1 key; expected 2".into(),
             scheduled: false,
-            ..healthy_status()
+            ..healthy_backups()
         };
         let messages: Vec<String> = status_messages(&health, NOW).into_iter().map(|(_, text)| text).collect();
         assert_eq!(messages[0], "The latest snapshot failed: the disk is full");

@@ -2,7 +2,7 @@
 
 use crate::components::display::{Tone, badge};
 use crate::components::manual::manual_link;
-use crate::data::{Boxed, memo, refresh_signal};
+use crate::data::{BoxedView, memo, refresh_signal};
 use crate::error::AppError;
 use crate::live::Live;
 use crate::{routes, rpc};
@@ -49,7 +49,7 @@ pub(crate) fn title(finding: &Finding) -> String {
 }
 
 /// The page with the details of a finding, and the text of a link to it.
-pub(crate) fn details(status: &FindingStatus) -> Option<(String, &'static str)> {
+pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static str)> {
     use FindingCode as C;
     let Finding { code, subject, .. } = &status.finding;
     let cluster = status.cluster.as_ref();
@@ -73,7 +73,7 @@ pub(crate) fn details(status: &FindingStatus) -> Option<(String, &'static str)> 
 }
 
 /// The findings of all clusters that need attention; nothing if there are none.
-pub(crate) fn fleet_panel(initial: FleetFindings) -> AnyView {
+pub(crate) fn fleet_findings_panel(initial: FleetFindings) -> AnyView {
     let fleet = reload_on_findings_change(initial, rpc::findings::fleet_findings);
     let fleet = memo(move || fleet.get());
     let sections = move || {
@@ -101,13 +101,13 @@ fn findings_section(class: &'static str, heading: &'static str, findings: &[Find
 
 fn finding_row(status: &FindingStatus) -> AnyView {
     let link = |href: String, text: String| view! { <a href=href>{text}</a> }.boxed();
-    let owner = match &status.cluster {
+    let owner_link = match &status.cluster {
         Some(cluster) => Some(link(routes::cluster(cluster), status.cluster_name.clone())),
-        None => details(status).map(|(href, text)| link(href, text.to_owned())),
+        None => details_link(status).map(|(href, text)| link(href, text.to_owned())),
     };
     view! {
         <li class="attention-line">
-            {owner}
+            {owner_link}
             {badge(status_label(status).0, title(&status.finding))}
             <span class="finding-evidence">{status.finding.evidence.clone()}</span>
             {manual_link(section_for_finding(status.finding.code))}

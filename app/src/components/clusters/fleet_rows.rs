@@ -26,9 +26,9 @@ fn health_tone(view: &ClusterView) -> Tone {
 }
 
 /// The health badge. Stale views and silenced alarms are labelled as such and use a neutral tone.
-pub(crate) fn health_cell(view: &ClusterView, stale: Option<Timestamp>, now: Timestamp) -> Cell {
+pub(crate) fn health_cell(view: &ClusterView, stale_since: Option<Timestamp>, now: Timestamp) -> Cell {
     let health = view.health();
-    if let Some(since) = stale {
+    if let Some(since) = stale_since {
         let text = format!("Stale since {}: {}", format::time(since), health.text);
         return Cell::Badge { tone: Tone::Quiet, text };
     }
@@ -39,12 +39,12 @@ pub(crate) fn health_cell(view: &ClusterView, stale: Option<Timestamp>, now: Tim
 }
 
 /// The members' etcd versions, newest first. There are several during an upgrade.
-pub(crate) fn versions(view: &ClusterView) -> String {
-    let mut versions: Vec<&str> =
+pub(crate) fn versions_text(view: &ClusterView) -> String {
+    let mut versions_text: Vec<&str> =
         view.members.iter().filter_map(|m| m.status.as_ref()).map(|s| s.version.as_str()).collect();
-    sorting::sort_by(&mut versions, |a, b| sorting::natural_cmp(b, a));
-    versions.dedup();
-    versions.join(", ")
+    sorting::sort_by(&mut versions_text, |a, b| sorting::natural_cmp(b, a));
+    versions_text.dedup();
+    versions_text.join(", ")
 }
 
 /// The highest revision that any member reported.
@@ -52,7 +52,7 @@ pub(crate) fn revision(view: &ClusterView) -> Option<u64> {
     view.members.iter().filter_map(|m| m.status.as_ref()).map(|s| s.revision.0).max()
 }
 
-fn db_cell(view: &ClusterView) -> Cell {
+fn db_size_cell(view: &ClusterView) -> Cell {
     let size = view.members.iter().filter_map(|m| m.status.as_ref()).map(|s| s.db_size.0).max();
     match (size, view.quota) {
         (Some(value), Some(quota)) => {
@@ -75,7 +75,7 @@ fn name_cell(view: &ClusterView, now: Timestamp) -> Cell {
     Cell::AnnotatedLink { href, text, note: String::new(), state, labels: view.notes.labels.clone() }
 }
 
-pub(crate) fn row(view: &ClusterView, stale: Option<Timestamp>, now: Timestamp, backup: Cell) -> Row {
+pub(crate) fn row(view: &ClusterView, stale_since: Option<Timestamp>, now: Timestamp, backup: Cell) -> Row {
     let operation = view
         .operation
         .as_ref()
@@ -84,10 +84,10 @@ pub(crate) fn row(view: &ClusterView, stale: Option<Timestamp>, now: Timestamp, 
         key: view.id.to_string(),
         cells: vec![
             name_cell(view, now),
-            health_cell(view, stale, now),
+            health_cell(view, stale_since, now),
             view.leader_member().map_or(Cell::Empty, |m| Cell::Leader(m.name.clone())),
-            Cell::text_or_dash(versions(view)),
-            db_cell(view),
+            Cell::text_or_dash(versions_text(view)),
+            db_size_cell(view),
             revision(view).map_or(Cell::Empty, Cell::count),
             backup,
             operation,
@@ -128,7 +128,7 @@ mod tests {
             if let Some(status) = view.members[0].status.as_mut() {
                 status.version = version.into();
             }
-            assert_eq!(versions(&view), expected);
+            assert_eq!(versions_text(&view), expected);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::components::display::{Tone, time};
 use crate::components::keyed;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::{format, routes, sorting};
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
@@ -16,33 +16,33 @@ pub(crate) const MAX_ENTRIES: u32 = 200;
 
 /// An event, an operation or a snapshot in a cluster's timeline.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Entry {
+pub(crate) struct TimelineEntry {
     /// The ID of the operation or the snapshot, or the sequence number of the event.
     pub(crate) id: String,
     at: Timestamp,
     /// Decides between two versions of an operation, because a response can arrive after a newer live message.
     updated_at: Timestamp,
-    status: Status,
+    status: EntryStatus,
     text: String,
     href: Option<String>,
     detail: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-enum Status {
+enum EntryStatus {
     Event(ClusterEventKind),
     Operation(OperationState),
     Snapshot(SnapshotState),
 }
 
-impl Entry {
+impl TimelineEntry {
     pub(crate) fn event(event: &ClusterEvent) -> Self {
         Self {
             // Padded, so that events with the same time sort by their sequence number.
             id: format!("{:020}", event.seq),
             at: event.at,
             updated_at: event.at,
-            status: Status::Event(event.kind),
+            status: EntryStatus::Event(event.kind),
             text: event.text.clone(),
             href: None,
             detail: String::new(),
@@ -54,7 +54,7 @@ impl Entry {
             id: operation.id.to_string(),
             at: operation.started_at,
             updated_at: operation.updated_at,
-            status: Status::Operation(operation.state),
+            status: EntryStatus::Operation(operation.state),
             text: operation.title.clone(),
             href: Some(routes::operation(&operation.id)),
             detail: format!("{} · {}", operation.state.label(), operation.actor),
@@ -76,7 +76,7 @@ impl Entry {
             id: snapshot.id.to_string(),
             at: snapshot.at,
             updated_at: snapshot.at.plus_millis(i64::from(has_ended)),
-            status: Status::Snapshot(snapshot.state),
+            status: EntryStatus::Snapshot(snapshot.state),
             text: text.to_owned(),
             href: Some(routes::snapshot(&snapshot.id)),
             detail,
@@ -85,11 +85,11 @@ impl Entry {
 
     fn tone(&self) -> Tone {
         match self.status {
-            Status::Event(kind) => tone(kind),
-            Status::Operation(state) => state.into(),
-            Status::Snapshot(SnapshotState::Taking) => Tone::Busy,
-            Status::Snapshot(SnapshotState::Good) => Tone::Ok,
-            Status::Snapshot(SnapshotState::Failed) => Tone::Bad,
+            EntryStatus::Event(kind) => tone(kind),
+            EntryStatus::Operation(state) => state.into(),
+            EntryStatus::Snapshot(SnapshotState::Taking) => Tone::Busy,
+            EntryStatus::Snapshot(SnapshotState::Good) => Tone::Ok,
+            EntryStatus::Snapshot(SnapshotState::Failed) => Tone::Bad,
         }
     }
 }
@@ -106,14 +106,14 @@ pub(crate) fn tone(kind: ClusterEventKind) -> Tone {
 }
 
 /// Returns the latest `limit` entries, newest first.
-pub(crate) fn newest_entries(mut entries: Vec<Entry>, limit: u32) -> Vec<Entry> {
+pub(crate) fn newest_entries(mut entries: Vec<TimelineEntry>, limit: u32) -> Vec<TimelineEntry> {
     sorting::sort_by(&mut entries, |a, b| (b.at, &b.id).cmp(&(a.at, &a.id)));
     entries.truncate(limit as usize);
     entries
 }
 
 /// Adds `new` to `entries`, replacing their older versions. Keeps at most `MAX_ENTRIES`.
-pub(crate) fn upsert(entries: &mut Vec<Entry>, new: Vec<Entry>) {
+pub(crate) fn upsert_entries(entries: &mut Vec<TimelineEntry>, new: Vec<TimelineEntry>) {
     for entry in new {
         match entries.iter().position(|known| known.id == entry.id) {
             Some(index) if entries[index].updated_at <= entry.updated_at => entries[index] = entry,
@@ -124,9 +124,9 @@ pub(crate) fn upsert(entries: &mut Vec<Entry>, new: Vec<Entry>) {
     *entries = newest_entries(std::mem::take(entries), MAX_ENTRIES);
 }
 
-pub(crate) fn entry_list(entries: Memo<Vec<Entry>>) -> AnyView {
+pub(crate) fn entry_list(entries: Memo<Vec<TimelineEntry>>) -> AnyView {
     let empty_note = move || entries.with(Vec::is_empty).then_some("No events since monitoring started.");
-    let render_key = |entry: &Entry| format!("{} {} {}", entry.id, entry.text, entry.detail);
+    let render_key = |entry: &TimelineEntry| format!("{} {} {}", entry.id, entry.text, entry.detail);
     view! {
         <ol class="timeline" tabindex="0" aria-label="Events, newest first">
             {keyed(move || entries.get(), render_key, entry_item)}
@@ -136,7 +136,7 @@ pub(crate) fn entry_list(entries: Memo<Vec<Entry>>) -> AnyView {
     .boxed()
 }
 
-fn entry_item(entry: &Entry) -> AnyView {
+fn entry_item(entry: &TimelineEntry) -> AnyView {
     let (text, detail) = (entry.text.clone(), entry.detail.clone());
     let content = match entry.href.clone() {
         Some(href) => view! { <a href=href>{text}</a> <span class="cell-note">{detail}</span> }.boxed(),
@@ -162,24 +162,24 @@ mod tests {
     use crate::{json, sample};
     use quorate_domain::ClusterId;
 
-    fn event(seq: i64, at: i64) -> Entry {
+    fn event(seq: i64, at: i64) -> TimelineEntry {
         let (cluster, kind) = (ClusterId::from_random([1; 10]), ClusterEventKind::MemberLost);
-        Entry::event(&ClusterEvent { seq, cluster, at: Timestamp(at), kind, text: format!("event {seq}") })
+        TimelineEntry::event(&ClusterEvent { seq, cluster, at: Timestamp(at), kind, text: format!("event {seq}") })
     }
 
-    fn operation(state: OperationState, updated_at: i64) -> Entry {
+    fn operation(state: OperationState, updated_at: i64) -> TimelineEntry {
         let (title, started_at, updated_at) = ("Install demo".to_owned(), Timestamp(1), Timestamp(updated_at));
-        Entry::operation(&OperationSummary { title, state, started_at, updated_at, ..sample::operation(1) })
+        TimelineEntry::operation(&OperationSummary { title, state, started_at, updated_at, ..sample::operation(1) })
     }
 
-    fn snapshot(state: SnapshotState) -> Entry {
-        Entry::snapshot(&Snapshot { state, at: Timestamp(5), ..sample::snapshot() })
+    fn snapshot(state: SnapshotState) -> TimelineEntry {
+        TimelineEntry::snapshot(&Snapshot { state, at: Timestamp(5), ..sample::snapshot() })
     }
 
     #[test]
     fn events_operations_and_snapshots_are_merged_by_time_without_duplicates() {
         let mut entries = vec![event(9, 7), operation(OperationState::Done, 20)];
-        upsert(&mut entries, vec![event(9, 7), snapshot(SnapshotState::Good), event(10, 7), event(8, 3)]);
+        upsert_entries(&mut entries, vec![event(9, 7), snapshot(SnapshotState::Good), event(10, 7), event(8, 3)]);
         let texts: Vec<&str> = entries.iter().map(|entry| entry.text.as_str()).collect();
         assert_eq!(texts, ["event 10", "event 9", "Snapshot taken", "event 8", "Install demo"]);
         assert_eq!(newest_entries(entries, 1), [event(10, 7)]);
@@ -190,8 +190,8 @@ mod tests {
         let running = vec![snapshot(SnapshotState::Taking), operation(OperationState::Running, 2)];
         let ended = vec![snapshot(SnapshotState::Failed), operation(OperationState::Done, 3)];
         let mut entries = running.clone();
-        upsert(&mut entries, ended.clone());
-        upsert(&mut entries, running);
+        upsert_entries(&mut entries, ended.clone());
+        upsert_entries(&mut entries, running);
         assert_eq!(entries, ended);
     }
 
@@ -199,6 +199,6 @@ mod tests {
     fn browser_can_decode_every_type_of_entry() {
         let entries = vec![event(1, 1), operation(OperationState::Stuck, 2), snapshot(SnapshotState::Good)];
         let value = serde_json::to_value(&entries).expect("JSON");
-        assert_eq!(json::from_value::<Vec<Entry>>(value), Some(entries));
+        assert_eq!(json::from_value::<Vec<TimelineEntry>>(value), Some(entries));
     }
 }

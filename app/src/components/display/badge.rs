@@ -1,7 +1,7 @@
 //! A status label with an icon and a colour. The text must be understandable without the icon and the colour.
 
 use super::icon::Icon;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 use quorate_domain::clusters::HealthLevel;
 use quorate_domain::operations::OperationState;

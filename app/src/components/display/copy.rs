@@ -2,7 +2,7 @@
 
 use super::icon::Icon;
 use crate::components::layout::Toasts;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::format;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -26,7 +26,7 @@ pub(crate) fn copy_text(text: String, toasts: Toasts, label: &'static str) {
 }
 
 /// A copyable ID, truncated in the middle if it is long.
-pub(crate) fn copy_id(id: String) -> AnyView {
+pub(crate) fn copyable_id(id: String) -> AnyView {
     let toasts = Toasts::get();
     let short_id = format::short_id(&id);
     let label = format!("Copy {id}");

@@ -1,6 +1,6 @@
 //! A line diff. Changes are marked by a sign as well as by colour.
 
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::format;
 use leptos::prelude::*;
 use quorate_domain::operations::plan::{DiffChange, DiffLine};
@@ -16,7 +16,7 @@ pub(crate) fn summary(lines: &[DiffLine]) -> String {
 }
 
 /// The number of leading lines to collapse, so that the first change is visible without scrolling.
-fn collapsed_lines(lines: &[DiffLine]) -> usize {
+fn collapsed_line_count(lines: &[DiffLine]) -> usize {
     const CONTEXT_LINES: usize = 3;
     const MAX_LEADING_LINES: usize = 8;
     let first_change = lines.iter().position(|line| line.change != DiffChange::Same);
@@ -24,7 +24,7 @@ fn collapsed_lines(lines: &[DiffLine]) -> usize {
 }
 
 pub(crate) fn diff_view(lines: &[DiffLine]) -> AnyView {
-    let (collapsed, shown) = lines.split_at(collapsed_lines(lines));
+    let (collapsed, shown) = lines.split_at(collapsed_line_count(lines));
     let leading = (!collapsed.is_empty()).then(|| {
         let (label, content) = (format::plural(collapsed.len(), "unchanged line"), rows(collapsed));
         view! { <details class="diff-leading"><summary>{label}</summary><pre class="diff" tabindex="0">{content}</pre></details> }.boxed()
@@ -55,9 +55,9 @@ mod tests {
     fn long_run_of_leading_unchanged_lines_is_collapsed() {
         let line = |change| DiffLine { change, text: "x".into() };
         let diff = |same, last| [vec![line(DiffChange::Same); same], vec![line(last)]].concat();
-        assert_eq!(collapsed_lines(&diff(40, DiffChange::Added)), 37);
-        assert_eq!(collapsed_lines(&diff(8, DiffChange::Removed)), 0);
-        assert_eq!(collapsed_lines(&diff(40, DiffChange::Same)), 0);
+        assert_eq!(collapsed_line_count(&diff(40, DiffChange::Added)), 37);
+        assert_eq!(collapsed_line_count(&diff(8, DiffChange::Removed)), 0);
+        assert_eq!(collapsed_line_count(&diff(40, DiffChange::Same)), 0);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The placeholder for an empty list, with a suggested next action.
 
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 
 pub(crate) fn empty_state(title: &'static str, text: &'static str) -> AnyView {

@@ -1,7 +1,7 @@
 //! A definition list of labels and values.
 
 use super::table::Cell;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 
 /// Renders (label, value) pairs. Values use the same `Cell` type as tables.

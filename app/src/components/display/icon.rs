@@ -1,7 +1,7 @@
 //! Inline 16 × 16 SVG icons in the current text colour. An icon always accompanies text, so it is hidden from screen
 //! readers.
 
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

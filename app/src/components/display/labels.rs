@@ -1,6 +1,6 @@
 //! Displays and edits the labels of clusters and hosts. The server's validation errors appear at the field.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::{Field, dialog_buttons, form};
 use crate::components::layout::Toasts;
 use crate::error::AppError;
@@ -32,7 +32,7 @@ pub(crate) fn parse_labels(input: RwSignal<String>) -> Vec<String> {
 
 /// A dialog form that replaces all labels.
 pub(crate) fn label_form(current: &[String], open: RwSignal<bool>, save: SaveLabels) -> AnyView {
-    let (input, task, toasts) = (RwSignal::new(current.join(" ")), Task::new(), Toasts::get());
+    let (input, task, toasts) = (RwSignal::new(current.join(" ")), RequestTask::new(), Toasts::get());
     let submit = Callback::new(move |()| {
         let save = Arc::clone(&save);
         task.run(move || {

@@ -1,7 +1,7 @@
 //! Coloured boxes with an icon, for warnings and status messages.
 
 use super::badge::Tone;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 
 /// A note with a title. `role` and `label` are for screen readers.

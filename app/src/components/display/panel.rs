@@ -1,6 +1,6 @@
 //! Panels and their headings.
 
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 
 /// Renders a panel's title with its action buttons.

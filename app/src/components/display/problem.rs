@@ -1,7 +1,7 @@
 //! Displays a `Problem`. Screen readers announce it when it appears.
 
 use super::icon::Icon;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::routes;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;

@@ -11,7 +11,7 @@ use super::empty::empty_state;
 use super::icon::Icon;
 use crate::components::forms::filter_field;
 use crate::components::keyed;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use leptos::prelude::*;
 use std::cmp::Ordering;
 
@@ -205,7 +205,7 @@ fn body_row(
             let cell = memo(move || {
                 row.with(|row| row.as_ref().and_then(|row| row.cells.get(i).cloned()).unwrap_or(Cell::Empty))
             });
-            let content = move || cell.get().view_with(on_action.map(|on_action| (on_action, key.clone())));
+            let content = move || cell.get().view_with_actions(on_action.map(|on_action| (on_action, key.clone())));
             let class = column.class;
             if i == 0 {
                 view! { <th role="rowheader" scope="row" class=class data-label=column.title>{move || content()}</th> }

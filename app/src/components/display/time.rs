@@ -2,7 +2,7 @@
 //! updated from the console's clock and the selected time zone.
 
 use crate::clock::Clock;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::format;
 use leptos::prelude::*;
 use quorate_domain::Timestamp;

@@ -1,6 +1,6 @@
 //! Buttons. A busy button sets `aria-busy` and is disabled, so it cannot be pressed twice.
 
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,11 +57,11 @@ pub(crate) fn link_button(variant: ButtonVariant, href: impl Into<String>, label
 }
 
 /// A button that opens a dialog.
-pub(crate) fn open_button(label: &'static str, open: RwSignal<bool>) -> AnyView {
+pub(crate) fn open_dialog_button(label: &'static str, open: RwSignal<bool>) -> AnyView {
     view! { <Button label=label on_press=Callback::new(move |()| open.set(true))/> }.into_any()
 }
 
 /// A button that closes a dialog.
-pub(crate) fn close_button(label: &'static str, open: RwSignal<bool>) -> AnyView {
+pub(crate) fn close_dialog_button(label: &'static str, open: RwSignal<bool>) -> AnyView {
     view! { <Button label=label on_press=Callback::new(move |()| open.set(false))/> }.into_any()
 }

@@ -1,8 +1,8 @@
 //! Fields for certificates and keys, which a user can paste or load from a file.
 
 use super::field::{Field, TextArea};
-use crate::components::Task;
-use crate::data::Boxed;
+use crate::components::RequestTask;
+use crate::data::BoxedView;
 use js_sys::Uint8Array;
 use leptos::html;
 use leptos::prelude::*;
@@ -29,7 +29,7 @@ pub(crate) fn CertificateField(
         let Some(input) = input.get_untracked() else { return };
         let Some(file) = input.files().and_then(|files| files.get(0)) else { return };
         spawn_local(async move {
-            let text = read(&file).await;
+            let text = read_text_or_base64(&file).await;
             let _ = unreadable.try_set(text.is_none());
             if let Some(text) = text {
                 let _ = value.try_set(text);
@@ -52,14 +52,14 @@ pub(crate) fn CertificateField(
     .boxed()
 }
 
-pub(crate) fn passphrase_field(name: &'static str, value: RwSignal<String>, task: Task) -> AnyView {
+pub(crate) fn passphrase_field(name: &'static str, value: RwSignal<String>, task: RequestTask) -> AnyView {
     view! {
         <Field label="Passphrase" name=name kind="password" value=value error=task.field_error("passphrase") hint="Only for an encrypted key or a PKCS#12 file. It is not stored."/>
     }
     .boxed()
 }
 
-async fn read(file: &File) -> Option<String> {
+async fn read_text_or_base64(file: &File) -> Option<String> {
     if file.size() > MAX_FILE_BYTES {
         return None;
     }

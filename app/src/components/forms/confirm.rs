@@ -4,11 +4,11 @@
 //! dialog is reopened.
 
 use super::button::{Button, ButtonVariant};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
-use crate::components::forms::button::close_button;
+use crate::components::forms::button::close_dialog_button;
 use crate::components::layout::Dialog;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 
 /// A confirmation dialog. `title` is the question, and the children describe the consequences. `task` tracks the
@@ -20,7 +20,7 @@ pub(crate) fn ConfirmDialog(
     #[prop(into)] confirm_label: Signal<String>,
     #[prop(default = "Cancel")] cancel_label: &'static str,
     #[prop(default = ButtonVariant::Danger)] variant: ButtonVariant,
-    #[prop(optional)] task: Option<Task>,
+    #[prop(optional)] task: Option<RequestTask>,
     #[prop(optional, into)] disabled: Signal<bool>,
     on_confirm: Callback<()>,
     children: ChildrenFn,
@@ -36,7 +36,7 @@ pub(crate) fn ConfirmDialog(
             {children()}
             {task.map(|task| view! { <ProblemBox problem=task.problem/> })}
             <div class="form-actions">
-                {close_button(cancel_label, open)}
+                {close_dialog_button(cancel_label, open)}
                 <Button label=confirm_label variant=variant busy=busy disabled=disabled on_press=on_confirm/>
             </div>
         </Dialog>

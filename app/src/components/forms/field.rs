@@ -4,7 +4,7 @@
 //! preserved, so the submitted value always matches the screen. Custom inputs get the same behaviour from `bind_text_input`,
 //! `bind_select` and `bind_checked`.
 
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::html;
 use leptos::prelude::*;
 

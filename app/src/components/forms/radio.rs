@@ -1,7 +1,7 @@
 //! A radio group with a description per option. A disabled option explains why it cannot be selected.
 
 use super::field::bind_checked;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 
 pub(crate) struct RadioOption {

@@ -6,7 +6,7 @@
 use super::field::bind_text_input;
 use crate::components::display::Icon;
 use crate::components::forms::form::prevent_default;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use leptos::prelude::*;
 use leptos_router::hooks::use_query_map;
 

@@ -4,7 +4,7 @@
 //! same-origin and carries the session cookie, so it needs no other credentials.
 
 use super::button::Button;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::error::AppError;
 use crate::format;
 use crate::rpc::{decode_response, network_error};
@@ -95,11 +95,11 @@ impl Upload {
         Ok((request.status()?, request.response_text()?.unwrap_or_default()))
     }
 
-    /// Renders the drop zone, or the progress during an upload. `on_select` should start the upload. `next_step`
+    /// Renders the drop zone, or the progress during an upload. `on_select` should start the upload. `processing_text`
     /// describes how the console processes the uploaded file.
-    pub(crate) fn view(self, on_select: Callback<()>, next_step: &'static str) -> AnyView {
+    pub(crate) fn view(self, on_select: Callback<()>, processing_text: &'static str) -> AnyView {
         let content = move || match self.progress.get() {
-            Some(progress) => self.progress_view(progress, next_step),
+            Some(progress) => self.progress_view(progress, processing_text),
             None => self.drop_zone(on_select),
         };
         view! { {move || content()} }.into_any()
@@ -141,12 +141,12 @@ impl Upload {
         .into_any()
     }
 
-    fn progress_view(self, (sent, total): (u64, u64), next_step: &'static str) -> AnyView {
+    fn progress_view(self, (sent, total): (u64, u64), processing_text: &'static str) -> AnyView {
         let cancel = Callback::new(move |()| self.cancel());
         let name = self.selected_file().map(|(name, _)| name);
         view! {
             <div class="upload">
-                <p role="status"><bdi>{name}</bdi>" "{progress_message(sent, total, next_step)}</p>
+                <p role="status"><bdi>{name}</bdi>" "{progress_message(sent, total, processing_text)}</p>
                 <progress aria-label="Upload progress" value=sent.to_string() max=total.max(1).to_string()></progress>
                 <Button label="Cancel" on_press=cancel/>
             </div>
@@ -161,10 +161,10 @@ fn size_to_bytes(number: f64) -> u64 {
     number as u64
 }
 
-/// Describes the progress. After the last byte it shows `next_step`, because the console still has to read the file.
-fn progress_message(sent: u64, total: u64, next_step: &str) -> String {
+/// Describes the progress. After the last byte it shows `processing_text`, because the console still has to read the file.
+fn progress_message(sent: u64, total: u64, processing_text: &str) -> String {
     if total > 0 && sent >= total {
-        return format!("{} uploaded; {next_step}…", format::bytes(total));
+        return format!("{} uploaded; {processing_text}…", format::bytes(total));
     }
     format!("{} of {} uploaded", format::bytes(sent), format::bytes(total))
 }

@@ -5,14 +5,14 @@
 
 use crate::components::display::{Tone, badge};
 use crate::components::forms::{bind_checked, filter_field};
-use crate::components::{Task, keyed};
-use crate::data::{Boxed, memo};
+use crate::components::{RequestTask, keyed};
+use crate::data::{BoxedView, memo};
 use crate::format;
 use crate::pages::hosts::{host_state, live_hosts};
 use leptos::prelude::*;
 use quorate_domain::HostId;
 use quorate_domain::clusters::ClusterView;
-use quorate_domain::clusters::fleet::{Filter, host_matches, host_problems};
+use quorate_domain::clusters::fleet::{Filter, host_matches, host_problem_names};
 use quorate_domain::hosts::{Contact, HostSummary, Trust};
 use quorate_domain::operations::install::InstallMember;
 
@@ -33,12 +33,12 @@ pub(crate) struct HostPicker {
     /// Whether selecting a host enters its name as the member name. Otherwise the planner chooses the name.
     prefill_names: bool,
     filter: RwSignal<String>,
-    task: Task,
+    task: RequestTask,
 }
 
 impl HostPicker {
     /// Starts with an empty selection. Validation errors from `task` appear at the fields.
-    pub(crate) fn new(hosts: Vec<HostSummary>, task: Task, max_selected: usize, reusable: Vec<HostId>) -> Self {
+    pub(crate) fn new(hosts: Vec<HostSummary>, task: RequestTask, max_selected: usize, reusable: Vec<HostId>) -> Self {
         Self {
             hosts: live_hosts(hosts),
             members: RwSignal::new(Vec::new()),
@@ -80,8 +80,9 @@ impl HostPicker {
     fn visible_hosts(self) -> Vec<HostSummary> {
         let filter = self.filter.with(|text| Filter::parse(text));
         let selected = |host: &HostSummary| self.members.with(|members| members.iter().any(|m| m.host == host.id));
-        let is_visible =
-            |host: &&HostSummary| selected(host) || host_matches(&filter, host, &host_problems(host, &host.checks()));
+        let is_visible = |host: &&HostSummary| {
+            selected(host) || host_matches(&filter, host, &host_problem_names(host, &host.checks()))
+        };
         self.hosts.with(|hosts| hosts.iter().filter(is_visible).cloned().collect())
     }
 
@@ -195,7 +196,7 @@ impl HostPicker {
 
 /// Returns the assigned hosts that can take a member of this cluster: those whose member was removed outside the
 /// console, and those of a cluster that already shares a host with this one.
-pub(crate) fn orphaned_hosts(view: &ClusterView, hosts: &[HostSummary]) -> Vec<HostId> {
+pub(crate) fn reusable_hosts(view: &ClusterView, hosts: &[HostSummary]) -> Vec<HostId> {
     let has_member = |host: &HostSummary| view.members.iter().any(|member| member.host.as_ref() == Some(&host.id));
     let neighbors: Vec<_> =
         hosts.iter().filter(|host| host.clusters.contains(&view.id)).flat_map(|host| &host.clusters).collect();
@@ -231,7 +232,7 @@ mod tests {
         }
         hosts[..3].iter_mut().for_each(|host| host.cluster = Some(view.id.clone()));
         hosts[3].cluster = Some(quorate_domain::ClusterId::from_random([9; 10]));
-        assert_eq!(orphaned_hosts(&view, &hosts), [hosts[2].id.clone()]);
+        assert_eq!(reusable_hosts(&view, &hosts), [hosts[2].id.clone()]);
     }
 
     #[test]

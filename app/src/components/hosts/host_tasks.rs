@@ -7,8 +7,8 @@ use crate::components::display::time::ago;
 use crate::components::display::{Note, Tone};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
 use crate::components::layout::Toasts;
-use crate::components::{Task, keyed};
-use crate::data::{Boxed, memo};
+use crate::components::{RequestTask, keyed};
+use crate::data::{BoxedView, memo};
 use crate::session::Session;
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -33,7 +33,7 @@ pub(crate) fn host_tasks(tasks: Memo<Vec<HostTask>>, reload: Callback<()>) -> An
     let (open, selected) = (RwSignal::new(false), RwSignal::new(None::<HostTask>));
     let session = Session::get();
     let (can_retry, can_discard) = (session.can(Action::RunDangerous), session.can(Action::ManageHosts));
-    let task = Task::new();
+    let task = RequestTask::new();
     let toasts = Toasts::get();
     let discard = task.callback_for_selected(selected, move |HostTask { host, id, .. }| async move {
         rpc::hosts::forget_host_task(host, id).await?;

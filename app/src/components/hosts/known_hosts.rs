@@ -2,10 +2,10 @@
 //!
 //! Only the server parses the entries. A `@cert-authority` entry is trusted only if the user opts in.
 
-use crate::components::Task;
-use crate::components::forms::{CheckBox, TextArea, dialog_buttons, form, open_button};
+use crate::components::RequestTask;
+use crate::components::forms::{CheckBox, TextArea, dialog_buttons, form, open_dialog_button};
 use crate::components::layout::{Dialog, Toasts};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::session::Session;
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -28,7 +28,7 @@ impl KnownHostsInput {
     }
 
     /// Renders the text area, and an opt-in checkbox if the entries include a certificate authority.
-    pub(crate) fn fields(self, task: Task, rows: u32, hint: &'static str) -> AnyView {
+    pub(crate) fn fields(self, task: RequestTask, rows: u32, hint: &'static str) -> AnyView {
         let show_ca_option = memo(move || self.text.with(|text| has_cert_authority(text)));
         view! {
             <TextArea label="known_hosts entries" name="known_hosts" value=self.text error=task.field_error("known_hosts") rows=rows hint=hint/>
@@ -60,22 +60,22 @@ fn result_summary(result: &KnownHostsImportResult) -> String {
 }
 
 /// A button and dialog that verify all pending hosts against pasted entries.
-pub(crate) fn paste_button() -> AnyView {
+pub(crate) fn verify_hosts_button() -> AnyView {
     if !Session::get().can(Action::ManageHosts) {
         return ().into_any();
     }
     let open = RwSignal::new(false);
     view! {
         <div class="above-notes">
-            {open_button("Verify with known_hosts…", open)}
+            {open_dialog_button("Verify with known_hosts…", open)}
         </div>
-        <Dialog open=open title="Verify host keys with known_hosts">{paste_form(open)}</Dialog>
+        <Dialog open=open title="Verify host keys with known_hosts">{verify_hosts_form(open)}</Dialog>
     }
     .boxed()
 }
 
-fn paste_form(open: RwSignal<bool>) -> AnyView {
-    let (lines, task, toasts) = (KnownHostsInput::new(), Task::new(), Toasts::get());
+fn verify_hosts_form(open: RwSignal<bool>) -> AnyView {
+    let (lines, task, toasts) = (KnownHostsInput::new(), RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
         let result = rpc::hosts::paste_known_hosts(lines.to_request()).await?;
         toasts.show(result_summary(&result));

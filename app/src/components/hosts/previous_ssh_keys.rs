@@ -3,7 +3,7 @@
 
 use crate::components::display::{Note, Tone};
 use crate::components::forms::{ButtonVariant, link_button};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::routes;
 use crate::session::Session;
 use leptos::prelude::*;

@@ -2,11 +2,11 @@
 //!
 //! The request contains the fingerprints that the user saw, so the server refuses a key that changed in the meantime.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Icon, ProblemBox};
 use crate::components::forms::{Button, ButtonVariant};
 use crate::components::layout::Toasts;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::rpc;
 use crate::session::Session;
 use leptos::prelude::*;
@@ -44,9 +44,9 @@ fn missing_keys_card(host: &HostSummary, on_done: Callback<()>) -> AnyView {
         Contact::Failed { reason, .. } => (true, reason.clone()),
         _ => (false, "Fetching the host key…".to_owned()),
     };
-    let task = Task::new();
+    let task = RequestTask::new();
     let can_manage = Session::get().can(Action::ManageHosts);
-    let retry = refetch_keys(task, host.id.clone(), on_done);
+    let retry = refetch_keys_callback(task, host.id.clone(), on_done);
     view! {
         <section class=if failed { "note tone-bad" } else { "note tone-busy" }>
             {if failed { Icon::Bad } else { Icon::Busy }.view()}
@@ -62,7 +62,7 @@ fn missing_keys_card(host: &HostSummary, on_done: Callback<()>) -> AnyView {
 }
 
 /// Returns a callback that fetches the host's keys again.
-fn refetch_keys(task: Task, id: HostId, on_done: Callback<()>) -> Callback<()> {
+fn refetch_keys_callback(task: RequestTask, id: HostId, on_done: Callback<()>) -> Callback<()> {
     task.callback(move || async move {
         rpc::hosts::fetch_host_keys(id).await?;
         on_done.try_run(());
@@ -71,14 +71,14 @@ fn refetch_keys(task: Task, id: HostId, on_done: Callback<()>) -> Callback<()> {
 }
 
 fn verification_card(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey], on_done: Callback<()>) -> AnyView {
-    let changed = !pinned.is_empty();
+    let key_changed = !pinned.is_empty();
     // Warn if automatic verification, such as by a host CA, should have succeeded for this host but failed.
     let warning = match &host.contact {
-        Contact::Failed { reason, .. } if !changed => Some(reason.clone()),
+        Contact::Failed { reason, .. } if !key_changed => Some(reason.clone()),
         _ => None,
     };
-    let suspicious = changed || warning.is_some();
-    let task = Task::new();
+    let suspicious = key_changed || warning.is_some();
+    let task = RequestTask::new();
     let toasts = Toasts::get();
     let (id, name) = (host.id.clone(), host.name.clone());
     let fingerprints: Vec<String> = offered.iter().map(|key| key.fingerprint.clone()).collect();
@@ -88,18 +88,18 @@ fn verification_card(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey]
         on_done.try_run(());
         Ok(())
     });
-    let fetch = refetch_keys(task, host.id.clone(), on_done);
-    let label = format!("{} {}", if changed { "Trust the new key of" } else { "Trust" }, host.name);
-    let (tone, icon) = if suspicious { ("note tone-bad", Icon::Bad) } else { ("note tone-risk", Icon::Risk) };
+    let fetch = refetch_keys_callback(task, host.id.clone(), on_done);
+    let label = format!("{} {}", if key_changed { "Trust the new key of" } else { "Trust" }, host.name);
+    let (note_class, icon) = if suspicious { ("note tone-bad", Icon::Bad) } else { ("note tone-risk", Icon::Risk) };
     let variant = if suspicious { ButtonVariant::Danger } else { ButtonVariant::Primary };
     view! {
-        <section class=tone>
+        <section class=note_class>
             {icon.view()}
             <div>
                 <p class="note-title">{host.name.clone()}" · "<code>{host.target()}</code></p>
                 {warning.map(|warning| view! { <p>{warning}"."</p> })}
                 <p>
-                    {if changed {
+                    {if key_changed {
                         "The host key has changed. The host may have been reinstalled, or this may be a \
                          man-in-the-middle attack. The console sends nothing to this host until you trust the \
                          new key."
@@ -108,7 +108,7 @@ fn verification_card(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey]
                     }}
                 </p>
                 <ul class="fingerprints">{offered.iter().map(|k| fingerprint_row("offered", k)).collect_view()}</ul>
-                {changed.then(|| view! { <ul class="fingerprints">{pinned.iter().map(|k| fingerprint_row("trusted", k)).collect_view()}</ul> })}
+                {key_changed.then(|| view! { <ul class="fingerprints">{pinned.iter().map(|k| fingerprint_row("trusted", k)).collect_view()}</ul> })}
                 <p class="muted">"On the host: "<code>"ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub"</code></p>
                 {Session::get().can(Action::ManageHosts).then(|| view! {
                     <div class="form-actions">

@@ -3,10 +3,10 @@
 //! Values are fetched for one key at a time, when it is expanded. The console refuses to compare masked values, and
 //! that error is shown here.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::diff::{diff_view, summary};
 use crate::components::display::{ProblemBox, Tone, badge};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::error::AppError;
 use leptos::prelude::*;
 use quorate_domain::keys::{Key, ValueDiff};
@@ -47,7 +47,7 @@ pub(crate) fn key_difference_item(
 }
 
 fn value_comparison(key: Key, load_diff: DiffLoader) -> AnyView {
-    let (open, task) = (RwSignal::new(false), Task::new());
+    let (open, task) = (RwSignal::new(false), RequestTask::new());
     let diff = RwSignal::new(None::<ValueDiff>);
     let toggle = move |_| {
         open.update(|open| *open = !*open);

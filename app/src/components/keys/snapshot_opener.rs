@@ -4,10 +4,10 @@
 //! unmounted. A snapshot that was closed in the meantime is reported and not reopened automatically.
 
 use crate::clock::sleep;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::error::AppError;
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -23,12 +23,12 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 pub(crate) struct SnapshotOpener {
     snapshot: StoredValue<SnapshotId>,
     status: RwSignal<Option<OpenedSnapshot>>,
-    task: Task,
+    task: RequestTask,
 }
 
 impl SnapshotOpener {
     pub(crate) fn new(snapshot: SnapshotId) -> Self {
-        Self { snapshot: StoredValue::new(snapshot), status: RwSignal::new(None), task: Task::new() }
+        Self { snapshot: StoredValue::new(snapshot), status: RwSignal::new(None), task: RequestTask::new() }
     }
 
     /// Opens the snapshot once the page runs in the browser, then calls `on_open`.

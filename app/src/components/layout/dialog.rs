@@ -1,7 +1,7 @@
 //! A modal dialog built on the native `<dialog>` element, which traps focus, closes on Esc and restores focus. The
 //! content is mounted only while the dialog is open.
 
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::html;
 use leptos::prelude::*;
 

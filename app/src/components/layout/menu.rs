@@ -1,7 +1,7 @@
 //! A menu button with keyboard support (arrows, Home, End, Escape). Focus returns to the button on close, and the list
 //! is mounted only while it is open.
 
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 use leptos::{ev, html};
 use wasm_bindgen::JsCast;

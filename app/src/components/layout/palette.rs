@@ -3,7 +3,7 @@
 //! It offers only pages that the user may see, and only actions that those pages also offer.
 
 use super::dialog::Dialog;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
 use crate::session::Session;
@@ -90,7 +90,7 @@ fn page_entries(rights: &Rights) -> Vec<PaletteEntry> {
         page("Approvals", routes::APPROVALS),
         page("Backups", routes::BACKUPS),
     ];
-    let gated = [
+    let restricted_entries = [
         (Action::RunDangerous, "Install a cluster", ACTION_KIND, routes::INSTALL),
         (Action::RunDangerous, "Adopt a cluster", ACTION_KIND, routes::ADOPT),
         (Action::ManageHosts, "Add hosts", ACTION_KIND, routes::ADD_HOSTS),
@@ -99,7 +99,7 @@ fn page_entries(rights: &Rights) -> Vec<PaletteEntry> {
     let is_allowed = |action: Action| rights.allows(action, &Scope::Global);
     let settings = routes::SETTINGS_PAGES.into_iter().filter(|(.., action)| action.is_none_or(is_allowed));
     entries.extend(settings.map(|(href, label, _)| palette_entry(label, "Settings", href)));
-    let allowed = gated.into_iter().filter(|(action, ..)| is_allowed(*action));
+    let allowed = restricted_entries.into_iter().filter(|(action, ..)| is_allowed(*action));
     entries.extend(allowed.map(|(_, label, kind, href)| palette_entry(label, kind, href)));
     entries
 }
@@ -131,7 +131,7 @@ pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
     let query = RwSignal::new(String::new());
     let selected = RwSignal::new(0usize);
     // Track only the cluster names. A `ClusterView` changes on every poll, which would re-render all entries.
-    let clusters = memo(move || if palette.open.get() { live.names() } else { Vec::new() });
+    let clusters = memo(move || if palette.open.get() { live.cluster_names() } else { Vec::new() });
     let results = memo(move || {
         if !palette.open.get() {
             return Vec::new();

@@ -5,7 +5,7 @@
 
 use crate::clock::Clock;
 use crate::components::forms::{Button, ButtonVariant};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::session::Session;
 use leptos::prelude::*;
 use quorate_domain::Timestamp;

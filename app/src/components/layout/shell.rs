@@ -9,7 +9,7 @@ use super::shortcuts::{Shortcuts, ShortcutsDialog};
 use super::toast::ToastList;
 use crate::components::auth::reauth::{Reauth, ReauthDialog};
 use crate::components::display::Icon;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::{Live, StreamState};
 use crate::navigate::Navigator;
 use crate::session::Session;
@@ -61,7 +61,7 @@ fn sidebar(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyVie
     let live = Live::get();
     let session = Session::get();
     let entry = move |href: &'static str, icon: Icon, label: &'static str, count: Option<Signal<usize>>| {
-        let aria_current = move || path.with(|path| routes::is_in_section(href, path)).then_some("page");
+        let aria_current = move || path.with(|path| routes::is_in_sidebar_section(href, path)).then_some("page");
         let count =
             move || count.map(|c| c.get()).filter(|n| *n > 0).map(|n| view! { <span class="rail-count">{n}</span> });
         view! {
@@ -69,7 +69,7 @@ fn sidebar(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyVie
         }
         .boxed()
     };
-    let unfinished = memo(move || live.unfinished_operations() + live.pending_approvals()).into();
+    let unfinished = memo(move || live.unfinished_operation_count() + live.pending_approval_count()).into();
     view! {
         <header class="rail">
             <a class="rail-name" href=routes::FLEET>"Quorate"</a>

@@ -3,7 +3,7 @@
 //! Shortcuts never intercept typing. Every shortcut in the app must be listed in the dialog.
 
 use super::dialog::Dialog;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::session::Session;
 use leptos::ev;
 use leptos::prelude::*;

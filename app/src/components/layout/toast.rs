@@ -1,7 +1,7 @@
 //! Short success notifications. They use `aria-live="polite"` and disappear automatically, so a toast must never be the
 //! only report of an error.
 
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 use std::time::Duration;
 

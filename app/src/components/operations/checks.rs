@@ -2,7 +2,7 @@
 
 use crate::components::display::{Tone, badge};
 use crate::components::manual::manual_link;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 use quorate_domain::manual::section_for_check;
 use quorate_domain::operations::OperationKind;
@@ -55,7 +55,7 @@ pub(crate) fn check_list(checks: &[Check], with_subject: bool) -> AnyView {
     check_list_for_operation(None, checks, with_subject)
 }
 
-/// Like `check_list`, for a plan of `kind`, which selects the manual's section for a check that has none of its own.
+/// Like `check_list`. A failed check without its own manual section links to the section of the operation `kind`.
 pub(crate) fn check_list_for_operation(kind: Option<OperationKind>, checks: &[Check], with_subject: bool) -> AnyView {
     let (passed, problems): (Vec<Check>, Vec<Check>) =
         sort_by_severity(checks).into_iter().partition(|c| c.verdict == Verdict::Pass);

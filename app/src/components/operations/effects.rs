@@ -2,7 +2,7 @@
 
 use crate::components::display::Icon;
 use crate::components::display::diff::{diff_view, summary};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::format;
 use leptos::prelude::*;
 use quorate_domain::operations::plan::EffectView;
@@ -67,8 +67,8 @@ fn effect_row(effect: &EffectView) -> AnyView {
             </li>
         }
         .boxed(),
-        EffectView::Record { description: what } => {
-            view! { <li class="effect"><span class="effect-host">{Icon::Info.view()}"console"</span><p>{what.clone()}</p></li> }.boxed()
+        EffectView::Record { description: record_text } => {
+            view! { <li class="effect"><span class="effect-host">{Icon::Info.view()}"console"</span><p>{record_text.clone()}</p></li> }.boxed()
         }
     }
 }

@@ -3,13 +3,13 @@
 
 use super::checks;
 use super::steps::step_list;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Icon, Note, ProblemBox, Tone, badge, copy_text, text_note};
 use crate::components::forms::{Button, ButtonVariant, Field};
 use crate::components::layout::Toasts;
 use crate::components::layout::print::{print_button, print_header};
 use crate::components::manual::manual_link;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
 use crate::session::Session;
@@ -47,7 +47,7 @@ fn is_safe_removal(plan: &PlanView, view: &ClusterView) -> bool {
     let verdict = member.map(|member| view.roster().evaluate(&MembershipChange::Remove(member)));
     plan.kind == OperationKind::RemoveMember.name()
         && quorum_check_passed
-        && verdict.is_some_and(|verdict| verdict.refused.is_none() && verdict.after.can_lose() > 0)
+        && verdict.is_some_and(|verdict| verdict.refused.is_none() && verdict.after.tolerated_failures() > 0)
 }
 
 /// The name that the user must type before `plan` starts. `None` if no confirmation is needed, as for a safe member
@@ -78,8 +78,8 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
     let changed = RwSignal::new(false);
     let (confirmation, reason) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
     let live = Live::get();
-    let required = memo(move || plan.with(|p| confirmation_name(p, live)));
-    let task = Task::new();
+    let required_name = memo(move || plan.with(|p| confirmation_name(p, live)));
+    let task = RequestTask::new();
     let navigator = Navigator::get();
     let on_started = Callback::new(move |id: OperationId| {
         navigator.go(routes::operation(&id));
@@ -89,7 +89,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
     });
     let start = Callback::new(move |()| {
         // The API always expects the confirmation name, so fill it in if the user does not have to type it.
-        let name = if required.with_untracked(Option::is_some) {
+        let name = if required_name.with_untracked(Option::is_some) {
             confirmation.get_untracked()
         } else {
             plan.with_untracked(|p| p.confirm.clone()).unwrap_or_default()
@@ -110,9 +110,9 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
             Ok(())
         });
     });
-    let confirm = move || required.get().map(|name| confirm_field(&name, confirmation, task));
+    let confirm = move || required_name.get().map(|name| confirm_field(&name, confirmation, task));
     let can_start = Signal::derive(move || {
-        plan.with(PlanView::can_start) && required.get().is_none_or(|name| name == confirmation.read().trim())
+        plan.with(PlanView::can_start) && required_name.get().is_none_or(|name| name == confirmation.read().trim())
     });
     // If the two-person rule was enabled after planning, the server reports an error on the `reason` field. Show that
     // field.
@@ -153,7 +153,7 @@ fn plan_changed_note() -> AnyView {
     text_note(Tone::Risk, "The operation did not start because the plan has changed. Review the updated plan.")
 }
 
-fn approval_fields(reason: RwSignal<String>, task: Task) -> AnyView {
+fn approval_fields(reason: RwSignal<String>, task: RequestTask) -> AnyView {
     view! {
         <Note tone=Tone::Info title="Approval required">
             <p>"The two-person rule applies to this cluster. The operation starts when another authorized \
@@ -164,7 +164,7 @@ fn approval_fields(reason: RwSignal<String>, task: Task) -> AnyView {
     .boxed()
 }
 
-fn confirm_field(name: &str, confirmation: RwSignal<String>, task: Task) -> AnyView {
+fn confirm_field(name: &str, confirmation: RwSignal<String>, task: RequestTask) -> AnyView {
     let name = name.to_owned();
     view! {
         <p>"To confirm, type "<strong>{name}</strong>"."</p>
@@ -173,10 +173,10 @@ fn confirm_field(name: &str, confirmation: RwSignal<String>, task: Task) -> AnyV
     .boxed()
 }
 
-/// One box with a plan's warnings, or with those of them that are only notes.
-fn warning_box(plan: &PlanView, is_note: bool) -> Option<AnyView> {
-    let (class, icon) = if is_note { ("note tone-info", Icon::Info) } else { ("note tone-risk", Icon::Risk) };
-    let texts = plan.warnings.iter().filter(|text| plan.notes.contains(text) == is_note);
+/// Renders the plan's informational notes if `notes_only` is set, and otherwise its remaining warnings.
+fn warning_box(plan: &PlanView, notes_only: bool) -> Option<AnyView> {
+    let (class, icon) = if notes_only { ("note tone-info", Icon::Info) } else { ("note tone-risk", Icon::Risk) };
+    let texts = plan.warnings.iter().filter(|text| plan.notes.contains(text) == notes_only);
     let items: Vec<AnyView> = texts.map(|text| view! { <li>{text.clone()}</li> }.boxed()).collect();
     (!items.is_empty()).then(|| view! { <div class=class>{icon.view()}<ul>{items}</ul></div> }.boxed())
 }

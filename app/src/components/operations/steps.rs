@@ -80,7 +80,7 @@ impl LiveOperation {
         let skippable: Vec<bool> = self.detail.plan.steps.iter().map(|step| step.skippable).collect();
         available_actions(&progress, &skippable, self.detail.plan.point_of_no_return)
             .into_iter()
-            .filter(|choice| access::allows(self.role, required_permission(*choice)))
+            .filter(|action| access::allows(self.role, required_permission(*action)))
             .collect()
     }
 
@@ -97,8 +97,8 @@ impl LiveOperation {
 }
 
 /// Returns the permission that an action on an operation requires.
-pub(crate) fn required_permission(choice: OperationAction) -> Action {
-    match choice {
+pub(crate) fn required_permission(action: OperationAction) -> Action {
+    match action {
         OperationAction::Retry | OperationAction::Cancel => Action::ControlOperations,
         OperationAction::Proceed | OperationAction::Skip | OperationAction::Undo | OperationAction::FinishManually => {
             Action::OverrideOperations
@@ -107,7 +107,7 @@ pub(crate) fn required_permission(choice: OperationAction) -> Action {
 }
 
 /// Appends the lines that are not present yet, and drops the oldest lines beyond `MAX_OUTPUT_LINES`.
-pub(crate) fn add_lines(lines: &mut Vec<OutputLine>, new_lines: impl IntoIterator<Item = OutputLine>) {
+pub(crate) fn append_new_lines(lines: &mut Vec<OutputLine>, new_lines: impl IntoIterator<Item = OutputLine>) {
     for line in new_lines {
         if lines.last().is_none_or(|last| last.seq < line.seq) {
             lines.push(line);
@@ -157,7 +157,7 @@ pub(crate) fn step_times(log: &[LogEntry], step: u32) -> Option<(Timestamp, Opti
     times
 }
 
-pub(crate) fn step_label(state: StepState) -> (Tone, &'static str) {
+pub(crate) fn step_tone_and_label(state: StepState) -> (Tone, &'static str) {
     match state {
         StepState::Waiting => (Tone::Quiet, "pending"),
         StepState::Running => (Tone::Busy, "running"),
@@ -186,7 +186,7 @@ impl OperationSignals {
             .map(|step| {
                 let mut lines = Vec::new();
                 let step_lines = run.detail.output.iter().filter(|line| line.step as usize == step);
-                add_lines(&mut lines, step_lines.cloned());
+                append_new_lines(&mut lines, step_lines.cloned());
                 RwSignal::new(lines)
             })
             .collect();
@@ -200,7 +200,7 @@ impl OperationSignals {
                     let new_lines: Vec<OutputLine> =
                         lines.iter().filter(|l| l.step as usize == step).cloned().collect();
                     if !new_lines.is_empty() {
-                        signal.update(|lines| add_lines(lines, new_lines));
+                        signal.update(|lines| append_new_lines(lines, new_lines));
                     }
                 }
             }
@@ -324,10 +324,10 @@ mod tests {
             text: String::new(),
         };
         let mut lines: Vec<OutputLine> = Vec::new();
-        add_lines(&mut lines, (1..=3).map(line));
-        add_lines(&mut lines, (2..=4).map(line));
+        append_new_lines(&mut lines, (1..=3).map(line));
+        append_new_lines(&mut lines, (2..=4).map(line));
         assert_eq!(lines.iter().map(|l| l.seq).collect::<Vec<_>>(), [1, 2, 3, 4]);
-        add_lines(&mut lines, (5..=2000).map(line));
+        append_new_lines(&mut lines, (5..=2000).map(line));
         assert_eq!((lines.len(), lines[0].seq), (MAX_OUTPUT_LINES, 2001 - MAX_OUTPUT_LINES as i64));
     }
 

@@ -9,8 +9,8 @@ pub(crate) use second_factor::{SecondFactorCode, SecondFactorEnrolment};
 
 use crate::components::display::{ProblemBox, problem_view};
 use crate::components::forms::{Button, ButtonVariant, Field, prevent_default};
-use crate::components::{Task, load};
-use crate::data::{Boxed, PageData, memo};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, PageData, memo};
 use crate::error::AppError;
 use crate::pages::navigate_with_reload;
 use crate::session::SecretInput;
@@ -38,8 +38,8 @@ pub(crate) fn Login() -> AnyView {
         });
     };
     let login_options = PageData::new(rpc::access::login_options);
-    card("Log in", rpc::access::LogIn::PATH, submit, view! {
-        {load(login_options, move |login_options| sso_option(login_options, next))}
+    form_card("Log in", rpc::access::LogIn::PATH, submit, view! {
+        {load(login_options, move |login_options| sso_login_section(login_options, next))}
         <Field label="Name" name="name" autocomplete="username" value=name error=task.field_error("name")/>
         <Field label="Password" name="password" kind="password" autocomplete="current-password" value=password error=task.field_error("password")/>
         <input type="hidden" name="next" value=move || next.get()/>
@@ -49,7 +49,7 @@ pub(crate) fn Login() -> AnyView {
 }
 
 /// The single sign-on button, and the error of the last failed single sign-on attempt.
-fn sso_option(login_options: rpc::access::SsoLoginOptions, next: Memo<String>) -> AnyView {
+fn sso_login_section(login_options: rpc::access::SsoLoginOptions, next: Memo<String>) -> AnyView {
     let show_error = use_query_map().with_untracked(|query| query.get_str("refused").is_some());
     let error = login_options
         .sso_error
@@ -106,8 +106,8 @@ pub(crate) fn Setup() -> AnyView {
             Ok(())
         });
     };
-    card("Set up this console", rpc::access::RedeemSetup::PATH, submit, view! {
-        {setup_progress(0)}
+    form_card("Set up this console", rpc::access::RedeemSetup::PATH, submit, view! {
+        {setup_step_indicator(0)}
         <Field label="One-time code" name="code" mono=true value=code error=task.field_error("code") hint="Printed in the terminal, or saved in the file named there. Expires after 30 minutes."/>
         <Field label="Name" name="name" autocomplete="username" value=name error=task.field_error("name") hint="Login name of the first admin."/>
         <Field label="Password" name="password" kind="password" autocomplete="new-password" value=password error=task.field_error("password") hint="At least 12 characters. A passphrase is recommended."/>
@@ -129,7 +129,7 @@ pub(crate) fn Invite() -> AnyView {
             Ok(())
         });
     };
-    card("Choose your password", rpc::access::RedeemInvite::PATH, submit, view! {
+    form_card("Choose your password", rpc::access::RedeemInvite::PATH, submit, view! {
         <Field label="One-time code" name="code" mono=true value=code error=task.field_error("code") hint="From the admin who invited you."/>
         <Field label="Password" name="password" kind="password" autocomplete="new-password" value=password error=task.field_error("password") hint="At least 12 characters. A passphrase is recommended."/>
         <ProblemBox problem=task.general_error()/>
@@ -138,7 +138,7 @@ pub(crate) fn Invite() -> AnyView {
 }
 
 /// Shows the three setup steps and marks the `current` one.
-pub(crate) fn setup_progress(current: usize) -> AnyView {
+pub(crate) fn setup_step_indicator(current: usize) -> AnyView {
     let steps = ["Admin account", "Console SSH key", "Hosts"];
     let items = steps
         .into_iter()
@@ -148,7 +148,7 @@ pub(crate) fn setup_progress(current: usize) -> AnyView {
     view! { <ol class="setup-steps" aria-label="Setup">{items}</ol> }.boxed()
 }
 
-fn card(title: &'static str, action: &'static str, submit: impl Fn() + 'static, fields: AnyView) -> AnyView {
+fn form_card(title: &'static str, action: &'static str, submit: impl Fn() + 'static, fields: AnyView) -> AnyView {
     let form = view! {
         <form class="form" method="post" action=action on:submit=prevent_default(submit)>
             {fields}
@@ -178,8 +178,8 @@ fn redirect_path() -> Memo<String> {
 }
 
 /// Creates a task that starts with the error of a form that was posted without WebAssembly, if there is one.
-fn task_with_form_error(path: &'static str) -> Task {
-    let task = Task::new();
+fn task_with_form_error(path: &'static str) -> RequestTask {
+    let task = RequestTask::new();
     let failed = use_context::<ServerActionError>().filter(|error| error.path() == path);
     if let Some(error) = failed {
         let AppError(problem) = ServerFnUrlError::<AppError>::decode_err(error.err());

@@ -10,8 +10,8 @@ use crate::components::auth::enrolment::CODE_HINT;
 use crate::components::display::{CopyBox, Tone, badge, narrow_panel, time};
 use crate::components::forms::{Field, form, submit_button};
 use crate::components::layout::Toasts;
-use crate::components::{Task, load};
-use crate::data::{Boxed, PageData, memo};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, PageData, memo};
 use crate::pages::{navigate_with_reload, page_head};
 use crate::session::{SecretInput, Session};
 use crate::{routes, rpc};
@@ -46,7 +46,7 @@ pub(crate) fn Account() -> AnyView {
     let reload = Callback::new(move |()| sessions.refetch());
     view! {
         {header()}
-        {password_panel(reload)}
+        {password_and_console_panels(reload)}
         {second_factor::panel()}
         {time_zone::panel()}
         <section class="panel" aria-label="Your sessions">
@@ -58,11 +58,11 @@ pub(crate) fn Account() -> AnyView {
     .boxed()
 }
 
-fn password_panel(on_change: Callback<()>) -> AnyView {
+fn password_and_console_panels(on_change: Callback<()>) -> AnyView {
     let session = Session::get();
     let serving = PageData::new(rpc::serving::get_serving);
     let [current, new, code] = std::array::from_fn(|_| RwSignal::new(String::new()));
-    let task = Task::new();
+    let task = RequestTask::new();
     let toasts = Toasts::get();
     let save = Callback::new(move |()| {
         let [old_password, new_password] = [current, new].map(|field| SecretInput::new(field.get_untracked()));
@@ -100,15 +100,15 @@ fn password_panel(on_change: Callback<()>) -> AnyView {
             <p class="muted">"Logged in as "{session.name()}", "{session.role().map(|r| r.to_string())}"."</p>
             {password_form}
         </section>
-        {narrow_panel("This console", load(serving, serving_info))}
+        {narrow_panel("This console", load(serving, serving_info_view))}
     }
     .boxed()
 }
 
 /// Shows the console's URL and its TLS certificate, with a fingerprint to verify.
-fn serving_info(serving: ServingInfo) -> AnyView {
+fn serving_info_view(serving: ServingInfo) -> AnyView {
     let certificate = match serving.certificate {
-        Some(certificate) => certificate_facts(certificate),
+        Some(certificate) => certificate_view(certificate),
         None => view! {
             <p class="muted">"The console serves plain HTTP, either on localhost only or behind a TLS proxy."</p>
         }
@@ -121,7 +121,7 @@ fn serving_info(serving: ServingInfo) -> AnyView {
     .boxed()
 }
 
-fn certificate_facts(certificate: ServedCertificate) -> AnyView {
+fn certificate_view(certificate: ServedCertificate) -> AnyView {
     let (clock, until) = (Clock::get(), certificate.not_after);
     let is_expired = memo(move || until <= clock.now());
     let description = if certificate.self_signed {

@@ -7,8 +7,8 @@ use crate::components::forms::{
     Button, ButtonVariant, CheckBox, Field, Select, TextArea, prevent_default, select_options,
 };
 use crate::components::layout::Toasts;
-use crate::components::{Task, load};
-use crate::data::{Boxed, PageData};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, PageData};
 use crate::error::AppError;
 use crate::pages::auth::settings;
 use crate::rpc;
@@ -59,7 +59,7 @@ struct OidcForm {
     label: RwSignal<String>,
     passwords: RwSignal<String>,
     test_result: RwSignal<Option<OidcTestResult>>,
-    task: Task,
+    task: RequestTask,
     toasts: Toasts,
 }
 
@@ -81,7 +81,7 @@ impl OidcForm {
             label: RwSignal::new(settings.label.clone()),
             passwords: RwSignal::new(passwords.to_owned()),
             test_result: RwSignal::new(None),
-            task: Task::new(),
+            task: RequestTask::new(),
             toasts: Toasts::get(),
         }
     }

@@ -8,8 +8,8 @@ use crate::clock::Clock;
 use crate::components::display::{Cell, Column, DataTable, Row, RowAction, Tone, empty_state};
 use crate::components::forms::{ButtonVariant, ConfirmDialog};
 use crate::components::layout::Toasts;
-use crate::components::{Task, load};
-use crate::data::{Boxed, PageData};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, PageData};
 use crate::pages::auth::settings;
 use crate::rpc::tokens::TokensPage;
 use crate::session::Session;
@@ -92,10 +92,10 @@ pub(crate) fn Tokens() -> AnyView {
     view! {
         {settings::header()}
         {load(data, move |page: TokensPage| {
-            let choices = create::TokenFormOptions { clusters: page.clusters.clone(), service_users: page.service_users.clone() };
+            let form_options = create::TokenFormOptions { clusters: page.clusters.clone(), service_users: page.service_users.clone() };
             view! {
                 {token_list(page, reload)}
-                {create::panel(choices, reload)}
+                {create::panel(form_options, reload)}
             }.into_any()
         })}
     }
@@ -122,7 +122,7 @@ fn token_list(page: TokensPage, reload: Callback<()>) -> AnyView {
     let title = Signal::derive(move || {
         selected.with(|token| token.as_ref().map_or(String::new(), |token| format!("Revoke the token {}?", token.name)))
     });
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let revoke = task.callback_for_selected(selected, move |token| async move {
         rpc::tokens::revoke_token(token.id).await?;
         toasts.show("Token revoked");

@@ -10,8 +10,8 @@ mod service_accounts;
 use crate::components::display::{Cell, Column, CopyBox, DataTable, Row, RowAction, Tone, narrow_panel};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, form, submit_button};
 use crate::components::layout::Dialog;
-use crate::components::{Task, load};
-use crate::data::{Boxed, PageData};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, PageData};
 use crate::pages::auth::settings;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -86,10 +86,10 @@ pub(crate) fn Users() -> AnyView {
     view! {
         {settings::header()}
         {load(data, move |page: rpc::users::UsersPage| view! {
-            {list(page.users, reload, invite_link)}
+            {user_tables(page.users, reload, invite_link)}
             <section class="panel" aria-label="Active sessions">
                 <div class="panel-head"><h2>"Active sessions"</h2></div>
-                {settings::sessions::all_sessions(page.sessions, reload)}
+                {settings::sessions::all_sessions_table(page.sessions, reload)}
             </section>
             {policy::panel(page.policy)}
         }.into_any())}
@@ -105,7 +105,7 @@ fn show_invite_link(invite_link: RwSignal<Option<InviteLink>>, code: OneTimeCode
     invite_link.set(Some(InviteLink { link, expires_at: code.expires_at }));
 }
 
-fn list(users: Vec<UserSummary>, reload: Callback<()>, invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
+fn user_tables(users: Vec<UserSummary>, reload: Callback<()>, invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
     let (humans, service_accounts): (Vec<UserSummary>, Vec<UserSummary>) =
         users.iter().cloned().partition(|user| user.kind.can_log_in());
     let rows: Vec<Row> = humans.iter().map(row).collect();
@@ -136,7 +136,7 @@ fn list(users: Vec<UserSummary>, reload: Callback<()>, invite_link: RwSignal<Opt
 #[component]
 fn InviteForm(reload: Callback<()>, invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
     let (name, role) = (RwSignal::new(String::new()), RwSignal::new(Role::Viewer.to_string()));
-    let task = Task::new();
+    let task = RequestTask::new();
     let invite = task.callback(move || async move {
         let selected_role: Role = role.get_untracked().parse().unwrap_or(Role::Viewer);
         let code = rpc::users::invite_user(name.get_untracked(), selected_role).await?;

@@ -3,11 +3,11 @@
 //! Irreversible actions need confirmation. Actions that the user is not permitted to run are hidden.
 
 use super::drill_host::DrillHostSelect;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Icon, ProblemBox, RowAction};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, ConfirmDialog};
 use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::session::Session;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -173,7 +173,7 @@ pub(super) struct SnapshotDialogs {
     snapshots: RwSignal<Vec<Snapshot>>,
     vaults: RwSignal<Vec<Vault>>,
     /// The request started from the action list. Deletion has its own task.
-    task: Task,
+    task: RequestTask,
     toasts: Toasts,
 }
 
@@ -181,7 +181,7 @@ impl SnapshotDialogs {
     /// Creates the dialogs for a snapshot list. The results of actions are written back to `snapshots`.
     pub(super) fn new(snapshots: RwSignal<Vec<Snapshot>>, vaults: RwSignal<Vec<Vault>>) -> Self {
         let (selected, deleting) = (RwSignal::new(None), RwSignal::new(None));
-        let (record_only, drill_host, task) = (RwSignal::new(false), DrillHostSelect::new(None), Task::new());
+        let (record_only, drill_host, task) = (RwSignal::new(false), DrillHostSelect::new(None), RequestTask::new());
         Self { selected, deleting, record_only, drill_host, snapshots, vaults, task, toasts: Toasts::get() }
     }
 
@@ -263,14 +263,14 @@ impl SnapshotDialogs {
                 Ok(())
             }),
             SnapshotAction::Verify => self.task.run(move || async move {
-                self.replace(rpc::snapshots::check_snapshot(id).await?);
+                self.replace_snapshot(rpc::snapshots::check_snapshot(id).await?);
                 self.close_with_toast("Verification started. The snapshot's state shows the result");
                 Ok(())
             }),
             SnapshotAction::Protect(protected) => {
                 let protected = *protected;
                 self.task.run(move || async move {
-                    self.replace(rpc::snapshots::protect_snapshot(id, protected).await?);
+                    self.replace_snapshot(rpc::snapshots::protect_snapshot(id, protected).await?);
                     self.close_with_toast(if protected { "Snapshot protected" } else { "Snapshot unprotected" });
                     Ok(())
                 });
@@ -285,7 +285,7 @@ impl SnapshotDialogs {
     }
 
     /// Replaces a snapshot in the list with the version that the server returned.
-    fn replace(self, updated: Snapshot) {
+    fn replace_snapshot(self, updated: Snapshot) {
         let _ = self.snapshots.try_update(|snapshots| {
             if let Some(existing) = snapshots.iter_mut().find(|existing| existing.id == updated.id) {
                 *existing = updated;
@@ -299,7 +299,7 @@ impl SnapshotDialogs {
     }
 
     fn delete_dialog(self) -> AnyView {
-        let (open, task) = (dialog_open_signal(self.deleting), Task::new());
+        let (open, task) = (dialog_open_signal(self.deleting), RequestTask::new());
         let name = memo(move || self.deleting.with(|s| s.as_ref().map_or(String::new(), |s| s.name.clone())));
         let delete = task.callback_for_selected(self.deleting, move |deleted| async move {
             rpc::snapshots::delete_snapshot(deleted.id.clone(), self.record_only.get_untracked()).await?;

@@ -8,10 +8,10 @@ use super::{continuous, drills, schedules, status_list, vaults};
 use crate::clock::Clock;
 use crate::components::clusters::backup_status;
 use crate::components::display::{Icon, ProblemBox, panel_head};
-use crate::components::forms::{Button, ButtonVariant, Select, close_button, open_button};
+use crate::components::forms::{Button, ButtonVariant, Select, close_dialog_button, open_dialog_button};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::{Task, keyed};
-use crate::data::{Boxed, memo};
+use crate::components::{RequestTask, keyed};
+use crate::data::{BoxedView, memo};
 use crate::live::Live;
 use crate::rpc::continuous_backup::RecordingPage;
 use crate::rpc::snapshots::BackupPage;
@@ -40,7 +40,7 @@ pub(crate) fn cluster_backups_view(
     let reload_health = Callback::new(move |()| live.backups().refresh());
     let uploading = RwSignal::new(false);
     let upload =
-        Session::get().can_in(Some(cluster), Action::ManageSnapshots).then(|| open_button("Upload…", uploading));
+        Session::get().can_in(Some(cluster), Action::ManageSnapshots).then(|| open_dialog_button("Upload…", uploading));
     view! {
         {status_panel(cluster, list, vaults)}
         {continuous::panels(cluster, recording, vaults, list)}
@@ -94,7 +94,7 @@ fn status_panel(cluster: &ClusterId, list: SnapshotList, vaults: RwSignal<Vec<Va
         let is_in_progress = |snapshot: &&Snapshot| snapshot.state == SnapshotState::Taking;
         list.snapshots.with(|snapshots| snapshots.iter().filter(is_in_progress).cloned().collect::<Vec<_>>())
     });
-    let cancel_task = Task::new();
+    let cancel_task = RequestTask::new();
     let can_take = Session::get().can_in(Some(cluster), Action::TakeSnapshots);
     view! {
         <section class="panel" aria-label="Backups">
@@ -121,7 +121,7 @@ fn progress_text(snapshot: &Snapshot) -> String {
     format!("{} of {}{source}", format::bytes(received), format::bytes(total))
 }
 
-fn progress(snapshot: &Snapshot, in_progress: Memo<Vec<Snapshot>>, cancel_task: Option<Task>) -> AnyView {
+fn progress(snapshot: &Snapshot, in_progress: Memo<Vec<Snapshot>>, cancel_task: Option<RequestTask>) -> AnyView {
     let id = snapshot.id.clone();
     let current = memo(move || {
         in_progress.with(|snapshots| {
@@ -153,7 +153,7 @@ fn progress(snapshot: &Snapshot, in_progress: Memo<Vec<Snapshot>>, cancel_task: 
 
 /// The button that takes a snapshot. If there are several backup storage locations, a dialog asks which to use.
 fn take_snapshot_button(cluster: StoredValue<ClusterId>, list: SnapshotList, vaults: RwSignal<Vec<Vault>>) -> AnyView {
-    let (dialog_open, task, toasts) = (RwSignal::new(false), Task::new(), Toasts::get());
+    let (dialog_open, task, toasts) = (RwSignal::new(false), RequestTask::new(), Toasts::get());
     let vault = RwSignal::new(String::new());
     let start = task.callback(move || async move {
         let vault = vault.with_untracked(|vault| vault.parse::<VaultId>().ok());
@@ -185,7 +185,7 @@ fn take_snapshot_button(cluster: StoredValue<ClusterId>, list: SnapshotList, vau
             <ProblemBox problem=task.problem/>
             <div class="form-actions">
                 <Button label="Take snapshot" variant=ButtonVariant::Primary busy=task.busy on_press=start/>
-                {close_button("Cancel", dialog_open)}
+                {close_dialog_button("Cancel", dialog_open)}
             </div>
         </Dialog>
     }

@@ -5,14 +5,14 @@
 
 mod presentation;
 
-use super::schedule_form::{browser_time_zone, cron_field, next_runs};
+use super::schedule_form::{browser_time_zone, cron_field, next_runs_preview};
 use super::{cron, status_list};
 use crate::clock::Clock;
 use crate::components::display::{Column, CopyBox, DataTable, ProblemBox, panel_head, table_or_empty, time};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, link_button, prevent_default};
 use crate::components::layout::Toasts;
-use crate::components::{Task, load};
-use crate::data::{Boxed, PageData, memo, refresh_signal};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, PageData, memo, refresh_signal};
 use crate::error::AppError;
 use crate::live::Live;
 use crate::pages::auth::settings;
@@ -132,7 +132,7 @@ fn restored_note(state: LiveConsoleBackups) -> AnyView {
 }
 
 fn back_up_now_button(state: LiveConsoleBackups) -> AnyView {
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let on_press = task.callback(move || async move {
         let backup = rpc::console::back_up_console(None).await?;
         state.reload();
@@ -169,7 +169,7 @@ struct ConsoleScheduleForm {
     time_zone: RwSignal<String>,
     keep: RwSignal<String>,
     enabled: RwSignal<bool>,
-    task: Task,
+    task: RequestTask,
     toasts: Toasts,
 }
 
@@ -188,7 +188,7 @@ impl ConsoleScheduleForm {
             time_zone: text(spec.as_ref().map_or("UTC".to_owned(), |spec| spec.time_zone.clone())),
             keep: text(spec.as_ref().map_or(DEFAULT_BACKUPS_TO_KEEP.to_owned(), |spec| spec.keep.to_string())),
             enabled: RwSignal::new(spec.as_ref().is_some_and(|spec| spec.enabled)),
-            task: Task::new(),
+            task: RequestTask::new(),
             toasts: Toasts::get(),
         };
         // Only the browser knows its time zone, so set it after hydration.
@@ -241,7 +241,7 @@ impl ConsoleScheduleForm {
                     <CheckBox label="Back up the console automatically" name="copies_enabled" value=self.enabled/>
                     {cron_field("Frequency", "copies", &cron::SNAPSHOT_PRESETS, self.cron, self.task.field_error("cron"))}
                     <Field label="Time zone" name="copies_time_zone" value=self.time_zone hint="IANA name, such as Europe/Berlin or UTC" error=self.task.field_error("time_zone")/>
-                    {next_runs(self.cron, self.time_zone)}
+                    {next_runs_preview(self.cron, self.time_zone)}
                     <Select label="Backup storage" name="copies_vault" value=self.vault options=options error=self.task.field_error("vault")/>
                     <p class="field-hint" role="status">{move || vault_warning.get()}</p>
                     <Field label="Backups to keep" name="copies_keep" kind="number" value=self.keep error=self.task.field_error("keep") hint="Older console backups in this storage are deleted. Snapshots are not affected."/>

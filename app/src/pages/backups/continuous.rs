@@ -160,21 +160,26 @@ fn window_rows(windows: &[RestoreWindow]) -> Vec<Row> {
         let cells = vec![state, Cell::Text(format::time(from)), Cell::Text(format::time(to)), revisions];
         rows.push(Row { key: rows.len().to_string(), cells });
     };
-    let mut later: Option<&RestoreWindow> = None;
+    let mut newer_window: Option<&RestoreWindow> = None;
     for window in windows.iter().rev() {
-        if let Some(later) = later {
-            let label = if later.timeline == window.timeline { "Gap" } else { "Gap, new timeline" };
-            add(Cell::badge(Tone::Risk, label), window.to_time.min(later.from_time), later.from_time, Cell::Empty);
+        if let Some(newer_window) = newer_window {
+            let label = if newer_window.timeline == window.timeline { "Gap" } else { "Gap, new timeline" };
+            add(
+                Cell::badge(Tone::Risk, label),
+                window.to_time.min(newer_window.from_time),
+                newer_window.from_time,
+                Cell::Empty,
+            );
         }
-        let revisions = Cell::Text(revision_span(window.from_revision.0, window.to_revision.0));
+        let revisions = Cell::Text(revision_range_text(window.from_revision.0, window.to_revision.0));
         add(Cell::badge(Tone::Ok, "Restorable"), window.from_time, window.to_time, revisions);
-        later = Some(window);
+        newer_window = Some(window);
     }
     rows
 }
 
 /// The digits are not grouped, so that a revision can be pasted into a field or into etcdctl.
-fn revision_span(from: u64, to: u64) -> String {
+fn revision_range_text(from: u64, to: u64) -> String {
     if from == to { from.to_string() } else { format!("{from} to {to}") }
 }
 

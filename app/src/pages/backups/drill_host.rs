@@ -4,7 +4,7 @@
 //! appears at this field.
 
 use crate::components::forms::Select;
-use crate::data::{Boxed, refresh_signal};
+use crate::data::{BoxedView, refresh_signal};
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::HostId;

@@ -2,10 +2,10 @@
 //!
 //! The drills are reloaded whenever a snapshot of the cluster changes, because every drill ends with a snapshot update.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone};
 use crate::components::layout::Toasts;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::session::Session;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -71,7 +71,7 @@ fn row(drill: &Drill, can_cancel: bool) -> Row {
 
 /// Renders the panel, or nothing if there are no drills.
 pub(super) fn panel(drills: RwSignal<Vec<Drill>>) -> AnyView {
-    let (session, task, toasts) = (Session::get(), Task::new(), Toasts::get());
+    let (session, task, toasts) = (Session::get(), RequestTask::new(), Toasts::get());
     let can_cancel = move |drill: &Drill| session.can_in(drill.cluster.as_ref(), Action::TakeSnapshots);
     let rows = memo(move || {
         drills.with(|drills| drills.iter().map(|drill| row(drill, can_cancel(drill))).collect::<Vec<_>>())

@@ -2,10 +2,10 @@
 //! the event stream.
 
 use super::actions::{self, SnapshotDialogs};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, empty_state};
 use crate::components::forms::{Button, ButtonVariant};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
 use crate::session::Session;
@@ -172,7 +172,7 @@ pub(super) struct SnapshotList {
     pub(super) state: RwSignal<String>,
     /// Whether older snapshots may exist.
     has_more: RwSignal<bool>,
-    task: Task,
+    task: RequestTask,
 }
 
 impl SnapshotList {
@@ -183,7 +183,7 @@ impl SnapshotList {
             snapshots: RwSignal::new(first_page),
             cluster: RwSignal::new(cluster.map_or_else(String::new, ToString::to_string)),
             state: RwSignal::new(String::new()),
-            task: Task::new(),
+            task: RequestTask::new(),
         };
         let apply = move |message| match message {
             LiveMessage::Snapshot { snapshot } => list.upsert(*snapshot),

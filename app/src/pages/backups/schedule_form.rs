@@ -5,11 +5,11 @@
 
 use super::cron;
 use super::drill_host::DrillHostSelect;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{ProblemBox, Tone, text_note};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, prevent_default};
 use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::error::AppError;
 use crate::rpc;
 use leptos::prelude::*;
@@ -60,7 +60,7 @@ const NUMBER_FIELDS: [(&str, &str); 7] = [
 ];
 
 /// Formats a schedule's retention and jitter values in the order of `NUMBER_FIELDS`.
-fn format_numbers(retention: Retention, jitter_seconds: u32) -> [String; 7] {
+fn format_number_fields(retention: Retention, jitter_seconds: u32) -> [String; 7] {
     let Retention { last, hourly, daily, weekly, monthly, max_age_days } = retention;
     let age = max_age_days.map_or_else(String::new, |days| days.to_string());
     let [last, hourly, daily, weekly, monthly] = [last, hourly, daily, weekly, monthly].map(|n| n.to_string());
@@ -68,7 +68,7 @@ fn format_numbers(retention: Retention, jitter_seconds: u32) -> [String; 7] {
 }
 
 /// Parses retention and jitter, or returns an error for each invalid field.
-fn parse_numbers(inputs: &[String; 7]) -> Result<(Retention, u32), Vec<FieldError>> {
+fn parse_number_fields(inputs: &[String; 7]) -> Result<(Retention, u32), Vec<FieldError>> {
     let mut errors = Vec::new();
     let mut number = |index: usize| {
         let text = inputs[index].trim();
@@ -101,7 +101,7 @@ struct ScheduleForm {
     drill_host: DrillHostSelect,
     numbers: [RwSignal<String>; 7],
     enabled: RwSignal<bool>,
-    task: Task,
+    task: RequestTask,
     toasts: Toasts,
 }
 
@@ -121,17 +121,17 @@ impl ScheduleForm {
             drill_host: DrillHostSelect::new(spec.as_ref().and_then(|spec| spec.drill_host.as_ref())),
             enabled: RwSignal::new(spec.as_ref().is_none_or(|spec| spec.enabled)),
             numbers: spec.map_or_else(
-                || format_numbers(Retention::default(), 0).map(text),
-                |spec| format_numbers(spec.retention, spec.jitter_seconds).map(text),
+                || format_number_fields(Retention::default(), 0).map(text),
+                |spec| format_number_fields(spec.retention, spec.jitter_seconds).map(text),
             ),
-            task: Task::new(),
+            task: RequestTask::new(),
             toasts: Toasts::get(),
         }
     }
 
     fn to_request(self) -> Result<NewSchedule, Problem> {
         let text = |signal: RwSignal<String>| signal.read_untracked().trim().to_owned();
-        let (retention, jitter_seconds) = parse_numbers(&self.numbers.map(text)).map_err(Problem::invalid)?;
+        let (retention, jitter_seconds) = parse_number_fields(&self.numbers.map(text)).map_err(Problem::invalid)?;
         let Ok(vault) = text(self.vault).parse() else {
             return Err(Problem::field("vault", "Select the backup storage"));
         };
@@ -179,7 +179,7 @@ impl ScheduleForm {
             <form class="form" on:submit=submit>
                 {cron_field("Snapshots", "schedule", &cron::SNAPSHOT_PRESETS, self.cron, self.task.field_error("cron"))}
                 <Field label="Time zone" name="schedule_time_zone" value=self.time_zone hint="IANA name, such as Europe/Berlin or UTC" error=self.task.field_error("time_zone")/>
-                {next_runs(self.cron, self.time_zone)}
+                {next_runs_preview(self.cron, self.time_zone)}
                 <Field
                     label=NUMBER_FIELDS[6].1
                     name="schedule_jitter_seconds"
@@ -231,7 +231,7 @@ fn undecryptable_warning(vault: RwSignal<String>, drill_cron: RwSignal<String>, 
 }
 
 /// Shows the next run times of the cron expression, shortly after the user stops typing.
-pub(super) fn next_runs(cron: RwSignal<String>, time_zone: RwSignal<String>) -> AnyView {
+pub(super) fn next_runs_preview(cron: RwSignal<String>, time_zone: RwSignal<String>) -> AnyView {
     let (run_times, latest_request) = (RwSignal::new(None::<Vec<String>>), StoredValue::new(0_u32));
     Effect::new(move |_| {
         let (expression, zone) = (cron.get(), time_zone.get());
@@ -309,25 +309,25 @@ mod tests {
     fn retention_and_jitter_fields_round_trip() {
         let mut spec = sample::schedule().settings;
         assert_eq!(
-            parse_numbers(&format_numbers(spec.retention, spec.jitter_seconds)),
+            parse_number_fields(&format_number_fields(spec.retention, spec.jitter_seconds)),
             Ok((spec.retention, spec.jitter_seconds))
         );
         (spec.retention.max_age_days, spec.retention.last) = (Some(0), 0);
         assert_eq!(
-            parse_numbers(&format_numbers(spec.retention, spec.jitter_seconds)),
+            parse_number_fields(&format_number_fields(spec.retention, spec.jitter_seconds)),
             Ok((spec.retention, spec.jitter_seconds))
         );
     }
 
     #[test]
     fn invalid_numbers_are_field_errors_and_blanks_are_unset() {
-        let mut inputs = format_numbers(Retention::default(), 60);
+        let mut inputs = format_number_fields(Retention::default(), 60);
         inputs[1] = String::new();
         inputs[5] = " ".into();
-        let (retention, _) = parse_numbers(&inputs).expect("numbers");
+        let (retention, _) = parse_number_fields(&inputs).expect("numbers");
         assert_eq!((retention.hourly, retention.max_age_days), (0, None));
         (inputs[2], inputs[6]) = ("x".into(), "-1".into());
-        let errors = parse_numbers(&inputs).expect_err("invalid numbers");
+        let errors = parse_number_fields(&inputs).expect_err("invalid numbers");
         assert_eq!(errors.iter().map(|w| w.field.as_str()).collect::<Vec<_>>(), ["daily", "jitter_seconds"]);
     }
 }

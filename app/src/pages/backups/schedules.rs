@@ -3,11 +3,11 @@
 
 use super::cron;
 use super::schedule_form::{self, ScheduleFormTarget};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, Row, RowAction, Tone, panel_head, table_or_empty};
 use crate::components::forms::{Button, ConfirmDialog};
 use crate::components::layout::{Toasts, dialog_open_signal};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::rpc;
 use crate::session::Session;
 use leptos::prelude::*;
@@ -130,7 +130,7 @@ fn delete_dialog(
     schedules: RwSignal<Vec<Schedule>>,
     on_change: Callback<()>,
 ) -> AnyView {
-    let (open, task, toasts) = (dialog_open_signal(deleting), Task::new(), Toasts::get());
+    let (open, task, toasts) = (dialog_open_signal(deleting), RequestTask::new(), Toasts::get());
     let delete = task.callback_for_selected(deleting, move |schedule| async move {
         rpc::snapshots::delete_schedule(cluster.get_value(), schedule.id.clone()).await?;
         let _ = schedules.try_update(|schedules| schedules.retain(|existing| existing.id != schedule.id));

@@ -10,10 +10,10 @@ use super::list::state_cell;
 use crate::components::display::titled_panel;
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::load;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
-use crate::pages::{load_by_path_id, tab_title};
+use crate::pages::{browser_tab_title, load_by_path_id};
 use crate::session::Session;
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -107,14 +107,15 @@ fn page(snapshot: &Snapshot, vaults: Vec<Vault>, drills: Vec<Drill>) -> AnyView 
     let compare = routes::compare_snapshot(&id, &Key::default());
     let compare =
         move || (can_read && is_good.get()).then(|| link_button(ButtonVariant::Plain, compare.clone(), "Compare…"));
-    let details = move || {
-        page_state.with(|s| vaults.with(|vaults| facts::details(s, vaults.iter().find(|vault| vault.id == s.vault))))
+    let details_view = move || {
+        page_state
+            .with(|s| vaults.with(|vaults| facts::details_view(s, vaults.iter().find(|vault| vault.id == s.vault))))
     };
     let deleted_note = move || {
         page_state.snapshots.with(Vec::is_empty).then(|| view! { <p role="status">"This snapshot was deleted."</p> })
     };
     view! {
-        {tab_title(move || title.clone())}
+        {browser_tab_title(move || title.clone())}
         <header class="page-head">
             <h1 class="snapshot-name"><bdi>{name}</bdi></h1>
             <div class="cluster-health" role="status" aria-live="polite">{move || state.get().map(|state| state.view())}</div>
@@ -124,8 +125,8 @@ fn page(snapshot: &Snapshot, vaults: Vec<Vault>, drills: Vec<Drill>) -> AnyView 
         {move || in_progress.get().then(|| progress(page_state, actions))}
         {actions_panel(page_state, actions)}
         <div class="columns">
-            {titled_panel("Details", details)}
-            {titled_panel("Verification", move || page_state.with(facts::verification))}
+            {titled_panel("Details", details_view)}
+            {titled_panel("Verification", move || page_state.with(facts::verification_view))}
         </div>
         {drills::panel(page_state.drills)}
         {move || (can_read && is_good.get()).then(|| bundle_files::panel(page_state.id.get_value()))}

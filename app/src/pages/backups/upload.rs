@@ -3,11 +3,11 @@
 //! The snapshot is marked as good only if the upload completes and the database is intact. An interrupted or cancelled
 //! upload is discarded.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
-use crate::components::forms::{Field, Select, Upload, close_button};
+use crate::components::forms::{Field, Select, Upload, close_dialog_button};
 use crate::components::layout::{Dialog, Toasts};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::routes;
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -46,7 +46,7 @@ fn content(
     vaults: RwSignal<Vec<Vault>>,
     on_uploaded: Callback<Snapshot>,
 ) -> AnyView {
-    let (upload, task, toasts) = (Upload::new(), Task::new(), Toasts::get());
+    let (upload, task, toasts) = (Upload::new(), RequestTask::new(), Toasts::get());
     let vaults = vaults.with_untracked(|vaults| vault_options(vaults));
     let vault = RwSignal::new(vaults.first().map(|(id, _)| id.clone()).unwrap_or_default());
     let name = RwSignal::new(String::new());
@@ -96,7 +96,7 @@ fn content(
         {upload.view(on_file_selected, "verifying the file")}
         <p class="field-error" role="alert">{move || file_error.get()}</p>
         <ProblemBox problem=task.general_error()/>
-        <div class="form-actions">{close_button("Close", open)}</div>
+        <div class="form-actions">{close_dialog_button("Close", open)}</div>
     }
     .into_any()
 }

@@ -3,13 +3,13 @@
 //! Secrets are write-only: an empty secret field keeps the stored value. The server tests the storage before it saves
 //! the settings.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{
     Button, ButtonVariant, CheckBox, Field, Select, TextArea, prevent_default, select_options,
 };
 use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::error::AppError;
 use crate::rpc;
 use crate::session::SecretInput;
@@ -48,7 +48,7 @@ pub(super) fn dialog(editing: RwSignal<Option<VaultFormTarget>>, on_saved: Callb
 #[derive(Clone, Debug, Default, PartialEq)]
 struct VaultInput {
     name: String,
-    s3: bool,
+    is_s3: bool,
     directory: String,
     endpoint: String,
     region: String,
@@ -75,7 +75,7 @@ impl VaultInput {
             VaultLocation::S3 {
                 endpoint, region, bucket, prefix, access_key_id, ca_certificate, checksums, ..
             } => {
-                input = Self { s3: true, endpoint, region, bucket, prefix, access_key_id, ..input };
+                input = Self { is_s3: true, endpoint, region, bucket, prefix, access_key_id, ..input };
                 input = Self { aws_chain: vault.location.uses_aws_chain(), ca_certificate, checksums, ..input };
             }
         }
@@ -85,7 +85,7 @@ impl VaultInput {
     /// Validates the input and reports all invalid fields at once.
     fn to_request(&self) -> Result<NewVault, Problem> {
         let text = |input: &str| input.trim().to_owned();
-        let vault_location = if self.s3 {
+        let vault_location = if self.is_s3 {
             VaultLocation::S3 {
                 endpoint: text(&self.endpoint),
                 region: text(&self.region),
@@ -158,8 +158,8 @@ struct VaultForm {
     budget: RwSignal<String>,
     recipient: RwSignal<String>,
     identity: RwSignal<String>,
-    forget_identity: RwSignal<bool>,
-    task: Task,
+    remove_identity: RwSignal<bool>,
+    task: RequestTask,
     toasts: Toasts,
 }
 
@@ -171,7 +171,7 @@ impl VaultForm {
             has_identity: vault.as_ref().is_some_and(|vault| vault.has_identity),
             id: StoredValue::new(vault.map(|vault| vault.id)),
             name: text(input.name),
-            kind: text(if input.s3 { "s3" } else { "local" }.to_owned()),
+            kind: text(if input.is_s3 { "s3" } else { "local" }.to_owned()),
             directory: text(input.directory),
             endpoint: text(input.endpoint),
             region: text(input.region),
@@ -186,8 +186,8 @@ impl VaultForm {
             budget: text(input.budget),
             recipient: text(input.recipient),
             identity: text(String::new()),
-            forget_identity: RwSignal::new(false),
-            task: Task::new(),
+            remove_identity: RwSignal::new(false),
+            task: RequestTask::new(),
             toasts: Toasts::get(),
         }
     }
@@ -196,7 +196,7 @@ impl VaultForm {
         let text = |signal: RwSignal<String>| signal.get_untracked();
         VaultInput {
             name: text(self.name),
-            s3: text(self.kind) == "s3",
+            is_s3: text(self.kind) == "s3",
             directory: text(self.directory),
             endpoint: text(self.endpoint),
             region: text(self.region),
@@ -225,7 +225,7 @@ impl VaultForm {
             let uses_key = matches!(vault.location, VaultLocation::S3 { credentials: S3Credentials::AccessKey, .. });
             let [secret, token] =
                 [self.secret, self.session_token].map(|field| Self::secret(field, false).filter(|_| uses_key));
-            let identity = Self::secret(self.identity, self.forget_identity.get_untracked());
+            let identity = Self::secret(self.identity, self.remove_identity.get_untracked());
             let saved = match self.id.get_value() {
                 Some(id) => rpc::vaults::edit_vault(id, vault, secret, token, identity).await?,
                 None => rpc::vaults::create_vault(vault, secret, token, identity).await?,
@@ -239,13 +239,13 @@ impl VaultForm {
 
     fn view(self, editing: RwSignal<Option<VaultFormTarget>>, on_saved: Callback<()>) -> AnyView {
         let submit = prevent_default(move || self.save(editing, on_saved));
-        let s3 = memo(move || self.kind.with(|kind| kind == "s3"));
+        let is_s3 = memo(move || self.kind.with(|kind| kind == "s3"));
         let kinds = select_options(&[("local", "Directory on the console machine"), ("s3", "S3-compatible bucket")]);
         view! {
             <form class="form" on:submit=submit>
                 <Field label="Name" name="vault_name" value=self.name error=self.task.field_error("name")/>
                 <Select label="Type" name="vault_kind" value=self.kind options=kinds/>
-                {move || if s3.get() { self.s3_fields() } else { self.local_fields() }}
+                {move || if is_s3.get() { self.s3_fields() } else { self.local_fields() }}
                 <Field
                     label="Size limit (GiB)"
                     name="vault_budget"
@@ -293,8 +293,8 @@ impl VaultForm {
     }
 
     fn access_key_fields(self) -> AnyView {
-        let stored = self.id.with_value(Option::is_some);
-        let hint = if stored {
+        let is_existing_vault = self.id.with_value(Option::is_some);
+        let hint = if is_existing_vault {
             "Leave empty to keep the stored key and token."
         } else {
             "Stored encrypted and never shown again."
@@ -315,7 +315,7 @@ impl VaultForm {
              cannot open, test or restore them."
         };
         let remove_checkbox = self.has_identity.then(|| {
-            view! { <CheckBox label="Remove the stored identity" name="vault_forget_identity" value=self.forget_identity/> }
+            view! { <CheckBox label="Remove the stored identity" name="vault_forget_identity" value=self.remove_identity/> }
         });
         view! {
             <Field label="age recipient" name="vault_recipient" value=self.recipient mono=true placeholder="age1…" hint="Public key that encrypts new snapshots. Leave empty for no encryption." error=self.task.field_error("recipient")/>
@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     fn reports_all_invalid_fields_at_once() {
-        let input = VaultInput { s3: true, budget: "much".into(), ..VaultInput::default() };
+        let input = VaultInput { is_s3: true, budget: "much".into(), ..VaultInput::default() };
         let problem = input.to_request().expect_err("invalid input");
         for field in ["name", "bucket", "access_key_id", "budget"] {
             assert!(problem.message_for(field).is_some(), "{field}");

@@ -3,11 +3,11 @@
 //! The panel warns that backup storage holds all secrets of the clusters whose snapshots it stores.
 
 use super::vault_form::{self, VaultFormTarget};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, panel_head, text_note};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::layout::{Toasts, dialog_open_signal};
-use crate::data::{Boxed, memo, refresh_signal};
+use crate::data::{BoxedView, memo, refresh_signal};
 use crate::live::Live;
 use crate::session::Session;
 use crate::{format, rpc};
@@ -104,7 +104,7 @@ pub(super) fn reload_on_snapshot_change(vaults: RwSignal<Vec<Vault>>) {
 pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
     let can_manage = Session::get().can(Action::ManageSnapshots);
     let (editing, deleting) = (RwSignal::new(None::<VaultFormTarget>), RwSignal::new(None::<Vault>));
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let rows =
         memo(move || vaults.with(|vaults| vaults.iter().map(|vault| row(vault, can_manage)).collect::<Vec<_>>()));
     let on_change = Callback::new(move |()| reload(vaults));
@@ -148,7 +148,7 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
 }
 
 fn remove_dialog(deleting: RwSignal<Option<Vault>>, on_change: Callback<()>) -> AnyView {
-    let (open, task, toasts) = (dialog_open_signal(deleting), Task::new(), Toasts::get());
+    let (open, task, toasts) = (dialog_open_signal(deleting), RequestTask::new(), Toasts::get());
     let title = Signal::derive(move || {
         deleting.with(|v| v.as_ref().map_or(String::new(), |v| format!("Remove {} from the console?", v.name)))
     });

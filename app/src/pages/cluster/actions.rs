@@ -6,7 +6,7 @@ use crate::components::display::{Icon, Tone};
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::hosts::host_choice::unavailable_reason;
 use crate::components::layout::{MenuAction, MenuEntry, menu};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::pages::hosts::{host_state, reachable_hosts};
 use crate::session::Session;
@@ -27,11 +27,12 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     let may = |action| session.can_in(Some(&id), action);
     let (can_configure, can_run_dangerous, can_remove) =
         (may(Action::ConfigureClusters), may(Action::RunDangerous), may(Action::ForgetClusters));
-    let (labels, managed_by, maintenance) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
-    let (rule, removal, connect) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
+    let (labels_open, managed_by_open, maintenance_open) =
+        (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
+    let (rule_open, removal_open, connection_open) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
     let open_dialog = |dialog: RwSignal<bool>| MenuAction::Run(Callback::new(move |()| dialog.set(true)));
     let capabilities = Capabilities::get();
-    let start_operation = |kind| {
+    let operation_link = |kind| {
         MenuAction::ConditionalLink(
             Signal::stored(kinds::path(&id, kind, None)),
             Signal::derive(move || capabilities.refusal(kind)),
@@ -42,19 +43,19 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     });
     let bundle = MenuAction::Download(Signal::stored(routes::support_bundle_file(&id)));
     let entries: Vec<MenuEntry> = [
-        (can_configure, "Edit labels…", open_dialog(labels)),
-        (can_configure, "Managed by…", open_dialog(managed_by)),
-        (can_configure, "Maintenance window…", open_dialog(maintenance)),
-        (can_run_dangerous, "Two-person rule…", open_dialog(rule)),
-        (can_run_dangerous, "Connection…", open_dialog(connect)),
-        (can_run_dangerous && (!tls || plain_peers), "Enable TLS…", start_operation(OperationKind::EnableTls)),
-        (can_run_dangerous && tls, "Renew certificates…", start_operation(OperationKind::RenewCertificates)),
-        (can_run_dangerous && tls, "Rotate CA…", start_operation(OperationKind::RotateCa)),
-        (can_run_dangerous, "Upgrade etcd…", start_operation(OperationKind::UpgradeCluster)),
-        (can_run_dangerous, "Downgrade etcd…", start_operation(OperationKind::DowngradeCluster)),
+        (can_configure, "Edit labels…", open_dialog(labels_open)),
+        (can_configure, "Managed by…", open_dialog(managed_by_open)),
+        (can_configure, "Maintenance window…", open_dialog(maintenance_open)),
+        (can_run_dangerous, "Two-person rule…", open_dialog(rule_open)),
+        (can_run_dangerous, "Connection…", open_dialog(connection_open)),
+        (can_run_dangerous && (!tls || plain_peers), "Enable TLS…", operation_link(OperationKind::EnableTls)),
+        (can_run_dangerous && tls, "Renew certificates…", operation_link(OperationKind::RenewCertificates)),
+        (can_run_dangerous && tls, "Rotate CA…", operation_link(OperationKind::RotateCa)),
+        (can_run_dangerous, "Upgrade etcd…", operation_link(OperationKind::UpgradeCluster)),
+        (can_run_dangerous, "Downgrade etcd…", operation_link(OperationKind::DowngradeCluster)),
         (may(Action::CheckHosts), "Download support bundle", bundle),
-        (can_run_dangerous, "Uninstall cluster…", start_operation(OperationKind::UninstallCluster)),
-        (can_remove, "Remove from console…", open_dialog(removal)),
+        (can_run_dangerous, "Uninstall cluster…", operation_link(OperationKind::UninstallCluster)),
+        (can_remove, "Remove from console…", open_dialog(removal_open)),
     ]
     .into_iter()
     .filter_map(|(allowed, label, action)| allowed.then_some((label, action)))
@@ -64,17 +65,18 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     }
     let content = view! { <span>"Actions"</span>{Icon::Down.view()} }.into_any();
     let button = menu("Actions", ("button", content), Signal::stored(String::new()), entries);
-    let note_dialogs = can_configure.then(|| notes::dialogs(view.clone(), labels, maintenance));
-    let managed_by_dialog = can_configure.then(|| notes::managed_by_dialog(view.clone(), managed_by));
-    let rule_dialog = can_run_dangerous.then(|| two_person_rule::dialog(view.clone(), rule));
-    let connection_dialog = can_run_dangerous.then(|| connection::dialog(view.clone(), connect));
-    let removal_dialog = can_remove.then(|| view! { <RemoveClusterDialog view=view open=removal/> }.boxed());
+    let note_dialogs =
+        can_configure.then(|| notes::label_and_maintenance_dialogs(view.clone(), labels_open, maintenance_open));
+    let managed_by_dialog = can_configure.then(|| notes::managed_by_dialog(view.clone(), managed_by_open));
+    let rule_dialog = can_run_dangerous.then(|| two_person_rule::dialog(view.clone(), rule_open));
+    let connection_dialog = can_run_dangerous.then(|| connection::dialog(view.clone(), connection_open));
+    let removal_dialog = can_remove.then(|| view! { <RemoveClusterDialog view=view open=removal_open/> }.boxed());
     view! { <div class="page-actions">{button}{note_dialogs}{managed_by_dialog}{rule_dialog}{connection_dialog}{removal_dialog}</div> }
         .boxed()
 }
 
 /// Returns the reason why members cannot be changed or restarted now, if there is one.
-pub(super) fn blocked_reason(view: &ClusterView) -> Option<&'static str> {
+pub(super) fn member_change_blocked_reason(view: &ClusterView) -> Option<&'static str> {
     match view.health_reason() {
         HealthReason::NoQuorum => Some("Adding, removing and restarting members requires quorum."),
         HealthReason::Unreachable => Some("Adding, removing and restarting members requires a reachable majority."),
@@ -85,7 +87,7 @@ pub(super) fn blocked_reason(view: &ClusterView) -> Option<&'static str> {
 /// The buttons above the members table. A button that cannot work is disabled, and the reason is shown.
 pub(super) fn member_buttons(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
-    let reason = memo(move || view.with(blocked_reason));
+    let reason = memo(move || view.with(member_change_blocked_reason));
     let capabilities = Capabilities::get();
     let buttons = move || {
         let mut last_refusal = None;
@@ -116,20 +118,20 @@ fn is_ready(host: &HostSummary) -> bool {
 
 /// Renders a link for each ready host. The link opens the plan that adds the host as a member with the default options.
 pub(super) fn add_host_shortcuts(view: ClusterSignal) -> AnyView {
-    let wizard = view.with_untracked(|v| routes::add_member(&v.id));
+    let wizard_path = view.with_untracked(|v| routes::add_member(&v.id));
     let capabilities = Capabilities::get();
-    let possible = memo(move || {
-        view.with(|v| v.operation.is_none() && blocked_reason(v).is_none())
+    let can_add_member = memo(move || {
+        view.with(|v| v.operation.is_none() && member_change_blocked_reason(v).is_none())
             && capabilities.refusal(OperationKind::AddMember).is_none()
     });
     let hosts = reachable_hosts(is_ready);
     let offers = memo(move || {
-        let offer = |host: &HostSummary| (format!("{wizard}?host={}", host.id), format!("Add {}", host.name));
+        let offer = |host: &HostSummary| (format!("{wizard_path}?host={}", host.id), format!("Add {}", host.name));
         hosts.with(|hosts| hosts.iter().take(MAX_HOSTS_OFFERED).map(offer).collect::<Vec<_>>())
     });
     let row = move || {
         let offered = offers.get();
-        (possible.get() && !offered.is_empty()).then(|| ready_host_links(offered))
+        (can_add_member.get() && !offered.is_empty()).then(|| ready_host_links(offered))
     };
     view! { {move || row()} }.into_any()
 }
@@ -154,7 +156,7 @@ mod tests {
 
     #[test]
     fn membership_changes_are_blocked_only_without_quorum() {
-        let is_blocked = |healthy| blocked_reason(&sample::view("demo", 3, healthy)).is_some();
+        let is_blocked = |healthy| member_change_blocked_reason(&sample::view("demo", 3, healthy)).is_some();
         assert_eq!([is_blocked(3), is_blocked(2), is_blocked(1)], [false, false, true]);
     }
 }

@@ -1,6 +1,6 @@
 //! The operations that are possible on the current page's cluster, as reported by the server.
 
-use crate::data::{Boxed, memo, refresh_signal};
+use crate::data::{BoxedView, memo, refresh_signal};
 use crate::live::{ClusterSignal, Live};
 use crate::rpc;
 use leptos::prelude::*;

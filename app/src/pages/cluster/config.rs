@@ -5,11 +5,11 @@
 
 use super::capabilities::Capabilities;
 use super::load_cluster_tab;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::diff::{diff_view, summary};
 use crate::components::display::{ProblemBox, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, link_button};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::live::ClusterSignal;
 use crate::session::Session;
 use crate::{kinds, routes, rpc};
@@ -26,7 +26,7 @@ pub(crate) fn Config() -> AnyView {
 fn configurations(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     let configs = RwSignal::new(None::<Vec<MemberConfig>>);
-    let task = Task::new();
+    let task = RequestTask::new();
     let cluster = StoredValue::new(id.clone());
     let refresh =
         Callback::new(move |()| task.load(configs, move || rpc::clusters::configurations(cluster.get_value())));

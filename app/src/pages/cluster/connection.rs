@@ -1,13 +1,13 @@
 //! The dialog that changes how the console connects to a cluster: the members' hosts, the mode and the credentials.
 
 use super::capabilities::Capabilities;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{
     Button, CertificateField, Field, Select, dialog_buttons, form, passphrase_field, select_options,
 };
 use crate::components::layout::{Dialog, Toasts};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::live::ClusterSignal;
 use crate::rpc;
 use crate::session::SecretInput;
@@ -22,19 +22,19 @@ pub(super) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let content = move || {
         let (id, connection_mode, members) = view.with_untracked(|v| (v.id.clone(), v.reach, v.members.clone()));
         let id = StoredValue::new(id);
-        view! { {member_hosts(id, members, capabilities)}{connection_form(id, connection_mode, open)} }.boxed()
+        view! { {member_hosts_section(id, members, capabilities)}{connection_form(id, connection_mode, open)} }.boxed()
     };
     view! { <Dialog open=open title="Connection">{content()}</Dialog> }.boxed()
 }
 
-fn member_hosts(id: StoredValue<ClusterId>, members: Vec<MemberView>, capabilities: Capabilities) -> AnyView {
+fn member_hosts_section(id: StoredValue<ClusterId>, members: Vec<MemberView>, capabilities: Capabilities) -> AnyView {
     let hosts = RwSignal::new(None::<Vec<HostSummary>>);
     spawn_local(async move {
         let _ = hosts.try_set(Some(rpc::hosts::hosts().await.unwrap_or_default()));
     });
     let rows = move || {
         let hosts = hosts.get()?;
-        Some(members.iter().map(|member| member_host(id, member, &hosts, capabilities)).collect_view())
+        Some(members.iter().map(|member| member_host_row(id, member, &hosts, capabilities)).collect_view())
     };
     view! {
         <section class="form member-hosts" aria-label="Member hosts">
@@ -45,13 +45,13 @@ fn member_hosts(id: StoredValue<ClusterId>, members: Vec<MemberView>, capabiliti
     .boxed()
 }
 
-fn member_host(
+fn member_host_row(
     id: StoredValue<ClusterId>,
     member: &MemberView,
     hosts: &[HostSummary],
     capabilities: Capabilities,
 ) -> AnyView {
-    let (task, toasts, member_id) = (Task::new(), Toasts::get(), member.id);
+    let (task, toasts, member_id) = (RequestTask::new(), Toasts::get(), member.id);
     let value = RwSignal::new(member.host.as_ref().map(ToString::to_string).unwrap_or_default());
     let cluster = id.get_value();
     let selectable =
@@ -78,7 +78,7 @@ fn member_host(
 }
 
 fn connection_form(id: StoredValue<ClusterId>, connection_mode: ConnectionMode, open: RwSignal<bool>) -> AnyView {
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let mode = RwSignal::new(if connection_mode == ConnectionMode::Ssh { "ssh" } else { "direct" }.to_owned());
     let [ca, certificate, key, passphrase, user, password] = [(); 6].map(|()| RwSignal::new(String::new()));
     let submit = task.callback(move || async move {

@@ -5,7 +5,7 @@
 use super::findings::Findings;
 use crate::clock::{Clock, sleep};
 use crate::components::display::{Cell, Tone};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::{ClusterSignal, Live};
 use crate::session::Session;
 use crate::{format, routes, rpc};
@@ -13,7 +13,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::backups::snapshots::BackupHealth;
 use quorate_domain::clusters::{ClusterView, Reachability, Scheme};
-use quorate_domain::monitoring::figures::{KeyFigures, RECENT_MINUTES};
+use quorate_domain::monitoring::figures::{OverviewFigures, RECENT_MINUTES};
 use quorate_domain::monitoring::findings::FindingCode;
 use quorate_domain::{Action, ClusterId, Timestamp};
 use std::time::Duration;
@@ -49,36 +49,36 @@ impl TileValue {
 
 pub(super) fn panel(cluster: ClusterSignal) -> AnyView {
     let (id, scheme) = cluster.with_untracked(|view| (view.id.clone(), view.scheme));
-    let (latest, clock, live) = (RwSignal::new(None::<KeyFigures>), Clock::get(), Live::get());
+    let (latest, clock, live) = (RwSignal::new(None::<OverviewFigures>), Clock::get(), Live::get());
     let (poll_id, backup_id, findings) = (id.clone(), id.clone(), Findings::get());
     Effect::new(move |_| spawn_local(poll_figures(poll_id.clone(), live, latest)));
-    let metric = move |figure: fn(&KeyFigures) -> TileValue| match latest.get() {
+    let metric = move |figure: fn(&OverviewFigures) -> TileValue| match latest.get() {
         Some(figures) if clock.now().since(figures.taken_at) <= MAX_METRICS_AGE_MILLIS => figure(&figures),
         Some(_) => TileValue::no_data("Not updated"),
         None => TileValue::no_data("Not loaded yet"),
     };
-    let size = memo(move || cluster.with(database_size));
-    let rate = memo(move || metric(request_rate));
-    let fsync = memo(move || metric(fsync_latency).warn_if(findings.has(FindingCode::SlowFsync)));
-    let backup = memo(move || last_backup(live.backups().get(&backup_id).as_ref(), clock.now()));
+    let size = memo(move || cluster.with(database_size_tile));
+    let rate = memo(move || metric(request_rate_tile));
+    let fsync = memo(move || metric(fsync_latency_tile).warn_if(findings.has(FindingCode::SlowFsync)));
+    let backup = memo(move || last_backup_tile(live.backups().get(&backup_id).as_ref(), clock.now()));
     let expiry = memo(move || {
-        let figure = certificate_expiry(latest.get().and_then(|figures| figures.next_expiry), scheme, clock.now());
+        let figure = certificate_expiry_tile(latest.get().and_then(|figures| figures.next_expiry), scheme, clock.now());
         figure.warn_if(findings.has(FindingCode::CertificateExpiry))
     });
     let may_view_backups = Session::get().can_in(Some(&id), Action::ViewSnapshots);
     view! {
         <ul class="figures" aria-label="Key figures">
-            {tile("Database size", routes::cluster_maintenance(&id), size)}
-            {tile("Request rate", routes::cluster_metrics(&id), rate)}
-            {tile("WAL fsync p99", routes::cluster_metrics(&id), fsync)}
-            {may_view_backups.then(|| tile("Last backup", routes::cluster_backups(&id), backup))}
-            {tile("Next certificate expiry", routes::cluster_security(&id), expiry)}
+            {tile_view("Database size", routes::cluster_maintenance(&id), size)}
+            {tile_view("Request rate", routes::cluster_metrics(&id), rate)}
+            {tile_view("WAL fsync p99", routes::cluster_metrics(&id), fsync)}
+            {may_view_backups.then(|| tile_view("Last backup", routes::cluster_backups(&id), backup))}
+            {tile_view("Next certificate expiry", routes::cluster_security(&id), expiry)}
         </ul>
     }
     .boxed()
 }
 
-async fn poll_figures(id: ClusterId, live: Live, latest: RwSignal<Option<KeyFigures>>) {
+async fn poll_figures(id: ClusterId, live: Live, latest: RwSignal<Option<OverviewFigures>>) {
     // The first request does not wait for the event stream to connect.
     let mut first = true;
     while latest.try_with_untracked(|_| ()).is_some() {
@@ -93,7 +93,7 @@ async fn poll_figures(id: ClusterId, live: Live, latest: RwSignal<Option<KeyFigu
 }
 
 /// Only the link's content is rendered again, so that an update does not take the keyboard focus away.
-fn tile(label: &'static str, href: String, figure: Memo<TileValue>) -> AnyView {
+fn tile_view(label: &'static str, href: String, figure: Memo<TileValue>) -> AnyView {
     let value = move || {
         let value = figure.get().value;
         let class = if value.is_some() { "figure-value" } else { "figure-value muted" };
@@ -113,7 +113,7 @@ fn tile(label: &'static str, href: String, figure: Memo<TileValue>) -> AnyView {
 }
 
 /// The largest database of the reachable members, because the first member to reach the quota stops all writes.
-fn database_size(view: &ClusterView) -> TileValue {
+fn database_size_tile(view: &ClusterView) -> TileValue {
     let reachable = view.members.iter().filter(|member| member.reachability == Reachability::Answering);
     let Some(size) = reachable.filter_map(|member| member.status.as_ref()).map(|status| status.db_size.0).max() else {
         return TileValue::no_data("No member is reachable");
@@ -129,12 +129,12 @@ fn database_size(view: &ClusterView) -> TileValue {
     TileValue { value: Some(format::bytes(size)), note: Cell::Meter { value: size, max: quota, text } }
 }
 
-fn no_samples() -> TileValue {
+fn no_samples_tile() -> TileValue {
     TileValue::no_data(format!("No samples in the last {RECENT_MINUTES} min"))
 }
 
-fn request_rate(figures: &KeyFigures) -> TileValue {
-    let Some(tenths) = figures.requests_per_ten_seconds else { return no_samples() };
+fn request_rate_tile(figures: &OverviewFigures) -> TileValue {
+    let Some(tenths) = figures.requests_per_ten_seconds else { return no_samples_tile() };
     let rate = match tenths {
         0..100 => format!("{}.{}", tenths / 10, tenths % 10),
         _ => format::count(u64::from(tenths / 10)),
@@ -142,12 +142,12 @@ fn request_rate(figures: &KeyFigures) -> TileValue {
     TileValue::new(format!("{rate}/s"), "All members")
 }
 
-fn fsync_latency(figures: &KeyFigures) -> TileValue {
-    let Some((member, micros)) = &figures.slowest_fsync else { return no_samples() };
+fn fsync_latency_tile(figures: &OverviewFigures) -> TileValue {
+    let Some((member, micros)) = &figures.slowest_fsync else { return no_samples_tile() };
     TileValue::new(format::millis(*micros), format!("Slowest: {member}"))
 }
 
-fn last_backup(health: Option<&BackupHealth>, now: Timestamp) -> TileValue {
+fn last_backup_tile(health: Option<&BackupHealth>, now: Timestamp) -> TileValue {
     let Some(health) = health else { return TileValue::no_data("Not loaded yet") };
     let note = if health.overdue_since.is_some() {
         Cell::badge(Tone::Bad, "Overdue")
@@ -161,7 +161,7 @@ fn last_backup(health: Option<&BackupHealth>, now: Timestamp) -> TileValue {
     TileValue { value: Some(health.last_good.map_or_else(|| "None".to_owned(), |at| format::ago(now.since(at)))), note }
 }
 
-fn certificate_expiry(next: Option<(String, Timestamp)>, scheme: Scheme, now: Timestamp) -> TileValue {
+fn certificate_expiry_tile(next: Option<(String, Timestamp)>, scheme: Scheme, now: Timestamp) -> TileValue {
     match next {
         Some((label, at)) if at < now => {
             TileValue { value: Some("Expired".into()), note: Cell::badge(Tone::Bad, label) }
@@ -181,18 +181,22 @@ mod tests {
 
     #[test]
     fn database_size_ignores_unreachable_members() {
-        let figure = database_size(&sample::view("demo", 3, 2));
+        let figure = database_size_tile(&sample::view("demo", 3, 2));
         assert_eq!(figure.value.as_deref(), Some("18 MiB"));
         assert_eq!(figure.note.search_text(), "Less than 1% of the 2 GiB quota");
-        assert_eq!(database_size(&sample::view("demo", 3, 0)), TileValue::no_data("No member is reachable"));
+        assert_eq!(database_size_tile(&sample::view("demo", 3, 0)), TileValue::no_data("No member is reachable"));
         let no_quota = ClusterView { quota: None, ..sample::view("demo", 3, 3) };
-        assert_eq!(database_size(&no_quota), TileValue::new("18 MiB", "Quota unknown"));
+        assert_eq!(database_size_tile(&no_quota), TileValue::new("18 MiB", "Quota unknown"));
     }
 
     #[test]
     fn idle_cluster_has_a_rate_of_zero_and_missing_samples_have_none() {
         let rate = |requests_per_ten_seconds| {
-            request_rate(&KeyFigures { requests_per_ten_seconds, ..KeyFigures::new(Timestamp(0), &[], None) }).value
+            request_rate_tile(&OverviewFigures {
+                requests_per_ten_seconds,
+                ..OverviewFigures::new(Timestamp(0), &[], None)
+            })
+            .value
         };
         assert_eq!(rate(None), None);
         assert_eq!(rate(Some(0)).as_deref(), Some("0.0/s"));
@@ -204,17 +208,17 @@ mod tests {
     fn overdue_backup_shows_its_age_and_an_overdue_badge() {
         let (last_good, overdue_since) = (Some(Timestamp(0)), Some(Timestamp(DAY)));
         let health = BackupHealth { last_good, overdue_since, scheduled: true, ..BackupHealth::default() };
-        let figure = last_backup(Some(&health), Timestamp(3 * DAY));
+        let figure = last_backup_tile(Some(&health), Timestamp(3 * DAY));
         assert_eq!((figure.value.as_deref(), figure.note), (Some("3 d ago"), Cell::badge(Tone::Bad, "Overdue")));
     }
 
     #[test]
     fn certificate_expiry_distinguishes_missing_data_from_no_tls() {
         let now = Timestamp(DAY);
-        let expiry = |at| certificate_expiry(Some(("CA".into(), Timestamp(at))), Scheme::Https, now);
+        let expiry = |at| certificate_expiry_tile(Some(("CA".into(), Timestamp(at))), Scheme::Https, now);
         assert_eq!(expiry(31 * DAY), TileValue::new("in 30 d", "CA"));
         assert_eq!(expiry(0).warn_if(true).note, Cell::badge(Tone::Bad, "CA"));
-        assert_eq!(certificate_expiry(None, Scheme::Https, now).value, None);
-        assert_eq!(certificate_expiry(None, Scheme::Http, now), TileValue::new("None", "No TLS"));
+        assert_eq!(certificate_expiry_tile(None, Scheme::Https, now).value, None);
+        assert_eq!(certificate_expiry_tile(None, Scheme::Http, now), TileValue::new("None", "No TLS"));
     }
 }

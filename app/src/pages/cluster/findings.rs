@@ -3,13 +3,13 @@
 mod thresholds;
 
 use super::capabilities::Capabilities;
-use crate::components::clusters::findings::{details, reload_on_findings_change, status_label, title};
+use crate::components::clusters::findings::{details_link, reload_on_findings_change, status_label, title};
 use crate::components::display::{ProblemBox, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::layout::Dialog;
 use crate::components::manual::manual_link;
-use crate::components::{Task, keyed};
-use crate::data::{Boxed, memo};
+use crate::components::{RequestTask, keyed};
+use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::session::Session;
 use crate::{kinds, routes, rpc};
@@ -48,10 +48,10 @@ fn render_key(status: &FindingStatus) -> String {
 }
 
 /// Renders links to urgent findings that are shown neither by the header's health badge nor by the page at `path`.
-pub(super) fn notices(id: &ClusterId, path: Memo<String>) -> AnyView {
+pub(super) fn urgent_notices(id: &ClusterId, path: Memo<String>) -> AnyView {
     use FindingCode as C;
     let (Findings(findings), overview) = (Findings::get(), routes::cluster(id));
-    let target = move |status: &FindingStatus| details(status).map_or_else(|| overview.clone(), |(href, _)| href);
+    let target = move |status: &FindingStatus| details_link(status).map_or_else(|| overview.clone(), |(href, _)| href);
     let (overview, target_of) = (routes::cluster(id), target.clone());
     let shown = move || {
         let (path, mut shown) = (path.get(), findings.get());
@@ -85,16 +85,16 @@ struct FindingActions {
     capabilities: Capabilities,
     session: Session,
     findings: Findings,
-    dismissal: Task,
+    dismiss_task: RequestTask,
 }
 
 /// The panel at the top of the overview. `tasks` are the cluster's pending host tasks.
 pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
-    let (findings, dismissal) = (Findings::get(), Task::new());
+    let (findings, dismiss_task) = (Findings::get(), RequestTask::new());
     let (capabilities, session) = (Capabilities::get(), Session::get());
     let actions =
-        FindingActions { id, view: StoredValue::new(view), tasks, capabilities, session, findings, dismissal };
+        FindingActions { id, view: StoredValue::new(view), tasks, capabilities, session, findings, dismiss_task };
     let (editing, show_dismissed) = (RwSignal::new(false), RwSignal::new(false));
     let shown = move || {
         let mut statuses = findings.0.get();
@@ -111,13 +111,13 @@ pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyV
         (dismissed.get() > 0)
             .then(|| view! { <Button label=label variant=ButtonVariant::Bare on_press=on_press/> }.into_any())
     };
-    let diagnosis = Task::new();
+    let diagnose_task = RequestTask::new();
     let diagnose = actions.may(Action::CheckHosts).then(|| {
-        let on_press = diagnosis.callback(move || async move {
+        let on_press = diagnose_task.callback(move || async move {
             let _ = findings.0.try_set(rpc::findings::diagnose_cluster(id.get_value()).await?);
             Ok(())
         });
-        view! { <Button label="Inspect hosts" variant=ButtonVariant::Bare busy=diagnosis.busy on_press=on_press/> }
+        view! { <Button label="Inspect hosts" variant=ButtonVariant::Bare busy=diagnose_task.busy on_press=on_press/> }
             .into_any()
     });
     let edit = actions.may(Action::ConfigureClusters).then(|| {
@@ -130,8 +130,8 @@ pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyV
                 <h2>{move || if no_active_findings.get() { "No findings" } else { "Findings" }}</h2>
                 <div class="page-actions">{move || toggle()}{diagnose}{edit}</div>
             </div>
-            <ProblemBox problem=dismissal.problem/>
-            <ProblemBox problem=diagnosis.problem/>
+            <ProblemBox problem=dismiss_task.problem/>
+            <ProblemBox problem=diagnose_task.problem/>
             <ul aria-live="polite">{keyed(shown, render_key, move |status| row(status, actions))}</ul>
         </section>
         <Dialog open=editing title="Thresholds">{thresholds::editor(id, editing)}</Dialog>
@@ -147,9 +147,10 @@ fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
     let hint = troubleshooting_hint(finding.code)
         .filter(|_| !has_known_cause)
         .map(|hint| view! { <p class="muted">{hint}</p> }.boxed());
-    let visible = finding.code != FindingCode::Drift || actions.may(Action::CheckHosts);
-    let details =
-        details(status).filter(|_| visible).map(|(href, label)| link_button(ButtonVariant::Bare, href, label));
+    let may_view_details = finding.code != FindingCode::Drift || actions.may(Action::CheckHosts);
+    let details_link = details_link(status)
+        .filter(|_| may_view_details)
+        .map(|(href, label)| link_button(ButtonVariant::Bare, href, label));
     let dismiss = actions.dismiss_button(status);
     let manual = manual_link(section_for_finding(finding.code));
     let (heading, evidence) = (title(&finding), finding.evidence.clone());
@@ -161,7 +162,7 @@ fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
                 <p class="finding-evidence">{evidence}</p>
                 {hint}
             </div>
-            <div class="finding-actions">{move || actions.fix(&finding)}{details}{dismiss}{manual}</div>
+            <div class="finding-actions">{move || actions.fix(&finding)}{details_link}{dismiss}{manual}</div>
         </li>
     }
     .boxed()
@@ -232,7 +233,7 @@ impl FindingActions {
 
     fn dismiss_button(self, status: &FindingStatus) -> Option<AnyView> {
         let (code, dismiss) = (status.finding.code, !status.dismissed);
-        let on_press = self.dismissal.callback(move || async move {
+        let on_press = self.dismiss_task.callback(move || async move {
             let id = self.id.get_value();
             rpc::findings::dismiss_finding(id.clone(), code, dismiss).await?;
             let _ = self.findings.0.try_set(rpc::findings::cluster_findings(id).await?);
@@ -240,7 +241,7 @@ impl FindingActions {
         });
         let label = if dismiss { "Dismiss" } else { "Show again" };
         (code.dismissible() && self.may(Action::ConfigureClusters)).then(|| {
-            view! { <Button label=label variant=ButtonVariant::Bare disabled=self.dismissal.busy on_press=on_press/> }.into_any()
+            view! { <Button label=label variant=ButtonVariant::Bare disabled=self.dismiss_task.busy on_press=on_press/> }.into_any()
         })
     }
 }

@@ -7,7 +7,7 @@ use super::load_cluster_tab;
 use crate::components::display::{Tone, badge, text_note, time};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, select_options};
 use crate::components::keyed;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::{ClusterSignal, Live, StreamState, Subscription};
 use crate::{format, kinds, routes};
 use leptos::prelude::*;
@@ -30,7 +30,7 @@ struct LogEntry {
     host: Option<HostId>,
     line: JournalLine,
     /// A unique sequence number that distinguishes identical lines.
-    number: u64,
+    sequence: u64,
 }
 
 /// The lines and errors received so far.
@@ -41,7 +41,7 @@ struct LogBuffer {
     /// Members whose journal cannot be read, with the reason.
     problems: BTreeMap<String, String>,
     /// The number of lines received since the page was opened.
-    count: u64,
+    received_count: u64,
     /// Members that have sent no lines since the stream reconnected. Their logs may have a gap.
     reconnected: BTreeSet<Arc<str>>,
 }
@@ -68,10 +68,10 @@ impl LogBuffer {
             if same_time.into_iter().any(|existing| existing.member == member && existing.line == line) {
                 continue;
             }
-            self.count += 1;
+            self.received_count += 1;
             self.lines.insert(
                 index,
-                LogEntry { member: member.clone(), host: journal.host.clone(), line, number: self.count },
+                LogEntry { member: member.clone(), host: journal.host.clone(), line, sequence: self.received_count },
             );
         }
         self.lines.truncate(MAX_BUFFERED_LINES);
@@ -101,10 +101,10 @@ impl LogFilter {
 
 #[component]
 pub(crate) fn Logs() -> AnyView {
-    load_cluster_tab(logs)
+    load_cluster_tab(logs_panel)
 }
 
-fn logs(view: ClusterSignal) -> AnyView {
+fn logs_panel(view: ClusterSignal) -> AnyView {
     let (id, members) = view.with_untracked(|v| (v.id.clone(), v.members.iter().map(|m| m.name.clone()).collect()));
     let live = Live::get();
     let buffer = RwSignal::new(LogBuffer::default());
@@ -117,7 +117,7 @@ fn logs(view: ClusterSignal) -> AnyView {
         }
         _ => {}
     });
-    live.watch(Subscription::Journals(id.clone()));
+    live.subscribe_to_topic(Subscription::Journals(id.clone()));
     let (member, min_level, text) =
         (RwSignal::new(String::new()), RwSignal::new(String::new()), RwSignal::new(String::new()));
     let filter = memo(move || LogFilter {
@@ -134,7 +134,8 @@ fn logs(view: ClusterSignal) -> AnyView {
             .unwrap_or_else(|| buffer.with(apply_filter))
     });
     let status = memo(move || {
-        let received_while_paused = paused_buffer.with(|f| f.as_ref().map(|f| buffer.with(|h| h.count) - f.count));
+        let received_while_paused =
+            paused_buffer.with(|f| f.as_ref().map(|f| buffer.with(|h| h.received_count) - f.received_count));
         status_text(live.state(), buffer.with(|h| h.lines.len()), matching.with(Vec::len), received_while_paused)
     });
     let paused = Signal::derive(move || paused_buffer.with(Option::is_some));
@@ -151,7 +152,7 @@ fn logs(view: ClusterSignal) -> AnyView {
     view! {
         <section class="panel" aria-label="Logs">
             <div class="log-tools">
-                {filters(members, member, min_level, text)}
+                {filter_fields(members, member, min_level, text)}
                 <div class="form-actions">
                     <Button label=Signal::derive(move || if paused.get() { "Resume" } else { "Pause" }.to_owned()) on_press=pause/>
                     <a class=ButtonVariant::Plain.class() href=download_url download="">"Download"</a>
@@ -162,7 +163,7 @@ fn logs(view: ClusterSignal) -> AnyView {
             <ol class="log" tabindex="0" aria-label="Log lines, newest first">
                 {keyed(
                     move || matching.with(|entries| entries.iter().take(MAX_VISIBLE_LINES).cloned().collect()),
-                    |entry: &LogEntry| entry.number.to_string(),
+                    |entry: &LogEntry| entry.sequence.to_string(),
                     move |entry| line_view(entry, &view),
                 )}
             </ol>
@@ -171,7 +172,7 @@ fn logs(view: ClusterSignal) -> AnyView {
     .boxed()
 }
 
-fn filters(
+fn filter_fields(
     names: Vec<String>,
     member: RwSignal<String>,
     min_level: RwSignal<String>,
@@ -194,7 +195,12 @@ fn filters(
 }
 
 /// Formats the total and visible line counts, and the state of the live stream.
-fn status_text(link: StreamState, total: usize, matching: usize, received_while_paused: Option<u64>) -> String {
+fn status_text(
+    connection_state: StreamState,
+    total: usize,
+    matching: usize,
+    received_while_paused: Option<u64>,
+) -> String {
     let lines = format::plural(total, "line");
     let lines = match matching {
         n if n == total => lines,
@@ -202,7 +208,7 @@ fn status_text(link: StreamState, total: usize, matching: usize, received_while_
     };
     let truncation =
         if matching > MAX_VISIBLE_LINES { format!(", showing the newest {MAX_VISIBLE_LINES}") } else { String::new() };
-    let stream_state = match (received_while_paused, link) {
+    let stream_state = match (received_while_paused, connection_state) {
         (Some(0), _) => "paused".to_owned(),
         (Some(n), _) => {
             format!("paused, {} received since", format::plural(usize::try_from(n).unwrap_or(usize::MAX), "line"))
@@ -282,7 +288,7 @@ mod tests {
         buffer.merge(sample::journal("lab2", &[20, 30]));
         buffer.merge(sample::journal("lab1", &[10, 30, 40]));
         assert_eq!(timestamps(&buffer), [40, 30, 30, 20, 10]);
-        assert_eq!(buffer.count, 5);
+        assert_eq!(buffer.received_count, 5);
         buffer.merge(sample::journal("lab3", &(1000..4000).collect::<Vec<_>>()));
         assert_eq!(
             (buffer.lines.len(), timestamps(&buffer)[0]),

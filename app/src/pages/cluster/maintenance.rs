@@ -8,7 +8,7 @@ mod sizes;
 use super::capabilities::Capabilities;
 use super::load_cluster_tab;
 use crate::components::forms::{Button, ButtonVariant, link_button};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::error::AppError;
 use crate::kinds;
 use crate::live::ClusterSignal;
@@ -26,13 +26,13 @@ pub(crate) fn Maintenance() -> AnyView {
 fn panels(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     let may = |action| Session::get().can_in(Some(&id), action);
-    let is_operator = may(Action::RunGuarded);
+    let can_run_guarded = may(Action::RunGuarded);
     view! {
-        {sizes::panel(view.clone(), is_operator)}
+        {sizes::panel(view.clone(), can_run_guarded)}
         {may(Action::ViewKeys).then(|| prefixes::panel(&view))}
         <div class="columns">
-            {schedule::panel(&view, is_operator)}
-            {is_operator.then(|| consistency::panel(view.clone()))}
+            {schedule::panel(&view, can_run_guarded)}
+            {can_run_guarded.then(|| consistency::panel(view.clone()))}
         </div>
     }
     .boxed()
@@ -40,7 +40,12 @@ fn panels(view: ClusterSignal) -> AnyView {
 
 /// A link to the plan of `kind`, or a disabled button with the reason. Renders nothing if the user may not start the
 /// operation.
-fn start_button(id: &ClusterId, kind: OperationKind, button_variant: ButtonVariant, label: &'static str) -> AnyView {
+fn start_operation_button(
+    id: &ClusterId,
+    kind: OperationKind,
+    button_variant: ButtonVariant,
+    label: &'static str,
+) -> AnyView {
     if !Session::get().can_in(Some(id), kinds::permission(kind)) {
         return ().into_any();
     }

@@ -5,7 +5,7 @@ mod drawing;
 
 use crate::clock::{Clock, sleep};
 use crate::components::display::{Tone, badge, text_note, time, titled_panel};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::{ClusterSignal, Live};
 use crate::rpc;
 use drawing::{BOX_HEIGHT, BOX_WIDTH, Drawing, Edge, Node, shorten_label};

@@ -7,7 +7,7 @@ use super::capabilities::Capabilities;
 use crate::components::display::Icon;
 use crate::components::forms::ButtonVariant;
 use crate::components::layout::Dialog;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::kinds;
 use crate::live::ClusterSignal;
 use crate::session::Session;
@@ -28,7 +28,7 @@ struct MemberAction {
 }
 
 /// Returns the actions for `member`, the most likely choice first.
-fn available_actions(view: &ClusterView, member: &MemberView) -> Vec<MemberAction> {
+fn actions_for_member(view: &ClusterView, member: &MemberView) -> Vec<MemberAction> {
     let roster = view.roster();
     let action = |kind, label, change: MembershipChange, permission| {
         let verdict = roster.evaluate(&change);
@@ -103,7 +103,7 @@ pub(super) fn dialog(view: ClusterSignal, selected: SelectedMember) -> AnyView {
                 v.id.clone(),
                 member.id,
                 member.name.clone(),
-                available_actions(v, member).into_iter().map(apply_capabilities).collect::<Vec<_>>(),
+                actions_for_member(v, member).into_iter().map(apply_capabilities).collect::<Vec<_>>(),
             ))
         })
     });
@@ -141,7 +141,7 @@ mod tests {
     use crate::sample;
 
     fn action_kinds(view: &ClusterView, i: usize) -> Vec<(OperationKind, bool)> {
-        available_actions(view, &view.members[i]).into_iter().map(|o| (o.kind, o.possible)).collect()
+        actions_for_member(view, &view.members[i]).into_iter().map(|o| (o.kind, o.possible)).collect()
     }
 
     #[test]
@@ -159,7 +159,7 @@ mod tests {
         let healthy = sample::view("demo", 3, 3);
         assert_eq!(action_kinds(&healthy, 0), expected(&[], true));
         let verdict = healthy.roster().evaluate(&MembershipChange::Remove(healthy.members[0].id));
-        assert_eq!(available_actions(&healthy, &healthy.members[0])[2].description, verdict.summary());
+        assert_eq!(actions_for_member(&healthy, &healthy.members[0])[2].description, verdict.summary());
     }
 
     #[test]

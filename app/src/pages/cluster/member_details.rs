@@ -2,9 +2,9 @@
 
 use super::member_actions::SelectedMember;
 use crate::components::display::{Cell, fact_list};
-use crate::components::forms::close_button;
+use crate::components::forms::close_dialog_button;
 use crate::components::layout::{Dialog, dialog_open_signal};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use leptos::prelude::*;
 use quorate_domain::clusters::MemberView;
@@ -21,7 +21,7 @@ pub(super) fn dialog(view: ClusterSignal, selected: SelectedMember) -> AnyView {
         Some(member) if !member.name.is_empty() => format!("Details of {}", member.name),
         _ => "Member details".to_owned(),
     });
-    // The Raft state changes with every poll. A list of its own keeps the focus and the selection in the other list.
+    // The Raft state changes with every poll. Render it separately, so that the ID and URLs keep focus and selection.
     let identity = memo(move || member.with(|member| member.as_ref().map(identity_facts)));
     let raft = memo(move || member.with(|member| member.as_ref().map(raft_facts)));
     view! {
@@ -30,7 +30,7 @@ pub(super) fn dialog(view: ClusterSignal, selected: SelectedMember) -> AnyView {
                 {move || identity.get().map_or_else(removed_note, fact_list)}
                 {move || raft.get().map(fact_list)}
             </div>
-            <div class="form-actions">{close_button("Close", open)}</div>
+            <div class="form-actions">{close_dialog_button("Close", open)}</div>
         </Dialog>
     }
     .boxed()

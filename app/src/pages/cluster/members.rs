@@ -1,6 +1,6 @@
 //! The members table: each member's state, database size, lag and latency. `member_details` shows the other fields.
 
-use super::actions::blocked_reason;
+use super::actions::member_change_blocked_reason;
 use crate::components::display::{Cell, Column, Row, RowAction, Tone};
 use crate::{format, routes};
 use quorate_domain::clusters::{ClusterView, MemberRole, MemberView, Reachability, alarms};
@@ -30,7 +30,7 @@ pub(super) fn rows(view: &ClusterView, may_change: bool, may_remove: bool) -> Ve
     if may_change {
         buttons.push(RowAction { id: "change", label: "Actions…" });
     }
-    if may_remove && blocked_reason(view).is_none() {
+    if may_remove && member_change_blocked_reason(view).is_none() {
         buttons.push(RowAction { id: REMOVE_ACTION_ID, label: "Remove" });
     }
     view.members.iter().map(|member| row(view, member, buttons.clone())).collect()
@@ -56,7 +56,7 @@ fn row(view: &ClusterView, member: &MemberView, buttons: Vec<RowAction>) -> Row 
             }),
             view.lag(member).map_or(Cell::Empty, Cell::count),
             latency_cell(member),
-            unit_cell(member),
+            systemd_unit_cell(member),
             Cell::Actions(buttons),
         ],
     }
@@ -89,8 +89,8 @@ fn state_cell(view: &ClusterView, member: &MemberView) -> Cell {
         Reachability::Unreachable { since, reason, .. } => {
             let (since, now) = (format::time(*since), format::time(view.taken_at));
             // Show the date only if it is not today.
-            let shown = if since[..10] == now[..10] { &since[11..] } else { &since };
-            Cell::badge(Tone::Bad, format!("Unreachable since {shown}: {reason}"))
+            let since_text = if since[..10] == now[..10] { &since[11..] } else { &since };
+            Cell::badge(Tone::Bad, format!("Unreachable since {since_text}: {reason}"))
         }
         Reachability::Answering => match status {
             Some(s) if s.leader.is_none() => Cell::badge(Tone::Risk, "No leader"),
@@ -113,7 +113,7 @@ fn describe_errors(errors: &[String]) -> String {
     texts.join(", ")
 }
 
-fn unit_cell(member: &MemberView) -> Cell {
+fn systemd_unit_cell(member: &MemberView) -> Cell {
     let Some(unit) = &member.unit else { return Cell::Empty };
     // A systemd unit state that was read before the member became unreachable is stale, so never show it as healthy.
     if matches!(&member.reachability, Reachability::Unreachable { since, .. } if unit.taken_at <= *since) {
@@ -124,8 +124,11 @@ fn unit_cell(member: &MemberView) -> Cell {
         "activating" | "reloading" | "deactivating" => Tone::Busy,
         _ => Tone::Bad,
     };
-    let boot = if unit.enabled { "" } else { ", not enabled" };
-    Cell::Badge { tone: if unit.enabled { tone } else { tone.max(Tone::Risk) }, text: format!("{}{boot}", unit.active) }
+    let not_enabled_note = if unit.enabled { "" } else { ", not enabled" };
+    Cell::Badge {
+        tone: if unit.enabled { tone } else { tone.max(Tone::Risk) },
+        text: format!("{}{not_enabled_note}", unit.active),
+    }
 }
 
 #[cfg(test)]
@@ -183,15 +186,19 @@ mod tests {
         };
         let active = |taken_at| Some(UnitState { active: "active".into(), enabled: true, taken_at });
         member.unit = active(since);
-        assert_eq!(unit_cell(&member), Cell::Muted("was active".into()));
+        assert_eq!(systemd_unit_cell(&member), Cell::Muted("was active".into()));
         member.unit = active(since.plus_millis(1));
-        assert_eq!(unit_cell(&member), Cell::badge(Tone::Ok, "active"), "the unit state was read after the failure");
+        assert_eq!(
+            systemd_unit_cell(&member),
+            Cell::badge(Tone::Ok, "active"),
+            "the unit state was read after the failure"
+        );
     }
 
     #[test]
     fn unit_that_is_not_enabled_at_boot_shows_a_warning() {
         let mut member = sample::view("demo", 3, 3).members.remove(0);
         member.unit = Some(UnitState { active: "active".into(), enabled: false, taken_at: Timestamp(0) });
-        assert_eq!(unit_cell(&member), Cell::badge(Tone::Risk, "active, not enabled"));
+        assert_eq!(systemd_unit_cell(&member), Cell::badge(Tone::Risk, "active, not enabled"));
     }
 }

@@ -5,7 +5,7 @@ use crate::clock::sleep;
 use crate::components::clusters::timeline::timeline_item;
 use crate::components::display::{Tone, time};
 use crate::components::{keyed, load};
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{BoxedView, PageData, memo};
 use crate::live::Live;
 use crate::pages::{not_found_error, path_id};
 use crate::rpc::fleet::Charts;
@@ -45,7 +45,7 @@ pub(crate) fn Metrics() -> AnyView {
         [id.get(), param("range"), param("from"), param("to")].join(" ")
     });
     let data = PageData::keyed(key, |key| async move {
-        let (id, range, zoom) = parse_key(&key).ok_or_else(|| not_found_error("cluster"))?;
+        let (id, range, zoom) = parse_page_params(&key).ok_or_else(|| not_found_error("cluster"))?;
         let page = rpc::clusters::cluster(id.clone()).await?;
         Ok((page, range, zoom, rpc::fleet::cluster_charts(id, range, zoom).await?))
     });
@@ -53,7 +53,7 @@ pub(crate) fn Metrics() -> AnyView {
 }
 
 /// Parses the cluster ID, range, start and end. An invalid range or period is ignored.
-fn parse_key(key: &str) -> Option<(ClusterId, MetricRange, Zoom)> {
+fn parse_page_params(key: &str) -> Option<(ClusterId, MetricRange, Zoom)> {
     let mut parts = key.split(' ');
     let (id, name) = (parts.next()?.parse::<ClusterId>().ok()?, parts.next()?);
     let range = RANGES.iter().find(|entry| entry.1 == name).map_or(MetricRange::Hour, |entry| entry.0);
@@ -72,9 +72,10 @@ fn content(id: ClusterId, range: MetricRange, zoom: Zoom, charts: Charts) -> Any
     let range_name = RANGES.iter().find(|entry| entry.0 == range).map_or("", |entry| entry.1);
     let range_url = format!("{}?range={range_name}", routes::cluster_metrics(&id));
     let (charts, live) = (RwSignal::new(charts), Live::get());
-    let visible = memo(move || charts.with(|charts| charts.window));
-    let zoom_links = ZOOM_LINKS.into_iter().map(|entry| zoom_link(range_url.clone(), visible, entry)).collect_view();
-    let zoom_note = zoom.map(|_| reset_note(range_url.clone(), visible));
+    let visible_window = memo(move || charts.with(|charts| charts.window));
+    let zoom_links =
+        ZOOM_LINKS.into_iter().map(|entry| zoom_link(range_url.clone(), visible_window, entry)).collect_view();
+    let zoom_note = zoom.map(|_| zoom_reset_note(range_url.clone(), visible_window));
     Effect::new(move |_| {
         load_script();
         spawn_local(poll_charts(id.clone(), range, zoom, live, charts));
@@ -105,9 +106,13 @@ fn content(id: ClusterId, range: MetricRange, zoom: Zoom, charts: Charts) -> Any
     .boxed()
 }
 
-fn zoom_link(range_url: String, visible: Memo<MetricWindow>, (label, start, end): (&'static str, i64, i64)) -> AnyView {
+fn zoom_link(
+    range_url: String,
+    visible_window: Memo<MetricWindow>,
+    (label, start, end): (&'static str, i64, i64),
+) -> AnyView {
     let href = move || {
-        let (from, to) = (visible.get().from.0, visible.get().until().0);
+        let (from, to) = (visible_window.get().from.0, visible_window.get().until().0);
         let quarter = (to - from) / 4;
         format!("{range_url}&from={}&to={}", from + start * quarter, to + end * quarter)
     };
@@ -115,10 +120,10 @@ fn zoom_link(range_url: String, visible: Memo<MetricWindow>, (label, start, end)
 }
 
 /// Shows the zoomed period, and the link back to the whole range.
-fn reset_note(range_url: String, visible: Memo<MetricWindow>) -> AnyView {
+fn zoom_reset_note(range_url: String, visible_window: Memo<MetricWindow>) -> AnyView {
     view! {
         <p class="chart-zoom">
-            <span>{move || time::absolute(visible.get().from)}" to "{move || time::absolute(visible.get().until())}</span>
+            <span>{move || time::absolute(visible_window.get().from)}" to "{move || time::absolute(visible_window.get().until())}</span>
             <a class="button" href=range_url data-noscroll="">"Reset zoom"</a>
         </p>
     }

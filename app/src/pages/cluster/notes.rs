@@ -4,12 +4,12 @@
 //! silenced and that other users cannot start operations.
 
 use crate::clock::Clock;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::Icon;
 use crate::components::display::labels::{SaveLabels, label_form, label_list};
-use crate::components::forms::{ButtonVariant, ConfirmDialog, Field, Select, dialog_buttons, form, open_button};
+use crate::components::forms::{ButtonVariant, ConfirmDialog, Field, Select, dialog_buttons, form, open_dialog_button};
 use crate::components::layout::{Dialog, Toasts};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::session::Session;
 use crate::{format, rpc};
@@ -42,7 +42,7 @@ fn describe_window(maintenance: &Maintenance, now: Timestamp) -> Option<String> 
 }
 
 /// The maintenance window banner, with the button that ends the window.
-pub(super) fn banner(view: ClusterSignal) -> AnyView {
+pub(super) fn maintenance_banner(view: ClusterSignal) -> AnyView {
     let clock = Clock::get();
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
     let message = memo(move || {
@@ -55,7 +55,7 @@ pub(super) fn banner(view: ClusterSignal) -> AnyView {
         })
     });
     let can_configure = Session::get().can_in(Some(&id.get_value()), Action::ConfigureClusters);
-    let (open, task, toasts) = (RwSignal::new(false), Task::new(), Toasts::get());
+    let (open, task, toasts) = (RwSignal::new(false), RequestTask::new(), Toasts::get());
     let end = task.callback(move || async move {
         rpc::fleet::end_maintenance(id.get_value()).await?;
         toasts.show("Maintenance window ended");
@@ -66,8 +66,9 @@ pub(super) fn banner(view: ClusterSignal) -> AnyView {
         let (text, active) = message.get()?;
         let consequences =
             active.then_some("Alerts are silenced, and other users cannot start operations on this cluster.");
-        let button = can_configure
-            .then(|| view! { <div class="form-actions">{open_button("End maintenance window…", open)}</div> }.boxed());
+        let button = can_configure.then(|| {
+            view! { <div class="form-actions">{open_dialog_button("End maintenance window…", open)}</div> }.boxed()
+        });
         let body = view! { <div><p class="note-title">{text}</p><p>{consequences}</p>{button}</div> }.boxed();
         Some(view! { <div class="note tone-info">{Icon::Info.view()}{body}</div> })
     };
@@ -99,7 +100,7 @@ pub(super) fn managed_by_dialog(view: ClusterSignal, open: RwSignal<bool>) -> An
 }
 
 fn managed_by_form(id: StoredValue<ClusterId>, current: &str, open: RwSignal<bool>) -> AnyView {
-    let (tool, task, toasts) = (RwSignal::new(current.to_owned()), Task::new(), Toasts::get());
+    let (tool, task, toasts) = (RwSignal::new(current.to_owned()), RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
         rpc::fleet::set_managed_by(id.get_value(), tool.get_untracked()).await?;
         toasts.show("Note saved");
@@ -114,7 +115,11 @@ fn managed_by_form(id: StoredValue<ClusterId>, current: &str, open: RwSignal<boo
 }
 
 /// The dialogs that edit labels and schedule a maintenance window.
-pub(super) fn dialogs(view: ClusterSignal, labels_open: RwSignal<bool>, maintenance_open: RwSignal<bool>) -> AnyView {
+pub(super) fn label_and_maintenance_dialogs(
+    view: ClusterSignal,
+    labels_open: RwSignal<bool>,
+    maintenance_open: RwSignal<bool>,
+) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
     let form = move || {
         let save: SaveLabels = Arc::new(move |labels| Box::pin(rpc::fleet::set_labels(id.get_value(), labels)));
@@ -130,7 +135,7 @@ pub(super) fn dialogs(view: ClusterSignal, labels_open: RwSignal<bool>, maintena
 fn maintenance_form(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView {
     let (start_delay, duration, reason) =
         (RwSignal::new("0".to_owned()), RwSignal::new("60".to_owned()), RwSignal::new(String::new()));
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
         let minutes = |field: RwSignal<String>| field.with_untracked(|text| text.parse().unwrap_or_default());
         rpc::fleet::set_maintenance(id.get_value(), minutes(start_delay), minutes(duration), reason.get_untracked())

@@ -3,7 +3,7 @@
 //! The browser requests the data after the page has loaded, so that rendering never waits for etcd.
 
 use crate::components::display::{Cell, Column, DataTable, Row};
-use crate::data::{Boxed, memo, refresh_signal};
+use crate::data::{BoxedView, memo, refresh_signal};
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::ClusterId;

@@ -8,10 +8,10 @@ mod roles;
 mod users;
 
 use super::load_cluster_tab;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::ConfirmDialog;
 use crate::components::layout::{Toasts, dialog_open_signal};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::error::AppError;
 use crate::live::ClusterSignal;
 use crate::rpc;
@@ -29,15 +29,15 @@ fn panels(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     let is_admin = Session::get().can_in(Some(&id), Action::RunDangerous);
     let pki = FetchedData::new(&id, rpc::security::stored_pki);
-    let served = FetchedData::new(&id, rpc::security::certificates);
+    let served_certificates = FetchedData::new(&id, rpc::security::certificates);
     let settings = FetchedData::new(&id, rpc::findings::cluster_thresholds).value;
     let warning_days = memo(move || match settings.get() {
         Some((thresholds, _)) => thresholds.certificate_days,
         None => Thresholds::default().certificate_days,
     });
     view! {
-        {certificates::panel(view.clone(), served, warning_days, is_admin)}
-        {authority::panel(view.clone(), pki, served.reload, warning_days, is_admin)}
+        {certificates::panel(view.clone(), served_certificates, warning_days, is_admin)}
+        {authority::panel(view.clone(), pki, served_certificates.reload, warning_days, is_admin)}
         {is_admin.then(|| users::panels(&id))}
         {connect::panel(view, pki.value, is_admin)}
     }
@@ -48,7 +48,7 @@ fn panels(view: ClusterSignal) -> AnyView {
 pub(super) struct FetchedData<T: 'static> {
     pub(super) cluster: StoredValue<ClusterId>,
     pub(super) value: RwSignal<Option<T>>,
-    pub(super) task: Task,
+    pub(super) task: RequestTask,
     reload: Callback<()>,
 }
 
@@ -65,7 +65,7 @@ impl<T: Send + Sync + 'static> FetchedData<T> {
         id: &ClusterId,
         request: fn(ClusterId) -> F,
     ) -> Self {
-        let (cluster, value, task) = (StoredValue::new(id.clone()), RwSignal::new(None), Task::new());
+        let (cluster, value, task) = (StoredValue::new(id.clone()), RwSignal::new(None), RequestTask::new());
         let reload = Callback::new(move |()| task.load(value, move || request(cluster.get_value())));
         Effect::new(move |_| {
             reload.try_run(());
@@ -75,13 +75,13 @@ impl<T: Send + Sync + 'static> FetchedData<T> {
 }
 
 /// Asks for confirmation before deleting the object named in `target`. `kind` is its type, such as "user".
-fn confirm_deletion<F: Future<Output = Result<(), AppError>> + 'static>(
+fn deletion_dialog<F: Future<Output = Result<(), AppError>> + 'static>(
     target: RwSignal<Option<String>>,
     kind: &'static str,
     consequence: &'static str,
     delete: impl Fn(String) -> F + Copy + Send + Sync + 'static,
 ) -> AnyView {
-    let (open, task, toasts) = (dialog_open_signal(target), Task::new(), Toasts::get());
+    let (open, task, toasts) = (dialog_open_signal(target), RequestTask::new(), Toasts::get());
     let title = Signal::derive(move || format!("Delete {kind} {}?", target.get().unwrap_or_default()));
     let on_confirm = task.callback_for_selected(target, move |name| async move {
         delete(name.clone()).await?;

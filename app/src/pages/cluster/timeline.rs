@@ -1,7 +1,7 @@
 //! The overview's timeline: the cluster's events, merged with its operations and snapshots.
 
-use crate::components::Task;
-use crate::components::clusters::timeline::{Entry, MAX_ENTRIES, entry_list, newest_entries, upsert};
+use crate::components::RequestTask;
+use crate::components::clusters::timeline::{MAX_ENTRIES, TimelineEntry, entry_list, newest_entries, upsert_entries};
 use crate::components::display::titled_panel;
 use crate::components::forms::{Button, ButtonVariant};
 use crate::data::memo;
@@ -19,16 +19,16 @@ pub(super) const PAGE_SIZE: u32 = 50;
 
 #[derive(Clone, Copy)]
 struct Timeline {
-    entries: RwSignal<Vec<Entry>>,
+    entries: RwSignal<Vec<TimelineEntry>>,
     /// The sequence number of the oldest event that was loaded.
-    oldest_event: StoredValue<Option<i64>>,
+    oldest_event_seq: StoredValue<Option<i64>>,
     /// The number of entries to show. Both sources are loaded that far, so the list has no gaps.
     limit: RwSignal<u32>,
 }
 
 impl Timeline {
-    fn add(self, new: Vec<Entry>) {
-        let _ = self.entries.try_update(|entries| upsert(entries, new));
+    fn add(self, new: Vec<TimelineEntry>) {
+        let _ = self.entries.try_update(|entries| upsert_entries(entries, new));
     }
 
     /// Loads the page of events before `before`, and the latest `limit` operations and snapshots. Returns the sequence
@@ -36,7 +36,7 @@ impl Timeline {
     async fn load(self, id: ClusterId, before: Option<i64>, limit: u32) -> Result<Option<i64>, AppError> {
         let events = rpc::clusters::cluster_events(id.clone(), before).await?;
         let mut entries = rpc::overview::cluster_activity(id, limit).await?;
-        entries.extend(events.iter().map(Entry::event));
+        entries.extend(events.iter().map(TimelineEntry::event));
         self.add(entries);
         Ok(events.last().map(|event| event.seq))
     }
@@ -50,12 +50,12 @@ impl Timeline {
             });
         };
         Live::get().keep_current(reload, move |message| match message {
-            LiveMessage::ClusterEvent { event } if event.cluster == id => self.add(vec![Entry::event(&event)]),
+            LiveMessage::ClusterEvent { event } if event.cluster == id => self.add(vec![TimelineEntry::event(&event)]),
             LiveMessage::Operation { summary, .. } if summary.cluster.as_ref() == Some(&id) => {
-                self.add(vec![Entry::operation(&summary)]);
+                self.add(vec![TimelineEntry::operation(&summary)]);
             }
             LiveMessage::Snapshot { snapshot } if snapshot.cluster.as_ref() == Some(&id) => {
-                self.add(vec![Entry::snapshot(&snapshot)]);
+                self.add(vec![TimelineEntry::snapshot(&snapshot)]);
             }
             LiveMessage::SnapshotGone { snapshot } => {
                 let _ = self.entries.try_update(|entries| entries.retain(|entry| entry.id != snapshot.as_str()));
@@ -66,11 +66,11 @@ impl Timeline {
 }
 
 /// `events` and `activity` are the first page of each source.
-pub(super) fn panel(id: ClusterId, events: &[ClusterEvent], mut activity: Vec<Entry>) -> AnyView {
-    activity.extend(events.iter().map(Entry::event));
+pub(super) fn panel(id: ClusterId, events: &[ClusterEvent], mut activity: Vec<TimelineEntry>) -> AnyView {
+    activity.extend(events.iter().map(TimelineEntry::event));
     let timeline = Timeline {
         entries: RwSignal::new(activity),
-        oldest_event: StoredValue::new(events.last().map(|event| event.seq)),
+        oldest_event_seq: StoredValue::new(events.last().map(|event| event.seq)),
         limit: RwSignal::new(PAGE_SIZE),
     };
     timeline.keep_current(id.clone());
@@ -79,12 +79,12 @@ pub(super) fn panel(id: ClusterId, events: &[ClusterEvent], mut activity: Vec<En
         let limit = timeline.limit.get();
         limit < MAX_ENTRIES && shown.with(Vec::len) == limit as usize
     });
-    let task = Task::new();
+    let task = RequestTask::new();
     let load_older = task.callback(move || async move {
-        let (before, limit) = (timeline.oldest_event.get_value(), timeline.limit.get_untracked() + PAGE_SIZE);
+        let (before, limit) = (timeline.oldest_event_seq.get_value(), timeline.limit.get_untracked() + PAGE_SIZE);
         let oldest = timeline.load(id, before, limit).await?;
         // The page may have been unmounted by now.
-        let _ = timeline.oldest_event.try_set_value(oldest.or(before));
+        let _ = timeline.oldest_event_seq.try_set_value(oldest.or(before));
         let _ = timeline.limit.try_set(limit);
         Ok(())
     });

@@ -1,11 +1,11 @@
 //! A cluster's two-person rule: the notice about pending requests, and the dialog that enables or disables the rule.
 //! The dialog explains what the rule does and does not cover.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::Icon;
 use crate::components::forms::{Field, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::navigate::Navigator;
 use crate::{format, routes, rpc};
@@ -13,18 +13,18 @@ use leptos::prelude::*;
 use quorate_domain::ClusterId;
 
 /// Shows the number of pending requests, as a link to them.
-pub(super) fn note(view: ClusterSignal) -> AnyView {
+pub(super) fn pending_requests_note(view: ClusterSignal) -> AnyView {
     let href = view.with_untracked(|v| routes::cluster_operations(&v.id));
     let pending = memo(move || view.with(|v| v.notes.requests));
     let message = |n: u32| match n {
         1 => "1 request is awaiting approval".to_owned(),
         n => format!("{} are awaiting approval", format::plural(n as usize, "request")),
     };
-    let note = move || {
+    let pending_requests_note = move || {
         let n = Some(pending.get()).filter(|n| *n > 0)?;
         Some(view! { <a class="note tone-info" href=href.clone()>{Icon::Info.view()}<span>{message(n)}</span></a> })
     };
-    view! { <div role="status">{move || note()}</div> }.boxed()
+    view! { <div role="status">{move || pending_requests_note()}</div> }.boxed()
 }
 
 /// The dialog that enables or disables the rule.
@@ -35,7 +35,7 @@ pub(super) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
 }
 
 fn rule_form(id: StoredValue<ClusterId>, is_enabled: bool, open: RwSignal<bool>) -> AnyView {
-    let (reason, task) = (RwSignal::new(String::new()), Task::new());
+    let (reason, task) = (RwSignal::new(String::new()), RequestTask::new());
     let (navigator, toasts) = (Navigator::get(), Toasts::get());
     let submit = task.callback(move || async move {
         let request = rpc::approvals::set_two_person_rule(id.get_value(), !is_enabled, reason.get_untracked()).await?;

@@ -1,9 +1,9 @@
 //! The setup checklist above the cluster list.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{ProblemBox, Tone, badge, panel_head};
 use crate::components::forms::{Button, ButtonVariant, link_button};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::checklist::Checklist;
@@ -11,7 +11,7 @@ use quorate_domain::checklist::Checklist;
 const TITLE: &str = "Setup checklist";
 
 pub(super) fn panel(checklist: Option<Checklist>) -> AnyView {
-    let (state, task) = (RwSignal::new(checklist), Task::new());
+    let (state, task) = (RwSignal::new(checklist), RequestTask::new());
     let dismiss = task.callback(move || async move {
         rpc::checklist::dismiss_checklist().await?;
         let _ = state.try_set(None);

@@ -3,10 +3,10 @@
 //! The filter is stored in the URL, so that links can be shared. The form also works without WebAssembly.
 
 use crate::components::display::ProblemBox;
-use crate::components::forms::{Button, ButtonVariant, Field, close_button, prevent_default, search_field};
+use crate::components::forms::{Button, ButtonVariant, Field, close_dialog_button, prevent_default, search_field};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::{Task, keyed};
-use crate::data::Boxed;
+use crate::components::{RequestTask, keyed};
+use crate::data::BoxedView;
 use crate::navigate::Navigator;
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -54,7 +54,7 @@ pub(super) fn filter_bar(filter_text: RwSignal<String>, filters: Vec<SavedFilter
 
 fn content(filter_text: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, open: RwSignal<bool>) -> AnyView {
     let (name, query) = (RwSignal::new(String::new()), RwSignal::new(filter_text.get_untracked()));
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let submit = prevent_default(move || {
         task.run(move || async move {
             let saved = rpc::fleet::save_filter(name.get_untracked(), query.get_untracked()).await?;
@@ -102,7 +102,7 @@ fn content(filter_text: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, o
             <ProblemBox problem=task.general_error()/>
             <div class="form-actions">
                 <Button label="Save" variant=ButtonVariant::Primary submit=true busy=task.busy/>
-                {close_button("Close", open)}
+                {close_dialog_button("Close", open)}
             </div>
         </form>
     }

@@ -6,8 +6,8 @@ use crate::components::display::{Cell, Column, CopyBox, DataTable, Row};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, TextArea, form};
 use crate::components::hosts::known_hosts::KnownHostsInput;
 use crate::components::layout::Toasts;
-use crate::components::{Task, load};
-use crate::data::{Boxed, PageData, memo};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, PageData, memo};
 use crate::navigate::Navigator;
 use crate::pages::auth::login;
 use crate::pages::hosts::host_edit;
@@ -66,14 +66,14 @@ fn preview_table(caption: &'static str, columns: &'static [Column], rows: Memo<V
 }
 
 /// The parser's errors, one per line, with their line numbers.
-fn parse_errors(list: &HostList) -> Option<String> {
+fn parse_error_text(list: &HostList) -> Option<String> {
     let messages: Vec<String> = list.errors.iter().map(|(n, reason)| format!("Line {n}: {reason}")).collect();
     (!messages.is_empty()).then(|| messages.join("\n"))
 }
 
 /// Formats the server's field errors, replacing field paths such as `hosts.1.target` with the number of the pasted
 /// line.
-fn server_errors(list: &HostList, problem: &Problem) -> Option<String> {
+fn server_error_text(list: &HostList, problem: &Problem) -> Option<String> {
     let line_of = |field: &str| {
         let index: usize = field.strip_prefix("hosts.")?.split('.').next()?.parse().ok()?;
         list.hosts.get(index).map(|(line, _)| *line)
@@ -98,7 +98,7 @@ pub(crate) fn AddHosts() -> AnyView {
     view! {
         {page_head("Add hosts", ().into_any())}
         {move || is_first_run.get().then(|| view! {
-            {login::setup_progress(1)}
+            {login::setup_step_indicator(1)}
             <p class="note tone-info">
                 "The master key (master.key, next to the database) decrypts all secrets in the database. Back \
                  it up separately from the database."
@@ -111,7 +111,7 @@ pub(crate) fn AddHosts() -> AnyView {
         </section>
         <section class="panel" aria-label="Hosts to add">
             <h2>"2. Enter the hosts"</h2>
-            {load(PageData::new(rpc::hosts::host_choices), |choices| view! { <AddForm choices=choices/> }.boxed())}
+            {load(PageData::new(rpc::hosts::host_choices), |connection_mode_options| view! { <AddHostsForm connection_mode_options=connection_mode_options/> }.boxed())}
         </section>
     }
     .boxed()
@@ -134,15 +134,15 @@ pub(crate) fn console_key_box(key: ConsoleKey) -> AnyView {
 }
 
 #[component]
-fn AddForm(choices: ConnectionOptions) -> AnyView {
-    let (hosts, keys) = choices;
+fn AddHostsForm(connection_mode_options: ConnectionOptions) -> AnyView {
+    let (hosts, keys) = connection_mode_options;
     let text = RwSignal::new(String::new());
     let elevation = RwSignal::new("guess".to_owned());
     let (jump, key) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
     let password = RwSignal::new(String::new());
     let known_hosts = KnownHostsInput::new();
     let toasts = Toasts::get();
-    let task = Task::new();
+    let task = RequestTask::new();
     let lines = memo(move || text.with(|text| HostList::parse(text)));
     let ignored = memo(move || lines.with(|list| list.ignored.join(", ")));
     let preview = preview_table("Preview", HOST_COLUMNS, memo(move || lines.with(host_rows)));
@@ -150,8 +150,8 @@ fn AddForm(choices: ConnectionOptions) -> AnyView {
     // An invalid field would be distracting while the user types, so it is marked only after the first submit.
     let submitted = RwSignal::new(false);
     let error = Signal::derive(move || {
-        let input_errors = submitted.get().then(|| lines.with(parse_errors)).flatten();
-        input_errors.or_else(|| task.problem.with(|p| p.as_ref().and_then(|p| lines.with(|l| server_errors(l, p)))))
+        let input_errors = submitted.get().then(|| lines.with(parse_error_text)).flatten();
+        input_errors.or_else(|| task.problem.with(|p| p.as_ref().and_then(|p| lines.with(|l| server_error_text(l, p)))))
     });
     let navigator = Navigator::get();
     let add = Callback::new(move |()| {
@@ -215,6 +215,6 @@ mod tests {
         let lines = HostList::parse("a\n\nb");
         let fields = vec![FieldError { field: "hosts.1.target".into(), message: "b is registered already".into() }];
         let problem = Problem { kind: ProblemKind::Invalid, title: String::new(), detail: String::new(), fields };
-        assert_eq!(server_errors(&lines, &problem).as_deref(), Some("Line 3: b is registered already"));
+        assert_eq!(server_error_text(&lines, &problem).as_deref(), Some("Line 3: b is registered already"));
     }
 }

@@ -5,12 +5,12 @@
 
 use super::filter::HostListParams;
 use super::rows::EvaluatedHost;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::display::labels::parse_labels;
 use crate::components::forms::{Button, ButtonVariant, Field, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::Live;
 use crate::session::Session;
 use crate::{format, rpc};
@@ -75,7 +75,7 @@ pub(super) fn actions(
         (true, n) => format!("{verb} {n} shown"),
     };
     let is_empty = Signal::derive(move || count.get() == 0);
-    let task = Task::new();
+    let task = RequestTask::new();
     let start_check = Callback::new(move |()| {
         let filter = params.query.get_untracked();
         let selection = HostSelection { hosts: None, filter: (!filter.trim().is_empty()).then_some(filter) };
@@ -109,7 +109,7 @@ pub(super) fn actions(
 }
 
 fn progress(sweep: RwSignal<BulkCheckProgress>, can_cancel: bool) -> AnyView {
-    let task = Task::new();
+    let task = RequestTask::new();
     let cancel = task.callback(move || async move {
         rpc::bulk_hosts::cancel_host_sweep().await?;
         Ok(())
@@ -131,7 +131,7 @@ fn progress(sweep: RwSignal<BulkCheckProgress>, can_cancel: bool) -> AnyView {
 /// The form that labels the hosts that were listed when the dialog opened.
 fn label_form(hosts: Vec<HostId>, open: RwSignal<bool>) -> AnyView {
     let (to_set, to_remove) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
         let selection = HostSelection { hosts: Some(hosts), filter: None };
         let changed = rpc::bulk_hosts::label_hosts(selection, parse_labels(to_set), parse_labels(to_remove)).await?;

@@ -6,7 +6,7 @@
 use super::rows::EvaluatedHost;
 use crate::components::display::{Cell, RowGroups};
 use crate::components::forms::{query_param_signal, search_field};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::navigate::Navigator;
 use crate::{format, routes};
 use leptos::prelude::*;
@@ -106,7 +106,7 @@ impl HostListParams {
     }
 
     /// Returns the hosts that match the filter.
-    pub(super) fn matching(self, hosts: &[EvaluatedHost]) -> Vec<EvaluatedHost> {
+    pub(super) fn matching_hosts(self, hosts: &[EvaluatedHost]) -> Vec<EvaluatedHost> {
         let filter = self.query.with(|query| Filter::parse(query));
         hosts
             .iter()
@@ -151,20 +151,21 @@ impl HostListParams {
             let is_active = *key == group_by;
             link(page_url(&query, if is_active { "" } else { key }), is_active, key.clone())
         };
-        (!keys.is_empty()).then(|| links("Group by", keys.iter().map(link).collect_view().into_any()))
+        (!keys.is_empty()).then(|| link_group("Group by", keys.iter().map(link).collect_view().into_any()))
     }
 
     fn failed_check_links(self, failed_checks: &[(String, usize)]) -> Option<AnyView> {
         let (group_by, query) = (self.group_by.get(), self.query.get());
-        let base = strip_check_terms(&query);
+        let query_without_checks = strip_check_terms(&query);
         let link = |(name, count): &(String, usize)| {
             let check = format!("check={name}");
             let is_active = query.split_whitespace().any(|word| word == check);
-            let new_query = if is_active { base.clone() } else { format!("{base} {check}") };
+            let new_query =
+                if is_active { query_without_checks.clone() } else { format!("{query_without_checks} {check}") };
             link(page_url(&new_query, &group_by), is_active, format!("{} {count}", failed_check_label(name)))
         };
         (!failed_checks.is_empty())
-            .then(|| links("Not ready", failed_checks.iter().map(link).collect_view().into_any()))
+            .then(|| link_group("Not ready", failed_checks.iter().map(link).collect_view().into_any()))
     }
 }
 
@@ -172,14 +173,14 @@ fn link(href: String, is_active: bool, text: String) -> AnyView {
     view! { <li><a class="label" href=href aria-current=is_active.then_some("true")>{text}</a></li> }.boxed()
 }
 
-fn links(title: &'static str, items: AnyView) -> AnyView {
+fn link_group(title: &'static str, items: AnyView) -> AnyView {
     view! { <div class="narrow"><span class="muted">{title}</span><ul class="labels" aria-label=title>{items}</ul></div> }
         .boxed()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::rows::evaluate;
+    use super::super::rows::evaluate_hosts;
     use super::*;
     use crate::sample;
     use quorate_domain::Timestamp;
@@ -205,7 +206,7 @@ mod tests {
 
     #[test]
     fn hosts_are_grouped_by_the_value_of_a_label() {
-        let evaluated = evaluate(&hosts());
+        let evaluated = evaluate_hosts(&hosts());
         let titles: Vec<String> = groups(&evaluated, "rack").into_iter().map(|(title, _)| title).collect();
         assert_eq!(titles, ["rack=4a · 1 host, 1 not ready", "rack=4b · 1 host", "no rack · 1 host"]);
         assert_eq!(label_keys(&hosts()), ["env", "rack"]);
@@ -215,7 +216,7 @@ mod tests {
     fn counts_failed_checks_most_frequent_first() {
         let mut hosts = hosts();
         hosts[0].contact = hosts[1].contact.clone();
-        assert_eq!(count_failed_checks(evaluate(&hosts).iter()), [("no_way_in".to_owned(), 2)]);
+        assert_eq!(count_failed_checks(evaluate_hosts(&hosts).iter()), [("no_way_in".to_owned(), 2)]);
         assert_eq!(
             [failed_check_label("port_2379"), failed_check_label("disk_latency")],
             ["port 2379 in use", "disk latency"]

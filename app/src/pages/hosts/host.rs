@@ -6,19 +6,19 @@ mod history;
 
 use crate::components::display::labels::{SaveLabels, label_form, label_list};
 use crate::components::display::{Cell, Note, ProblemBox, Tone, badge, fact_list, time, titled_panel};
-use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, open_button};
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, open_dialog_button};
 use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::hosts::trust;
 use crate::components::layout::{Dialog, Toasts};
 use crate::components::operations::checks;
-use crate::components::{Task, load};
-use crate::data::{Boxed, memo};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
 use crate::pages::hosts::host_edit::EditDialog;
 use crate::pages::hosts::host_state;
 use crate::pages::hosts::install_key::InstallKeyDialog;
-use crate::pages::{load_by_path_id, tab_title};
+use crate::pages::{browser_tab_title, load_by_path_id};
 use crate::rpc::hosts::{ConnectionOptions, HostPage};
 use crate::session::Session;
 use crate::{format, routes, rpc};
@@ -61,7 +61,7 @@ fn page(initial: HostPage) -> AnyView {
     let host = memo(move || page.with(|p| p.host.clone()));
     let check_results = memo(move || page.with(|p| p.checks.clone()));
     let tasks = memo(move || page.with(|p| p.tasks.clone()));
-    let choices = memo(move || page.with(|p| (p.jump_hosts.clone(), p.keys.clone())));
+    let connection_mode_options = memo(move || page.with(|p| (p.jump_hosts.clone(), p.keys.clone())));
     let live = Live::get();
     let clusters = memo(move || {
         let name = |id: &ClusterId| live.cluster(id).map(|view| view.with(|view| view.name.clone()));
@@ -72,15 +72,15 @@ fn page(initial: HostPage) -> AnyView {
         badge(tone, text)
     };
     view! {
-        {tab_title(move || host.with(|h| h.name.clone()))}
+        {browser_tab_title(move || host.with(|h| h.name.clone()))}
         <header class="page-head">
             <h1>{move || host.with(|h| h.name.clone())}</h1>
-            <div class="page-actions"><HostActions host=host choices=choices refresh=refresh/></div>
+            <div class="page-actions"><HostActions host=host connection_mode_options=connection_mode_options refresh=refresh/></div>
             <p class="host-line" role="status"><code>{move || host.with(HostSummary::target)}</code>" "{move || state()}</p>
         </header>
         {label_list(memo(move || host.with(|h| h.labels.clone())))}
         {move || trust::trust_card(&host.get(), refresh)}
-        {move || host.with(connection_error)}
+        {move || host.with(connection_error_note)}
         {host_tasks(tasks, refresh)}
         <div class="columns">
             <div>
@@ -94,13 +94,13 @@ fn page(initial: HostPage) -> AnyView {
                 </section>
                 {history::panel(id, events)}
             </div>
-            {titled_panel("Facts", move || choices.with(|choices| host.with(|host| facts(host, choices, clusters.get()))))}
+            {titled_panel("Facts", move || connection_mode_options.with(|connection_mode_options| host.with(|host| facts(host, connection_mode_options, clusters.get()))))}
         </div>
     }
     .boxed()
 }
 
-fn connection_error(host: &HostSummary) -> Option<AnyView> {
+fn connection_error_note(host: &HostSummary) -> Option<AnyView> {
     let Contact::Failed { reason, at } = &host.contact else { return None };
     if trust::needs_verification(host) {
         return None;
@@ -110,9 +110,9 @@ fn connection_error(host: &HostSummary) -> Option<AnyView> {
     Some(view! { <Note tone=Tone::Bad title=reason.clone() role="alert"><p>"Last attempt "{when}"."{stale_note}</p></Note> }.boxed())
 }
 
-/// Renders the host's facts. `names` has the name of each of the host's clusters, or `None` for a cluster that is not
+/// Renders the host's facts. `cluster_names` has the name of each of the host's clusters, or `None` for a cluster that is not
 /// in the live store.
-fn facts(host: &HostSummary, (jump_hosts, keys): &ConnectionOptions, names: Vec<Option<String>>) -> AnyView {
+fn facts(host: &HostSummary, (jump_hosts, keys): &ConnectionOptions, cluster_names: Vec<Option<String>>) -> AnyView {
     let elevation = match host.elevation {
         Elevation::Root => "logs in as root".to_owned(),
         Elevation::Sudo => "sudo without a password".to_owned(),
@@ -125,7 +125,7 @@ fn facts(host: &HostSummary, (jump_hosts, keys): &ConnectionOptions, names: Vec<
         ("Trust", Cell::Text(trust::trust_label(host).into())),
         ("Root access", Cell::Text(elevation)),
     ];
-    for (id, name) in host.clusters.iter().zip(names) {
+    for (id, name) in host.clusters.iter().zip(cluster_names) {
         let text = format!("member of {}", name.as_deref().unwrap_or("a cluster"));
         rows.push(("Cluster", Cell::Link { href: routes::cluster(id), text }));
     }
@@ -217,10 +217,14 @@ fn etcd_facts(facts: &EtcdFacts) -> Vec<(&'static str, Cell)> {
 }
 
 #[component]
-fn HostActions(host: Memo<HostSummary>, choices: Memo<ConnectionOptions>, refresh: Callback<()>) -> AnyView {
+fn HostActions(
+    host: Memo<HostSummary>,
+    connection_mode_options: Memo<ConnectionOptions>,
+    refresh: Callback<()>,
+) -> AnyView {
     let session = Session::get();
     let toasts = Toasts::get();
-    let task = Task::new();
+    let task = RequestTask::new();
     let (edit_open, install_key_open, remove_open) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
     let labels_open = RwSignal::new(false);
     let trusted = memo(move || host.with(|host| !trust::needs_verification(host)));
@@ -264,7 +268,7 @@ fn HostActions(host: Memo<HostSummary>, choices: Memo<ConnectionOptions>, refres
     view! {
         {session.can(Action::CheckHosts).then(|| view! { <Button label="Check now" variant=ButtonVariant::Primary busy=task.busy on_press=check/> })}
         {can_manage.then(|| view! {
-            {open_button("Edit", edit_open)}
+            {open_dialog_button("Edit", edit_open)}
             <Button label="Labels…" variant=ButtonVariant::Bare on_press=Callback::new(move |()| labels_open.set(true))/>
             {move || trusted.get().then(|| view! {
                 <Button label="Install SSH key…" variant=ButtonVariant::Bare on_press=Callback::new(move |()| install_key_open.set(true))/>
@@ -273,7 +277,7 @@ fn HostActions(host: Memo<HostSummary>, choices: Memo<ConnectionOptions>, refres
         })}
         <ProblemBox problem=visible_problem/>
         <Dialog open=labels_open title="Labels">{labels()}</Dialog>
-        <EditDialog open=edit_open host=host choices=choices on_saved=refresh/>
+        <EditDialog open=edit_open host=host connection_mode_options=connection_mode_options on_saved=refresh/>
         <InstallKeyDialog open=install_key_open host=host on_installed=refresh/>
         <ConfirmDialog open=remove_open title="Remove this host from the console?" confirm_label="Remove" task=task on_confirm=remove>
             <p>"The console deletes the stored host keys, facts and password. The host itself is not changed."</p>

@@ -4,8 +4,8 @@
 use crate::components::display::{CopyBox, narrow_panel, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, TextArea, form, submit_button};
 use crate::components::layout::Toasts;
-use crate::components::{Task, load};
-use crate::data::{Boxed, PageData};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, PageData};
 use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::hosts::ca::{HostCa, NewHostCa};
@@ -45,7 +45,7 @@ fn removal_warning(hosts: &[String]) -> String {
 }
 
 fn card(ca: HostCa, on_change: Callback<()>) -> AnyView {
-    let (task, open, toasts) = (Task::new(), RwSignal::new(false), Toasts::get());
+    let (task, open, toasts) = (RequestTask::new(), RwSignal::new(false), Toasts::get());
     let id = ca.id.clone();
     let remove = task.callback(move || async move {
         rpc::hosts::remove_host_ca(id).await?;
@@ -74,7 +74,7 @@ fn card(ca: HostCa, on_change: Callback<()>) -> AnyView {
 fn add_form(on_change: Callback<()>) -> AnyView {
     let empty = || RwSignal::new(String::new());
     let (name, patterns, key) = (empty(), empty(), empty());
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
         let [name_value, patterns_value, key_value] = [name, patterns, key].map(|field| field.get_untracked());
         let request = NewHostCa { name: name_value, patterns: patterns_value, public_key: key_value };

@@ -1,10 +1,10 @@
 //! The dialog that edits a host's connection settings. A stored sudo password is never shown, and an empty field keeps
 //! the stored password.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::{Field, Select, dialog_buttons, form};
 use crate::components::layout::Dialog;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::rpc;
 use crate::rpc::hosts::ConnectionOptions;
 use crate::session::SecretInput;
@@ -45,25 +45,26 @@ pub(crate) fn key_options(keys: Vec<(SshKeyId, String)>) -> Vec<(String, String)
     std::iter::once(console_key).chain(keys.into_iter().map(|(id, name)| (id.to_string(), name))).collect()
 }
 
-/// The dialog that edits a host. `choices` lists the IDs and names of all hosts and all SSH keys.
+/// The dialog that edits a host. `connection_mode_options` lists the IDs and names of all hosts and all SSH keys.
 #[component]
 pub(crate) fn EditDialog(
     open: RwSignal<bool>,
     host: Memo<HostSummary>,
-    choices: Memo<ConnectionOptions>,
+    connection_mode_options: Memo<ConnectionOptions>,
     on_saved: Callback<()>,
 ) -> AnyView {
-    view! { <Dialog open=open title="Edit host">{edit_form(open, host, choices, on_saved)}</Dialog> }.boxed()
+    view! { <Dialog open=open title="Edit host">{edit_form(open, host, connection_mode_options, on_saved)}</Dialog> }
+        .boxed()
 }
 
 /// Reads the host and the choices once, when the dialog opens, so that later updates do not overwrite the user's input.
 fn edit_form(
     open: RwSignal<bool>,
     host: Memo<HostSummary>,
-    choices: Memo<ConnectionOptions>,
+    connection_mode_options: Memo<ConnectionOptions>,
     on_saved: Callback<()>,
 ) -> AnyView {
-    let (host, (jump_hosts, keys)) = (host.get_untracked(), choices.get_untracked());
+    let (host, (jump_hosts, keys)) = (host.get_untracked(), connection_mode_options.get_untracked());
     let text = |value: Option<String>| RwSignal::new(value.unwrap_or_default());
     let (name, target) = (RwSignal::new(host.name.clone()), RwSignal::new(host.target()));
     let elevation = RwSignal::new(elevation_value(host.elevation).to_owned());
@@ -83,7 +84,7 @@ fn edit_form(
     let id = host.id;
     let keys = key_options(keys);
     let jump_hosts = jump_host_options(jump_hosts.into_iter().filter(|(other, _)| *other != id).collect());
-    let task = Task::new();
+    let task = RequestTask::new();
     let save = Callback::new(move |()| {
         let (id, name, target) = (id.clone(), name.get_untracked(), target.get_untracked());
         let elevation = parse_elevation(&elevation.get_untracked()).unwrap_or_default();

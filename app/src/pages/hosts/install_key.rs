@@ -1,10 +1,10 @@
 //! The dialog that adds the console's SSH key to a host's `authorized_keys` by logging in with a password. The password
 //! field is cleared when the request is sent, and the password is never stored.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::{Field, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::rpc;
 use crate::session::SecretInput;
 use leptos::prelude::*;
@@ -14,7 +14,7 @@ use quorate_domain::hosts::{HostSummary, KeyInstallResult};
 pub(crate) fn InstallKeyDialog(open: RwSignal<bool>, host: Memo<HostSummary>, on_installed: Callback<()>) -> AnyView {
     let password = RwSignal::new(String::new());
     let toasts = Toasts::get();
-    let task = Task::new();
+    let task = RequestTask::new();
     let submit = Callback::new(move |()| {
         let (id, user) = host.with_untracked(|h| (h.id.clone(), h.user.clone()));
         let secret = SecretInput::new(password.get_untracked());

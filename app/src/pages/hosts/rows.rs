@@ -4,7 +4,7 @@
 use crate::components::display::{Cell, Column, Row, Tone};
 use crate::{format, routes};
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::fleet::host_problems;
+use quorate_domain::clusters::fleet::host_problem_names;
 use quorate_domain::hosts::{Contact, HostSummary, Trust};
 use quorate_domain::operations::plan::{Check, Verdict};
 
@@ -64,11 +64,11 @@ pub(super) struct EvaluatedHost {
 }
 
 /// Evaluates all hosts and sorts them by severity, keeping the input order for ties.
-pub(super) fn evaluate(hosts: &[HostSummary]) -> Vec<EvaluatedHost> {
+pub(super) fn evaluate_hosts(hosts: &[HostSummary]) -> Vec<EvaluatedHost> {
     let evaluate_host = |host: &HostSummary| {
         let checks = host.checks();
         let (tone, text) = state_from_checks(host, &checks);
-        EvaluatedHost { host: host.clone(), tone, text, failed_checks: host_problems(host, &checks) }
+        EvaluatedHost { host: host.clone(), tone, text, failed_checks: host_problem_names(host, &checks) }
     };
     let mut evaluated: Vec<EvaluatedHost> = hosts.iter().map(evaluate_host).collect();
     crate::sorting::sort_by_key(&mut evaluated, |evaluated| std::cmp::Reverse(evaluated.tone));
@@ -149,7 +149,7 @@ mod tests {
         let mut hosts = vec![sample::host(1), sample::host(2), sample::host(3)];
         hosts[1].trust = Trust::Waiting { offered: vec![key()] };
         hosts[2].trust = Trust::Changed { pinned: vec![key()], offered: vec![key()] };
-        let evaluated = evaluate(&hosts);
+        let evaluated = evaluate_hosts(&hosts);
         assert_eq!(evaluated.iter().map(|j| j.host.name.as_str()).collect::<Vec<_>>(), ["lab3", "lab2", "lab1"]);
         assert_eq!(
             (&evaluated[0].failed_checks, &evaluated[2].failed_checks),

@@ -7,8 +7,8 @@ use crate::components::forms::{
 };
 use crate::components::hosts::previous_ssh_keys::previous_key_notice;
 use crate::components::layout::Toasts;
-use crate::components::{Task, load};
-use crate::data::{Boxed, PageData};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, PageData};
 use crate::pages::auth::settings;
 use crate::pages::hosts::add_hosts::console_key_box;
 use crate::pages::hosts::host_cas;
@@ -61,7 +61,7 @@ fn list(keys: Vec<SshKey>, reload: Callback<()>) -> AnyView {
 
 fn card(key: SshKey, reload: Callback<()>) -> AnyView {
     let can_manage = Session::get().can(Action::ManageHosts);
-    let (task, open, toasts) = (Task::new(), RwSignal::new(false), Toasts::get());
+    let (task, open, toasts) = (RequestTask::new(), RwSignal::new(false), Toasts::get());
     let id = key.id.clone();
     let remove = task.callback(move || async move {
         rpc::hosts::delete_ssh_key(id).await?;
@@ -104,12 +104,12 @@ fn public_key_box(ssh_public_key: SshPublicKey) -> AnyView {
 #[component]
 fn ImportForm(reload: Callback<()>) -> AnyView {
     let empty = || RwSignal::new(String::new());
-    let (name, private, passphrase) = (empty(), empty(), empty());
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (name, private_key, passphrase) = (empty(), empty(), empty());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
         let secret = |field: RwSignal<String>| SecretInput::new(field.get_untracked());
-        rpc::hosts::import_ssh_key(name.get_untracked(), secret(private), secret(passphrase)).await?;
-        for field in [name, private, passphrase] {
+        rpc::hosts::import_ssh_key(name.get_untracked(), secret(private_key), secret(passphrase)).await?;
+        for field in [name, private_key, passphrase] {
             field.set(String::new());
         }
         toasts.show("Key imported and stored encrypted. Edit a host to select it.");
@@ -118,7 +118,7 @@ fn ImportForm(reload: Callback<()>) -> AnyView {
     });
     let fields = view! {
         <Field label="Name" name="key_name" value=name error=task.field_error("name")/>
-        <TextArea label="Private key" name="private_key" value=private error=task.field_error("private_key") rows=5 hint="An Ed25519 or ECDSA key file in OpenSSH or PEM format. Stored encrypted and never shown again."/>
+        <TextArea label="Private key" name="private_key" value=private_key error=task.field_error("private_key") rows=5 hint="An Ed25519 or ECDSA key file in OpenSSH or PEM format. Stored encrypted and never shown again."/>
         <Field label="Passphrase" name="passphrase" kind="password" autocomplete="off" value=passphrase error=task.field_error("passphrase") hint="Only for a passphrase-protected key. Used once and not stored."/>
     };
     form(task, submit, fields.into_any(), submit_button("Import", task))
@@ -127,7 +127,7 @@ fn ImportForm(reload: Callback<()>) -> AnyView {
 #[component]
 fn AgentForm(reload: Callback<()>) -> AnyView {
     let (name, socket) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
         rpc::hosts::add_ssh_agent(name.get_untracked(), socket.get_untracked()).await?;
         name.set(String::new());

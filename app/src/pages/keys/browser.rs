@@ -35,9 +35,9 @@ enum LoadRange {
     /// The first page, which replaces all loaded entries.
     First,
     /// The next page after this key, at this revision.
-    More((Key, Option<JsonU64>)),
+    NextPage((Key, Option<JsonU64>)),
     /// A few entries after this key, or from the start, which replace the matching loaded entries.
-    After(Option<Key>),
+    WindowAfter(Option<Key>),
 }
 
 /// The most recent edit, with its undo record if it can be undone.
@@ -132,7 +132,7 @@ impl KeyBrowser {
             }
             Err(problem) => browser.problem.set(Some(problem)),
         }
-        browser.start();
+        browser.restore_location_and_poll_index();
         browser
     }
 
@@ -159,7 +159,7 @@ impl KeyBrowser {
     }
 
     /// Restores the location from the URL or session storage, and starts polling the index. Runs only in the browser.
-    fn start(self) {
+    fn restore_location_and_poll_index(self) {
         Effect::new(move |previous_run: Option<()>| {
             if previous_run.is_some() {
                 return;
@@ -184,7 +184,7 @@ impl KeyBrowser {
         Effect::new(move |previous_run: Option<()>| {
             let location = self.location.get();
             if previous_run.is_some() {
-                location::store(&self.path(), &location);
+                location::store_location(&self.path(), &location);
             }
         });
     }
@@ -206,9 +206,9 @@ impl KeyBrowser {
 
     fn update_index_state(self, state: Option<IndexState>) {
         let (Some(state), Some(before)) = (state, self.index.try_get_untracked()) else { return };
-        let ready = before.phase == IndexPhase::Building && state.phase == IndexPhase::Live;
+        let index_became_ready = before.phase == IndexPhase::Building && state.phase == IndexPhase::Live;
         self.index.set(state);
-        if ready {
+        if index_became_ready {
             // Folder counts are available only after the index is built.
             self.reload();
         }
@@ -264,7 +264,7 @@ impl KeyBrowser {
     /// Loads the next page of a level.
     pub(crate) fn load_more(self, prefix: &Key) {
         if let Some(Some(after)) = self.tree.try_update(|tree| tree.start_next_page(prefix)) {
-            self.load(prefix.clone(), LoadRange::More(after));
+            self.load(prefix.clone(), LoadRange::NextPage(after));
         }
     }
 
@@ -295,7 +295,7 @@ impl KeyBrowser {
         // same.
         let Some(descending) = self.location.try_with_untracked(|location| location.descending) else { return };
         let range = |tree: &Tree, prefix: &Key| match tree.loaded_count(prefix) > PAGE_SIZE as usize {
-            true => LoadRange::After(tree.entry_before(prefix, key, descending)),
+            true => LoadRange::WindowAfter(tree.entry_before(prefix, key, descending)),
             false => LoadRange::First,
         };
         let ranges = self.tree.with_untracked(|tree| {
@@ -307,15 +307,15 @@ impl KeyBrowser {
     /// Retries loading a level after a failure.
     pub(crate) fn retry(self, prefix: &Key) {
         let more = self.tree.try_update(|tree| tree.start_next_page(prefix)).flatten();
-        self.load(prefix.clone(), more.map_or(LoadRange::First, LoadRange::More));
+        self.load(prefix.clone(), more.map_or(LoadRange::First, LoadRange::NextPage));
     }
 
     fn load(self, prefix: Key, range: LoadRange) {
         let generation = self.tree.with_untracked(Tree::generation);
         let query = self.location.with_untracked(|location| match &range {
             LoadRange::First => query(prefix.clone(), location, None),
-            LoadRange::More(after) => query(prefix.clone(), location, Some(after.clone())),
-            LoadRange::After(after) => {
+            LoadRange::NextPage(after) => query(prefix.clone(), location, Some(after.clone())),
+            LoadRange::WindowAfter(after) => {
                 KeyQuery { after: after.clone(), limit: RELOAD_WINDOW_ENTRIES, ..query(prefix.clone(), location, None) }
             }
         });
@@ -330,14 +330,14 @@ impl KeyBrowser {
                     self.update_page_metadata(&page);
                     self.tree.update(|tree| match range {
                         LoadRange::First => tree.add_page(&prefix, page, false),
-                        LoadRange::More(_) => tree.add_page(&prefix, page, true),
-                        LoadRange::After(after) => tree.patch(&prefix, after.as_ref(), page, descending),
+                        LoadRange::NextPage(_) => tree.add_page(&prefix, page, true),
+                        LoadRange::WindowAfter(after) => tree.patch(&prefix, after.as_ref(), page, descending),
                     });
                     self.problem.set(None);
                 }
                 // Only the key index supports this partial reload in the requested order. Fall back to loading the
                 // level from its start.
-                (Err(_), LoadRange::After(_)) => self.load(prefix, LoadRange::First),
+                (Err(_), LoadRange::WindowAfter(_)) => self.load(prefix, LoadRange::First),
                 (Err(error), range) => {
                     self.tree.update(|tree| tree.fail(&prefix, &error.0));
                     if prefix.is_empty() && matches!(range, LoadRange::First) {

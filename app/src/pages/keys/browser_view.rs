@@ -5,11 +5,11 @@ use super::detail::{self, key_watch};
 use super::toolbar::bulk_menu::BulkMenu;
 use super::tree::{NavAction, NavKey, Row, RowKind, Tree};
 use super::{restore_from_snapshot, rows, search, toolbar};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Icon, ProblemBox, empty_state};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::layout::dialog_open_signal;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
 use crate::rpc;
@@ -145,7 +145,7 @@ fn unsaved_changes_dialog(browser: KeyBrowser) -> AnyView {
 
 /// Shows the last change with an Undo button. The bar stays until the next change, so there is no time pressure.
 fn last_change_bar(browser: KeyBrowser) -> AnyView {
-    let task = Task::new();
+    let task = RequestTask::new();
     let undo = Callback::new(move |()| {
         let Some(LastChange { undo: Some(id), key, .. }) = browser.last_change.get_untracked() else { return };
         task.run(move || async move {

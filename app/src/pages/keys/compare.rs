@@ -11,8 +11,8 @@ use crate::components::display::{ProblemBox, Tone, empty_state};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, prevent_default};
 use crate::components::keys::key_difference::{DiffLoader, diff_loader, key_difference_item};
 use crate::components::keys::snapshot_opener::open_and_wait;
-use crate::components::{Task, keyed};
-use crate::data::{Boxed, memo};
+use crate::components::{RequestTask, keyed};
+use crate::data::{BoxedView, memo};
 use crate::pages::{load_by_path_id, load_page};
 use crate::session::Session;
 use crate::wizards::prefix_from_query;
@@ -22,7 +22,7 @@ use quorate_domain::auth::access::allows;
 use quorate_domain::backups::snapshots::OpenedSnapshot;
 use quorate_domain::keys::{CompareQuery, CompareValueQuery, DifferenceKind, Key, KeyDifference};
 use quorate_domain::{Action, ClusterId, Problem, SnapshotId};
-use results::{CompareResults, note, query};
+use results::{CompareResults, difference_note, query};
 
 /// The number of differences shown at first, and added by each "Show more".
 const PAGE_SIZE: usize = 100;
@@ -91,9 +91,9 @@ pub(super) struct CompareState {
     stopped: RwSignal<bool>,
     visible_count: RwSignal<usize>,
     can_write: bool,
-    task: Task,
+    task: RequestTask,
     /// The task that opens the target before the comparison, if the target is a snapshot.
-    opening: Task,
+    opening: RequestTask,
     opening_status: RwSignal<Option<OpenedSnapshot>>,
     /// The snapshot keys to restore to a cluster: a key or prefix, and whether it is an exact key.
     keys_to_restore: RwSignal<Option<(Key, bool)>>,
@@ -118,8 +118,8 @@ impl CompareState {
             stopped: RwSignal::new(false),
             visible_count: RwSignal::new(PAGE_SIZE),
             can_write: Session::get().rights().is_some_and(|rights| allows(rights.highest_role(), Action::WriteKeys)),
-            task: Task::new(),
-            opening: Task::new(),
+            task: RequestTask::new(),
+            opening: RequestTask::new(),
             opening_status: RwSignal::new(None),
             keys_to_restore: RwSignal::new(None),
         }
@@ -222,7 +222,7 @@ impl CompareState {
             self.results.with(|results| {
                 results
                     .as_ref()
-                    .filter(|results| results.compared() > 0 || results.is_complete)
+                    .filter(|results| results.compared_count() > 0 || results.is_complete)
                     .map(CompareResults::revisions_text)
             })
         });
@@ -240,7 +240,7 @@ impl CompareState {
         let resume = Callback::new(move |()| self.resume());
         let is_incomplete =
             memo(move || self.results.with(|results| results.as_ref().is_some_and(|results| !results.is_complete)));
-        let running = move || match (self.task.busy.get(), is_incomplete.get()) {
+        let run_controls = move || match (self.task.busy.get(), is_incomplete.get()) {
             (true, _) => view! {
                 <progress aria-label="Comparing"></progress>
                 <Button label="Stop" on_press=stop/>
@@ -259,7 +259,7 @@ impl CompareState {
                 <h2>"Differences"</h2>
                 <p role="status">{move || summary.get()}</p>
                 <p class="muted">{move || revisions.get()}</p>
-                <div class="compare-run">{move || running()}</div>
+                <div class="compare-run">{move || run_controls()}</div>
                 {move || no_differences()}
                 {move || copy_links()}
                 {self.list()}
@@ -320,7 +320,7 @@ impl CompareState {
             DifferenceKind::OnlyThere => (Tone::Quiet, "only in target"),
             DifferenceKind::Differs => (Tone::Info, "different"),
         };
-        key_difference_item(&key, (tone, label), note(key_difference), Some(self.value_loader(query)))
+        key_difference_item(&key, (tone, label), difference_note(key_difference), Some(self.value_loader(query)))
     }
 
     /// Returns a loader for both values of a key at the compared revisions.

@@ -39,14 +39,14 @@ fn target_options(
 }
 
 fn page(snapshot: &Snapshot, prefix: RwSignal<String>, choices: Vec<(String, String)>) -> AnyView {
-    let (opening, opened_snapshot) = (SnapshotOpener::new(snapshot.id.clone()), RwSignal::new(None::<OpenedSnapshot>));
+    let (opener, opened_snapshot) = (SnapshotOpener::new(snapshot.id.clone()), RwSignal::new(None::<OpenedSnapshot>));
     let on_opened = Callback::new(move |opened: OpenedSnapshot| {
-        opening.keep_alive(opened.clone(), Callback::new(move |()| _ = opened_snapshot.try_set(None)));
+        opener.keep_alive(opened.clone(), Callback::new(move |()| _ = opened_snapshot.try_set(None)));
         let _ = opened_snapshot.try_set(Some(opened));
     });
-    opening.open_on_mount(on_opened);
+    opener.open_on_mount(on_opened);
     let content = move || match opened_snapshot.get() {
-        None => opening.view(on_opened),
+        None => opener.view(on_opened),
         Some(opened) => {
             let default_target = choices.first().map(|(id, _)| id.clone()).unwrap_or_default();
             CompareState::new(CompareSource::Snapshot(opened), prefix, default_target, choices.clone()).view()

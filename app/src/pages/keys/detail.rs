@@ -18,10 +18,10 @@ mod selected_key;
 mod value;
 
 use super::browser::KeyBrowser;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Note, ProblemBox, Tone, badge};
-use crate::components::forms::{Button, ButtonVariant, open_button};
-use crate::data::{Boxed, memo};
+use crate::components::forms::{Button, ButtonVariant, open_dialog_button};
+use crate::data::{BoxedView, memo};
 use draft::ValueDraft;
 use facts::{facts, title};
 use leptos::prelude::*;
@@ -90,7 +90,7 @@ fn no_read_permission_note(selected: SelectedKey) -> AnyView {
             <p>{explanation}</p>
         </Note>
         <ProblemBox problem=selected.task.problem/>
-        {selected.may(Action::DeleteKeys).then(|| actions(selected))}
+        {selected.may(Action::DeleteKeys).then(|| key_action_buttons(selected))}
     }
     .boxed()
 }
@@ -130,7 +130,7 @@ fn value_tab(selected: SelectedKey) -> AnyView {
         (true, true) => editor::editor(selected),
         // The deleted-key banner above has the message and the actions.
         _ if missing.get() => ().into_any(),
-        (true, false) => view! { {value::value(selected)} {actions(selected)} }.into_any(),
+        (true, false) => view! { {value::value(selected)} {key_action_buttons(selected)} }.into_any(),
         (false, _) if selected.task.problem.with(Option::is_some) => ().into_any(),
         (false, _) => view! { <p class="muted" aria-busy="true">"Loading…"</p> }.boxed(),
     };
@@ -142,19 +142,20 @@ fn value_tab(selected: SelectedKey) -> AnyView {
 }
 
 /// Renders the edit, rename, copy and delete buttons that are permitted for this key.
-fn actions(selected: SelectedKey) -> AnyView {
+fn key_action_buttons(selected: SelectedKey) -> AnyView {
     let readable = selected.may(Action::ReadValues);
     let masked = memo(move || selected.view.with(|view| view.as_ref().is_some_and(|view| view.masked)));
     let deleting = RwSignal::new(false);
-    let moving = RwSignal::new(false);
-    let task = Task::new();
+    let move_dialog_open = RwSignal::new(false);
+    let task = RequestTask::new();
     let edit = Callback::new(move |()| start_editing(selected, task));
     let refresh = Callback::new(move |()| selected.reload());
     let edit_button = (readable && selected.may(Action::WriteKeys)).then(
         || view! { <Button label="Edit" variant=ButtonVariant::Primary busy=task.busy disabled=masked on_press=edit/> },
     );
     // The user may have write access to the new name even without write access to this key.
-    let copy = (readable && selected.browser.permissions.can_write).then(|| open_button("Rename or copy", moving));
+    let copy = (readable && selected.browser.permissions.can_write)
+        .then(|| open_dialog_button("Rename or copy", move_dialog_open));
     let refresh =
         view! { <Button label="Refresh" variant=ButtonVariant::Bare busy=selected.task.busy on_press=refresh/> };
     let has_no_metadata = memo(move || selected.meta().is_none());
@@ -176,7 +177,7 @@ fn actions(selected: SelectedKey) -> AnyView {
         </div>
         <ProblemBox problem=task.problem/>
         {delete_key::dialog(selected, deleting, task)}
-        {move_key::dialog(selected, moving)}
+        {move_key::dialog(selected, move_dialog_open)}
     }
     .boxed()
 }

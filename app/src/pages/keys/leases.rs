@@ -10,10 +10,10 @@ mod state;
 use super::detail::facts::format_ttl;
 use super::input::parse_lease_id;
 use crate::clock::Clock;
-use crate::components::display::{ProblemBox, copy_id, empty_state};
+use crate::components::display::{ProblemBox, copyable_id, empty_state};
 use crate::components::forms::{Button, ButtonVariant, Field, prevent_default};
-use crate::components::{Task, keyed, load};
-use crate::data::{Boxed, memo};
+use crate::components::{RequestTask, keyed, load};
+use crate::data::{BoxedView, memo};
 use crate::pages::cluster::cluster_tab;
 use crate::pages::load_by_path_id;
 use crate::session::Session;
@@ -43,7 +43,7 @@ fn panel(cluster: ClusterId, first_page: Result<LeasePage, Problem>) -> AnyView 
         pager: RwSignal::new(LeasePager::default()),
         clock: Clock::get(),
         lease_to_revoke: RwSignal::new(None),
-        task: Task::new(),
+        task: RequestTask::new(),
         panel: NodeRef::new(),
     };
     match first_page {
@@ -106,7 +106,7 @@ fn pagination(state: LeasesPageState) -> AnyView {
 
 fn grant_form(state: LeasesPageState) -> AnyView {
     let seconds = RwSignal::new(String::new());
-    let task = Task::new();
+    let task = RequestTask::new();
     let submit = prevent_default(move || match parse_ttl(&seconds.get_untracked()) {
         Err(problem) => task.problem.set(Some(problem)),
         Ok(ttl) => task.run(move || async move {
@@ -132,7 +132,7 @@ fn grant_form(state: LeasesPageState) -> AnyView {
 /// The form that finds a lease by ID.
 fn find_lease_form(state: LeasesPageState) -> AnyView {
     let id = RwSignal::new(String::new());
-    let task = Task::new();
+    let task = RequestTask::new();
     let submit = prevent_default(move || match parse_lease_id(&id.get_untracked()) {
         Err(problem) => task.problem.set(Some(problem)),
         Ok(parsed_id) => task.run(move || async move {
@@ -176,7 +176,7 @@ fn lease_view(state: LeasesPageState, timed_lease: &LeaseWithReadTime, can_write
     let lease_copy = timed_lease.clone();
     let clock = state.clock;
     let remaining = memo(move || remaining_ttl_text(&lease_copy, clock.now()));
-    let task = Task::new();
+    let task = RequestTask::new();
     let renew = task.callback(move || async move {
         let lease = rpc::keys::keep_lease_alive(state.cluster.get_value(), id).await?;
         // The list already has the lease's keys, and the response may omit them.
@@ -186,9 +186,9 @@ fn lease_view(state: LeasesPageState, timed_lease: &LeaseWithReadTime, can_write
     let show_more = Callback::new(move |()| load_lease_details(state, id, task, false));
     let on_revoke = Callback::new(move |()| load_lease_details(state, id, task, true));
     let key_count = timed_lease.lease.key_count;
-    let hidden = key_count.unwrap_or_default().saturating_sub(timed_lease.lease.keys.len() as u64);
-    let show_more = (hidden > 0).then(|| {
-        let label = format!("{} more", format::count(hidden));
+    let unlisted_key_count = key_count.unwrap_or_default().saturating_sub(timed_lease.lease.keys.len() as u64);
+    let show_more = (unlisted_key_count > 0).then(|| {
+        let label = format!("{} more", format::count(unlisted_key_count));
         view! { <Button label=label variant=ButtonVariant::Bare busy=task.busy on_press=show_more/> }
     });
     let attached = key_count.map_or_else(
@@ -198,7 +198,7 @@ fn lease_view(state: LeasesPageState, timed_lease: &LeaseWithReadTime, can_write
     view! {
         <li class="lease">
             <div class="lease-head">
-                {copy_id(id.to_string())}
+                {copyable_id(id.to_string())}
                 <span>{move || remaining.get()}</span>
                 <span class="muted">{attached}</span>
                 <div class="form-actions">
@@ -215,7 +215,7 @@ fn lease_view(state: LeasesPageState, timed_lease: &LeaseWithReadTime, can_write
 }
 
 /// Loads a lease with more of its keys, either to list them or to confirm its revocation.
-fn load_lease_details(state: LeasesPageState, id: LeaseId, task: Task, revoke: bool) {
+fn load_lease_details(state: LeasesPageState, id: LeaseId, task: RequestTask, revoke: bool) {
     task.run(move || async move {
         let lease = rpc::keys::lease(state.cluster.get_value(), id).await?;
         if revoke {

@@ -100,7 +100,7 @@ pub(crate) fn url(path: &str, location: &BrowserLocation) -> String {
 
 /// Stores `location` in the address bar and in session storage. Replaces the history entry, so that Back leaves the
 /// page.
-pub(crate) fn store(path: &str, location: &BrowserLocation) {
+pub(crate) fn store_location(path: &str, location: &BrowserLocation) {
     if let Ok(history) = window().history() {
         let state = history.state().unwrap_or_default();
         let _ = history.replace_state_with_url(&state, "", Some(&url(path, location)));

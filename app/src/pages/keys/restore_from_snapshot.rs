@@ -3,11 +3,11 @@
 //! The dialog writes nothing to etcd. It copies the keys into a saved key export of the target cluster, and the import
 //! wizard then previews the changes.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
-use crate::components::forms::{Button, ButtonVariant, Select, close_button, link_button};
+use crate::components::forms::{Button, ButtonVariant, Select, close_dialog_button, link_button};
 use crate::components::layout::{Dialog, dialog_open_signal};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::navigate::Navigator;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -40,7 +40,7 @@ fn default_target(own_cluster: Option<&ClusterId>, targets: &[(ClusterId, String
 
 fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>) -> AnyView {
     let (target, targets) = (RwSignal::new(String::new()), RwSignal::new(None::<Vec<(ClusterId, String)>>));
-    let (load_task, task, navigator) = (Task::new(), Task::new(), Navigator::get());
+    let (load_task, task, navigator) = (RequestTask::new(), RequestTask::new(), Navigator::get());
     let own_cluster = opened.cluster.clone();
     load_task.run(move || async move {
         let clusters = rpc::keys::copy_targets().await?;
@@ -84,7 +84,7 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
         <ProblemBox problem=task.general_error()/>
         <div class="form-actions">
             <Button label="Continue to import" variant=ButtonVariant::Primary busy=task.busy disabled=no_target on_press=submit/>
-            {close_button("Cancel", open)}
+            {close_dialog_button("Cancel", open)}
         </div>
     }
     .into_any()

@@ -7,7 +7,7 @@
 use super::tree::{NavKey, Row, RowKind};
 use crate::components::display::Icon;
 use crate::components::keyed;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::format;
 use leptos::attr::custom::custom_attribute;
 use leptos::prelude::*;
@@ -92,13 +92,13 @@ pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usiz
     let count = source.count;
     // Never measure a row, and never read layout right after changing the DOM, because that forces a synchronous
     // reflow. If the list shrinks below the scroll position, the browser fires a scroll event.
-    let window = memo(move || {
+    let rendered_bounds = memo(move || {
         let range = rendered_range(scroll.get(), height.get(), count.get());
         (range.start, range.end)
     });
     let rows_in_range = Arc::clone(&source.rows);
     let visible = memo(move || {
-        let (start, end) = window.get();
+        let (start, end) = rendered_bounds.get();
         rows_in_range(start..end)
     });
     Effect::new(move |_| {
@@ -123,7 +123,7 @@ pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usiz
         }
     };
     let active_id = move || {
-        let (start, end) = window.get();
+        let (start, end) = rendered_bounds.get();
         let index = active.get();
         (start..end).contains(&index).then(|| row_id(label, index))
     };
@@ -132,8 +132,8 @@ pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usiz
         visible
             .with(|rows| rows.iter().find(|row| row.index == index && row.is_entry()).map(|row| row.name.to_string()))
     });
-    let top_spacer_height = move || (window.get().0 * ROW_HEIGHT).to_string();
-    let bottom_spacer_height = move || (count.get().saturating_sub(window.get().1) * ROW_HEIGHT).to_string();
+    let top_spacer_height = move || (rendered_bounds.get().0 * ROW_HEIGHT).to_string();
+    let bottom_spacer_height = move || (count.get().saturating_sub(rendered_bounds.get().1) * ROW_HEIGHT).to_string();
     let selected_key = source.selected_key;
     let rendered = move || {
         let (index, selected_key) = (active.get(), selected_key.get());
@@ -236,7 +236,7 @@ fn content(row: &Row) -> AnyView {
 fn entry(row: &Row) -> AnyView {
     let (head, tail) = split_name(&row.label);
     let tail = (!tail.is_empty()).then(|| view! { <span class="key-tail">{tail}</span> }.boxed());
-    let number = match (&row.kind, row.keys, row.size) {
+    let count_or_size = match (&row.kind, row.keys, row.size) {
         (RowKind::Folder(_), Some(keys), _) => format::count(keys),
         (RowKind::Folder(_), None, _) => String::new(),
         (_, _, Some(size)) => format::bytes(size),
@@ -249,7 +249,7 @@ fn entry(row: &Row) -> AnyView {
             {tail}
         </bdi>
         {note}
-        <span class="key-number">{number}</span>
+        <span class="key-number">{count_or_size}</span>
     }
     .boxed()
 }

@@ -11,12 +11,12 @@ use super::browser::KeyBrowser;
 use super::rows;
 use super::tree::NavKey;
 use crate::clock::Clock;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Icon, ProblemBox};
 use crate::components::forms::{
     Button, ButtonVariant, CheckBox, Field, Select, bind_select, bind_text_input, prevent_default, select_options,
 };
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::rpc;
 use form_input::SearchInput;
 use leptos::ev;
@@ -57,13 +57,13 @@ pub(super) struct SearchState {
     busy: RwSignal<bool>,
     problem: RwSignal<Option<Problem>>,
     /// Provides the field errors.
-    task: Task,
+    task: RequestTask,
 }
 
 impl SearchState {
     pub(super) fn new(browser: KeyBrowser) -> Self {
         let text = || RwSignal::new(String::new());
-        let task = Task::new();
+        let task = RequestTask::new();
         Self {
             browser,
             clock: Clock::get(),
@@ -222,7 +222,7 @@ impl SearchState {
         let mode_options = MatchMode::ALL
             .map(|mode| view! { <option value=mode.as_str() selected=mode == MatchMode::Substring>{mode.as_str()}</option> })
             .collect_view();
-        let values = self.browser.permissions.can_read_values.then(|| {
+        let values_checkbox = self.browser.permissions.can_read_values.then(|| {
             view! { <CheckBox label="Search values" name="in_values" value=self.in_values/> }
         });
         Effect::new(move |_| {
@@ -267,7 +267,7 @@ impl SearchState {
                 <p class="field-error" id="keys-search-error" aria-live="polite">{move || pattern_error.get()}</p>
                 <div class="keys-search-more">
                     {move || folder_checkbox()}
-                    {values}
+                    {values_checkbox}
                     <CheckBox label="Ignore case" name="ignore_case" value=self.ignore_case/>
                     {self.filters()}
                 </div>

@@ -8,11 +8,11 @@ use super::location::BrowserLocation;
 use crate::components::display::{Note, ProblemBox, Tone, time};
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::keys::snapshot_opener::SnapshotOpener;
-use crate::components::{Task, load};
-use crate::data::Boxed;
+use crate::components::{RequestTask, load};
+use crate::data::BoxedView;
 use crate::error::AppError;
 use crate::navigate::Navigator;
-use crate::pages::{load_by_path_id, tab_title};
+use crate::pages::{browser_tab_title, load_by_path_id};
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -32,7 +32,7 @@ pub(crate) fn SnapshotKeys() -> AnyView {
 }
 
 fn page(snapshot: &Snapshot, location: BrowserLocation) -> AnyView {
-    let (opening, loaded) = (SnapshotOpener::new(snapshot.id.clone()), RwSignal::new(None::<LoadedSnapshot>));
+    let (opener, loaded) = (SnapshotOpener::new(snapshot.id.clone()), RwSignal::new(None::<LoadedSnapshot>));
     let closed = RwSignal::new(false);
     let initial_location = StoredValue::new(location);
     let on_opened = Callback::new(move |opened: OpenedSnapshot| {
@@ -44,17 +44,17 @@ fn page(snapshot: &Snapshot, location: BrowserLocation) -> AnyView {
             };
             let first_page = rpc::keys::keys_page(opened.id.clone(), query).await.map_err(|AppError(problem)| problem);
             let _ = closed.try_set(false);
-            opening.keep_alive(opened.clone(), Callback::new(move |()| _ = closed.try_set(true)));
+            opener.keep_alive(opened.clone(), Callback::new(move |()| _ = closed.try_set(true)));
             let _ = loaded.try_set(Some((opened, first_page)));
         });
     });
-    opening.open_on_mount(on_opened);
+    opener.open_on_mount(on_opened);
     let reopen = Callback::new(move |()| {
         loaded.set(None);
-        opening.open(on_opened);
+        opener.open(on_opened);
     });
     let content = move || match loaded.get() {
-        None => opening.view(on_opened),
+        None => opener.view(on_opened),
         Some((opened, first_page)) => {
             let (banner, location) = (banner(&opened, closed, reopen), initial_location.get_value());
             view! {
@@ -67,7 +67,7 @@ fn page(snapshot: &Snapshot, location: BrowserLocation) -> AnyView {
     let (title, name) = (format!("Keys in {}", snapshot.name), snapshot.name.clone());
     let back = link_button(ButtonVariant::Plain, routes::snapshot(&snapshot.id), "Snapshot details");
     view! {
-        {tab_title(move || title.clone())}
+        {browser_tab_title(move || title.clone())}
         <header class="page-head">
             <h1 class="snapshot-name">"Keys in "<bdi>{name}</bdi></h1>
             <div class="page-actions">{back}</div>
@@ -92,7 +92,7 @@ fn snapshot_summary(snapshot: &Snapshot) -> AnyView {
 /// Explains that the keys are from a snapshot and when it closes, or that it has been closed.
 fn banner(opened: &OpenedSnapshot, closed: RwSignal<bool>, reopen: Callback<()>) -> AnyView {
     let (id, snapshot) = (opened.id.clone(), opened.snapshot.clone());
-    let (task, navigator) = (Task::new(), Navigator::get());
+    let (task, navigator) = (RequestTask::new(), Navigator::get());
     let close = task.callback(move || async move {
         rpc::opened_snapshots::close_snapshot(id).await?;
         navigator.go(routes::snapshot(&snapshot));

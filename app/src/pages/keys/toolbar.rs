@@ -10,8 +10,8 @@ mod sizes;
 
 use super::browser::KeyBrowser;
 use super::search::SearchState;
-use crate::components::forms::{Button, ButtonVariant, open_button};
-use crate::data::{Boxed, memo};
+use crate::components::forms::{Button, ButtonVariant, open_dialog_button};
+use crate::data::{BoxedView, memo};
 use crate::format;
 use bulk_menu::BulkMenu;
 use leptos::prelude::*;
@@ -20,7 +20,7 @@ use quorate_domain::keys::{IndexPhase, IndexState, Key, Source};
 pub(super) fn toolbar(browser: KeyBrowser, search: SearchState, bulk_menu: BulkMenu) -> AnyView {
     let status = memo(move || {
         let keys = browser.tree.with(super::tree::Tree::total_keys);
-        browser.index.with(|index| index_status(index, browser.source.get(), keys))
+        browser.index.with(|index| index_status_text(index, browser.source.get(), keys))
     });
     let progress = memo(move || {
         browser.index.with(|index| {
@@ -38,17 +38,17 @@ pub(super) fn toolbar(browser: KeyBrowser, search: SearchState, bulk_menu: BulkM
         let note = browser.note.get();
         (!note.is_empty()).then(|| view! { <p class="muted">{note}</p> })
     };
-    let (creating, undoing) = (RwSignal::new(false), RwSignal::new(false));
+    let (new_key_open, recent_changes_open) = (RwSignal::new(false), RwSignal::new(false));
     let write_buttons = browser.permissions.can_write.then(|| {
-        let create = Callback::new(move |()| creating.set(true));
+        let create = Callback::new(move |()| new_key_open.set(true));
         view! {
             <Button label="New key" variant=ButtonVariant::Primary on_press=create/>
-            {open_button("Recent changes", undoing)}
+            {open_dialog_button("Recent changes", recent_changes_open)}
         }
         .into_any()
     });
     let settings_open = RwSignal::new(false);
-    let settings_button = browser.permissions.can_manage.then(|| open_button("Settings…", settings_open));
+    let settings_button = browser.permissions.can_manage.then(|| open_dialog_button("Settings…", settings_open));
     view! {
         <div class="keys-tools">
             {search.form()}
@@ -66,8 +66,8 @@ pub(super) fn toolbar(browser: KeyBrowser, search: SearchState, bulk_menu: BulkM
             </div>
             {listing_options(browser)}
         </div>
-        {new_key::dialog(browser, creating)}
-        {recent_changes::dialog(browser, undoing)}
+        {new_key::dialog(browser, new_key_open)}
+        {recent_changes::dialog(browser, recent_changes_open)}
         {export::dialog(browser, bulk_menu.export_open)}
         {saved_files::dialog(browser, bulk_menu.saved_files_open)}
         {browser.permissions.can_manage.then(|| settings::dialog(browser, settings_open))}
@@ -124,11 +124,11 @@ fn listing_options(browser: KeyBrowser) -> AnyView {
 }
 
 /// Formats the status line, such as `1 002 341 keys · key index up to date · rev 19 204`.
-fn index_status(index: &IndexState, source: Option<Source>, listed_keys: Option<u64>) -> String {
-    let live = matches!(index.phase, IndexPhase::Live | IndexPhase::Behind);
-    let keys = if live { Some(index.keys.0) } else { listed_keys };
+fn index_status_text(index: &IndexState, source: Option<Source>, listed_keys: Option<u64>) -> String {
+    let is_index_built = matches!(index.phase, IndexPhase::Live | IndexPhase::Behind);
+    let keys = if is_index_built { Some(index.keys.0) } else { listed_keys };
     let keys = keys.map(|keys| if keys == 1 { "1 key".to_owned() } else { format!("{} keys", format::count(keys)) });
-    let revision = (live && index.revision.0 > 0).then(|| format!("rev {}", format::count(index.revision.0)));
+    let revision = (is_index_built && index.revision.0 > 0).then(|| format!("rev {}", format::count(index.revision.0)));
     let with_reason =
         |text: &str| if index.reason.is_empty() { text.to_owned() } else { format!("{text} ({})", index.reason) };
     let state = match index.phase {
@@ -161,7 +161,7 @@ mod tests {
             ..IndexState::default()
         };
         let status = |index: &IndexState, listed_keys| {
-            index_status(index, Some(Source::Etcd), listed_keys).replace('\u{202f}', " ")
+            index_status_text(index, Some(Source::Etcd), listed_keys).replace('\u{202f}', " ")
         };
         assert_eq!(status(&index, None), "1 002 341 keys · key index up to date · rev 19 204");
         index.phase = IndexPhase::Behind;

@@ -315,13 +315,13 @@ impl Tree {
             }
             (NavKey::Right, RowKind::Folder(true)) => NavAction::Focus((index + 1).min(last)),
             (NavKey::Left | NavKey::Enter, RowKind::Folder(true)) => NavAction::Close(row.name),
-            (NavKey::Left, _) => self.parent(index).map_or(NavAction::Stay, NavAction::Focus),
+            (NavKey::Left, _) => self.parent_row_index(index).map_or(NavAction::Stay, NavAction::Focus),
             (NavKey::Enter | NavKey::Right, RowKind::Key) => NavAction::Select(row.name),
             (NavKey::Enter | NavKey::Right, _) => NavAction::Stay,
         }
     }
 
-    fn parent(&self, index: usize) -> Option<usize> {
+    fn parent_row_index(&self, index: usize) -> Option<usize> {
         let depth = self.rows.get(index)?.depth;
         self.rows.get(..index)?.iter().rposition(|row_ref| row_ref.depth < depth)
     }
@@ -349,9 +349,9 @@ impl Tree {
             rows.push(RowRef { level: level_index, entry: Some(entry_index), depth });
             // A subfolder's name is longer than its parent's prefix, so the recursion terminates.
             if entry.meta.is_none() && entry.name.0.len() > level.prefix.0.len() {
-                let inner = self.levels.iter().position(|l| l.open && l.prefix == entry.name);
-                if let Some(inner) = inner {
-                    self.push_rows(inner, depth + 1, rows);
+                let child_level = self.levels.iter().position(|l| l.open && l.prefix == entry.name);
+                if let Some(child_level) = child_level {
+                    self.push_rows(child_level, depth + 1, rows);
                 }
             }
         }

@@ -1,9 +1,9 @@
 //! The dialog that adds or edits a notification channel. An empty secret field keeps the stored value.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::{CheckBox, Field, Select, TextArea, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::monitoring::findings::Severity;
@@ -39,7 +39,7 @@ impl SecretField {
         Some(self.input.get_untracked()).filter(|input| !input.is_empty() || self.remove.get_untracked())
     }
 
-    fn view(self, label: &'static str, name: &'static str, hint: &'static str, task: Task) -> AnyView {
+    fn view(self, label: &'static str, name: &'static str, hint: &'static str, task: RequestTask) -> AnyView {
         let placeholder = if self.is_stored { "Unchanged" } else { "" };
         let remove = self.is_stored.then(|| {
             let label = format!("Remove the stored {}", label.to_lowercase());
@@ -58,9 +58,9 @@ fn split(text: &str, separators: &[char]) -> Vec<String> {
 }
 
 fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()>) -> AnyView {
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let (id, name, kind, stored) = channel.map(|c| (Some(c.id), c.name, c.kind, c.settings)).unwrap_or_default();
-    let exists = id.is_some();
+    let is_editing = id.is_some();
     let (labels, to) = (stored.labels.join(" "), stored.to.join(", "));
     let [name, kind_label, url, labels, user, from, to, ca_certificate] =
         [name, kind.label().into(), String::new(), labels, stored.user, stored.from, to, stored.ca_certificate]
@@ -103,7 +103,7 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()
     });
     let kinds = ChannelKind::ALL.map(|kind| (kind.label().to_owned(), kind.label().to_owned())).to_vec();
     let kind_select =
-        (!exists).then(|| view! { <Select label="Type" name="kind" value=kind_label options=kinds/> }.into_any());
+        (!is_editing).then(|| view! { <Select label="Type" name="kind" value=kind_label options=kinds/> }.into_any());
     let destination = move || {
         let (example, hint) = match kind.get() {
             ChannelKind::Webhook => {
@@ -113,8 +113,8 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()
             ChannelKind::Smtp => ("smtp://mail.example.net:587", "smtp:// uses STARTTLS; smtps:// uses implicit TLS."),
             ChannelKind::Alertmanager => ("http://alertmanager.example.net:9093", "The base URL of one instance."),
         };
-        let placeholder = if exists { "Unchanged" } else { example };
-        let mail = (kind.get() == ChannelKind::Smtp).then(|| {
+        let placeholder = if is_editing { "Unchanged" } else { example };
+        let email_fields = (kind.get() == ChannelKind::Smtp).then(|| {
             view! {
                 <CheckBox label="Unencrypted relay (no STARTTLS)" name="plaintext" value=plaintext/>
                 <Field label="Sender" name="from" value=from placeholder="quorate@example.net" error=task.field_error("from")/>
@@ -124,11 +124,11 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()
         });
         view! {
             <Field label="URL" name="url" mono=true value=url placeholder=placeholder hint=hint error=task.field_error("url")/>
-            {mail}
+            {email_fields}
         }
         .into_any()
     };
-    let secrets = move || {
+    let secret_fields = move || {
         let hint = if kind.get() == ChannelKind::Smtp { "" } else { "Without a user, this is sent as a bearer token." };
         let signing_hint = "Adds the Quorate-Signature header.";
         let signing = (kind.get() == ChannelKind::Webhook)
@@ -138,9 +138,9 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()
     // The "Authentication and TLS" section expands when one of its fields has an error. It never collapses
     // automatically.
     let expanded = RwSignal::new(false);
-    let hidden_errors = ["password", "signing_secret", "ca_certificate"].map(|name| task.field_error(name));
+    let collapsed_field_errors = ["password", "signing_secret", "ca_certificate"].map(|name| task.field_error(name));
     Effect::new(move |_| {
-        if hidden_errors.iter().any(|error| error.with(Option::is_some)) {
+        if collapsed_field_errors.iter().any(|error| error.with(Option::is_some)) {
             expanded.set(true);
         }
     });
@@ -154,7 +154,7 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()
             <summary>"Authentication and TLS"</summary>
             <div class="form">
                 <Field label="User" name="user" value=user/>
-                {secrets}
+                {secret_fields}
                 <TextArea label="CA certificate" name="ca_certificate" value=ca_certificate rows=3 hint="PEM. Leave empty to trust the system's CAs." error=task.field_error("ca_certificate")/>
             </div>
         </details>

@@ -7,7 +7,7 @@ pub(crate) use detail::Approval;
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, table_or_empty, titled_panel};
 use crate::components::forms::{ButtonVariant, link_button};
 use crate::components::load;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{BoxedView, PageData, memo};
 use crate::live::Live;
 use crate::pages::page_head;
 use crate::{routes, rpc};
@@ -116,7 +116,7 @@ fn request_table(requests: Vec<ApprovalRequest>) -> AnyView {
 }
 
 /// The panel of pending requests above an operation list. It is hidden if there are none.
-pub(crate) fn pending_panel(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> AnyView {
+pub(crate) fn pending_approvals_panel(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> AnyView {
     let current = live_requests(requests, cluster);
     let open_rows = move |current: &Vec<ApprovalRequest>| {
         current.iter().filter(|request| request.state == ApprovalState::Open).map(row).collect::<Vec<_>>()

@@ -10,10 +10,10 @@ use crate::components::hosts::previous_ssh_keys::previous_key_notice;
 use crate::components::layout::Toasts;
 use crate::components::layout::print::{print_button, print_header};
 use crate::components::operations::steps::{LiveOperation, OperationSignals, step_list};
-use crate::components::{Task, load};
-use crate::data::{Boxed, PageData, memo};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, PageData, memo};
 use crate::live::{Live, Subscription};
-use crate::pages::{load_by_path_id, tab_title};
+use crate::pages::{browser_tab_title, load_by_path_id};
 use crate::session::Session;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -33,7 +33,7 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
     let id = detail.summary.id.clone();
     let role = Session::get().role_in(detail.summary.cluster.as_ref()).unwrap_or(Role::Viewer);
     let run = LiveOperation::new(detail, role);
-    live.watch(Subscription::Output(id.clone(), run.last_output_seq()));
+    live.subscribe_to_topic(Subscription::Output(id.clone(), run.last_output_seq()));
     let signals = OperationSignals::new(run);
     let (run, subscriber, reload_id) = (signals.run, signals.clone(), id.clone());
     let reload = move || reload_operation(run, reload_id.clone(), role);
@@ -46,14 +46,14 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
     let title = move || run.with(|r| r.detail.summary.title.clone());
     let steps = run.with_untracked(|r| step_list(&r.detail.plan, Some(&signals)));
     view! {
-        {tab_title(title)}
+        {browser_tab_title(title)}
         <header class="page-head">
             <h1>{move || title()}</h1>
             <div class="page-actions"><CopyRunbookButton run=run/>{print_button()}</div>
         </header>
         {run.with_untracked(print_only_header)}
         {status(run)}
-        {outcome(run)}
+        {outcome_note(run)}
         <OperationActions run=run id=id refetch=refetch/>
         <section class="panel" aria-label="Steps">{steps}</section>
     }
@@ -101,11 +101,11 @@ fn status(run: RwSignal<LiveOperation>) -> AnyView {
     let state = memo(move || run.with(|r| r.detail.summary.state));
     let current = memo(move || run.with(|r| r.detail.summary.current.clone()));
     let step_counts = memo(move || run.with(|r| (r.detail.summary.steps_done, r.detail.summary.steps_total)));
-    let span = memo(move || run.with(|r| (r.detail.summary.started_at, r.detail.summary.updated_at)));
+    let time_span = memo(move || run.with(|r| (r.detail.summary.started_at, r.detail.summary.updated_at)));
     let (actor, started) = run.with_untracked(|r| (r.detail.summary.actor.clone(), r.detail.summary.started_at));
-    let approved = run.with_untracked(|r| approver_note(&r.detail));
+    let approver_view = run.with_untracked(|r| approver_note(&r.detail));
     let duration = move || {
-        let (from, to) = span.get();
+        let (from, to) = time_span.get();
         format::duration(if state.get().is_active() { clock.now().since(from) } else { to.since(from) })
     };
     let state_badge = move || {
@@ -126,7 +126,7 @@ fn status(run: RwSignal<LiveOperation>) -> AnyView {
                 value=move || step_counts.get().0.to_string()
             ></progress>
             <p class="muted">
-                {move || format!("{} of {} steps · ", step_counts.get().0, step_counts.get().1)}{move || duration()}" · started by "{actor}" "{time::ago(started)}{approved}
+                {move || format!("{} of {} steps · ", step_counts.get().0, step_counts.get().1)}{move || duration()}" · started by "{actor}" "{time::ago(started)}{approver_view}
             </p>
         </div>
     }
@@ -144,7 +144,7 @@ fn approver_note(detail: &OperationDetail) -> Option<AnyView> {
 }
 
 /// The result of a finished operation, or the reason why it is paused.
-fn outcome(run: RwSignal<LiveOperation>) -> AnyView {
+fn outcome_note(run: RwSignal<LiveOperation>) -> AnyView {
     let is_key_operation = run.with_untracked(|r| changes_keys(&r.detail.plan.kind));
     let restore_token = run.with_untracked(|r| in_place_restore_token(&r.detail.plan));
     let rotates_ssh_key = run.with_untracked(|r| r.detail.plan.kind == OperationKind::RotateSshKey.name());
@@ -226,13 +226,13 @@ fn revert_restore_link(cluster: &ClusterId, token: &str) -> AnyView {
 
 /// Whether an operation kind changes keys, not members.
 fn changes_keys(kind: &str) -> bool {
-    OperationKind::parse(kind).is_some_and(|kind| kind.traits().changes_keys)
+    OperationKind::parse(kind).is_some_and(|kind| kind.properties().changes_keys)
 }
 
 /// Returns the button label, confirmation question and explanation of an action. An empty question means no
 /// confirmation.
-fn action_texts(choice: OperationAction) -> (&'static str, &'static str, &'static str) {
-    match choice {
+fn action_texts(action: OperationAction) -> (&'static str, &'static str, &'static str) {
+    match action {
         OperationAction::Proceed => ("Continue", "Continue?", "The next step starts."),
         OperationAction::Retry => ("Retry", "", "Runs the failed or interrupted step again."),
         OperationAction::Cancel => (
@@ -260,15 +260,15 @@ fn action_texts(choice: OperationAction) -> (&'static str, &'static str, &'stati
 #[component]
 fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Callback<()>) -> AnyView {
     let choices = memo(move || run.with(|r| r.detail.choices.clone()));
-    let task = Task::new();
+    let task = RequestTask::new();
     let live = Live::get();
     let confirming = RwSignal::new(None::<OperationAction>);
     let open = RwSignal::new(false);
-    let apply_action = Callback::new(move |choice: OperationAction| {
+    let apply_action = Callback::new(move |action: OperationAction| {
         let id = id.clone();
         open.set(false);
         task.run(move || async move {
-            let summary = rpc::operations::apply_action(id, choice).await?;
+            let summary = rpc::operations::apply_action(id, action).await?;
             // The event stream also reports the change. Refetch so that the page is correct even without the stream.
             if !summary.state.is_active() || live.is_offline() {
                 refetch.try_run(());
@@ -276,45 +276,45 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
             Ok(())
         });
     });
-    let on_press_for = move |choice: OperationAction| {
+    let on_press_for = move |action: OperationAction| {
         Callback::new(move |()| {
-            if action_texts(choice).1.is_empty() {
-                apply_action.try_run(choice);
+            if action_texts(action).1.is_empty() {
+                apply_action.try_run(action);
             } else {
-                confirming.set(Some(choice));
+                confirming.set(Some(action));
                 open.set(true);
             }
         })
     };
     // The step that awaits confirmation provides the label of the Continue button.
-    let label = move |choice: OperationAction| {
+    let label = move |action: OperationAction| {
         let question_label = || run.with(|r| r.pending_confirmation().map(|question| question.label.clone()));
-        let custom = if choice == OperationAction::Proceed { question_label() } else { None };
-        custom.unwrap_or_else(|| action_texts(choice).0.to_owned())
+        let confirmation_label = if action == OperationAction::Proceed { question_label() } else { None };
+        confirmation_label.unwrap_or_else(|| action_texts(action).0.to_owned())
     };
-    let button = move |choice: OperationAction| {
-        let button_variant = if matches!(choice, OperationAction::Retry | OperationAction::Proceed) {
+    let button = move |action: OperationAction| {
+        let button_variant = if matches!(action, OperationAction::Retry | OperationAction::Proceed) {
             ButtonVariant::Primary
         } else {
             ButtonVariant::Plain
         };
-        view! { <Button label=Signal::derive(move || label(choice)) variant=button_variant busy=task.busy on_press=on_press_for(choice)/> }
+        view! { <Button label=Signal::derive(move || label(action)) variant=button_variant busy=task.busy on_press=on_press_for(action)/> }
             .boxed()
     };
     let title = Signal::derive(move || match confirming.get() {
         Some(OperationAction::Proceed) => format!("{}?", label(OperationAction::Proceed)),
-        other => other.map_or("", |choice| action_texts(choice).1).to_owned(),
+        other => other.map_or("", |action| action_texts(action).1).to_owned(),
     });
     let explanation = move || match confirming.get() {
         Some(OperationAction::Proceed) => {
             run.with(|r| r.pending_confirmation().map(|q| q.prompt.clone())).unwrap_or_default()
         }
-        other => other.map_or("", |choice| action_texts(choice).2).to_owned(),
+        other => other.map_or("", |action| action_texts(action).2).to_owned(),
     };
     let confirm_label = Signal::derive(move || confirming.get().map_or_else(String::new, label));
     let on_confirm = Callback::new(move |()| {
-        if let Some(choice) = confirming.get_untracked() {
-            apply_action.try_run(choice);
+        if let Some(action) = confirming.get_untracked() {
+            apply_action.try_run(action);
         }
     });
     view! {

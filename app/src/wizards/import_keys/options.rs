@@ -2,7 +2,7 @@
 
 use crate::components::display::{Note, Tone};
 use crate::components::forms::{CheckBox, Select};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::wizards::option;
 use leptos::prelude::*;
 use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ParseReport};

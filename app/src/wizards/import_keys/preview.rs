@@ -7,8 +7,8 @@ use super::ImportWizard;
 use crate::components::display::{Note, ProblemBox, Tone, empty_state};
 use crate::components::forms::{Button, ButtonVariant};
 use crate::components::keys::key_difference::{diff_loader, key_difference_item};
-use crate::components::{Task, keyed};
-use crate::data::{Boxed, memo};
+use crate::components::{RequestTask, keyed};
+use crate::data::{BoxedView, memo};
 use crate::session::Session;
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -21,17 +21,22 @@ const MAX_LISTED_PROBLEMS: usize = 100;
 #[derive(Clone, Copy)]
 pub(super) struct Preview {
     result: RwSignal<Option<ImportPreview>>,
-    stopped: RwSignal<bool>,
-    task: Task,
+    stop_requested: RwSignal<bool>,
+    task: RequestTask,
     /// Loads more key names. This is a separate task, so that it never delays the preview of a new selection.
-    names_task: Task,
+    load_more_task: RequestTask,
 }
 
 type Selection = (KeyFileId, ImportMode);
 
 impl Preview {
     pub(super) fn new() -> Self {
-        Self { result: RwSignal::new(None), stopped: RwSignal::new(false), task: Task::new(), names_task: Task::new() }
+        Self {
+            result: RwSignal::new(None),
+            stop_requested: RwSignal::new(false),
+            task: RequestTask::new(),
+            load_more_task: RequestTask::new(),
+        }
     }
 
     /// Starts the preview from the beginning of the selected file. A running preview picks up the new selection.
@@ -41,7 +46,7 @@ impl Preview {
     }
 
     fn resume(self, wizard: ImportWizard) {
-        self.stopped.set(false);
+        self.stop_requested.set(false);
         self.task.run(move || async move {
             while let (Some((file, mode)), Some(from)) = (wizard.selection(), self.cursor()) {
                 let query = PreviewQuery { mode, from, names: false };
@@ -53,7 +58,7 @@ impl Preview {
                 let chunk = chunk?;
                 let has_more = chunk.next.is_some();
                 let _ = self.result.try_update(|merged| merge_chunk(merged.get_or_insert_default(), chunk));
-                if !has_more || self.stopped.try_get_untracked() != Some(false) {
+                if !has_more || self.stop_requested.try_get_untracked() != Some(false) {
                     break;
                 }
             }
@@ -68,13 +73,13 @@ impl Preview {
 
     /// Loads the next page of differing keys.
     fn load_more(self, wizard: ImportWizard, (file, mode): Selection, from: FileCursor) {
-        self.names_task.run(move || async move {
+        self.load_more_task.run(move || async move {
             let query = PreviewQuery { mode, from: Some(from), names: true };
             let next = rpc::keys::preview_import(wizard.cluster.get_value(), file.clone(), query).await?;
             if wizard.selection() == Some((file, mode)) {
                 let _ = self.result.try_update(|result| {
                     if let Some(result) = result {
-                        append_names(result, next);
+                        append_listed_keys(result, next);
                     }
                 });
             }
@@ -88,10 +93,10 @@ impl Preview {
         });
         let has_more =
             memo(move || self.result.with(|result| result.as_ref().is_some_and(|result| result.next.is_some())));
-        let stop = Callback::new(move |()| self.stopped.set(true));
+        let stop = Callback::new(move |()| self.stop_requested.set(true));
         let resume = Callback::new(move |()| self.resume(wizard));
         let state = memo(move || (self.task.busy.get(), has_more.get()));
-        let running = move || {
+        let progress_view = move || {
             match state.get() {
             (true, false) => view! { <p class="muted">"Comparing the file with the cluster…"</p> }.boxed(),
             (true, true) => {
@@ -134,7 +139,7 @@ impl Preview {
         });
         let show_more = move || {
             next.get()
-                .map(|_| view! { <Button label="Show more" variant=ButtonVariant::Bare busy=self.names_task.busy on_press=show_more/> })
+                .map(|_| view! { <Button label="Show more" variant=ButtonVariant::Bare busy=self.load_more_task.busy on_press=show_more/> })
         };
         let cluster = wizard.cluster.get_value();
         let can_read_values = Session::get().can_in(Some(&cluster), Action::ReadValues);
@@ -143,7 +148,7 @@ impl Preview {
                 <h2>"Preview"</h2>
                 <ProblemBox problem=self.task.problem/>
                 <p role="status">{move || counts.get()}</p>
-                {move || running()}
+                {move || progress_view()}
                 {move || problem_panel()}
                 {move || no_changes()}
                 <ul class="differences">
@@ -153,7 +158,7 @@ impl Preview {
                         move |change| change_row(wizard, change, can_read_values),
                     )}
                 </ul>
-                <ProblemBox problem=self.names_task.problem/>
+                <ProblemBox problem=self.load_more_task.problem/>
                 {move || show_more()}
             </section>
         }
@@ -196,7 +201,7 @@ fn merge_chunk(result: &mut ImportPreview, next: ImportPreview) {
 }
 
 /// Appends the names of keys that were already counted.
-fn append_names(result: &mut ImportPreview, next: ImportPreview) {
+fn append_listed_keys(result: &mut ImportPreview, next: ImportPreview) {
     result.sample.extend(next.sample);
     result.first_unlisted = next.next;
 }
@@ -286,9 +291,9 @@ mod tests {
             (JsonU64(3000), JsonU64(900), None, position(7))
         );
         assert_eq!(result.sample.len(), 2, "z is not listed after omitted keys");
-        append_names(&mut result, preview_chunk(&["c", "d"], None, position(9)));
+        append_listed_keys(&mut result, preview_chunk(&["c", "d"], None, position(9)));
         assert_eq!((result.sample.len(), result.first_unlisted, result.adds), (4, position(9), JsonU64(900)));
-        append_names(&mut result, preview_chunk(&["z"], None, None));
+        append_listed_keys(&mut result, preview_chunk(&["z"], None, None));
         assert_eq!((result.sample.len(), result.first_unlisted), (5, None));
         let summary = count_summary(&result).replace('\u{202f}', " ");
         let counts = "900 to create · 0 to overwrite · 0 to skip · 0 unchanged";

@@ -24,8 +24,8 @@ pub(in crate::wizards) struct InstallDraft {
     pub(super) connection_mode: String,
     pub(super) quota_mib: String,
     pub(super) compaction_hours: String,
-    pub(super) heartbeat: String,
-    pub(super) election: String,
+    pub(super) heartbeat_ms: String,
+    pub(super) election_timeout_ms: String,
     pub(super) snapshot_count: String,
     pub(super) daily_backup: bool,
     pub(super) tls: bool,
@@ -48,8 +48,8 @@ impl InstallDraft {
             connection_mode: "direct".into(),
             quota_mib: (defaults.quota.0 / MIB).to_string(),
             compaction_hours: defaults.auto_compaction_hours.to_string(),
-            heartbeat: defaults.heartbeat_millis.to_string(),
-            election: defaults.election_millis.to_string(),
+            heartbeat_ms: defaults.heartbeat_millis.to_string(),
+            election_timeout_ms: defaults.election_millis.to_string(),
             snapshot_count: String::new(),
             daily_backup: true,
             tls: true,
@@ -78,8 +78,8 @@ impl InstallDraft {
         parse_number(&self.compaction_hours, "auto_compaction_hours", &mut errors, |n| {
             params.auto_compaction_hours = n
         });
-        parse_number(&self.heartbeat, "heartbeat_millis", &mut errors, |n| params.heartbeat_millis = n);
-        parse_number(&self.election, "election_millis", &mut errors, |n| params.election_millis = n);
+        parse_number(&self.heartbeat_ms, "heartbeat_millis", &mut errors, |n| params.heartbeat_millis = n);
+        parse_number(&self.election_timeout_ms, "election_millis", &mut errors, |n| params.election_millis = n);
         if !self.snapshot_count.trim().is_empty() {
             parse_number(&self.snapshot_count, "snapshot_count", &mut errors, |n| params.snapshot_count = Some(n));
         }

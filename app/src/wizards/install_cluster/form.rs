@@ -3,13 +3,13 @@
 use super::draft::InstallDraft;
 use super::offer::InstallableVersions;
 use super::pickers::{host_picker, version_picker};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{ProblemBox, empty_state_with_action, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, link_button, prevent_default};
 use crate::components::hosts::host_choice::HostPicker;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::routes;
-use crate::wizards::{SourceFields, connection_options};
+use crate::wizards::{BinarySourceFields, connection_mode_options};
 use leptos::prelude::*;
 use quorate_domain::hosts::HostSummary;
 
@@ -19,7 +19,7 @@ pub(in crate::wizards) struct InstallForm {
     pub(in crate::wizards) name: RwSignal<String>,
     pub(in crate::wizards) version: RwSignal<String>,
     pub(super) offer: InstallableVersions,
-    source: SourceFields,
+    source: BinarySourceFields,
     data_dir: RwSignal<String>,
     client_port: RwSignal<String>,
     peer_port: RwSignal<String>,
@@ -27,18 +27,18 @@ pub(in crate::wizards) struct InstallForm {
     connection_mode: RwSignal<String>,
     quota_mib: RwSignal<String>,
     compaction_hours: RwSignal<String>,
-    heartbeat: RwSignal<String>,
-    election: RwSignal<String>,
+    heartbeat_ms: RwSignal<String>,
+    election_timeout_ms: RwSignal<String>,
     snapshot_count: RwSignal<String>,
     daily_backup: RwSignal<bool>,
     tls: RwSignal<bool>,
-    pub(in crate::wizards) task: Task,
+    pub(in crate::wizards) task: RequestTask,
 }
 
 impl InstallForm {
     pub(in crate::wizards) fn new(hosts: Vec<HostSummary>) -> Self {
-        let (defaults, task) = (InstallDraft::new(), Task::new());
-        let (version, source) = (RwSignal::new(defaults.version), SourceFields::new());
+        let (defaults, task) = (InstallDraft::new(), RequestTask::new());
+        let (version, source) = (RwSignal::new(defaults.version), BinarySourceFields::new());
         let picker = HostPicker::new(hosts, task, usize::MAX, Vec::new());
         Self {
             picker,
@@ -53,8 +53,8 @@ impl InstallForm {
             connection_mode: RwSignal::new(defaults.connection_mode),
             quota_mib: RwSignal::new(defaults.quota_mib),
             compaction_hours: RwSignal::new(defaults.compaction_hours),
-            heartbeat: RwSignal::new(defaults.heartbeat),
-            election: RwSignal::new(defaults.election),
+            heartbeat_ms: RwSignal::new(defaults.heartbeat_ms),
+            election_timeout_ms: RwSignal::new(defaults.election_timeout_ms),
             snapshot_count: RwSignal::new(defaults.snapshot_count),
             daily_backup: RwSignal::new(defaults.daily_backup),
             tls: RwSignal::new(defaults.tls),
@@ -77,8 +77,8 @@ impl InstallForm {
             connection_mode: self.connection_mode.get_untracked(),
             quota_mib: self.quota_mib.get_untracked(),
             compaction_hours: self.compaction_hours.get_untracked(),
-            heartbeat: self.heartbeat.get_untracked(),
-            election: self.election.get_untracked(),
+            heartbeat_ms: self.heartbeat_ms.get_untracked(),
+            election_timeout_ms: self.election_timeout_ms.get_untracked(),
             snapshot_count: self.snapshot_count.get_untracked(),
             daily_backup: self.daily_backup.get_untracked(),
             tls: self.tls.get_untracked(),
@@ -164,7 +164,7 @@ const ADVANCED_FIELDS: [&str; 9] = [
 
 fn advanced_section(form: InstallForm) -> AnyView {
     let task = form.task;
-    let connection_modes = connection_options();
+    let connection_modes = connection_mode_options();
     view! {
         <div class="form-grid">
             <Field label="Data directory" name="data_dir" mono=true value=form.data_dir error=task.field_error("data_dir") hint="Use a dedicated SSD if possible."/>
@@ -174,8 +174,8 @@ fn advanced_section(form: InstallForm) -> AnyView {
             <Field label="Cluster token" name="token" mono=true value=form.token error=task.field_error("token") hint="Generated if empty. Prevents members of different clusters from joining each other."/>
             <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=task.field_error("quota") hint="etcd rejects writes when the database reaches this size. Default: 2048. Recommended maximum: 8192."/>
             <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=task.field_error("auto_compaction_hours") hint="History kept for watchers. Use 0 (off) for Kubernetes, which compacts etcd itself."/>
-            <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat error=task.field_error("heartbeat_millis") hint="About the round-trip time between members. Use 100 within one site."/>
-            <Field label="Election timeout (ms)" name="election" value=form.election error=task.field_error("election_millis") hint="Usually ten times the heartbeat interval."/>
+            <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat_ms error=task.field_error("heartbeat_millis") hint="About the round-trip time between members. Use 100 within one site."/>
+            <Field label="Election timeout (ms)" name="election" value=form.election_timeout_ms error=task.field_error("election_millis") hint="Usually ten times the heartbeat interval."/>
             <Field label="Snapshot count" name="snapshot_count" value=form.snapshot_count error=task.field_error("snapshot_count") hint="Leave empty for etcd's default (100 000 in 3.5, 10 000 from 3.6)."/>
         </div>
     }

@@ -5,7 +5,7 @@
 use crate::components::hosts::host_choice::HostPicker;
 use crate::data::memo;
 use crate::rpc;
-use crate::wizards::SourceFields;
+use crate::wizards::BinarySourceFields;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::HostId;
@@ -22,30 +22,30 @@ pub(super) struct InstallableVersions {
     /// The versions that the source provides. `None` until that is known, or if the query failed.
     available: RwSignal<Option<Vec<Version>>>,
     /// The versions that all selected hosts can install as packages. `None` for other sources.
-    packaged: Memo<Option<Vec<Version>>>,
+    package_versions: Memo<Option<Vec<Version>>>,
     recommended: RwSignal<String>,
     generation: StoredValue<u32>,
 }
 
 impl InstallableVersions {
     /// Tracks the source and the selected hosts. `version` follows the recommendation until the user changes it.
-    pub(super) fn track(source: SourceFields, picker: HostPicker, version: RwSignal<String>) -> Self {
+    pub(super) fn track(source: BinarySourceFields, picker: HostPicker, version: RwSignal<String>) -> Self {
         let uses_packages =
             move || source.source.with(|value| crate::wizards::parse_binary_source(value) == BinarySource::Package);
         let offer = Self {
             available: RwSignal::new(None),
-            packaged: memo(move || uses_packages().then(|| common_package_versions(picker))),
+            package_versions: memo(move || uses_packages().then(|| common_package_versions(picker))),
             recommended: RwSignal::new(version.get_untracked()),
             generation: StoredValue::new(0),
         };
         Effect::new(move |_| {
             let url = source.download_url.get().trim().to_owned();
-            match offer.packaged.get() {
+            match offer.package_versions.get() {
                 Some(releases) => {
                     offer.next_generation();
                     offer.set_available_versions(Some(releases), version);
                 }
-                None => offer.query_source(url, version),
+                None => offer.query_available_versions(url, version),
             }
         });
         offer
@@ -53,7 +53,7 @@ impl InstallableVersions {
 
     /// Returns the selectable versions. Empty if the hosts have no package version in common.
     pub(super) fn versions(self) -> Vec<Version> {
-        self.packaged.get().unwrap_or_else(|| OFFERED_VERSIONS.to_vec())
+        self.package_versions.get().unwrap_or_else(|| OFFERED_VERSIONS.to_vec())
     }
 
     pub(super) fn is_recommended(self, version: Version) -> bool {
@@ -84,7 +84,7 @@ impl InstallableVersions {
         self.available.set(available);
     }
 
-    fn query_source(self, url: String, version: RwSignal<String>) {
+    fn query_available_versions(self, url: String, version: RwSignal<String>) {
         let request_generation = self.next_generation();
         let is_current = move || request_generation.is_some() && self.generation.try_get_value() == request_generation;
         if !url.is_empty() && check_download_url(&url).is_err() {

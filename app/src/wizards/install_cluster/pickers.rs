@@ -3,7 +3,7 @@
 use super::form::InstallForm;
 use crate::components::display::{Icon, Tone, badge};
 use crate::components::forms::bind_checked;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use leptos::prelude::*;
 use quorate_domain::clusters::quorum::Tolerance;
 use quorate_domain::etcd::version::{IssueSeverity, RELEASE_DATA_DATE, Version};
@@ -21,7 +21,7 @@ pub(super) fn host_picker(form: InstallForm) -> AnyView {
         n => format!(
             "{n} selected: quorum {}, fault tolerance {}.",
             quorate_domain::clusters::quorum::quorum(n),
-            Tolerance::new(n, n).can_lose()
+            Tolerance::new(n, n).tolerated_failures()
         ),
     };
     view! {
@@ -50,8 +50,8 @@ pub(super) fn version_picker(form: InstallForm) -> AnyView {
         _ => None,
     };
     let version_row = move |v: Version| {
-        let (value, own_value) = (v.to_string(), v.to_string());
-        let checked = Signal::derive(move || version.with(|text| *text == own_value));
+        let (value, version_text) = (v.to_string(), v.to_string());
+        let checked = Signal::derive(move || version.with(|text| *text == version_text));
         let choose = Callback::new(move |checked: bool| {
             if checked {
                 version.set(value.clone());
@@ -65,7 +65,7 @@ pub(super) fn version_picker(form: InstallForm) -> AnyView {
                     <span class="choice-name">{v.to_string()}</span>
                     <span class="muted">{move || version_note(v)}</span>
                 </label>
-                {move || if checked.get() { known_issues(v) } else { issue_count(v) }}
+                {move || if checked.get() { known_issues(v) } else { issue_count_badge(v) }}
             </div>
         }
         .boxed()
@@ -76,7 +76,7 @@ pub(super) fn version_picker(form: InstallForm) -> AnyView {
             version.set(String::new());
         }
     });
-    let lines = move || offer.versions().into_iter().map(version_row).collect_view();
+    let version_rows = move || offer.versions().into_iter().map(version_row).collect_view();
     let hosts_selected = memo(move || form.picker.members.with(|members| !members.is_empty()));
     let empty_note = move || {
         offer
@@ -84,14 +84,14 @@ pub(super) fn version_picker(form: InstallForm) -> AnyView {
             .is_empty()
             .then(|| view! { <p class="muted">{no_package_message(hosts_selected.get())}</p> }.boxed())
     };
-    let custom_issues = move || {
+    let custom_version_issues = move || {
         let parsed = version.with(|text| text.parse::<Version>().ok());
         parsed.filter(|_| !is_offered()).map(known_issues)
     };
     view! {
         <fieldset class="choice-list">
             <legend>"Version"</legend>
-            {move || lines()}
+            {move || version_rows()}
             {move || empty_note()}
             <div class="choice">
                 <label class="check-box">
@@ -102,7 +102,7 @@ pub(super) fn version_picker(form: InstallForm) -> AnyView {
                 <input type="text" class="choice-other" aria-label="Other version" placeholder="3.5.32" autocomplete="off"
                     prop:value=move || if is_offered() { String::new() } else { version.get() }
                     on:input=move |event| version.set(event_target_value(&event))/>
-                {move || custom_issues()}
+                {move || custom_version_issues()}
             </div>
         </fieldset>
         <p class="muted">{format!("Known issues are from etcd's changelogs as of {RELEASE_DATA_DATE}.")}</p>
@@ -122,7 +122,7 @@ fn no_package_message(hosts_selected: bool) -> &'static str {
 }
 
 /// The number of known issues, for a version that is not selected.
-fn issue_count(version: Version) -> AnyView {
+fn issue_count_badge(version: Version) -> AnyView {
     let issues = version.known_issues();
     let tone = if issues.iter().all(|issue| issue.severity == IssueSeverity::Note) { Tone::Info } else { Tone::Risk };
     match issues.len() {
@@ -136,7 +136,7 @@ fn issue_count(version: Version) -> AnyView {
 pub(in crate::wizards) fn known_issues(version: Version) -> AnyView {
     let issues = version.known_issues();
     if issues.is_empty() {
-        return issue_count(version);
+        return issue_count_badge(version);
     }
     let line = |issue: quorate_domain::etcd::version::KnownIssue| {
         let (tone, label) = match issue.severity {

@@ -1,8 +1,8 @@
 //! Optional new URLs for the members, for hosts whose addresses have changed.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::Field;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use leptos::prelude::*;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::operations::membership::MemberUrls;
@@ -37,7 +37,7 @@ impl UrlFields {
         urls.filter(|urls| !urls.peer_url.is_empty() || !urls.client_url.is_empty()).collect()
     }
 
-    pub(super) fn view(self, task: Task) -> AnyView {
+    pub(super) fn view(self, task: RequestTask) -> AnyView {
         let error = task.field_error("urls");
         let members = self.0.get_value().into_iter().enumerate().map(member_view).collect_view();
         view! {

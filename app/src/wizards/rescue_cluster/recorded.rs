@@ -2,7 +2,7 @@
 
 use super::RecoveryWizard;
 use super::sources::source_value;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Note, ProblemBox, Tone};
 use crate::components::forms::Button;
 use crate::data::refresh_signal;
@@ -22,7 +22,7 @@ pub(super) fn offer(wizard: RecoveryWizard) -> AnyView {
     if !wizard.cluster.with_value(|id| Session::get().can_in(Some(id), Action::ManageSnapshots)) {
         return ().into_any();
     }
-    let (newest, task) = (RwSignal::new(None::<RestoreWindow>), Task::new());
+    let (newest, task) = (RwSignal::new(None::<RestoreWindow>), RequestTask::new());
     Effect::new(move |_| {
         refresh_signal(newest, rpc::continuous_backup::recording(wizard.cluster.get_value(), None), newest_window);
     });

@@ -5,10 +5,10 @@
 //! its options change, not on every inspection.
 
 use super::{RecoveryWizard, recorded};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, RadioOption, Select, radio_group};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::pages::backups::{UploadTarget, upload_dialog};
 use crate::session::Session;
 use crate::{format, rpc};
@@ -38,14 +38,14 @@ fn source_label(option: &RecoveryOption) -> String {
 }
 
 /// The recovery options before and after an inspection.
-pub(super) struct OptionsUpdate<'a> {
+pub(super) struct RecoveryOptionsUpdate<'a> {
     pub(super) previous: Vec<RecoveryOption>,
     pub(super) current: &'a [RecoveryOption],
     /// The source that the user requested, such as an uploaded snapshot.
     pub(super) requested: Option<String>,
 }
 
-impl OptionsUpdate<'_> {
+impl RecoveryOptionsUpdate<'_> {
     /// Returns the new selection, or `None` to keep `source`.
     ///
     /// The requested source is selected when it first appears. If `source` is no longer available, the available option
@@ -138,14 +138,14 @@ pub(super) fn panel(wizard: RecoveryWizard) -> AnyView {
         let older_selected = wizard.source.with_untracked(|source| older.iter().any(|row| row.value == *source));
         let older = (!older.is_empty()).then(|| {
             let count_label = format::plural(older.len(), "older snapshot");
-            let lines = radio_group(
+            let older_radios = radio_group(
                 "Older snapshots",
                 "way",
                 wizard.source,
                 older.iter().map(radio).collect(),
                 Signal::stored(None),
             );
-            view! { <details open=older_selected><summary>{count_label}</summary>{lines}</details> }.boxed()
+            view! { <details open=older_selected><summary>{count_label}</summary>{older_radios}</details> }.boxed()
         });
         let visible: Vec<RadioOption> = visible.iter().filter(|row| !row.recommended).map(radio).collect();
         let visible = radio_group("Alternative sources", "way", wizard.source, visible, Signal::stored(None));
@@ -164,7 +164,7 @@ pub(super) fn panel(wizard: RecoveryWizard) -> AnyView {
             <details open=move || expanded.get()>
                 <summary>"Other recovery options"</summary>
                 {move || alternatives()}
-                {external_sources(wizard)}
+                {external_source_controls(wizard)}
             </details>
             <p class="muted">"All surviving data is copied first. Only the copy is opened, in an isolated temporary etcd."</p>
         </section>
@@ -178,21 +178,21 @@ pub(super) fn panel(wizard: RecoveryWizard) -> AnyView {
 pub(super) struct SnapshotUpload {
     open: RwSignal<bool>,
     vaults: RwSignal<Vec<Vault>>,
-    task: Task,
+    task: RequestTask,
 }
 
 impl SnapshotUpload {
     pub(super) fn new() -> Self {
-        Self { open: RwSignal::new(false), vaults: RwSignal::new(Vec::new()), task: Task::new() }
+        Self { open: RwSignal::new(false), vaults: RwSignal::new(Vec::new()), task: RequestTask::new() }
     }
 
     fn button(self) -> AnyView {
-        let press = self.task.callback(move || async move {
+        let open_upload_dialog = self.task.callback(move || async move {
             let _ = self.vaults.try_set(rpc::vaults::vaults().await?);
             let _ = self.open.try_set(true);
             Ok(())
         });
-        view! { <Button label="Upload a snapshot…" busy=self.task.busy on_press=press/> }.into_any()
+        view! { <Button label="Upload a snapshot…" busy=self.task.busy on_press=open_upload_dialog/> }.into_any()
     }
 
     pub(super) fn dialog(self, wizard: RecoveryWizard) -> AnyView {
@@ -209,7 +209,7 @@ impl SnapshotUpload {
 }
 
 /// Renders the controls for uploading a snapshot or selecting another cluster's snapshot.
-fn external_sources(wizard: RecoveryWizard) -> AnyView {
+fn external_source_controls(wizard: RecoveryWizard) -> AnyView {
     let (candidates, value) = (RwSignal::new(Vec::new()), RwSignal::new(String::new()));
     Effect::new(move |previous_run: Option<()>| {
         if previous_run.is_none() {
@@ -272,7 +272,7 @@ mod tests {
             recovery_option(host(2), ""),
             recovery_option(snapshot(3), ""),
         ];
-        let update = |requested: Option<RecoverySource>, previous: &[RecoveryOption]| OptionsUpdate {
+        let update = |requested: Option<RecoverySource>, previous: &[RecoveryOption]| RecoveryOptionsUpdate {
             previous: previous.to_vec(),
             current: &options,
             requested: requested.as_ref().map(source_value),
@@ -294,7 +294,7 @@ mod tests {
             Some(source_value(&snapshot(3)))
         );
         assert_eq!(update(Some(snapshot(3)), &options).next_selection(&source_value(&host(2))), None);
-        let no_options = OptionsUpdate { previous: Vec::new(), current: &options[..1], requested: None };
+        let no_options = RecoveryOptionsUpdate { previous: Vec::new(), current: &options[..1], requested: None };
         assert_eq!(no_options.next_selection(""), Some(String::new()));
     }
 

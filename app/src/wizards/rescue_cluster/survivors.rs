@@ -39,7 +39,7 @@ fn row(member: &Survivor, quorum_lost: bool) -> Row {
             name,
             Cell::Badge { tone, text },
             data.map_or(Cell::Empty, |data| Cell::text_or_dash(last_wal_entry(data))),
-            number(data.and_then(SurvivingData::committed)),
+            number(data.and_then(SurvivingData::known_commit_index)),
             number(data.and_then(|data| data.consistent_index)),
             number(data.and_then(|data| data.revision)),
             data.map_or(Cell::Empty, |r| Cell::bytes(r.bytes.0)),
@@ -95,8 +95,8 @@ pub(super) mod tests {
     use quorate_domain::backups::snapshots::LogPosition;
 
     /// A member with readable data, unless its host is unreachable.
-    pub(in crate::wizards::rescue_cluster) fn survivor(n: u8, presence: SurvivorState) -> Survivor {
-        let data = (presence != SurvivorState::Unreachable).then(|| SurvivingData {
+    pub(in crate::wizards::rescue_cluster) fn survivor(n: u8, survivor_state: SurvivorState) -> Survivor {
+        let data = (survivor_state != SurvivorState::Unreachable).then(|| SurvivingData {
             last: Some(LogPosition { term: JsonU64(5), index: JsonU64(1300) }),
             commit: Some(JsonU64(1290)),
             log_end: WalState::Intact,
@@ -113,12 +113,12 @@ pub(super) mod tests {
             member: format!("lab{n}"),
             host: Some(HostId::from_random([n; 10])),
             host_name: format!("lab{n}"),
-            state: presence,
+            state: survivor_state,
             data,
             problem: String::new(),
             moved_data_path: String::new(),
             unmounted: String::new(),
-            unfenced: matches!(presence, SurvivorState::Unreachable | SurvivorState::Unknown),
+            unfenced: matches!(survivor_state, SurvivorState::Unreachable | SurvivorState::Unknown),
         }
     }
 
@@ -141,8 +141,8 @@ pub(super) mod tests {
         member.problem = "Input/output error".into();
         let expected = "Failed: cannot read data: Input/output error";
         assert_eq!(member_status(&member, true), (Tone::Bad, expected.to_owned()));
-        let aside = "/var/lib/etcd/aside-tok/member".to_owned();
-        let blocked = Survivor { moved_data_path: aside, data: None, ..survivor(1, SurvivorState::Held) };
+        let moved_path = "/var/lib/etcd/aside-tok/member".to_owned();
+        let blocked = Survivor { moved_data_path: moved_path, data: None, ..survivor(1, SurvivorState::Held) };
         assert!(
             member_status(&blocked, true)
                 .1

@@ -5,7 +5,7 @@
 use super::RecoveryWizard;
 use crate::components::display::Icon;
 use crate::components::forms::{ButtonVariant, link_button};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::routes;
 use leptos::prelude::*;
 use quorate_domain::HostId;
@@ -79,10 +79,10 @@ fn unreachable_section(
     let name = wizard.name.get_value();
     // Hide the error once every host is confirmed, because validation runs again only on the next submit.
     let visible_error = move || {
-        let missing = |report: &SurvivorSummary| {
+        let has_unconfirmed_host = |report: &SurvivorSummary| {
             wizard.unfenced.with(|hosts| confirmed_unfenced_hosts(&report.members, hosts).is_err())
         };
-        error.get().filter(|_| wizard.report.with(|report| report.as_ref().is_some_and(missing)))
+        error.get().filter(|_| wizard.report.with(|report| report.as_ref().is_some_and(has_unconfirmed_host)))
     };
     let unregistered_note = move || {
         let names = unregistered.get();

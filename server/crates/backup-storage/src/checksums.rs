@@ -210,8 +210,9 @@ mod tests {
         };
         assert_eq!(summarize(ContentKind::Snapshot, &snapshot, 1000), Ok(expected.clone()));
         assert_eq!(summarize(ContentKind::Database, &snapshot, 1000), Ok(expected.clone()));
-        let copied = StreamSummary { bytes: 3 * 4096, sha256: sha256(&plain), etcd_checksum_valid: None, ..expected };
-        assert_eq!(summarize(ContentKind::Database, &plain, 1000), Ok(copied));
+        let expected_without_checksum =
+            StreamSummary { bytes: 3 * 4096, sha256: sha256(&plain), etcd_checksum_valid: None, ..expected };
+        assert_eq!(summarize(ContentKind::Database, &plain, 1000), Ok(expected_without_checksum));
         assert_eq!(summarize(ContentKind::Snapshot, &plain, 1000), Err(InvalidDatabase::MissingChecksum));
     }
 

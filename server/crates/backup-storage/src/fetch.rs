@@ -18,7 +18,7 @@ impl Vault {
     pub async fn fetch(&self, name: &str, sha256: &str, to: &Path) -> Result<FileSummary, VaultError> {
         let mut source = self.read_decrypted(name).await?;
         let path = to.to_owned();
-        let sink = spawn_blocking(move || LocalDir::sink_at(&path)).await;
+        let sink = spawn_blocking(move || LocalDir::create_sink_at(&path)).await;
         let sink = sink.unwrap_or_else(|_| Err(VaultError::aborted(name)))?;
         let mut writer = Writer::new(name.to_owned(), ContentKind::Other, sink, None).expecting_sha256(sha256);
         loop {

@@ -93,7 +93,7 @@ impl LocalDir {
         if sink.path.exists() { Err(VaultError::AlreadyExists { name: name.to_owned() }) } else { Ok(sink) }
     }
 
-    pub(crate) fn sink_at(path: &Path) -> Result<Box<dyn Sink>, VaultError> {
+    pub(crate) fn create_sink_at(path: &Path) -> Result<Box<dyn Sink>, VaultError> {
         let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else {
             return Err(VaultError::Local { path: path.display().to_string(), message: "not a file path".into() });
         };
@@ -198,10 +198,10 @@ impl Drop for PooledBuffer {
 pub(crate) fn chunks(file: Arc<File>, name: &str, range: Range<u64>) -> ByteStream {
     let name = name.to_owned();
     let starts = stream::iter((range.start..range.end).step_by(READ_CHUNK_BYTES as usize));
-    let (pool, returned) = mpsc::channel();
+    let (pool, recycled_buffers) = mpsc::channel();
     let chunks = starts.map(move |start| {
         let (file, name, end) = (Arc::clone(&file), name.clone(), range.end.min(start + READ_CHUNK_BYTES));
-        let mut chunk = PooledBuffer { bytes: returned.try_recv().unwrap_or_default(), pool: pool.clone() };
+        let mut chunk = PooledBuffer { bytes: recycled_buffers.try_recv().unwrap_or_default(), pool: pool.clone() };
         spawn_blocking(move || {
             chunk.bytes.resize(usize::try_from(end - start).unwrap_or_default(), 0);
             file.read_exact_at(&mut chunk.bytes, start).map(|()| Bytes::from_owner(chunk)).map_err(|error| match error
@@ -226,7 +226,7 @@ struct PartialFile {
     bytes: u64,
     /// The offset at which the last flush was started.
     flushed_bytes: u64,
-    flushing: Option<thread::JoinHandle<io::Result<()>>>,
+    flush_thread: Option<thread::JoinHandle<io::Result<()>>>,
     committed: bool,
 }
 
@@ -238,7 +238,7 @@ impl PartialFile {
             ErrorKind::AlreadyExists => VaultError::AlreadyExists { name: name.to_owned() },
             _ => VaultError::from_io(&part_path, "write", &error),
         })?;
-        Ok(Self { file, part_path, path, bytes: 0, flushed_bytes: 0, flushing: None, committed: false })
+        Ok(Self { file, part_path, path, bytes: 0, flushed_bytes: 0, flush_thread: None, committed: false })
     }
 
     /// Like `new`, but first removes a `.part` file left by a crash. Use it only for files with a single writer.
@@ -255,7 +255,7 @@ impl PartialFile {
     /// the disk.
     fn flush_in_background(&mut self) -> io::Result<()> {
         if self.bytes - self.flushed_bytes < FLUSH_THRESHOLD_BYTES
-            || self.flushing.as_ref().is_some_and(|flushing| !flushing.is_finished())
+            || self.flush_thread.as_ref().is_some_and(|flush_thread| !flush_thread.is_finished())
         {
             return Ok(());
         }
@@ -267,7 +267,7 @@ impl PartialFile {
             return Err(io::Error::other(VaultError::Full { location: dir.0.display().to_string(), detail }));
         }
         let file = self.file.try_clone()?;
-        self.flushing = Some(thread::Builder::new().name("vault-flush".into()).spawn(move || file.sync_data())?);
+        self.flush_thread = Some(thread::Builder::new().name("vault-flush".into()).spawn(move || file.sync_data())?);
         self.flushed_bytes = self.bytes;
         Ok(())
     }
@@ -275,8 +275,8 @@ impl PartialFile {
     /// Waits for the background flush. Its result must not be discarded, because the kernel reports a write-back error
     /// only once.
     fn wait_for_flush(&mut self) -> io::Result<()> {
-        let Some(flushing) = self.flushing.take() else { return Ok(()) };
-        flushing.join().unwrap_or_else(|_| Err(io::Error::other("the flush thread failed")))
+        let Some(flush_thread) = self.flush_thread.take() else { return Ok(()) };
+        flush_thread.join().unwrap_or_else(|_| Err(io::Error::other("the flush thread failed")))
     }
 
     fn sync_and_rename(&mut self) -> io::Result<()> {

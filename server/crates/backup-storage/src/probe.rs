@@ -27,7 +27,7 @@ impl Vault {
                 .await
             }
             Backend::S3(bucket) => {
-                let bucket = bucket.fail_fast();
+                let bucket = bucket.with_fewer_retries();
                 // List first: it changes nothing, and its error identifies a missing bucket or a wrong key.
                 bucket.list().await?;
                 bucket.probe_multipart_upload(&name, content.clone()).await?;

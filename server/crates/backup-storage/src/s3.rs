@@ -66,8 +66,8 @@ impl Bucket {
         let endpoint = settings.endpoint;
         let endpoint_label = if endpoint.is_empty() { "AWS" } else { endpoint };
         Ok(Self {
-            store: Arc::new(client(settings, endpoint, 5, Duration::from_secs(60))?),
-            fail_fast_store: Arc::new(client(settings, endpoint, 1, Duration::from_secs(3))?),
+            store: Arc::new(build_client(settings, endpoint, 5, Duration::from_secs(60))?),
+            fail_fast_store: Arc::new(build_client(settings, endpoint, 1, Duration::from_secs(3))?),
             endpoint: endpoint_label.into(),
             location: format!("The bucket {} at {endpoint_label}", settings.bucket).into(),
             bucket: settings.bucket.into(),
@@ -76,7 +76,7 @@ impl Bucket {
         })
     }
 
-    pub(crate) fn fail_fast(&self) -> Self {
+    pub(crate) fn with_fewer_retries(&self) -> Self {
         Self { store: Arc::clone(&self.fail_fast_store), ..self.clone() }
     }
 
@@ -189,13 +189,13 @@ fn is_valid_header_value(value: &str) -> bool {
 }
 
 /// The certificates in the setting `text`. The setting is not secret, so a file with a private key is refused.
-fn ca_certificates(text: &str) -> Result<Vec<Certificate>, VaultError> {
+fn parse_ca_certificates(text: &str) -> Result<Vec<Certificate>, VaultError> {
     if text.trim().is_empty() {
         return Ok(Vec::new());
     }
     let pem = read_cas(text.as_bytes(), "").unwrap_or_default();
-    let parses = |der| rustls::RootCertStore::empty().add(der).is_ok();
-    let valid = CertificateDer::pem_slice_iter(pem.as_bytes()).all(|der| der.is_ok_and(parses));
+    let is_valid_root = |der| rustls::RootCertStore::empty().add(der).is_ok();
+    let valid = CertificateDer::pem_slice_iter(pem.as_bytes()).all(|der| der.is_ok_and(is_valid_root));
     match Certificate::from_pem_bundle(pem.as_bytes()) {
         Ok(certificates) if valid && !certificates.is_empty() && !contains_private_key(text.as_bytes()) => {
             Ok(certificates)
@@ -207,7 +207,7 @@ fn ca_certificates(text: &str) -> Result<Vec<Certificate>, VaultError> {
     }
 }
 
-fn client(
+fn build_client(
     settings: &Settings<'_>,
     endpoint: &str,
     retries: usize,
@@ -220,7 +220,7 @@ fn client(
         .with_read_timeout(Duration::from_secs(120))
         .with_allow_http(endpoint.starts_with("http://"));
     let options =
-        ca_certificates(settings.ca_certificate)?.into_iter().fold(options, ClientOptions::with_root_certificate);
+        parse_ca_certificates(settings.ca_certificate)?.into_iter().fold(options, ClientOptions::with_root_certificate);
     let backoff =
         BackoffConfig { init_backoff: Duration::from_millis(200), max_backoff: Duration::from_secs(10), base: 2.0 };
     let region = if settings.region.is_empty() { "us-east-1" } else { settings.region };

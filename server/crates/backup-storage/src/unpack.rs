@@ -3,7 +3,7 @@
 mod archive;
 mod zip;
 
-use archive::{Format, Limits, Output};
+use archive::{DatabaseChunk, Format, Limits};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -40,14 +40,17 @@ pub async fn unpack(mut upload: Chunks) -> io::Result<UnpackedDatabase> {
     let Some(format) = format else { return Ok(UnpackedDatabase { chunks: upload, size: None }) };
 
     let (sender, mut receiver) = mpsc::channel(4);
-    let source =
-        BlockingUpload { upload: StreamReader::new(upload.fuse()), runtime: Handle::current(), output: sender.clone() };
+    let source = BlockingUploadReader {
+        upload: StreamReader::new(upload.fuse()),
+        runtime: Handle::current(),
+        output: sender.clone(),
+    };
     let thread = spawn_blocking(move || {
         let mut send = |output| sender.blocking_send(output).map_err(|_| io::ErrorKind::BrokenPipe.into());
         archive::extract(format, BufReader::with_capacity(archive::CHUNK_BYTES, source), Limits::DEFAULT, &mut send)
     });
     let finished = async move { thread.await.map_err(io::Error::other)? };
-    let Some(Output { bytes, size }) = receiver.recv().await else {
+    let Some(DatabaseChunk { bytes, size }) = receiver.recv().await else {
         finished.await?;
         return Err(archive::no_database_error());
     };
@@ -59,13 +62,13 @@ pub async fn unpack(mut upload: Chunks) -> io::Result<UnpackedDatabase> {
 
 /// The upload as a blocking reader. Reads fail as soon as the output channel is closed, which ends the extraction
 /// thread.
-struct BlockingUpload {
+struct BlockingUploadReader {
     upload: StreamReader<stream::Fuse<Chunks>, Bytes>,
     runtime: Handle,
-    output: mpsc::Sender<Output>,
+    output: mpsc::Sender<DatabaseChunk>,
 }
 
-impl Read for BlockingUpload {
+impl Read for BlockingUploadReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.runtime.block_on(async {
             tokio::select! {

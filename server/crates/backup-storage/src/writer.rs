@@ -63,7 +63,7 @@ pub struct Writer {
     /// The writing thread. `None` after it has failed; the error is then in `failure`.
     write_thread: Option<JoinHandle<Result<u64, VaultError>>>,
     failure: Option<VaultError>,
-    to_hash: mpsc::Sender<Batch>,
+    hash_sender: mpsc::Sender<Batch>,
     hash_thread: JoinHandle<StreamVerifier>,
     expected_sha256: Option<String>,
 }
@@ -77,7 +77,7 @@ impl std::fmt::Debug for Writer {
 impl Writer {
     pub(crate) fn new(name: String, kind: ContentKind, sink: Box<dyn Sink>, recipient: Option<Recipient>) -> Self {
         let (commands, command_receiver) = mpsc::channel(QUEUE_DEPTH);
-        let (to_hash, mut batches) = mpsc::channel::<Batch>(QUEUE_DEPTH);
+        let (hash_sender, mut batches) = mpsc::channel::<Batch>(QUEUE_DEPTH);
         let owned_name = name.clone();
         let write_thread = Some(spawn_blocking(move || write(&owned_name, sink, recipient.as_ref(), command_receiver)));
         let hash_thread = spawn_blocking(move || {
@@ -95,7 +95,7 @@ impl Writer {
             commands,
             write_thread,
             failure: None,
-            to_hash,
+            hash_sender,
             hash_thread,
             expected_sha256: None,
         }
@@ -123,8 +123,9 @@ impl Writer {
     /// Sends the current batch to the writing and hashing threads. Cancel-safe: either both get the batch or neither
     /// does.
     async fn send(&mut self) -> Result<(), VaultError> {
-        let (Ok(write_permit), Ok(hash_permit)) = (self.commands.reserve().await, self.to_hash.reserve().await) else {
-            return Err(self.thread_error().await);
+        let (Ok(write_permit), Ok(hash_permit)) = (self.commands.reserve().await, self.hash_sender.reserve().await)
+        else {
+            return Err(self.write_thread_error().await);
         };
         let batch = Arc::new(mem::take(&mut self.batch));
         self.batch_bytes = 0;
@@ -133,7 +134,7 @@ impl Writer {
         Ok(())
     }
 
-    async fn thread_error(&mut self) -> VaultError {
+    async fn write_thread_error(&mut self) -> VaultError {
         if let Some(write_thread) = self.write_thread.take() {
             self.failure = write_thread.await.ok().and_then(Result::err);
         }
@@ -146,11 +147,13 @@ impl Writer {
         if !self.batch.is_empty() {
             self.send().await?;
         }
-        let Self { name, commands, write_thread: Some(write_thread), to_hash, hash_thread, expected_sha256, .. } = self
+        let Self {
+            name, commands, write_thread: Some(write_thread), hash_sender, hash_thread, expected_sha256, ..
+        } = self
         else {
-            return Err(self.thread_error().await);
+            return Err(self.write_thread_error().await);
         };
-        drop(to_hash);
+        drop(hash_sender);
         let verifier = hash_thread.await.map_err(|_| VaultError::aborted(&name));
         let verified = verifier.and_then(|verifier| {
             let summary = verifier.finish().map_err(|error| error.for_file(&name))?;
@@ -169,8 +172,8 @@ impl Writer {
 
     /// Discards the file and waits until it is removed.
     pub async fn abort(self) {
-        let Self { commands, to_hash, write_thread, .. } = self;
-        drop((commands, to_hash));
+        let Self { commands, hash_sender, write_thread, .. } = self;
+        drop((commands, hash_sender));
         if let Some(write_thread) = write_thread {
             let _ = write_thread.await;
         }

@@ -15,10 +15,10 @@ pub struct Reader<R> {
     /// The name and the header of each bucket.
     buckets: Vec<(Vec<u8>, Vec<u8>)>,
     /// The number of pages that the current scan may still read, which ends the scan of a tree with a cycle.
-    budget: u64,
+    remaining_page_reads: u64,
 }
 
-fn corrupt() -> io::Error {
+fn corruption_error() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "the database is corrupt")
 }
 
@@ -29,12 +29,12 @@ impl<R: Read + Seek> Reader<R> {
         let mut head = Vec::new();
         file.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut head)?;
         let fits = |meta: &Meta| meta.page_size >= 512 && meta.page_count.saturating_mul(meta.page_size) <= length;
-        let meta = newest_meta(&head).filter(fits).ok_or_else(corrupt)?;
-        let mut reader = Self { file, meta, buckets: Vec::new(), budget: meta.page_count };
+        let meta = newest_meta(&head).filter(fits).ok_or_else(corruption_error)?;
+        let mut reader = Self { file, meta, buckets: Vec::new(), remaining_page_reads: meta.page_count };
         let (root, mut buckets) = (reader.page(meta.root)?, Vec::new());
         reader.walk(Page(&root), 0, &mut |name, flags, header| {
             if flags & BUCKET_FLAG == 0 {
-                return Err(corrupt());
+                return Err(corruption_error());
             }
             buckets.push((name.to_vec(), header.to_vec()));
             Ok(true)
@@ -51,14 +51,15 @@ impl<R: Read + Seek> Reader<R> {
     /// Calls `visit` with each key and value in order, until it returns false. A missing bucket counts as empty.
     pub fn scan(&mut self, bucket: &[u8], mut visit: impl FnMut(&[u8], &[u8]) -> io::Result<bool>) -> io::Result<()> {
         let Some((_, header)) = self.buckets.iter().find(|(name, _)| name == bucket).cloned() else { return Ok(()) };
-        self.budget = self.meta.page_count;
-        let root = match Bucket::from_value(&Value { flags: BUCKET_FLAG, data: &header }).ok_or_else(corrupt)? {
-            Bucket::Root(id) => self.page(id)?,
-            Bucket::Inline(bytes) => bytes.to_vec(),
-        };
+        self.remaining_page_reads = self.meta.page_count;
+        let root =
+            match Bucket::from_value(&Value { flags: BUCKET_FLAG, data: &header }).ok_or_else(corruption_error)? {
+                Bucket::Root(id) => self.page(id)?,
+                Bucket::Inline(bytes) => bytes.to_vec(),
+            };
         // etcd has no nested buckets.
         self.walk(Page(&root), 0, &mut |key, flags, value| {
-            if flags == 0 { visit(key, value) } else { Err(corrupt()) }
+            if flags == 0 { visit(key, value) } else { Err(corruption_error()) }
         })?;
         Ok(())
     }
@@ -67,14 +68,14 @@ impl<R: Read + Seek> Reader<R> {
         for i in 0..page.count() {
             let more = match page.flags() {
                 LEAF_PAGE_FLAG => {
-                    let (key, flags, value) = page.leaf(i).ok_or_else(corrupt)?;
+                    let (key, flags, value) = page.leaf(i).ok_or_else(corruption_error)?;
                     visit(key, flags, value)?
                 }
                 BRANCH_PAGE_FLAG if depth < MAX_DEPTH => {
-                    let child = self.page(page.branch(i).ok_or_else(corrupt)?.1)?;
+                    let child = self.page(page.branch(i).ok_or_else(corruption_error)?.1)?;
                     self.walk(Page(&child), depth + 1, visit)?
                 }
-                _ => return Err(corrupt()),
+                _ => return Err(corruption_error()),
             };
             if !more {
                 return Ok(false);
@@ -85,13 +86,14 @@ impl<R: Read + Seek> Reader<R> {
 
     fn page(&mut self, id: u64) -> io::Result<Vec<u8>> {
         let Meta { page_size, page_count, .. } = self.meta;
-        self.budget = self.budget.checked_sub(1).filter(|_| id < page_count).ok_or_else(corrupt)?;
+        self.remaining_page_reads =
+            self.remaining_page_reads.checked_sub(1).filter(|_| id < page_count).ok_or_else(corruption_error)?;
         let mut bytes = vec![0; page_size as usize];
         self.file.seek(SeekFrom::Start(id * page_size))?;
         self.file.read_exact(&mut bytes)?;
         let overflow = Page(&bytes).overflow();
         if Page(&bytes).id() != Some(id) || overflow as u64 >= page_count - id {
-            return Err(corrupt());
+            return Err(corruption_error());
         }
         bytes.resize((overflow + 1) * page_size as usize, 0);
         self.file.read_exact(&mut bytes[page_size as usize..])?;

@@ -91,7 +91,7 @@ pub struct StreamScanner {
     tail: Vec<u8>,
     meta: Option<Meta>,
     /// The stream is not a database, so further input is ignored.
-    invalid: bool,
+    not_a_database: bool,
     page_summaries: Vec<u64>,
     /// The buckets listed in the root page.
     buckets: Option<RootBuckets>,
@@ -133,7 +133,7 @@ impl BucketMetadata {
 impl StreamScanner {
     /// Consumes the next chunk, which can have any length.
     pub fn update(&mut self, mut chunk: &[u8]) {
-        while !self.invalid && !chunk.is_empty() {
+        while !self.not_a_database && !chunk.is_empty() {
             let page_size = match self.page_size() {
                 Some(size) => size,
                 None => HEAD_BYTES,
@@ -175,7 +175,7 @@ impl StreamScanner {
                 self.meta = Some(valid_meta);
                 self.update(head);
             }
-            None => self.invalid = true,
+            None => self.not_a_database = true,
         }
     }
 
@@ -207,7 +207,7 @@ impl StreamScanner {
     /// Performs `read` if its bytes are in the current page, and otherwise defers it. `at` is relative to the page.
     fn read_or_defer(&mut self, at: usize, len: usize, page: &[u8], read: PendingRead) {
         match page.get(at..at.saturating_add(len)) {
-            Some(piece) => self.complete_read(self.page_offset + at as u64, piece, page, read),
+            Some(field_bytes) => self.complete_read(self.page_offset + at as u64, field_bytes, page, read),
             None => {
                 let page_id = match read {
                     PendingRead::ElementHeader { page, .. } | PendingRead::Key { page } => page,
@@ -231,21 +231,21 @@ impl StreamScanner {
             self.pending_reads.remove(&(at, page_id));
             let Some(from) = at.checked_sub(tail_offset).and_then(|from| usize::try_from(from).ok()) else { continue };
             let window = self.tail.iter().chain(bytes).skip(from).take(length);
-            let piece: Vec<u8> = window.copied().collect();
-            self.complete_read(at, &piece, bytes, read);
+            let field_bytes: Vec<u8> = window.copied().collect();
+            self.complete_read(at, &field_bytes, bytes, read);
         }
     }
 
-    /// Handles the bytes of a read. `piece` starts at file offset `at`.
-    fn complete_read(&mut self, at: u64, piece: &[u8], bytes: &[u8], read: PendingRead) {
+    /// Handles the bytes of a read. `field_bytes` starts at file offset `at`.
+    fn complete_read(&mut self, at: u64, field_bytes: &[u8], bytes: &[u8], read: PendingRead) {
         match read {
             PendingRead::ElementHeader { page, branch: true } => {
-                if let (Some(child), Some(summary)) = (u64_at(piece, 8), self.page_summaries.get_mut(page)) {
+                if let (Some(child), Some(summary)) = (u64_at(field_bytes, 8), self.page_summaries.get_mut(page)) {
                     *summary = PageSummary::LastChild(child).pack();
                 }
             }
             PendingRead::ElementHeader { page, branch: false } => {
-                let (Some(key_offset), Some(length)) = (u32_at(piece, 4), u32_at(piece, 8)) else { return };
+                let (Some(key_offset), Some(length)) = (u32_at(field_bytes, 4), u32_at(field_bytes, 8)) else { return };
                 if to_usize(length) < KEY_PREFIX_BYTES || u64::from(key_offset) > MAX_KEY_OFFSET {
                     return;
                 }
@@ -258,7 +258,9 @@ impl StreamScanner {
                 }
             }
             PendingRead::Key { page } => {
-                if let (Some(revision), Some(summary)) = (parse_revision(piece), self.page_summaries.get_mut(page)) {
+                if let (Some(revision), Some(summary)) =
+                    (parse_revision(field_bytes), self.page_summaries.get_mut(page))
+                {
                     *summary = PageSummary::LastRevision(revision).pack();
                 }
             }

@@ -31,15 +31,15 @@ pub struct DatabaseMetadata {
 pub async fn read_metadata(file: &impl ReadAt) -> Result<DatabaseMetadata, String> {
     let tree = Tree::open(file).await?;
     let mut metadata = DatabaseMetadata::default();
-    if let Some(meta_page) = tree.bucket(META_BUCKET, Some(b"consistent_index")).await? {
+    if let Some(meta_page) = tree.find_bucket_leaf(META_BUCKET, Some(b"consistent_index")).await? {
         let number = Page(&meta_page).get(b"consistent_index").and_then(|value| value.data.try_into().ok());
         metadata.consistent_index = number.map(u64::from_be_bytes);
         metadata.revision = Page(&meta_page).compact_revision();
     }
-    if let Some(keys) = tree.bucket(KEY_BUCKET, None).await? {
+    if let Some(keys) = tree.find_bucket_leaf(KEY_BUCKET, None).await? {
         metadata.revision = Page(&keys).last_key().and_then(parse_revision).max(metadata.revision);
     }
-    if let Some(alarms) = tree.bucket(ALARM_BUCKET, None).await? {
+    if let Some(alarms) = tree.find_bucket_leaf(ALARM_BUCKET, None).await? {
         metadata.alarms = Alarms::read(Page(&alarms));
     }
     Ok(metadata)
@@ -141,7 +141,7 @@ impl<'a, P: ReadAt> Tree<'a, P> {
 
     /// Returns the bucket's leaf that would contain `key`, or its last leaf. Returns `None` if the bucket does not
     /// exist.
-    async fn bucket(&self, name: &[u8], key: Option<&[u8]>) -> Result<Option<Vec<u8>>, String> {
+    async fn find_bucket_leaf(&self, name: &[u8], key: Option<&[u8]>) -> Result<Option<Vec<u8>>, String> {
         let leaf = self.leaf(self.root, Some(name)).await?;
         let Some(value) = Page(&leaf).get(name) else { return Ok(None) };
         if value.flags & BUCKET_FLAG == 0 {

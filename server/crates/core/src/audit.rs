@@ -13,11 +13,11 @@ pub use export::{AuditExportStream, AuditFormat};
 use crate::actor::Actor;
 use crate::context::{OpenedSnapshots, area};
 use crate::error::CoreError;
-use crate::permit::{Permit, act, action_name};
+use crate::permit::{Permit, act, denial_audit_action};
 use quorate_domain::audit::{AuditFilter, AuditOutcome, AuditPage, AuditVerdict};
 use quorate_domain::keys::is_key_action;
 use quorate_domain::{Action, Problem, Timestamp};
-use quorate_store::{AuditAnchor, AuditRedaction, NewAudit, Tx};
+use quorate_store::{AuditAnchor, AuditRedaction, NewAuditEntry, Tx};
 use std::sync::Arc;
 
 /// The maximum number of records per page. A full page is a few megabytes of JSON.
@@ -79,7 +79,7 @@ impl AuditDraft {
     /// Writes the record in the transaction of the audited change. The caller must not commit if this fails.
     pub async fn write(self, tx: &mut Tx, at: Timestamp) -> Result<(), CoreError> {
         let Self { actor, source, action, object, outcome, detail } = self;
-        tx.insert_audit(&NewAudit { at, actor, source, action, object, outcome, detail }).await?;
+        tx.insert_audit(&NewAuditEntry { at, actor, source, action, object, outcome, detail }).await?;
         Ok(())
     }
 }
@@ -171,8 +171,8 @@ fn redaction_for(actor: &Actor) -> Option<AuditRedaction> {
 }
 
 fn actions_that_name_keys() -> Vec<String> {
-    let denials = Action::ALL.into_iter().filter(|action| is_key_action(*action)).map(action_name);
-    ["key.*", "lease.*", "user.key_rules"].into_iter().map(str::to_owned).chain(denials).collect()
+    let denial_action_names = Action::ALL.into_iter().filter(|action| is_key_action(*action)).map(denial_audit_action);
+    ["key.*", "lease.*", "user.key_rules"].into_iter().map(str::to_owned).chain(denial_action_names).collect()
 }
 
 #[cfg(test)]

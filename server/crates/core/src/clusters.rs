@@ -16,7 +16,7 @@ use crate::error::{CoreError, chain};
 use crate::hosts::Hosts;
 use crate::live::{EndpointResolver, EventSink, LiveSubscription, MemberAddress, NewEvent, OutputSource};
 use crate::permit::{Permit, act};
-use quorate_domain::clusters::listeners::{is_host_only, listener_url};
+use quorate_domain::clusters::listeners::{is_reachable_only_locally, resolve_listener_url};
 use quorate_domain::clusters::{ClusterEvent, ClusterRecord, ClusterView, ConnectionMode, client_url};
 use quorate_domain::operations::OutputLine;
 use quorate_domain::{ClusterId, OperationId, Timestamp};
@@ -49,7 +49,7 @@ impl Clusters {
         let views = self.live()?.views();
         let mut visible = Vec::new();
         for view in views.iter().filter(|view| permit.actor().rights.can_see(&view.id)) {
-            visible.push(self.without_ended_operation(view).await);
+            visible.push(self.clear_finished_operation(view).await);
         }
         Ok(visible)
     }
@@ -58,11 +58,11 @@ impl Clusters {
     pub async fn cluster(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterView, CoreError> {
         let id = permit.cluster()?;
         let view = self.live()?.view(id).ok_or_else(|| CoreError::not_found("cluster", id))?;
-        Ok(self.without_ended_operation(&view).await)
+        Ok(self.clear_finished_operation(&view).await)
     }
 
     /// Clears the view's operation if it has already finished. The view is updated slightly later than the database.
-    async fn without_ended_operation(&self, view: &ClusterView) -> ClusterView {
+    async fn clear_finished_operation(&self, view: &ClusterView) -> ClusterView {
         let mut view = view.clone();
         if let Some(id) = &view.operation
             && let Ok(Some(summary)) = self.store.operation_summary(id).await
@@ -84,7 +84,7 @@ impl Clusters {
         Ok(self.store.cluster_events(&id, before, limit.clamp(1, MAX_EVENTS)).await?)
     }
 
-    pub(crate) fn watch_cluster(&self, record: ClusterRecord) -> Result<(), CoreError> {
+    pub(crate) fn start_polling_cluster(&self, record: ClusterRecord) -> Result<(), CoreError> {
         self.live()?.add(record.clone());
         self.spawn_unit_poll(&record);
         self.spawn_notes_publish(&record.id);
@@ -128,8 +128,8 @@ impl EndpointResolver for Clusters {
         listener: &str,
     ) -> Result<MemberEndpoint, String> {
         let client = EndpointResolver::endpoint(self, cluster, member).await?;
-        let url = listener_url(listener, &client.url);
-        let mode = if is_host_only(&url, &client.url) { ConnectionMode::Ssh } else { cluster.reach };
+        let url = resolve_listener_url(listener, &client.url);
+        let mode = if is_reachable_only_locally(&url, &client.url) { ConnectionMode::Ssh } else { cluster.reach };
         let host = member.host.as_ref().map(|host| self.hosts.connected(host));
         let via = quorate_operations::route::transport(mode, &url, host).await?;
         Ok(MemberEndpoint { url, via, access: client.access })

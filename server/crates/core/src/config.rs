@@ -59,7 +59,7 @@ impl Config {
         }
     }
 
-    pub fn release_cache(&self) -> PathBuf {
+    pub fn release_cache_dir(&self) -> PathBuf {
         self.data_dir.join("releases")
     }
 }

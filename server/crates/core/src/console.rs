@@ -8,7 +8,7 @@ mod restored;
 mod support_bundle;
 
 #[cfg(test)]
-pub(crate) use self::metrics::job_metrics;
+pub(crate) use self::metrics::render_job_metrics;
 pub use self::restored::RestoreReport;
 pub use self::support_bundle::SupportBundle;
 
@@ -24,7 +24,7 @@ use crate::history::History;
 use crate::hosts::Hosts;
 use crate::jobs::Jobs;
 use crate::keys::{Keys, OpenedSnapshotRegistry};
-use crate::live::Live;
+use crate::live::ClusterMonitor;
 use crate::monitoring::Monitoring;
 use crate::notifications::Notifications;
 use crate::operations::Operations;
@@ -109,14 +109,19 @@ impl Console {
         let pool = HostPool::new(&self.runtime_dir(), &key).await;
         self.hosts.set_pool(pool.map_err(|e| CoreError::caused("cannot start the SSH connection pool", e))?)?;
         let clusters = Arc::new(self.clusters.clone());
-        self.set_cluster_monitor(Live::new(&self.config.version, self.clock.clone(), clusters.clone(), clusters))?;
+        self.set_cluster_monitor(ClusterMonitor::new(
+            &self.config.version,
+            self.clock.clone(),
+            clusters.clone(),
+            clusters,
+        ))?;
         self.operations.start_engine()?;
         self.hosts.load_keys_into_pool().await?;
         // This must run before anything acts on the outdated rows of a restored database.
         let restored = self.prepare_restored_database().await?;
-        if let Some(after) = &restored {
+        if let Some(report) = &restored {
             tracing::warn!(
-                operations = after.operations.len(),
+                operations = report.operations.len(),
                 "the database was restored from a console backup; its unfinished operations are paused"
             );
         }
@@ -126,8 +131,8 @@ impl Console {
         self.backups.clean_up_snapshots().await?;
         self.backups.clean_up_console_backups().await?;
         self.backups.recover_interrupted_drills(restored.is_some()).await?;
-        self.backups.check_unverified_snapshots().await?;
-        self.clusters.watch_all_clusters().await?;
+        self.backups.queue_due_content_checks().await?;
+        self.clusters.start_polling_all_clusters().await?;
         self.backups.start_continuous_backups().await?;
         self.hosts.scan_new_hosts().await?;
         self.start_jobs();
@@ -151,7 +156,7 @@ impl Console {
         self.backups.start_drill_job(jobs);
         self.backups.start_drill_cleanup_job(jobs);
         self.backups.start_console_backup_job(jobs);
-        self.keys.start_idle_index_job(jobs);
+        self.keys.start_idle_eviction_job(jobs);
         self.operations.start_host_task_job(jobs);
         self.operations.start_renewal_job(jobs);
         self.operations.start_defrag_schedule_job(jobs);

@@ -3,7 +3,7 @@
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::error::CoreError;
-use crate::live::Live;
+use crate::live::ClusterMonitor;
 use crate::random;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::{ClusterId, Timestamp};
@@ -17,7 +17,7 @@ pub struct Context {
     pub(crate) config: Config,
     /// Cancelled when the console stops.
     pub(crate) stop: CancellationToken,
-    live: OnceLock<Live>,
+    live: OnceLock<ClusterMonitor>,
 }
 
 impl Context {
@@ -34,12 +34,12 @@ impl Context {
         random::bytes()
     }
 
-    pub(crate) fn set_cluster_monitor(&self, live: Live) -> Result<(), CoreError> {
+    pub(crate) fn set_cluster_monitor(&self, live: ClusterMonitor) -> Result<(), CoreError> {
         init_component(&self.live, live)
     }
 
-    pub(crate) fn live(&self) -> Result<&Live, CoreError> {
-        started(&self.live)
+    pub(crate) fn live(&self) -> Result<&ClusterMonitor, CoreError> {
+        require_started(&self.live)
     }
 
     /// Whether the console has been started. False for CLI commands, which only use the database.
@@ -56,13 +56,13 @@ impl Context {
 }
 
 /// Returns a component that exists only after `Console::start`.
-pub(crate) fn started<T>(part: &OnceLock<T>) -> Result<&T, CoreError> {
-    part.get().ok_or_else(|| CoreError::internal("the console is not running"))
+pub(crate) fn require_started<T>(component: &OnceLock<T>) -> Result<&T, CoreError> {
+    component.get().ok_or_else(|| CoreError::internal("the console is not running"))
 }
 
 /// Initializes a component that is created by `Console::start`.
-pub(crate) fn init_component<T>(part: &OnceLock<T>, value: T) -> Result<(), CoreError> {
-    part.set(value).map_err(|_| CoreError::internal("the console was started twice"))
+pub(crate) fn init_component<T>(component: &OnceLock<T>, value: T) -> Result<(), CoreError> {
+    component.set(value).map_err(|_| CoreError::internal("the console was started twice"))
 }
 
 /// The snapshots that are open for browsing. Each has a synthetic cluster ID, which authorization and the audit log map

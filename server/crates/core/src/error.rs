@@ -88,9 +88,9 @@ fn store_problem(error: StoreError) -> Problem {
             tracing::error!(error = message, "the database rejected a write");
             Problem::new(ProblemKind::Unavailable, capitalize(&message))
         }
-        StoreError::Conflict { field: "", .. } | StoreError::Locked { .. } | StoreError::IllegalOrder { .. } => {
-            Problem::new(ProblemKind::Conflict, capitalize(&message))
-        }
+        StoreError::Conflict { field: "", .. }
+        | StoreError::Locked { .. }
+        | StoreError::InvalidLogTransition { .. } => Problem::new(ProblemKind::Conflict, capitalize(&message)),
         StoreError::Conflict { field, .. } => {
             let mut problem = Problem::field(field, capitalize(&message));
             problem.kind = ProblemKind::Conflict;

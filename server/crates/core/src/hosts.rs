@@ -17,11 +17,11 @@ mod tasks;
 mod trust;
 mod trust_verdict;
 
-pub(crate) use history::record_changes;
+pub(crate) use history::record_host_changes;
 
 use crate::actor::Actor;
 use crate::audit::{Audit, AuditDraft};
-use crate::context::{area, init_component, started};
+use crate::context::{area, init_component, require_started};
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::clusters::live::LiveMessage;
@@ -31,7 +31,7 @@ use quorate_domain::names::{SshTarget, check_name};
 use quorate_domain::operations::plan::Check;
 use quorate_domain::{HostId, Problem, SecretId, SshKeyId};
 use quorate_remote::HostPool;
-use quorate_store::{HostAddress, NewHostEvent, PastedKeys, StoreError, Tx};
+use quorate_store::{HostConnectionSettings, NewHostEvent, PastedHostKeys, StoreError, Tx};
 use secrecy::{ExposeSecret, SecretString};
 use std::sync::OnceLock;
 
@@ -61,7 +61,7 @@ impl Hosts {
     }
 
     pub(crate) fn pool(&self) -> Result<&HostPool, CoreError> {
-        started(&self.pool)
+        require_started(&self.pool)
     }
 
     /// Lists all hosts, sorted by name, each with its cluster and the operation that is using it.
@@ -89,15 +89,15 @@ impl Hosts {
         if visibility.is_all() {
             return Ok(hosts);
         }
-        let mut hidden_claims = self.store.lock_holders_by_cluster().await?;
-        hidden_claims.retain(|(cluster, _)| !visibility.can_see(cluster));
+        let mut hidden_locks = self.store.lock_holders_by_cluster().await?;
+        hidden_locks.retain(|(cluster, _)| !visibility.can_see(cluster));
         for host in &mut hosts {
             let has_hidden_member = host.clusters.iter().any(|cluster| !visibility.can_see(cluster));
             host.clusters.retain(|cluster| visibility.can_see(cluster));
             host.cluster = host.clusters.first().cloned();
             let has_hidden_operation = host
                 .operation
-                .take_if(|operation| hidden_claims.iter().any(|(_, claimed_by)| claimed_by == operation))
+                .take_if(|operation| hidden_locks.iter().any(|(_, lock_holder)| lock_holder == operation))
                 .is_some();
             if let Some(facts) = host.facts.as_mut().filter(|_| has_hidden_member || has_hidden_operation) {
                 // The etcd facts include etcd.conf, which has the names and addresses of all members.
@@ -131,12 +131,12 @@ impl Hosts {
         id: &HostId,
         edit: HostEdit,
     ) -> Result<HostSummary, CoreError> {
-        check_password(edit.sudo_password.as_ref())?;
+        check_sudo_password(edit.sudo_password.as_ref())?;
         check_name(&edit.name).map_err(|reason| Problem::field("name", reason))?;
         let target = SshTarget::parse(&edit.target).map_err(|reason| Problem::field("target", reason))?;
         self.ensure_ssh_key_exists("key", edit.key.as_ref()).await?;
         let row = self.host_summary(id).await?;
-        let moved = target.address != row.address || target.port != row.port;
+        let address_changed = target.address != row.address || target.port != row.port;
         if let Some(operation) = &row.operation {
             return Err(CoreError::conflict(format!(
                 "Operation {operation} is using this host; edit the host after the operation ends"
@@ -145,7 +145,7 @@ impl Hosts {
         // A host certificate is valid for an address, so trust through a CA must be established again.
         let is_pinned = matches!(row.trust, Trust::Trusted { ca: None, .. } | Trust::Changed { .. });
         let keeps_keys = row.cluster.is_some() && is_pinned;
-        if moved {
+        if address_changed {
             self.ensure_no_running_drill(id, &row.name).await?;
         }
         let now = self.clock.now();
@@ -153,7 +153,7 @@ impl Hosts {
         let HostEdit { name, jump, key, elevation, .. } = edit;
         // Keep a previous console key even if the address changed, because the host may still be the same machine.
         let key = self.effective_login_key(&row, key).await?;
-        let changed = HostAddress { name, address, port, user, jump, key, elevation };
+        let changed = HostConnectionSettings { name, address, port, user, jump, key, elevation };
         let mut tx = self.store.begin().await?;
         let all_hosts = tx.hosts().await?;
         if let Some(busy) = jump::hosts_behind(&all_hosts, id).into_iter().find(|host| host.operation.is_some()) {
@@ -172,19 +172,19 @@ impl Hosts {
         };
         jump::check_jump_host(&all_hosts, &updated).map_err(|reason| Problem::field("jump", reason))?;
         tx.edit_host(id, &changed).await.map_err(|error| conflict_to_field_error(error, ""))?;
-        if moved {
+        if address_changed {
             tx.set_host_contact(id, &Contact::Never).await?;
         }
-        if moved && !keeps_keys {
+        if address_changed && !keeps_keys {
             tx.set_host_trust(id, &Trust::Waiting { offered: Vec::new() }).await?;
             tx.set_host_facts(id, None).await?;
             // The pasted keys belong to the previous address.
-            tx.set_pasted_keys(id, &PastedKeys::default()).await?;
+            tx.set_pasted_keys(id, &PastedHostKeys::default()).await?;
         }
         let draft = AuditDraft::by(permit.actor(), "host.edit", &changed.name);
         draft.detail(&describe_route(&all_hosts, &updated)).write(&mut tx, now).await?;
         if let Some(before) = all_hosts.iter().find(|host| host.id == *id) {
-            history::record_changes(&mut tx, before, &permit.actor().label(), now).await?;
+            history::record_host_changes(&mut tx, before, &permit.actor().label(), now).await?;
         }
         if edit.sudo_password.is_some() {
             self.store_sudo_password(permit, &mut tx, id, &changed.name, edit.sudo_password.as_ref()).await?;
@@ -194,16 +194,16 @@ impl Hosts {
         let trusted = matches!(row.trust, Trust::Trusted { .. });
         let login_settings =
             |host: &HostSummary| (host.user.clone(), host.jump.clone(), host.key.clone(), host.elevation);
-        if moved && keeps_keys {
+        if address_changed && keeps_keys {
             self.inspect_in_background(id);
-        } else if moved || (!trusted && updated.jump != row.jump) {
+        } else if address_changed || (!trusted && updated.jump != row.jump) {
             self.scan_keys_in_background(id.clone());
         } else if trusted && (edit.sudo_password.is_some() || login_settings(&updated) != login_settings(&row)) {
             // The last contact result does not apply to the new login settings.
             self.inspect_in_background(id);
         }
         self.scan_hosts_behind_jump_host(id).await?;
-        self.redact_host(permit.actor(), self.publish_host(id).await?).await
+        self.redact_host(permit.actor(), self.publish_host_change(id).await?).await
     }
 
     /// Stores a sudo password encrypted, or deletes it if `password` is `None`.
@@ -213,7 +213,7 @@ impl Hosts {
         id: &HostId,
         password: Option<SecretString>,
     ) -> Result<HostSummary, CoreError> {
-        check_password(password.as_ref())?;
+        check_sudo_password(password.as_ref())?;
         let row = self.host_summary(id).await?;
         let mut tx = self.store.begin().await?;
         self.store_sudo_password(permit, &mut tx, id, &row.name, password.as_ref()).await?;
@@ -222,7 +222,7 @@ impl Hosts {
         if row.elevation == Elevation::SudoPassword && matches!(row.trust, Trust::Trusted { .. }) {
             self.inspect_in_background(id);
         }
-        self.redact_host(permit.actor(), self.publish_host(id).await?).await
+        self.redact_host(permit.actor(), self.publish_host_change(id).await?).await
     }
 
     async fn store_sudo_password(
@@ -235,7 +235,7 @@ impl Hosts {
     ) -> Result<(), CoreError> {
         let now = self.clock.now();
         let secret = password.map(|p| (SecretId::from_random(self.random()), p));
-        tx.set_host_password(id, secret, now).await?;
+        tx.set_host_sudo_password(id, secret, now).await?;
         let (detail, text) = match password {
             Some(_) => ("set", "Sudo password stored"),
             None => ("removed", "Sudo password removed"),
@@ -276,7 +276,7 @@ impl Hosts {
         self.store.host(id).await?.ok_or_else(|| CoreError::not_found("host", id))
     }
 
-    async fn publish_host(&self, id: &HostId) -> Result<HostSummary, CoreError> {
+    async fn publish_host_change(&self, id: &HostId) -> Result<HostSummary, CoreError> {
         self.publish(LiveMessage::HostChanged { host: id.clone() });
         self.host_summary(id).await
     }
@@ -290,7 +290,7 @@ fn describe_route(hosts: &[HostSummary], host: &HostSummary) -> String {
     }
 }
 
-fn check_password(password: Option<&SecretString>) -> Result<(), CoreError> {
+fn check_sudo_password(password: Option<&SecretString>) -> Result<(), CoreError> {
     match password {
         Some(password) if password.expose_secret().is_empty() => {
             Err(Problem::field("sudo_password", "The password must not be empty").into())

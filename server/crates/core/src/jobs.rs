@@ -86,13 +86,13 @@ impl Jobs {
     }
 
     /// The jobs that are failing or stalled, each with a description.
-    pub fn stopped(&self) -> BTreeMap<String, &'static str> {
+    pub fn unhealthy_jobs(&self) -> BTreeMap<String, &'static str> {
         let failed = self.last_runs().into_iter().filter(|(_, run)| !run.succeeded);
-        let mut stopped: BTreeMap<_, _> = failed.map(|(name, _)| (name, "failed in its last run")).collect();
+        let mut unhealthy_jobs: BTreeMap<_, _> = failed.map(|(name, _)| (name, "failed in its last run")).collect();
         let (deadlines, now) = (self.deadlines(), Instant::now());
         let stalled = deadlines.iter().filter(|(_, deadline)| **deadline < now);
-        stopped.extend(stalled.map(|(name, _)| (name.clone(), "has been running for more than 30 minutes")));
-        stopped
+        unhealthy_jobs.extend(stalled.map(|(name, _)| (name.clone(), "has been running for more than 30 minutes")));
+        unhealthy_jobs
     }
 
     /// The last run of each job that has run, by name.
@@ -121,10 +121,10 @@ mod tests {
         let succeeded = || jobs.last_runs().get("example").map(|run| run.succeeded);
         until(SETTLE_TIMEOUT, "the panic is reported", async || succeeded() == Some(false)).await;
         let metrics = "quorate_job_last_run_success{name=\"example\"} 0";
-        assert!(crate::console::job_metrics(&jobs.last_runs()).contains(metrics));
-        assert!(jobs.stopped().contains_key("example"));
+        assert!(crate::console::render_job_metrics(&jobs.last_runs()).contains(metrics));
+        assert!(jobs.unhealthy_jobs().contains_key("example"));
         broken.store(false, Ordering::SeqCst);
         until(SETTLE_TIMEOUT, "the job runs again", async || succeeded() == Some(true)).await;
-        assert!(jobs.stopped().is_empty());
+        assert!(jobs.unhealthy_jobs().is_empty());
     }
 }

@@ -30,7 +30,7 @@ use async_trait::async_trait;
 use hub::Hub;
 use poller::{Poller, PollerInputs, RefreshRequest};
 use quorate_domain::clusters::fleet::ClusterNotes;
-use quorate_domain::clusters::listeners::{MetricsListeners, listener_url};
+use quorate_domain::clusters::listeners::{MetricsListeners, resolve_listener_url};
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{ClusterEvent, ClusterRecord, ClusterView, UnitState};
 use quorate_domain::json_u64::JsonU64;
@@ -74,7 +74,7 @@ pub trait EndpointResolver: Send + Sync + 'static {
         listener: &str,
     ) -> Result<MemberEndpoint, String> {
         let client = self.endpoint(cluster, member).await?;
-        Ok(MemberEndpoint::direct(listener_url(listener, &client.url)).with_access(client.access))
+        Ok(MemberEndpoint::direct(resolve_listener_url(listener, &client.url)).with_access(client.access))
     }
 }
 
@@ -93,11 +93,11 @@ pub trait EventSink: Send + Sync + 'static {
 
 /// Polls the clusters and publishes their status. Clones are cheap and share their state. Requires a Tokio runtime.
 #[derive(Clone)]
-pub struct Live {
-    inner: Arc<LiveState>,
+pub struct ClusterMonitor {
+    inner: Arc<ClusterMonitorState>,
 }
 
-struct LiveState {
+struct ClusterMonitorState {
     hub: Arc<Hub>,
     clock: Arc<dyn Clock>,
     endpoints: Arc<dyn EndpointResolver>,
@@ -113,7 +113,7 @@ struct PollerHandle {
     stop: CancellationToken,
 }
 
-impl Live {
+impl ClusterMonitor {
     /// Starts with no clusters. `version` is the console's version, which is sent to every tab.
     pub fn new(
         version: &str,
@@ -126,7 +126,17 @@ impl Live {
         let tasks = TaskTracker::new();
         let (recorder, batches) = mpsc::unbounded_channel();
         tasks.spawn(EventRecorder::new(sink, hub.clone(), stop.clone()).run(batches));
-        Self { inner: Arc::new(LiveState { hub, clock, endpoints, clusters: Mutex::default(), recorder, tasks, stop }) }
+        Self {
+            inner: Arc::new(ClusterMonitorState {
+                hub,
+                clock,
+                endpoints,
+                clusters: Mutex::default(),
+                recorder,
+                tasks,
+                stop,
+            }),
+        }
     }
 
     /// Starts polling a cluster. Its initial view ("not seen yet") is available on return. If the cluster is already
@@ -216,7 +226,7 @@ impl Live {
     }
 
     /// Updates the etcd unit state of the given hosts and publishes a view immediately. Other hosts keep their state.
-    pub fn set_units(&self, cluster: &ClusterId, units: impl IntoIterator<Item = (HostId, UnitState)>) {
+    pub fn set_unit_states(&self, cluster: &ClusterId, units: impl IntoIterator<Item = (HostId, UnitState)>) {
         self.update_inputs(cluster, |inputs| inputs.units.extend(units));
     }
 
@@ -292,7 +302,7 @@ impl Live {
     }
 
     /// Returns the cluster ID, if any, of each unfinished operation.
-    pub fn unfinished_operations(&self) -> Vec<Option<ClusterId>> {
+    pub fn unfinished_operation_clusters(&self) -> Vec<Option<ClusterId>> {
         self.inner.hub.unfinished()
     }
 
@@ -322,7 +332,7 @@ impl Live {
     }
 
     /// Opens a tab's stream: `Hello`, the full state, then changes. It ends when `end` is cancelled. An open stream
-    /// counts as a watcher, which shortens the poll interval.
+    /// counts as a subscriber, which shortens the poll interval.
     pub fn subscribe(&self, end: CancellationToken) -> LiveSubscription {
         LiveSubscription::new(self.inner.hub.clone(), end)
     }

@@ -37,7 +37,7 @@ area! {
     Monitoring { hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, operations: Operations, jobs: Jobs }
     state {
         backup_status: watch::Sender<Arc<BTreeMap<ClusterId, BackupHealth>>>,
-        taking_snapshots: watch::Sender<HashSet<ClusterId>>,
+        clusters_taking_snapshots: watch::Sender<HashSet<ClusterId>>,
         findings: watch::Sender<Arc<Vec<FindingStatus>>>,
         firing: watch::Sender<Arc<Vec<Alert>>>,
         diagnoses: Mutex<diagnosis::Diagnoses>,
@@ -51,10 +51,12 @@ impl Monitoring {
         self.jobs.every("backup_status", BACKUP_STATUS_INTERVAL, self, |service| async move {
             // Query the snapshots in progress before and after reading the backup status, because a snapshot can start
             // or end in between.
-            let mut taking = service.store.snapshots_in_progress().await?;
+            let mut in_progress = service.store.snapshots_in_progress().await?;
             let healths = service.backups.all_backup_healths().await?;
-            taking.extend(service.store.snapshots_in_progress().await?);
-            service.taking_snapshots.send_replace(taking.into_iter().filter_map(|snapshot| snapshot.cluster).collect());
+            in_progress.extend(service.store.snapshots_in_progress().await?);
+            service
+                .clusters_taking_snapshots
+                .send_replace(in_progress.into_iter().filter_map(|snapshot| snapshot.cluster).collect());
             Ok(service.backup_status.send_replace(Arc::new(healths.into_iter().collect())))
         });
         // Delay the first inspection until after the first poll, because drift is read only from clusters with quorum.

@@ -20,7 +20,7 @@ use crate::audit::Audit;
 use crate::auth::Auth;
 use crate::backups::Backups;
 use crate::clusters::Clusters;
-use crate::context::{area, init_component, started};
+use crate::context::{area, init_component, require_started};
 use crate::hosts::Hosts;
 use crate::keys::Keys;
 use crate::pki::Pki;
@@ -89,7 +89,7 @@ impl Operations {
     }
 
     pub(crate) fn engine(&self) -> Result<&Engine, CoreError> {
-        started(&self.engine)
+        require_started(&self.engine)
     }
 
     /// Authorizes `actor` to plan and start this kind of operation, in the cluster that `params` name or else in the
@@ -103,7 +103,7 @@ impl Operations {
         self.auth
             .permit_operation_class(
                 actor,
-                parse_kind(kind)?.traits().class,
+                parse_kind(kind)?.properties().class,
                 scope_of(cluster_in_params(params).as_ref()),
             )
             .await
@@ -117,7 +117,7 @@ impl Operations {
     }
 
     /// Parses the parameters and checks that the caller may use the keys, hosts and snapshot they refer to.
-    async fn authorized_params(
+    async fn parse_and_authorize_params(
         &self,
         permit: &RunPermit,
         kind: &str,
@@ -126,7 +126,7 @@ impl Operations {
         let cluster = cluster_in_params(params);
         let params = parse_kind(kind)?.params(params).map_err(PlanError::from)?;
         self.keys.check_key_permissions(permit.actor(), &params).await?;
-        self.check_references(permit, cluster.as_ref(), params.references()).await?;
+        self.authorize_references(permit, cluster.as_ref(), params.references()).await?;
         Ok(params)
     }
 
@@ -136,7 +136,7 @@ impl Operations {
         kind: &str,
         params: serde_json::Value,
     ) -> Result<Plan, CoreError> {
-        let params = self.authorized_params(permit, kind, &params).await?;
+        let params = self.parse_and_authorize_params(permit, kind, &params).await?;
         let plan = self.engine()?.plan(params).await?;
         if plan.class != permit.class() {
             return Err(CoreError::internal("the permit is for another class of operation"));
@@ -238,7 +238,7 @@ impl Operations {
             .as_ref()
             .filter(|_| !matches!(choice, OperationAction::Cancel | OperationAction::FinishManually))
         {
-            self.clusters.check_maintenance(cluster, &row.cluster_name, &actor.user).await?;
+            self.clusters.ensure_not_blocked_by_maintenance(cluster, &row.cluster_name, &actor.user).await?;
         }
         let action = format!("operation.{}", choice.as_str().replace('-', "_"));
         self.apply_action_as(&row, choice, &actor.label(), AuditDraft::by(actor, &action, &row.title)).await?;

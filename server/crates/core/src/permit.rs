@@ -20,7 +20,7 @@ pub trait ActionMarker: Send + Sync + 'static {
     const ACTION: Action;
 }
 
-macro_rules! acts {
+macro_rules! action_markers {
     ($($name:ident),+ $(,)?) => {
         /// One marker type per action.
         pub mod act {
@@ -40,7 +40,7 @@ macro_rules! acts {
     };
 }
 
-acts!(
+action_markers!(
     ViewClusters,
     ViewHosts,
     ViewOperations,
@@ -208,7 +208,7 @@ fn denial_reason(actor: &Actor, action: Action, scope: &Scope) -> Option<String>
         }));
     }
     match action {
-        Action::ManageUsers | Action::ManageOwnTokens => account_denial(actor),
+        Action::ManageUsers | Action::ManageOwnTokens => account_management_denial(actor),
         _ => None,
     }
 }
@@ -230,7 +230,7 @@ fn token_scope_denial(actor: &Actor, action: Action, scope: &Scope) -> Option<St
     outside.then(|| format!("The token {name} is limited to specific clusters, and {explanation}"))
 }
 
-pub(crate) fn account_denial(actor: &Actor) -> Option<String> {
+pub(crate) fn account_management_denial(actor: &Actor) -> Option<String> {
     match &actor.auth_method {
         AuthMethod::Token { cli: false, name, .. } => Some(format!(
             "The token {name} cannot manage users or tokens; use the browser, or a token created with `quorate \
@@ -271,7 +271,7 @@ fn key_rule_denial(actor: &Actor, action: Action, scope: &Scope) -> Option<Strin
 }
 
 /// Returns the audit action name for a denied permit.
-pub(crate) fn action_name(action: Action) -> String {
+pub(crate) fn denial_audit_action(action: Action) -> String {
     match serde_json::to_value(action) {
         Ok(serde_json::Value::String(name)) => format!("permit.{name}"),
         _ => "permit".into(),

@@ -35,7 +35,7 @@ impl From<PkiError> for CoreError {
     }
 }
 
-async fn read_upload(certificate: String, key: String, passphrase: String) -> Result<KeyPair, CoreError> {
+async fn parse_uploaded_key_pair(certificate: String, key: String, passphrase: String) -> Result<KeyPair, CoreError> {
     Ok(blocking(move || KeyPair::read(certificate.as_bytes(), key.as_bytes(), &passphrase)).await??)
 }
 
@@ -56,9 +56,9 @@ impl Pki {
         if let Some(access) = self.store.cluster(cluster).await?.and_then(|record| record.access)
             && let Some(text) = self.store.secret(&access, CLUSTER_ACCESS_PURPOSE).await?
         {
-            let material = RawCredentials::from_text(&text).map_err(CoreError::internal)?;
-            pki.console = inspect(&material.certificate).ok();
-            pki.console_trust = bundle([material.ca.as_str()]);
+            let credentials = RawCredentials::from_text(&text).map_err(CoreError::internal)?;
+            pki.console = inspect(&credentials.certificate).ok();
+            pki.console_trust = bundle([credentials.ca.as_str()]);
         }
         Ok(pki)
     }
@@ -70,7 +70,7 @@ impl Pki {
     /// Stores a CA with its key, without changing any host.
     pub async fn import_ca(&self, permit: &Permit<act::RunDangerous>, ca: ImportCa) -> Result<ClusterPki, CoreError> {
         let (record, audit) = self.authorize(permit, "ca.import").await?;
-        let upload = read_upload(ca.certificate, ca.key, ca.passphrase).await?;
+        let upload = parse_uploaded_key_pair(ca.certificate, ca.key, ca.passphrase).await?;
         let authority = Authority::import(&upload.certificate, upload.key.expose_secret(), self.now())?;
         let (pair, info) = (authority.pair(), inspect(&authority.pair().certificate)?);
         let mut tx = self.begin_tx_if_idle(&record).await?;
@@ -118,8 +118,8 @@ impl Pki {
         // The console knows no CA if only the peers use TLS. Planning checks the members' own CA files in any case.
         let trust = self.stored(&record.id).await?.console_trust;
         let trust = Some(trust.as_str()).filter(|trust| !trust.is_empty());
-        let upload = read_upload(supplied.certificate, supplied.key, supplied.passphrase).await?;
-        let pair = KeyPair::of_member(&upload.certificate, upload.key.expose_secret(), trust, self.now())?;
+        let upload = parse_uploaded_key_pair(supplied.certificate, supplied.key, supplied.passphrase).await?;
+        let pair = KeyPair::validate_member(&upload.certificate, upload.key.expose_secret(), trust, self.now())?;
         let detail = format!("{member}, SHA-256 {}", inspect(&pair.certificate)?.fingerprint);
         let mut tx = self.begin_tx_if_idle(&record).await?;
         tx.put_certificate(&record.id, &CertificateName::Member(member.into()), &pair.certificate, &pair.key).await?;

@@ -278,12 +278,16 @@ impl ClusterView {
         Roster {
             members: self.members.iter().map(member_state).collect(),
             leader: self.leader,
-            add_requires_all_voters: self.members.iter().filter_map(version).any(Version::add_requires_all_voters),
+            member_add_requires_all_voters: self
+                .members
+                .iter()
+                .filter_map(version)
+                .any(Version::member_add_requires_all_voters),
         }
     }
 
     /// Whether there is a poll result: a member has responded since the console started, or all polls have failed.
-    pub fn is_polled(&self) -> bool {
+    pub fn has_poll_result(&self) -> bool {
         let all_failed = !self.members.is_empty() && self.members.iter().all(MemberView::poll_failed);
         all_failed || self.members.iter().any(|m| m.last_seen.is_some())
     }
@@ -407,7 +411,7 @@ impl ClusterMemberRecord {
 
     /// Whether this member uses the unit of `layout` or the directory `data_dir` on `host`. An unknown value matches
     /// nothing.
-    pub fn occupies(&self, host: &HostId, layout: &Layout, data_dir: &str) -> bool {
+    pub fn uses_unit_or_data_dir(&self, host: &HostId, layout: &Layout, data_dir: &str) -> bool {
         let same = |own: &str, other: &str| !own.is_empty() && own.trim_end_matches('/') == other.trim_end_matches('/');
         self.host.as_ref() == Some(host) && (same(&self.layout.unit, &layout.unit) || same(&self.data_dir, data_dir))
     }

@@ -92,7 +92,7 @@ pub fn check_address(address: &str) -> Result<(), String> {
 }
 
 /// Checks a login name on a host: up to 64 characters of the POSIX portable set.
-pub fn check_login(user: &str) -> Result<(), String> {
+pub fn check_login_name(user: &str) -> Result<(), String> {
     let ok = (1..=64).contains(&user.len())
         && !user.starts_with(['-', '.'])
         && user.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
@@ -120,7 +120,7 @@ impl SshTarget {
             None => line,
         };
         let (user, rest) = line.split_once('@').unwrap_or(("root", line));
-        check_login(user)?;
+        check_login_name(user)?;
         let (address, port) = split_port(rest)?;
         check_address(address)?;
         Ok(Self { user: user.to_owned(), address: address.to_owned(), port: port.unwrap_or(22) })

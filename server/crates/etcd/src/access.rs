@@ -208,7 +208,7 @@ pub(crate) fn tls_error_message(error: &rustls::Error) -> Option<String> {
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 "the server certificate is not valid for the host in this URL"
             }
-            _ => return Some(invalid_server_certificate(cause)),
+            _ => return Some(describe_invalid_server_certificate(cause)),
         },
         Error::AlertReceived(Alert::CertificateRequired) => {
             "the server requires a client certificate, but none is configured"
@@ -228,7 +228,7 @@ pub(crate) fn tls_error_message(error: &rustls::Error) -> Option<String> {
 
 /// Explains an invalid server certificate. For the common mistakes in manually created certificates, rustls exposes
 /// only the name of webpki's error.
-fn invalid_server_certificate(error: &rustls::CertificateError) -> String {
+fn describe_invalid_server_certificate(error: &rustls::CertificateError) -> String {
     let name = format!("{error:?}");
     let advice = if name.contains("CaUsedAsEndEntity") {
         "the server certificate is marked as a CA: reissue it with `-addext basicConstraints=CA:FALSE`, or, with \

@@ -74,7 +74,7 @@ impl MemberClient {
     pub async fn add_user(&self, name: &str, password: &SecretString) -> Result<bool, EtcdError> {
         let added = self
             .call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_add(name, password.expose_secret(), None).await?));
-        ignore_noop(added.await, "user name already exists")
+        changed_unless_noop(added.await, "user name already exists")
     }
 
     /// Changes a user's password, which ends the user's sessions.
@@ -89,7 +89,7 @@ impl MemberClient {
     /// Deletes a user if it exists.
     pub async fn delete_user(&self, name: &str) -> Result<(), EtcdError> {
         let deleted = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_delete(name).await?)).await;
-        ignore_noop(deleted, "user name not found").map(drop)
+        changed_unless_noop(deleted, "user name not found").map(drop)
     }
 
     pub async fn grant_role(&self, user: &str, role: &str) -> Result<(), EtcdError> {
@@ -99,19 +99,19 @@ impl MemberClient {
     pub async fn revoke_role(&self, user: &str, role: &str) -> Result<(), EtcdError> {
         let revoked =
             self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_revoke_role(user, role).await?)).await;
-        ignore_noop(revoked, "role is not granted to the user").map(drop)
+        changed_unless_noop(revoked, "role is not granted to the user").map(drop)
     }
 
     /// Adds a role unless it exists.
     pub async fn add_role(&self, name: &str) -> Result<(), EtcdError> {
         let added = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().role_add(name).await?)).await;
-        ignore_noop(added, "role name already exists").map(drop)
+        changed_unless_noop(added, "role name already exists").map(drop)
     }
 
     /// Deletes a role if it exists, which also revokes the role from all users.
     pub async fn delete_role(&self, name: &str) -> Result<(), EtcdError> {
         let deleted = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().role_delete(name).await?)).await;
-        ignore_noop(deleted, "role name not found").map(drop)
+        changed_unless_noop(deleted, "role name not found").map(drop)
     }
 
     /// Gives a role exactly the `desired` permissions. New permissions are granted before old ones are revoked, so that
@@ -153,7 +153,7 @@ impl MemberClient {
 }
 
 /// Returns whether the request changed anything. `noop_error` is etcd's error text for a change that is not needed.
-fn ignore_noop<T>(result: Result<T, EtcdError>, noop_error: &str) -> Result<bool, EtcdError> {
+fn changed_unless_noop<T>(result: Result<T, EtcdError>, noop_error: &str) -> Result<bool, EtcdError> {
     match result {
         Ok(_) => Ok(true),
         Err(EtcdError::Refused { message, .. }) if message.contains(noop_error) => Ok(false),

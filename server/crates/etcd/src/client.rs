@@ -166,7 +166,7 @@ impl MemberClient {
     }
 
     /// Like [`Self::metrics`], but fails if another server responds, such as another member on the same host.
-    pub async fn metrics_of(&self, member: MemberId, deadline: Duration) -> Result<String, EtcdError> {
+    pub async fn metrics_of_member(&self, member: MemberId, deadline: Duration) -> Result<String, EtcdError> {
         let metrics = self.metrics(deadline).await?;
         if metrics.contains(&format!("etcd_server_id{{server_id=\"{:x}\"}}", member.0)) {
             Ok(metrics)
@@ -239,8 +239,8 @@ impl MemberClient {
     async fn log_in(&self, channel: &Channel) -> Result<Option<HeaderValue>, EtcdError> {
         let endpoint = &self.shared.endpoint;
         // If certificates are configured, the password is only sent over TLS.
-        let is_plaintext = endpoint.access.has_tls() && !endpoint.url.starts_with("https:");
-        let Some(login) = endpoint.access.login.as_ref().filter(|_| !is_plaintext) else { return Ok(None) };
+        let would_bypass_tls = endpoint.access.has_tls() && !endpoint.url.starts_with("https:");
+        let Some(login) = endpoint.access.login.as_ref().filter(|_| !would_bypass_tls) else { return Ok(None) };
         let etcd = client(Connection { channel: channel.clone(), token: None }).await?;
         let (user, password) = (login.user.clone(), login.password.expose_secret().to_owned());
         let reply = match etcd.auth_client().authenticate(user, password).await.map_err(EtcdError::from) {

@@ -29,10 +29,10 @@ pub struct ContentAtRevision {
 ///
 /// Callers can check the error with [`EtcdError::is_compacted`] and [`EtcdError::is_denied`].
 pub async fn content(client: &MemberClient, revision: Option<JsonU64>) -> Result<ContentAtRevision, EtcdError> {
-    content_with_page_size(client, revision, PAGE_SIZE).await
+    hash_content_with_page_size(client, revision, PAGE_SIZE).await
 }
 
-pub async fn content_with_page_size(
+pub async fn hash_content_with_page_size(
     client: &MemberClient,
     revision: Option<JsonU64>,
     size: PageSize,

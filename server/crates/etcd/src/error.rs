@@ -99,7 +99,7 @@ impl EtcdError {
     }
 
     /// Whether the request exceeds the member's `--max-request-bytes`.
-    pub fn is_too_large(&self) -> bool {
+    pub fn is_request_too_large(&self) -> bool {
         // If a request exceeds the limit by more than 512 KiB, gRPC rejects it before it reaches etcd.
         self.is_refused_with("request is too large") || self.is_refused_with("message larger than max")
     }

@@ -13,7 +13,7 @@ pub struct WatchRange {
     pub end: RangeEnd,
     /// The start revision, or 0 for future changes only.
     pub start: i64,
-    pub with_previous: bool,
+    pub with_prev_kv: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl MemberClient {
                     from.push(0);
                 }
             }
-            if range.with_previous {
+            if range.with_prev_kv {
                 options = options.with_prev_key();
             }
             let mut client = etcd.watch_client().max_decoding_message_size(MAX_RESPONSE_BYTES);

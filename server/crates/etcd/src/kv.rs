@@ -179,10 +179,10 @@ impl MemberClient {
         .await
     }
 
-    /// Whether this member's keys-only ranges lack the leases, so that [`Self::add_leases`] is needed.
-    pub async fn omits_leases(&self, deadline: Duration) -> bool {
+    /// Whether this member's keys-only ranges lack the lease IDs, so that [`Self::fill_lease_ids`] is needed.
+    pub async fn keys_only_omits_leases(&self, deadline: Duration) -> bool {
         let version = self.status(deadline).await.ok().and_then(|reply| reply.status.version.parse().ok());
-        version.is_some_and(Version::omits_leases)
+        version.is_some_and(Version::keys_only_omits_leases)
     }
 
     /// Adds the leases to `page`, the reply to the keys-only `range`.

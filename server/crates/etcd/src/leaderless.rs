@@ -18,12 +18,12 @@ impl MemberClient {
         self.status_or_metrics(deadline, ready(None)).await
     }
 
-    /// Like [`Self::status_without_quorum`], but awaits `other_metrics` if the client URL does not serve `/metrics`, as
-    /// with `listen-client-http-urls`.
+    /// Like [`Self::status_without_quorum`], but awaits `fallback_metrics` if the client URL does not serve `/metrics`,
+    /// as with `listen-client-http-urls`.
     pub async fn status_or_metrics(
         &self,
         deadline: Duration,
-        other_metrics: impl Future<Output = Option<String>>,
+        fallback_metrics: impl Future<Output = Option<String>>,
     ) -> Result<StatusReply, EtcdError> {
         let from_metrics = async {
             if self.endpoint().access.login.is_some() {
@@ -31,7 +31,7 @@ impl MemberClient {
                 let started = Instant::now();
                 let mut metrics = self.metrics(deadline).await.ok();
                 if metrics.is_none() {
-                    metrics = other_metrics.await;
+                    metrics = fallback_metrics.await;
                 }
                 if let Some(reply) = metrics.and_then(|text| leaderless_status(&text, started.elapsed())) {
                     return reply;
@@ -48,9 +48,9 @@ impl MemberClient {
 }
 
 fn leaderless_status(metrics: &str, latency: Duration) -> Option<StatusReply> {
-    let after = |prefix: &str| metrics.lines().find_map(|line| line.strip_prefix(prefix));
-    let number = |name: &str| Some(JsonU64(after(&format!("{name} "))?.parse::<f64>().ok()? as u64));
-    let label = |name: &str| after(&format!("{name}{{"))?.split('"').nth(1);
+    let value_after_prefix = |prefix: &str| metrics.lines().find_map(|line| line.strip_prefix(prefix));
+    let number = |name: &str| Some(JsonU64(value_after_prefix(&format!("{name} "))?.parse::<f64>().ok()? as u64));
+    let label = |name: &str| value_after_prefix(&format!("{name}{{"))?.split('"').nth(1);
     if number("etcd_server_has_leader")?.0 != 0 {
         return None;
     }

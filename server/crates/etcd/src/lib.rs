@@ -34,7 +34,7 @@ mod wire;
 
 pub use access::{Access, InvalidCredentials, RawCredentials};
 pub use client::{LOGIN_TIMEOUT, MemberClient};
-pub use content::{ContentAtRevision, content, content_with_page_size};
+pub use content::{ContentAtRevision, content, hash_content_with_page_size};
 pub use endpoint::{EndpointTransport, MemberEndpoint};
 pub use error::EtcdError;
 pub use etcd_client;

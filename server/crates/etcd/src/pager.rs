@@ -87,7 +87,7 @@ pub fn reduced_limit(limit: usize, error: &EtcdError) -> Option<usize> {
 
 /// Whether the response exceeded a size limit. The error text is tonic's.
 fn is_response_too_large(error: &EtcdError) -> bool {
-    error.is_too_large()
+    error.is_request_too_large()
         || matches!(error, EtcdError::Refused { message, .. } if message.contains("message length too large"))
 }
 

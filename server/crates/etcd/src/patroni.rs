@@ -38,9 +38,9 @@ impl MemberClient {
         namespaces: &[String],
         deadline: Duration,
     ) -> Result<Vec<PatroniScope>, EtcdError> {
-        let mut known_prefixes: Vec<String> = namespaces.iter().map(|namespace| as_prefix(namespace)).collect();
+        let mut known_prefixes: Vec<String> = namespaces.iter().map(|namespace| namespace_prefix(namespace)).collect();
         known_prefixes.push(DEFAULT_NAMESPACE.into());
-        let keys = self.patroni_candidates(&known_prefixes, deadline).await?;
+        let keys = self.list_patroni_candidate_keys(&known_prefixes, deadline).await?;
         let mut scopes = Vec::new();
         for directory in keys.iter().filter_map(|key| key.strip_suffix("/config")) {
             let initialized = keys.contains(&format!("{directory}/initialize"));
@@ -104,7 +104,7 @@ impl MemberClient {
 
     /// Lists the keys that may belong to Patroni: all keys under `/` if there are few, otherwise only those under
     /// `known_prefixes`. The keys are counted first, because etcd reads the values even for a keys-only listing.
-    async fn patroni_candidates(
+    async fn list_patroni_candidate_keys(
         &self,
         known_prefixes: &[String],
         deadline: Duration,
@@ -132,7 +132,7 @@ impl MemberClient {
 }
 
 /// Converts a namespace to a key prefix. As in Patroni, `db` and `/db` both become `/db/`.
-fn as_prefix(namespace: &str) -> String {
+fn namespace_prefix(namespace: &str) -> String {
     namespace
         .split('/')
         .filter(|segment| !segment.is_empty())
@@ -149,15 +149,16 @@ fn split_scope_directory<'a>(
     let split =
         |path: &'a str| path.rfind('/').map(|index| path.split_at(index + 1)).filter(|(_, name)| !name.is_empty());
     let (parent, name) = split(directory)?;
-    let plain = (parent, name, None);
+    let ungrouped_match = (parent, name, None);
     let citus_group_match = name.parse().ok().zip(split(parent.trim_end_matches('/')));
     let citus_group_match = citus_group_match.map(|(group, (namespace, scope))| (namespace, scope, Some(group)));
-    let known_namespace_match = [Some(plain), citus_group_match]
+    let known_namespace_match = [Some(ungrouped_match), citus_group_match]
         .into_iter()
         .flatten()
         .find(|(namespace, ..)| known_prefixes.iter().any(|k| k == namespace));
-    known_namespace_match
-        .or_else(|| initialized.then(|| citus_group_match.filter(|(namespace, ..)| *namespace != "/").unwrap_or(plain)))
+    known_namespace_match.or_else(|| {
+        initialized.then(|| citus_group_match.filter(|(namespace, ..)| *namespace != "/").unwrap_or(ungrouped_match))
+    })
 }
 
 #[cfg(test)]
@@ -166,7 +167,7 @@ mod tests {
 
     #[test]
     fn a_directory_splits_into_namespace_scope_and_group() {
-        let known_prefixes = [as_prefix("service")];
+        let known_prefixes = [namespace_prefix("service")];
         assert_eq!(split_scope_directory("/service/pg", &known_prefixes, false), Some(("/service/", "pg", None)));
         assert_eq!(split_scope_directory("/service/15", &known_prefixes, false), Some(("/service/", "15", None)));
         assert_eq!(split_scope_directory("/service/pg/0", &known_prefixes, false), Some(("/service/", "pg", Some(0))));

@@ -16,7 +16,7 @@ const DIGEST_BYTES: u64 = 32;
 pub struct SnapshotStream {
     stream: Streaming<SnapshotResponse>,
     /// The first message, until it is returned by `next`.
-    first: Option<SnapshotResponse>,
+    first_message: Option<SnapshotResponse>,
     /// The bytes remaining after the most recent chunk; `None` before the first chunk.
     remaining: Option<u64>,
 }
@@ -36,8 +36,8 @@ impl MemberClient {
             let mut stream = wire::snapshot(connection).await?;
             // Over TLS, etcd always sends successful headers, and reports a missing login only in place of the first
             // message.
-            let first = stream.message().await?;
-            Ok(SnapshotStream { stream, first, remaining: None })
+            let first_message = stream.message().await?;
+            Ok(SnapshotStream { stream, first_message, remaining: None })
         })
         .await
     }
@@ -46,8 +46,8 @@ impl MemberClient {
 impl SnapshotStream {
     /// Returns the next chunk, or `None` after the last. Cancel-safe. A truncated stream fails with `Malformed`.
     pub async fn next(&mut self, deadline: Duration) -> Result<Option<SnapshotChunk>, EtcdError> {
-        let message = match self.first.take() {
-            Some(first) => Some(first),
+        let message = match self.first_message.take() {
+            Some(first_message) => Some(first_message),
             None => timeout(deadline, self.stream.message()).await.map_err(|_| EtcdError::Deadline { deadline })??,
         };
         let Some(SnapshotResponse { blob, remaining_bytes }) = message else {

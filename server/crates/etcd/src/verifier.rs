@@ -11,7 +11,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 #[derive(Debug)]
 pub(crate) struct MemberVerifier {
     trusted: Vec<CertificateDer<'static>>,
-    chains: Arc<WebPkiServerVerifier>,
+    chain_verifier: Arc<WebPkiServerVerifier>,
 }
 
 impl MemberVerifier {
@@ -21,7 +21,7 @@ impl MemberVerifier {
             roots.add(certificate.clone()).map_err(|error| error.to_string())?;
         }
         let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::new(quorate_pki::provider()));
-        Ok(Self { trusted, chains: builder.build().map_err(|error| error.to_string())? })
+        Ok(Self { trusted, chain_verifier: builder.build().map_err(|error| error.to_string())? })
     }
 }
 
@@ -35,7 +35,7 @@ impl ServerCertVerifier for MemberVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if !self.trusted.iter().any(|trusted| trusted[..] == leaf[..]) {
-            return self.chains.verify_server_cert(leaf, intermediates, name, ocsp, now);
+            return self.chain_verifier.verify_server_cert(leaf, intermediates, name, ocsp, now);
         }
         // A pinned certificate identifies the server by its key. Its names are not checked, because `auto-tls` takes
         // them from the listen address, which is often 0.0.0.0.
@@ -56,7 +56,7 @@ impl ServerCertVerifier for MemberVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls12_signature(message, certificate, signature)
+        self.chain_verifier.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -65,10 +65,10 @@ impl ServerCertVerifier for MemberVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls13_signature(message, certificate, signature)
+        self.chain_verifier.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chains.supported_verify_schemes()
+        self.chain_verifier.supported_verify_schemes()
     }
 }

@@ -14,34 +14,35 @@ const WINDOWING_THRESHOLD_KEYS: u64 = 20_000;
 /// could take hundreds of requests.
 const EMPTY_WINDOWS_BEFORE_FAST_WIDENING: u32 = 16;
 
-/// A window starts at a key and ends where the first `bits` bits of that key change.
+/// A window starts at a key and ends where the first `prefix_bits` bits of that key change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    bits: usize,
+    prefix_bits: usize,
     empty_streak: u32,
 }
 
 impl Window {
-    pub const ALL: Self = Self { bits: 0, empty_streak: 0 };
+    pub const ALL: Self = Self { prefix_bits: 0, empty_streak: 0 };
 
     /// The narrowest window that contains the keys from `first` to `last`.
     fn spanning_keys(first: &[u8], last: &[u8]) -> Self {
         let common_bytes = first.iter().zip(last).take_while(|(a, b)| a == b).count();
         let differing_bits =
             |index: usize| first.get(index).copied().unwrap_or_default() ^ last.get(index).copied().unwrap_or_default();
-        Self { bits: common_bytes * 8 + differing_bits(common_bytes).leading_zeros() as usize, empty_streak: 0 }
+        Self { prefix_bits: common_bytes * 8 + differing_bits(common_bytes).leading_zeros() as usize, empty_streak: 0 }
     }
 
     /// A window for the next page, assuming that its keys are as dense as `pairs`. Covers all keys if `pairs` is empty.
     fn from_page(pairs: &[Pair]) -> Self {
-        let ends = pairs.first().zip(pairs.last());
-        ends.map_or(Self::ALL, |(first, last)| Self::spanning_keys(&first.key, &last.key))
+        let first_and_last = pairs.first().zip(pairs.last());
+        first_and_last.map_or(Self::ALL, |(first, last)| Self::spanning_keys(&first.key, &last.key))
     }
 
     /// Returns the exclusive end of the window that begins at `from`.
     pub fn end(self, from: &[u8]) -> RangeEnd {
-        let (full_bytes, extra_bits) = (self.bits / 8, self.bits % 8);
-        let mut end: Vec<u8> = from.iter().copied().chain(std::iter::repeat(0)).take(self.bits.div_ceil(8)).collect();
+        let (full_bytes, extra_bits) = (self.prefix_bits / 8, self.prefix_bits % 8);
+        let mut end: Vec<u8> =
+            from.iter().copied().chain(std::iter::repeat(0)).take(self.prefix_bits.div_ceil(8)).collect();
         if let (Some(last), true) = (end.get_mut(full_bytes), extra_bits > 0) {
             let unit = 1_u8 << (8 - extra_bits);
             *last &= !(unit - 1);
@@ -65,12 +66,12 @@ impl Window {
         }
         self.empty_streak = 0;
         if count < limit / 2 {
-            self.bits = self.bits.saturating_sub(1);
+            self.prefix_bits = self.prefix_bits.saturating_sub(1);
         } else if count > limit * 2 && (count > WINDOWING_THRESHOLD_KEYS || *self != Self::ALL) {
-            self.bits += (count / limit).ilog2() as usize;
+            self.prefix_bits += (count / limit).ilog2() as usize;
             if count > WINDOWING_THRESHOLD_KEYS {
                 // With a long common prefix, a narrower window has just as many keys, so skip that prefix.
-                self.bits = self.bits.max(Self::from_page(&reply.pairs).bits);
+                self.prefix_bits = self.prefix_bits.max(Self::from_page(&reply.pairs).prefix_bits);
             }
         }
     }
@@ -79,9 +80,9 @@ impl Window {
     /// would include `/a/2` to `/a/9`, which may be most of the keyspace.
     fn widen_after_empty_page(&mut self) {
         if self.empty_streak >= EMPTY_WINDOWS_BEFORE_FAST_WIDENING {
-            self.bits /= 2;
+            self.prefix_bits /= 2;
         } else if self.empty_streak.is_multiple_of(2) {
-            self.bits = self.bits.saturating_sub(1) / 8 * 8;
+            self.prefix_bits = self.prefix_bits.saturating_sub(1) / 8 * 8;
         }
         self.empty_streak += 1;
     }
@@ -101,8 +102,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn window_end(bits: usize, from: &[u8]) -> RangeEnd {
-        Window { bits, empty_streak: 0 }.end(from)
+    fn window_end(prefix_bits: usize, from: &[u8]) -> RangeEnd {
+        Window { prefix_bits, empty_streak: 0 }.end(from)
     }
 
     #[test]
@@ -118,12 +119,12 @@ mod tests {
 
     #[test]
     fn window_width_adapts_to_key_density() {
-        assert_eq!(Window::spanning_keys(b"/a/0001", b"/a/0899").bits, 3 * 8 + 8 + 4);
-        assert_eq!(Window::spanning_keys(b"/a", b"/a/b").bits, 2 * 8 + 2);
-        let mut window = Window { bits: 40, empty_streak: 0 };
+        assert_eq!(Window::spanning_keys(b"/a/0001", b"/a/0899").prefix_bits, 3 * 8 + 8 + 4);
+        assert_eq!(Window::spanning_keys(b"/a", b"/a/b").prefix_bits, 2 * 8 + 2);
+        let mut window = Window { prefix_bits: 40, empty_streak: 0 };
         let mut bits_after = |count| {
             window.adapt(&RangeReply { count, ..RangeReply::default() }, 1000);
-            window.bits
+            window.prefix_bits
         };
         assert_eq!([8000, 1500, 10].map(&mut bits_after), [43, 43, 42]);
         assert_eq!([0; 11].map(&mut bits_after), [40, 40, 32, 32, 24, 24, 16, 16, 8, 8, 0]);
@@ -133,13 +134,13 @@ mod tests {
     proptest! {
         #[test]
         fn window_is_never_empty_and_ends_outside_its_prefix(
-            from in proptest::collection::vec(any::<u8>(), 0..6), bits in 0_usize..60,
+            from in proptest::collection::vec(any::<u8>(), 0..6), prefix_bits in 0_usize..60,
         ) {
-            if let RangeEnd::Before(end) = window_end(bits, &from) {
+            if let RangeEnd::Before(end) = window_end(prefix_bits, &from) {
                 prop_assert!(end > from);
-                // The end differs from `from` within the first `bits` bits.
-                let common_bits = Window::spanning_keys(&from, &end).bits;
-                prop_assert!(common_bits < bits);
+                // The end differs from `from` within the first `prefix_bits` bits.
+                let common_bits = Window::spanning_keys(&from, &end).prefix_bits;
+                prop_assert!(common_bits < prefix_bits);
             }
         }
     }

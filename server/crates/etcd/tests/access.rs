@@ -31,16 +31,17 @@ async fn tls_member_is_reachable_over_grpc_and_http() {
 async fn wrong_tls_credentials_give_clear_errors() {
     let mut etcd = SecuredEtcd::start().await;
     let url = etcd.process_mut().client_url().to_owned();
-    let good = etcd.credentials();
-    let no_certificate = RawCredentials { certificate: String::new(), key: "".into(), ..good.clone() };
+    let valid_credentials = etcd.credentials();
+    let no_certificate = RawCredentials { certificate: String::new(), key: "".into(), ..valid_credentials.clone() };
     let message = status_error(&client(&url, &no_certificate)).await;
     assert!(message.contains("client certificate"), "{message}");
     let other_ca = Pki::new("another authority");
     let pair = other_ca.client("console");
-    let foreign = RawCredentials { certificate: pair.certificate, key: pair.key.into(), ..good.clone() };
+    let foreign = RawCredentials { certificate: pair.certificate, key: pair.key.into(), ..valid_credentials.clone() };
     let message = status_error(&client(&url, &foreign)).await;
     assert!(message.contains("client certificate"), "{message}");
-    let message = status_error(&client(&url, &RawCredentials { ca: other_ca.ca_pem(), ..good.clone() })).await;
+    let message =
+        status_error(&client(&url, &RawCredentials { ca: other_ca.ca_pem(), ..valid_credentials.clone() })).await;
     assert!(message.contains("not signed by the configured CA"), "{message}");
     // The certificate contains only the IP address.
     let (_, port) = url.rsplit_once(':').expect("a port");
@@ -48,7 +49,8 @@ async fn wrong_tls_credentials_give_clear_errors() {
     hostname_endpoint.via = quorate_etcd::EndpointTransport::Unix("/nowhere".into());
     assert!(MemberClient::connect(&hostname_endpoint).is_err(), "https without a CA");
     let plain = EtcdCluster::start(1).await;
-    let message = status_error(&client(&plain.member(0).client_url().replacen("http:", "https:", 1), &good)).await;
+    let message =
+        status_error(&client(&plain.member(0).client_url().replacen("http:", "https:", 1), &valid_credentials)).await;
     assert!(message.contains("use TLS on this port"), "{message}");
 }
 

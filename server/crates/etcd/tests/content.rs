@@ -3,7 +3,7 @@
 use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::pager::PageSize;
 use quorate_etcd::{
-    GuardedTxn, MemberClient, PutLease, Range, RangeEnd, Write, content, content_with_page_size, etcd_client,
+    GuardedTxn, MemberClient, PutLease, Range, RangeEnd, Write, content, etcd_client, hash_content_with_page_size,
 };
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, etcd_binary};
 use quorate_testkit::until::until;
@@ -58,12 +58,13 @@ async fn content_digest_ignores_page_size_and_detects_every_change() {
     for (bytes, max_growth, max_keys) in
         [(1, 1, 1), (100, 2, 3), (5000, 16, 100), (1 << 20, 2, 7), (64 << 20, 100, 100_000)]
     {
-        let again =
-            content_with_page_size(&client, None, PageSize { bytes, max_growth, max_keys }).await.expect("content");
-        assert_eq!(again, baseline, "pages of {bytes} bytes, growing by {max_growth}, of {max_keys} keys");
+        let with_page_size = hash_content_with_page_size(&client, None, PageSize { bytes, max_growth, max_keys })
+            .await
+            .expect("content");
+        assert_eq!(with_page_size, baseline, "pages of {bytes} bytes, growing by {max_growth}, of {max_keys} keys");
     }
 
-    let before = Some(baseline.revision);
+    let baseline_revision = Some(baseline.revision);
     let mut digests = vec![baseline.content.digest.clone()];
     let original_value = vec![put("/a/folder-1/key-007", "value 7")];
     for writes in
@@ -74,7 +75,7 @@ async fn content_digest_ignores_page_size_and_detects_every_change() {
         assert!(!digests.contains(&current.digest), "every write changes the digest");
         digests.push(current.digest);
     }
-    assert_eq!(content(&client, before).await.expect("content at the old revision"), baseline);
+    assert_eq!(content(&client, baseline_revision).await.expect("content at the old revision"), baseline);
     let error = content(&client, Some(JsonU64(1 << 40))).await.expect_err("a future revision");
     assert!(error.is_future_revision(), "{error}");
 }
@@ -88,7 +89,7 @@ async fn restored_cluster_has_the_snapshot_content_at_its_first_revision() {
         let session = Write::Put { key: b"/session".into(), value: b"here".into(), lease: PutLease::Id(lease) };
         let revision = apply(&etcd.client(0), vec![session]).await;
         let data = etcd.member(0).data_dir();
-        let saved = data.with_extension("saved");
+        let snapshot_path = data.with_extension("saved");
         // Until shutdown, recent writes may be only in the WAL, so take a snapshot as the console does.
         let save = async |client: etcd_client::Client| {
             let (mut stream, mut bytes) = (client.maintenance_client().snapshot().await?, Vec::new());
@@ -97,7 +98,8 @@ async fn restored_cluster_has_the_snapshot_content_at_its_first_revision() {
             }
             Ok(bytes)
         };
-        std::fs::write(&saved, etcd.client(0).call(SETTLE_TIMEOUT, &save).await.expect("a snapshot")).expect("written");
+        std::fs::write(&snapshot_path, etcd.client(0).call(SETTLE_TIMEOUT, &save).await.expect("a snapshot"))
+            .expect("written");
         // Compute the digest after the snapshot and at a fixed revision: under load, the lease can expire while the
         // keys are read.
         let revision = JsonU64(u64::try_from(revision).expect("positive"));
@@ -106,7 +108,7 @@ async fn restored_cluster_has_the_snapshot_content_at_its_first_revision() {
         std::fs::remove_dir_all(&data).expect("removed");
         let (name, peer_url) = (etcd.member(0).name(), etcd.member(0).peer_url());
         let mut restore = std::process::Command::new(etcd_binary(version).with_file_name("etcdutl"));
-        restore.args(["snapshot", "restore"]).arg(&saved).arg("--data-dir").arg(&data).args(["--name", name]);
+        restore.args(["snapshot", "restore"]).arg(&snapshot_path).arg("--data-dir").arg(&data).args(["--name", name]);
         restore
             .arg("--initial-cluster")
             .arg(format!("{name}={peer_url}"))
@@ -118,7 +120,7 @@ async fn restored_cluster_has_the_snapshot_content_at_its_first_revision() {
         let output = restore.output().expect("etcdutl runs");
         assert!(output.status.success(), "{output:?}");
         etcd.member_mut(0).run();
-        etcd.leader_among(&[0]).await;
+        etcd.wait_for_leader_among(&[0]).await;
         let client = etcd.client(0);
         let session = Range { from: b"/session".into(), ..Range::default() };
         until(SETTLE_TIMEOUT, "the lease expires", async || {

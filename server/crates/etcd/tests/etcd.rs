@@ -13,7 +13,7 @@ const KEY: &[u8] = b"/quorate/canary/test";
 #[tokio::test]
 async fn three_members_report_their_status() {
     let cluster = EtcdCluster::start(3).await;
-    let leader = cluster.leader_among(&[0, 1, 2]).await;
+    let leader = cluster.wait_for_leader_among(&[0, 1, 2]).await;
     let leader_id = cluster.id(leader).await;
     let mut cluster_ids = Vec::new();
     for i in 0..3 {
@@ -45,7 +45,7 @@ async fn write_through_one_member_is_readable_through_all() {
 #[tokio::test]
 async fn patroni_scopes_are_found_by_their_configuration() {
     let cluster = EtcdCluster::start(1).await;
-    cluster.leader_among(&[0]).await;
+    cluster.wait_for_leader_among(&[0]).await;
     let client = cluster.client(0);
     assert_eq!(client.patroni_scopes(&[], CALL_TIMEOUT).await.expect("none"), []);
     for (key, value) in [
@@ -67,7 +67,7 @@ async fn patroni_scopes_are_found_by_their_configuration() {
 #[tokio::test]
 async fn patroni_is_found_in_citus_groups_and_other_namespaces() {
     let cluster = EtcdCluster::start(1).await;
-    cluster.leader_among(&[0]).await;
+    cluster.wait_for_leader_among(&[0]).await;
     let client = cluster.client(0);
     for key in ["/app/web/config", "/db/main/config", "/db/main/initialize", "/service/citus/1/config"] {
         client.canary_put(key.as_bytes(), b"{}", CALL_TIMEOUT).await.expect("put");
@@ -117,10 +117,10 @@ async fn only_a_serializable_member_list_works_without_quorum() {
 
     let local_list = client.members(Consistency::Serializable, CALL_TIMEOUT).await.expect("the local member list");
     assert_eq!(local_list.members.len(), 3);
-    let short = Duration::from_millis(300);
-    let confirmed = client.members(Consistency::Linearizable, short).await;
-    assert!(matches!(confirmed, Err(EtcdError::Deadline { deadline }) if deadline == short), "{confirmed:?}");
-    let written = client.canary_put(KEY, b"1", short).await;
+    let short_timeout = Duration::from_millis(300);
+    let confirmed = client.members(Consistency::Linearizable, short_timeout).await;
+    assert!(matches!(confirmed, Err(EtcdError::Deadline { deadline }) if deadline == short_timeout), "{confirmed:?}");
+    let written = client.canary_put(KEY, b"1", short_timeout).await;
     assert!(
         matches!(written, Err(EtcdError::Deadline { .. } | EtcdError::NoLeader | EtcdError::NoMajority { .. })),
         "{written:?}"
@@ -135,8 +135,8 @@ async fn paused_member_times_out_and_works_again_after_resuming() {
     let client = cluster.client(0);
     client.status(CALL_TIMEOUT).await.expect("status");
     cluster.member(0).pause();
-    let frozen = client.status(Duration::from_millis(200)).await;
-    assert!(matches!(frozen, Err(EtcdError::Deadline { .. })), "{frozen:?}");
+    let paused_result = client.status(Duration::from_millis(200)).await;
+    assert!(matches!(paused_result, Err(EtcdError::Deadline { .. })), "{paused_result:?}");
     cluster.member(0).resume();
     until(SETTLE_TIMEOUT, "the member responds again", async || client.status(CALL_TIMEOUT).await.is_ok()).await;
 }
@@ -145,7 +145,7 @@ async fn paused_member_times_out_and_works_again_after_resuming() {
 async fn client_reconnects_after_a_member_restart() {
     let mut cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
-    let before = client.status(CALL_TIMEOUT).await.expect("status").member_id;
+    let member_id_before = client.status(CALL_TIMEOUT).await.expect("status").member_id;
     cluster.member_mut(0).kill();
     until(
         SETTLE_TIMEOUT,
@@ -155,7 +155,7 @@ async fn client_reconnects_after_a_member_restart() {
     .await;
     cluster.member_mut(0).run();
     until(SETTLE_TIMEOUT, "the member responds again", async || {
-        client.status(CALL_TIMEOUT).await.is_ok_and(|s| s.member_id == before)
+        client.status(CALL_TIMEOUT).await.is_ok_and(|s| s.member_id == member_id_before)
     })
     .await;
 }

@@ -123,7 +123,7 @@ async fn put_succeeds_below_the_request_size_limit_and_fails_above() {
     put(&client, "large", &vec![b'x'; 1_400_000]).await;
     let change = GuardedTxn { guards: vec![], writes: vec![write("large", &vec![b'x'; 1_600_000], PutLease::None)] };
     let error = client.guarded_txn(&change, CALL_TIMEOUT).await.expect_err("too large");
-    assert!(error.is_too_large() && !error.may_have_been_applied(), "{error}");
+    assert!(error.is_request_too_large() && !error.may_have_been_applied(), "{error}");
     for n in 0..5 {
         put(&client, &format!("large{n}"), &vec![b'x'; 1_400_000]).await;
     }
@@ -166,12 +166,12 @@ async fn watch_starts_at_a_revision_and_reports_previous_values() {
     put(&client, "/a/x", b"2").await;
     client.delete_range(b"/a/x", &RangeEnd::Single, CALL_TIMEOUT).await.expect("delete");
     let range =
-        WatchRange { from: b"/a/".to_vec(), end: RangeEnd::of_prefix(b"/a/"), start: first, with_previous: true };
+        WatchRange { from: b"/a/".to_vec(), end: RangeEnd::of_prefix(b"/a/"), start: first, with_prev_kv: true };
     let mut watch = client.watch(&range, CALL_TIMEOUT).await.expect("a watch");
     let events = collect_events(&mut watch, 3).await;
     let summaries: Vec<_> = events
         .iter()
-        .map(|h| (h.pair.value.as_slice(), h.deleted, h.previous.as_ref().map(|p| p.value.as_slice())))
+        .map(|event| (event.pair.value.as_slice(), event.deleted, event.previous.as_ref().map(|p| p.value.as_slice())))
         .collect();
     assert_eq!(
         summaries,
@@ -192,14 +192,14 @@ async fn watch_from_a_compacted_revision_reports_the_oldest_available_revision()
     let second = put(&client, "a", b"2").await;
     let third = put(&client, "a", b"3").await;
     compact(&client, second).await;
-    let range = WatchRange { from: b"a".to_vec(), start: 1, with_previous: true, ..WatchRange::default() };
+    let range = WatchRange { from: b"a".to_vec(), start: 1, with_prev_kv: true, ..WatchRange::default() };
     let end = match client.watch(&range, CALL_TIMEOUT).await {
         Err(end) => end,
         Ok(mut watch) => timeout(SETTLE_TIMEOUT, watch.next()).await.expect("in time").expect_err("compacted"),
     };
     assert!(matches!(end, WatchEnd::Compacted(revision) if revision == second), "{end:?}");
-    let again = WatchRange { start: second + 1, ..range };
-    let mut watch = client.watch(&again, CALL_TIMEOUT).await.expect("a watch");
+    let resumed_range = WatchRange { start: second + 1, ..range };
+    let mut watch = client.watch(&resumed_range, CALL_TIMEOUT).await.expect("a watch");
     let events = collect_events(&mut watch, 1).await;
     assert_eq!(
         (events[0].pair.mod_revision, events[0].previous.as_ref().map(|p| p.mod_revision)),
@@ -215,10 +215,10 @@ async fn fragmented_watch_response_delivers_all_events() {
     for _ in 0..6 {
         put(&client, "k", &vec![b'x'; 1_000_000]).await;
     }
-    let range = WatchRange { from: b"k".to_vec(), start: first, with_previous: true, ..WatchRange::default() };
+    let range = WatchRange { from: b"k".to_vec(), start: first, with_prev_kv: true, ..WatchRange::default() };
     let mut watch = client.watch(&range, CALL_TIMEOUT).await.expect("a watch");
     let events = collect_events(&mut watch, 7).await;
-    let revisions: Vec<i64> = events.iter().map(|h| h.pair.mod_revision).collect();
+    let revisions: Vec<i64> = events.iter().map(|event| event.pair.mod_revision).collect();
     assert_eq!(revisions, (first..first + 7).collect::<Vec<_>>());
 }
 

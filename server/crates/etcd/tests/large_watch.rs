@@ -12,7 +12,7 @@ async fn soak_watch_delivers_each_event_once_after_an_oversized_response() {
     for n in 0..KEY_COUNT {
         client.canary_put(format!("k{n}").as_bytes(), &vec![b'x'; 1 << 20], SETTLE_TIMEOUT).await.expect("put");
     }
-    let range = WatchRange { end: RangeEnd::Last, with_previous: true, ..WatchRange::default() };
+    let range = WatchRange { end: RangeEnd::Last, with_prev_kv: true, ..WatchRange::default() };
     let mut watch = client.watch(&range, SETTLE_TIMEOUT).await.expect("a watch");
     client.canary_put(b"before", b"", SETTLE_TIMEOUT).await.expect("put");
     let deleted = client.call(SETTLE_TIMEOUT, async |etcd| {
@@ -22,10 +22,10 @@ async fn soak_watch_delivers_each_event_once_after_an_oversized_response() {
     });
     deleted.await.expect("delete");
 
-    let mut deletions = Vec::new();
-    while deletions.len() <= KEY_COUNT {
+    let mut deleted_flags = Vec::new();
+    while deleted_flags.len() <= KEY_COUNT {
         let batch = timeout(SETTLE_TIMEOUT, watch.next()).await.expect("in time").expect("events");
-        deletions.extend(batch.events.iter().map(|event| event.deleted));
+        deleted_flags.extend(batch.events.iter().map(|event| event.deleted));
     }
-    assert_eq!(deletions, [vec![false], vec![true; KEY_COUNT]].concat());
+    assert_eq!(deleted_flags, [vec![false], vec![true; KEY_COUNT]].concat());
 }

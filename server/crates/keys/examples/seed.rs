@@ -39,11 +39,11 @@ fn value(number: usize) -> Vec<u8> {
     value
 }
 
-async fn write(
+async fn write_batches(
     client: MemberClient,
     next: Arc<AtomicUsize>,
     count: usize,
-    keys: usize,
+    distinct_keys: usize,
     batch: usize,
 ) -> Result<(), quorate_etcd::EtcdError> {
     loop {
@@ -51,7 +51,11 @@ async fn write(
         if first >= count {
             return Ok(());
         }
-        let put = |number: usize| Write::Put { key: key(number % keys), value: value(number), lease: PutLease::None };
+        let put = |number: usize| Write::Put {
+            key: key(number % distinct_keys),
+            value: value(number),
+            lease: PutLease::None,
+        };
         let writes = (first..count.min(first + batch)).map(put).collect();
         client.guarded_txn(&GuardedTxn { guards: Vec::new(), writes }, DEADLINE).await?;
     }
@@ -64,17 +68,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
         return Err("seed ENDPOINT COUNT [KEYS BATCH WRITERS], such as: seed http://127.0.0.1:2379 1000000".into());
     };
     let count: usize = count.parse()?;
-    let mut optional = |default: usize| arguments.next().map_or(Ok(default), |text| text.parse::<usize>());
-    let (keys, batch, concurrency) = (optional(count)?, optional(BATCH_KEYS)?, optional(WRITERS)?);
+    let mut next_argument_or = |default: usize| arguments.next().map_or(Ok(default), |text| text.parse::<usize>());
+    let (distinct_keys, batch, concurrency) =
+        (next_argument_or(count)?, next_argument_or(BATCH_KEYS)?, next_argument_or(WRITERS)?);
     let client = MemberClient::connect(&MemberEndpoint::direct(endpoint))?;
     let (next, started) = (Arc::new(AtomicUsize::new(0)), Instant::now());
     let mut writers = JoinSet::new();
     for _ in 0..concurrency {
-        writers.spawn(write(client.clone(), next.clone(), count, keys, batch));
+        writers.spawn(write_batches(client.clone(), next.clone(), count, distinct_keys, batch));
     }
     while let Some(result) = writers.join_next().await {
         result??;
     }
-    println!("{{\"keys\": {keys}, \"seconds\": {:.3}}}", started.elapsed().as_secs_f64());
+    println!("{{\"keys\": {distinct_keys}, \"seconds\": {:.3}}}", started.elapsed().as_secs_f64());
     Ok(())
 }

@@ -152,7 +152,7 @@ pub fn changed_after(pair: &Pair, revision: u64) -> bool {
 
 /// Converts a pair to a record. With `to`, replaces the key's prefix and drops the lease and revisions, which are
 /// meaningless at the destination.
-pub fn record_with_prefix(pair: Pair, prefix: &Key, to: Option<&Key>) -> KeyRecord {
+pub fn record_with_replaced_prefix(pair: Pair, prefix: &Key, to: Option<&Key>) -> KeyRecord {
     let record = KeyRecord::from(pair);
     match to {
         None => record,
@@ -273,9 +273,9 @@ mod tests {
     #[test]
     fn copy_replaces_the_prefix_and_drops_lease_and_revisions() {
         let pair = || Pair { key: b"/a/x".to_vec(), lease: 9, ..existing("v", 7) };
-        let copy = record_with_prefix(pair(), &Key::raw("/a/"), Some(&Key::raw("/b/c/")));
+        let copy = record_with_replaced_prefix(pair(), &Key::raw("/a/"), Some(&Key::raw("/b/c/")));
         assert!(copy == KeyRecord { key: Key::raw("/b/c/x"), value: b"v".to_vec(), ..KeyRecord::default() });
-        assert!(record_with_prefix(pair(), &Key::raw("/a/"), None) == KeyRecord::from(pair()));
+        assert!(record_with_replaced_prefix(pair(), &Key::raw("/a/"), None) == KeyRecord::from(pair()));
     }
 
     #[test]

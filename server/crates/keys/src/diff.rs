@@ -43,8 +43,8 @@ pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
 /// Diffs the values as YAML if each is a Kubernetes object or empty. Returns `None` if different values have identical
 /// YAML.
 fn yaml_diff(from: &[u8], to: &[u8]) -> Option<YamlDiff> {
-    let side = |value: &[u8]| if value.is_empty() { Some(String::new()) } else { kubernetes::yaml(value) };
-    let (old, new) = (side(from)?, side(to)?);
+    let yaml_or_empty = |value: &[u8]| if value.is_empty() { Some(String::new()) } else { kubernetes::yaml(value) };
+    let (old, new) = (yaml_or_empty(from)?, yaml_or_empty(to)?);
     if old == new && (from != to || old.is_empty()) {
         return None;
     }

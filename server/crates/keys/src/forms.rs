@@ -31,13 +31,13 @@ pub const MAX_TREE_LINES: usize = 5000;
 /// up to 256 KiB of text, or 16 MiB with `full_view`. A tree has at most 5000 lines.
 pub fn render(masked: ValueView, value: &[u8], requested: Option<ValueFormat>, full_view: bool) -> ValueView {
     let decompressed = decompress(value);
-    let inner = decompressed.bytes.as_ref();
-    let text = text_of(inner, decompressed.truncated);
-    let (detected, mut forms) = detect(inner, text);
+    let decompressed_bytes = decompressed.bytes.as_ref();
+    let text = utf8_or_empty(decompressed_bytes, decompressed.truncated);
+    let (detected, mut forms) = detect(decompressed_bytes, text);
     // YAML is offered for Kubernetes objects but is never the detected format, because API clients rely on hex as the
     // default.
-    let decoded = kubernetes::yaml(value);
-    if decoded.is_some() {
+    let kubernetes_yaml = kubernetes::yaml(value);
+    if kubernetes_yaml.is_some() {
         forms.insert(0, ValueFormat::Yaml);
     }
     let form = requested.filter(|form| forms.contains(form)).unwrap_or(detected);
@@ -51,13 +51,13 @@ pub fn render(masked: ValueView, value: &[u8], requested: Option<ValueFormat>, f
             (String::new(), truncated)
         }
         ValueFormat::Text | ValueFormat::Yaml => {
-            let text = decoded.as_deref().filter(|_| form == ValueFormat::Yaml).unwrap_or(text);
+            let text = kubernetes_yaml.as_deref().filter(|_| form == ValueFormat::Yaml).unwrap_or(text);
             let visible = truncate_text(text, max_bytes);
             (visible.to_owned(), visible.len() < text.len())
         }
         ValueFormat::Hex => {
-            let visible = hex_prefix(inner, max_bytes);
-            (hex(visible), visible.len() < inner.len())
+            let visible = hex_prefix(decompressed_bytes, max_bytes);
+            (hex(visible), visible.len() < decompressed_bytes.len())
         }
         ValueFormat::Base64 => {
             let visible = &value[..value.len().min(max_bytes / 4 * 3)];
@@ -76,7 +76,7 @@ pub fn render(masked: ValueView, value: &[u8], requested: Option<ValueFormat>, f
         gzip: decompressed.gzip,
         is_text: is_editable(value),
         masked: false,
-        kubernetes: kubernetes::object(inner),
+        kubernetes: kubernetes::object(decompressed_bytes),
         ..masked
     }
 }
@@ -98,7 +98,7 @@ fn detect(bytes: &[u8], text: &str) -> (ValueFormat, Vec<ValueFormat>) {
 
 /// Returns the bytes as text, or an empty string if they are not UTF-8. Truncated input may end in a partial character,
 /// which is dropped.
-fn text_of(bytes: &[u8], truncated: bool) -> &str {
+fn utf8_or_empty(bytes: &[u8], truncated: bool) -> &str {
     match std::str::from_utf8(bytes) {
         Ok(text) => text,
         Err(error) if truncated && error.error_len().is_none() => {

@@ -100,12 +100,12 @@ impl KeyIndex {
             let key = pending.key(pending.len() - 1).to_vec();
             let first_new = pairs.partition_point(|pair| pair.key <= key);
             pending.clear();
-            return self.append_after(pending, &pairs[first_new..]);
+            return self.append_to_pending(pending, &pairs[first_new..]);
         }
-        self.append_after(pending, pairs);
+        self.append_to_pending(pending, pairs);
     }
 
-    fn append_after(&mut self, mut pending: DecodedKeys, pairs: &[Pair]) {
+    fn append_to_pending(&mut self, mut pending: DecodedKeys, pairs: &[Pair]) {
         for pair in pairs {
             if pending.len() > 0 && pending.key(pending.len() - 1) >= pair.key.as_slice() {
                 continue;

@@ -109,12 +109,12 @@ fn sanitized_object(
     namespace: &[u8],
     name: &[u8],
 ) -> KubernetesObject {
-    let safe = |bytes: &[u8]| Key(bytes[..bytes.len().min(MAX_NAME_BYTES)].to_vec()).to_string();
+    let sanitize = |bytes: &[u8]| Key(bytes[..bytes.len().min(MAX_NAME_BYTES)].to_vec()).to_string();
     KubernetesObject {
-        api_version: safe(api_version),
-        kind: safe(kind),
-        namespace: safe(namespace),
-        name: safe(name),
+        api_version: sanitize(api_version),
+        kind: sanitize(kind),
+        namespace: sanitize(namespace),
+        name: sanitize(name),
         encoding: encoding.into(),
     }
 }
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn secret() -> Vec<u8> {
+    fn encoded_secret() -> Vec<u8> {
         let meta = ObjectMeta { name: b"db-password".to_vec(), namespace: b"prod".to_vec() };
         let raw = Object { metadata: Some(meta) }.encode_to_vec();
         let type_meta = Some(TypeMeta { api_version: b"v1".to_vec(), kind: b"Secret".to_vec() });
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn reads_kind_namespace_and_name_from_protobuf() {
         let expected = sanitized_object("protobuf", b"v1", b"Secret", b"prod", b"db-password");
-        assert_eq!(object(&secret()), Some(expected));
+        assert_eq!(object(&encoded_secret()), Some(expected));
     }
 
     #[test]
@@ -186,7 +186,7 @@ mod tests {
 
         #[test]
         fn corrupt_object_never_yields_a_name_with_control_characters(offset in 0usize..30, byte: u8, length in 0usize..40) {
-            let mut bytes = secret();
+            let mut bytes = encoded_secret();
             let offset = offset.min(bytes.len() - 1);
             bytes[offset] = byte;
             bytes.truncate(length);

@@ -72,14 +72,15 @@ impl IndexMaintainer {
         time_limit: Duration,
     ) -> Option<SearchPage> {
         let deadline = Instant::now() + time_limit;
-        let mut progress = IncrementalSearch::new(search);
+        let mut incremental_search = IncrementalSearch::new(search);
         loop {
             let lock_deadline = deadline.min(Instant::now() + MAX_LOCK_TIME);
             let guard = self.shared.read();
-            let finished = progress.resume(guard.index.as_ref()?, matcher, visible, || Instant::now() >= lock_deadline);
+            let finished =
+                incremental_search.resume(guard.index.as_ref()?, matcher, visible, || Instant::now() >= lock_deadline);
             drop(guard);
             if finished || Instant::now() >= deadline {
-                return Some(progress.into_page());
+                return Some(incremental_search.into_page());
             }
         }
     }

@@ -46,7 +46,7 @@ struct UsageAccumulator {
 impl UsageAccumulator {
     fn add(&mut self, pair: &Pair) {
         while let Some(done) = self.open.pop_if(|open| !open.prefix.is_prefix_of(&pair.key)) {
-            self.rank(&done);
+            self.add_to_top_lists(&done);
         }
         let prefix = prefix_of(&pair.key);
         let open = self.open.pop_if(|open| open.prefix.0 == prefix);
@@ -60,7 +60,7 @@ impl UsageAccumulator {
         self.bytes += bytes;
     }
 
-    fn rank(&mut self, usage: &PrefixUsage) {
+    fn add_to_top_lists(&mut self, usage: &PrefixUsage) {
         let insert = |top: &mut Vec<PrefixUsage>, metric: fn(&PrefixUsage) -> u64| {
             top.insert(top.partition_point(|other| metric(other) >= metric(usage)), usage.clone());
             top.truncate(TOP_PREFIX_COUNT);
@@ -71,7 +71,7 @@ impl UsageAccumulator {
 
     fn finish(mut self, complete: bool) -> KeyUsage {
         while let Some(done) = self.open.pop() {
-            self.rank(&done);
+            self.add_to_top_lists(&done);
         }
         let Self { keys, bytes, largest, most_written, .. } = self;
         KeyUsage { keys: JsonU64(keys), bytes: JsonU64(bytes), complete, largest, most_written }

@@ -53,8 +53,8 @@ impl VisibleKeys {
 
     #[must_use]
     pub fn intersect(&self, second: &Self) -> Self {
-        let both = self.ranges.iter().flat_map(|(from, end)| second.ranges_within(from, end.as_deref()));
-        Self::normalized(both)
+        let overlaps = self.ranges.iter().flat_map(|(from, end)| second.ranges_within(from, end.as_deref()));
+        Self::normalized(overlaps)
     }
 
     pub fn is_all(&self) -> bool {

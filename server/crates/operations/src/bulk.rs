@@ -175,7 +175,7 @@ impl ImportForecast {
     fn add_record(&mut self, record: &KeyRecord, outcome: ImportAction) {
         self.scanned += 1;
         if self.invalid.is_none() {
-            self.invalid = invalid_reason(record).map(|reason| record_error(record, self.scanned, &reason));
+            self.invalid = invalid_reason(record).map(|reason| record_error_message(record, self.scanned, &reason));
         }
         let counter = match outcome {
             ImportAction::Add => &mut self.adds,
@@ -187,7 +187,8 @@ impl ImportForecast {
         let is_write = matches!(outcome, ImportAction::Add | ImportAction::Change);
         self.has_kubernetes_keys |= is_write && record.key.0.starts_with(KUBERNETES_PREFIX.as_bytes());
         if is_write && self.oversize_warning.is_none() {
-            self.oversize_warning = oversize_warning(record).map(|reason| record_error(record, self.scanned, &reason));
+            self.oversize_warning =
+                oversize_warning(record).map(|reason| record_error_message(record, self.scanned, &reason));
         }
         if is_write && self.sample.len() < MAX_SAMPLE_KEYS {
             self.sample.push(record.key.clone());
@@ -195,7 +196,7 @@ impl ImportForecast {
     }
 
     pub fn checks(&self) -> Vec<Check> {
-        let scope = partial_scan_note(self.scanned, self.records);
+        let scan_note = partial_scan_note(self.scanned, self.records);
         let counts = [
             (self.adds, "to create"),
             (self.changes, "to overwrite"),
@@ -209,7 +210,8 @@ impl ImportForecast {
             .collect();
         let changes_nothing = self.adds + self.changes == 0 && self.scanned >= self.records;
         let verdict = if changes_nothing { Verdict::Fail } else { Verdict::Pass };
-        let message = if summary.is_empty() { "no keys".to_owned() } else { format!("{scope}{}", summary.join(", ")) };
+        let message =
+            if summary.is_empty() { "no keys".to_owned() } else { format!("{scan_note}{}", summary.join(", ")) };
         let mut checks = vec![Check::new("keys", "", verdict, message, "No keys would change")];
         if let Some(summary) = &self.invalid {
             let advice = "Remove or rename the key, then review the plan again";
@@ -235,17 +237,17 @@ impl PrefixScan {
     /// Describes the size of the scanned keys, for example `in the first 9 000: 20 MiB of keys and values, 1 lease
     /// attached`.
     pub fn size_summary(&self) -> String {
-        let scope = partial_scan_note(self.scanned, self.keys);
+        let scan_note = partial_scan_note(self.scanned, self.keys);
         let leases = match self.leases {
             0 => "no leases".to_owned(),
             1 => "1 lease".to_owned(),
             count => format!("{} leases", format_thousands(count as u64)),
         };
-        format!("{scope}{} of keys and values, {leases} attached", format_size(self.bytes))
+        format!("{scan_note}{} of keys and values, {leases} attached", format_size(self.bytes))
     }
 }
 
-fn record_error(record: &KeyRecord, number: u64, reason: &str) -> String {
+fn record_error_message(record: &KeyRecord, number: u64, reason: &str) -> String {
     match record.line {
         Some(JsonU64(line)) => format!("line {line}: {}", with_record_number(number, line, reason)),
         None => format!("record {number}: {reason}"),
@@ -322,7 +324,10 @@ impl<'a> RecordBatches<'a> {
                     let page = reader.fetch_page(client, REQUEST_TIMEOUT).await?;
                     reader.advance(&page);
                     self.count = self.count.max(page.count);
-                    page.pairs.into_iter().map(|pair| bulk::record_with_prefix(pair, prefix, Some(*to))).collect()
+                    page.pairs
+                        .into_iter()
+                        .map(|pair| bulk::record_with_replaced_prefix(pair, prefix, Some(*to)))
+                        .collect()
                 }
             };
             self.batches = bulk::batches(records).into();

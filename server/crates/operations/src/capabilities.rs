@@ -12,7 +12,7 @@ use quorate_domain::operations::plan::{Check, Verdict};
 
 impl Planner {
     /// Returns the reason and remedy if `kind` cannot run on the cluster.
-    async fn refusal(&self, id: &ClusterId, kind: OperationKind) -> Result<Option<Capability>, PlanError> {
+    async fn missing_capability(&self, id: &ClusterId, kind: OperationKind) -> Result<Option<Capability>, PlanError> {
         let Some(mut record) = self.clusters.cluster(id).await? else { return Ok(None) };
         // The recorded version can predate an upgrade. Each planner checks the running version itself.
         record.version = record.version.max(Version::OLDEST_MANAGED);
@@ -22,7 +22,7 @@ impl Planner {
 
     pub(crate) async fn check_capability(&self, kind: OperationKind, plan: &mut Plan) -> Result<(), PlanError> {
         let Some(id) = &plan.cluster else { return Ok(()) };
-        if let Some(Capability { reason, remedy, .. }) = self.refusal(id, kind).await? {
+        if let Some(Capability { reason, remedy, .. }) = self.missing_capability(id, kind).await? {
             plan.checks.insert(0, Check::new("capability", "", Verdict::Fail, reason, remedy));
         }
         Ok(())
@@ -33,9 +33,11 @@ impl Planner {
         &self,
         mut survivors: SurvivorSummary,
     ) -> Result<SurvivorSummary, PlanError> {
-        if let Some(refusal) = self.refusal(&survivors.cluster, OperationKind::RescueCluster).await? {
+        if let Some(missing_capability) =
+            self.missing_capability(&survivors.cluster, OperationKind::RescueCluster).await?
+        {
             for option in &mut survivors.options {
-                option.refused = format!("{}. {}", refusal.reason, refusal.remedy);
+                option.refused = format!("{}. {}", missing_capability.reason, missing_capability.remedy);
             }
         }
         Ok(survivors)

@@ -22,9 +22,9 @@ use quorate_pki::{KeyPair, KeyType};
 use sha2::{Digest, Sha256};
 
 pub const MANAGED_TLS_DIR: &str = "/etc/etcd/tls";
-pub const MANAGED_CA: &str = "/etc/etcd/tls/ca.crt";
-pub const MANAGED_CERTIFICATE: &str = "/etc/etcd/tls/member.crt";
-pub const MANAGED_KEY: &str = "/etc/etcd/tls/member.key";
+pub const MANAGED_CA_PATH: &str = "/etc/etcd/tls/ca.crt";
+pub const MANAGED_CERTIFICATE_PATH: &str = "/etc/etcd/tls/member.crt";
+pub const MANAGED_KEY_PATH: &str = "/etc/etcd/tls/member.key";
 
 /// The executor's access to the keys that the console stores. Errors are messages for the user.
 #[async_trait]
@@ -65,16 +65,16 @@ pub fn credentials_id(cluster_name: &str, token: &str) -> SecretId {
     SecretId::from_random(std::array::from_fn(|i| digest[i]))
 }
 
-/// The settings that enable mutual TLS for clients and peers, with the files that [`managed_files`] writes.
-pub fn managed_settings() -> Vec<SettingChange<'static>> {
+/// The settings that enable mutual TLS for clients and peers, with the files that [`managed_tls_file_actions`] writes.
+pub fn managed_tls_settings() -> Vec<SettingChange<'static>> {
     [
-        ("cert-file", MANAGED_CERTIFICATE),
-        ("key-file", MANAGED_KEY),
-        ("trusted-ca-file", MANAGED_CA),
+        ("cert-file", MANAGED_CERTIFICATE_PATH),
+        ("key-file", MANAGED_KEY_PATH),
+        ("trusted-ca-file", MANAGED_CA_PATH),
         ("client-cert-auth", "true"),
-        ("peer-cert-file", MANAGED_CERTIFICATE),
-        ("peer-key-file", MANAGED_KEY),
-        ("peer-trusted-ca-file", MANAGED_CA),
+        ("peer-cert-file", MANAGED_CERTIFICATE_PATH),
+        ("peer-key-file", MANAGED_KEY_PATH),
+        ("peer-trusted-ca-file", MANAGED_CA_PATH),
         ("peer-client-cert-auth", "true"),
     ]
     .into_iter()
@@ -100,9 +100,9 @@ dir=$1 copy=$2; shift 2
 rm -f "$@"
 if [ -d "$copy/files" ]; then cp -a "$copy/files/." "$dir"; elif [ -d "$dir" ]; then rmdir --ignore-fail-on-non-empty "$dir"; fi"#;
 
-/// Writes the files of [`managed_settings`] from the current CA, for the member `name` that runs as `user`.
+/// Writes the files of [`managed_tls_settings`] from the current CA, for the member `name` that runs as `user`.
 /// The rollback restores the directory, which can hold files of an earlier installation.
-pub fn managed_files(
+pub fn managed_tls_file_actions(
     name: &str,
     names: &[String],
     user: &str,
@@ -110,11 +110,11 @@ pub fn managed_files(
     rsa: bool,
     token: &str,
 ) -> ReversibleActions {
-    let copy = backup_path(MANAGED_TLS_DIR, token);
+    let backup_dir = backup_path(MANAGED_TLS_DIR, token);
     let trust = PkiWork::WriteTrust {
         cas: vec![CaSlot::Current],
         extra_pem: String::new(),
-        path: MANAGED_CA.into(),
+        path: MANAGED_CA_PATH.into(),
         owner: user.into(),
         group: group.into(),
     };
@@ -125,14 +125,23 @@ pub fn managed_files(
         lifetime_days: None,
         rsa,
         keep_mode: false,
-        certificate: MANAGED_CERTIFICATE.into(),
-        key: MANAGED_KEY.into(),
+        certificate: MANAGED_CERTIFICATE_PATH.into(),
+        key: MANAGED_KEY_PATH.into(),
         owner: user.into(),
         group: group.into(),
     };
-    let backup = Run::new(["/bin/sh", "-c", BACKUP_SCRIPT, "sh", MANAGED_TLS_DIR, &copy]);
-    let restore =
-        ["/bin/sh", "-c", RESTORE_SCRIPT, "sh", MANAGED_TLS_DIR, &copy, MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY];
+    let backup = Run::new(["/bin/sh", "-c", BACKUP_SCRIPT, "sh", MANAGED_TLS_DIR, &backup_dir]);
+    let restore = [
+        "/bin/sh",
+        "-c",
+        RESTORE_SCRIPT,
+        "sh",
+        MANAGED_TLS_DIR,
+        &backup_dir,
+        MANAGED_CA_PATH,
+        MANAGED_CERTIFICATE_PATH,
+        MANAGED_KEY_PATH,
+    ];
     ReversibleActions {
         actions: vec![backup.into(), trust.into(), certificate.into()],
         undo: vec![Run::new(restore).into()],

@@ -35,7 +35,7 @@ pub trait HostStore: Send + Sync {
 
     async fn all_hosts(&self) -> Result<Vec<HostSummary>, StoreError>;
 
-    async fn has_modified_host(&self, host: &HostId) -> Result<bool, StoreError>;
+    async fn console_has_modified_host(&self, host: &HostId) -> Result<bool, StoreError>;
 
     /// Reports that a host presented a key that differs from its pinned key. A user must review the key before the host
     /// is used again.
@@ -168,7 +168,7 @@ pub trait HostTaskStore: Send + Sync {
     ) -> Result<(), CallError>;
 
     /// Closes the task. Succeeds if the task does not exist.
-    async fn close_host_task(&self, cleanup: &HostCleanup) -> Result<(), CallError>;
+    async fn complete_host_task(&self, cleanup: &HostCleanup) -> Result<(), CallError>;
 }
 
 #[async_trait]
@@ -209,7 +209,7 @@ pub trait Environment: Send + Sync {
 
     fn download_url(&self) -> String;
 
-    fn release_cache(&self) -> PathBuf;
+    fn release_cache_dir(&self) -> PathBuf;
 
     fn reboot_wait(&self) -> std::time::Duration {
         std::time::Duration::ZERO

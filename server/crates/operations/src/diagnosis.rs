@@ -88,26 +88,26 @@ impl Planner {
     }
 
     async fn inspect_host(&self, member: &ClusterMemberRecord, down: bool) -> HostResult {
-        let failed = |problem: String| MemberDiagnosis { problem, ..MemberDiagnosis::default() };
-        let summary = self.host_of(member).await.map_err(|error| failed(error.to_string()))?;
-        let summary = summary.ok_or_else(|| failed("its host is not registered".into()))?;
-        member.layout.check_controllable().map_err(failed)?;
-        let unreachable = |problem| MemberDiagnosis { host_unreachable: true, ..failed(problem) };
+        let failed_diagnosis = |problem: String| MemberDiagnosis { problem, ..MemberDiagnosis::default() };
+        let summary = self.host_of(member).await.map_err(|error| failed_diagnosis(error.to_string()))?;
+        let summary = summary.ok_or_else(|| failed_diagnosis("its host is not registered".into()))?;
+        member.layout.check_controllable().map_err(failed_diagnosis)?;
+        let unreachable = |problem| MemberDiagnosis { host_unreachable: true, ..failed_diagnosis(problem) };
         let connection = timeout(CONNECT_TIMEOUT, self.connect(&summary.id, &summary.name)).await;
         let connection = connection.map_err(|_| unreachable("its host does not respond to SSH".into()))?;
         let connection = connection.map_err(|error| match error.is_transient() {
             true => unreachable(error.to_string()),
-            false => failed(error.to_string()),
+            false => failed_diagnosis(error.to_string()),
         })?;
         // Repeating a wrong password can lock the account.
         if connection.sudo_rejected_password() {
-            return Err(failed("sudo rejected the stored password".into()));
+            return Err(failed_diagnosis("sudo rejected the stored password".into()));
         }
         // An SSH connection appears open for some seconds after its host goes down, so test it with a short deadline.
         let ping = connection.run(quorate_remote::Command::new(["true"]).deadline(CONNECT_TIMEOUT)).await;
         ping.map_err(|error| unreachable(error.to_string()))?;
         let read = probe::read(&connection, member, down, self.environment.now()).await;
-        let (config, facts, inspection) = read.map_err(|error| failed(error.to_string()))?;
+        let (config, facts, inspection) = read.map_err(|error| failed_diagnosis(error.to_string()))?;
         Ok((InspectedHost { summary, connection: Some(connection), config, facts }, inspection))
     }
 
@@ -131,8 +131,10 @@ impl Planner {
         let (cluster_id, mut foreign_cluster) = (cluster.cluster_id.as_deref(), None);
         if let Some(connection) = host.connection.as_ref().filter(|_| running && down) {
             let others: Vec<_> = cluster.peers.iter().copied().filter(|peer| peer.name != member.name).collect();
-            let (peers, id) =
-                tokio::join!(probe::unreachable_peers(connection, &others), self.cluster_id_at(cluster.record, member));
+            let (peers, id) = tokio::join!(
+                probe::unreachable_peers(connection, &others),
+                self.cluster_id_and_has_leader(cluster.record, member)
+            );
             inspection.unreachable_peers = peers;
             foreign_cluster = id.filter(|(id, _)| cluster_id.is_some_and(|expected| expected != id));
         }
@@ -148,15 +150,22 @@ impl Planner {
         };
         let causes = causes(&inspection, &expected);
         // etcd does not log `listen-client-http-urls`, so the running process may not show it.
-        let known = inspection.running.as_ref().filter(|process| process.all_settings_known);
-        let settings =
-            known.map(|process| &process.settings).or(inspection.next.as_ref().ok().map(|next| &next.settings));
+        let process_with_known_settings = inspection.running.as_ref().filter(|process| process.all_settings_known);
+        let settings = process_with_known_settings.map(|process| &process.settings).or(inspection
+            .next
+            .as_ref()
+            .ok()
+            .map(|next| &next.settings));
         let metrics_listener = settings.and_then(metrics_listener).map(str::to_owned);
         result(MemberDiagnosis { running, causes, metrics_listener, ..MemberDiagnosis::default() }, Some(host))
     }
 
     /// The ID of the cluster that answers at a member's endpoint, and whether it has a leader.
-    async fn cluster_id_at(&self, record: &ClusterRecord, member: &ClusterMemberRecord) -> Option<(String, bool)> {
+    async fn cluster_id_and_has_leader(
+        &self,
+        record: &ClusterRecord,
+        member: &ClusterMemberRecord,
+    ) -> Option<(String, bool)> {
         let client = self.client(&ClusterTarget::from(record), &MemberTarget::from(member)).await.ok()?;
         let reply = client.status_without_quorum(REQUEST_TIMEOUT).await.ok()?;
         (reply.cluster_id != 0).then(|| (format!("{:x}", reply.cluster_id), reply.status.leader.is_some()))
@@ -174,8 +183,8 @@ impl Planner {
         }
         let is_running = |host: &HostResult| host.as_ref().is_ok_and(|(_, inspection)| inspection.running.is_some());
         let running = record.members.iter().zip(hosts).filter(|(_, host)| is_running(host));
-        let answers = join_all(running.map(|(member, _)| self.cluster_id_at(record, member))).await;
-        ids.extend(answers.into_iter().flatten().map(|(id, _)| id));
+        let reported_ids = join_all(running.map(|(member, _)| self.cluster_id_and_has_leader(record, member))).await;
+        ids.extend(reported_ids.into_iter().flatten().map(|(id, _)| id));
         ids.iter().find(|id| 2 * ids.iter().filter(|other| other == id).count() > ids.len()).cloned()
     }
 

@@ -114,12 +114,12 @@ pub(crate) async fn installed_servers(host: &Host) -> Result<Vec<EtcdServer>, Ca
     Ok(servers)
 }
 
-/// Returns other tools that may manage etcd on a host. `used_before` means that this console has changed the host
+/// Returns other tools that may manage etcd on a host. `modified_by_console` means that this console has changed the host
 /// before.
-pub(crate) async fn other_managers(
+pub(crate) async fn other_management_tools(
     host: &Host,
     process: Option<&EtcdServer>,
-    used_before: bool,
+    modified_by_console: bool,
 ) -> Result<Vec<&'static str>, CallError> {
     let listed = command_output(host, Command::new(["ls", "-d", "--"]).args(TOOL_PATHS.map(|(path, _)| path))).await?;
     let mut tools: Vec<&str> =
@@ -128,7 +128,7 @@ pub(crate) async fn other_managers(
         let text = file.text.to_lowercase();
         tools.extend(TOOL_MARKERS.iter().filter(|(marker, _)| text.contains(marker)).map(|w| w.1));
     }
-    tools.retain(|tool| !(used_before && *tool == QUORATE_TOOL_NAME));
+    tools.retain(|tool| !(modified_by_console && *tool == QUORATE_TOOL_NAME));
     tools.sort_unstable();
     tools.dedup();
     Ok(tools)

@@ -43,7 +43,7 @@ pub(crate) struct DriftInspection {
     initial_cluster: String,
     version: Version,
     /// Whether another tool writes the files of this adopted cluster.
-    pub has_other_tool: bool,
+    pub managed_by_other_tool: bool,
     /// The quota that the console set, if most members no longer have it.
     reverted_quota: Option<u64>,
 }
@@ -67,19 +67,19 @@ impl DriftInspection {
     pub async fn inspect(planner: &Planner, cluster: &ClusterId) -> Result<Self, PlanError> {
         let context = PlanningContext::inspect(planner, cluster).await?;
         let services = join_all(context.members.iter().map(|member| read_service(planner, &context, member))).await;
-        let has_other_tool = context.record.adopted && !planner.clusters.managed_by(cluster).await?.is_empty();
+        let managed_by_other_tool = context.record.adopted && !planner.clusters.managed_by(cluster).await?.is_empty();
         // The quota that adoption recorded was not the console's choice.
         let sets_quota = !context.record.adopted || planner.clusters.has_changed_quota(cluster).await?;
         let (quota, inspection) = (context.record.quota.0, Self::new(context, services));
         let is_reverted = sets_quota && quota > 0 && config::quota_drift(&inspection.shared, quota).is_some();
-        Ok(Self { has_other_tool, reverted_quota: is_reverted.then_some(quota), ..inspection })
+        Ok(Self { managed_by_other_tool, reverted_quota: is_reverted.then_some(quota), ..inspection })
     }
 
     pub fn new(context: PlanningContext, services: Vec<Result<ServiceState, CallError>>) -> Self {
         let configs = context.members.iter().filter_map(|member| member.config.as_ref().ok());
         let shared = config::majority_settings(&configs.map(MemberConfig::settings).collect::<Vec<_>>());
         let (initial_cluster, version) = (initial_cluster(&context, &[], &[]), context.version());
-        Self { context, services, shared, initial_cluster, version, has_other_tool: false, reverted_quota: None }
+        Self { context, services, shared, initial_cluster, version, managed_by_other_tool: false, reverted_quota: None }
     }
 
     /// The member's settings that differ from the expected values. A setting is repairable if the expected value can be
@@ -94,7 +94,7 @@ impl DriftInspection {
         };
         let mut drift = config::differences(config.settings(), &expected, &self.shared);
         // The tool writes `new` again in every run, and a member that has data ignores the setting.
-        drift.retain(|item| !(self.has_other_tool && item.subject == "initial-cluster-state"));
+        drift.retain(|item| !(self.managed_by_other_tool && item.subject == "initial-cluster-state"));
         if let Some(quota) = self.reverted_quota {
             drift.retain(|item| item.subject != config::QUOTA_SETTING);
             drift.extend(config::quota_drift(config.settings(), quota));
@@ -113,7 +113,7 @@ impl DriftInspection {
         if installed { accounts::etcd_ownership(0o644) } else { main.ownership.clone() }
     }
 
-    pub fn repaired(&self, member: &ClusterMember, config: &MemberConfig) -> Result<MemberConfig, String> {
+    pub fn repaired_config(&self, member: &ClusterMember, config: &MemberConfig) -> Result<MemberConfig, String> {
         let drift = self.differences(member, config);
         let repairable = drift.iter().filter(|item| item.repairable);
         let changes: Vec<SettingChange> =
@@ -144,12 +144,13 @@ impl DriftInspection {
 
     /// The member's configuration files, main file first, each with the changes that a repair would make.
     fn files(&self, member: &ClusterMember, config: &MemberConfig, service: &ServiceState) -> Vec<ObservedFile> {
-        let repaired = self.repaired(member, config).unwrap_or_else(|_| config.clone());
+        let repaired_config = self.repaired_config(member, config).unwrap_or_else(|_| config.clone());
         let to_report = |file: &ConfigFile| {
             let before = config.files().iter().find(|before| before.path == file.path);
             let text = before.map_or_else(String::new, |before| config.public_text(before));
             let installed = service.installed.iter().find(|installed| installed.path == file.path);
-            let after = installed.map_or_else(|| repaired.public_text(file), |installed| installed.expected.into());
+            let after =
+                installed.map_or_else(|| repaired_config.public_text(file), |installed| installed.expected.into());
             ObservedFile {
                 path: file.path.clone(),
                 ownership: format_ownership(&before.unwrap_or(file).ownership),
@@ -157,7 +158,7 @@ impl DriftInspection {
                 text,
             }
         };
-        let mut files: Vec<ObservedFile> = repaired.files().iter().map(to_report).collect();
+        let mut files: Vec<ObservedFile> = repaired_config.files().iter().map(to_report).collect();
         files.sort_by_key(|file| file.path != config.main_file().path);
         files
     }

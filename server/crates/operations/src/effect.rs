@@ -26,7 +26,7 @@ pub use snapshot::{SnapshotRef, SnapshotWork};
 pub use space::SpaceCall;
 pub use ssh_key::{SshKeySlot, SshKeyWork};
 pub use version::VersionState;
-pub(crate) use version::{downgrade_command, minor_version};
+pub(crate) use version::{downgrade_etcdctl_args, minor_version};
 
 use quorate_domain::backups::snapshots::ContentSummary;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme};

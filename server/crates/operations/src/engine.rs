@@ -37,9 +37,9 @@ const CANCELLED_DURING_STEP: &str = "cancelled during a step";
 
 /// Runs operations. Clones share their state.
 #[derive(Clone)]
-pub struct Engine(Arc<Inner>);
+pub struct Engine(Arc<EngineState>);
 
-struct Inner {
+struct EngineState {
     store: Store,
     planner: Planner,
     executor: Arc<dyn Executor>,
@@ -48,7 +48,7 @@ struct Inner {
     tasks: TaskTracker,
     stop: CancellationToken,
     /// The number of log entries remaining until the process aborts; 0 means never. Only crash tests set it.
-    abort_after: AtomicU32,
+    entries_until_abort: AtomicU32,
     abort: fn(),
 }
 
@@ -68,10 +68,15 @@ enum PassOutcome {
 }
 
 impl Engine {
-    /// Crash tests set `abort_after` to abort the process after that many log entries.
-    pub fn new(store: Store, planner: Planner, events: Arc<dyn EngineEvents>, abort_after: Option<u32>) -> Self {
+    /// Crash tests set `entries_until_abort` to abort the process after that many log entries.
+    pub fn new(
+        store: Store,
+        planner: Planner,
+        events: Arc<dyn EngineEvents>,
+        entries_until_abort: Option<u32>,
+    ) -> Self {
         let executor = Arc::new(planner.clone());
-        Self::with_executor(store, planner, executor, events, abort_after, || std::process::abort())
+        Self::with_executor(store, planner, executor, events, entries_until_abort, || std::process::abort())
     }
 
     fn with_executor(
@@ -79,10 +84,10 @@ impl Engine {
         planner: Planner,
         executor: Arc<dyn Executor>,
         events: Arc<dyn EngineEvents>,
-        abort_after: Option<u32>,
+        entries_until_abort: Option<u32>,
         abort: fn(),
     ) -> Self {
-        Self(Arc::new(Inner {
+        Self(Arc::new(EngineState {
             store,
             planner,
             executor,
@@ -90,7 +95,7 @@ impl Engine {
             running: Mutex::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
-            abort_after: AtomicU32::new(abort_after.unwrap_or(0)),
+            entries_until_abort: AtomicU32::new(entries_until_abort.unwrap_or(0)),
             abort,
         }))
     }
@@ -99,7 +104,7 @@ impl Engine {
         let kind = params.kind();
         let mut plan = kinds::plan(&self.0.planner, params).await?;
         Box::pin(self.0.planner.check_restarts(kind, &mut plan)).await?;
-        Box::pin(self.0.planner.check_shared_files(kind, &mut plan)).await?;
+        Box::pin(self.0.planner.add_shared_file_checks(kind, &mut plan)).await?;
         self.0.planner.check_capability(kind, &mut plan).await?;
         self.0.planner.add_patroni_warnings(kind, &mut plan).await;
         self.0.planner.add_managed_by_note(&mut plan).await?;
@@ -361,7 +366,7 @@ impl Engine {
     }
 
     fn abort_if_due(&self) {
-        let remaining = &self.0.abort_after;
+        let remaining = &self.0.entries_until_abort;
         if remaining.load(Ordering::Relaxed) > 0 && remaining.fetch_sub(1, Ordering::Relaxed) == 1 {
             (self.0.abort)();
         }
@@ -372,7 +377,7 @@ impl Engine {
     }
 
     /// The cluster in the plan's last `MembersAgree` wait, and the members that may be down.
-    fn final_health_check(plan: &Plan) -> Option<(&ClusterTarget, &[String])> {
+    fn final_health_check_target(plan: &Plan) -> Option<(&ClusterTarget, &[String])> {
         let waits = plan.effects().filter_map(|effect| match effect {
             Effect::Wait { condition: Condition::MembersAgree { cluster, down }, .. } => {
                 Some((cluster, down.as_slice()))

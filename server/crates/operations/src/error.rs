@@ -151,7 +151,8 @@ pub enum OperationError {
     JobLost { host: String },
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The log is out of order, or the action is not allowed in the current state.
+    /// The operation's log entries are out of order, or the user's action is not allowed in the operation's current
+    /// state.
     #[error("{0}")]
     InvalidState(String),
     #[error("operation {0} not found")]

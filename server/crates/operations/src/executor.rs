@@ -53,16 +53,16 @@ pub struct LaneWork<'a> {
     pub unless: Option<&'a Condition>,
     pub actions: &'a [Action],
     /// The actions being rolled back, whose jobs must finish first. Empty when running forward.
-    pub undoes: &'a [Action],
+    pub actions_to_undo: &'a [Action],
 }
 
 impl<'a> LaneWork<'a> {
     pub fn forward(lane: &'a Lane) -> Self {
-        Self { unless: lane.unless.as_ref(), actions: &lane.actions, undoes: &[] }
+        Self { unless: lane.unless.as_ref(), actions: &lane.actions, actions_to_undo: &[] }
     }
 
     pub fn rollback(lane: &'a Lane) -> Self {
-        Self { unless: lane.undo_unless.as_ref(), actions: &lane.undo, undoes: &lane.actions }
+        Self { unless: lane.undo_unless.as_ref(), actions: &lane.undo, actions_to_undo: &lane.actions }
     }
 }
 
@@ -130,7 +130,7 @@ impl StepExecutor {
     }
 
     async fn run_once(&self, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
-        let LaneWork { unless, actions, undoes } = work;
+        let LaneWork { unless, actions, actions_to_undo } = work;
         if let Some(condition) = unless
             && self.evaluate(location, condition).await?.is_ok()
         {
@@ -142,7 +142,7 @@ impl StepExecutor {
         }
         // A running job matters only if there are rollback actions that it could race with.
         if !actions.is_empty() {
-            self.wait_for_jobs(location, undoes).await?;
+            self.wait_for_jobs(location, actions_to_undo).await?;
         }
         for (action_index, action) in actions.iter().enumerate() {
             if let Some(condition) = &action.unless
@@ -184,7 +184,7 @@ impl StepExecutor {
             Effect::PushArchive { version, arch, sha256, base_url, path } => {
                 let (name, host) = self.connect_host(location).await?;
                 let host_error = |source| OperationError::Host { host: name.clone(), source };
-                let cache = self.planner.environment.release_cache();
+                let cache = self.planner.environment.release_cache_dir();
                 let release = releases::fetch_release(base_url, *version, *arch, &cache, &mut |_| {})
                     .await
                     .map_err(host_error)?;
@@ -202,7 +202,7 @@ impl StepExecutor {
                 self.print(location, format!("uploaded {}.tar.gz to {path}", version.archive_stem(*arch)));
                 Ok(())
             }
-            Effect::Guard { condition, otherwise } => self.guard(location, condition, otherwise).await,
+            Effect::Guard { condition, otherwise } => self.run_guard(location, condition, otherwise).await,
             Effect::Wait { condition, deadline_seconds } => self.wait(location, condition, *deadline_seconds).await,
             Effect::Canary { cluster, key } => self.run_canary(location, cluster, key).await,
             Effect::ClearAlarms { cluster, quota, corrupt } => {
@@ -213,7 +213,7 @@ impl StepExecutor {
             Effect::Space { cluster, call } => self.run_space_call(location, cluster, call).await,
             Effect::SaveMembers { cluster } => self.save_members(location, cluster).await,
             Effect::Downgrade { cluster, to: destination } => self.set_downgrade(location, cluster, *destination).await,
-            Effect::Snapshot(work) => self.snapshot_work(location, work).await,
+            Effect::Snapshot(work) => self.run_snapshot_work(location, work).await,
             Effect::Pki(work) => self.run_pki_work(location, work).await,
             Effect::SshKey(work) => {
                 let host = if let LaneLocation::Host { id, .. } = location { Some(id) } else { None };
@@ -236,7 +236,7 @@ impl StepExecutor {
     async fn update_inventory(&self, location: &LaneLocation, effect: &Effect) -> Result<(), CallError> {
         if let Effect::CloseHostTask(cleanup) = effect {
             // The task belongs to the host, so the cluster need not exist.
-            return self.planner.host_tasks.close_host_task(cleanup).await;
+            return self.planner.host_tasks.complete_host_task(cleanup).await;
         }
         let id = self.task.cluster.as_ref().ok_or("the operation has no cluster ID")?;
         match effect {
@@ -300,9 +300,9 @@ impl StepExecutor {
         let (argv, expected) = match condition {
             Condition::Succeeds { argv } => (argv, ""),
             Condition::Prints { argv, text } => (argv, text.as_str()),
-            Condition::MembersAgree { cluster, down } => return Ok(self.members_agree(cluster, down).await),
+            Condition::MembersAgree { cluster, down } => return Ok(self.check_members_agree(cluster, down).await),
             Condition::CaughtUp { cluster, member, entries } => {
-                return Ok(self.caught_up(cluster, member, *entries).await);
+                return Ok(self.check_caught_up(cluster, member, *entries).await);
             }
             Condition::NoQuorum { cluster, off } => {
                 return Ok(self
@@ -321,9 +321,9 @@ impl StepExecutor {
                 return Ok(self.check_version(cluster, state).await?.map_err(CallError::from));
             }
             Condition::WouldRestart { cluster, member, tolerated, .. } => {
-                return Box::pin(self.planner.would_restart(cluster, member, tolerated)).await;
+                return Box::pin(self.planner.check_survives_restart(cluster, member, tolerated)).await;
             }
-            Condition::CanStop { cluster, member } => return Ok(self.can_stop(cluster, member).await),
+            Condition::CanStop { cluster, member } => return Ok(self.check_can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision } => {
                 return Ok(self.check_content(cluster, member, content, *revision).await);
             }
@@ -346,7 +346,7 @@ impl StepExecutor {
         timeout_seconds: u32,
     ) -> Result<(), OperationError> {
         let started = Instant::now();
-        let (mut reported, mut reported_at) = (String::new(), None::<Instant>);
+        let (mut last_reported_reason, mut reported_at) = (String::new(), None::<Instant>);
         loop {
             let last_reason = match self.evaluate(location, condition).await {
                 Ok(Ok(())) => {
@@ -373,9 +373,9 @@ impl StepExecutor {
                 return Err(OperationError::Cancelled);
             }
             // Rate-limit the output, because the reason can contain a changing number.
-            if last_reason != reported && reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
+            if last_reason != last_reported_reason && reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
                 self.print(location, format!("waiting: {last_reason}"));
-                (reported, reported_at) = (last_reason, Some(Instant::now()));
+                (last_reported_reason, reported_at) = (last_reason, Some(Instant::now()));
             }
             tokio::time::sleep((started.elapsed() / 20).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
         }

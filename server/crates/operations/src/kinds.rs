@@ -104,7 +104,7 @@ pub(crate) fn restarts_members(kind: OperationKind) -> bool {
 }
 
 /// How long a client's writes can be interrupted while `plan` runs.
-pub(crate) fn write_interruption(kind: OperationKind, plan: &Plan) -> WriteOutage {
+pub(crate) fn max_write_outage(kind: OperationKind, plan: &Plan) -> WriteOutage {
     use OperationKind as K;
     match kind {
         // A restart needs a typed confirmation if no voter can take over.
@@ -153,7 +153,7 @@ pub(crate) fn write_interruption(kind: OperationKind, plan: &Plan) -> WriteOutag
 
 /// Whether this release can run a stored plan of this kind and version.
 pub(crate) fn is_known(name: &str, version: u32) -> bool {
-    OperationKind::parse(name).is_some_and(|kind| kind.traits().version == version)
+    OperationKind::parse(name).is_some_and(|kind| kind.properties().version == version)
 }
 
 fn base_plan(

@@ -38,7 +38,7 @@ fn changes(plan: &Plan, before: &ClusterRecord) -> Vec<String> {
             token = t.as_ref().unwrap_or(token);
         }
     }
-    let mut changes = member_changes(plan, &before.members, members);
+    let mut changes = member_change_instructions(plan, &before.members, members);
     if version != before.version {
         changes.push(format!("set the etcd version to {version}"));
     }
@@ -56,22 +56,28 @@ fn changes(plan: &Plan, before: &ClusterRecord) -> Vec<String> {
         }
         Some(OperationParams::EnableTls(_)) => changes.push("enable TLS with the settings that the steps show".into()),
         Some(OperationParams::RepairDrift(_)) => changes.push("apply the corrections that the steps show".into()),
-        Some(OperationParams::UninstallCluster(_)) => changes.extend(member_changes(plan, &before.members, &[])),
+        Some(OperationParams::UninstallCluster(_)) => {
+            changes.extend(member_change_instructions(plan, &before.members, &[]))
+        }
         _ => {}
     }
-    changes.extend(certificate_change(plan));
+    changes.extend(certificate_instruction(plan));
     changes
 }
 
-fn member_changes(plan: &Plan, before: &[ClusterMemberRecord], after: &[ClusterMemberRecord]) -> Vec<String> {
-    let same = |a: &ClusterMemberRecord, b: &ClusterMemberRecord| a.name == b.name && a.host == b.host;
+fn member_change_instructions(
+    plan: &Plan,
+    before: &[ClusterMemberRecord],
+    after: &[ClusterMemberRecord],
+) -> Vec<String> {
+    let is_same_member = |a: &ClusterMemberRecord, b: &ClusterMemberRecord| a.name == b.name && a.host == b.host;
     let urls = |member: &ClusterMemberRecord| format!("peer URL {}, client URL {}", member.peer_url, member.client_url);
     let mut changes = Vec::new();
-    for old in before.iter().filter(|old| !after.iter().any(|new| same(old, new))) {
+    for old in before.iter().filter(|old| !after.iter().any(|new| is_same_member(old, new))) {
         changes.push(format!("remove {} ({})", describe_member(plan, old), old.peer_url));
     }
     for new in after {
-        match before.iter().find(|old| same(old, new)) {
+        match before.iter().find(|old| is_same_member(old, new)) {
             None => changes.push(format!("add {} ({})", describe_member(plan, new), urls(new))),
             Some(old) if urls(old) != urls(new) => {
                 changes.push(format!("give {} {}", describe_member(plan, new), urls(new)))
@@ -91,7 +97,7 @@ fn describe_member(plan: &Plan, member: &ClusterMemberRecord) -> String {
     format!("member {}{}", member.name, host.unwrap_or_default())
 }
 
-fn certificate_change(plan: &Plan) -> Option<String> {
+fn certificate_instruction(plan: &Plan) -> Option<String> {
     let mut paths = BTreeSet::new();
     for effect in plan.effects() {
         match effect {

@@ -18,7 +18,7 @@ pub(crate) use conf::{
 };
 pub(crate) use hosts::{addresses_of, has_address, host_of, is_loopback_url};
 pub(crate) use planning_context::{ClusterMember, PlanningContext, load_record, quorum_check};
-pub(crate) use reconfigure::{guarded_restart, skip_if_member_down, write_and_restart};
+pub(crate) use reconfigure::{guarded_restart, skip_if_member_down, write_and_restart_step};
 
 use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, MemberCall};
 use crate::plan::{Lane, Step};
@@ -105,7 +105,7 @@ pub(crate) fn restart_step(
 
 pub(crate) fn restart_step_with(member: &ClusterMember, host: LaneLocation, actions: Vec<Action>) -> Step {
     let lane = Lane {
-        diagnose: vec![member.service().log_tail()],
+        diagnose: vec![member.service().log_tail_command()],
         ..Lane::new(host, ReversibleActions { actions, undo: Vec::new() })
     };
     Step::new(format!("restart_{}", member.name()), format!("Restart {}", member.name()), vec![lane])

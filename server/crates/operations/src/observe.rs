@@ -23,7 +23,7 @@ use std::slice::from_ref;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const DEADLINE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for connecting to one member, so that an unreachable host does not delay the other members' results.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -54,8 +54,9 @@ impl Observation {
 
     /// Whether a learner stays a learner when its peer URL is updated. Every member applies the update itself, so all
     /// versions must be known and safe.
-    pub fn updates_learners_safely(&self) -> bool {
-        let safe = |s: &StatusReply| s.status.version.parse::<Version>().is_ok_and(Version::updates_learners_safely);
+    pub fn can_update_learner_peer_url(&self) -> bool {
+        let safe =
+            |s: &StatusReply| s.status.version.parse::<Version>().is_ok_and(Version::can_update_learner_peer_url);
         self.list.members.iter().all(|m| self.statuses.get(&m.id).is_some_and(safe))
     }
 
@@ -78,14 +79,14 @@ impl Planner {
     pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, CallError> {
         // Records from release 0.1.0 can contain a wildcard address, which `client_url` replaces.
         let url = client_url(from_ref(&member.client_url), from_ref(&member.peer_url), None).unwrap_or_default();
-        let (connection_mode, dialed) = match member.loopback {
+        let (connection_mode, dial_url) = match member.loopback {
             true => (ConnectionMode::Ssh, format!("http://{LOOPBACK}:{}", split_url(&url)?.1)),
             false => (cluster.reach, url.clone()),
         };
         let host = member.host.clone();
         let host = host.map(|id| async move { self.connect(&id, &member.name).await.map_err(CallError::from) });
         // Boxed, because the SSH login would otherwise be part of the future of every caller.
-        let via = Box::pin(route::transport(connection_mode, &dialed, host)).await?;
+        let via = Box::pin(route::transport(connection_mode, &dial_url, host)).await?;
         let access = match &cluster.access {
             Some(id) => self.secrets.credentials(id).await?,
             None => Access::default(),
@@ -125,7 +126,7 @@ impl Planner {
     }
 
     pub(crate) async fn try_observe(&self, cluster: &ClusterTarget) -> Result<Observation, UnconfirmedMembership> {
-        let mut responses = join_all(cluster.members.iter().map(|member| self.query(cluster, member))).await;
+        let mut responses = join_all(cluster.members.iter().map(|member| self.query_member(cluster, member))).await;
         reject_other_clusters(&mut responses);
         let list = agreed_member_list(cluster, &responses)?;
         let mut by_id = responses_by_member(cluster, &list, responses);
@@ -143,15 +144,17 @@ impl Planner {
         Ok(Observation { targets, ..build_observation(list, listed_responses) })
     }
 
-    async fn query(&self, cluster: &ClusterTarget, member: &MemberTarget) -> MemberResponse {
+    async fn query_member(&self, cluster: &ClusterTarget, member: &MemberTarget) -> MemberResponse {
         let client = match self.client_with_timeout(cluster, member).await {
             Ok(client) => client,
             Err(reason) => {
                 return MemberResponse { wrong_password: false, status: Err(reason.clone()), list: Err(reason) };
             }
         };
-        let (status, list) =
-            tokio::join!(client.status_without_quorum(DEADLINE), client.members(Consistency::Linearizable, DEADLINE));
+        let (status, list) = tokio::join!(
+            client.status_without_quorum(REQUEST_TIMEOUT),
+            client.members(Consistency::Linearizable, REQUEST_TIMEOUT)
+        );
         let status = match status {
             Err(error) if error.is_unsupported_by_learner() => {
                 Box::pin(self.query_learner(cluster, member, &client)).await
@@ -199,13 +202,13 @@ impl Planner {
         learner: &MemberClient,
     ) -> Result<StatusReply, CallError> {
         let voter = self.client_with_timeout(cluster, voter).await?;
-        learner.learner_status(&voter, DEADLINE).await.map_err(CallError::from)
+        learner.learner_status(&voter, REQUEST_TIMEOUT).await.map_err(CallError::from)
     }
 
     /// Queries a member that was added outside the console at its advertised URL, if that is directly reachable.
     async fn query_unregistered(&self, cluster: &ClusterTarget, listed: &ListedMember) -> MemberResponse {
         let reason = match (cluster.reach, listed.client_urls.first()) {
-            (ConnectionMode::Direct, Some(_)) => return self.query(cluster, &advertised_target(listed)).await,
+            (ConnectionMode::Direct, Some(_)) => return self.query_member(cluster, &advertised_target(listed)).await,
             (_, None) => "member not started yet",
             (ConnectionMode::Ssh, _) => "no registered host for the SSH tunnel",
         };
@@ -303,13 +306,13 @@ fn build_observation(list: MemberList, responses: Vec<(ListedMember, MemberRespo
         .filter_map(|s| Some((s.status.raft_term.0, s.status.leader?)))
         .max()
         .map(|(_, leader)| leader);
-    let mut roster = Roster { members: Vec::new(), leader, add_requires_all_voters: false };
+    let mut roster = Roster { members: Vec::new(), leader, member_add_requires_all_voters: false };
     let (mut statuses, mut errors) = (BTreeMap::new(), BTreeMap::new());
     for (listed, response) in responses {
         let role = if listed.is_learner { MemberRole::Learner } else { MemberRole::Voter };
         // Learners do not serve the member list. A voter that cannot confirm it is partitioned from the majority.
-        let confirms = response.list.is_ok() || listed.is_learner;
-        let healthy = confirms
+        let confirms_member_list = response.list.is_ok() || listed.is_learner;
+        let healthy = confirms_member_list
             && response.status.as_ref().is_ok_and(|s| {
                 s.cluster_id == list.cluster_id
                     && s.member_id == listed.id
@@ -320,8 +323,8 @@ fn build_observation(list: MemberList, responses: Vec<(ListedMember, MemberRespo
         match response.status {
             Ok(status) => {
                 let needs_all_voters =
-                    status.status.version.parse::<Version>().is_ok_and(Version::add_requires_all_voters);
-                roster.add_requires_all_voters |= needs_all_voters;
+                    status.status.version.parse::<Version>().is_ok_and(Version::member_add_requires_all_voters);
+                roster.member_add_requires_all_voters |= needs_all_voters;
                 statuses.insert(listed.id, status);
             }
             Err(reason) => {
@@ -372,10 +375,10 @@ mod tests {
     #[test]
     fn member_is_healthy_only_if_it_returns_the_member_list_and_follows_the_leader() {
         let full_list = list(vec![listed(1, false), listed(2, false), listed(3, false), listed(4, true)]);
-        let response = |status, confirms: bool| MemberResponse {
+        let response = |status, confirms_member_list: bool| MemberResponse {
             wrong_password: false,
             status: Ok(status),
-            list: if confirms { Ok(full_list.clone()) } else { Err("no answer within 2 s".into()) },
+            list: if confirms_member_list { Ok(full_list.clone()) } else { Err("no answer within 2 s".into()) },
         };
         let observation = vec![
             (listed(1, false), response(status(1, 1, 5, 900), true)),
@@ -387,7 +390,10 @@ mod tests {
         let observation = build_observation(full_list, observation);
         let healthy: Vec<bool> = observation.roster.members.iter().map(|m| m.healthy).collect();
         assert_eq!(healthy, [true, true, false, true]);
-        assert_eq!((observation.roster.leader, observation.roster.add_requires_all_voters), (Some(MemberId(1)), true));
+        assert_eq!(
+            (observation.roster.leader, observation.roster.member_add_requires_all_voters),
+            (Some(MemberId(1)), true)
+        );
         assert_eq!(observation.lag(MemberId(4)), Some((200, 900)));
         let member_ref =
             |id, url: &str| MemberRef { name: String::new(), id, peer_url: url.into(), client_url: String::new() };

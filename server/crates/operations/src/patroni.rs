@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The timeout for connecting to a member and reading the Patroni keys.
-const DEADLINE: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Planner {
     /// The Patroni scopes that store their state in a cluster, from the first member that responds.
@@ -38,16 +38,18 @@ impl Planner {
         let target = MemberTarget::from(member);
         let query = async {
             let client = self.client(&ClusterTarget::from(cluster), &target).await?;
-            client.patroni_scopes(self.environment.patroni_namespaces(), DEADLINE).await.map_err(CallError::from)
+            client.patroni_scopes(self.environment.patroni_namespaces(), QUERY_TIMEOUT).await.map_err(CallError::from)
         };
-        timeout(DEADLINE, query).await.unwrap_or_else(|_| Err(format!("request to {} timed out", member.name).into()))
+        timeout(QUERY_TIMEOUT, query)
+            .await
+            .unwrap_or_else(|_| Err(format!("request to {} timed out", member.name).into()))
     }
 
     pub(crate) async fn add_patroni_warnings(&self, kind: OperationKind, plan: &mut Plan) {
         let Some(cluster) = &plan.cluster else { return };
         match self.patroni_scopes(cluster).await {
             Ok(scopes) => {
-                let mut warnings = patroni::outage_warnings(&scopes, kinds::write_interruption(kind, plan));
+                let mut warnings = patroni::outage_warnings(&scopes, kinds::max_write_outage(kind, plan));
                 if warnings.is_empty() && kinds::restarts_members(kind) {
                     let record = membership::load_record(self, cluster).await;
                     if kind == OperationKind::EnableTls || record.is_ok_and(|record| record.scheme == Scheme::Https) {

@@ -109,7 +109,7 @@ impl Plan {
     pub fn new(kind: OperationKind, title: String, params: Value) -> Self {
         Self {
             kind: kind.name().into(),
-            kind_version: kind.traits().version,
+            kind_version: kind.properties().version,
             title,
             params,
             cluster: None,
@@ -121,7 +121,7 @@ impl Plan {
             notes: Vec::new(),
             point_of_no_return: None,
             expected_seconds: 5,
-            class: kind.traits().class,
+            class: kind.properties().class,
             confirm: None,
             logins: Vec::new(),
         }

@@ -29,17 +29,19 @@ struct MemberResponse {
 }
 
 impl Planner {
-    /// Probes all members of `cluster`. `off` names the members that the user declared powered off or isolated.
-    pub(crate) async fn probe_quorum(&self, cluster: &ClusterTarget, off: &[String]) -> QuorumProbe {
+    /// Probes all members of `cluster`. `declared_off` names the members that the user declared powered off or isolated.
+    pub(crate) async fn probe_quorum(&self, cluster: &ClusterTarget, declared_off: &[String]) -> QuorumProbe {
         let contact = async |member: &MemberTarget| {
             let client = self.client(cluster, member).await.ok()?;
             let status = client.status_without_quorum(REQUEST_TIMEOUT).await;
             let responded = !status.as_ref().is_err_and(EtcdError::is_unresponsive);
             responded.then(|| MemberResponse { member: member.clone(), client, status })
         };
-        let limit =
-            |member: &MemberTarget| if off.contains(&member.name) { DECLARED_OFF_TIMEOUT } else { CONTACT_TIMEOUT };
-        let responses = join_all(cluster.members.iter().map(|member| timeout(limit(member), contact(member)))).await;
+        let contact_timeout = |member: &MemberTarget| {
+            if declared_off.contains(&member.name) { DECLARED_OFF_TIMEOUT } else { CONTACT_TIMEOUT }
+        };
+        let responses =
+            join_all(cluster.members.iter().map(|member| timeout(contact_timeout(member), contact(member)))).await;
         let responses: Vec<MemberResponse> = responses.into_iter().flatten().flatten().collect();
 
         let newest = responses.iter().filter_map(|r| Some((r.status.as_ref().ok()?, &r.client)));

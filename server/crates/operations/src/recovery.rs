@@ -20,12 +20,12 @@ pub enum RecoveryAction {
     Pause(OperationId, String),
 }
 
-/// Chooses an action for each active operation. `is_known` says whether a kind and version are supported.
-pub fn plan(rows: &[UnfinishedOperation], is_known: impl Fn(&str, u32) -> bool) -> Vec<RecoveryAction> {
+/// Chooses an action for each active operation. `is_supported` says whether a kind and version are supported.
+pub fn plan(rows: &[UnfinishedOperation], is_supported: impl Fn(&str, u32) -> bool) -> Vec<RecoveryAction> {
     rows.iter()
         .filter(|row| row.state.is_active())
         .map(|row| {
-            if is_known(&row.kind, row.kind_version) {
+            if is_supported(&row.kind, row.kind_version) {
                 RecoveryAction::Resume(row.id.clone())
             } else {
                 RecoveryAction::Pause(

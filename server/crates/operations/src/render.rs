@@ -1,6 +1,6 @@
 //! Renders a plan for review, from the same data that the executor runs. Nothing is added or hidden.
 
-use crate::effect::{Action, AuthCall, Condition, Effect, LaneLocation, SnapshotWork, downgrade_command};
+use crate::effect::{Action, AuthCall, Condition, Effect, LaneLocation, SnapshotWork, downgrade_etcdctl_args};
 use crate::plan::{Lane, Plan, Step};
 use crate::{runbook, shell};
 use quorate_domain::operations::plan::{DiffChange, DiffLine, EffectView, PlanStep, PlanView};
@@ -28,9 +28,9 @@ pub fn plan_view(plan: &Plan) -> PlanView {
 }
 
 fn step_view(step: &Step, index: u32) -> PlanStep {
-    let views_of = |pick: fn(&Lane) -> &Vec<Action>, forward: bool| {
+    let views_of = |select_actions: fn(&Lane) -> &Vec<Action>, forward: bool| {
         let lanes = step.lanes.iter();
-        let views = |lane| pick(lane).iter().map(move |action| effect_view(action, lane, forward));
+        let views = |lane| select_actions(lane).iter().map(move |action| effect_view(action, lane, forward));
         lanes.flat_map(views).collect::<Vec<_>>()
     };
     PlanStep {
@@ -101,7 +101,7 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         Effect::SaveMembers { .. } => {
             EffectView::Etcd { call: "member update <id> --peer-urls=<unchanged>  # each voting member".into() }
         }
-        Effect::Downgrade { to, .. } => EffectView::Etcd { call: downgrade_command(*to) },
+        Effect::Downgrade { to, .. } => EffectView::Etcd { call: downgrade_etcdctl_args(*to) },
         Effect::Snapshot(work) => snapshot_view(work, host),
         Effect::SshKey(work) => EffectView::Record { description: work.summary(&host) },
         Effect::Pki(work) if matches!(lane.location, LaneLocation::Host { .. }) => {
@@ -109,15 +109,15 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         }
         Effect::Pki(work) => EffectView::Record { description: work.summary() },
         Effect::UpdateCluster(update) => EffectView::Record { description: update.summary() },
-        Effect::CreateHostTask(part) => EffectView::Record {
+        Effect::CreateHostTask(cleanup) => EffectView::Record {
             description: format!(
                 "if {} is unreachable, stop and disable etcd and move {}/member aside when the host is back \
                  online",
-                part.host_name, part.data_dir
+                cleanup.host_name, cleanup.data_dir
             ),
         },
-        Effect::CloseHostTask(part) => EffectView::Record {
-            description: format!("close the cleanup task for {} on {}", part.member, part.host_name),
+        Effect::CloseHostTask(cleanup) => EffectView::Record {
+            description: format!("close the cleanup task for {} on {}", cleanup.member, cleanup.host_name),
         },
         Effect::RegisterCluster(new) if new.daily_backup => EffectView::Record {
             description: format!(
@@ -207,8 +207,8 @@ pub fn diff(before: &str, after: &str) -> Vec<DiffLine> {
 }
 
 /// Returns the host name for output lines; empty for the cluster and the console.
-pub fn output_host(place: &LaneLocation) -> String {
-    match place {
+pub fn output_host(lane_location: &LaneLocation) -> String {
+    match lane_location {
         LaneLocation::Host { name, .. } => name.clone(),
         LaneLocation::Cluster { .. } | LaneLocation::Console => String::new(),
     }

@@ -9,7 +9,7 @@ pub(crate) mod settings;
 mod steps;
 
 pub(crate) use alarms::{InheritedAlarms, smallest_quota};
-pub(crate) use member_checks::{members_check, unregistered_host_check, unusable_config_check};
+pub(crate) use member_checks::{member_list_check, unregistered_host_check, unusable_config_check};
 pub(crate) use steps::{MemberRestore, RestorePlanBuilder, content_guard, ports};
 
 use crate::context::Planner;
@@ -53,8 +53,8 @@ pub(crate) async fn resolve_revision_bump(
     }
     let number = match (cluster, snapshot_revision) {
         (Some(cluster), Some(revision)) => {
-            let marks = planner.clusters.revision_marks(cluster).await?;
-            calculate_bump(&marks, live_revision, revision, planner.environment.now())
+            let revision_samples = planner.clusters.revision_marks(cluster).await?;
+            calculate_bump(&revision_samples, live_revision, revision, planner.environment.now())
         }
         _ => FALLBACK_BUMP,
     };
@@ -153,10 +153,10 @@ pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, b
 /// data.
 pub(crate) fn disk_check(subject: &str, snapshot: &Snapshot, free: Option<u64>) -> Check {
     let needed = (snapshot.bytes.0.saturating_mul(5) / 2).saturating_add(WAL_BYTES);
-    data_disk_check(subject, needed, free)
+    data_dir_space_check(subject, needed, free)
 }
 
-pub(crate) fn data_disk_check(subject: &str, needed: u64, free: Option<u64>) -> Check {
+pub(crate) fn data_dir_space_check(subject: &str, needed: u64, free: Option<u64>) -> Check {
     let (verdict, message) = evaluate_space(needed, free, "the data directory");
     Check::new(
         "disk",
@@ -167,7 +167,7 @@ pub(crate) fn data_disk_check(subject: &str, needed: u64, free: Option<u64>) -> 
     )
 }
 
-pub(crate) fn staging_check(subject: &str, bytes: u64, free: Option<u64>) -> Check {
+pub(crate) fn staging_space_check(subject: &str, bytes: u64, free: Option<u64>) -> Check {
     let (verdict, message) = evaluate_space(bytes, free, STAGING_DIR);
     Check::new("staging_disk", subject, verdict, message, "Free disk space: files are uploaded to this directory first")
 }
@@ -211,13 +211,13 @@ pub(crate) fn bump_warning(bump: RevisionBump) -> Option<String> {
 }
 
 pub(crate) fn data_loss_warning(snapshot: &Snapshot, live_revision: Option<JsonU64>) -> String {
-    let after = snapshot.data_loss_period();
+    let loss_period = snapshot.describe_data_loss_period();
     match (snapshot.revision, live_revision) {
         (Some(snapshot_revision), Some(live_revision)) if live_revision > snapshot_revision => format!(
-            "Everything written {after} is lost: {}. The snapshot is at revision {snapshot_revision}; the cluster is at {live_revision}.",
+            "Everything written {loss_period} is lost: {}. The snapshot is at revision {snapshot_revision}; the cluster is at {live_revision}.",
             pluralize(live_revision.0.saturating_sub(snapshot_revision.0), "revision")
         ),
-        _ => format!("Everything written {after} is lost."),
+        _ => format!("Everything written {loss_period} is lost."),
     }
 }
 

@@ -34,7 +34,7 @@ pub async fn transport(
         (ConnectionMode::Direct, Some(host), Ok(authority)) => (host, authority),
         (ConnectionMode::Direct, ..) => return Ok(EndpointTransport::Direct),
     };
-    if connection_mode == ConnectionMode::Direct && resolves(&address).await {
+    if connection_mode == ConnectionMode::Direct && is_resolvable(&address).await {
         return Ok(EndpointTransport::Direct);
     }
     let host = host.await?;
@@ -42,7 +42,7 @@ pub async fn transport(
     host.tunnel(&destination, port).await.map(EndpointTransport::Unix).map_err(CallError::from)
 }
 
-pub(crate) async fn resolves(address: &str) -> bool {
+pub(crate) async fn is_resolvable(address: &str) -> bool {
     address.parse::<IpAddr>().is_ok() || !lookup(address).await.is_empty()
 }
 

@@ -148,11 +148,11 @@ fn remote_command(login: &Login, argv: &[String]) -> String {
     format!("on {} {} {}", quote(&login.destination), login.port, quote(&command))
 }
 
-fn remote_args(login: &Login, args: &[&str]) -> String {
+fn remote_command_from_args(login: &Login, args: &[&str]) -> String {
     remote_command(login, &args.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>())
 }
 
-fn run_script(login: &Login, run: &Run) -> String {
+fn run_effect_script(login: &Login, run: &Run) -> String {
     let command = match &run.stdin {
         Some(text) => format!("printf %s {} | {}", quote(text), remote_command(login, &run.argv)),
         None => format!("{} </dev/null", remote_command(login, &run.argv)),
@@ -168,12 +168,19 @@ fn run_script(login: &Login, run: &Run) -> String {
 
 fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> String {
     let command = match &action.effect {
-        Effect::Run(run) => run_script(login, run),
+        Effect::Run(run) => run_effect_script(login, run),
         Effect::PutFile { path, owner, group, mode, content, .. } => {
             let mode = format!("{mode:04o}");
             let dir = path.rsplit_once('/').map_or("/", |(dir, _)| dir);
-            let put = remote_args(login, &["install", "-o", owner, "-g", group, "-m", &mode, "/dev/stdin", path]);
-            format!("{} </dev/null\n{put} {}", remote_args(login, &["mkdir", "-p", dir]), here_document(content))
+            let put = remote_command_from_args(
+                login,
+                &["install", "-o", owner, "-g", group, "-m", &mode, "/dev/stdin", path],
+            );
+            format!(
+                "{} </dev/null\n{put} {}",
+                remote_command_from_args(login, &["mkdir", "-p", dir]),
+                here_document(content)
+            )
         }
         Effect::PushArchive { version, arch, sha256, base_url, path } => {
             let archive = format!("{}.tar.gz", version.archive_stem(*arch));
@@ -186,7 +193,7 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
                  rm -f \"$archive\"",
                 quote(&format!("{base_url}/v{version}/{archive}")),
                 quote(sha256),
-                remote_args(login, &["install", "-D", "-m", "0600", "/dev/stdin", path]),
+                remote_command_from_args(login, &["install", "-D", "-m", "0600", "/dev/stdin", path]),
             )
         }
         Effect::Guard { condition, otherwise } => {
@@ -276,16 +283,18 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
                 quote(text.trim())
             )
         }
-        Condition::MembersAgree { cluster, down } => members::healthy(login, cluster, |m| !down.contains(&m.name)),
+        Condition::MembersAgree { cluster, down } => {
+            members::healthy_condition(login, cluster, |m| !down.contains(&m.name))
+        }
         Condition::ContentIs { cluster, member, content, revision } => {
-            members::key_count_matches(login, cluster, member, content, *revision)
+            members::key_count_condition(login, cluster, member, content, *revision)
         }
         Condition::NoQuorum { cluster, .. } => etcdctl::no_quorum(login, cluster),
         Condition::Serves { member, peer, path, .. } => {
             let url = if *peer { &member.peer_url } else { &member.client_url };
             let script = r#"file=$(openssl x509 -in "$2") &&
 [ "$(openssl s_client -connect "${1#*://}" 2>/dev/null | openssl x509)" = "$file" ]"#;
-            format!("{} </dev/null", remote_args(login, &["sh", "-c", script, "sh", url, path]))
+            format!("{} </dev/null", remote_command_from_args(login, &["sh", "-c", script, "sh", url, path]))
         }
         Condition::Leads { member, .. } => members::is_leader(login, member),
         Condition::Version { cluster, state } => version::state(login, cluster, state),
@@ -293,10 +302,12 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
             let script = r#"! grep -HiE '^[^#]*force.new.cluster' "$@" /dev/null | grep -viE 'cluster[=: ]+.?false'"#;
             let argv: Vec<&str> =
                 ["sh", "-c", script, "sh"].into_iter().chain(files.iter().map(String::as_str)).collect();
-            remote_args(login, &argv)
+            remote_command_from_args(login, &argv)
         }
-        Condition::CanStop { cluster, member } => members::healthy(login, cluster, |m| m.name != member.name),
-        Condition::CaughtUp { cluster, member, entries } => members::caught_up(login, cluster, member, *entries),
+        Condition::CanStop { cluster, member } => members::healthy_condition(login, cluster, |m| m.name != member.name),
+        Condition::CaughtUp { cluster, member, entries } => {
+            members::caught_up_condition(login, cluster, member, *entries)
+        }
     }
 }
 

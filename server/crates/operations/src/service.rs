@@ -89,9 +89,9 @@ pub trait ServiceManager: Send + Sync {
 
     fn is_absent(&self) -> Condition;
 
-    fn check_enabled(&self) -> Run;
+    fn is_enabled_command(&self) -> Run;
 
-    fn log_tail(&self) -> Run;
+    fn log_tail_command(&self) -> Run;
 
     async fn status(&self, host: &Host) -> Result<ServiceStatus, RemoteError>;
 

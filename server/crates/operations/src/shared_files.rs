@@ -60,7 +60,7 @@ impl SharedFileImpact {
 }
 
 /// The certificates, keys and CA files that `lanes` write.
-fn tls_paths(lanes: &[&Lane]) -> BTreeSet<String> {
+fn written_tls_paths(lanes: &[&Lane]) -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
     for action in lanes.iter().flat_map(|lane| &lane.actions) {
         match &action.effect {
@@ -85,7 +85,7 @@ fn lanes_of<'p>(plan: &'p Plan, member: &ClusterMemberRecord) -> Vec<&'p Lane> {
 
 impl Planner {
     /// Adds a check for each other running etcd unit that uses a file that `plan` replaces.
-    pub(crate) async fn check_shared_files(&self, kind: Kind, plan: &mut Plan) -> Result<(), PlanError> {
+    pub(crate) async fn add_shared_file_checks(&self, kind: Kind, plan: &mut Plan) -> Result<(), PlanError> {
         let (Some(id), Some(impact)) = (&plan.cluster, SharedFileImpact::of(kind)) else { return Ok(()) };
         let Some(record) = self.clusters.cluster(id).await? else { return Ok(()) };
         let mut inspections = Vec::new();
@@ -116,7 +116,7 @@ impl Planner {
         // The console's temporary etcd runs as a transient unit, which is never started again.
         others.retain(|other| other.files().iter().all(|file| !file.path.starts_with("/run/systemd/transient/")));
         others.retain(|other| other.unit != member.layout.unit);
-        let mut replaced = tls_paths(&lanes);
+        let mut replaced = written_tls_paths(&lanes);
         if impact.replaces_binary && !others.is_empty() {
             replaced.insert(MemberConfig::read_layout(&host, &member.layout).await?.binary);
         }

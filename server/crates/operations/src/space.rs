@@ -51,11 +51,16 @@ async fn member_free_space(member: &ClusterMember) -> (MemberId, Result<u64, Cal
     (member.listed.id, free)
 }
 
-pub(crate) fn disk_check(member: &ClusterMember, disks: &FreeDiskSpace, needed: u64, otherwise: Verdict) -> Check {
+pub(crate) fn disk_check(
+    member: &ClusterMember,
+    disks: &FreeDiskSpace,
+    needed: u64,
+    low_disk_verdict: Verdict,
+) -> Check {
     let (verdict, message) = match disks.get(&member.listed.id).cloned().unwrap_or(Ok(0)) {
         Ok(free) => {
             let message = format!("{} free, up to {} needed", format_bytes(free), format_bytes(needed));
-            (if free < needed { otherwise } else { Verdict::Pass }, message)
+            (if free < needed { low_disk_verdict } else { Verdict::Pass }, message)
         }
         Err(reason) => (Verdict::Warn, format!("not checked: {reason}")),
     };
@@ -91,19 +96,19 @@ pub(crate) fn has_alarm(context: &PlanningContext, name: &str) -> bool {
 }
 
 /// Removes the version check from the plan, and the alarm check if all active alarms are in `allowed`.
-pub(crate) fn relax_checks(plan: &mut Plan, context: &PlanningContext, allowed: &[&str]) {
-    let tolerated = membership::all_alarms_match(context, |alarm| allowed.contains(&alarm.name.as_str()));
-    plan.checks.retain(|check| check.name != "version" && !(tolerated && check.name == alarms::CHECK_NAME));
+pub(crate) fn drop_version_and_alarm_checks(plan: &mut Plan, context: &PlanningContext, allowed: &[&str]) {
+    let all_alarms_allowed = membership::all_alarms_match(context, |alarm| allowed.contains(&alarm.name.as_str()));
+    plan.checks.retain(|check| check.name != "version" && !(all_alarms_allowed && check.name == alarms::CHECK_NAME));
 }
 
-pub(crate) fn healthy_voters(context: &PlanningContext) -> ClusterTarget {
+pub(crate) fn healthy_voters_target(context: &PlanningContext) -> ClusterTarget {
     let others = context.members.iter().filter(|member| !(membership::is_voter(member) && member.state.healthy));
     context.target_without(&others.map(|member| member.listed.id).collect::<Vec<_>>())
 }
 
 /// A step that makes `calls` once the members are healthy.
 pub(crate) fn step(context: &PlanningContext, key: &str, title: &str, calls: Vec<SpaceCall>) -> Step {
-    let cluster = healthy_voters(context);
+    let cluster = healthy_voters_target(context);
     let calls = calls.into_iter().map(|call| Effect::Space { cluster: cluster.clone(), call }.into());
     let actions = std::iter::once(wait_for_healthy_members(context)).chain(calls).collect();
     Step::new(key, title, vec![Lane::new(cluster.location(), ReversibleActions { actions, undo: Vec::new() })])
@@ -132,7 +137,7 @@ pub(crate) fn defragment(
     low_disk: Verdict,
 ) {
     // With a NOSPACE alarm the cluster already rejects writes, so the quorum checks are relaxed.
-    let full = has_alarm(context, NOSPACE);
+    let has_nospace_alarm = has_alarm(context, NOSPACE);
     let outage = membership::restart_is_an_outage(context, 0);
     let target = context.target();
     for member in members {
@@ -140,7 +145,7 @@ pub(crate) fn defragment(
         let member_target = target.members.iter().find(|member_target| member_target.name == name);
         let (Some(member_target), Some(status), true) = (member_target, status(context, member), member.state.healthy)
         else {
-            let (verdict, advice) = match full {
+            let (verdict, advice) = match has_nospace_alarm {
                 true => {
                     (Verdict::Warn, "The member is skipped. If the alarm returns when it is back, reclaim space again")
                 }
@@ -159,18 +164,21 @@ pub(crate) fn defragment(
         plan.checks.push(Check::new("fragmentation", &name, Verdict::Pass, message, ""));
         plan.checks.push(disk_check(member, disks, space_for_database_copy(in_use), low_disk));
         plan.checks.extend(known_issues_check(&name, &status.version));
-        if let Some(reason) =
-            context.roster.evaluate(&MembershipChange::Restart(member.listed.id)).refused.filter(|_| !full && !outage)
+        if let Some(reason) = context
+            .roster
+            .evaluate(&MembershipChange::Restart(member.listed.id))
+            .refused
+            .filter(|_| !has_nospace_alarm && !outage)
         {
             let advice = "Bring the other members back online first";
             plan.checks.push(Check::new("quorum", &name, Verdict::Fail, reason, advice));
         }
-        let measured = disks.get(&member.listed.id).is_some_and(Result::is_ok);
-        plan.steps.push(defragment_step(context, member, member_target, measured, full || outage));
+        let free_space_known = disks.get(&member.listed.id).is_some_and(Result::is_ok);
+        plan.steps.push(defragment_step(context, member, member_target, free_space_known, has_nospace_alarm || outage));
         plan.expected_seconds += u32::try_from(1 + in_use / (50 << 20)).unwrap_or(0);
     }
     plan.notes.push("A member serves no requests while it is defragmented.".into());
-    if outage && !full {
+    if outage && !has_nospace_alarm {
         plan.warnings
             .push("With fewer than three voting members, client requests can stall until it has finished.".into());
         plan.confirm = Some(context.record.name.clone());
@@ -190,15 +198,15 @@ fn defragment_step(
     context: &PlanningContext,
     member: &ClusterMember,
     member_target: &MemberTarget,
-    measured: bool,
+    free_space_known: bool,
     outage: bool,
 ) -> Step {
     let target = context.target();
-    let data_dir = member.record.as_ref().filter(|_| measured).map(|record| record.data_dir.clone());
+    let data_dir = member.record.as_ref().filter(|_| free_space_known).map(|record| record.data_dir.clone());
     let call = SpaceCall::Defragment { member: member_target.clone(), data_dir };
     let mut actions = vec![wait_for_healthy_members(context)];
     actions.extend(membership::pre_restart_actions(&target, member, outage));
-    actions.push(Effect::Space { cluster: healthy_voters(context), call }.into());
+    actions.push(Effect::Space { cluster: healthy_voters_target(context), call }.into());
     let lane = Lane::new(target.location(), ReversibleActions { actions, undo: Vec::new() });
     let step = Step::new(
         format!("defragment_{}", member_target.name),

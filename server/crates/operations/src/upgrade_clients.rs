@@ -3,18 +3,18 @@
 mod v2;
 mod v2_files;
 
-pub(crate) use v2::{V2Data, v2_data};
+pub(crate) use v2::{V2CleanupPlan, plan_v2_cleanup};
 
 use crate::context::Planner;
 use crate::membership::PlanningContext;
 use quorate_domain::clusters::patroni::{
-    PATRONI_UPGRADE_ADVICE, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login,
+    PATRONI_UPGRADE_ADVICE, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login_for_lease_renewal,
 };
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::plan::{Check, Verdict};
 use std::time::Duration;
 
-const DEADLINE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const PATRONI_VERSION_CHECK: &str = "patroni_version";
 
 /// Returns one check for each Patroni cluster. `path` lists the etcd releases of the upgrade, without the current
@@ -29,14 +29,15 @@ pub(crate) async fn patroni_checks(
     let Ok(observed) = &context.observation else { return Vec::new() };
     let read = async {
         let client = planner.leader_client(&context.target(), observed).await?;
-        let clusters = client.patroni_clusters(planner.environment.patroni_namespaces(), DEADLINE).await;
+        let clusters = client.patroni_clusters(planner.environment.patroni_namespaces(), REQUEST_TIMEOUT).await;
         // etcd 3.4 cannot report its authentication status.
-        let authenticated = client.auth_enabled().await.unwrap_or(client.login_user().is_some());
-        clusters.map(|clusters| (clusters, authenticated)).map_err(|error| error.to_string())
+        let auth_is_enabled = client.auth_enabled().await.unwrap_or(client.login_user().is_some());
+        clusters.map(|clusters| (clusters, auth_is_enabled)).map_err(|error| error.to_string())
     };
     match read.await {
-        Ok((clusters, authenticated)) => {
-            let login_required_by = path.iter().copied().find(|etcd| authenticated && etcd_requires_login(*etcd));
+        Ok((clusters, auth_is_enabled)) => {
+            let login_required_by =
+                path.iter().copied().find(|etcd| auth_is_enabled && etcd_requires_login_for_lease_renewal(*etcd));
             let check =
                 |(scope, nodes): (PatroniScope, Vec<PatroniNode>)| patroni_check(&scope, &nodes, login_required_by);
             clusters.into_iter().map(check).map(|check| apply_override(check, overridden)).collect()

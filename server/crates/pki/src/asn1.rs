@@ -52,7 +52,7 @@ pub(crate) fn fields<const N: usize>(ber: &[u8]) -> Result<[Vec<u8>; N], ReadErr
 }
 
 /// The value inside an explicit `[0]` tag.
-pub(crate) fn explicit(ber: &[u8]) -> Result<Vec<u8>, ReadError> {
+pub(crate) fn unwrap_explicit_tag(ber: &[u8]) -> Result<Vec<u8>, ReadError> {
     children(ber, TAG_CONTEXT_0)?.into_iter().next().ok_or(ReadError::Malformed)
 }
 

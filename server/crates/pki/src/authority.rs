@@ -116,9 +116,9 @@ impl Authority {
         // On the peer port, etcd accepts a certificate without subject alternative names (SANs) from any address, and a
         // certificate with SANs only from those addresses. The SAN 0.0.0.0 matches no host, so a client cannot connect
         // as a peer. The SAN is omitted if the CA has name constraints, which may forbid it.
-        let constrained =
+        let has_name_constraints =
             |der: &CertificateDer<'_>| parse(der).is_ok_and(|ca| !matches!(ca.name_constraints(), Ok(None)));
-        let names = if self.0.chain.iter().any(constrained) { Vec::new() } else { vec!["0.0.0.0".to_owned()] };
+        let names = if self.0.chain.iter().any(has_name_constraints) { Vec::new() } else { vec!["0.0.0.0".to_owned()] };
         let mut params = certificate_params(name, user, &names, now, LEAF_LIFETIME)?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         Ok(self.issue(params, KeyType::P256)?.0)
@@ -169,7 +169,7 @@ impl Authority {
 }
 
 fn certificate_params(
-    unit: &str,
+    organizational_unit: &str,
     common_name: &str,
     names: &[String],
     now: Timestamp,
@@ -180,7 +180,7 @@ fn certificate_params(
     (params.not_before, params.not_after) = (now - CLOCK_SKEW_ALLOWANCE, now + lifetime);
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, ORGANIZATION);
-    params.distinguished_name.push(DnType::OrganizationalUnitName, unit);
+    params.distinguished_name.push(DnType::OrganizationalUnitName, organizational_unit);
     if !common_name.is_empty() {
         params.distinguished_name.push(DnType::CommonName, common_name);
     }

@@ -1,7 +1,7 @@
 //! Reads certificates and follows their chains.
 
-use crate::provider::{ADDED_ALGORITHMS, provider};
-use crate::reader::Contents;
+use crate::provider::{EXTRA_ECDSA_ALGORITHMS, provider};
+use crate::reader::PkiFileContents;
 use crate::{ORGANIZATION, PkiError, encode};
 use quorate_domain::Timestamp;
 use quorate_domain::pki::CertificateInfo;
@@ -17,7 +17,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// The certificates in `pem`, at least one. Other blocks are ignored.
 pub(crate) fn decode(pem: &str) -> Result<Vec<CertificateDer<'static>>, PkiError> {
-    Contents::read(pem.as_bytes(), "", "certificate")?.certificates()
+    PkiFileContents::read(pem.as_bytes(), "", "certificate")?.certificates()
 }
 
 pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, PkiError> {
@@ -143,7 +143,7 @@ pub(crate) fn is_signed_by(certificate: &X509Certificate<'_>, ca: &X509Certifica
     let (key, signature) = (&ca.public_key().subject_public_key.data, &certificate.signature_value.data);
     let signed: &[u8] = certificate.tbs_certificate.as_ref();
     let oid = certificate.signature_algorithm.algorithm.as_bytes();
-    let mut added = ADDED_ALGORITHMS.iter().filter(|algorithm| algorithm.signature_alg_id().ends_with(oid));
+    let mut added = EXTRA_ECDSA_ALGORITHMS.iter().filter(|algorithm| algorithm.signature_alg_id().ends_with(oid));
     certificate.issuer().as_raw() == ca.subject().as_raw()
         && (certificate.verify_signature(Some(ca.public_key())).is_ok()
             || added.any(|algorithm| algorithm.verify_signature(key, signed, signature).is_ok()))

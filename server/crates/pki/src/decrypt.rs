@@ -22,7 +22,7 @@ const SHA1_BLOCK_BYTES: usize = 64;
 pub(crate) fn decrypt(algorithm: &[u8], data: &[u8], passphrase: &str) -> Result<Vec<u8>, ReadError> {
     let [id, parameters] = fields::<2>(algorithm)?;
     let id = oid(&id)?;
-    let (cipher, key_bytes): (Cipher, usize) = match id.as_str() {
+    let (cipher, key_bytes): (DecryptFn, usize) = match id.as_str() {
         PBES2 => return decrypt_pbes2(algorithm, data, passphrase),
         PKCS12_TRIPLE_DES => (decrypt_cbc::<TdesEde3>, 24),
         PKCS12_RC2_128 => (decrypt_cbc::<Rc2>, 16),
@@ -36,7 +36,7 @@ pub(crate) fn decrypt(algorithm: &[u8], data: &[u8], passphrase: &str) -> Result
     }
     let attempt = |password: &[u8]| {
         let derive = |purpose: u8, length: usize| pkcs12_kdf(password, &salt, purpose, iterations, length);
-        checked(cipher(&derive(1, key_bytes), &derive(2, 8), data))
+        validate_plaintext(cipher(&derive(1, key_bytes), &derive(2, 8), data))
     };
     let password: Vec<u8> = passphrase.encode_utf16().chain([0]).flat_map(u16::to_be_bytes).collect();
     // Some tools encode the empty passphrase without its terminator.
@@ -57,13 +57,13 @@ fn decrypt_pbes2(algorithm: &[u8], data: &[u8], passphrase: &str) -> Result<Vec<
     if blocks > MAX_SCRYPT_BLOCKS || kdf.pbkdf2().is_some_and(|pbkdf2| pbkdf2.iteration_count > MAX_KDF_ITERATIONS) {
         return Err(too_many_iterations_error());
     }
-    checked(scheme.decrypt(passphrase, data).ok())
+    validate_plaintext(scheme.decrypt(passphrase, data).ok())
 }
 
 /// Decrypts a traditional OpenSSL key. `dek_info` is the value of its `DEK-Info` header.
 pub(crate) fn decrypt_traditional(dek_info: &str, data: &[u8], passphrase: &str) -> Result<Vec<u8>, ReadError> {
     let (name, iv) = dek_info.trim().split_once(',').ok_or(ReadError::Malformed)?;
-    let (cipher, key_bytes): (Cipher, usize) = match name {
+    let (cipher, key_bytes): (DecryptFn, usize) = match name {
         "AES-128-CBC" => (decrypt_cbc::<Aes128>, 16),
         "AES-192-CBC" => (decrypt_cbc::<Aes192>, 24),
         "AES-256-CBC" => (decrypt_cbc::<Aes256>, 32),
@@ -78,11 +78,11 @@ pub(crate) fn decrypt_traditional(dek_info: &str, data: &[u8], passphrase: &str)
         |previous: &[u8]| <md5::Md5 as md5::Digest>::digest([previous, passphrase.as_bytes(), salt].concat()).to_vec();
     let mut key = round(&[]);
     key.extend(round(&key));
-    checked(cipher(&key[..key_bytes], &iv, data))
+    validate_plaintext(cipher(&key[..key_bytes], &iv, data))
 }
 
 /// A decryption function that takes the key, the IV and the ciphertext.
-type Cipher = fn(&[u8], &[u8], &[u8]) -> Option<Vec<u8>>;
+type DecryptFn = fn(&[u8], &[u8], &[u8]) -> Option<Vec<u8>>;
 
 fn decrypt_cbc<C: BlockCipher + BlockDecryptMut + KeyInit>(key: &[u8], iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {
     let mut buffer = data.to_vec();
@@ -93,7 +93,7 @@ fn decrypt_cbc<C: BlockCipher + BlockDecryptMut + KeyInit>(key: &[u8], iv: &[u8]
 }
 
 /// One wrong passphrase in 256 gives valid padding, so the structure of the plaintext is checked too.
-fn checked(plaintext: Option<Vec<u8>>) -> Result<Vec<u8>, ReadError> {
+fn validate_plaintext(plaintext: Option<Vec<u8>>) -> Result<Vec<u8>, ReadError> {
     plaintext.filter(|plaintext| elements(plaintext).is_ok()).ok_or(ReadError::Passphrase)
 }
 

@@ -4,7 +4,7 @@ use crate::certificate::{
     check_dates, check_server_and_client_usage, decode, is_signed_by, parse, to_pem, trusts, verify_as_server,
 };
 use crate::provider::signing_key;
-use crate::reader::Contents;
+use crate::reader::PkiFileContents;
 use crate::{PkiError, encode};
 use quorate_domain::Timestamp;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -42,7 +42,12 @@ impl KeyPair {
     ///
     /// # Errors
     /// The key does not match, or the chain, the key usage or the dates are unsuitable.
-    pub fn of_member(certificate: &str, key: &str, trust: Option<&str>, now: Timestamp) -> Result<Self, PkiError> {
+    pub fn validate_member(
+        certificate: &str,
+        key: &str,
+        trust: Option<&str>,
+        now: Timestamp,
+    ) -> Result<Self, PkiError> {
         let LoadedKeyPair { pair, chain, .. } = load(certificate, key, now)?;
         let leaf = parse(&chain[0])?;
         let refuse = |reason: &str| Err(PkiError::certificate(format!("\"{}\" {reason}", leaf.subject())));
@@ -100,10 +105,11 @@ pub(crate) fn load(certificate: &str, key: &str, now: Timestamp) -> Result<Loade
 fn read(certificate: &[u8], key: &[u8], passphrase: &str) -> Result<LoadedKeyPair, PkiError> {
     let certificate = if certificate.trim_ascii().is_empty() { key } else { certificate };
     let key = if key.trim_ascii().is_empty() { certificate } else { key };
-    let contents = Contents::read(certificate, passphrase, "certificate")?;
+    let contents = PkiFileContents::read(certificate, passphrase, "certificate")?;
     let certificates = contents.certificates()?;
     certificates.iter().try_for_each(|der| parse(der).map(drop))?;
-    let keys = if key == certificate { contents.keys()? } else { Contents::read(key, passphrase, "key")?.keys()? };
+    let keys =
+        if key == certificate { contents.keys()? } else { PkiFileContents::read(key, passphrase, "key")?.keys()? };
     for der in keys {
         let unsupported =
             "unsupported private key. Use RSA with 2048 to 4096 bits, or ECDSA with P-256, P-384 or P-521";
@@ -129,14 +135,14 @@ fn order_chain(
     mut link: CertificateDer<'static>,
     mut remaining: Vec<CertificateDer<'static>>,
 ) -> Vec<CertificateDer<'static>> {
-    let signed = |child: &[u8], ca: &[u8]| match (parse(child), parse(ca)) {
+    let is_issued_by = |child: &[u8], ca: &[u8]| match (parse(child), parse(ca)) {
         (Ok(child), Ok(ca)) => is_signed_by(&child, &ca),
         _ => false,
     };
     let mut chain = Vec::new();
     loop {
         remaining.retain(|der| *der != link);
-        let parent = remaining.iter().find(|ca| signed(&link[..], &ca[..])).cloned();
+        let parent = remaining.iter().find(|ca| is_issued_by(&link[..], &ca[..])).cloned();
         chain.push(link);
         match parent {
             Some(parent) => link = parent,

@@ -22,7 +22,7 @@ const P521_SCALAR_BYTES: usize = 66;
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
 /// TLS 1.3 uses only the first algorithm of a scheme, so P-521 is the first entry for SHA-512.
-pub(crate) static ADDED_ALGORITHMS: [Ecdsa; 5] = [
+pub(crate) static EXTRA_ECDSA_ALGORITHMS: [Ecdsa; 5] = [
     Ecdsa(Curve::P521, Hash::Sha512),
     Ecdsa(Curve::P384, Hash::Sha512),
     Ecdsa(Curve::P256, Hash::Sha512),
@@ -36,7 +36,7 @@ static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
     let mut schemes: Vec<(SignatureScheme, Vec<Algorithm>)> =
         ring.mapping.iter().map(|(scheme, algorithms)| (*scheme, algorithms.to_vec())).collect();
     schemes.push((SignatureScheme::ECDSA_NISTP521_SHA512, Vec::new()));
-    for added in &ADDED_ALGORITHMS {
+    for added in &EXTRA_ECDSA_ALGORITHMS {
         all.push(added);
         for (_, algorithms) in schemes.iter_mut().filter(|(scheme, _)| *scheme == added.scheme()) {
             algorithms.push(added);

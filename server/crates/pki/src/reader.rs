@@ -2,7 +2,9 @@
 //! detected from the content.
 
 use crate::PkiError;
-use crate::asn1::{ReadError, TAG_CONTEXT_0, TAG_SEQUENCE, children, elements, explicit, fields, octets, oid};
+use crate::asn1::{
+    ReadError, TAG_CONTEXT_0, TAG_SEQUENCE, children, elements, fields, octets, oid, unwrap_explicit_tag,
+};
 use crate::certificate::{parse, to_pem};
 use crate::decrypt::{decrypt, decrypt_traditional};
 use base64::Engine;
@@ -25,7 +27,7 @@ const MAX_DECRYPTIONS: usize = 16;
 
 /// The certificates of a CA file, as PEM. If the file also holds a key pair, as PKCS#12 does, only its CAs are returned.
 pub fn read_cas(file: &[u8], passphrase: &str) -> Result<String, PkiError> {
-    let contents = Contents::read(file, passphrase, "certificate")?;
+    let contents = PkiFileContents::read(file, passphrase, "certificate")?;
     let mut certificates = contents.certificates()?;
     let is_ca = |der: &CertificateDer<'static>| parse(der).is_ok_and(|parsed| parsed.is_ca());
     if !contents.keys.is_empty() && certificates.iter().any(is_ca) {
@@ -36,22 +38,22 @@ pub fn read_cas(file: &[u8], passphrase: &str) -> Result<String, PkiError> {
 
 /// Whether a file contains a private key, and therefore must not be stored as a public setting.
 pub fn contains_private_key(file: &[u8]) -> bool {
-    Contents::read(file, "", "key").is_ok_and(|contents| !contents.keys.is_empty())
+    PkiFileContents::read(file, "", "key").is_ok_and(|contents| !contents.keys.is_empty())
 }
 
 /// The certificates and keys in one file.
-pub(crate) struct Contents<'a> {
+pub(crate) struct PkiFileContents<'a> {
     passphrase: &'a str,
-    decryptions: usize,
+    decryption_count: usize,
     certificates: Vec<CertificateDer<'static>>,
     /// An unreadable key is an error only for a caller that needs the key.
     keys: Vec<Result<Vec<u8>, ReadError>>,
 }
 
-impl<'a> Contents<'a> {
+impl<'a> PkiFileContents<'a> {
     /// Reads `file`. Errors name `field`. A file in an unknown format is empty.
     pub fn read(file: &[u8], passphrase: &'a str, field: &'static str) -> Result<Self, PkiError> {
-        let mut contents = Self { passphrase, decryptions: 0, certificates: Vec::new(), keys: Vec::new() };
+        let mut contents = Self { passphrase, decryption_count: 0, certificates: Vec::new(), keys: Vec::new() };
         let decoded = decode_base64(&to_text(file)).ok();
         let file = decoded.as_deref().unwrap_or(file);
         let text = to_text(file);
@@ -62,7 +64,7 @@ impl<'a> Contents<'a> {
         } else {
             Ok(())
         };
-        result.map_err(|error| contents.explain(&error, field))?;
+        result.map_err(|error| contents.to_pki_error(&error, field))?;
         Ok(contents)
     }
 
@@ -78,7 +80,7 @@ impl<'a> Contents<'a> {
     pub fn keys(&self) -> Result<Vec<PrivateKeyDer<'static>>, PkiError> {
         let mut keys = Vec::new();
         for key in &self.keys {
-            let der = key.as_ref().map_err(|error| self.explain(error, "key"))?;
+            let der = key.as_ref().map_err(|error| self.to_pki_error(error, "key"))?;
             keys.extend(PrivateKeyDer::try_from(der.as_slice()).ok().map(|key| key.clone_key()));
         }
         if keys.is_empty() {
@@ -87,7 +89,7 @@ impl<'a> Contents<'a> {
         Ok(keys)
     }
 
-    fn explain(&self, error: &ReadError, field: &'static str) -> PkiError {
+    fn to_pki_error(&self, error: &ReadError, field: &'static str) -> PkiError {
         let (field, message) = match error {
             ReadError::Malformed => (field, format!("the {field} file is truncated or corrupt")),
             ReadError::Passphrase if self.passphrase.is_empty() => {
@@ -149,7 +151,9 @@ impl<'a> Contents<'a> {
     }
 
     fn add_pkcs7(&mut self, content: &[u8]) -> Result<(), ReadError> {
-        for field in elements(&explicit(content)?)?.iter().filter(|field| field.first() == Some(&TAG_CONTEXT_0)) {
+        for field in
+            elements(&unwrap_explicit_tag(content)?)?.iter().filter(|field| field.first() == Some(&TAG_CONTEXT_0))
+        {
             let certificates = children(field, TAG_CONTEXT_0)?;
             self.certificates.extend(certificates.into_iter().map(CertificateDer::from));
         }
@@ -159,9 +163,9 @@ impl<'a> Contents<'a> {
     /// The file's MAC is not verified: as with PEM, the callers check the key and the signatures.
     fn add_pkcs12(&mut self, content_info: &[u8]) -> Result<(), ReadError> {
         let [_, safes] = fields::<2>(content_info)?;
-        for safe in elements(&octets(&explicit(&safes)?)?)? {
+        for safe in elements(&octets(&unwrap_explicit_tag(&safes)?)?)? {
             let [kind, content] = fields::<2>(&safe)?;
-            let content = explicit(&content)?;
+            let content = unwrap_explicit_tag(&content)?;
             let bags = match oid(&kind)?.as_str() {
                 PKCS7_DATA => octets(&content)?,
                 PKCS7_ENCRYPTED_DATA => {
@@ -183,13 +187,13 @@ impl<'a> Contents<'a> {
 
     fn add_bag(&mut self, bag: &[u8]) -> Result<(), ReadError> {
         let [kind, value] = fields::<2>(bag)?;
-        let value = explicit(&value)?;
+        let value = unwrap_explicit_tag(&value)?;
         match oid(&kind)?.as_str() {
             KEY_BAG => self.keys.push(Ok(value)),
             ENCRYPTED_KEY_BAG => self.add_encrypted_key(&value),
             CERTIFICATE_BAG => {
                 let [_, certificate] = fields::<2>(&value)?;
-                self.certificates.push(octets(&explicit(&certificate)?)?.into());
+                self.certificates.push(octets(&unwrap_explicit_tag(&certificate)?)?.into());
             }
             _ => {}
         }
@@ -202,8 +206,8 @@ impl<'a> Contents<'a> {
     }
 
     fn decrypt(&mut self, algorithm: &[u8], data: &[u8]) -> Result<Vec<u8>, ReadError> {
-        self.decryptions += 1;
-        if self.decryptions > MAX_DECRYPTIONS {
+        self.decryption_count += 1;
+        if self.decryption_count > MAX_DECRYPTIONS {
             return Err(ReadError::Unsupported(format!("more than {MAX_DECRYPTIONS} encrypted parts")));
         }
         decrypt(algorithm, data, self.passphrase)

@@ -161,7 +161,7 @@ fn member_certificate_needs_a_trusted_chain_names_and_server_and_client_usage() 
     let now = shortly_after_creation(&intermediate);
     let check = |options: &str, chain: &str| {
         let (certificate, key) = files.create_signed("m1", "middle", options);
-        KeyPair::of_member(&format!("{certificate}{chain}"), &key, Some(&root), now)
+        KeyPair::validate_member(&format!("{certificate}{chain}"), &key, Some(&root), now)
     };
     let info = inspect(&check(MEMBER_EXTENSIONS, &intermediate).unwrap().certificate).unwrap();
     let covered = ["10.0.0.1", "DB1.example.com", "10.0.0.2", "a.b.example.com"].map(|name| covers(&info, name));
@@ -201,7 +201,7 @@ fn chains_verify_with_every_curve_and_hash() {
         for hash in ["sha256", "sha384", "sha512"] {
             let (certificate, key) = files.create_signed("m1", "root", &format!("{MEMBER_EXTENSIONS} -{hash}"));
             let now = shortly_after_creation(&certificate);
-            KeyPair::of_member(&format!("{root}{certificate}"), &key, Some(&root), now).unwrap();
+            KeyPair::validate_member(&format!("{root}{certificate}"), &key, Some(&root), now).unwrap();
             assert!(!trusts(&impostor, &certificate, now), "{curve} {hash}");
         }
     }
@@ -221,7 +221,7 @@ fn issues_an_rsa_key_on_request() {
     let (files, now) = (OpensslDir::new(), Timestamp(1_800_000_000_000));
     let ca = Authority::generate("demo", now).unwrap();
     let pair = ca.issue_member_with("m1", &["db1".into()], now, None, KeyType::Rsa).unwrap();
-    KeyPair::of_member(&pair.certificate, pair.key.expose_secret(), Some(&ca.pair().certificate), now).unwrap();
+    KeyPair::validate_member(&pair.certificate, pair.key.expose_secret(), Some(&ca.pair().certificate), now).unwrap();
     assert!(has_rsa_key(&pair.certificate) && !has_rsa_key(&ca.pair().certificate));
     files.write("m1.pem", &pair.certificate);
     assert!(files.openssl("x509 -in m1.pem -noout -text").contains("rsaEncryption"));

@@ -136,13 +136,13 @@ impl HostPool {
     ) -> Result<KeyInstallResult, RemoteError> {
         let host = self.host(target).await?;
         let file = host.run(Command::script(READ_KEYS_SCRIPT, &[])).await?.text().into_owned();
-        let mut listed = ConsoleKey::with_derived_ecdsa_keys(&[previous, slice::from_ref(key)].concat());
-        listed.retain(|key| file.contains(&algorithm_and_key(key)));
-        let mut placed = KeyInstallResult::Present;
+        let mut authorized = ConsoleKey::with_derived_ecdsa_keys(&[previous, slice::from_ref(key)].concat());
+        authorized.retain(|key| file.contains(&algorithm_and_key(key)));
+        let mut install_result = KeyInstallResult::Present;
         for key in ConsoleKey::with_derived_ecdsa_keys(slice::from_ref(key)) {
-            let previous = listed.iter().filter(|other| other.0.algorithm() == key.0.algorithm());
+            let previous = authorized.iter().filter(|other| other.0.algorithm() == key.0.algorithm());
             let previous: Vec<String> = previous.map(algorithm_and_key).collect();
-            if previous.is_empty() && !listed.is_empty() {
+            if previous.is_empty() && !authorized.is_empty() {
                 continue;
             }
             let output = host
@@ -151,10 +151,10 @@ impl HostPool {
                 )
                 .await?;
             if output.text().lines().last() != Some("present") {
-                placed = KeyInstallResult::Added;
+                install_result = KeyInstallResult::Added;
             }
         }
-        Ok(placed)
+        Ok(install_result)
     }
 
     /// Removes the console keys `keys` and their ECDSA keys from the login's `authorized_keys`. Absent keys are

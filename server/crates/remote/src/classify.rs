@@ -98,7 +98,7 @@ pub(crate) fn password_failure(log: &str, error: RemoteError) -> RemoteError {
     RemoteError::PasswordAuthDisabled { host, user, methods: methods.to_owned() }
 }
 
-pub(crate) fn start_failure(target: &Target, elevation: Elevation, output: &Output) -> RemoteError {
+pub(crate) fn command_start_failure(target: &Target, elevation: Elevation, output: &Output) -> RemoteError {
     let (host, user, stderr) = (target.name.clone(), target.user.clone(), output.error_text());
     if elevation != Elevation::Root {
         if let Some(known) = sudo_failure(target, output.status, &stderr) {
@@ -329,7 +329,7 @@ mod tests {
     fn a_command_that_did_not_start_is_explained() {
         let failure = |status, stdout: &str, stderr: &str| {
             let output = Output { status, stdout: stdout.into(), stderr: stderr.into(), truncated: false };
-            start_failure(&target(), Elevation::Sudo, &output).to_string()
+            command_start_failure(&target(), Elevation::Sudo, &output).to_string()
         };
         for (error, expected) in [
             (

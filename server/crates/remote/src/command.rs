@@ -176,10 +176,15 @@ pub(crate) fn shell(elevation: Elevation, script: &str) -> Vec<String> {
 /// the terminal on descriptors 3 to 5, so they stay separate and binary-safe.
 pub(crate) fn with_terminal(argv: &[String]) -> Vec<String> {
     const SCRIPT: &str = r#"SHELL=/bin/sh exec script -qec "$0" /dev/null 3<&0 4>&1 5>&2 </dev/null >/dev/null"#;
-    vec!["/bin/sh".into(), "-c".into(), SCRIPT.into(), format!("{} <&3 >&4 2>&5 3<&- 4>&- 5>&-", exec_line(argv))]
+    vec![
+        "/bin/sh".into(),
+        "-c".into(),
+        SCRIPT.into(),
+        format!("{} <&3 >&4 2>&5 3<&- 4>&- 5>&-", quoted_exec_line(argv)),
+    ]
 }
 
-fn exec_line(argv: &[String]) -> String {
+fn quoted_exec_line(argv: &[String]) -> String {
     let quoted: Vec<String> = argv.iter().map(|arg| format!("'{}'", arg.replace('\'', "'\\''"))).collect();
     format!("exec {}", quoted.join(" "))
 }
@@ -187,11 +192,11 @@ fn exec_line(argv: &[String]) -> String {
 /// Makes `argv` safe for every login shell. ssh joins the arguments into one single-quoted line, which the login shell
 /// parses. If they contain characters that csh or fish treat differently from sh inside single quotes, they are sent as
 /// base64 and decoded by `/bin/sh`.
-pub(crate) fn portable(argv: Vec<String>) -> Vec<String> {
+pub(crate) fn encode_for_login_shell(argv: Vec<String>) -> Vec<String> {
     if !argv.iter().any(|arg| arg.contains(['\'', '\\', '!', '\n'])) {
         return argv;
     }
-    let line = STANDARD.encode(exec_line(&argv));
+    let line = STANDARD.encode(quoted_exec_line(&argv));
     vec!["/bin/sh".into(), "-c".into(), format!("eval \"$(echo {line} | base64 -d)\"")]
 }
 
@@ -216,7 +221,7 @@ mod tests {
     #[test]
     fn plain_arguments_are_not_encoded() {
         let argv = || ["sudo", "-n", "--", "printf", "%s|", "a b", "$HOME", "ü"].map(str::to_owned).to_vec();
-        assert_eq!(portable(argv()), argv());
+        assert_eq!(encode_for_login_shell(argv()), argv());
     }
 
     proptest! {
@@ -227,7 +232,7 @@ mod tests {
         ) {
             let mut argv = vec!["printf".to_owned(), "%s\\0".to_owned()];
             argv.extend(special.iter().cloned());
-            let sent = portable(argv);
+            let sent = encode_for_login_shell(argv);
             prop_assert!(sent.iter().all(|arg| !arg.contains(['\'', '\\', '!', '\n'])), "{sent:?}");
             let output = process::Command::new(&sent[0]).args(&sent[1..]).output().expect("sh");
             let expected: String = special.iter().map(|arg| format!("{arg}\0")).collect();

@@ -69,7 +69,7 @@ impl SshRuntime {
 pub(crate) struct Connection {
     session: Session,
     directory: PathBuf,
-    forwards: AtomicU32,
+    forward_count: AtomicU32,
 }
 
 /// A counted reference that `openssh` can borrow the session from.
@@ -111,7 +111,7 @@ impl Connection {
         let mut master = ssh_command(&dir.join("config"), &dir.join("log"));
         master.arg("-S").arg(dir.join("master")).args(["-M", "-f", "-N", ALIAS]);
         let status = match timeout(LOGIN_DEADLINE, master.status()).await {
-            Err(_) => return Err(login_timeout(target)),
+            Err(_) => return Err(login_timeout_error(target)),
             Ok(status) => status.map_err(RemoteError::local("cannot run ssh (package openssh-client)"))?,
         };
         if !status.success() {
@@ -120,11 +120,11 @@ impl Connection {
             return Err(connect_error(target, &log, jump_log, Duration::from_secs(CONNECT_TIMEOUT_SECONDS)));
         }
         let path = dir.to_path_buf();
-        Ok(Self { session: Session::new_native_mux(directory), directory: path, forwards: AtomicU32::new(0) })
+        Ok(Self { session: Session::new_native_mux(directory), directory: path, forward_count: AtomicU32::new(0) })
     }
 
     /// Whether the control socket still exists. ssh removes it on exit.
-    pub fn is_usable(&self) -> bool {
+    pub fn has_control_socket(&self) -> bool {
         self.directory.join("master").exists()
     }
 
@@ -134,8 +134,8 @@ impl Connection {
     }
 
     /// Returns an unused path for a forwarded socket.
-    pub fn forward_path(&self) -> PathBuf {
-        self.directory.join(format!("f{}", self.forwards.fetch_add(1, Ordering::Relaxed)))
+    pub fn next_forward_path(&self) -> PathBuf {
+        self.directory.join(format!("f{}", self.forward_count.fetch_add(1, Ordering::Relaxed)))
     }
 
     /// Returns the settings for using this connection as a jump host. The proxying ssh process logs to `log`.
@@ -184,7 +184,7 @@ pub(crate) fn configure_ssh(mut ssh: process::Command, config: &Path, log: &Path
     ssh
 }
 
-fn login_timeout(target: &Target) -> RemoteError {
+fn login_timeout_error(target: &Target) -> RemoteError {
     RemoteError::ConnectTimeout { host: target.name.clone(), address: target.endpoint(), after: LOGIN_DEADLINE }
 }
 
@@ -199,7 +199,7 @@ pub(crate) fn connect_error(
     let error = classify::connect_failure(target, log, connect_timeout);
     match (jump_log, &error, &target.via) {
         (Some((jump, _)), RemoteError::NotSsh { .. } | RemoteError::ConnectTimeout { .. }, Some(via))
-            if !jump.0.is_usable() =>
+            if !jump.0.has_control_socket() =>
         {
             let (host, action) = (via.name.clone(), format!("forwarding to {}", target.name));
             let broken = RemoteError::ConnectionLost { host, action, detail: "the ssh process exited".into() };

@@ -37,7 +37,9 @@ pub async fn measure(host: &Host, dir: &str) -> Result<Option<DiskLatency>, Remo
     if text.trim() == "etcd" {
         return Ok(None);
     }
-    parse(&text, LATENCY_PROBE_WRITES, dir).map(Some).ok_or_else(|| host.unexpected_output("the disk probe", &text))
+    parse(&text, LATENCY_PROBE_WRITES, dir)
+        .map(Some)
+        .ok_or_else(|| host.unexpected_output_error("the disk probe", &text))
 }
 
 /// Parses dd's summary lines: `2048 bytes (2.0 kB, 2.0 KiB) copied, 0.000123 s, 16.7 MB/s`.

@@ -2,7 +2,7 @@
 //!
 //! Content is sent as input to a root command, or staged as the login user in a new 0700 directory that is removed
 //! afterwards. Root installs the file with a sync and an atomic rename, so a reader sees either the old or the new
-//! file. `send_file` is the exception: the caller provides the directory and cleans it up.
+//! file. `upload_as_login_user` is the exception: the caller provides the directory and cleans it up.
 
 use crate::command::Command;
 use crate::error::RemoteError;
@@ -90,8 +90,9 @@ impl Host {
     /// leaves at most a directory in `/var/tmp`.
     pub async fn put_file(&self, file: &PutFile<'_>) -> Result<(), RemoteError> {
         let to = FileDestination { path: file.path, owner: file.owner, group: file.group, mode: file.mode };
-        let install = install("/dev/stdin", &to, file.content.len() as u64).stdin(file.content).deadline(FILE_DEADLINE);
-        let output = self.with_timeout(FILE_DEADLINE, file.path, self.run(install)).await?;
+        let install_command =
+            install_command("/dev/stdin", &to, file.content.len() as u64).stdin(file.content).deadline(FILE_DEADLINE);
+        let output = self.with_timeout(FILE_DEADLINE, file.path, self.run(install_command)).await?;
         self.expect_success(output, "install", to.path).map(|_| ())
     }
 
@@ -108,13 +109,13 @@ impl Host {
             let stage = Command::script(STAGE_SCRIPT, &[&staged]).deadline(deadline);
             let (output, bytes) = self.run_with_stream(&stage, from, on_progress).await?;
             self.expect_success(output, "cat", &staged)?;
-            let installed = self.run(install(&staged, to, bytes).deadline(deadline)).await?;
+            let installed = self.run(install_command(&staged, to, bytes).deadline(deadline)).await?;
             self.expect_success(installed, "install", to.path).map(|_| ())
         };
         let pushed = self.with_timeout(deadline, to.path, work).await;
         // Clean up after a timeout or lost connection too: each retry uses a new name, and a few databases would fill
         // the disk.
-        self.unstage(&staged).await;
+        self.remove_staging_dir(&staged).await;
         pushed
     }
 
@@ -123,12 +124,12 @@ impl Host {
         let output = self.run_ok(Command::new(["df", "--output=avail", "--block-size=1", "--", STAGING_DIR])).await?;
         let text = output.text();
         let free = text.lines().last().and_then(|line| line.trim().parse().ok());
-        free.ok_or_else(|| self.unexpected_output("df", &text))
+        free.ok_or_else(|| self.unexpected_output_error("df", &text))
     }
 
     /// Uploads a local file as the login user to `path`, which must not exist. Returns the number of bytes sent. A
     /// partial file is left in place on failure.
-    pub async fn send_file(&self, local: &Path, path: &str, deadline: Duration) -> Result<u64, RemoteError> {
+    pub async fn upload_as_login_user(&self, local: &Path, path: &str, deadline: Duration) -> Result<u64, RemoteError> {
         let (from, upload) = (open(local).await?, Command::script(UPLOAD_SCRIPT, &[path]).deadline(deadline));
         let (output, bytes) =
             self.with_timeout(deadline, path, self.run_with_stream(&upload, from, &mut |_| {})).await?;
@@ -164,14 +165,14 @@ impl Host {
         let sent = self.run_with_stream(&stage, content, &mut |_| {}).await;
         let sent = sent.and_then(|(output, _)| self.expect_success(output, "cat", &file));
         if sent.is_err() {
-            self.unstage(&file).await;
+            self.remove_staging_dir(&file).await;
         }
         sent.map(|_| staged)
     }
 
     /// Removes the staging directory that contains `file`. A failure only wastes space until the host cleans
     /// `/var/tmp`.
-    pub(crate) async fn unstage(&self, file: &str) {
+    pub(crate) async fn remove_staging_dir(&self, file: &str) {
         if let Some(directory) = file.strip_suffix("/data").filter(|d| d.starts_with(STAGING_DIR))
             && let Err(error) = self.run_helper_command(&["rm", "-rf", "--", directory], Duration::from_secs(5)).await
         {
@@ -180,7 +181,7 @@ impl Host {
     }
 }
 
-fn install(from: &str, to: &FileDestination<'_>, bytes: u64) -> Command {
+fn install_command(from: &str, to: &FileDestination<'_>, bytes: u64) -> Command {
     let (mode, bytes) = (format!("{:04o}", to.mode), bytes.to_string());
     Command::script(INSTALL_SCRIPT, &[from, to.owner, to.group, &mode, to.path, &bytes]).root()
 }

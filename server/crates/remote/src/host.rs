@@ -16,7 +16,7 @@ use crate::tunnel::Tunnels;
 use crate::waits::Wait;
 use quorate_domain::HostId;
 use quorate_domain::hosts::{Elevation, HostKey};
-use quorate_domain::operations::planning::WaitKind;
+use quorate_domain::operations::planning::SshWaitKind;
 use secrecy::{ExposeSecret, SecretString};
 use std::future::Future;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub struct Host {
     via: Option<Arc<Host>>,
     runtime: SshRuntime,
     connection: Mutex<ConnectionSlot>,
-    sessions: Semaphore,
+    session_permits: Semaphore,
     /// Set once sudo has refused a command because of `requiretty`.
     sudo_needs_terminal: AtomicBool,
     sudo_rejected_password: AtomicBool,
@@ -53,7 +53,7 @@ struct ConnectionSlot {
 impl Host {
     pub(crate) fn new(runtime: SshRuntime, target: Target, via: Option<Arc<Host>>) -> Self {
         let tunnels = Tunnels::new(runtime.tunnels.clone());
-        let (connection, sessions) = (Mutex::default(), Semaphore::new(MAX_SESSIONS));
+        let (connection, session_permits) = (Mutex::default(), Semaphore::new(MAX_SESSIONS));
         let (sudo_needs_terminal, root_shells) = (AtomicBool::new(false), RootShells::default());
         let sudo_rejected_password = AtomicBool::new(false);
         Self {
@@ -61,7 +61,7 @@ impl Host {
             via,
             runtime,
             connection,
-            sessions,
+            session_permits,
             sudo_needs_terminal,
             sudo_rejected_password,
             tunnels,
@@ -131,10 +131,10 @@ impl Host {
     }
 
     pub(crate) async fn connection(&self) -> Result<SharedConnection, RemoteError> {
-        let _wait = Wait::begin(WaitKind::Connection, self.name());
+        let _wait = Wait::begin(SshWaitKind::Connection, self.name());
         let requested_at = Instant::now();
         let mut slot = self.connection.lock().await;
-        if let Some(connection) = slot.open.as_ref().filter(|c| c.is_usable()) {
+        if let Some(connection) = slot.open.as_ref().filter(|c| c.has_control_socket()) {
             return Ok(SharedConnection(connection.clone()));
         }
         // Callers that waited for a failed attempt share its error. Otherwise each of them would wait for an
@@ -167,7 +167,7 @@ impl Host {
                     return Err(RemoteError::HostKeyChanged { host, offered });
                 }
                 // The jump host's connection had failed unnoticed, so retry once.
-                Err(_) if !retried && jump.is_some_and(|jump| !jump.0.is_usable()) => retried = true,
+                Err(_) if !retried && jump.is_some_and(|jump| !jump.0.has_control_socket()) => retried = true,
                 opened => return opened,
             }
         }
@@ -189,13 +189,13 @@ impl Host {
     }
 
     pub(crate) async fn session(&self) -> Result<SemaphorePermit<'_>, RemoteError> {
-        self.sessions
+        self.session_permits
             .acquire()
             .await
-            .map_err(|_| self.connection_lost("waiting for a session", "the console is stopping"))
+            .map_err(|_| self.connection_lost_error("waiting for a session", "the console is stopping"))
     }
 
-    pub(crate) fn connection_lost(&self, action: &str, detail: impl std::fmt::Display) -> RemoteError {
+    pub(crate) fn connection_lost_error(&self, action: &str, detail: impl std::fmt::Display) -> RemoteError {
         RemoteError::ConnectionLost {
             host: self.name().to_owned(),
             action: action.to_owned(),
@@ -210,7 +210,7 @@ impl Host {
         action: &str,
         work: impl Future<Output = Result<T, RemoteError>>,
     ) -> Result<T, RemoteError> {
-        let _wait = Wait::begin(WaitKind::Command, self.name());
+        let _wait = Wait::begin(SshWaitKind::Command, self.name());
         match timeout(after, work).await {
             Ok(result) => result,
             Err(_) => Err(RemoteError::Deadline { host: self.name().to_owned(), action: action.to_owned(), after }),
@@ -256,11 +256,13 @@ impl Host {
         if command.root && sink.is_none() {
             match self.run_in_root_shell(&command).await {
                 Ok(output) => return self.check_timeout(output, &command, started),
-                Err(RootShellError::Interrupted(error)) => return Err(self.connection_lost(&command.name(), error)),
+                Err(RootShellError::Interrupted(error)) => {
+                    return Err(self.connection_lost_error(&command.name(), error));
+                }
                 Err(RootShellError::NotStarted) => {}
             }
         }
-        let prepared = self.prepare(&command).await?;
+        let prepared = self.prepare_input(&command).await?;
         let elevation = if command.root { self.target.elevation } else { Elevation::Root };
         let argv = wrap(&command.argv, elevation, command.deadline, &prepared.input);
         let channel = prepared.channel.as_ref().map(|bytes| bytes.as_slice());
@@ -272,7 +274,7 @@ impl Host {
         }
         drop(permit);
         if let Input::PasswordThenFile(path) = &prepared.input {
-            self.unstage(path).await;
+            self.remove_staging_dir(path).await;
         }
         if matches!(result, Err(RemoteError::SudoPasswordWrong { .. })) {
             self.sudo_rejected_password.store(true, Ordering::Relaxed);
@@ -280,7 +282,7 @@ impl Host {
         let output = result?;
         if command.root {
             self.sudo_rejected_password.store(false, Ordering::Relaxed);
-            self.root_shells.allow();
+            self.root_shells.allow_start();
         }
         self.check_timeout(output, &command, started)
     }
@@ -306,7 +308,7 @@ impl Host {
 
     /// Decides what is sent on the SSH channel. If the channel carries the sudo password, the input is staged on the
     /// host first.
-    async fn prepare(&self, command: &Command) -> Result<PreparedInput, RemoteError> {
+    async fn prepare_input(&self, command: &Command) -> Result<PreparedInput, RemoteError> {
         if !command.root || self.target.elevation != Elevation::SudoPassword {
             let channel = command.stdin.clone().map(Zeroizing::new);
             return Ok(PreparedInput { input: Input::Channel, channel });

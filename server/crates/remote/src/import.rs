@@ -28,10 +28,10 @@ use tokio::process;
 use tokio::time::timeout;
 
 /// The timeout for ssh-add. Key derivation from a passphrase can take thousands of rounds.
-const DEADLINE: Duration = Duration::from_secs(20);
+const SSH_ADD_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout for listing an agent's keys. An agent responds at once, unless it is waiting for an interactive
 /// confirmation.
-const AGENT_DEADLINE: Duration = Duration::from_secs(3);
+const AGENT_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
 pub enum KeyImportError {
@@ -125,7 +125,7 @@ async fn run_ssh_add(mut program: process::Command, text: &SecretString) -> Resu
         drop(stdin);
         child.wait_with_output().await
     };
-    match timeout(DEADLINE, work).await {
+    match timeout(SSH_ADD_TIMEOUT, work).await {
         Ok(output) => Ok(String::from_utf8_lossy(&output.map_err(local_error())?.stderr).into_owned()),
         Err(_) => Err(local_error()(io::Error::other("timed out"))),
     }
@@ -137,7 +137,7 @@ pub async fn list_agent_keys(socket: &Path) -> Result<Vec<SshPublicKey>, String>
         Client::new(stream).request_identities().await.map_err(|error| error.to_string())
     };
     let identities =
-        timeout(AGENT_DEADLINE, request).await.map_err(|_| "timed out".to_owned()).and_then(|result| result);
+        timeout(AGENT_LIST_TIMEOUT, request).await.map_err(|_| "timed out".to_owned()).and_then(|result| result);
     let identities =
         identities.map_err(|reason| format!("cannot reach the SSH agent at {} ({reason})", socket.display()))?;
     let to_public_key = |identity: Identity| {
@@ -242,7 +242,10 @@ mod tests {
     async fn lists_the_keys_of_an_agent() {
         let (dir, pool) = pool().await;
         let own = list_agent_keys(&dir.path().join("run/own")).await.expect("the console's own agent");
-        assert_eq!(own, [pool.own_key().public_key_info(), pool.own_key().ecdsa().expect("ECDSA").public_key_info()]);
+        assert_eq!(
+            own,
+            [pool.own_key().public_key_info(), pool.own_key().derive_ecdsa_key().expect("ECDSA").public_key_info()]
+        );
         let (private, _) = generate_key(&dir, "key", &["-t", "ed25519"], "");
         let key = pool.import_key(&private, None, "build").await.expect("key");
         pool.keyring().add(&key);

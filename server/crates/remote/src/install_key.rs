@@ -6,7 +6,7 @@
 use crate::askpass::Askpass;
 use crate::authorized_keys::{ADD_KEY_SCRIPT, algorithm_and_key};
 use crate::classify;
-use crate::command::portable;
+use crate::command::encode_for_login_shell;
 use crate::connection::{configure_ssh, connect_error, write_private};
 use crate::error::RemoteError;
 use crate::host::Host;
@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The timeout for a password login. It allows for sshd's name lookups and PAM's delay after a wrong password.
-const DEADLINE: Duration = Duration::from_secs(30);
+const PASSWORD_LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs the script `$0` for each pair of arguments: an `authorized_keys` line and its key. Later keys inherit the
 /// options of the first key's line.
@@ -45,12 +45,12 @@ impl Host {
         let log_offset = jump.as_ref().map_or(0, |jump| jump.0.log_length());
         let mut argv = ["/bin/sh", "-c", ADD_KEYS_SCRIPT, ADD_KEY_SCRIPT].map(str::to_owned).to_vec();
         argv.extend(keys.iter().flat_map(|key| [key.public_key_line(), algorithm_and_key(key)]));
-        let line: Vec<String> = portable(argv).iter().map(|arg| format!("'{arg}'")).collect();
+        let line: Vec<String> = encode_for_login_shell(argv).iter().map(|arg| format!("'{arg}'")).collect();
         let mut ssh = configure_ssh(askpass.command("ssh"), &path_of("config"), &path_of("log"));
         ssh.args(["-S", "none", "-T", ALIAS]).arg(line.join(" ")).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let Ok(output) = timeout(DEADLINE, ssh.output()).await else {
+        let Ok(output) = timeout(PASSWORD_LOGIN_TIMEOUT, ssh.output()).await else {
             let (host, action) = (self.name().to_owned(), "logging in with a password".to_owned());
-            return Err(RemoteError::Deadline { host, action, after: DEADLINE });
+            return Err(RemoteError::Deadline { host, action, after: PASSWORD_LOGIN_TIMEOUT });
         };
         let output = output.map_err(RemoteError::local("cannot run ssh (package openssh-client)"))?;
         let stdout = String::from_utf8_lossy(&output.stdout);

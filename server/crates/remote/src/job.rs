@@ -23,7 +23,7 @@ pub struct JobSpec {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StartedJob {
+pub enum JobStartOutcome {
     Started,
     /// The job was started earlier, and may have any state now.
     AlreadyStarted,
@@ -169,7 +169,7 @@ const FOLLOW_TIMEOUT: Duration = Duration::from_secs(300);
 impl Host {
     /// Starts a job unless it was started before. After `Deadline` or `ConnectionLost`, use [`Self::job_state`] to
     /// learn whether it started.
-    pub async fn start_job(&self, job: &JobSpec) -> Result<StartedJob, RemoteError> {
+    pub async fn start_job(&self, job: &JobSpec) -> Result<JobStartOutcome, RemoteError> {
         validate_unit_name(&job.unit)?;
         let limit = timeout_arg(job.deadline);
         let mut exports = String::new();
@@ -181,9 +181,9 @@ impl Host {
         let start = Command::script(START_SCRIPT, &args).root();
         let output = self.run_ok(if exports.is_empty() { start } else { start.stdin(exports) }).await?;
         match output.text().trim() {
-            "started" => Ok(StartedJob::Started),
-            "already" => Ok(StartedJob::AlreadyStarted),
-            other => Err(self.unexpected_output("the job start script", other)),
+            "started" => Ok(JobStartOutcome::Started),
+            "already" => Ok(JobStartOutcome::AlreadyStarted),
+            other => Err(self.unexpected_output_error("the job start script", other)),
         }
     }
 
@@ -195,7 +195,7 @@ impl Host {
             None => (output.stdout.as_slice(), &[][..]),
         };
         let state = String::from_utf8_lossy(state);
-        parse_state(&state, rest.to_vec()).ok_or_else(|| self.unexpected_output("the job status script", &state))
+        parse_state(&state, rest.to_vec()).ok_or_else(|| self.unexpected_output_error("the job status script", &state))
     }
 
     /// Follows a job until it exits or `deadline` passes, in which case it returns `Running`. `on_output` receives all
@@ -210,11 +210,11 @@ impl Host {
         on_output: OutputSink<'_>,
     ) -> Result<JobState, RemoteError> {
         validate_unit_name(unit)?;
-        let until = Instant::now() + deadline;
+        let wait_deadline = Instant::now() + deadline;
         let mut bytes_read = 0u64;
         let (mut failure, mut unreachable_at) = (None, None);
         loop {
-            let remaining = until.saturating_duration_since(Instant::now());
+            let remaining = wait_deadline.saturating_duration_since(Instant::now());
             if remaining.is_zero() {
                 return failure.map_or(Ok(JobState::Running), Err);
             }
@@ -229,7 +229,7 @@ impl Host {
                     let text = output.error_text();
                     let state = text.lines().last().unwrap_or_default();
                     return parse_state(state, Vec::new())
-                        .ok_or_else(|| self.unexpected_output("the job wait script", &text));
+                        .ok_or_else(|| self.unexpected_output_error("the job wait script", &text));
                 }
                 Err(RemoteError::Deadline { .. }) => (failure, unreachable_at) = (None, None),
                 Err(error) if error.is_transient() => {
@@ -256,7 +256,7 @@ impl Host {
         self.expect_success(output, "rm", "/var/lib/quorate-host/jobs").map(|_| ())
     }
 
-    pub(crate) fn unexpected_output(&self, command: &str, detail: &str) -> RemoteError {
+    pub(crate) fn unexpected_output_error(&self, command: &str, detail: &str) -> RemoteError {
         let detail = detail.chars().take(200).collect();
         RemoteError::UnexpectedOutput { host: self.name().to_owned(), command: command.to_owned(), detail }
     }

@@ -6,7 +6,7 @@ use crate::host::Host;
 use serde::Deserialize;
 use std::time::Duration;
 
-const DEADLINE: Duration = Duration::from_secs(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum output of one journal read. The next read gets the rest.
 const MAX_BYTES_PER_READ: usize = 1 << 20;
 const JOURNAL_FIELDS: &str = "MESSAGE,PRIORITY,__CURSOR,__REALTIME_TIMESTAMP";
@@ -52,7 +52,7 @@ impl Host {
             JournalStart::Last(lines) => command.args(["--reverse", "--lines"]).arg(lines.to_string()),
             JournalStart::After(cursor) => command.arg(format!("--after-cursor={cursor}")),
         };
-        let output = self.run_ok(command.root().deadline(DEADLINE).output_limit(MAX_BYTES_PER_READ)).await?;
+        let output = self.run_ok(command.root().deadline(READ_TIMEOUT).output_limit(MAX_BYTES_PER_READ)).await?;
         let mut entries = parse(&output.stdout);
         if matches!(from, JournalStart::Last(_)) {
             entries.reverse();

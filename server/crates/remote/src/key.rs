@@ -41,7 +41,7 @@ impl ConsoleKey {
 
     /// The P-256 key for hosts that refuse Ed25519, such as those in FIPS mode. It is derived from the Ed25519 seed, so
     /// storage, backups and rotation handle one secret. Changing the derivation locks the console out of these hosts.
-    pub(crate) fn ecdsa(&self) -> Option<Self> {
+    pub(crate) fn derive_ecdsa_key(&self) -> Option<Self> {
         let seed = &self.0.key_data().ed25519()?.private;
         let hash = Sha256::new().chain_update("quorate ssh ecdsa-p256 v1").chain_update(seed.as_ref());
         let mut scalar: [u8; 32] = hash.finalize().into();
@@ -54,7 +54,7 @@ impl ConsoleKey {
 
     /// `keys` followed by their ECDSA keys. Most hosts accept Ed25519, and sshd limits the number of attempts.
     pub(crate) fn with_derived_ecdsa_keys(keys: &[Self]) -> Vec<Self> {
-        keys.iter().cloned().chain(keys.iter().filter_map(Self::ecdsa)).collect()
+        keys.iter().cloned().chain(keys.iter().filter_map(Self::derive_ecdsa_key)).collect()
     }
 
     /// Whether both are the same key, ignoring the comment.
@@ -85,16 +85,16 @@ impl ConsoleKey {
     /// Returns the Ed25519 and ECDSA public keys for display, with a shell command that installs both.
     pub fn describe(&self) -> hosts::ConsoleKey {
         let public_key = self.public_key_line();
-        let ecdsa_public_key = self.ecdsa().map(|key| key.public_key_line()).unwrap_or_default();
-        let add = |line: &str| {
+        let ecdsa_public_key = self.derive_ecdsa_key().map(|key| key.public_key_line()).unwrap_or_default();
+        let append_key_command = |line: &str| {
             format!(
                 "(grep -qxF '{line}' ~/.ssh/authorized_keys || printf '\\n%s\\n' '{line}' >> ~/.ssh/authorized_keys)"
             )
         };
         let one_liner = format!(
             "install -d -m 700 ~/.ssh && touch ~/.ssh/authorized_keys && chmod 600 ~/.ssh/authorized_keys && {} && {}",
-            add(&public_key),
-            add(&ecdsa_public_key)
+            append_key_command(&public_key),
+            append_key_command(&ecdsa_public_key)
         );
         hosts::ConsoleKey { public_key, ecdsa_public_key, fingerprint: self.fingerprint(), one_liner }
     }
@@ -119,7 +119,10 @@ mod tests {
     fn the_derived_ecdsa_key_never_changes() {
         let pair = KeypairData::Ed25519(Ed25519Keypair::from_seed(&[7; 32]));
         let key = ConsoleKey(Arc::new(PrivateKey::new(pair, "quorate").expect("key")));
-        assert_eq!(key.ecdsa().expect("ECDSA").fingerprint(), "SHA256:bKgGsmyEdAV8BXJmX6iPaAPfK+wOY5NEQ+XQt41rOq0");
+        assert_eq!(
+            key.derive_ecdsa_key().expect("ECDSA").fingerprint(),
+            "SHA256:bKgGsmyEdAV8BXJmX6iPaAPfK+wOY5NEQ+XQt41rOq0"
+        );
     }
 
     #[test]

@@ -15,7 +15,7 @@ use tokio::process;
 use tokio::time::timeout;
 
 /// The timeout for ssh-keygen, which reads a file of several MiB almost instantly.
-const DEADLINE: Duration = Duration::from_secs(10);
+const SSH_KEYGEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Marker {
@@ -104,8 +104,8 @@ async fn matching_line_numbers(name: &str, text: &str) -> io::Result<Vec<usize>>
             let _ = stdin.write_all(text.as_bytes()).await;
         }
     };
-    let both = async { tokio::join!(feed, child.wait_with_output()).1 };
-    let output = timeout(DEADLINE, both).await.map_err(|_| io::Error::other("timed out"))??;
+    let feed_and_wait = async { tokio::join!(feed, child.wait_with_output()).1 };
+    let output = timeout(SSH_KEYGEN_TIMEOUT, feed_and_wait).await.map_err(|_| io::Error::other("timed out"))??;
     // Each match starts with a comment like `# Host NAME found: line 3 CA`. The matched lines themselves are never
     // comments.
     let number =

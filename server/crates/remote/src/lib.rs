@@ -40,7 +40,7 @@ pub use error::{RemoteError, strip_host_prefix};
 pub use files::{FileContent, FileDestination, PutFile, STAGING_DIR};
 pub use host::Host;
 pub use import::{KeyImportError, list_agent_keys};
-pub use job::{JobExit, JobSpec, JobState, StartedJob};
+pub use job::{JobExit, JobSpec, JobStartOutcome, JobState};
 pub use journal::{JournalEntry, JournalStart};
 pub use key::ConsoleKey;
 pub use known_hosts::KnownHosts;

@@ -8,7 +8,7 @@ use quorate_domain::hosts::packages::{Package, PackageManager, Packages};
 use std::time::Duration;
 
 /// The timeout for the package query. It allows for dnf loading the metadata of all packages.
-const DEADLINE: Duration = Duration::from_secs(30);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Prints `have=name|version|state` for installed packages and `offer=name|version|` for available ones. If both
 /// managers exist, apt is used if its database is not empty.
@@ -35,8 +35,8 @@ echo end=1
 
 /// Returns the etcd packages of `host`, or `None` if it has neither apt nor dnf.
 pub async fn inspect(host: &Host) -> Result<Option<Packages>, RemoteError> {
-    let output = host.run_ok(Command::script(PROBE_SCRIPT, &[]).root().deadline(DEADLINE)).await?;
-    parse(&output.text()).map_err(|detail| host.unexpected_output("the package manager", detail))
+    let output = host.run_ok(Command::script(PROBE_SCRIPT, &[]).root().deadline(QUERY_TIMEOUT)).await?;
+    parse(&output.text()).map_err(|detail| host.unexpected_output_error("the package manager", detail))
 }
 
 fn parse(text: &str) -> Result<Option<Packages>, &'static str> {

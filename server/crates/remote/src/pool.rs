@@ -63,8 +63,8 @@ impl HostPool {
             create_private_dir(directory)?;
         }
         close_stale_connections(&runtime.control).await;
-        for old in dir_entries(&runtime.tunnels) {
-            let _ = fs::remove_file(old);
+        for stale_socket in dir_entries(&runtime.tunnels) {
+            let _ = fs::remove_file(stale_socket);
         }
         runtime.own_keys.set(ConsoleKey::with_derived_ecdsa_keys(std::slice::from_ref(key)));
         let agents = [
@@ -199,7 +199,7 @@ async fn close_hosts(hosts: Vec<Arc<Host>>) {
 /// Creates `directory` with mode 0700. An existing directory must be owned by this user and must not be a symlink,
 /// because anyone could have created it under `/tmp`.
 fn create_private_dir(directory: &Path) -> Result<(), RemoteError> {
-    let make = || {
+    let create_and_restrict = || {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let (metadata, process) = (fs::symlink_metadata(directory)?, fs::metadata("/proc/self")?);
         if !metadata.is_dir() || metadata.uid() != process.uid() {
@@ -207,7 +207,7 @@ fn create_private_dir(directory: &Path) -> Result<(), RemoteError> {
         }
         fs::set_permissions(directory, fs::Permissions::from_mode(0o700))
     };
-    make().map_err(RemoteError::local(format!("cannot create {}", directory.display())))
+    create_and_restrict().map_err(RemoteError::local(format!("cannot create {}", directory.display())))
 }
 
 fn dir_entries(directory: &Path) -> Vec<PathBuf> {

@@ -40,7 +40,7 @@ pub async fn probe(host: &Host, targets: &[(String, u16)]) -> Result<Vec<PortRea
         command = command.arg(address.as_str()).arg(port.to_string());
     }
     let output = host.run_ok(command).await?;
-    parse(&output.text(), targets.len()).map_err(|detail| host.unexpected_output("the port probe", &detail))
+    parse(&output.text(), targets.len()).map_err(|detail| host.unexpected_output_error("the port probe", &detail))
 }
 
 fn parse(text: &str, count: usize) -> Result<Vec<PortReachability>, String> {

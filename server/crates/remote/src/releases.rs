@@ -56,8 +56,8 @@ pub fn parse_sums(text: &str) -> Vec<(String, String)> {
             let (digest, name) = line.trim().split_once(char::is_whitespace)?;
             let name = name.trim_start().trim_start_matches('*');
             let name = name.rsplit('/').next()?;
-            let hex = digest.len() == 64 && digest.bytes().all(|b| b.is_ascii_hexdigit());
-            (hex && !name.is_empty()).then(|| (name.to_owned(), digest.to_ascii_lowercase()))
+            let is_sha256_hex = digest.len() == 64 && digest.bytes().all(|b| b.is_ascii_hexdigit());
+            (is_sha256_hex && !name.is_empty()).then(|| (name.to_owned(), digest.to_ascii_lowercase()))
         })
         .collect()
 }

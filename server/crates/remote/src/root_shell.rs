@@ -87,7 +87,7 @@ pub(crate) enum RootShellError {
 
 impl RootShells {
     /// Allows starting a root shell, after sudo has succeeded for a command in a separate session.
-    pub fn allow(&self) {
+    pub fn allow_start(&self) {
         self.earliest_start.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(Instant::now);
     }
 
@@ -171,7 +171,7 @@ impl Host {
 
 impl RootShell {
     async fn is_responsive(&mut self) -> bool {
-        if !self.connection.0.is_usable() {
+        if !self.connection.0.has_control_socket() {
             return false;
         }
         if self.last_used.elapsed() < PING_AFTER_IDLE {
@@ -202,7 +202,7 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, E: AsyncRead + Unpin> ShellPip
     async fn run(&mut self, command: &Command) -> io::Result<Output> {
         let marker = random_marker();
         let request = request(command, &marker);
-        let end = format!("\n{marker}");
+        let end_marker = format!("\n{marker}");
         let Self { stdin, stdout, stderr } = self;
         let feed = async {
             stdin.write_all(&request).await?;
@@ -211,8 +211,8 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, E: AsyncRead + Unpin> ShellPip
         };
         let ((), (out, status), (err, _)) = tokio::try_join!(
             feed,
-            read_until_marker(stdout, &end, command.output_limit),
-            read_until_marker(stderr, &end, MAX_STDERR_BYTES)
+            read_until_marker(stdout, &end_marker, command.output_limit),
+            read_until_marker(stderr, &end_marker, MAX_STDERR_BYTES)
         )?;
         let status = status.trim().parse().map_err(|_| io::Error::other("the root shell returned no exit status"))?;
         Ok(Output { status, truncated: out.truncated || err.truncated, stdout: out.bytes, stderr: err.bytes })
@@ -324,12 +324,12 @@ mod tests {
     #[tokio::test]
     async fn sequential_commands_have_separate_arguments_input_and_output() {
         let (_child, mut shell) = local_shell(b"a password that nobody asked for\n").await;
-        let special =
+        let special_args =
             ["", "a\nb\n", "\\n", "it's \"$(id)\" `id`", "-n", "  ", "ü🦀\u{81}\u{88}", "\\", "begin", "%s%b\\c"];
         for round in 0..3 {
-            let args = ["printf", "%s|"].into_iter().chain(special);
+            let args = ["printf", "%s|"].into_iter().chain(special_args);
             let printed = shell.run(&Command::new(args)).await.expect("printf");
-            assert_eq!(printed.text(), special.map(|arg| format!("{arg}|")).concat());
+            assert_eq!(printed.text(), special_args.map(|arg| format!("{arg}|")).concat());
             let line = format!("cat; printf '\\nno line end' >&2; exit {round}");
             let with_input = Command::new(["sh", "-c", &line]).stdin("fed\n\n");
             let output = shell.run(&with_input).await.expect("cat");

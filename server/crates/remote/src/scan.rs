@@ -28,7 +28,7 @@ pub async fn scan_keys(address: &str, port: u16, deadline: Duration) -> Result<V
             let host = address.to_owned();
             return Err(RemoteError::ConnectTimeout { host, address: endpoint, after: deadline });
         }
-        Ok(Err(error)) => return Err(dial_failure(address, &endpoint, deadline, &error)),
+        Ok(Err(error)) => return Err(tcp_connect_error(address, &endpoint, deadline, &error)),
         Ok(Ok(_)) => {}
     }
     // The host is reachable, but a busy host can be slow in the key exchange.
@@ -74,8 +74,8 @@ pub(crate) async fn scan_via_jump_host(
     let directory = runtime.temp_dir("k")?;
     let log_offset = jump.0.log_length();
     let scans =
-        SCANNED_ALGORITHMS.map(|algorithms| scan_algorithms(directory.path(), target, algorithms, jump, deadline));
-    let results: Vec<ScanResult> = join_all(scans).await.into_iter().collect::<Result<_, _>>()?;
+        SCANNED_ALGORITHMS.map(|algorithms| scan_key_type(directory.path(), target, algorithms, jump, deadline));
+    let results: Vec<KeyScanOutput> = join_all(scans).await.into_iter().collect::<Result<_, _>>()?;
     let keys = parse_scan(&results.iter().map(|result| result.keys.as_str()).collect::<String>());
     if !keys.is_empty() {
         return Ok(keys);
@@ -123,18 +123,18 @@ pub(crate) async fn verify_host_key(
     }
 }
 
-struct ScanResult {
+struct KeyScanOutput {
     keys: String,
     log: String,
 }
 
-async fn scan_algorithms(
+async fn scan_key_type(
     directory: &Path,
     target: &Target,
     algorithms: &str,
     jump: &SharedConnection,
     deadline: Duration,
-) -> Result<ScanResult, RemoteError> {
+) -> Result<KeyScanOutput, RemoteError> {
     let kind = algorithms.split(',').next().unwrap_or_default();
     let path_of = |name: &str| directory.join(format!("{name}.{kind}"));
     let config = ssh_config::for_key_scan(target, &path_of("keys"), algorithms, &jump.0.as_jump_proxy(path_of("way")))?;
@@ -143,10 +143,10 @@ async fn scan_algorithms(
     // ssh fails at authentication, because no credentials are offered.
     let _ = timeout(deadline, ssh.args(["-S", "none", "-T", ALIAS, "true"]).status()).await;
     let read = |name: &str| fs::read_to_string(path_of(name)).unwrap_or_default();
-    Ok(ScanResult { keys: read("keys"), log: read("log") })
+    Ok(KeyScanOutput { keys: read("keys"), log: read("log") })
 }
 
-fn dial_failure(address: &str, endpoint: &str, after: Duration, error: &io::Error) -> RemoteError {
+fn tcp_connect_error(address: &str, endpoint: &str, after: Duration, error: &io::Error) -> RemoteError {
     let host = address.to_owned();
     match error.kind() {
         io::ErrorKind::ConnectionRefused => RemoteError::ConnectionRefused { host, address: endpoint.into() },

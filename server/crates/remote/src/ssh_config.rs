@@ -51,7 +51,7 @@ fn proxy_command(jump_proxy: Option<&JumpProxy>) -> Result<String, RemoteError> 
 /// Returns the configuration for a key login to `target`. Fails with `HostKeyUnknown` if no key is pinned, and with
 /// `Invalid` if a value could inject a line.
 pub(crate) fn render(target: &Target, files: &ConfigFiles<'_>) -> Result<String, RemoteError> {
-    let (algorithms, idle) = (pinned_algorithms(target)?, IDLE_TIMEOUT_SECONDS.to_string());
+    let (algorithms, idle_timeout) = (pinned_algorithms(target)?, IDLE_TIMEOUT_SECONDS.to_string());
     let options = [
         ("StrictHostKeyChecking", "yes"),
         ("HostKeyAlgorithms", algorithms.as_str()),
@@ -63,7 +63,7 @@ pub(crate) fn render(target: &Target, files: &ConfigFiles<'_>) -> Result<String,
         // An unresponsive host is detected within 15 s.
         ("ServerAliveInterval", "5"),
         ("ServerAliveCountMax", "3"),
-        ("ControlPersist", idle.as_str()),
+        ("ControlPersist", idle_timeout.as_str()),
         ("PermitLocalCommand", "no"),
         ("EscapeChar", "none"),
         ("Ciphers", CIPHERS),
@@ -141,7 +141,7 @@ fn render_with_options(
     jump_proxy: Option<&JumpProxy>,
     options: &[(&str, &str)],
 ) -> Result<String, RemoteError> {
-    let (port, connect, proxy) =
+    let (port, connect_timeout, proxy) =
         (target.port.to_string(), CONNECT_TIMEOUT_SECONDS.to_string(), proxy_command(jump_proxy)?);
     let host_key_alias = host_key_alias(target);
     let common = [
@@ -153,7 +153,7 @@ fn render_with_options(
         ("GlobalKnownHostsFile", "/dev/null"),
         ("UpdateHostKeys", "no"),
         ("VerifyHostKeyDNS", "no"),
-        ("ConnectTimeout", connect.as_str()),
+        ("ConnectTimeout", connect_timeout.as_str()),
         ("ConnectionAttempts", "1"),
         ("ForwardAgent", "no"),
         ("ForwardX11", "no"),
@@ -229,8 +229,8 @@ fn pinned_algorithms(target: &Target) -> Result<String, RemoteError> {
 }
 
 fn checked_value(text: &str) -> Result<&str, RemoteError> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "._:-".contains(c);
-    if !text.is_empty() && text.chars().all(plain) && !text.starts_with('-') {
+    let is_allowed_char = |c: char| c.is_ascii_alphanumeric() || "._:-".contains(c);
+    if !text.is_empty() && text.chars().all(is_allowed_char) && !text.starts_with('-') {
         Ok(text)
     } else {
         Err(RemoteError::Invalid { message: format!("“{text}” is not a valid value in an SSH configuration") })
@@ -239,8 +239,8 @@ fn checked_value(text: &str) -> Result<&str, RemoteError> {
 
 /// ssh expands `%`, `~` and `${…}` in paths and splits at spaces, so the runtime directory must have none of them.
 pub(crate) fn checked_path(path: &Path) -> Result<&str, RemoteError> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
-    path.to_str().filter(|p| p.starts_with('/') && p.chars().all(plain)).ok_or_else(|| RemoteError::Invalid {
+    let is_allowed_char = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
+    path.to_str().filter(|p| p.starts_with('/') && p.chars().all(is_allowed_char)).ok_or_else(|| RemoteError::Invalid {
         message: format!("{} must be an absolute path of letters, digits and / . _ - only", path.display()),
     })
 }

@@ -20,7 +20,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-const FORWARD_DEADLINE: Duration = Duration::from_secs(20);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum TunnelTarget {
@@ -50,7 +50,7 @@ pub(crate) struct Tunnels {
     directory: PathBuf,
     open: Mutex<HashMap<TunnelTarget, Tunnel>>,
     /// The number of tunnels ever created, so that paths are never reused.
-    created: AtomicU32,
+    created_count: AtomicU32,
 }
 
 struct Tunnel {
@@ -70,18 +70,18 @@ impl Tunnel {
 struct TunnelState {
     /// The socket that ssh forwards, and the connection that it belongs to.
     forward: tokio::sync::Mutex<Option<(SharedConnection, PathBuf)>>,
-    problem: Mutex<Option<String>>,
+    last_error: Mutex<Option<String>>,
 }
 
 impl TunnelState {
-    fn set_problem(&self, problem: Option<String>) {
-        *self.problem.lock().unwrap_or_else(PoisonError::into_inner) = problem;
+    fn set_last_error(&self, last_error: Option<String>) {
+        *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = last_error;
     }
 }
 
 impl Tunnels {
     pub fn new(directory: PathBuf) -> Self {
-        Self { directory, open: Mutex::default(), created: AtomicU32::new(0) }
+        Self { directory, open: Mutex::default(), created_count: AtomicU32::new(0) }
     }
 
     pub fn close(&self) {
@@ -124,7 +124,7 @@ impl Host {
             // Errors are ignored, because a broken connection has no forwards left.
             let local = Socket::from(path.as_path());
             let closing = connection.close_port_forward(ForwardType::Local, local, target.socket());
-            let _ = timeout(FORWARD_DEADLINE, closing).await;
+            let _ = timeout(FORWARD_TIMEOUT, closing).await;
         }
     }
 
@@ -139,9 +139,10 @@ impl Host {
             return Ok(tunnel.path.clone());
         }
         // Use the host ID, which keeps the socket path short and unique. Host names can be long.
-        let number = self.tunnels.created.fetch_add(1, Ordering::Relaxed);
+        let number = self.tunnels.created_count.fetch_add(1, Ordering::Relaxed);
         let path = self.tunnels.directory.join(format!("{}-{number}", self.id()));
-        let listener = listen(&path).map_err(RemoteError::local(format!("cannot listen on {}", path.display())))?;
+        let listener =
+            bind_private_socket(&path).map_err(RemoteError::local(format!("cannot listen on {}", path.display())))?;
         let host = Arc::downgrade(self);
         let (shared_state, to) = (state.clone(), target.clone());
         let task = tokio::spawn(async move {
@@ -161,21 +162,21 @@ impl Host {
         self.last_tunnel_error(&TunnelTarget::Port(remote_host.to_owned(), remote_port))
     }
 
-    pub fn tunnel_to_socket_problem(&self, remote_path: &str) -> Option<String> {
+    pub fn last_socket_tunnel_error(&self, remote_path: &str) -> Option<String> {
         self.last_tunnel_error(&TunnelTarget::Socket(remote_path.to_owned()))
     }
 
     fn last_tunnel_error(&self, target: &TunnelTarget) -> Option<String> {
         let open = self.tunnels.lock();
         let tunnel = open.get(target)?;
-        tunnel.state.problem.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        tunnel.state.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     async fn relay(&self, mut local: UnixStream, state: &TunnelState, to: &TunnelTarget) {
-        let remote = match timeout(FORWARD_DEADLINE, self.dial(state, to)).await {
+        let remote = match timeout(FORWARD_TIMEOUT, self.dial(state, to)).await {
             Ok(Ok(remote)) => remote,
-            Ok(Err(error)) => return state.set_problem(Some(error.to_string())),
-            Err(_) => return state.set_problem(Some(format!("{}: the SSH tunnel timed out", self.name()))),
+            Ok(Err(error)) => return state.set_last_error(Some(error.to_string())),
+            Err(_) => return state.set_last_error(Some(format!("{}: the SSH tunnel timed out", self.name()))),
         };
         let (connection, mut remote) = remote;
         match copy_bidirectional(&mut local, &mut remote).await {
@@ -184,9 +185,9 @@ impl Host {
                     .0
                     .last_log_line_with("open failed")
                     .unwrap_or_else(|| "connection closed without a response".into());
-                state.set_problem(Some(format!("{}: {to}: {reason}", self.name())));
+                state.set_last_error(Some(format!("{}: {to}: {reason}", self.name())));
             }
-            _ => state.set_problem(None),
+            _ => state.set_last_error(None),
         }
     }
 
@@ -225,7 +226,7 @@ impl Host {
             if let Some((current, path)) = forward.as_ref().filter(|(c, _)| Arc::ptr_eq(&c.0, &connection.0)) {
                 return Ok((current.clone(), path.clone()));
             }
-            let path = connection.0.forward_path();
+            let path = connection.0.next_forward_path();
             let (local, remote) = (Socket::from(path.as_path()), to.socket());
             match connection.request_port_forward(ForwardType::Local, local, remote).await {
                 Ok(()) => {
@@ -247,7 +248,7 @@ impl Host {
     }
 }
 
-fn listen(path: &Path) -> io::Result<UnixListener> {
+fn bind_private_socket(path: &Path) -> io::Result<UnixListener> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

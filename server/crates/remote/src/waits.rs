@@ -2,7 +2,7 @@
 //!
 //! The record is task-local, so callers pass nothing down. It includes joined futures, but not spawned tasks.
 
-use quorate_domain::operations::planning::{PlanningWaits, WaitKind};
+use quorate_domain::operations::planning::{PendingPlanningHosts, SshWaitKind};
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,7 +12,7 @@ tokio::task_local! {
 
 /// The pending SSH calls of the futures that run in [`Self::observe`]. Clones share their state.
 #[derive(Clone, Default)]
-pub struct HostWaits(Arc<Mutex<Vec<(WaitKind, String)>>>);
+pub struct HostWaits(Arc<Mutex<Vec<(SshWaitKind, String)>>>);
 
 impl HostWaits {
     /// Runs `work`, and records its SSH calls while they are pending.
@@ -20,8 +20,8 @@ impl HostWaits {
         CURRENT_WAITS.scope(self, work)
     }
 
-    pub fn pending(&self) -> PlanningWaits {
-        PlanningWaits::new(&self.calls())
+    pub fn pending(&self) -> PendingPlanningHosts {
+        PendingPlanningHosts::new(&self.calls())
     }
 
     /// Whether a clone, an observed future or a pending call still refers to this record.
@@ -29,7 +29,7 @@ impl HostWaits {
         Arc::strong_count(&self.0) > 1
     }
 
-    fn calls(&self) -> MutexGuard<'_, Vec<(WaitKind, String)>> {
+    fn calls(&self) -> MutexGuard<'_, Vec<(SshWaitKind, String)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -37,12 +37,12 @@ impl HostWaits {
 /// A pending call. Dropping it ends the wait, also when the call is cancelled.
 pub(crate) struct Wait {
     waits: HostWaits,
-    call: (WaitKind, String),
+    call: (SshWaitKind, String),
 }
 
 impl Wait {
     /// Returns `None` outside [`HostWaits::observe`].
-    pub(crate) fn begin(kind: WaitKind, host: &str) -> Option<Self> {
+    pub(crate) fn begin(kind: SshWaitKind, host: &str) -> Option<Self> {
         let waits = CURRENT_WAITS.try_with(HostWaits::clone).ok()?;
         let call = (kind, host.to_owned());
         waits.calls().push(call.clone());
@@ -68,16 +68,16 @@ mod tests {
     fn host_is_pending_until_its_last_call_ends_or_is_cancelled() {
         let waits = HostWaits::default();
         let mut work = Box::pin(waits.clone().observe(async {
-            let _slow = Wait::begin(WaitKind::Command, "db1");
-            drop(Wait::begin(WaitKind::Command, "db1"));
-            drop(Wait::begin(WaitKind::Connection, "db2"));
+            let _slow = Wait::begin(SshWaitKind::Command, "db1");
+            drop(Wait::begin(SshWaitKind::Command, "db1"));
+            drop(Wait::begin(SshWaitKind::Connection, "db2"));
             std::future::pending::<()>().await;
         }));
         assert!(work.as_mut().now_or_never().is_none());
-        assert!(Wait::begin(WaitKind::Command, "db3").is_none(), "other tasks are not recorded");
-        assert_eq!(waits.pending(), PlanningWaits::new(&[(WaitKind::Command, "db1".to_owned())]));
+        assert!(Wait::begin(SshWaitKind::Command, "db3").is_none(), "other tasks are not recorded");
+        assert_eq!(waits.pending(), PendingPlanningHosts::new(&[(SshWaitKind::Command, "db1".to_owned())]));
         assert!(waits.is_in_use());
         drop(work);
-        assert_eq!((waits.pending(), waits.is_in_use()), (PlanningWaits::default(), false));
+        assert_eq!((waits.pending(), waits.is_in_use()), (PendingPlanningHosts::default(), false));
     }
 }

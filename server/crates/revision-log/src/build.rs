@@ -32,17 +32,17 @@ fn short_hash(bytes: &[u8]) -> [u8; 16] {
 }
 
 impl History {
-    /// Calls `describe` for each row up to `revision`, and returns the results for the rows that are live there.
-    fn live_rows<T>(&mut self, revision: u64, mut describe: impl FnMut(&Row<'_>) -> T) -> io::Result<Vec<T>> {
-        self.require(revision, revision)?;
+    /// Calls `map_row` for each row up to `revision`, and returns the results for the rows that are live there.
+    fn live_rows<T>(&mut self, revision: u64, mut map_row: impl FnMut(&Row<'_>) -> T) -> io::Result<Vec<T>> {
+        self.require_revisions(revision, revision)?;
         let mut live = HashMap::new();
         self.scan(revision, |row| {
-            let (description, head) = (describe(row), decode::<KeyAndLease>(row.key_value)?);
+            let (mapped_row, key_and_lease) = (map_row(row), decode::<KeyAndLease>(row.key_value)?);
             // A restore with `--bump-revision` leaves a row without a key.
-            if row.is_delete() || head.key.is_empty() {
-                live.remove(&short_hash(&head.key));
+            if row.is_delete() || key_and_lease.key.is_empty() {
+                live.remove(&short_hash(&key_and_lease.key));
             } else {
-                live.insert(short_hash(&head.key), description);
+                live.insert(short_hash(&key_and_lease.key), mapped_row);
             }
             Ok(())
         })?;

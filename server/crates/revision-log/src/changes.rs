@@ -39,7 +39,7 @@ pub struct ChangedKeys {
     pub last_checked_revision: u64,
 }
 
-fn add(counts: &mut BTreeMap<Vec<u8>, ChangeCount>, key: &[u8], revision: JsonU64, deleted: bool) {
+fn count_change(counts: &mut BTreeMap<Vec<u8>, ChangeCount>, key: &[u8], revision: JsonU64, deleted: bool) {
     let new = || ChangeCount { first_revision: revision, ..ChangeCount::default() };
     let count = counts.entry(key.to_vec()).or_insert_with(new);
     count.last_revision = revision;
@@ -58,7 +58,7 @@ fn most_changed(counts: BTreeMap<Vec<u8>, ChangeCount>) -> Vec<ChangeCount> {
 impl History {
     /// Counts the changes under `prefix`.
     pub fn summary(&mut self, from: u64, to: u64, prefix: &[u8]) -> io::Result<ChangeSummary> {
-        self.require(from.saturating_sub(1), to)?;
+        self.require_revisions(from.saturating_sub(1), to)?;
         let (mut keys, mut prefixes) = (BTreeMap::new(), BTreeMap::new());
         self.scan(to, |row| {
             if row.revision < from {
@@ -66,10 +66,15 @@ impl History {
             }
             let key = decode::<KeyAndLease>(row.key_value)?.key;
             if let Some(rest) = key.strip_prefix(prefix) {
-                add(&mut keys, &key, JsonU64(row.revision), row.is_delete());
+                count_change(&mut keys, &key, JsonU64(row.revision), row.is_delete());
                 // Skip the first byte, so that a leading slash is not a level of its own.
                 if let Some(slash) = rest.iter().skip(1).position(|byte| *byte == b'/') {
-                    add(&mut prefixes, &key[..prefix.len() + slash + 2], JsonU64(row.revision), row.is_delete());
+                    count_change(
+                        &mut prefixes,
+                        &key[..prefix.len() + slash + 2],
+                        JsonU64(row.revision),
+                        row.is_delete(),
+                    );
                 }
             }
             Ok(())
@@ -83,16 +88,21 @@ impl History {
         })
     }
 
-    /// Returns each key that the range changed and that `selects` accepts.
-    pub fn changed_keys(&mut self, from: u64, to: u64, selects: impl Fn(&[u8]) -> bool) -> io::Result<ChangedKeys> {
-        self.require(from.saturating_sub(1), to)?;
+    /// Returns each key that the range changed and that `includes_key` accepts.
+    pub fn changed_keys(
+        &mut self,
+        from: u64,
+        to: u64,
+        includes_key: impl Fn(&[u8]) -> bool,
+    ) -> io::Result<ChangedKeys> {
+        self.require_revisions(from.saturating_sub(1), to)?;
         let mut keys = BTreeMap::<Vec<u8>, ChangedKey>::new();
         self.scan(u64::MAX, |row| {
             if row.revision >= from {
                 let key = decode::<KeyAndLease>(row.key_value)?.key;
                 if row.revision > to {
                     keys.entry(key).and_modify(|changed| changed.changed_later = true);
-                } else if selects(&key) {
+                } else if includes_key(&key) {
                     keys.entry(key).or_default();
                 }
             }

@@ -44,8 +44,8 @@ pub struct History {
     pub(crate) base: Option<Reader<File>>,
     /// Holds the verified segments, so that each pass reads them locally, one at a time.
     spool: File,
-    segment_bytes: Vec<usize>,
-    compacted: u64,
+    segment_sizes: Vec<usize>,
+    compaction_revision: u64,
     last: u64,
     /// The digest of the last revision; empty if unknown.
     digest: Vec<u8>,
@@ -55,15 +55,24 @@ impl History {
     /// Starts after `revision`, without a base snapshot. Such a history supports only [`Self::summary`]. `spool` is an
     /// empty scratch file.
     pub fn after(revision: u64, spool: File) -> Self {
-        Self { base: None, spool, segment_bytes: Vec::new(), compacted: revision, last: revision, digest: Vec::new() }
+        Self {
+            base: None,
+            spool,
+            segment_sizes: Vec::new(),
+            compaction_revision: revision,
+            last: revision,
+            digest: Vec::new(),
+        }
     }
 
     /// Starts with the history inside the snapshot `base`.
     pub fn open(base: File, spool: File) -> io::Result<Self> {
-        let (mut base, mut compacted) = (Reader::open(base)?, 0);
+        let (mut base, mut compaction_revision) = (Reader::open(base)?, 0);
         base.scan(META_BUCKET, |key, value| {
             if COMPACTION_KEYS.contains(&key) {
-                compacted = parse_revision(value).ok_or_else(|| invalid("invalid compaction revision"))?.max(compacted);
+                compaction_revision = parse_revision(value)
+                    .ok_or_else(|| invalid("invalid compaction revision"))?
+                    .max(compaction_revision);
             } else if key == b"storageVersion"
                 && !SUPPORTED_STORAGE_VERSIONS.iter().any(|known| value.starts_with(known))
             {
@@ -72,7 +81,7 @@ impl History {
             }
             Ok(true)
         })?;
-        let mut history = Self { base: Some(base), ..Self::after(compacted, spool) };
+        let mut history = Self { base: Some(base), ..Self::after(compaction_revision, spool) };
         let mut last = Revision::default();
         history.scan(u64::MAX, |row| {
             if row.revision != last.number {
@@ -82,9 +91,9 @@ impl History {
             last.events.push(row.event());
             Ok(())
         })?;
-        history.last = last.number.max(compacted).max(1);
+        history.last = last.number.max(compaction_revision).max(1);
         // Compaction can remove some rows of the revision that it compacts to.
-        if last.number > compacted {
+        if last.number > compaction_revision {
             history.digest = last.digest();
         }
         Ok(history)
@@ -118,15 +127,18 @@ impl History {
         let bytes = segment.encode_to_vec();
         self.spool.seek(SeekFrom::End(0))?;
         self.spool.write_all(&bytes)?;
-        self.segment_bytes.push(bytes.len());
+        self.segment_sizes.push(bytes.len());
         (self.last, self.digest) = (last.number, last.digest());
         Ok(())
     }
 
     /// Fails unless all revisions from `from` to `to` are present.
-    pub(crate) fn require(&self, from: u64, to: u64) -> io::Result<()> {
-        if from < self.compacted {
-            return Err(invalid(format!("revision {from} is compacted; the oldest revision is {}", self.compacted)));
+    pub(crate) fn require_revisions(&self, from: u64, to: u64) -> io::Result<()> {
+        if from < self.compaction_revision {
+            return Err(invalid(format!(
+                "revision {from} is compacted; the oldest revision is {}",
+                self.compaction_revision
+            )));
         }
         if to > self.last {
             return Err(invalid(format!("revision {to} is missing; the last revision is {}", self.last)));
@@ -148,7 +160,7 @@ impl History {
         }
         self.spool.rewind()?;
         let mut buffer = Vec::new();
-        for bytes in &self.segment_bytes {
+        for bytes in &self.segment_sizes {
             buffer.resize(*bytes, 0);
             self.spool.read_exact(&mut buffer)?;
             let Segment { revisions, lease_ttls, .. } = decode::<Segment>(&buffer)?;
@@ -167,7 +179,7 @@ impl History {
 
     /// Passes each revision from `from` on to `emit`, without a receipt time.
     pub fn replay(&mut self, from: u64, mut emit: impl FnMut(Revision) -> io::Result<()>) -> io::Result<()> {
-        self.require(from, from)?;
+        self.require_revisions(from, from)?;
         let mut current = Revision::default();
         self.scan(u64::MAX, |row| {
             if row.revision != current.number && !current.events.is_empty() {

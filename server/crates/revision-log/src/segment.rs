@@ -56,7 +56,7 @@ impl Event {
 
     /// The ID of the key's lease, if it has one.
     pub fn lease(&self) -> Option<i64> {
-        decode::<KeyAndLease>(&self.key_value).ok().map(|head| head.lease).filter(|lease| *lease != 0)
+        decode::<KeyAndLease>(&self.key_value).ok().map(|key_and_lease| key_and_lease.lease).filter(|lease| *lease != 0)
     }
 }
 

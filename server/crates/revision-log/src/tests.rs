@@ -36,7 +36,7 @@ fn segment(from: u64, to: u64) -> Segment {
     Segment { timeline: TIMELINE.into(), previous_digest, revisions: revisions(from, to), lease_ttls }
 }
 
-fn base(to: u64, meta: &[(&str, Vec<u8>)]) -> io::Result<History> {
+fn history_from_snapshot(to: u64, meta: &[(&str, Vec<u8>)]) -> io::Result<History> {
     let mut writer = Writer::new(tempfile()?)?;
     for revision in revisions(2, to) {
         for (index, event) in revision.events.iter().enumerate() {
@@ -54,8 +54,8 @@ fn base(to: u64, meta: &[(&str, Vec<u8>)]) -> io::Result<History> {
 }
 
 /// A base at revision 3, and segments that overlap the base and each other.
-fn recorded() -> History {
-    let mut history = base(3, &[]).unwrap();
+fn history_with_segments() -> History {
+    let mut history = history_from_snapshot(3, &[]).unwrap();
     for (from, to) in [(2, 2), (3, 5), (5, 6), (7, 7)] {
         history.append(TIMELINE, &segment(from, to).to_file()).unwrap();
     }
@@ -68,7 +68,7 @@ fn build(history: &mut History, revision: u64) -> io::Result<File> {
     Ok(out)
 }
 
-fn entries(file: &File, bucket: &[u8]) -> Vec<(Vec<u8>, Vec<u8>)> {
+fn bucket_entries(file: &File, bucket: &[u8]) -> Vec<(Vec<u8>, Vec<u8>)> {
     let (mut reader, mut found) = (Reader::open(file).unwrap(), Vec::new());
     let collect = reader.scan(bucket, |key, value| {
         found.push((key.to_vec(), value.to_vec()));
@@ -110,7 +110,7 @@ fn any_damage_to_a_segment_is_detected() {
 
 #[test]
 fn segment_with_missing_revisions_or_from_another_timeline_is_rejected() {
-    let append = |segment: Segment| base(3, &[]).unwrap().append(TIMELINE, &segment.to_file());
+    let append = |segment: Segment| history_from_snapshot(3, &[]).unwrap().append(TIMELINE, &segment.to_file());
     assert_fails(append(segment(6, 7)), "revisions 4 to 5 are missing");
     assert_fails(append(Segment { timeline: "tl-b".into(), ..segment(4, 5) }), "another timeline");
     assert_fails(append(Segment { previous_digest: vec![1], ..segment(4, 5) }), "another history");
@@ -126,10 +126,10 @@ fn segment_with_missing_revisions_or_from_another_timeline_is_rejected() {
 fn built_snapshot_equals_a_snapshot_taken_at_that_revision() {
     let mut fingerprints = Vec::new();
     for revision in 1..=7 {
-        let expected = base(revision, &[]).unwrap().fingerprint(revision).unwrap();
+        let expected = history_from_snapshot(revision, &[]).unwrap().fingerprint(revision).unwrap();
         assert!(!fingerprints.contains(&expected));
         fingerprints.push(expected);
-        for mut source in [recorded(), base(7, &[]).unwrap()] {
+        for mut source in [history_with_segments(), history_from_snapshot(7, &[]).unwrap()] {
             let mut built = History::open(build(&mut source, revision).unwrap(), tempfile().unwrap()).unwrap();
             assert_eq!((built.last_revision(), built.fingerprint(revision).unwrap()), (revision, expected));
             assert_fails(built.fingerprint(revision - 1), "is compacted");
@@ -139,8 +139,8 @@ fn built_snapshot_equals_a_snapshot_taken_at_that_revision() {
 
 #[test]
 fn built_snapshot_has_existing_keys_tombstones_of_its_last_revision_and_a_checksum() {
-    let mut file = build(&mut recorded(), 5).unwrap();
-    let keys: Vec<Vec<u8>> = entries(&file, b"key").into_iter().map(|(key, _)| key).collect();
+    let mut file = build(&mut history_with_segments(), 5).unwrap();
+    let keys: Vec<Vec<u8>> = bucket_entries(&file, b"key").into_iter().map(|(key, _)| key).collect();
     assert_eq!(keys, [row_key(3, 1, false), row_key(5, 0, true), row_key(5, 1, true)]);
     let mut bytes = Vec::new();
     file.rewind().unwrap();
@@ -152,7 +152,7 @@ fn built_snapshot_has_existing_keys_tombstones_of_its_last_revision_and_a_checks
 #[test]
 fn rebuilt_database_has_only_leases_attached_to_existing_keys() {
     let leases = |revision: u64| -> Vec<(i64, i64)> {
-        let stored = entries(&build(&mut recorded(), revision).unwrap(), b"lease");
+        let stored = bucket_entries(&build(&mut history_with_segments(), revision).unwrap(), b"lease");
         stored.iter().map(|(_, value)| decode::<Lease>(value).unwrap()).map(|lease| (lease.id, lease.ttl)).collect()
     };
     assert_eq!(leases(4), [(7, 15), (8, 300)]);
@@ -162,16 +162,16 @@ fn rebuilt_database_has_only_leases_attached_to_existing_keys() {
 
 #[test]
 fn unavailable_revisions_and_unknown_storage_versions_are_refused() {
-    assert_fails(build(&mut recorded(), 8), "revision 8 is missing");
-    let mut compacting = base(7, &[("scheduledCompactRev", row_key(5, 0, false))]).unwrap();
+    assert_fails(build(&mut history_with_segments(), 8), "revision 8 is missing");
+    let mut compacting = history_from_snapshot(7, &[("scheduledCompactRev", row_key(5, 0, false))]).unwrap();
     assert_fails(build(&mut compacting, 4), "revision 4 is compacted");
     assert_fails(compacting.changed_keys(5, 6, |_| true), "revision 4 is compacted");
-    assert_fails(base(7, &[("storageVersion", b"3.8.0".to_vec())]), "storage version 3.8.0");
+    assert_fails(history_from_snapshot(7, &[("storageVersion", b"3.8.0".to_vec())]), "storage version 3.8.0");
 }
 
 #[test]
 fn revision_log_and_snapshot_history_report_the_same_changes() {
-    for mut history in [recorded(), base(7, &[]).unwrap()] {
+    for mut history in [history_with_segments(), history_from_snapshot(7, &[]).unwrap()] {
         let summary = history.summary(4, 6, b"").unwrap();
         assert_eq!((summary.puts.0, summary.deletes.0, summary.changed_keys.0), (2, 3, 3));
         let prefixes: Vec<String> = summary.prefixes.iter().map(|count| count.key.to_string()).collect();

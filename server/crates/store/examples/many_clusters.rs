@@ -6,7 +6,7 @@ use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::history::Sample;
 use quorate_domain::{ClusterId, Timestamp};
-use quorate_store::{HISTORY_FILE, MasterKey, MetricStore, Store};
+use quorate_store::{METRICS_DATABASE_FILE, MasterKey, MetricStore, Store};
 use std::env;
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -39,7 +39,7 @@ fn record(n: u32, urls: &[String]) -> ClusterRecord {
 }
 
 /// Saves and prunes 31 days of samples hour by hour, and returns the size of the file.
-async fn fill_history(dir: &Path, cluster: &ClusterRecord, now: i64) -> Result<u64, Box<dyn Error>> {
+async fn fill_metric_history(dir: &Path, cluster: &ClusterRecord, now: i64) -> Result<u64, Box<dyn Error>> {
     let history = MetricStore::open(dir).await?;
     for hour in (0..31 * 24).rev() {
         let mut samples = Vec::new();
@@ -61,7 +61,7 @@ async fn fill_history(dir: &Path, cluster: &ClusterRecord, now: i64) -> Result<u
         history.prune(Timestamp(now - hour * 3_600_000)).await?;
     }
     history.close().await;
-    Ok(std::fs::metadata(dir.join(HISTORY_FILE))?.len())
+    Ok(std::fs::metadata(dir.join(METRICS_DATABASE_FILE))?.len())
 }
 
 #[tokio::main]
@@ -82,7 +82,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     tx.commit().await?;
     store.close().await;
     let first = record(0, &urls);
-    let bytes = fill_history(&dir, &first, now.parse()?).await?;
+    let bytes = fill_metric_history(&dir, &first, now.parse()?).await?;
     println!("{}", serde_json::json!({"charted": first.id, "history_bytes": bytes}));
     Ok(())
 }

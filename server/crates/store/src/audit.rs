@@ -10,7 +10,7 @@ pub use cursors::AuditCursor;
 pub use search::AuditRedaction;
 
 use crate::database::cells::RowExt;
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
 use chain::{ChainVerifier, HASH_FORMAT};
 use quorate_domain::Timestamp;
@@ -22,7 +22,7 @@ const READ_ACTION: &str = "reading the audit log";
 const WRITE_ACTION: &str = "writing the audit log";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewAudit {
+pub struct NewAuditEntry {
     pub at: Timestamp,
     pub actor: String,
     pub source: String,
@@ -58,7 +58,7 @@ fn select_batch_after(after: i64) -> Query {
 }
 
 /// The highest sequence number that was ever assigned, including those of deleted rows.
-async fn highest_seq(db: &mut impl Db) -> Result<i64> {
+async fn highest_seq(db: &mut impl RowReader) -> Result<i64> {
     let query = sqlx::query(
         "SELECT max(COALESCE((SELECT seq FROM sqlite_sequence WHERE name = 'audit'), 0),
              COALESCE((SELECT max(seq) FROM audit), 0)) AS seq",
@@ -66,7 +66,7 @@ async fn highest_seq(db: &mut impl Db) -> Result<i64> {
     db.optional(query, READ_ACTION).await?.map_or(Ok(0), |row| row.cell("seq"))
 }
 
-async fn newest_entry(db: &mut impl Db) -> Result<Option<(i64, Option<String>)>> {
+async fn newest_entry(db: &mut impl RowReader) -> Result<Option<(i64, Option<String>)>> {
     let query = sqlx::query("SELECT seq, hash FROM audit ORDER BY seq DESC LIMIT 1");
     db.optional(query, READ_ACTION).await?.map(|row| Ok((row.cell("seq")?, row.cell("hash")?))).transpose()
 }
@@ -108,25 +108,25 @@ impl Store {
             return Ok(());
         }
         let mut tx = self.begin().await?;
-        tx.chain_head_hash(now).await?;
+        tx.backfill_and_get_head_hash(now).await?;
         tx.commit().await
     }
 }
 
 impl Tx {
     /// Appends an entry and returns its sequence number. If this fails, the transaction must not be committed.
-    pub async fn insert_audit(&mut self, new: &NewAudit) -> Result<i64> {
-        let previous_hash = self.chain_head_hash(new.at).await?;
+    pub async fn insert_audit(&mut self, new: &NewAuditEntry) -> Result<i64> {
+        let previous_hash = self.backfill_and_get_head_hash(new.at).await?;
         Ok(self.append_audit(new, &previous_hash).await?.seq)
     }
 
-    async fn chain_head_hash(&mut self, now: Timestamp) -> Result<String> {
+    async fn backfill_and_get_head_hash(&mut self, now: Timestamp) -> Result<String> {
         match newest_entry(self).await? {
             None => Ok(String::new()),
             Some((_, Some(hash))) => Ok(hash),
             Some((last, None)) => {
                 let previous_hash = self.backfill_hashes().await?;
-                let entry = NewAudit {
+                let entry = NewAuditEntry {
                     at: now,
                     actor: "console".into(),
                     source: String::new(),
@@ -163,7 +163,7 @@ impl Tx {
         }
     }
 
-    async fn append_audit(&mut self, new: &NewAudit, previous_hash: &str) -> Result<AuditEvent> {
+    async fn append_audit(&mut self, new: &NewAuditEntry, previous_hash: &str) -> Result<AuditEvent> {
         let mut row = AuditEvent {
             seq: highest_seq(self).await? + 1,
             at: new.at,

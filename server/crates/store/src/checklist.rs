@@ -1,7 +1,7 @@
 //! The state of the setup checklist.
 
 use crate::database::cells::RowExt;
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, Tx};
 use quorate_domain::checklist::Checklist;
 

@@ -6,7 +6,7 @@ pub(crate) mod fleet;
 pub(crate) mod revision_marks;
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode};
 use quorate_domain::etcd::version::Version;
@@ -46,11 +46,11 @@ fn cluster_from_row(row: &SqliteRow) -> Result<ClusterRecord> {
     })
 }
 
-async fn fetch_all(db: &mut impl Db) -> Result<Vec<ClusterRecord>> {
+async fn fetch_all(db: &mut impl RowReader) -> Result<Vec<ClusterRecord>> {
     db.all(select!("ORDER BY name"), READ_ACTION).await?.iter().map(cluster_from_row).collect()
 }
 
-async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<ClusterRecord>> {
+async fn fetch_optional(db: &mut impl RowReader, query: Query) -> Result<Option<ClusterRecord>> {
     db.optional(query, READ_ACTION).await?.as_ref().map(cluster_from_row).transpose()
 }
 
@@ -171,13 +171,14 @@ impl Tx {
         let query =
             sqlx::query("UPDATE clusters SET quota = coalesce(?, quota), token = coalesce(?, token) WHERE id = ?");
         let query = query.bind(quota.map(|quota| quota.to_string())).bind(token).bind(id.as_str());
-        self.execute_one(query, "changing a cluster", || StoreError::not_found("cluster", id)).await
+        self.execute_expecting_change(query, "changing a cluster", || StoreError::not_found("cluster", id)).await
     }
 
     pub async fn set_cluster_version(&mut self, id: &ClusterId, version: Version) -> Result<()> {
         let query = sqlx::query("UPDATE clusters SET version = ? WHERE id = ?");
         let query = query.bind(version.to_string()).bind(id.as_str());
-        self.execute_one(query, "changing a cluster's version", || StoreError::not_found("cluster", id)).await
+        self.execute_expecting_change(query, "changing a cluster's version", || StoreError::not_found("cluster", id))
+            .await
     }
 
     /// Sets the connection mode, and the credentials unless they are `None`.
@@ -190,7 +191,8 @@ impl Tx {
         let query = sqlx::query("UPDATE clusters SET reach = ?, access = coalesce(?, access) WHERE id = ?");
         let query =
             query.bind(cells::variant_name("reach", &mode)?).bind(access.map(SecretId::as_str)).bind(id.as_str());
-        self.execute_one(query, "changing a cluster's connection", || StoreError::not_found("cluster", id)).await
+        self.execute_expecting_change(query, "changing a cluster's connection", || StoreError::not_found("cluster", id))
+            .await
     }
 
     /// Unregisters a cluster for the operation that locks it. A missing cluster is not an error. Key rules and notes
@@ -201,24 +203,27 @@ impl Tx {
         }
         self.delete_open_approvals_of(id).await?;
         let query = sqlx::query("DELETE FROM clusters WHERE id = ?").bind(id.as_str());
-        self.execute_one(query, "rolling back a cluster registration", || StoreError::not_found("cluster", id)).await
+        self.execute_expecting_change(query, "rolling back a cluster registration", || {
+            StoreError::not_found("cluster", id)
+        })
+        .await
     }
 
     /// Permanently deletes a cluster with its members, events, notes and key rules. Its operations and audit entries
     /// are kept, and the hosts are not changed. Fails with `Locked` if the cluster has an unfinished operation.
     pub async fn delete_cluster(&mut self, id: &ClusterId) -> Result<()> {
         let record = self.cluster(id).await?.ok_or_else(|| StoreError::not_found("cluster", id))?;
-        if let Some(holder) = self.claim_of_cluster(Some(id), &record.name).await? {
+        if let Some(holder) = self.cluster_lock_holder(Some(id), &record.name).await? {
             return Err(StoreError::Locked { holder, object: format!("cluster {}", record.name) });
         }
         self.savepoint().await?;
         let result = async {
             self.delete_key_rules_of(id).await?;
-            self.delete_notes_of(id).await?;
+            self.delete_cluster_notes(id).await?;
             self.delete_certificates(id).await?;
             self.delete_open_approvals_of(id).await?;
             let query = sqlx::query("DELETE FROM clusters WHERE id = ?").bind(id.as_str());
-            self.execute_one(query, "removing a cluster", || StoreError::not_found("cluster", id)).await
+            self.execute_expecting_change(query, "removing a cluster", || StoreError::not_found("cluster", id)).await
         }
         .await;
         self.end_savepoint(result).await

@@ -34,7 +34,7 @@ pub enum StoreError {
     NotFound { object: String },
     /// The entry is not valid after the current end of the operation's log. Nothing was written.
     #[error("invalid log entry for operation {operation}: {reason}")]
-    IllegalOrder { operation: OperationId, reason: String },
+    InvalidLogTransition { operation: OperationId, reason: String },
     /// The database contains data that this release cannot read.
     #[error("invalid data in the database: {detail}")]
     Corrupt { detail: String },
@@ -132,7 +132,7 @@ impl StoreError {
             };
         };
         match error.kind() {
-            ErrorKind::UniqueViolation => return unique_violation(error.message()),
+            ErrorKind::UniqueViolation => return unique_violation_error(error.message()),
             ErrorKind::ForeignKeyViolation => {
                 return Self::NotFound { object: "referenced record".into() };
             }
@@ -166,14 +166,14 @@ impl StoreError {
             Self::Conflict { .. }
                 | Self::Locked { .. }
                 | Self::NotFound { .. }
-                | Self::IllegalOrder { .. }
+                | Self::InvalidLogTransition { .. }
                 | Self::Corrupt { .. }
                 | Self::Decrypt { .. }
         )
     }
 }
 
-fn unique_violation(message: &str) -> StoreError {
+fn unique_violation_error(message: &str) -> StoreError {
     let columns = message.rsplit(": ").next().unwrap_or(message);
     let first = columns.split(',').next().unwrap_or(columns).trim();
     match UNIQUE_VIOLATION_MESSAGES.iter().find(|(column, ..)| first.starts_with(column)) {

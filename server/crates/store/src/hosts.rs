@@ -7,7 +7,7 @@ pub(crate) mod ssh_keys;
 pub(crate) mod tasks;
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::hosts::{Contact, Elevation, HostFacts, HostSummary, Trust, jump};
 use quorate_domain::{ClusterId, HostId, SecretId, SshKeyId, Timestamp};
@@ -15,7 +15,7 @@ use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostAddress {
+pub struct HostConnectionSettings {
     pub name: String,
     pub address: String,
     pub port: u16,
@@ -64,11 +64,11 @@ fn host_from_row(row: &SqliteRow) -> Result<HostSummary> {
     })
 }
 
-async fn fetch_all(db: &mut impl Db) -> Result<Vec<HostSummary>> {
+async fn fetch_all(db: &mut impl RowReader) -> Result<Vec<HostSummary>> {
     db.all(select!("ORDER BY name"), READ_ACTION).await?.iter().map(host_from_row).collect()
 }
 
-async fn fetch_by_id(db: &mut impl Db, id: &HostId) -> Result<Option<HostSummary>> {
+async fn fetch_by_id(db: &mut impl RowReader, id: &HostId) -> Result<Option<HostSummary>> {
     db.optional(select!("WHERE id = ?").bind(id.as_str()), READ_ACTION).await?.as_ref().map(host_from_row).transpose()
 }
 
@@ -87,7 +87,7 @@ impl Store {
         fetch_by_id(&mut self.reader(), id).await
     }
 
-    pub async fn host_password(&self, id: &HostId) -> Result<Option<SecretString>> {
+    pub async fn host_sudo_password(&self, id: &HostId) -> Result<Option<SecretString>> {
         let query = sqlx::query("SELECT sudo_secret FROM hosts WHERE id = ? AND sudo_secret IS NOT NULL");
         match self.reader().optional(query.bind(id.as_str()), READ_ACTION).await? {
             Some(row) => self.secret(&row.parsed("sudo_secret")?, &password_purpose(id)).await,
@@ -132,7 +132,7 @@ impl Tx {
 
     /// Updates a host's connection settings. The caller must update its trust if needed. Fails with `Conflict` on
     /// `name` or `target`.
-    pub async fn edit_host(&mut self, id: &HostId, settings: &HostAddress) -> Result<()> {
+    pub async fn edit_host(&mut self, id: &HostId, settings: &HostConnectionSettings) -> Result<()> {
         let query = sqlx::query(
             "UPDATE hosts SET name = ?, address = ?, port = ?, login = ?, jump = ?, login_key = ?, elevation = ? WHERE id = ?",
         )
@@ -143,49 +143,49 @@ impl Tx {
         .bind(settings.jump.as_ref().map(HostId::as_str))
         .bind(settings.key.as_ref().map(SshKeyId::as_str))
         .bind(cells::variant_name("elevation", &settings.elevation)?);
-        self.update_host(id, query).await
+        self.execute_on_host(id, query).await
     }
 
     pub async fn set_host_labels(&mut self, id: &HostId, labels: &[String]) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET labels = ? WHERE id = ?").bind(cells::json("labels", &labels)?);
-        self.update_host(id, query).await
+        self.execute_on_host(id, query).await
     }
 
     pub async fn set_host_trust(&mut self, id: &HostId, trust: &Trust) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET trust = ? WHERE id = ?").bind(cells::json("trust", trust)?);
-        self.update_host(id, query).await
+        self.execute_on_host(id, query).await
     }
 
     /// Stores the result of the last connection attempt.
     pub async fn set_host_contact(&mut self, id: &HostId, contact: &Contact) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET contact = ? WHERE id = ?").bind(cells::json("contact", contact)?);
-        self.update_host(id, query).await
+        self.execute_on_host(id, query).await
     }
 
     pub async fn set_host_facts(&mut self, id: &HostId, facts: Option<&HostFacts>) -> Result<()> {
         let facts = facts.map(|facts| cells::json("facts", facts)).transpose()?;
-        self.update_host(id, sqlx::query("UPDATE hosts SET facts = ? WHERE id = ?").bind(facts)).await
+        self.execute_on_host(id, sqlx::query("UPDATE hosts SET facts = ? WHERE id = ?").bind(facts)).await
     }
 
     /// Deletes the current sudo password, and stores the new one, if any, encrypted under a new ID.
-    pub async fn set_host_password(
+    pub async fn set_host_sudo_password(
         &mut self,
         id: &HostId,
         password: Option<(SecretId, &SecretString)>,
         now: Timestamp,
     ) -> Result<()> {
         self.savepoint().await?;
-        let result = self.replace_password(id, password, now).await;
+        let result = self.replace_sudo_password(id, password, now).await;
         self.end_savepoint(result).await
     }
 
-    async fn replace_password(
+    async fn replace_sudo_password(
         &mut self,
         id: &HostId,
         password: Option<(SecretId, &SecretString)>,
         now: Timestamp,
     ) -> Result<()> {
-        self.delete_password(id).await?;
+        self.delete_sudo_password(id).await?;
         let secret = match password {
             Some((secret, value)) => {
                 self.put_secret(&secret, &password_purpose(id), value, now).await?;
@@ -194,7 +194,7 @@ impl Tx {
             None => None,
         };
         let query = sqlx::query("UPDATE hosts SET sudo_secret = ? WHERE id = ?");
-        self.update_host(id, query.bind(secret.as_ref().map(SecretId::as_str))).await
+        self.execute_on_host(id, query.bind(secret.as_ref().map(SecretId::as_str))).await
     }
 
     /// Deletes a host's record and its sudo password. Nothing is changed on the machine.
@@ -218,20 +218,21 @@ impl Tx {
         }
         self.savepoint().await?;
         let result = async {
-            self.delete_password(id).await?;
-            self.update_host(id, sqlx::query("DELETE FROM hosts WHERE id = ?")).await
+            self.delete_sudo_password(id).await?;
+            self.execute_on_host(id, sqlx::query("DELETE FROM hosts WHERE id = ?")).await
         }
         .await;
         self.end_savepoint(result).await
     }
 
-    async fn delete_password(&mut self, id: &HostId) -> Result<()> {
+    async fn delete_sudo_password(&mut self, id: &HostId) -> Result<()> {
         let query = sqlx::query("DELETE FROM secrets WHERE id = (SELECT sudo_secret FROM hosts WHERE id = ?)");
         self.execute(query.bind(id.as_str()), "deleting a sudo password").await?;
         Ok(())
     }
 
-    async fn update_host(&mut self, id: &HostId, query: Query) -> Result<()> {
-        self.execute_one(query.bind(id.as_str()), "changing a host", || StoreError::not_found("host", id)).await
+    async fn execute_on_host(&mut self, id: &HostId, query: Query) -> Result<()> {
+        self.execute_expecting_change(query.bind(id.as_str()), "changing a host", || StoreError::not_found("host", id))
+            .await
     }
 }

@@ -2,7 +2,7 @@
 //! covers them.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::ids::ChannelId;
 use quorate_domain::monitoring::findings::Alert;

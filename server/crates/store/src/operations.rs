@@ -10,7 +10,7 @@ mod log;
 pub(crate) mod output;
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::operations::{OperationKind, OperationState, Progress};
@@ -39,16 +39,16 @@ pub struct NewOperation {
 }
 
 /// The cluster whose member an operation of `kind` locks on `host`. Empty if the operation locks the whole host.
-async fn lock_scope(db: &mut impl Db, host: &HostId, kind: &str, cluster: Option<&ClusterId>) -> Result<String> {
-    let shares_hosts = OperationKind::parse(kind).is_some_and(OperationKind::shares_hosts);
-    let Some(cluster) = cluster.filter(|_| shares_hosts) else { return Ok(String::new()) };
+async fn lock_scope(db: &mut impl RowReader, host: &HostId, kind: &str, cluster: Option<&ClusterId>) -> Result<String> {
+    let can_run_on_shared_hosts = OperationKind::parse(kind).is_some_and(OperationKind::can_run_on_shared_hosts);
+    let Some(cluster) = cluster.filter(|_| can_run_on_shared_hosts) else { return Ok(String::new()) };
     let query = sqlx::query("SELECT 1 FROM cluster_members WHERE host = ? AND cluster = ?");
     let member = db.optional(query.bind(host.as_str()).bind(cluster.as_str()), READ_ACTION).await?;
     Ok(if member.is_some() { cluster.as_str().to_owned() } else { String::new() })
 }
 
-async fn fetch_blocking_locks(
-    db: &mut impl Db,
+async fn fetch_blocking_lock_holders(
+    db: &mut impl RowReader,
     host: &HostId,
     kind: &str,
     cluster: Option<&ClusterId>,
@@ -83,9 +83,9 @@ pub struct OperationRow {
     pub reason: String,
     /// The number of completed steps, including skipped steps.
     pub steps_done: u32,
-    pub at_step: u32,
+    pub current_step_index: u32,
     /// Whether the result stayed healthy during the soak period after `done`. `None` until that is known.
-    pub soaked: Option<bool>,
+    pub recheck_passed: Option<bool>,
     pub started_at: Timestamp,
     /// The time of the latest log entry.
     pub updated_at: Timestamp,
@@ -127,14 +127,14 @@ fn operation_from_row(row: &SqliteRow) -> Result<OperationRow> {
         state: state_from_row(row)?,
         reason: row.cell("reason")?,
         steps_done: row.unsigned("steps_done")?,
-        at_step: row.unsigned("at_step")?,
-        soaked: row.cell("soaked")?,
+        current_step_index: row.unsigned("at_step")?,
+        recheck_passed: row.cell("soaked")?,
         started_at: row.timestamp("started_at")?,
         updated_at: row.timestamp("updated_at")?,
     })
 }
 
-async fn fetch_by_id(db: &mut impl Db, id: &OperationId) -> Result<Option<OperationRow>> {
+async fn fetch_by_id(db: &mut impl RowReader, id: &OperationId) -> Result<Option<OperationRow>> {
     db.optional(select!("WHERE id = ?").bind(id.as_str()), READ_ACTION)
         .await?
         .as_ref()
@@ -144,13 +144,13 @@ async fn fetch_by_id(db: &mut impl Db, id: &OperationId) -> Result<Option<Operat
 
 impl Store {
     /// The unfinished operations whose locks on `host` block an operation of `kind` on `cluster`.
-    pub async fn blocking_locks(
+    pub async fn blocking_lock_holders(
         &self,
         host: &HostId,
         kind: &str,
         cluster: Option<&ClusterId>,
     ) -> Result<Vec<OperationId>> {
-        fetch_blocking_locks(&mut self.reader(), host, kind, cluster).await
+        fetch_blocking_lock_holders(&mut self.reader(), host, kind, cluster).await
     }
 
     pub async fn operation(&self, id: &OperationId) -> Result<Option<OperationRow>> {
@@ -169,7 +169,7 @@ impl Tx {
     }
 
     pub async fn unfinished_operation_on(&mut self, cluster: &ClusterId) -> Result<Option<OperationRow>> {
-        match self.claim_of_cluster(Some(cluster), "").await? {
+        match self.cluster_lock_holder(Some(cluster), "").await? {
             Some(id) => self.operation(&id).await,
             None => Ok(None),
         }
@@ -195,12 +195,12 @@ impl Tx {
     }
 
     async fn check_locks(&mut self, new: &NewOperation) -> Result<()> {
-        if let Some(holder) = self.claim_of_cluster(new.cluster.as_ref(), &new.cluster_name).await? {
+        if let Some(holder) = self.cluster_lock_holder(new.cluster.as_ref(), &new.cluster_name).await? {
             return Err(StoreError::Locked { holder, object: format!("cluster {}", new.cluster_name) });
         }
         for id in &new.hosts {
             let host = self.host(id).await?.ok_or_else(|| StoreError::not_found("host", id))?;
-            if let Some(holder) = fetch_blocking_locks(self, id, &new.kind, new.cluster.as_ref()).await?.pop() {
+            if let Some(holder) = fetch_blocking_lock_holders(self, id, &new.kind, new.cluster.as_ref()).await?.pop() {
                 return Err(StoreError::Locked { holder, object: format!("host {}", host.name) });
             }
         }
@@ -224,7 +224,11 @@ impl Tx {
     }
 
     /// The unfinished operation on a cluster, matched by ID or by name.
-    pub(crate) async fn claim_of_cluster(&mut self, id: Option<&ClusterId>, name: &str) -> Result<Option<OperationId>> {
+    pub(crate) async fn cluster_lock_holder(
+        &mut self,
+        id: Option<&ClusterId>,
+        name: &str,
+    ) -> Result<Option<OperationId>> {
         let query = sqlx::query(
             "SELECT id FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over')
                  AND (cluster = ? OR (cluster_name <> '' AND cluster_name = ?)) LIMIT 1",
@@ -268,7 +272,7 @@ impl Tx {
     /// Records whether the cluster stayed healthy during the 30 s soak period after the operation reached `done`.
     pub async fn set_soak_result(&mut self, id: &OperationId, stayed_healthy: bool) -> Result<()> {
         let query = sqlx::query("UPDATE operations SET soaked = ? WHERE id = ?").bind(stayed_healthy);
-        self.update_operation(id, query).await
+        self.execute_on_operation(id, query).await
     }
 
     /// Updates the cached progress. A final state releases the host locks through a trigger, and the cluster lock
@@ -289,11 +293,11 @@ impl Tx {
         .bind(steps.0)
         .bind(steps.1)
         .bind(at.0);
-        self.update_operation(id, query).await
+        self.execute_on_operation(id, query).await
     }
 
-    async fn update_operation(&mut self, id: &OperationId, query: Query) -> Result<()> {
+    async fn execute_on_operation(&mut self, id: &OperationId, query: Query) -> Result<()> {
         let query = query.bind(id.as_str());
-        self.execute_one(query, "changing an operation", || StoreError::not_found("operation", id)).await
+        self.execute_expecting_change(query, "changing an operation", || StoreError::not_found("operation", id)).await
     }
 }

@@ -1,7 +1,7 @@
 //! A cluster's CAs and uploaded member certificates. Their private keys are encrypted.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;
 use crate::{Result, Store, StoreError, Tx};
@@ -120,7 +120,7 @@ impl Tx {
 
     pub async fn set_auto_renew(&mut self, cluster: &ClusterId, enabled: bool) -> Result<()> {
         let query = sqlx::query("UPDATE clusters SET auto_renew = ? WHERE id = ?").bind(enabled).bind(cluster.as_str());
-        self.execute_one(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
+        self.execute_expecting_change(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
     }
 
     pub async fn set_cluster_tls(
@@ -134,6 +134,6 @@ impl Tx {
                 .bind(scheme.map(|scheme| cells::variant_name("scheme", &scheme)).transpose()?)
                 .bind(access.map(SecretId::as_str))
                 .bind(cluster.as_str());
-        self.execute_one(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
+        self.execute_expecting_change(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
     }
 }

@@ -6,7 +6,7 @@ pub(crate) mod master_key;
 pub(crate) mod rotate;
 
 use crate::database::cells::RowExt;
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::secrets::encryption::{EncryptedValue, EncryptionContext};
 use crate::{Result, Store, Tx};
 use quorate_domain::{SecretId, Timestamp};

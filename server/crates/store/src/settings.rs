@@ -2,7 +2,7 @@
 //! their name.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;
 use crate::{Result, Store, Tx};
@@ -22,7 +22,7 @@ fn select_encrypted(name: &str) -> Query {
     sqlx::query("SELECT key_id, sealed FROM sealed_settings WHERE name = ?").bind(name)
 }
 
-async fn fetch_plain_setting<T: DeserializeOwned>(db: &mut impl Db, name: &str) -> Result<Option<T>> {
+async fn fetch_plain_setting<T: DeserializeOwned>(db: &mut impl RowReader, name: &str) -> Result<Option<T>> {
     let row = db.optional(sqlx::query("SELECT value FROM settings WHERE name = ?").bind(name), READ_ACTION).await?;
     row.map(|row| row.json("value")).transpose()
 }

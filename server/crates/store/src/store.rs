@@ -3,7 +3,7 @@
 
 use crate::database::data_dir;
 use crate::database::migrations::MIGRATOR;
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::secrets::encryption::{Cipher, EncryptedValue, EncryptionContext};
 use crate::secrets::rotate;
 use crate::{MasterKey, Result, StoreError, Tx};
@@ -56,25 +56,25 @@ impl Store {
         Self::open_with(data_dir, key, false).await
     }
 
-    async fn open_with(data_dir: &Path, key: MasterKey, migrating: bool) -> Result<Self> {
+    async fn open_with(data_dir: &Path, key: MasterKey, run_migrations: bool) -> Result<Self> {
         data_dir::prepare(data_dir)?;
         let dir = data_dir.to_owned();
         let lock = tokio::task::spawn_blocking(move || data_dir::lock_for_open(&dir))
             .await
             .map_err(|error| StoreError::io("locking", data_dir)(std::io::Error::other(error)))??;
-        let path = data_dir::prepare_database(data_dir)?;
+        let path = data_dir::ensure_database_file(data_dir)?;
         let writer = single_connection_pool(writer_options(&path)?);
-        let opened = async {
+        let unlock_and_migrate = async {
             let cipher = resolve_cipher(&writer, key).await?;
-            if !migrating {
+            if !run_migrations {
                 reject_newer_schema(&writer, &path).await?;
                 return Ok(cipher);
             }
             migrate(&writer, &path).await?;
-            ensure_key_check(&writer, &cipher).await?;
+            ensure_key_check_value(&writer, &cipher).await?;
             Ok(cipher)
         };
-        let cipher = match opened.await {
+        let cipher = match unlock_and_migrate.await {
             Ok(cipher) => cipher,
             Err(error) => {
                 writer.close().await;
@@ -140,7 +140,7 @@ impl Store {
 /// Reads outside of any transaction.
 pub(crate) struct Reader<'a>(&'a Store);
 
-impl Db for Reader<'_> {
+impl RowReader for Reader<'_> {
     async fn all(&mut self, query: Query, action: &'static str) -> Result<Vec<SqliteRow>> {
         query.fetch_all(&self.0.0.readers).await.map_err(|error| StoreError::driver(action, error))
     }
@@ -254,7 +254,7 @@ async fn key_matches(writer: &SqlitePool, cipher: &Cipher) -> Result<Option<bool
     Ok(Some(cipher.decrypt(KEY_CHECK_CONTEXT, &encrypted).is_ok()))
 }
 
-async fn ensure_key_check(writer: &SqlitePool, cipher: &Cipher) -> Result<()> {
+async fn ensure_key_check_value(writer: &SqlitePool, cipher: &Cipher) -> Result<()> {
     if key_matches(writer, cipher).await?.is_some() {
         return Ok(());
     }

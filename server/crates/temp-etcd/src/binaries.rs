@@ -49,8 +49,9 @@ impl Binaries {
             .await
             .map_err(|error| to_error(error.to_string(), Some(error)))?;
         let directory = install_root.join(format!("{version}-{}", release.sha256.get(..12).unwrap_or(&release.sha256)));
-        let (install_root, stem, to) = (install_root.to_owned(), version.archive_stem(arch), directory.clone());
-        let unpacked = spawn_blocking(move || unpack(&release.path, &stem, &install_root, &to));
+        let (install_root, stem, destination) =
+            (install_root.to_owned(), version.archive_stem(arch), directory.clone());
+        let unpacked = spawn_blocking(move || unpack(&release.path, &stem, &install_root, &destination));
         unpacked
             .await
             .map_err(|error| to_error(error.to_string(), None))?
@@ -80,7 +81,7 @@ fn find_unpacked(version: Version, install_root: &Path) -> Option<PathBuf> {
     fs::read_dir(install_root).ok()?.flatten().find(has_prefix).map(|entry| entry.path())
 }
 
-fn unpack(archive: &Path, stem: &str, install_root: &Path, to: &Path) -> io::Result<()> {
+fn unpack(archive: &Path, stem: &str, install_root: &Path, destination: &Path) -> io::Result<()> {
     fs::create_dir_all(install_root)?;
     let staging = tempfile::Builder::new().prefix(".unpacking-").tempdir_in(install_root)?;
     let mut tarball = tar::Archive::new(GzDecoder::new(fs::File::open(archive)?));
@@ -100,8 +101,8 @@ fn unpack(archive: &Path, stem: &str, install_root: &Path, to: &Path) -> io::Res
         return Err(io::Error::other("the archive must contain etcd, and either etcdutl or etcdctl"));
     }
     // A concurrent call may have unpacked the same release first, which is fine.
-    match fs::rename(staging.path(), to) {
-        Err(_) if to.join("etcd").exists() => Ok(()),
+    match fs::rename(staging.path(), destination) {
+        Err(_) if destination.join("etcd").exists() => Ok(()),
         renamed => renamed,
     }
 }
@@ -128,23 +129,27 @@ mod tests {
     #[test]
     fn unpacks_only_the_binaries_of_a_complete_release() {
         let directory = tempfile::tempdir().expect("a directory");
-        let (install_root, to) = (directory.path().join("etcd"), directory.path().join("etcd/3.5.30-abc"));
+        let (install_root, destination) = (directory.path().join("etcd"), directory.path().join("etcd/3.5.30-abc"));
         let version = Version::new(3, 5, 30);
         let incomplete = archive(directory.path(), &[("e/etcd", "1"), ("other/etcdutl", "2")]);
         assert!(
-            unpack(&incomplete, "e", &install_root, &to).is_err() && find_unpacked(version, &install_root).is_none()
+            unpack(&incomplete, "e", &install_root, &destination).is_err()
+                && find_unpacked(version, &install_root).is_none()
         );
         let complete =
             archive(directory.path(), &[("e/README", "x"), ("e/etcd", "1"), ("e/etcdctl", "2"), ("e/a/etcdutl", "3")]);
-        unpack(&complete, "e", &install_root, &to).expect("unpacked");
-        unpack(&complete, "e", &install_root, &to).expect("unpacking twice succeeds");
+        unpack(&complete, "e", &install_root, &destination).expect("unpacked");
+        unpack(&complete, "e", &install_root, &destination).expect("unpacking twice succeeds");
         let names: Vec<_> =
             fs::read_dir(&install_root).expect("read").flatten().map(|entry| entry.file_name()).collect();
         assert_eq!(names, ["3.5.30-abc"], "no staging directory remains");
         let binaries = Binaries::in_directory(version, find_unpacked(version, &install_root).expect("found"));
-        assert_eq!((binaries.etcd(), binaries.restore_tool()), (to.join("etcd"), to.join("etcdctl")));
-        assert!(find_unpacked(Version::new(3, 5, 3), &install_root).is_none() && !to.join("README").exists());
+        assert_eq!((binaries.etcd(), binaries.restore_tool()), (destination.join("etcd"), destination.join("etcdctl")));
+        assert!(find_unpacked(Version::new(3, 5, 3), &install_root).is_none() && !destination.join("README").exists());
         use std::os::unix::fs::PermissionsExt;
-        assert_eq!(to.join("etcd").metadata().expect("the binary exists").permissions().mode() & 0o7777, 0o700);
+        assert_eq!(
+            destination.join("etcd").metadata().expect("the binary exists").permissions().mode() & 0o7777,
+            0o700
+        );
     }
 }

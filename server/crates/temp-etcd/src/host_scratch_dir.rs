@@ -83,7 +83,7 @@ impl HostScratchDir {
             Command::script(INSPECT_SCRIPT, &[&self.path(), &self.upload_dir()]).root().deadline(COMMAND_TIMEOUT);
         let output = self.host.run_ok(command).await?;
         let text = output.text();
-        evaluate_host(self.host.name(), &text, bytes)
+        check_host_requirements(self.host.name(), &text, bytes)
     }
 
     pub async fn create(&self) -> Result<(), TempEtcdError> {
@@ -96,7 +96,7 @@ impl HostScratchDir {
 
     pub(crate) async fn upload(&self, local: &Path, file: &str, deadline: Duration) -> Result<(), TempEtcdError> {
         let (upload_path, to) = (format!("{}/{file}", self.upload_dir()), format!("{}/{file}", self.path()));
-        let bytes = self.host.send_file(local, &upload_path, deadline).await?.to_string();
+        let bytes = self.host.upload_as_login_user(local, &upload_path, deadline).await?.to_string();
         // Moving between file systems copies the file, so this needs the full deadline too.
         self.host
             .run_ok(Command::script(ACCEPT_UPLOAD_SCRIPT, &[&upload_path, &bytes, &to]).root().deadline(deadline))
@@ -108,9 +108,11 @@ impl HostScratchDir {
     pub async fn clean_up(&self) -> Result<(), TempEtcdError> {
         self.host.close_tunnel_to_socket(&self.socket()).await;
         let unit = format!("{}.service", self.unit());
-        let legacy = format!("{LEGACY_DRILLS_DIR}/{}", self.name);
-        let command =
-            Command::script(CLEANUP_SCRIPT, &[&unit, &self.path(), &legacy, &self.upload_dir(), &self.socket_dir()]);
+        let legacy_dir = format!("{LEGACY_DRILLS_DIR}/{}", self.name);
+        let command = Command::script(
+            CLEANUP_SCRIPT,
+            &[&unit, &self.path(), &legacy_dir, &self.upload_dir(), &self.socket_dir()],
+        );
         self.host.run_ok(command.root().deadline(CLEANUP_TIMEOUT)).await?;
         Ok(())
     }
@@ -143,24 +145,26 @@ impl HostScratchDir {
 
 /// Evaluates the output of `INSPECT_SCRIPT`. A database needs 2.5 times its size: the upload, the restored copy, and
 /// growth while it is read.
-fn evaluate_host(host: &str, output: &str, bytes: u64) -> Result<Arch, TempEtcdError> {
-    let unsuitable = |reason: String| TempEtcdError::UnsuitableHost { host: host.to_owned(), reason };
+fn check_host_requirements(host: &str, output: &str, bytes: u64) -> Result<Arch, TempEtcdError> {
+    let unsuitable_host_error = |reason: String| TempEtcdError::UnsuitableHost { host: host.to_owned(), reason };
     let lines: Vec<&str> = output.lines().map(str::trim).collect();
     let [machine, scratch_free, upload_free, systemd] = lines.as_slice() else {
-        return Err(unsuitable("cannot parse the host's system information".into()));
+        return Err(unsuitable_host_error("cannot parse the host's system information".into()));
     };
     let free = |line: &str| -> Option<u64> {
         let (blocks, size) = line.split_once(' ')?;
         blocks.parse::<u64>().ok()?.checked_mul(size.parse().ok()?)
     };
     let (Some(scratch_free), Some(upload_free)) = (free(scratch_free), free(upload_free)) else {
-        return Err(unsuitable("cannot determine the free disk space".into()));
+        return Err(unsuitable_host_error("cannot determine the free disk space".into()));
     };
     if *systemd != "systemd" {
-        return Err(unsuitable("systemd is not running; it is required to limit and stop the temporary etcd".into()));
+        return Err(unsuitable_host_error(
+            "systemd is not running; it is required to limit and stop the temporary etcd".into(),
+        ));
     }
     let arch = Arch::from_uname(machine)
-        .ok_or_else(|| unsuitable(format!("etcd has no release for the {machine} architecture")))?;
+        .ok_or_else(|| unsuitable_host_error(format!("etcd has no release for the {machine} architecture")))?;
     let scratch_needed = (bytes.saturating_mul(5) / 2).saturating_add(OVERHEAD_BYTES);
     for (directory, free, needed) in
         [(DRILLS_DIR, scratch_free, scratch_needed), ("/var/tmp", upload_free, bytes.saturating_add(OVERHEAD_BYTES))]
@@ -189,7 +193,8 @@ mod tests {
             format!("{machine}\n{} 4096\n{} 4096\n{systemd}\n", scratch_free / 4096, upload_free / 4096)
         };
         let (database, enough) = (100 << 20, (250 << 20) + OVERHEAD_BYTES);
-        let evaluate = |text: String| evaluate_host("lab1", &text, database).map_err(|error| error.to_string());
+        let evaluate =
+            |text: String| check_host_requirements("lab1", &text, database).map_err(|error| error.to_string());
         assert_eq!(evaluate(output("x86_64", enough, enough, "systemd")), Ok(Arch::Amd64));
         assert_eq!(evaluate(output("aarch64", enough, enough, "systemd")), Ok(Arch::Arm64));
         let full = evaluate(output("x86_64", enough - 4096, enough, "systemd")).expect_err("too little");

@@ -29,7 +29,7 @@ pub(crate) async fn keep_alive(client: MemberClient) {
             .map(|lease| client.keep_lease_alive(lease, REQUEST_TIMEOUT))
             .buffer_unordered(MAX_CONCURRENT_RENEWALS);
         let ttls = renewals.filter_map(async |ttl| ttl.ok().filter(|ttl| *ttl > 0)).collect::<Vec<i64>>().await;
-        let shortest = ttls.into_iter().min().unwrap_or(MIN_TTL_SECONDS).clamp(MIN_TTL_SECONDS, MAX_TTL_SECONDS);
-        sleep(Duration::from_millis(shortest.unsigned_abs() * 1000 / 3)).await;
+        let shortest_ttl = ttls.into_iter().min().unwrap_or(MIN_TTL_SECONDS).clamp(MIN_TTL_SECONDS, MAX_TTL_SECONDS);
+        sleep(Duration::from_millis(shortest_ttl.unsigned_abs() * 1000 / 3)).await;
     }
 }

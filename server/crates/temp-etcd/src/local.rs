@@ -101,7 +101,7 @@ fn not_ready_error(binaries: &Binaries, output: String) -> TempEtcdError {
 }
 
 /// Builds a low-priority command that runs in the scratch directory and inherits only `PATH`.
-fn nice_command(path: &Path, scratch_dir: &ScratchDir) -> Command {
+fn low_priority_command(path: &Path, scratch_dir: &ScratchDir) -> Command {
     let mut command = Command::new("nice");
     command
         .args(["-n", NICE_INCREMENT, "--"])
@@ -127,7 +127,7 @@ const RESTORE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 async fn restore(scratch_dir: &ScratchDir, binaries: &Binaries, has_checksum: bool) -> Result<(), TempEtcdError> {
     let (restore_tool, peer) = (binaries.restore_tool(), peer_url(scratch_dir));
-    let mut command = nice_command(&restore_tool, scratch_dir);
+    let mut command = low_priority_command(&restore_tool, scratch_dir);
     command
         .args(["snapshot", "restore", "snapshot.db", "--data-dir=data"])
         .arg(format!("--name={MEMBER_NAME}"))
@@ -156,16 +156,18 @@ fn start(scratch_dir: &ScratchDir, binaries: &Binaries) -> Result<Child, TempEtc
     let (etcd, client, peer) = (binaries.etcd(), format!("unix://{}:1", scratch_dir.name()), peer_url(scratch_dir));
     let log =
         File::create(log_path(scratch_dir)).map_err(TempEtcdError::local("cannot write", &log_path(scratch_dir)))?;
-    let mut command = nice_command(&etcd, scratch_dir);
+    let mut command = low_priority_command(&etcd, scratch_dir);
     command.arg("--data-dir=data").args(etcd_arguments(&client, &peer)).stderr(log);
     command.spawn().map_err(TempEtcdError::local("cannot run", &etcd))
 }
 
 /// etcd's flags, except for the data directory. They give a fast election and disable the quota.
 pub(crate) fn etcd_arguments(client: &str, peer: &str) -> Vec<String> {
-    let fixed = ["--logger=zap", "--log-outputs=stderr", "--log-level=warn", "--heartbeat-interval=20"];
-    let more = ["--election-timeout=200", "--enable-grpc-gateway=false", "--quota-backend-bytes=-1"];
-    let mut arguments: Vec<String> = fixed.into_iter().chain(more).map(str::to_owned).collect();
+    let logging_and_heartbeat_flags =
+        ["--logger=zap", "--log-outputs=stderr", "--log-level=warn", "--heartbeat-interval=20"];
+    let other_flags = ["--election-timeout=200", "--enable-grpc-gateway=false", "--quota-backend-bytes=-1"];
+    let mut arguments: Vec<String> =
+        logging_and_heartbeat_flags.into_iter().chain(other_flags).map(str::to_owned).collect();
     arguments.extend([format!("--name={MEMBER_NAME}"), format!("--initial-cluster={MEMBER_NAME}={peer}")]);
     arguments.extend([format!("--listen-client-urls={client}"), format!("--advertise-client-urls={client}")]);
     arguments.extend([format!("--listen-peer-urls={peer}"), format!("--initial-advertise-peer-urls={peer}")]);
@@ -185,7 +187,7 @@ async fn wait_until_ready(
 ) -> Result<JsonU64, TempEtcdError> {
     let deadline = Instant::now() + READY_TIMEOUT;
     loop {
-        let error = match probe(client).await {
+        let error = match probe_readiness(client).await {
             Ok(revision) => return Ok(revision),
             Err(source) if source.is_auth_error() => return Err(TempEtcdError::Login { source }),
             Err(error) => error,
@@ -206,7 +208,7 @@ async fn wait_until_ready(
     }
 }
 
-pub(crate) async fn probe(client: &MemberClient) -> Result<JsonU64, EtcdError> {
+pub(crate) async fn probe_readiness(client: &MemberClient) -> Result<JsonU64, EtcdError> {
     let reply = client.status(PROBE_TIMEOUT).await?;
     if reply.status.leader.is_none() {
         return Err(EtcdError::NoLeader);

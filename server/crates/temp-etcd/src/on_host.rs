@@ -7,7 +7,7 @@
 use crate::error::TempEtcdError;
 use crate::host_scratch_dir::HostScratchDir;
 use crate::leases;
-use crate::local::{MEMBER_NAME, error_line, etcd_arguments, exit_message, probe};
+use crate::local::{MEMBER_NAME, error_line, etcd_arguments, exit_message, probe_readiness};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::{Access, EtcdError, MemberClient, MemberEndpoint};
@@ -109,7 +109,7 @@ pub struct HostTempEtcd {
 
 impl HostTempEtcd {
     /// Uploads a database and the release archive, restores the database and starts etcd. The unit stops by itself
-    /// after `limit`. `has_checksum` and `access` are as in [`crate::TempEtcd::restore`].
+    /// after `time_limit`. `has_checksum` and `access` are as in [`crate::TempEtcd::restore`].
     ///
     /// After an error or cancellation, the caller must clean up the scratch directory.
     pub async fn restore(
@@ -118,13 +118,13 @@ impl HostTempEtcd {
         archive: &ReleaseArchive,
         has_checksum: bool,
         access: &Access,
-        limit: Duration,
+        time_limit: Duration,
     ) -> Result<Self, TempEtcdError> {
-        scratch_dir.upload(&archive.release.path, "etcd.tar.gz", limit).await?;
-        scratch_dir.upload(database, "snapshot.db", limit).await?;
-        start(scratch_dir, archive, has_checksum, limit).await?;
+        scratch_dir.upload(&archive.release.path, "etcd.tar.gz", time_limit).await?;
+        scratch_dir.upload(database, "snapshot.db", time_limit).await?;
+        start(scratch_dir, archive, has_checksum, time_limit).await?;
         let socket = scratch_dir.socket();
-        wait_for_socket(scratch_dir, &socket, archive.version, Instant::now() + limit).await?;
+        wait_for_socket(scratch_dir, &socket, archive.version, Instant::now() + time_limit).await?;
         let local_socket = scratch_dir.host().tunnel_to_socket(&socket).await?;
         let endpoint = MemberEndpoint::unix("http://localhost", local_socket).with_access(access.without_tls());
         let (client, revision) = wait_until_ready(scratch_dir, &endpoint, archive.version).await?;
@@ -148,12 +148,13 @@ async fn start(
     scratch_dir: &HostScratchDir,
     archive: &ReleaseArchive,
     has_checksum: bool,
-    limit: Duration,
+    time_limit: Duration,
 ) -> Result<(), TempEtcdError> {
-    let (path, unit, seconds) = (scratch_dir.path(), scratch_dir.unit(), limit.as_secs().max(1).to_string());
-    let (sockets, has_checksum) = (scratch_dir.socket_dir(), if has_checksum { "yes" } else { "no" });
+    let (path, unit, seconds) = (scratch_dir.path(), scratch_dir.unit(), time_limit.as_secs().max(1).to_string());
+    let (socket_dir_path, has_checksum) = (scratch_dir.socket_dir(), if has_checksum { "yes" } else { "no" });
     let (client, peer) = (format!("unix://{MEMBER_NAME}:1"), format!("unix://{MEMBER_NAME}:2"));
-    let script_args = [path.as_str(), &unit, &seconds, &archive.release.sha256, &sockets, MEMBER_NAME, has_checksum];
+    let script_args =
+        [path.as_str(), &unit, &seconds, &archive.release.sha256, &socket_dir_path, MEMBER_NAME, has_checksum];
     let start = Command::script(START_SCRIPT, &script_args).args(etcd_arguments(&client, &peer));
     scratch_dir.host().run_ok(start.root().deadline(COMMAND_TIMEOUT)).await?;
     Ok(())
@@ -196,12 +197,12 @@ async fn wait_until_ready(
     let client = MemberClient::connect(endpoint).map_err(not_ready)?;
     let deadline = Instant::now() + READY_TIMEOUT;
     loop {
-        match probe(&client).await {
+        match probe_readiness(&client).await {
             Ok(revision) => return Ok((client, revision)),
             Err(source) if source.is_auth_error() => return Err(TempEtcdError::Login { source }),
             Err(error) if deadline <= Instant::now() => return Err(not_ready(error)),
             Err(_) => {
-                let tunnel_problem = scratch_dir.host().tunnel_to_socket_problem(&scratch_dir.socket());
+                let tunnel_problem = scratch_dir.host().last_socket_tunnel_error(&scratch_dir.socket());
                 if tunnel_problem.is_some_and(|problem| problem.contains("prohibited")) {
                     let host = scratch_dir.host().name().to_owned();
                     return Err(TempEtcdError::UnsuitableHost { host, reason: FORWARDING_DISABLED_MESSAGE.into() });

@@ -43,7 +43,7 @@ fn entry_count(parent: &TempDir) -> usize {
 }
 
 /// The working directories of the processes that run under `parent`.
-fn processes_in(parent: &TempDir) -> Vec<PathBuf> {
+fn process_working_dirs_in(parent: &TempDir) -> Vec<PathBuf> {
     let parent = parent.path().canonicalize().expect("the path exists");
     let cwd = |entry: fs::DirEntry| fs::read_link(entry.path().join("cwd")).ok().filter(|cwd| cwd.starts_with(&parent));
     fs::read_dir("/proc").expect("proc").flatten().filter_map(cwd).collect()
@@ -54,7 +54,7 @@ async fn restore(parent: &TempDir, bytes: &[u8], has_checksum: bool) -> Result<T
 }
 
 async fn wait_until_clean(parent: &TempDir) {
-    let is_clean = async || entry_count(parent) == 0 && processes_in(parent).is_empty();
+    let is_clean = async || entry_count(parent) == 0 && process_working_dirs_in(parent).is_empty();
     until(SETTLE_TIMEOUT, "all files and processes are removed", is_clean).await;
 }
 
@@ -91,7 +91,7 @@ async fn temp_etcd_has_the_snapshot_content_and_keeps_leases_alive() {
         })
         .await;
         etcd.stop().await.expect("etcd stops");
-        assert_eq!((entry_count(&parent), processes_in(&parent)), (0, vec![]));
+        assert_eq!((entry_count(&parent), process_working_dirs_in(&parent)), (0, vec![]));
     }
 }
 
@@ -116,9 +116,9 @@ async fn startup_cleanup_removes_leftovers_of_a_crashed_console() {
     let client = etcd.client().clone();
     // Simulates a crash by skipping the destructor.
     std::mem::forget(etcd);
-    assert_eq!(processes_in(&parent).len(), 1);
+    assert_eq!(process_working_dirs_in(&parent).len(), 1);
     assert_eq!(clean_up_leftovers(parent.path()).await.expect("cleanup"), 1);
-    assert_eq!((entry_count(&parent), processes_in(&parent)), (0, vec![]));
+    assert_eq!((entry_count(&parent), process_working_dirs_in(&parent)), (0, vec![]));
     assert!(client.status(CALL_TIMEOUT).await.is_err());
 }
 

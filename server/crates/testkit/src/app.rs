@@ -245,12 +245,12 @@ impl App {
     /// Starts an operation and asserts that it stops in `state`. Returns its ID.
     pub async fn run_until(&self, state: &str, kind: &str, params: Value) -> String {
         let operation = self.start_operation(kind, params).await;
-        self.wait_state(&operation, state).await;
+        self.wait_and_assert_state(&operation, state).await;
         operation
     }
 
     /// Waits until an operation pauses or ends, asserts its state, and returns its details.
-    pub async fn wait_state(&self, operation: &str, state: &str) -> Value {
+    pub async fn wait_and_assert_state(&self, operation: &str, state: &str) -> Value {
         let detail = self.wait_until_paused_or_ended(operation, OPERATION_TIMEOUT).await;
         let output: Vec<&Value> = detail["output"].items().map(|line| &line["text"]).collect();
         let last = &output[output.len().saturating_sub(45)..];
@@ -264,15 +264,15 @@ impl App {
     }
 
     /// Applies `retry` or `proceed`, and asserts that the operation then succeeds.
-    pub async fn finish_with(&self, operation: &str, action: &str) {
+    pub async fn finish_with_action(&self, operation: &str, action: &str) {
         self.apply_action(operation, action).await;
-        self.wait_state(operation, "done").await;
+        self.wait_and_assert_state(operation, "done").await;
     }
 
     /// Rolls back a paused operation, and asserts that the rollback succeeds.
     pub async fn roll_back(&self, operation: &str) {
         self.apply_action(operation, "undo").await;
-        self.wait_state(operation, "unwound").await;
+        self.wait_and_assert_state(operation, "unwound").await;
     }
 
     /// Plans and starts an operation, asserting that no check fails. Returns its ID.

@@ -67,13 +67,13 @@ impl EtcdCluster {
         for i in 0..size {
             configs.push(member_config(i, ip, &proxy).await);
         }
-        let initial: Vec<String> = configs.iter().map(|s| format!("{}={}", s.name, s.peer_url)).collect();
+        let initial_cluster: Vec<String> = configs.iter().map(|s| format!("{}={}", s.name, s.peer_url)).collect();
         let binary = etcd_binary(version);
         let members: Vec<EtcdProcess> = configs
             .into_iter()
             .map(|config| {
                 proxy.register(bootstrap_member_id(std::slice::from_ref(&config.peer_url), &token), &config.peer_url);
-                EtcdProcess::start(&binary, config, &initial.join(","), &token, "new", flags)
+                EtcdProcess::start(&binary, config, &initial_cluster.join(","), &token, "new", flags)
             })
             .collect();
         let cluster = Self { members, proxy, binary, token, ip };
@@ -87,7 +87,7 @@ impl EtcdCluster {
             .await;
         }
         let indexes: Vec<usize> = (0..size).collect();
-        cluster.leader_among(&indexes).await;
+        cluster.wait_for_leader_among(&indexes).await;
         cluster
     }
 
@@ -131,7 +131,7 @@ impl EtcdCluster {
     }
 
     /// Waits until all of `members` follow the same leader, and returns the leader's index.
-    pub async fn leader_among(&self, members: &[usize]) -> usize {
+    pub async fn wait_for_leader_among(&self, members: &[usize]) -> usize {
         until_some(SETTLE_TIMEOUT, "one leader", async || {
             let statuses = join_all(members.iter().map(|&i| self.status(i))).await;
             let statuses: Vec<StatusReply> = statuses.into_iter().collect::<Result<_, _>>().ok()?;
@@ -163,12 +163,12 @@ impl EtcdCluster {
         self.members[i].listen_behind_relay(backend_address);
         self.members[i].run();
         let indexes: Vec<usize> = (0..self.len()).collect();
-        self.leader_among(&indexes).await;
+        self.wait_for_leader_among(&indexes).await;
         relay
     }
 
-    /// Adds a learner through the member `through` and starts it. Returns its index once it responds.
-    pub async fn add_learner(&mut self, through: usize) -> usize {
+    /// Adds a learner through the member `via_member` and starts it. Returns its index once it responds.
+    pub async fn add_learner(&mut self, via_member: usize) -> usize {
         let i = self.members.len();
         let config = member_config(i, self.ip, &self.proxy).await;
         let urls = vec![config.peer_url.clone()];
@@ -178,20 +178,27 @@ impl EtcdCluster {
         };
         // etcd refuses ("unhealthy cluster") until all voters have been connected for five seconds.
         until(SETTLE_TIMEOUT, "the member is added", async || {
-            self.client(through).call(CALL_TIMEOUT, &add).await.is_ok()
+            self.client(via_member).call(CALL_TIMEOUT, &add).await.is_ok()
         })
         .await;
         let existing = self.members.iter().map(|m| format!("{}={}", m.name(), m.peer_url()));
-        let initial: Vec<String> = existing.chain([format!("{}={}", config.name, config.peer_url)]).collect();
-        self.members.push(EtcdProcess::start(&self.binary, config, &initial.join(","), &self.token, "existing", &[]));
+        let initial_cluster: Vec<String> = existing.chain([format!("{}={}", config.name, config.peer_url)]).collect();
+        self.members.push(EtcdProcess::start(
+            &self.binary,
+            config,
+            &initial_cluster.join(","),
+            &self.token,
+            "existing",
+            &[],
+        ));
         until(SETTLE_TIMEOUT, "the learner responds", async || self.status(i).await.is_ok()).await;
         i
     }
 
     /// Enables authentication and returns the credentials of `root`. The other helpers of this type do not log in, so
     /// with newer etcd releases even their status requests fail afterwards.
-    pub async fn enable_auth(&self, through: usize) -> RawCredentials {
-        secured::enable_auth(&self.client(through)).await;
+    pub async fn enable_auth(&self, via_member: usize) -> RawCredentials {
+        secured::enable_auth(&self.client(via_member)).await;
         RawCredentials { user: "root".into(), password: SecuredEtcd::PASSWORD.into(), ..RawCredentials::default() }
     }
 }

@@ -35,9 +35,9 @@ impl HostCa {
         let generate =
             format!("rm -f {key} {key}.pub {key}-cert.pub && ssh-keygen -q -t ed25519 -N '' -f {key} && cat {key}.pub");
         fs::write(self.file("host.pub"), lab.exec(host, &generate).await).expect("written");
-        let authority = self.file("ca");
-        let authority = authority.to_str().expect("a plain path");
-        self.keygen(&["-q", "-s", authority, "-h", "-I", &host.name, "-n", names, "-V", validity], "host.pub");
+        let ca_key_path = self.file("ca");
+        let ca_key_path = ca_key_path.to_str().expect("a plain path");
+        self.keygen(&["-q", "-s", ca_key_path, "-h", "-I", &host.name, "-n", names, "-V", validity], "host.pub");
         let certificate = fs::read(self.file("host-cert.pub")).expect("a certificate");
         let install = format!(
             "cat >{key}-cert.pub && sed -i '/^HostCertificate /d' /etc/ssh/sshd_config && \

@@ -74,6 +74,6 @@ pub fn failed_checks(plan: &Value) -> Vec<&Value> {
 }
 
 /// Returns the body of the `POST /operations` request that starts a reviewed plan.
-pub fn start_body(kind: &str, plan: &Value) -> Value {
+pub fn start_request_body(kind: &str, plan: &Value) -> Value {
     json!({"kind": kind, "params": plan["params"], "digest": plan["digest"], "confirm": plan["confirm"]})
 }

@@ -159,10 +159,10 @@ impl Lab {
     }
 
     /// Builds a cluster on the first `members` hosts with `layouts.sh`, `kubeadm.sh` or `containers.sh`.
-    pub async fn build_cluster(&self, builder: &str, layout: &str, members: usize) {
+    pub async fn build_cluster(&self, script_name: &str, layout: &str, members: usize) {
         let numbers = self.hosts[..members].iter().map(|host| host.number.to_string());
-        let output = script(builder, &[layout]).args(numbers).output().await.expect("the script starts");
-        assert!(output.status.success(), "{builder} {layout}: {}\n{}", output.status, stderr(&output));
+        let output = script(script_name, &[layout]).args(numbers).output().await.expect("the script starts");
+        assert!(output.status.success(), "{script_name} {layout}: {}\n{}", output.status, stderr(&output));
     }
 
     /// Installs Debian packages that the base image lacks. The first use downloads them.
@@ -277,12 +277,12 @@ impl Drop for Lab {
 /// Locks `n` of the `available` hosts. The waiting test holds the queue lock, so that a test that needs many hosts is
 /// not starved.
 async fn lock_hosts(n: usize, available: &[u8]) -> (Vec<u8>, Vec<File>) {
-    let queue = open_lock("queue");
+    let queue = open_lock_file("queue");
     until(RESERVATION_TIMEOUT, "the queue for lab hosts", async || try_lock(&queue)).await;
     until_some(RESERVATION_TIMEOUT, "other tests release enough lab hosts", async || {
         let free = available
             .iter()
-            .map(|&number| (number, open_lock(&format!("host{number}"))))
+            .map(|&number| (number, open_lock_file(&format!("host{number}"))))
             .filter(|(_, file)| try_lock(file));
         let locked: (Vec<u8>, Vec<File>) = free.take(n).unzip();
         (locked.0.len() == n).then_some(locked)
@@ -304,7 +304,7 @@ fn reservation_dir() -> PathBuf {
     dir
 }
 
-fn open_lock(name: &str) -> File {
+fn open_lock_file(name: &str) -> File {
     let path = reservation_dir().join(format!("{name}.lock"));
     File::options()
         .create(true)
@@ -331,9 +331,9 @@ fn lab_sh(args: &[&str]) -> Command {
 fn script(name: &str, args: &[&str]) -> Command {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../end2end/lab").join(name);
     // The owner of /proc/self is this process's user.
-    let root = fs::metadata("/proc/self").is_ok_and(|meta| std::os::unix::fs::MetadataExt::uid(&meta) == 0);
-    let mut command = Command::new(if root { "env" } else { "sudo" });
-    if !root {
+    let is_root = fs::metadata("/proc/self").is_ok_and(|meta| std::os::unix::fs::MetadataExt::uid(&meta) == 0);
+    let mut command = Command::new(if is_root { "env" } else { "sudo" });
+    if !is_root {
         command.args(["-n", "env"]);
     }
     command.arg(format!("LAB_DIR={}", lab_dir().display())).arg(script).args(args);

@@ -41,7 +41,7 @@ pub struct Requirements {
 
 impl Requirements {
     /// Returns the S3 error code and message if `request` does not meet the requirements.
-    fn violation(&self, request: &Request<Incoming>) -> Option<(&'static str, &'static str)> {
+    fn unmet_requirement_error(&self, request: &Request<Incoming>) -> Option<(&'static str, &'static str)> {
         let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
         if header("x-amz-security-token") != self.session_token {
             return Some(("InvalidToken", "Wrong session token"));
@@ -81,9 +81,11 @@ impl Server {
         let (store, tls) = (service.build(), requirements.tls.as_ref().map(tls_acceptor));
         let requirements = Arc::new(requirements);
         let service = service_fn(move |request: Request<Incoming>| {
-            let (store, violation) = (store.clone(), requirements.violation(&request));
+            let (store, unmet_requirement_error) = (store.clone(), requirements.unmet_requirement_error(&request));
             async move {
-                let Some((code, message)) = violation else { return Service::call(&store, request).await };
+                let Some((code, message)) = unmet_requirement_error else {
+                    return Service::call(&store, request).await;
+                };
                 let body = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
                 let mut response = Response::new(s3s::Body::from(body));
                 *response.status_mut() = StatusCode::BAD_REQUEST;
@@ -117,7 +119,7 @@ impl Server {
     }
 
     /// The number of parts of multipart uploads that are neither completed nor aborted.
-    pub fn pending_parts(&self) -> usize {
+    pub fn pending_part_count(&self) -> usize {
         file_names(self.root.path()).iter().filter(|name| name.contains(".part-")).count()
     }
 }
@@ -136,7 +138,7 @@ impl Drop for Server {
 /// A TCP proxy that forwards a given number of client bytes and then cuts its connections.
 pub struct DisconnectingProxy {
     pub address: SocketAddr,
-    remaining: Arc<AtomicI64>,
+    remaining_bytes: Arc<AtomicI64>,
     task: JoinHandle<()>,
 }
 
@@ -151,8 +153,8 @@ impl DisconnectingProxy {
     pub async fn start_at(address: SocketAddr, server: SocketAddr, bytes: i64, recovers: bool) -> Self {
         let listener = TcpListener::bind(address).await.expect("a port");
         let address = listener.local_addr().expect("its address");
-        let remaining = Arc::new(AtomicI64::new(bytes));
-        let counter = Arc::clone(&remaining);
+        let remaining_bytes = Arc::new(AtomicI64::new(bytes));
+        let counter = Arc::clone(&remaining_bytes);
         let task = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 if counter.load(Ordering::SeqCst) > 0 || recovers {
@@ -160,12 +162,12 @@ impl DisconnectingProxy {
                 }
             }
         });
-        Self { address, remaining, task }
+        Self { address, remaining_bytes, task }
     }
 
     /// Whether the byte limit was reached.
     pub fn reached_byte_limit(&self) -> bool {
-        self.remaining.load(Ordering::SeqCst) <= 0
+        self.remaining_bytes.load(Ordering::SeqCst) <= 0
     }
 }
 
@@ -176,14 +178,14 @@ impl Drop for DisconnectingProxy {
 }
 
 /// Forwards one connection in both directions until it closes or is cut.
-async fn forward(client: TcpStream, server: SocketAddr, remaining: Arc<AtomicI64>, recovers: bool) {
+async fn forward(client: TcpStream, server: SocketAddr, remaining_bytes: Arc<AtomicI64>, recovers: bool) {
     let Ok(server) = TcpStream::connect(server).await else { return };
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = server.into_split();
-    let upstream = async {
+    let forward_client_bytes = async {
         let mut buffer = vec![0; 16 * 1024];
         while let Ok(read @ 1..) = from_client.read(&mut buffer).await {
-            let before = remaining.fetch_sub(read as i64, Ordering::SeqCst);
+            let before = remaining_bytes.fetch_sub(read as i64, Ordering::SeqCst);
             // With `recovers` set, the proxy cuts only the connection that reaches the byte limit.
             let cut = before <= read as i64 && (before > 0 || !recovers);
             if cut || to_server.write_all(&buffer[..read]).await.is_err() {
@@ -192,7 +194,7 @@ async fn forward(client: TcpStream, server: SocketAddr, remaining: Arc<AtomicI64
         }
     };
     tokio::select! {
-        () = upstream => {}
+        () = forward_client_bytes => {}
         _ = tokio::io::copy(&mut from_server, &mut to_client) => {}
     }
 }

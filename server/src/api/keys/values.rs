@@ -44,7 +44,7 @@ pub struct FormattedValueQuery {
 /// Query parameters for reading a raw value.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct RawQuery {
+pub struct RawValueQuery {
     /// The key to read.
     #[param(value_type = Key)]
     pub key: String,
@@ -58,7 +58,7 @@ pub struct RawQuery {
 /// Query parameters for reading a key's history.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct ChangesQuery {
+pub struct KeyHistoryParams {
     /// The key whose history is returned.
     #[param(value_type = Key)]
     pub key: String,
@@ -135,7 +135,7 @@ pub async fn get_key_value(
 /// The `ETag` is the key's `mod_revision`.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/value/raw", tag = "keys",
     params(
-        ("id" = ClusterId, Path), RawQuery,
+        ("id" = ClusterId, Path), RawValueQuery,
         ("If-None-Match" = Option<String>, Header, description = "The `ETag` of an earlier response."),
     ),
     responses(
@@ -148,18 +148,18 @@ pub async fn get_key_value_raw(
     caller: Caller,
     headers: HeaderMap,
     Id(id): Id<ClusterId>,
-    Params(query): Params<RawQuery>,
+    Params(query): Params<RawValueQuery>,
 ) -> Result<Response, ApiProblem> {
-    let RawQuery { key, revision, reveal } = query;
+    let RawValueQuery { key, revision, reveal } = query;
     let mut query = ValueQuery { key: parse_key("key", &key)?, revision, form: None, all: false, reveal: false };
     let permit = read_permit(&state, &caller, id, &query.key).await?;
-    let (written_at, read_at) = state.console.keys.value_revisions(&permit, &query).await?;
-    let tag = value_etag(written_at);
+    let (mod_revision, read_revision) = state.console.keys.value_revisions(&permit, &query).await?;
+    let tag = value_etag(mod_revision);
     if headers.get(header::IF_NONE_MATCH).is_some_and(|client_tag| client_tag.as_bytes() == tag.as_bytes()) {
         return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response());
     }
     // Read at the same revision as the ETag, even if the key was written since.
-    query = ValueQuery { revision: Some(read_at), reveal, ..query };
+    query = ValueQuery { revision: Some(read_revision), reveal, ..query };
     let bytes = state.console.keys.value_bytes(&permit, &query).await?;
     Ok(([(header::ETAG, tag)], attachment(&query.key, bytes)).into_response())
 }
@@ -168,14 +168,14 @@ pub async fn get_key_value_raw(
 ///
 /// Sorted newest first, back to the compaction revision.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/history", tag = "keys",
-    params(("id" = ClusterId, Path), ChangesQuery), responses((status = 200, body = HistoryPage)))]
+    params(("id" = ClusterId, Path), KeyHistoryParams), responses((status = 200, body = HistoryPage)))]
 pub async fn get_key_history(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-    Params(query): Params<ChangesQuery>,
+    Params(query): Params<KeyHistoryParams>,
 ) -> Result<Json<HistoryPage>, ApiProblem> {
-    let ChangesQuery { key, before, limit, reveal, patient } = query;
+    let KeyHistoryParams { key, before, limit, reveal, patient } = query;
     let query = HistoryQuery { key: parse_key("key", &key)?, before, limit, reveal, long_timeout: patient };
     let permit = read_permit(&state, &caller, id, &query.key).await?;
     Ok(Json(state.console.keys.key_history(&permit, &query).await?))

@@ -22,7 +22,7 @@ pub(super) struct ConfirmArgs {
 
 impl ConfirmArgs {
     /// Succeeds if the user types `name`, or `yes` if there is no name.
-    pub(super) fn ask(&self, name: Option<&str>) -> Result<(), Failure> {
+    pub(super) fn prompt_for_confirmation(&self, name: Option<&str>) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
         }
@@ -76,7 +76,7 @@ impl ChangeArgs {
         names::resolve(client, kind, &mut params).await?;
         print::stderr("Creating the plan...");
         let plan: PlanView = client.post("/plans", &json!({"kind": kind.name(), "params": params})).await?;
-        let text = describe(&plan, self.verbose);
+        let text = describe_plan(&plan, self.verbose);
         if !plan.can_start() {
             format.show(&plan, &text);
             return Err(Failure::new(Status::Refused, "A check failed. Nothing was changed."));
@@ -90,7 +90,7 @@ impl ChangeArgs {
         if plan.needs_approval && self.reason.is_none() {
             return Err(Failure::new(Status::Usage, "The two-person rule applies. Use --reason to request approval."));
         }
-        self.confirm.ask(plan.confirm.as_deref())?;
+        self.confirm.prompt_for_confirmation(plan.confirm.as_deref())?;
         let start = json!({
             "kind": plan.kind, "params": plan.params, "digest": plan.digest, "confirm": plan.confirm,
             "reason": self.reason,
@@ -111,15 +111,15 @@ impl ChangeArgs {
     }
 }
 
-fn describe(plan: &PlanView, verbose: bool) -> String {
+fn describe_plan(plan: &PlanView, verbose: bool) -> String {
     let mut lines = vec![plan.title.clone(), String::new()];
     for step in &plan.steps {
         if plan.point_of_no_return == Some(step.index) {
             lines.push("     Point of no return: the following steps cannot be rolled back.".to_owned());
         }
         let targets = if step.targets.is_empty() { String::new() } else { format!(" ({})", step.targets.join(", ")) };
-        let waits = if step.confirmation.is_some() { ", after confirmation" } else { "" };
-        lines.push(format!("{:>3}. {}{targets}{waits}", step.index + 1, step.title));
+        let confirmation_suffix = if step.confirmation.is_some() { ", after confirmation" } else { "" };
+        lines.push(format!("{:>3}. {}{targets}{confirmation_suffix}", step.index + 1, step.title));
         if verbose {
             for effect in &step.effects {
                 lines.extend(describe_effect(effect).lines().map(|line| format!("       {line}")));

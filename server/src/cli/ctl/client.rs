@@ -19,7 +19,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) struct Client {
     http: reqwest_with_tls::Client,
-    base: String,
+    api_base_url: String,
 }
 
 impl Client {
@@ -60,7 +60,7 @@ impl Client {
         }
         let http = builder.build().map_err(|error| Failure::caused("Cannot create the HTTP client", &error))?;
         let root = url.as_str().trim_end_matches('/').trim_end_matches("/api/v1");
-        Ok(Self { http, base: format!("{root}/api/v1") })
+        Ok(Self { http, api_base_url: format!("{root}/api/v1") })
     }
 
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
@@ -68,13 +68,13 @@ impl Client {
     }
 
     pub(super) async fn post<T: DeserializeOwned>(&self, path: &str, body: &Value) -> Result<T, Failure> {
-        let request = self.http.post(format!("{}{path}", self.base)).header(CONTENT_TYPE, "application/json");
+        let request = self.http.post(format!("{}{path}", self.api_base_url)).header(CONTENT_TYPE, "application/json");
         decode(send(request.body(body.to_string())).await?).await
     }
 
     /// Returns a successful response whose body has not been read.
     pub(super) async fn download(&self, path: &str) -> Result<Response, Failure> {
-        send(self.http.get(format!("{}{path}", self.base))).await
+        send(self.http.get(format!("{}{path}", self.api_base_url))).await
     }
 }
 

@@ -30,19 +30,19 @@ fn inventory(clusters: &[ClusterView], hosts: &[HostSummary]) -> Result<Value, F
                 None if member.name.is_empty() => format!("{}-{}", view.name, member.id),
                 None => format!("{}-{}", view.name, member.name),
             };
-            let name = literal(&name);
+            let name = escape_template(&name);
             group_hosts[&name] = json!({});
             let variables = &mut all["hosts"][&name];
             if variables.is_null() {
-                *variables = connection(member, host, hosts);
+                *variables = connection_variables(member, host, hosts);
             }
             // A host can have members of several clusters.
             variables["etcd_members"][&view.name] = json!({
-                "name": literal(&member.name),
+                "name": escape_template(&member.name),
                 "id": member.id,
                 "role": member.role,
-                "client_urls": member.client_urls.iter().map(|url| literal(url)).collect::<Vec<_>>(),
-                "peer_urls": member.peer_urls.iter().map(|url| literal(url)).collect::<Vec<_>>(),
+                "client_urls": member.client_urls.iter().map(|url| escape_template(url)).collect::<Vec<_>>(),
+                "peer_urls": member.peer_urls.iter().map(|url| escape_template(url)).collect::<Vec<_>>(),
             });
         }
         all["children"]["etcd"]["children"][&group] = json!({"hosts": group_hosts});
@@ -54,11 +54,11 @@ fn inventory(clusters: &[ClusterView], hosts: &[HostSummary]) -> Result<Value, F
 }
 
 /// The variables with which Ansible reaches the member's host.
-fn connection(member: &MemberView, host: Option<&HostSummary>, hosts: &[HostSummary]) -> Value {
+fn connection_variables(member: &MemberView, host: Option<&HostSummary>, hosts: &[HostSummary]) -> Value {
     let Some(host) = host else {
         let url = member.peer_urls.first().and_then(|url| Url::parse(url).ok());
         return match url.as_ref().and_then(Url::host_str) {
-            Some(address) => json!({"ansible_host": literal(address.trim_matches(['[', ']']))}),
+            Some(address) => json!({"ansible_host": escape_template(address.trim_matches(['[', ']']))}),
             None => json!({}),
         };
     };
@@ -83,7 +83,7 @@ fn group_name(prefix: &str, name: &str) -> String {
 }
 
 /// Ansible evaluates variables as templates, so text that etcd reports must not open a template expression.
-fn literal(text: &str) -> String {
+fn escape_template(text: &str) -> String {
     text.replace('{', "%7B")
 }
 
@@ -94,6 +94,6 @@ mod tests {
     #[test]
     fn ansible_group_names_are_sanitized_and_template_syntax_is_escaped() {
         assert_eq!(group_name("label", "site=eu-1.a"), "label_site_eu_1_a");
-        assert_eq!(literal("{{ 1 + 1 }}"), "%7B%7B 1 + 1 }}");
+        assert_eq!(escape_template("{{ 1 + 1 }}"), "%7B%7B 1 + 1 }}");
     }
 }

@@ -15,9 +15,9 @@ pub(super) enum OperationCommand {
     /// List the 100 newest operations
     List { cluster: Option<String> },
     /// Show the steps and output of an operation
-    Show(Target),
+    Show(OperationSelector),
     /// Follow an operation until it ends or pauses
-    Wait(Target),
+    Wait(OperationSelector),
     /// Retry the failed step of a paused operation
     Retry(ActionArgs),
     /// Roll back an operation
@@ -29,7 +29,7 @@ pub(super) enum OperationCommand {
 }
 
 #[derive(Args)]
-pub(super) struct Target {
+pub(super) struct OperationSelector {
     /// Operation ID, or the name of a cluster for its newest operation
     operation: String,
 }
@@ -37,14 +37,14 @@ pub(super) struct Target {
 #[derive(Args)]
 pub(super) struct ActionArgs {
     #[command(flatten)]
-    target: Target,
+    target: OperationSelector,
     #[command(flatten)]
     confirm: ConfirmArgs,
 }
 
 impl OperationCommand {
     pub(super) async fn run(self, client: &Client, format: Format) -> Result<(), Failure> {
-        let (args, action, goal) = match self {
+        let (args, action, expected_state) = match self {
             Self::List { cluster } => {
                 let operations = list(client, cluster.as_deref()).await?;
                 let rows = operations.iter().map(|summary| {
@@ -62,7 +62,7 @@ impl OperationCommand {
             }
             Self::Show(target) => {
                 let detail = target.detail(client).await?;
-                let mut lines = vec![describe(&detail), String::new()];
+                let mut lines = vec![format_detail(&detail), String::new()];
                 lines.extend(
                     detail.output.iter().map(|line| format!("[{}] {} {}", line.step + 1, line.host, line.text)),
                 );
@@ -86,17 +86,17 @@ impl OperationCommand {
             return Err(Failure::new(Status::Refused, message));
         }
         if args.confirm.dry_run {
-            format.show(&detail, &describe(&detail));
+            format.show(&detail, &format_detail(&detail));
             return Ok(());
         }
-        print::stderr(&describe(&detail));
-        args.confirm.ask(None)?;
+        print::stderr(&format_detail(&detail));
+        args.confirm.prompt_for_confirmation(None)?;
         client.post::<OperationSummary>(&format!("/operations/{id}/{}", action.as_str()), &json!({})).await?;
-        follow(client, format, id, goal).await.map(|_| ())
+        follow(client, format, id, expected_state).await.map(|_| ())
     }
 }
 
-impl Target {
+impl OperationSelector {
     async fn detail(&self, client: &Client) -> Result<OperationDetail, Failure> {
         let name = &self.operation;
         // A cluster name can also start with `op-`, so clusters are tried first.
@@ -120,21 +120,21 @@ async fn list(client: &Client, cluster: Option<&str>) -> Result<Vec<OperationSum
     client.get(&path).await
 }
 
-/// Shows progress until the operation ends or pauses. Succeeds if the operation is then in the state `goal`.
+/// Shows progress until the operation ends or pauses. Succeeds if the operation is then in the state `expected_state`.
 pub(super) async fn follow(
     client: &Client,
     format: Format,
     id: &OperationId,
-    goal: OperationState,
+    expected_state: OperationState,
 ) -> Result<OperationSummary, Failure> {
     print::stderr(&format!("\nFollowing {id}. Ctrl+C does not stop the operation."));
-    let (mut shown, mut shown_seq) = (Vec::<StepState>::new(), 0);
+    let (mut shown_step_states, mut shown_seq) = (Vec::<StepState>::new(), 0);
     let summary = loop {
         let detail = client.get::<OperationDetail>(&format!("/operations/{id}")).await.map_err(|failure| {
             failure.with_hint(&format!("The operation may still be running. Run `quorate ctl operation wait {id}`."))
         })?;
         for (index, state) in detail.steps.iter().enumerate() {
-            if *state != shown.get(index).copied().unwrap_or_default() {
+            if *state != shown_step_states.get(index).copied().unwrap_or_default() {
                 print::stderr(&step_line(&detail, index, *state));
             }
         }
@@ -147,11 +147,11 @@ pub(super) async fn follow(
                 print::stderr(&format!("  {progress}"));
             }
         }
-        shown = detail.steps;
+        shown_step_states = detail.steps;
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     format.show(&summary, &format_summary(&summary));
-    if summary.state == goal {
+    if summary.state == expected_state {
         return Ok(summary);
     }
     let next = match summary.state {
@@ -167,7 +167,7 @@ fn format_summary(summary: &OperationSummary) -> String {
     format!("{} ({}): {}\n{}", summary.title, summary.id, summary.state.label(), summary.reason).trim_end().to_owned()
 }
 
-fn describe(detail: &OperationDetail) -> String {
+fn format_detail(detail: &OperationDetail) -> String {
     let mut lines = vec![format_summary(&detail.summary), String::new()];
     lines.extend(detail.steps.iter().enumerate().map(|(index, state)| step_line(detail, index, *state)));
     lines.join("\n")

@@ -14,7 +14,7 @@ impl Format {
     /// Prints a result: either `value` as JSON, or `text`.
     pub(super) fn show(self, value: &impl Serialize, text: &str) {
         let line = match self {
-            Self::Text => printable(text),
+            Self::Text => replace_control_chars(text),
             Self::Json => serde_json::to_string_pretty(value).unwrap_or_default(),
         };
         // Unlike `println!`, this does not panic when the reader of a pipe exits early.
@@ -23,11 +23,11 @@ impl Format {
 }
 
 pub(super) fn stderr(text: &str) {
-    let _ = writeln!(std::io::stderr(), "{}", printable(text));
+    let _ = writeln!(std::io::stderr(), "{}", replace_control_chars(text));
 }
 
 /// Replaces control characters, so that text from hosts and users cannot send commands to the terminal.
-fn printable(text: &str) -> String {
+fn replace_control_chars(text: &str) -> String {
     text.replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), "\u{fffd}")
 }
 
@@ -57,6 +57,6 @@ mod tests {
 
     #[test]
     fn escape_sequences_are_not_printed() {
-        assert_eq!(printable("a\u{1b}[2J\nb"), "a\u{fffd}[2J\nb");
+        assert_eq!(replace_control_chars("a\u{1b}[2J\nb"), "a\u{fffd}[2J\nb");
     }
 }

@@ -92,7 +92,7 @@ pub(super) async fn find(client: &Client, cluster: Option<&ClusterView>, name: &
 async fn save(client: &Client, format: Format, cluster: &str, file: Option<&Path>) -> Result<(), Failure> {
     let id = names::cluster(client, cluster).await?.id;
     // Detect an unusable path before the cluster does any work.
-    let partial = file.map(create_temp_file_for).transpose()?;
+    let temp_file = file.map(create_temp_file_for).transpose()?;
     let mut snapshot: Snapshot = client.post(&format!("/clusters/{id}/snapshots"), &json!({})).await?;
     print::stderr(&format!("Taking a snapshot of {cluster}..."));
     while snapshot.state == SnapshotState::Taking {
@@ -103,9 +103,9 @@ async fn save(client: &Client, format: Format, cluster: &str, file: Option<&Path
         return Err(Failure::error(format!("The snapshot of {cluster} failed: {}", snapshot.problem)));
     }
     let mut text = format!("Saved {} ({})", snapshot.name, format_bytes(snapshot.bytes.0));
-    if let Some((path, partial)) = file.zip(partial) {
+    if let Some((path, temp_file)) = file.zip(temp_file) {
         let hint = format!("The snapshot {} is in backup storage.", snapshot.name);
-        download(client, &snapshot, partial, path).await.map_err(|failure| failure.with_hint(&hint))?;
+        download(client, &snapshot, temp_file, path).await.map_err(|failure| failure.with_hint(&hint))?;
         text = format!("{text} to {}", path.display());
         if snapshot.encrypted {
             print::stderr("The file is encrypted. Decrypt it with `age -d`.");
@@ -128,7 +128,7 @@ fn create_temp_file_for(path: &Path) -> Result<NamedTempFile, Failure> {
 async fn download(
     client: &Client,
     snapshot: &Snapshot,
-    mut partial: NamedTempFile,
+    mut temp_file: NamedTempFile,
     path: &Path,
 ) -> Result<(), Failure> {
     let context = format!("Cannot download the snapshot to {}", path.display());
@@ -136,12 +136,12 @@ async fn download(
     let mut hash = Sha256::new();
     while let Some(chunk) = response.chunk().await.map_err(|error| Failure::caused(&context, &error))? {
         hash.update(&chunk);
-        partial.write_all(&chunk).map_err(|error| Failure::caused(&context, &error))?;
+        temp_file.write_all(&chunk).map_err(|error| Failure::caused(&context, &error))?;
     }
     // The checksum covers the database, so it does not apply to an encrypted file.
     if !snapshot.encrypted && format!("{:x}", hash.finalize()) != snapshot.sha256 {
         return Err(Failure::error(format!("{context}: SHA-256 checksum mismatch")));
     }
-    partial.as_file().sync_all().map_err(|error| Failure::caused(&context, &error))?;
-    partial.persist(path).map(|_| ()).map_err(|error| Failure::caused(&context, &error.error))
+    temp_file.as_file().sync_all().map_err(|error| Failure::caused(&context, &error))?;
+    temp_file.persist(path).map(|_| ()).map_err(|error| Failure::caused(&context, &error.error))
 }

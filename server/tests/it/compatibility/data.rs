@@ -20,7 +20,7 @@ use tempfile::TempDir;
 
 /// `expected.json`: what the release itself reported about its data.
 #[derive(Deserialize)]
-struct ExpectedData {
+struct RecordedReleaseData {
     /// The data directory at the time of recording.
     directory: PathBuf,
     now: i64,
@@ -72,16 +72,16 @@ fn quorate(data_dir: &Path, arguments: &[&str]) -> String {
 
 /// Asserts that `actual` has every field of `expected` with the same value. Later releases may add fields, but must not
 /// change or drop any.
-fn assert_contains(actual: &Value, expected: &Value, json_path: &str) {
+fn assert_json_includes(actual: &Value, expected: &Value, json_path: &str) {
     match (actual, expected) {
         (Value::Object(_), Value::Object(fields)) => {
             fields
                 .iter()
-                .for_each(|(name, field)| assert_contains(&actual[name], field, &format!("{json_path}.{name}")));
+                .for_each(|(name, field)| assert_json_includes(&actual[name], field, &format!("{json_path}.{name}")));
         }
         (Value::Array(actual), Value::Array(expected)) if actual.len() == expected.len() => {
             for (index, (actual, expected)) in actual.iter().zip(expected).enumerate() {
-                assert_contains(actual, expected, &format!("{json_path}[{index}]"));
+                assert_json_includes(actual, expected, &format!("{json_path}[{index}]"));
             }
         }
         // The shell command must still start by installing the recorded key. It may then install keys of other types.
@@ -95,13 +95,13 @@ fn assert_contains(actual: &Value, expected: &Value, json_path: &str) {
 struct ReleaseFixture {
     app: App,
     api: Api,
-    expected: ExpectedData,
+    expected: RecordedReleaseData,
     scratch: TempDir,
 }
 
 impl ReleaseFixture {
     async fn new(release: &Path) -> Self {
-        let mut expected: ExpectedData =
+        let mut expected: RecordedReleaseData =
             serde_json::from_slice(&fs::read(release.join("expected.json")).unwrap()).unwrap();
         let directory = tempfile::Builder::new().prefix("q").tempdir().unwrap();
         // Rewrite the expected paths, because the console must relocate backup storage to the new data directory.
@@ -125,7 +125,7 @@ impl ReleaseFixture {
 
     async fn assert_records_unchanged(&self) {
         for (path, expected) in &self.expected.responses {
-            assert_contains(&self.api.get(path).await, expected, path);
+            assert_json_includes(&self.api.get(path).await, expected, path);
         }
         for (path, sha256) in &self.expected.downloads {
             assert_eq!(&format!("{:x}", Sha256::digest(self.download(path).await)), sha256, "{path}");
@@ -201,7 +201,7 @@ impl ReleaseFixture {
     }
 
     async fn assert_pending_work_completes(&self) {
-        let ExpectedData { cluster, paused_import, paused_install, approval, .. } = &self.expected;
+        let RecordedReleaseData { cluster, paused_import, paused_install, approval, .. } = &self.expected;
         let keys = format!("/clusters/{cluster}/keys");
         let value = async |key: &str| self.download(&format!("{keys}/value/raw?key={key}")).await;
 

@@ -69,18 +69,18 @@ fn add_command_facts(command_path: &str, command: &clap::Command, facts: &mut Fa
     }
 }
 
-fn config_keys() -> Facts {
+fn config_key_facts() -> Facts {
     let Value::Object(defaults) = serde_json::to_value(Settings::default()).unwrap() else { panic!("not a table") };
     defaults.iter().map(|(key, value)| format!("config {key} defaults to {value}")).collect()
 }
 
-fn make_targets() -> Facts {
+fn makefile_target_facts() -> Facts {
     let makefile = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../Makefile")).unwrap();
     let documented = makefile.lines().filter(|line| !line.starts_with('\t') && line.contains(" ## "));
     documented.filter_map(|line| line.split_once(':')).map(|(target, _)| format!("make {target}")).collect()
 }
 
-async fn non_openapi_routes(app: &App) -> Facts {
+async fn non_openapi_route_facts(app: &App) -> Facts {
     let browser = app.logged_in("admin").await;
     let mut facts = Facts::new();
     for path in NON_OPENAPI_ROUTES {
@@ -93,7 +93,7 @@ async fn non_openapi_routes(app: &App) -> Facts {
     facts
 }
 
-async fn metrics(fixture: &ClusterFixture) -> Facts {
+async fn metric_facts(fixture: &ClusterFixture) -> Facts {
     // Some metrics exist only with TLS or an open event stream. Metrics are process-wide, so a second console with TLS
     // adds its metric to the fixture's console.
     let _tls = App::with_settings(|settings| settings.tls_self_signed = true).await;
@@ -132,10 +132,10 @@ async fn public_interface_is_backward_compatible_with_every_release() {
     current.extend(
         quorate_domain::operations::OperationKind::ALL.iter().map(|kind| format!("operation kind {}", kind.name())),
     );
-    current.extend(config_keys());
-    current.extend(make_targets());
-    current.extend(non_openapi_routes(&fixture.app).await);
-    current.extend(metrics(&fixture).await);
+    current.extend(config_key_facts());
+    current.extend(makefile_target_facts());
+    current.extend(non_openapi_route_facts(&fixture.app).await);
+    current.extend(metric_facts(&fixture).await);
 
     if let Some(file) = std::env::var_os("QUORATE_RECORD_INTERFACE") {
         fs::write(file, current.iter().map(|fact| format!("{fact}\n")).collect::<String>()).unwrap();

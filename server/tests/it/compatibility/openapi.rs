@@ -26,7 +26,7 @@ fn schema_name(reference: &Value) -> Option<&str> {
     reference.as_str()?.strip_prefix("#/components/schemas/")
 }
 
-fn types(schema: &Value) -> impl Iterator<Item = &str> {
+fn schema_types(schema: &Value) -> impl Iterator<Item = &str> {
     items(&schema["type"]).chain([&schema["type"]]).filter_map(Value::as_str)
 }
 
@@ -106,10 +106,10 @@ impl FactWriter<'_> {
             self.facts.insert(format!("{subject} is {name}"));
             // Also record the referenced schema's type, so that replacing a plain string with a named type is not a
             // breaking change.
-            self.facts.extend(types(&self.schemas[name]).map(|kind| format!("{subject} is {kind}")));
+            self.facts.extend(schema_types(&self.schemas[name]).map(|kind| format!("{subject} is {kind}")));
         }
         let is_relevant = |kind: &&str| *kind != "null" || usage.sent;
-        self.facts.extend(types(schema).filter(is_relevant).map(|kind| format!("{subject} is {kind}")));
+        self.facts.extend(schema_types(schema).filter(is_relevant).map(|kind| format!("{subject} is {kind}")));
         self.facts.extend(items(&schema["enum"]).map(|value| format!("{subject} can be {value}")));
         if let Some(default) = schema.get("default") {
             self.facts.insert(format!("{subject} defaults to {default}"));
@@ -140,7 +140,7 @@ impl FactWriter<'_> {
 }
 
 fn is_nullable(schema: &Value) -> bool {
-    types(schema).any(|kind| kind == "null") || items(&schema["oneOf"]).any(is_nullable)
+    schema_types(schema).any(|kind| kind == "null") || items(&schema["oneOf"]).any(is_nullable)
 }
 
 /// Names a variant by its discriminator, so that the order of variants does not matter.

@@ -65,7 +65,7 @@ impl CrashFixture {
     }
 
     /// Returns the values under `prefix` by key suffix, and each key's version, which counts its writes.
-    async fn contents(&self, prefix: &str) -> (BTreeMap<Vec<u8>, Vec<u8>>, Vec<i64>) {
+    async fn values_and_versions(&self, prefix: &str) -> (BTreeMap<Vec<u8>, Vec<u8>>, Vec<i64>) {
         let pairs = self.pairs(prefix).await;
         let versions = pairs.iter().map(|pair| pair.version).collect();
         (pairs.into_iter().map(|pair| (pair.key[prefix.len()..].to_vec(), pair.value)).collect(), versions)
@@ -104,17 +104,17 @@ impl CrashFixture {
     }
 
     /// Restarts the console while etcd is down, asserts that the operation pauses, and then starts etcd again.
-    async fn restart_and_pause(&mut self, operation: &str) {
+    async fn restart_with_etcd_down(&mut self, operation: &str) {
         self.etcd.member_mut(0).kill();
         self.app.launch().await;
-        let detail = self.app.wait_state(operation, "stuck").await;
+        let detail = self.app.wait_and_assert_state(operation, "stuck").await;
         assert_eq!(detail["choices"], json!(["retry", "undo", "hand_over"]));
         self.etcd.member_mut(0).run();
-        self.etcd.leader_among(&[0]).await;
+        self.etcd.wait_for_leader_among(&[0]).await;
     }
 
     /// Returns the ID and key count of the only key export whose reason starts with `reason`.
-    async fn saved_file(&self, reason: &str) -> (String, Value) {
+    async fn find_key_export(&self, reason: &str) -> (String, Value) {
         let files = self.app.get(&format!("/clusters/{}/keys/files", self.cluster)).await;
         let matches_reason =
             |file: &&Value| file["why"].as_str().is_some_and(|stored_reason| stored_reason.starts_with(reason));
@@ -129,20 +129,20 @@ async fn key_deletion_and_import_resume_after_a_console_crash() {
     let mut fixture = CrashFixture::new().await;
     fixture.create_keys("/app/", 1, "value ").await;
     fixture.create_keys("/apple/", KEY_COUNT, "stays ").await;
-    let (expected, _) = fixture.contents("/app/").await;
+    let (expected, _) = fixture.values_and_versions("/app/").await;
     assert_eq!(expected.len(), KEY_COUNT);
 
     let operation = fixture.start_operation("delete_keys", json!({"prefix": "/app/"})).await;
     fixture.kill_midway("/app/", KEY_COUNT, 0).await;
     fixture.restart_and_finish(&operation).await;
     assert_eq!((fixture.count("/app/").await, fixture.count("/apple/").await), (0, 1));
-    let (file, key_count) = fixture.saved_file(&format!("before delete_keys {operation}")).await;
+    let (file, key_count) = fixture.find_key_export(&format!("before delete_keys {operation}")).await;
     assert_eq!(key_count, KEY_COUNT.to_string(), "the saved file is incomplete");
 
     let operation = fixture.start_operation("import_keys", json!({"file": file, "mode": "skip"})).await;
     fixture.kill_midway("/app/", 0, KEY_COUNT).await;
     fixture.restart_and_finish(&operation).await;
-    let (actual, versions) = fixture.contents("/app/").await;
+    let (actual, versions) = fixture.values_and_versions("/app/").await;
     assert!(actual == expected);
     assert!(versions.iter().all(|version| *version == 1), "a key was written twice");
 }
@@ -151,16 +151,16 @@ async fn key_deletion_and_import_resume_after_a_console_crash() {
 async fn soak_key_deletion_rolls_back_across_two_console_crashes() {
     let mut fixture = CrashFixture::new().await;
     fixture.create_keys("/app/", 1, "value ").await;
-    let (expected, _) = fixture.contents("/app/").await;
+    let (expected, _) = fixture.values_and_versions("/app/").await;
     let operation = fixture.start_operation("delete_keys", json!({"prefix": "/app/"})).await;
     fixture.kill_midway("/app/", KEY_COUNT, 0).await;
-    fixture.restart_and_pause(&operation).await;
+    fixture.restart_with_etcd_down(&operation).await;
     let remaining = fixture.count("/app/").await;
     fixture.app.apply_action(&operation, "undo").await;
     fixture.kill_midway("/app/", remaining, KEY_COUNT).await;
     fixture.app.launch().await;
-    fixture.app.wait_state(&operation, "unwound").await;
-    let (actual, versions) = fixture.contents("/app/").await;
+    fixture.app.wait_and_assert_state(&operation, "unwound").await;
+    let (actual, versions) = fixture.values_and_versions("/app/").await;
     assert!(actual == expected);
     assert!(versions.iter().all(|version| *version == 1), "a key was written twice");
 }
@@ -172,31 +172,31 @@ async fn soak_key_copy_finishes_or_rolls_back_after_a_console_crash() {
     for prefix in ["/ends/", "/back/"] {
         fixture.create_keys(prefix, 2, "was there ").await;
     }
-    let (expected, _) = fixture.contents("/from/").await;
-    let (before, _) = fixture.contents("/back/").await;
+    let (expected, _) = fixture.values_and_versions("/from/").await;
+    let (before, _) = fixture.values_and_versions("/back/").await;
     let copy = |to: &str, fixture: &CrashFixture| json!({"from": fixture.cluster, "prefix": "/from/", "to_prefix": to, "mode": "overwrite"});
 
     let operation = fixture.start_operation("copy_keys", copy("/ends/", &fixture)).await;
     fixture.kill_midway("/ends/", KEY_COUNT / 2, KEY_COUNT).await;
     fixture.restart_and_finish(&operation).await;
-    let (actual, versions) = fixture.contents("/ends/").await;
+    let (actual, versions) = fixture.values_and_versions("/ends/").await;
     assert!(actual == expected);
     let wrong_version = versions.iter().enumerate().find(|(n, version)| **version != if n % 2 == 0 { 2 } else { 1 });
     assert_eq!(wrong_version, None, "each key is written once");
-    assert_eq!(fixture.saved_file(&format!("before copy_keys {operation}")).await.1, (KEY_COUNT / 2).to_string());
-    assert_eq!(fixture.saved_file(&format!("taken by copy_keys {operation}")).await.1, KEY_COUNT.to_string());
+    assert_eq!(fixture.find_key_export(&format!("before copy_keys {operation}")).await.1, (KEY_COUNT / 2).to_string());
+    assert_eq!(fixture.find_key_export(&format!("taken by copy_keys {operation}")).await.1, KEY_COUNT.to_string());
 
     let operation = fixture.start_operation("copy_keys", copy("/back/", &fixture)).await;
     fixture.kill_midway("/back/", KEY_COUNT / 2, KEY_COUNT).await;
-    fixture.restart_and_pause(&operation).await;
+    fixture.restart_with_etcd_down(&operation).await;
     let count_at_pause = fixture.count("/back/").await;
     fixture.app.apply_action(&operation, "undo").await;
     fixture.kill_midway("/back/", count_at_pause, KEY_COUNT / 2).await;
     fixture.app.launch().await;
-    fixture.app.wait_state(&operation, "unwound").await;
-    let (actual, _) = fixture.contents("/back/").await;
+    fixture.app.wait_and_assert_state(&operation, "unwound").await;
+    let (actual, _) = fixture.values_and_versions("/back/").await;
     assert!(actual == before, "the rollback must restore the target");
-    assert!(fixture.contents("/from/").await.0 == expected, "the source must not change");
+    assert!(fixture.values_and_versions("/from/").await.0 == expected, "the source must not change");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -205,7 +205,7 @@ async fn soak_undo_changes_finishes_or_rolls_back_after_a_console_crash() {
     for prefix in ["/ends/", "/back/"] {
         fixture.create_keys(prefix, 1, "value ").await;
     }
-    let (expected, _) = fixture.contents("/ends/").await;
+    let (expected, _) = fixture.values_and_versions("/ends/").await;
     let path = format!("/clusters/{}/continuous-backup", fixture.cluster);
     fixture.app.try_put(&path, json!({"enabled": true})).await.assert_success();
     fixture.app.wait_for(&path, |status| status["windows"][0].is_object()).await;
@@ -223,17 +223,17 @@ async fn soak_undo_changes_finishes_or_rolls_back_after_a_console_crash() {
     let operation = fixture.start_operation("undo_changes", undo("/ends/")).await;
     fixture.kill_midway("/ends/", 0, KEY_COUNT).await;
     fixture.restart_and_finish(&operation).await;
-    let (actual, versions) = fixture.contents("/ends/").await;
+    let (actual, versions) = fixture.values_and_versions("/ends/").await;
     assert!(actual == expected);
     assert!(versions.iter().all(|version| *version == 1), "a key was written twice");
 
     let operation = fixture.start_operation("undo_changes", undo("/back/")).await;
     fixture.kill_midway("/back/", 0, KEY_COUNT).await;
-    fixture.restart_and_pause(&operation).await;
+    fixture.restart_with_etcd_down(&operation).await;
     let count_at_pause = fixture.count("/back/").await;
     fixture.app.apply_action(&operation, "undo").await;
     fixture.kill_midway("/back/", count_at_pause, 0).await;
     fixture.app.launch().await;
-    fixture.app.wait_state(&operation, "unwound").await;
+    fixture.app.wait_and_assert_state(&operation, "unwound").await;
     assert_eq!((fixture.count("/back/").await, fixture.count("/ends/").await), (0, KEY_COUNT));
 }

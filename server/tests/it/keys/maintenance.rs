@@ -51,7 +51,7 @@ async fn a_defragmentation_schedule_is_validated_stored_and_deleted() {
 }
 
 /// Sets a schedule for every minute, and waits for its next run.
-async fn next_run(fixture: &ClusterFixture, min_bytes: u64) -> Value {
+async fn schedule_and_wait_for_run(fixture: &ClusterFixture, min_bytes: u64) -> Value {
     let settings = json!({"cron": "* * * * *", "min_bytes": min_bytes.to_string()});
     let before =
         fixture.admin.call_ok(Method::PUT, &format!("/clusters/{}/defrag-schedule", fixture.cluster), settings).await;
@@ -83,10 +83,10 @@ async fn soak_a_schedule_defragments_only_above_its_thresholds() {
         sizes
     };
 
-    let skipped = next_run(&fixture, 100 << 20).await;
+    let skipped = schedule_and_wait_for_run(&fixture, 100 << 20).await;
     assert_eq!(skipped["skipped"], "No member reached the thresholds", "{skipped}");
     assert!(sizes().await.iter().all(|size| *size > 9_000_000));
-    let started = next_run(&fixture, 1 << 20).await;
+    let started = schedule_and_wait_for_run(&fixture, 1 << 20).await;
     assert_eq!(started["skipped"], "", "{started}");
     fixture.wait_until_done(&started).await;
     let after = sizes().await;

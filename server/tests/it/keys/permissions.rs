@@ -1,7 +1,7 @@
 //! Access to keys and values: console roles, key rules, masking, and etcd's own users.
 
 use super::{ClusterFixture, send_json};
-use crate::streams::read_until;
+use crate::streams::stream_yields_text;
 use quorate_domain::Role;
 use quorate_etcd::etcd_client::{Permission, UserAddOptions};
 use quorate_etcd::{GuardedTxn, PutLease, Write};
@@ -73,7 +73,7 @@ async fn key_rule_restricts_only_its_user_to_a_prefix() {
     let browser = fixture.app.logged_in("operator").await;
     let mut events = browser.get(&events).header("accept", "text/event-stream").send().await.expect("stream");
     assert_eq!(events.status(), StatusCode::OK, "a forbidden prefix does not block the stream");
-    assert!(read_until(&mut events, "event: keys").await, "the stream reports the denial");
+    assert!(stream_yields_text(&mut events, "event: keys").await, "the stream reports the denial");
     fixture.admin.call_ok(Method::PUT, &path, json!([])).await;
     assert_eq!(get("/other/a").await, StatusCode::OK, "without rules, only the role applies");
 }
@@ -194,8 +194,8 @@ async fn restricted_etcd_user_lists_only_its_permitted_ranges() {
 #[tokio::test(flavor = "multi_thread")]
 async fn certificate_user_lists_only_its_permitted_ranges() {
     let mut etcd = SecuredEtcd::start().await;
-    let material = etcd.credentials();
-    let client = etcd.client(&material);
+    let raw_credentials = etcd.credentials();
+    let client = etcd.client(&raw_credentials);
     for key in ["/app/a", "/app/b", "/other/a"] {
         client.canary_put(key.as_bytes(), b"x", CALL_TIMEOUT).await.expect("put");
     }
@@ -211,7 +211,7 @@ async fn certificate_user_lists_only_its_permitted_ranges() {
     setup.await.expect("user");
     let fixture = ClusterFixture::new(1).await;
     let credentials = json!({
-        "ca": material.ca, "certificate": material.certificate, "key": material.key.expose_secret(),
+        "ca": raw_credentials.ca, "certificate": raw_credentials.certificate, "key": raw_credentials.key.expose_secret(),
     });
     let url = etcd.process_mut().client_url().to_owned();
     // Permissions do not apply until authentication is enabled.

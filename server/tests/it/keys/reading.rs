@@ -1,7 +1,7 @@
 //! Reading keys: paging across compactions, search, history and comparison across members.
 
 use super::{ClusterFixture, parse_u64};
-use crate::streams::read_until;
+use crate::streams::stream_yields_text;
 use crate::support::until;
 use quorate_domain::Role;
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
@@ -196,9 +196,9 @@ async fn watch_streams_changes_only_to_users_who_may_read_values() {
     };
     let mut stream = watch(Role::Operator, "/jobs/").await.expect("stream");
     assert_eq!(stream.status(), StatusCode::OK);
-    assert!(read_until(&mut stream, "\"revision\"").await);
+    assert!(stream_yields_text(&mut stream, "\"revision\"").await);
     fixture.create_key("/other/1", "not asked for").await;
     fixture.create_key("/jobs/1", "first words").await;
-    assert!(read_until(&mut stream, "first words").await);
+    assert!(stream_yields_text(&mut stream, "first words").await);
     assert_eq!(watch(Role::Viewer, "/jobs/").await.expect("response").status(), StatusCode::FORBIDDEN);
 }

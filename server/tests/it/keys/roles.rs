@@ -171,9 +171,9 @@ async fn cluster_role_grants_nothing_outside_its_cluster() {
     let host = fixture.admin.post("/hosts", json!({"hosts": [{"target": "root@127.0.0.1:9", "name": "near"}]})).await;
     let host = host[0]["id"].expect_str().to_owned();
     let admin_token = || CreateToken { destructive: true, ..CreateToken::new("wide", Role::Admin) };
-    assert!(fixture.app.console.auth.create_token_for(Some("viewer"), admin_token()).await.is_err());
+    assert!(fixture.app.console.auth.create_cli_token(Some("viewer"), admin_token()).await.is_err());
     assert_eq!(fixture.set_cluster_role("viewer", json!("admin")).await, StatusCode::NO_CONTENT);
-    let admin_token = fixture.app.console.auth.create_token_for(Some("viewer"), admin_token()).await.expect("token").1;
+    let admin_token = fixture.app.console.auth.create_cli_token(Some("viewer"), admin_token()).await.expect("token").1;
     let api = Api::new(fixture.app.address, admin_token.expose_secret());
     let cluster_path = |path: &str| format!("/clusters/{}{path}", fixture.cluster);
     let put = json!({"key": "/b", "seen": "0", "value": "2"});

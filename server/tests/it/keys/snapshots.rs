@@ -20,7 +20,7 @@ impl ClusterFixture {
         self.admin.get(&path).await
     }
 
-    async fn snapshot_file(&self, method: Method, snapshot: &Value, headers: &[(&str, &str)]) -> Response {
+    async fn request_snapshot_file(&self, method: Method, snapshot: &Value, headers: &[(&str, &str)]) -> Response {
         let path = format!("/snapshots/{}/file", snapshot["id"].expect_str());
         let request = self.request(Role::Admin, method, &path);
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
@@ -43,26 +43,28 @@ async fn snapshot_download_has_a_length_and_etag_and_can_resume() {
     let snapshot = fixture.take_snapshot().await;
     let (bytes, sha256) = (snapshot["bytes"].expect_str(), snapshot["sha256"].expect_str());
     let tag = format!("\"{sha256}\"");
-    let head = fixture.snapshot_file(Method::HEAD, &snapshot, &[]).await;
+    let head = fixture.request_snapshot_file(Method::HEAD, &snapshot, &[]).await;
     assert_eq!(head.status(), StatusCode::OK);
     assert_eq!([header(&head, "content-length"), header(&head, "etag")], [bytes.to_owned(), tag.clone()]);
     let name = snapshot["name"].expect_str();
-    let contents = fixture.snapshot_file(Method::GET, &snapshot, &[]).await;
+    let contents = fixture.request_snapshot_file(Method::GET, &snapshot, &[]).await;
     assert_eq!(header(&contents, "content-disposition"), format!("attachment; filename=\"{name}\""));
     let contents = contents.bytes().await.expect("body");
     assert_eq!(contents.len().to_string(), bytes);
     let remainder =
-        fixture.snapshot_file(Method::GET, &snapshot, &[("range", "bytes=1000-"), ("if-range", &tag)]).await;
+        fixture.request_snapshot_file(Method::GET, &snapshot, &[("range", "bytes=1000-"), ("if-range", &tag)]).await;
     assert_eq!(remainder.status(), StatusCode::PARTIAL_CONTENT);
     assert_eq!(header(&remainder, "content-range"), format!("bytes 1000-{}/{bytes}", contents.len() - 1));
     assert!(remainder.bytes().await.expect("body") == contents.slice(1000..));
-    let stale_etag =
-        fixture.snapshot_file(Method::GET, &snapshot, &[("range", "bytes=1000-"), ("if-range", "\"other\"")]).await;
+    let stale_etag = fixture
+        .request_snapshot_file(Method::GET, &snapshot, &[("range", "bytes=1000-"), ("if-range", "\"other\"")])
+        .await;
     assert_eq!(stale_etag.status(), StatusCode::OK, "a stale ETag gets the whole file");
-    let past_end = fixture.snapshot_file(Method::GET, &snapshot, &[("range", &format!("bytes={bytes}-"))]).await;
+    let past_end =
+        fixture.request_snapshot_file(Method::GET, &snapshot, &[("range", &format!("bytes={bytes}-"))]).await;
     assert_eq!(past_end.status(), StatusCode::RANGE_NOT_SATISFIABLE);
     assert_eq!(header(&past_end, "content-range"), format!("bytes */{bytes}"));
-    let not_modified = fixture.snapshot_file(Method::GET, &snapshot, &[("if-none-match", &tag)]).await;
+    let not_modified = fixture.request_snapshot_file(Method::GET, &snapshot, &[("if-none-match", &tag)]).await;
     assert_eq!(not_modified.status(), StatusCode::NOT_MODIFIED);
     let audit = fixture.app.audit_log().await;
     let downloads = audit.iter().filter(|row| row.starts_with("snapshot.download|ok|"));
@@ -72,8 +74,12 @@ async fn snapshot_download_has_a_length_and_etag_and_can_resume() {
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_upload_is_accepted_and_an_aborted_upload_leaves_no_files() {
     let fixture = ClusterFixture::new(1).await;
-    let contents =
-        fixture.snapshot_file(Method::GET, &fixture.take_snapshot().await, &[]).await.bytes().await.expect("body");
+    let contents = fixture
+        .request_snapshot_file(Method::GET, &fixture.take_snapshot().await, &[])
+        .await
+        .bytes()
+        .await
+        .expect("body");
     let upload = fixture.request(Role::Admin, Method::POST, "/snapshots?name=old").body(contents.clone());
     let uploaded = upload.send().await.expect("response");
     assert_eq!(uploaded.status(), StatusCode::CREATED);
@@ -132,13 +138,13 @@ async fn snapshot_paging_survives_deletion_and_a_repaired_file_is_rechecked() {
     let file = fixture.app.data_dir().join("vault").join(snapshots[1]["name"].expect_str());
     let contents = std::fs::read(&file).expect("the file");
     std::fs::write(&file, &contents[..contents.len() - 1]).expect("truncate");
-    assert_eq!(fixture.snapshot_file(Method::GET, &snapshots[1], &[]).await.status(), StatusCode::CONFLICT);
+    assert_eq!(fixture.request_snapshot_file(Method::GET, &snapshots[1], &[]).await.status(), StatusCode::CONFLICT);
     std::fs::write(&file, &contents).expect("write");
     assert_eq!(fixture.admin.get(&path).await["state"], "failed");
     let check = fixture.request(Role::Admin, Method::POST, &format!("{path}/check")).send().await.expect("response");
     assert_eq!(check.status(), StatusCode::ACCEPTED);
     until("the snapshot is good again", async || fixture.admin.get(&path).await["state"] == "good").await;
-    assert_eq!(fixture.snapshot_file(Method::GET, &snapshots[1], &[]).await.status(), StatusCode::OK);
+    assert_eq!(fixture.request_snapshot_file(Method::GET, &snapshots[1], &[]).await.status(), StatusCode::OK);
     // Retry, because `forget=true` is refused while the snapshot is being read, even by a content check.
     until("the snapshot record is removed", async || {
         let forget_request = fixture.request(Role::Admin, Method::DELETE, &format!("{path}?forget=true"));

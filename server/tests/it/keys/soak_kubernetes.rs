@@ -190,7 +190,7 @@ async fn decoded_kubernetes_objects_match_the_kube_apiserver_api() {
 async fn kube_apiserver_serves_a_namespace_again_after_its_deletion_is_undone() {
     let fixture = ClusterFixture::new(1).await;
     let server = ApiServer::start(fixture.etcd.member(0).client_url()).await;
-    fixture.start_recording().await;
+    fixture.enable_continuous_backup().await;
     let objects: Vec<Value> = yaml_serde::from_str(KUBERNETES_OBJECTS_YAML).expect("objects");
     let mut created = Vec::new();
     for object in

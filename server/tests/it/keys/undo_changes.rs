@@ -4,7 +4,7 @@ use super::{ClusterFixture, error_field};
 use quorate_domain::Role;
 use quorate_etcd::{GuardedTxn, PutLease, Range, RangeEnd, Write};
 use quorate_testkit::etcd::{CALL_TIMEOUT, SETTLE_TIMEOUT};
-use quorate_testkit::json::{ValueExt, start_body};
+use quorate_testkit::json::{ValueExt, start_request_body};
 use quorate_testkit::until::{until, until_some};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ impl ClusterFixture {
         self.etcd.client(0).guarded_txn(&change, CALL_TIMEOUT).await.expect("written").revision
     }
 
-    pub(super) async fn start_recording(&self) {
+    pub(super) async fn enable_continuous_backup(&self) {
         let path = format!("/clusters/{}/continuous-backup", self.cluster);
         self.admin.call_ok(Method::PUT, &path, json!({"enabled": true})).await;
         until(SETTLE_TIMEOUT, "the first window exists", async || {
@@ -53,7 +53,9 @@ impl ClusterFixture {
 
     /// Starts `plan` and returns the operation's ID.
     async fn start_undo(&self, plan: &Value) -> String {
-        self.admin.post("/operations", start_body("undo_changes", plan)).await["operation"].expect_str().to_owned()
+        self.admin.post("/operations", start_request_body("undo_changes", plan)).await["operation"]
+            .expect_str()
+            .to_owned()
     }
 
     async fn wait_for_undo(&self, operation: &str, state: &str) -> Value {
@@ -65,7 +67,7 @@ impl ClusterFixture {
     }
 
     /// Lists the keys under `/app` as `key=value`, with a `*` for a leased key.
-    async fn app_keys(&self) -> String {
+    async fn format_app_keys(&self) -> String {
         let range = Range { from: b"/app".to_vec(), end: RangeEnd::of_prefix(b"/app"), ..Range::default() };
         let mut entries = Vec::new();
         for pair in self.etcd.client(0).range(&range, CALL_TIMEOUT).await.expect("keys").pairs {
@@ -83,14 +85,14 @@ async fn undo_reverts_a_range_and_skips_later_changes_and_leased_keys() {
     let lock = Write::Put { key: "/app/lock".into(), value: "old".into(), lease: PutLease::Id(lease) };
     let keys = ["/app/again", "/app/deleted", "/app/later", "/app/overwritten", "/apple"];
     fixture.write_in_etcd(keys.into_iter().map(|key| put(key, "old")).chain([lock]).collect()).await;
-    fixture.start_recording().await;
+    fixture.enable_continuous_backup().await;
     let from = fixture.write_in_etcd(vec![delete("/app/again"), delete("/app/deleted"), delete("/app/lock")]).await;
     let keys = ["/app/created", "/app/later", "/app/overwritten", "/apple"];
     let to = fixture.write_in_etcd(keys.into_iter().map(|key| put(key, "bad")).collect()).await;
     fixture.write_in_etcd(vec![put("/app/again", "new"), put("/app/later", "new")]).await;
     let last = fixture.write_in_etcd(vec![delete("/app/again")]).await;
     fixture.wait_until_recorded(last).await;
-    let damaged = fixture.app_keys().await;
+    let keys_before_undo = fixture.format_app_keys().await;
 
     let mut params = fixture.undo_params(from, to, "/app/");
     let request = json!({"kind": "undo_changes", "params": params});
@@ -102,17 +104,20 @@ async fn undo_reverts_a_range_and_skips_later_changes_and_leased_keys() {
     assert!(plan["checks"].items().any(|check| check["answer"] == counts), "{plan}");
     let operation = fixture.start_undo(&plan).await;
     fixture.admin.wait_until_done(&operation).await;
-    assert_eq!(fixture.app_keys().await, "/app/deleted=old /app/later=new /app/overwritten=old /apple=bad");
+    assert_eq!(fixture.format_app_keys().await, "/app/deleted=old /app/later=new /app/overwritten=old /apple=bad");
     let output = fixture.wait_for_undo(&operation, "done").await["output"].to_string();
     assert!(output.contains(&format!("wrote revisions {} to {}", last + 1, last + 2)), "{output}");
 
     fixture.wait_until_recorded(last + 2).await;
     fixture.admin.run("undo_changes", fixture.undo_params(last + 1, last + 2, "/app/")).await;
-    assert_eq!(fixture.app_keys().await, damaged, "a finished undo can be undone");
+    assert_eq!(fixture.format_app_keys().await, keys_before_undo, "a finished undo can be undone");
 
     params["include_leased"] = json!(true);
     fixture.admin.run("undo_changes", params).await;
-    assert_eq!(fixture.app_keys().await, damaged.replace("/app/overwritten", "/app/lock=old* /app/overwritten"));
+    assert_eq!(
+        fixture.format_app_keys().await,
+        keys_before_undo.replace("/app/overwritten", "/app/lock=old* /app/overwritten")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,18 +128,18 @@ async fn failed_undo_rolls_back_its_writes() {
     let large = format!("/app/{}", "z".repeat(1000));
     fixture.write_in_etcd(vec![put(&large, &"x".repeat(MAX_REQUEST_BYTES - 1500))]).await;
     fixture.write_in_etcd(vec![put("/app/a", "old"), put("/app/b", "old"), put("/app/c", "old")]).await;
-    fixture.start_recording().await;
-    let accident =
+    fixture.enable_continuous_backup().await;
+    let accidental_writes =
         vec![delete("/app/a"), put("/app/b", "bad"), put("/app/c", "bad"), put("/app/d", "bad"), delete(&large)];
-    let revision = fixture.write_in_etcd(accident).await;
+    let revision = fixture.write_in_etcd(accidental_writes).await;
     fixture.wait_until_recorded(revision).await;
 
     let plan = fixture.admin.plan("undo_changes", fixture.undo_params(revision, revision, "/app/")).await;
     let operation = fixture.start_undo(&plan).await;
     fixture.wait_for_undo(&operation, "stuck").await;
-    assert_eq!(fixture.app_keys().await, "/app/a=old /app/b=old /app/c=old");
+    assert_eq!(fixture.format_app_keys().await, "/app/a=old /app/b=old /app/c=old");
     fixture.write_in_etcd(vec![put("/app/c", "new")]).await;
     fixture.admin.post(&format!("/operations/{operation}/undo"), json!({})).await;
     fixture.wait_for_undo(&operation, "unwound").await;
-    assert_eq!(fixture.app_keys().await, "/app/b=bad /app/c=new /app/d=bad");
+    assert_eq!(fixture.format_app_keys().await, "/app/b=bad /app/c=new /app/d=bad");
 }

@@ -41,7 +41,7 @@ async fn cluster_adopted_from_a_host_supports_member_operations() {
     assert_eq!(find_check(&second_adoption, "managed", "")["verdict"], "fail");
 
     // Add a learner first, and promote it in a separate operation.
-    let mut add = cluster.add_params(2);
+    let mut add = cluster.add_member_params(2);
     add["leave_as_learner"] = json!(true);
     cluster.run("add_member", add).await;
     cluster.wait_healthy(2).await;
@@ -58,29 +58,29 @@ async fn cluster_adopted_from_a_host_supports_member_operations() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_with_tls_auth_and_three_layouts_is_adopted_and_changed() {
-    let external = UnmanagedCluster::new([Layout::Standard, Layout::OtherUnit, Layout::EnvironmentFile]).await;
-    let (app, hosts) = (&external.env.app, external.env.lab.hosts());
+    let unmanaged = UnmanagedCluster::new([Layout::Standard, Layout::OtherUnit, Layout::EnvironmentFile]).await;
+    let (app, hosts) = (&unmanaged.env.app, unmanaged.env.lab.hosts());
     let store_credentials = async |body: Value| text(&app.post("/credentials", body).await["id"]);
-    let adopt_request = |access: Option<String>| json!({"kind": "adopt_cluster", "params": {"name": "theirs", "endpoint": external.url(1, 2379), "access": access}});
+    let adopt_request = |access: Option<String>| json!({"kind": "adopt_cluster", "params": {"name": "theirs", "endpoint": unmanaged.url(1, 2379), "access": access}});
 
     // Invalid credentials are reported on their field.
-    let mut wrong_key = external.credentials();
-    wrong_key["key"] = json!(external.pki.client("other").key);
-    assert_eq!(external.expect_field_error("/credentials", wrong_key).await.0, "key");
-    let (field, reason) = external.expect_field_error("/plans", adopt_request(None)).await;
+    let mut wrong_key = unmanaged.credentials();
+    wrong_key["key"] = json!(unmanaged.pki.client("other").key);
+    assert_eq!(unmanaged.expect_field_error("/credentials", wrong_key).await.0, "key");
+    let (field, reason) = unmanaged.expect_field_error("/plans", adopt_request(None)).await;
     assert!(field == "endpoint" && reason.contains("requires a CA certificate"), "{reason}");
-    let mut wrong_ca = external.credentials();
+    let mut wrong_ca = unmanaged.credentials();
     wrong_ca["ca"] = json!(Pki::new("a stranger").ca_pem());
     let (_, reason) =
-        external.expect_field_error("/plans", adopt_request(Some(store_credentials(wrong_ca).await))).await;
+        unmanaged.expect_field_error("/plans", adopt_request(Some(store_credentials(wrong_ca).await))).await;
     assert!(reason.contains("not signed by the configured CA"), "{reason}");
-    let mut no_login = external.credentials();
+    let mut no_login = unmanaged.credentials();
     (no_login["user"], no_login["password"]) = (Value::Null, Value::Null);
     let read_only_plan = app.post("/plans", adopt_request(Some(store_credentials(no_login).await))).await;
     assert_eq!(find_check(&read_only_plan, "rights", "")["verdict"], "warn");
 
     // The plan reports the discovered layouts, and the operations that are unavailable without the CA key.
-    let plan = app.post("/plans", adopt_request(Some(store_credentials(external.credentials()).await))).await;
+    let plan = app.post("/plans", adopt_request(Some(store_credentials(unmanaged.credentials()).await))).await;
     let layout = |host: usize| text(&find_check(&plan, "layout", &hosts[host].name)["answer"]);
     assert_eq!(layout(0), "etcd.service with /etc/etcd/etcd.conf");
     assert_eq!(layout(1), "kv.service with /srv/kv/etcd.yml");
@@ -88,7 +88,7 @@ async fn cluster_with_tls_auth_and_three_layouts_is_adopted_and_changed() {
     assert!(plan["checks"].to_string().contains("Not available: Renew"), "{:#}", plan["checks"]);
     assert!(text(&find_check(&plan, "dead_settings", &hosts[0].name)["answer"]).contains("ETCD_LOG_LEVEL"));
     assert!(text(&find_check(&plan, "others", &hosts[1].name)["answer"]).contains("Ansible"));
-    let cluster = external.adopt().await;
+    let cluster = unmanaged.adopt().await;
     let (app, lab, hosts) = (&cluster.env.app, &cluster.env.lab, cluster.env.lab.hosts());
 
     // A rolling restart works with client certificates, an etcd login and each member's own unit.

@@ -16,7 +16,7 @@ async fn add_webhook(cluster: &LabCluster) -> WebhookReceiver {
 }
 
 /// Returns each received notification as the string `status cluster code`.
-fn notifications(receiver: &WebhookReceiver) -> Vec<String> {
+fn notification_summaries(receiver: &WebhookReceiver) -> Vec<String> {
     let summary = |body: &Value| {
         let alert = &body["alert"];
         format!("{} {} {}", text(&body["status"]), text(&alert["cluster_name"]), text(&alert["finding"]["code"]))
@@ -46,7 +46,7 @@ async fn power_loss_notifies_and_resolves_once_across_a_console_crash() {
     assert_eq!(app.get("/alerts").await, firing);
     tokio::join!(lab.start(second), lab.start(third));
     until(TIMEOUT, "the resolution arrives", async || receiver.bodies().len() > 1).await;
-    assert_eq!(notifications(&receiver), ["firing demo no_quorum", "resolved demo no_quorum"]);
+    assert_eq!(notification_summaries(&receiver), ["firing demo no_quorum", "resolved demo no_quorum"]);
     assert_eq!(app.get("/alerts").await, json!([]));
     assert_eq!(app.get("/alerts?state=resolved").await[0]["id"], firing[0]["id"]);
 }
@@ -59,23 +59,23 @@ async fn soak_alert_fires_for_a_stopped_member_but_not_for_a_slow_rolling_restar
     let host = &lab.hosts()[(cluster.leader_index().await + 1) % 3];
     let params = json!({"cluster": cluster.id, "members": [cluster.member_id(host).await]});
     // Make the restart take 25 seconds, which is longer than the delay before the alert fires.
-    let enter_dropin_dir = "mkdir -p /run/systemd/system/etcd.service.d && cd /run/systemd/system/etcd.service.d";
+    let cd_drop_in_dir_script = "mkdir -p /run/systemd/system/etcd.service.d && cd /run/systemd/system/etcd.service.d";
     lab.exec(
         host,
-        &format!("{enter_dropin_dir} && printf '[Service]\\nExecStartPre=/bin/sleep 25\\n' > slow.conf && systemctl daemon-reload"),
+        &format!("{cd_drop_in_dir_script} && printf '[Service]\\nExecStartPre=/bin/sleep 25\\n' > slow.conf && systemctl daemon-reload"),
     )
     .await;
     app.run("rolling_restart", params).await;
     assert_eq!(app.get("/alerts?state=all").await, json!([]));
 
-    let script = format!("{enter_dropin_dir} && rm slow.conf && systemctl daemon-reload && systemctl stop etcd");
+    let script = format!("{cd_drop_in_dir_script} && rm slow.conf && systemctl daemon-reload && systemctl stop etcd");
     lab.exec(host, &script).await;
     until(TIMEOUT, "the webhook is called", async || !receiver.bodies().is_empty()).await;
     let down = finding(&cluster, "member_down").await.expect("finding");
     assert_eq!((&down["subject"], &down["fix"]), (&json!(host.name), &json!("start_members")), "{down}");
     app.run("start_members", down["fix_params"].clone()).await;
     until(TIMEOUT, "the resolution arrives", async || receiver.bodies().len() > 1).await;
-    assert_eq!(notifications(&receiver), ["firing demo member_down", "resolved demo member_down"]);
+    assert_eq!(notification_summaries(&receiver), ["firing demo member_down", "resolved demo member_down"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,6 +128,9 @@ async fn soak_adopted_tls_cluster_has_charts_and_reports_frequent_elections() {
         env.etcdctl(from, &format!("move-leader {to}")).await;
         until(TIMEOUT, "the console sees the new leader", async || cluster.view().await["leader"] == to).await;
     }
-    let elections = |notification: &String| notification.ends_with(" frequent_elections");
-    until(TIMEOUT, "the webhook is called", async || notifications(&receiver).iter().any(elections)).await;
+    let is_frequent_elections = |notification: &String| notification.ends_with(" frequent_elections");
+    until(TIMEOUT, "the webhook is called", async || {
+        notification_summaries(&receiver).iter().any(is_frequent_elections)
+    })
+    .await;
 }

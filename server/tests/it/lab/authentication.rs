@@ -3,12 +3,12 @@
 use super::TIMEOUT;
 use super::cluster::LabCluster;
 use quorate_testkit::app::text;
-use quorate_testkit::json::{ReplyExt, start_body};
+use quorate_testkit::json::{ReplyExt, start_request_body};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const KIND: &str = "set_authentication";
+const OPERATION_KIND: &str = "set_authentication";
 const ROOT_PASSWORD: &str = "root-password-1";
 
 impl LabCluster {
@@ -16,7 +16,7 @@ impl LabCluster {
         json!({"cluster": self.id, "enabled": enabled})
     }
 
-    async fn auth_request(&self, method: Method, path: &str, body: Option<Value>, expected: StatusCode) {
+    async fn assert_auth_request_status(&self, method: Method, path: &str, body: Option<Value>, expected: StatusCode) {
         let (status, response) = self.env.app.request(method, &format!("/clusters/{}/{path}", self.id), body).await;
         assert_eq!(status, expected, "{path}: {response}");
     }
@@ -49,14 +49,14 @@ async fn authentication_applies_roles_and_keeps_the_console_logged_in() {
     cluster.put_auth_resource("etcd-users/patroni", json!({"password": "patroni-password-1", "roles": ["pg"]})).await;
     cluster.assert_console_can_write("/before").await;
 
-    let plan = cluster.plan(KIND, cluster.auth_params(true)).await;
+    let plan = cluster.plan(OPERATION_KIND, cluster.auth_params(true)).await;
     let checks = plan["checks"].to_string();
     for expected in
         ["pg1 (Patroni 3.0.2)", "Users with access to /service/pg/: patroni", "kube-apiserver", "random password"]
     {
         assert!(checks.contains(expected), "{expected} in {checks}");
     }
-    cluster.run(KIND, cluster.auth_params(true)).await;
+    cluster.run(OPERATION_KIND, cluster.auth_params(true)).await;
     cluster.assert_console_can_write("/enabled").await;
     let patroni = "patroni:patroni-password-1";
     assert!(cluster.can_write(patroni, "/service/a").await && cluster.can_write(patroni, "/old/a").await);
@@ -74,7 +74,7 @@ async fn authentication_applies_roles_and_keeps_the_console_logged_in() {
         (Method::DELETE, "etcd-roles/root", None, StatusCode::CONFLICT),
         (Method::PUT, "etcd-users/new", Some(json!({"roles": ["typo"]})), StatusCode::UNPROCESSABLE_ENTITY),
     ] {
-        cluster.auth_request(method, path, body, status).await;
+        cluster.assert_auth_request_status(method, path, body, status).await;
     }
     assert_eq!(cluster.get("/etcd-auth").await, before);
     cluster.put_auth_resource("etcd-users/quorate", json!({"password": "console-password-1"})).await;
@@ -82,8 +82,8 @@ async fn authentication_applies_roles_and_keeps_the_console_logged_in() {
     cluster.assert_console_can_write("/new-password").await;
     cluster.wait_healthy(1).await;
 
-    cluster.auth_request(Method::DELETE, "etcd-users/patroni", None, StatusCode::NO_CONTENT).await;
-    cluster.run(KIND, cluster.auth_params(false)).await;
+    cluster.assert_auth_request_status(Method::DELETE, "etcd-users/patroni", None, StatusCode::NO_CONTENT).await;
+    cluster.run(OPERATION_KIND, cluster.auth_params(false)).await;
     assert!(cluster.can_write("", "/other").await);
     cluster.assert_console_can_write("/disabled").await;
     let users = json!([{"name": "quorate", "roles": ["root"]}, {"name": "root", "roles": ["root"]}]);
@@ -101,17 +101,17 @@ async fn soak_enabling_authentication_survives_console_crashes_and_a_host_power_
     for abort_point in [3, 1, 2, 4, 5, 6] {
         cluster.env.app.restart_with_abort(abort_point).await;
         cluster.wait_healthy(3).await;
-        let plan = cluster.plan(KIND, cluster.auth_params(true)).await;
-        let start = start_body(KIND, &plan);
+        let plan = cluster.plan(OPERATION_KIND, cluster.auth_params(true)).await;
+        let start = start_request_body(OPERATION_KIND, &plan);
         cluster.env.post_allowing_crash("/operations", &start).await;
         cluster.env.app.wait_for_exit(TIMEOUT).await;
         // Before the step that enables authentication, the leader's host also loses power.
-        let victim = cluster.env.lab.hosts()[leader_from_metrics(&cluster).await].clone();
+        let victim = cluster.env.lab.hosts()[leader_index_from_metrics(&cluster).await].clone();
         if abort_point == 3 {
             cluster.env.lab.kill(&victim).await;
         }
         cluster.env.app.launch_without_abort().await;
-        let operation = cluster.env.newest_operation(KIND).await;
+        let operation = cluster.env.newest_operation(OPERATION_KIND).await;
         if abort_point == 3 {
             let paused = cluster.env.app.wait_until_paused_or_ended(&operation, TIMEOUT).await;
             assert!(text(&paused["summary"]["reason"]).contains(&victim.name), "{}", paused["summary"]);
@@ -119,35 +119,36 @@ async fn soak_enabling_authentication_survives_console_crashes_and_a_host_power_
             cluster.env.lab.start(&victim).await;
             cluster.env.app.apply_action(&operation, "retry").await;
         }
-        verify_and_disable(&cluster, &operation).await;
+        verify_auth_then_disable(&cluster, &operation).await;
     }
     // Kill the console at short delays, so that some kills happen between the etcd requests of one step.
     for millis in [0, 60, 120, 180, 240, 300] {
-        let operation = cluster.env.app.start_operation(KIND, cluster.auth_params(true)).await;
+        let operation = cluster.env.app.start_operation(OPERATION_KIND, cluster.auth_params(true)).await;
         tokio::time::sleep(Duration::from_millis(millis)).await;
         cluster.env.app.restart().await;
-        verify_and_disable(&cluster, &operation).await;
+        verify_auth_then_disable(&cluster, &operation).await;
     }
 }
 
-async fn verify_and_disable(cluster: &LabCluster, operation: &str) {
+async fn verify_auth_then_disable(cluster: &LabCluster, operation: &str) {
     cluster.env.app.wait_done(operation, TIMEOUT).await;
     cluster.wait_healthy(3).await;
     assert!(!cluster.can_write("", "/anonymous").await);
     cluster.assert_console_can_write(&format!("/after/{operation}")).await;
-    cluster.run(KIND, cluster.auth_params(false)).await;
+    cluster.run(OPERATION_KIND, cluster.auth_params(false)).await;
     assert!(cluster.can_write("", "/anonymous").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_snapshot_with_authentication_is_restored_to_a_new_cluster() {
     let cluster = LabCluster::with_hosts(2, 1).await;
-    cluster.run(KIND, cluster.auth_params(true)).await;
+    cluster.run(OPERATION_KIND, cluster.auth_params(true)).await;
     cluster.assert_console_can_write("/kept").await;
     let mut install = cluster.env.install_params("copy");
     install["members"].as_array_mut().expect("members").remove(0);
-    let restored =
-        cluster.run("restore_new", json!({"snapshot": cluster.verified_snapshot().await, "install": install})).await;
+    let restored = cluster
+        .run("restore_new", json!({"snapshot": cluster.take_verified_snapshot_id().await, "install": install}))
+        .await;
     let copy = LabCluster { id: text(&restored["summary"]["cluster"]), env: cluster.env };
     copy.wait_healthy(1).await;
     assert_eq!(copy.get("/etcd-auth").await["enabled"], true);
@@ -156,7 +157,7 @@ async fn soak_a_snapshot_with_authentication_is_restored_to_a_new_cluster() {
 
 /// Returns the index of the leader's host. It reads the members' metrics, which need neither the console nor an etcd
 /// login.
-async fn leader_from_metrics(cluster: &LabCluster) -> usize {
+async fn leader_index_from_metrics(cluster: &LabCluster) -> usize {
     for (index, host) in cluster.env.lab.hosts().iter().enumerate() {
         let metrics = cluster.exec(0, &format!("curl -s http://{}:2379/metrics", host.address)).await;
         if metrics.contains("\netcd_server_is_leader 1") {

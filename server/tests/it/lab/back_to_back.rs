@@ -31,7 +31,7 @@ async fn add_member_restore_and_quorum_recovery_succeed_back_to_back() {
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);
     cluster.assert_healthy_now(1).await;
 
-    cluster.run("add_member", cluster.add_params(1)).await;
+    cluster.run("add_member", cluster.add_member_params(1)).await;
     let before = cluster.assert_healthy_now(2).await;
     cluster.run_and_proceed("restore_in_place", cluster.prepare_restore().await).await;
     assert_ne!(cluster.assert_healthy_now(2).await["cluster_id_hex"], before["cluster_id_hex"]);
@@ -42,7 +42,7 @@ async fn add_member_restore_and_quorum_recovery_succeed_back_to_back() {
     assert!(verdict.await, "adding a member must not fail the install's soak period");
 
     lab.kill(&lab.hosts()[1]).await;
-    cluster.recover_quorum_without(1).await;
+    cluster.recover_quorum_with_first_hosts(1).await;
     assert_eq!(cluster.assert_healthy_now(1).await["unfenced"], json!([lab.hosts()[1].name]));
     assert_eq!(cluster.exec(0, "etcdctl get app/3 --print-value-only").await, "value-3\n");
 }

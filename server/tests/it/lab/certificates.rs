@@ -56,7 +56,7 @@ async fn soak_an_intermediate_ca_and_an_uploaded_certificate_secure_a_plain_clus
     let operation = app.run_until("waiting", "enable_tls", cluster_params.clone()).await;
     cluster.put("/ca", pair("root")).await.assert_status(StatusCode::CONFLICT);
     let issued = app.post(&format!("{path}/client-certificates"), json!({"name": "app"})).await;
-    app.finish_with(&operation, "proceed").await;
+    app.finish_with_action(&operation, "proceed").await;
     let root = read("root.pem".into());
     for (file, pem) in [("ca", root), ("cert", text(&issued["certificate"])), ("key", text(&issued["key"]))] {
         cluster.exec(0, &format!("echo '{pem}' >/root/{file}")).await;

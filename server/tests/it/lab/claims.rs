@@ -3,7 +3,7 @@
 use super::mirror::{Fault, Mirror};
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
-use quorate_testkit::json::{ReplyExt, ValueExt, start_body};
+use quorate_testkit::json::{ReplyExt, ValueExt, start_request_body};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ async fn try_start_install(env: &LabEnv, params: &Value) -> (Vec<[String; 3]>, S
     let plan = env.app.plan("install_cluster", params.clone()).await;
     let checks = plan["checks"].items().filter(|check| check["verdict"] == "fail");
     let failed = checks.map(|check| ["name", "subject", "answer"].map(|key| text(&check[key]))).collect();
-    let (status, response) = env.app.try_post("/operations", start_body("install_cluster", &plan)).await;
+    let (status, response) = env.app.try_post("/operations", start_request_body("install_cluster", &plan)).await;
     (failed, status, response)
 }
 
@@ -34,8 +34,8 @@ async fn locked_host_or_cluster_name_blocks_a_second_install() {
     let operation = env.app.start_operation("install_cluster", params).await;
 
     let (failed, status, response) = try_start_install(&env, &install_params_for(&env, "second", &[1, 2])).await;
-    let claimed = format!("locked by operation {operation}");
-    assert_eq!(failed, [["free_host", env.lab.hosts()[1].name.as_str(), claimed.as_str()]]);
+    let lock_message = format!("locked by operation {operation}");
+    assert_eq!(failed, [["free_host", env.lab.hosts()[1].name.as_str(), lock_message.as_str()]]);
     assert_eq!(status, StatusCode::CONFLICT, "{response}");
     assert!(text(&response["title"]).contains(&operation), "{response}");
 
@@ -44,8 +44,9 @@ async fn locked_host_or_cluster_name_blocks_a_second_install() {
     assert!(text(&response["title"]).contains(&operation), "{response}");
 
     let rows = env.app.get("/hosts").await;
-    let claims: Vec<bool> = env.host_ids.iter().map(|id| rows.find_by("id", id)["operation"] == *operation).collect();
-    assert_eq!(claims, [true, true, false]);
+    let hosts_locked: Vec<bool> =
+        env.host_ids.iter().map(|id| rows.find_by("id", id)["operation"] == *operation).collect();
+    assert_eq!(hosts_locked, [true, true, false]);
 
     assert_eq!(env.app.get(&format!("/operations/{operation}")).await["summary"]["state"], "running");
     mirror.set_fault(Fault::None);

@@ -82,9 +82,8 @@ impl LabCluster {
         .await;
     }
 
-    /// Runs a quorum recovery that excludes the hosts with an index of `first_lost` or higher. Those hosts must be
-    /// down.
-    pub(super) async fn recover_quorum_without(&self, first_lost: usize) {
+    /// Runs a quorum recovery that keeps only the first `first_lost` hosts. The other hosts must be down.
+    pub(super) async fn recover_quorum_with_first_hosts(&self, first_lost: usize) {
         let params = json!({"cluster": self.id, "unfenced": &self.env.host_ids[first_lost..]});
         self.run_and_proceed("rescue_cluster", params).await;
     }
@@ -143,7 +142,7 @@ impl LabCluster {
         text(&self.member(host).await.expect("member")["id"])
     }
 
-    pub(super) fn add_params(&self, host: usize) -> Value {
+    pub(super) fn add_member_params(&self, host: usize) -> Value {
         json!({
             "cluster": self.id,
             "members": [{"host": self.env.host_ids[host]}],
@@ -152,7 +151,7 @@ impl LabCluster {
     }
 
     /// Returns the parameters to replace the member `id` with a new member on the host at index `host`.
-    pub(super) fn replace_params(&self, id: &str, host: usize) -> Value {
+    pub(super) fn replace_member_params(&self, id: &str, host: usize) -> Value {
         json!({
             "cluster": self.id,
             "member": id,
@@ -168,7 +167,7 @@ impl LabCluster {
     /// Runs a restore or recovery, and confirms the step that waits for a user before clients are admitted.
     pub(super) async fn run_and_proceed(&self, kind: &str, params: Value) {
         let operation = self.env.app.run_until("waiting", kind, params).await;
-        self.env.app.finish_with(&operation, "proceed").await;
+        self.env.app.finish_with_action(&operation, "proceed").await;
     }
 
     pub(super) async fn plan(&self, kind: &str, params: Value) -> Value {

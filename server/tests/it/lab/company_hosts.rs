@@ -10,7 +10,7 @@ use serde_json::json;
 
 /// Sets up two hardened hosts, of which one needs a sudo password. The console installs its SSH key with the login
 /// password.
-async fn restricted_env() -> LabEnv {
+async fn hardened_hosts_env() -> LabEnv {
     let LabEnv { _dir, lab, app, .. } = LabEnv::unauthorized(2, &[]).await;
     let mut ids = Vec::new();
     let users = [(logins::SUDO, "sudo"), (logins::SUDO_WITH_PASSWORD, "sudo_password")];
@@ -32,7 +32,7 @@ async fn restricted_env() -> LabEnv {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn install_snapshot_restore_and_key_rotation_work_on_restricted_hosts() {
-    let env = restricted_env().await;
+    let env = hardened_hosts_env().await;
     let params = env.install_params_with(&json!({"reach": "ssh"}));
     let cluster = LabCluster::install(env, 2, params).await;
     let env = &cluster.env;

@@ -7,7 +7,7 @@ use quorate_testkit::json::{ReplyExt, ValueExt};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
-const BLOCK_CLIENT_PORT: &str = "nft add table ip t && nft add chain ip t in '{type filter hook input priority 0;}' && \
+const BLOCK_CLIENT_PORT_SCRIPT: &str = "nft add table ip t && nft add chain ip t in '{type filter hook input priority 0;}' && \
      nft add rule ip t in ip saddr 10.77.0.1 tcp dport 2379 drop";
 
 async fn capability(cluster: &LabCluster, kind: &str) -> Value {
@@ -16,7 +16,7 @@ async fn capability(cluster: &LabCluster, kind: &str) -> Value {
 }
 
 /// The name and the ID of the member on the host with this index.
-async fn member_on_host(cluster: &LabCluster, host: usize) -> (String, String) {
+async fn member_name_and_id(cluster: &LabCluster, host: usize) -> (String, String) {
     let view = cluster.view().await;
     let matching = view["members"].items().find(|m| m["host"] == cluster.env.host_ids[host]);
     let member = matching.unwrap_or_else(|| panic!("no member on host {host}: {view:#}"));
@@ -49,7 +49,7 @@ async fn members_whose_names_resolve_only_on_hosts_are_managed_via_ssh_and_can_b
 
     // For a member without a host, the capabilities API and the planner give the same reason why settings cannot be
     // edited.
-    let (name, id) = member_on_host(&cluster, 2).await;
+    let (name, id) = member_name_and_id(&cluster, 2).await;
     let path = format!("/members/{name}/host");
     assert_eq!(cluster.put(&path, json!({"host": null})).await.0, StatusCode::OK);
     let settings = capability(&cluster, "edit_settings").await;
@@ -73,7 +73,7 @@ async fn soak_members_that_advertise_a_wildcard_address_are_managed() {
     assert_eq!(cluster.view().await["reach"], "direct");
     assert_keys_and_snapshots_work(&cluster).await;
     let peer_url = format!("http://{}:2390", cluster.env.lab.hosts()[1].address);
-    let member = member_on_host(&cluster, 1).await.1;
+    let member = member_name_and_id(&cluster, 1).await.1;
     cluster.run("update_member_urls", json!({"cluster": cluster.id, "member": member, "peer_url": peer_url})).await;
     cluster.wait_healthy(3).await;
 }
@@ -84,13 +84,13 @@ async fn soak_firewalled_tls_cluster_is_adopted_via_ssh_and_can_change_a_url() {
     let hosts = env.lab.hosts().to_vec();
     for host in &hosts {
         env.lab
-            .exec(host, &format!("{BLOCK_CLIENT_PORT} && echo '{} alias.test' >>/etc/hosts", hosts[1].address))
+            .exec(host, &format!("{BLOCK_CLIENT_PORT_SCRIPT} && echo '{} alias.test' >>/etc/hosts", hosts[1].address))
             .await;
     }
     // Start etcd in a shell pipeline, so that the unit's main process is the shell and not etcd.
-    let wrap = r#"sed -i 's,/etcd"$,/etcd | cat",; s/^Type=notify/&\nNotifyAccess=all/' /etc/systemd/system/etcd.service
+    let run_in_pipeline_script = r#"sed -i 's,/etcd"$,/etcd | cat",; s/^Type=notify/&\nNotifyAccess=all/' /etc/systemd/system/etcd.service
         systemctl daemon-reload && systemctl restart etcd && cat "/proc/$(systemctl show -P MainPID etcd)/comm""#;
-    assert_eq!(env.lab.exec(&hosts[2], wrap).await, "bash\n");
+    assert_eq!(env.lab.exec(&hosts[2], run_in_pipeline_script).await, "bash\n");
     let params = env.adopt_params().await;
     let cluster = LabCluster::adopt(env, params).await;
     cluster.wait_healthy(3).await;
@@ -107,7 +107,7 @@ async fn soak_firewalled_tls_cluster_is_adopted_via_ssh_and_can_change_a_url() {
     cluster.put("/connection", login).await.assert_status(StatusCode::NO_CONTENT);
     assert_keys_and_snapshots_work(&cluster).await;
 
-    let member = member_on_host(&cluster, 1).await.1;
+    let member = member_name_and_id(&cluster, 1).await.1;
     let params = json!({"cluster": cluster.id, "member": member, "client_url": "https://alias.test:2379"});
     let checks = cluster.plan("update_member_urls", params.clone()).await["checks"].clone();
     let failed: Vec<&Value> = checks.items().filter(|c| c["verdict"] == "fail").collect();

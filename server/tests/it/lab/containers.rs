@@ -1,21 +1,21 @@
 //! Members under Docker Compose, and under systemd units that run Docker or Podman.
 
-use super::containers_fixture::{ContainerCluster, stage};
+use super::containers_fixture::{ContainerCluster, run_stage};
 use quorate_testkit::json::ValueExt;
 
-async fn run_all_operations(styles: &str) {
-    let mut test = ContainerCluster::adopt("containers.sh", styles, 3).await;
-    stage("logs, configuration and diagnosis", test.inspect()).await;
-    stage("restore", test.restore()).await;
-    stage("restart", test.restart()).await;
-    stage("settings", test.edit_settings()).await;
-    stage("replace", test.replace()).await;
-    stage("remove", test.remove()).await;
+async fn run_all_operations(runtimes: &str) {
+    let mut test = ContainerCluster::adopt("containers.sh", runtimes, 3).await;
+    run_stage("logs, configuration and diagnosis", test.assert_inspection_reports()).await;
+    run_stage("restore", test.restore()).await;
+    run_stage("restart", test.restart()).await;
+    run_stage("settings", test.edit_settings()).await;
+    run_stage("replace", test.replace()).await;
+    run_stage("remove", test.remove()).await;
     let params = test.lose_quorum().await;
     // The data of a stopped container can be found only through the recorded mounts.
-    test.sh(0, "member stop").await;
-    stage("quorum recovery", test.recover(params)).await;
-    stage("fencing", test.boot_and_fence(1)).await;
+    test.exec_with_helpers(0, "member stop").await;
+    run_stage("quorum recovery", test.recover(params)).await;
+    run_stage("fencing", test.boot_and_wait_until_fenced(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,6 +57,6 @@ async fn soak_containers_are_adopted_and_their_surviving_data_is_reported() {
     };
     assert_survivors("runs").await;
     // The data of a stopped container can be found only through the recorded mounts.
-    test.on_members("member stop").await;
+    test.exec_on_members("member stop").await;
     assert_survivors("stopped").await;
 }

@@ -6,14 +6,14 @@ use super::{LabEnv, TIMEOUT};
 use futures::future::join_all;
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::{ETCD_3_6, link_etcd_binaries};
-use quorate_testkit::json::{ValueExt, failed_checks, start_body};
+use quorate_testkit::json::{ValueExt, failed_checks, start_request_body};
 use quorate_testkit::lab::logins;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// The kubelet can take minutes for each member of a stacked cluster.
 const SLOW_TIMEOUT: Duration = Duration::from_secs(1200);
-const QUOTA: &str = "4294967296";
+const QUOTA_BYTES: &str = "4294967296";
 
 /// Shell helpers for each script. `await` polls a condition. `edit` changes the manifest through a hidden temporary
 /// file, which the kubelet ignores.
@@ -24,7 +24,7 @@ edit() { sed "$1" $manifests/etcd.yaml >$manifests/.edit; mv $manifests/.edit $m
 "#;
 
 /// Runs one stage of a test, and prints its name and duration.
-pub(super) async fn stage<T>(name: &str, work: impl Future<Output = T>) -> T {
+pub(super) async fn run_stage<T>(name: &str, work: impl Future<Output = T>) -> T {
     eprintln!("{name}: started");
     let started = Instant::now();
     let result = work.await;
@@ -40,52 +40,52 @@ pub(super) struct ContainerCluster {
 
 impl ContainerCluster {
     /// Builds a cluster with a script of the lab, and adopts it from its first host.
-    pub(super) async fn adopt(builder: &str, layout: &str, members: usize) -> Self {
+    pub(super) async fn adopt(setup_script: &str, layout: &str, members: usize) -> Self {
         let mirror = [("QUORATE_ETCD_DOWNLOAD_URL", "http://10.77.0.1:8000")];
         let env = LabEnv::with_login(members, logins::SUDO, &mirror).await;
-        stage("set-up", env.lab.build_cluster(builder, layout, members)).await;
+        run_stage("set-up", env.lab.build_cluster(setup_script, layout, members)).await;
         link_etcd_binaries(env.app.data_dir(), ETCD_3_6);
-        let tls = builder == "kubeadm.sh";
+        let tls = setup_script == "kubeadm.sh";
         let params =
             json!({"name": "pods", "host": env.host_ids[0], "credentials_from_host": tls, "import_ca_key": tls});
-        let this = Self { cluster: stage("adopt", LabCluster::adopt(env, params)).await, members };
-        this.sh(0, "etcdctl put kept yes").await;
-        this.verify().await;
-        this
+        let fixture = Self { cluster: run_stage("adopt", LabCluster::adopt(env, params)).await, members };
+        fixture.exec_with_helpers(0, "etcdctl put kept yes").await;
+        fixture.assert_healthy().await;
+        fixture
     }
 
-    pub(super) async fn sh(&self, host: usize, script: &str) -> String {
+    pub(super) async fn exec_with_helpers(&self, host: usize, script: &str) -> String {
         self.cluster.exec(host, &format!("{SHELL_HELPERS}{script}")).await
     }
 
-    pub(super) async fn on_members(&self, script: &str) -> Vec<String> {
-        join_all((0..self.members).map(|host| self.sh(host, script))).await
+    pub(super) async fn exec_on_members(&self, script: &str) -> Vec<String> {
+        join_all((0..self.members).map(|host| self.exec_with_helpers(host, script))).await
     }
 
     /// Asserts that each member lists all voters, accepts a write and has the data. Also asserts that no extra file
     /// that the kubelet would load, such as a backup, ever appeared in the manifest directory.
-    pub(super) async fn verify(&self) {
-        for list in self.on_members("await 'etcdctl endpoint health'; etcdctl member list").await {
+    pub(super) async fn assert_healthy(&self) {
+        for list in self.exec_on_members("await 'etcdctl endpoint health'; etcdctl member list").await {
             let voters = list.lines().filter(|line| line.contains(", started, ") && line.ends_with(", false"));
             assert_eq!((voters.count(), list.lines().count()), (self.members, self.members), "{list}");
         }
         let script = "etcdctl --command-timeout=30s put written yes; etcdctl get kept --print-value-only";
-        assert_eq!(self.on_members(script).await, vec!["OK\nyes\n"; self.members]);
+        assert_eq!(self.exec_on_members(script).await, vec!["OK\nyes\n"; self.members]);
         let known = ["etcd.yaml", "kube-apiserver.yaml", "kube-controller-manager.yaml", "kube-scheduler.yaml"];
-        for names in self.on_members("[ ! -d $manifests ] || cat /root/client/manifest-names").await {
+        for names in self.exec_on_members("[ ! -d $manifests ] || cat /root/client/manifest-names").await {
             assert!(names.lines().all(|name| name.starts_with('.') || known.contains(&name)), "{names}");
         }
         self.cluster.wait_healthy(self.members).await;
     }
 
-    pub(super) async fn wait_state(&self, operation: &str, state: &str) {
+    pub(super) async fn wait_and_assert_state(&self, operation: &str, state: &str) {
         self.cluster.env.app.wait_until_paused_or_ended(operation, SLOW_TIMEOUT).await;
-        self.cluster.env.app.wait_state(operation, state).await;
+        self.cluster.env.app.wait_and_assert_state(operation, state).await;
     }
 
     pub(super) async fn run_until(&self, state: &str, kind: &str, params: Value) -> String {
         let operation = self.cluster.env.app.start_operation(kind, params).await;
-        self.wait_state(&operation, state).await;
+        self.wait_and_assert_state(&operation, state).await;
         operation
     }
 
@@ -95,7 +95,7 @@ impl ContainerCluster {
 
     pub(super) async fn open_to_clients(&self, operation: &str) {
         self.cluster.env.app.apply_action(operation, "proceed").await;
-        self.wait_state(operation, "done").await;
+        self.wait_and_assert_state(operation, "done").await;
     }
 
     /// Asserts that an operation is refused, by a failed check or as an invalid request, and that the reason has `cause`.
@@ -111,7 +111,7 @@ impl ContainerCluster {
     }
 
     /// Checks the logs, the configuration, the diagnosis and the survivor report of a healthy cluster.
-    pub(super) async fn inspect(&self) {
+    pub(super) async fn assert_inspection_reports(&self) {
         let journals = self.cluster.get("/journals").await;
         let configurations = self.cluster.get("/configurations").await;
         let (diagnosis, survivors) = (self.diagnose().await, self.cluster.get("/survivors").await);
@@ -131,36 +131,36 @@ impl ContainerCluster {
     }
 
     pub(super) async fn restart(&self) {
-        let before = self.on_members("pgrep -f '^(/usr/local/bin/)?etcd( --|$)'").await;
+        let before = self.exec_on_members("pgrep -f '^(/usr/local/bin/)?etcd( --|$)'").await;
         self.run("rolling_restart", self.cluster.params()).await;
-        let after = self.on_members("pgrep -f '^(/usr/local/bin/)?etcd( --|$)'").await;
+        let after = self.exec_on_members("pgrep -f '^(/usr/local/bin/)?etcd( --|$)'").await;
         assert!(before.iter().zip(&after).all(|(old, new)| old != new), "{before:?} {after:?}");
-        self.verify().await;
+        self.assert_healthy().await;
     }
 
     pub(super) fn quota_params(&self) -> Value {
-        json!({"cluster": self.cluster.id, "settings": {"quota": QUOTA}})
+        json!({"cluster": self.cluster.id, "settings": {"quota": QUOTA_BYTES}})
     }
 
     pub(super) async fn edit_settings(&self) {
         self.run("edit_settings", self.quota_params()).await;
-        for status in self.on_members("etcdctl endpoint status --write-out=json").await {
-            assert!(status.contains(&format!("\"dbSizeQuota\":{QUOTA}")), "{status}");
+        for status in self.exec_on_members("etcdctl endpoint status --write-out=json").await {
+            assert!(status.contains(&format!("\"dbSizeQuota\":{QUOTA_BYTES}")), "{status}");
         }
-        self.verify().await;
+        self.assert_healthy().await;
     }
 
     /// Takes a snapshot, changes the keys, and returns the parameters of a restore.
     pub(super) async fn prepare_restore(&self) -> Value {
         let snapshot = self.cluster.take_snapshot().await;
-        self.sh(0, "etcdctl del kept; etcdctl put later yes").await;
+        self.exec_with_helpers(0, "etcdctl del kept; etcdctl put later yes").await;
         json!({"cluster": self.cluster.id, "snapshot": snapshot["id"]})
     }
 
     pub(super) async fn assert_restored(&self) {
-        self.verify().await;
+        self.assert_healthy().await;
         let script = "ls $data/aside-*/member/snap/db >/dev/null; etcdctl get later";
-        assert_eq!(self.on_members(script).await, vec![""; self.members]);
+        assert_eq!(self.exec_on_members(script).await, vec![""; self.members]);
     }
 
     pub(super) async fn restore(&self) {
@@ -174,33 +174,33 @@ impl ContainerCluster {
         let old = self.cluster.member_id(self.cluster.host(1)).await;
         let damage = "member stop; touch $data/member/damaged
             dd if=/dev/zero of=$data/member/snap/db bs=4096 count=4 conv=notrunc; member start";
-        self.sh(1, damage).await;
+        self.exec_with_helpers(1, damage).await;
         self.cluster.wait_for_voters(self.members - 1, self.members).await;
-        self.run("replace_member", self.cluster.replace_params(&old, 1)).await;
-        self.verify().await;
+        self.run("replace_member", self.cluster.replace_member_params(&old, 1)).await;
+        self.assert_healthy().await;
         assert_ne!(self.cluster.member_id(self.cluster.host(1)).await, old);
-        self.sh(1, "ls $data/aside-*/member/damaged").await;
+        self.exec_with_helpers(1, "ls $data/aside-*/member/damaged").await;
     }
 
     /// Removes the last member. It must keep its data, and stay stopped after a reboot.
     pub(super) async fn remove(&mut self) {
         self.members -= 1;
         let (lab, host) = (&self.cluster.env.lab, self.cluster.host(self.members));
-        self.sh(self.members, "touch $data/member/removed").await;
+        self.exec_with_helpers(self.members, "touch $data/member/removed").await;
         self.run("remove_member", json!({"cluster": self.cluster.id, "member": self.cluster.member_id(host).await}))
             .await;
         self.cluster.wait_until_host_is_idle(self.members).await;
         lab.kill(host).await;
         lab.start(host).await;
         self.assert_stays_stopped(self.members).await;
-        self.sh(self.members, "find $data -name removed | grep .").await;
-        self.verify().await;
+        self.exec_with_helpers(self.members, "find $data -name removed | grep .").await;
+        self.assert_healthy().await;
     }
 
     /// Watches for longer than a container runtime needs to start etcd after a boot.
     async fn assert_stays_stopped(&self, host: usize) {
         let script = "for n in $(seq 50); do pgrep -af '^(/usr/local/bin/)?etcd( --|$)' || true; sleep 0.5; done";
-        assert_eq!(self.sh(host, script).await, "", "etcd started on host {host}");
+        assert_eq!(self.exec_with_helpers(host, script).await, "", "etcd started on host {host}");
     }
 
     /// Powers off all members except the first, and returns the parameters of a quorum recovery.
@@ -216,15 +216,15 @@ impl ContainerCluster {
     pub(super) async fn recover(&self, params: Value) {
         let operation = self.run_until("waiting", "rescue_cluster", params).await;
         self.open_to_clients(&operation).await;
-        self.verify().await;
+        self.assert_healthy().await;
     }
 
     /// Boots a host that a recovery excluded, and waits until the console has stopped its member.
-    pub(super) async fn boot_and_fence(&self, host: usize) {
+    pub(super) async fn boot_and_wait_until_fenced(&self, host: usize) {
         self.cluster.env.lab.start(self.cluster.host(host)).await;
         self.cluster.wait_until_host_is_idle(host).await;
         assert_eq!(
-            self.sh(host, "pgrep -af '^(/usr/local/bin/)?etcd( --|$)' || true").await,
+            self.exec_with_helpers(host, "pgrep -af '^(/usr/local/bin/)?etcd( --|$)' || true").await,
             "",
             "host {host} is not fenced"
         );
@@ -233,51 +233,51 @@ impl ContainerCluster {
     /// Adds the hosts that a recovery excluded as members again.
     pub(super) async fn rejoin(&mut self) {
         let lost = self.members..self.cluster.env.host_ids.len();
-        join_all(lost.clone().map(|host| self.boot_and_fence(host))).await;
+        join_all(lost.clone().map(|host| self.boot_and_wait_until_fenced(host))).await;
         for host in lost {
-            self.run("add_member", self.cluster.add_params(host)).await;
+            self.run("add_member", self.cluster.add_member_params(host)).await;
             self.members += 1;
-            self.verify().await;
+            self.assert_healthy().await;
         }
     }
 
     pub(super) async fn assert_restore_and_recovery_survive_sigkill(&mut self) {
         let params = self.prepare_restore().await;
         let operation = self.cluster.env.app.start_operation("restore_in_place", params).await;
-        stage("restore", sigkill_in_every_step(&mut self.cluster.env, &operation)).await;
+        run_stage("restore", sigkill_in_every_step(&mut self.cluster.env, &operation)).await;
         self.assert_restored().await;
         let params = self.lose_quorum().await;
         let operation = self.cluster.env.app.start_operation("rescue_cluster", params).await;
-        stage("recovery", sigkill_in_every_step(&mut self.cluster.env, &operation)).await;
-        self.verify().await;
+        run_stage("recovery", sigkill_in_every_step(&mut self.cluster.env, &operation)).await;
+        self.assert_healthy().await;
     }
 
     pub(super) async fn assert_restore_and_recovery_survive_power_loss(&mut self) {
         let params = self.prepare_restore().await;
-        stage("restore", self.run_with_power_loss("restore_in_place", params, 1)).await;
+        run_stage("restore", self.run_with_power_loss("restore_in_place", params, 1)).await;
         self.assert_restored().await;
         let params = self.lose_quorum().await;
-        stage("recovery", self.run_with_power_loss("rescue_cluster", params, 0)).await;
-        self.verify().await;
+        run_stage("recovery", self.run_with_power_loss("rescue_cluster", params, 0)).await;
+        self.assert_healthy().await;
     }
 
     /// Cuts a host's power after its data has been moved aside, when a start of etcd would create an empty member.
     async fn run_with_power_loss(&mut self, kind: &str, params: Value, host: usize) {
         let env = &mut self.cluster.env;
         let plan = env.app.plan(kind, params).await;
-        let place =
+        let place_data_step =
             plan["steps"].items().position(|step| step["key"] == "place").expect("the step that places the data");
         // Abort the console at that step, so that the power loss always occurs there. Each step logs two entries.
-        env.app.restart_with_abort(place * 2 + 1).await;
-        let operation = text(&env.app.post("/operations", start_body(kind, &plan)).await["operation"]);
+        env.app.restart_with_abort(place_data_step * 2 + 1).await;
+        let operation = text(&env.app.post("/operations", start_request_body(kind, &plan)).await["operation"]);
         env.app.wait_for_exit(TIMEOUT).await;
         env.lab.kill(&env.lab.hosts()[host]).await;
         env.app.launch_without_abort().await;
-        self.wait_state(&operation, "stuck").await;
+        self.wait_and_assert_state(&operation, "stuck").await;
         self.cluster.env.lab.start(self.cluster.host(host)).await;
         self.assert_stays_stopped(host).await;
         self.cluster.env.app.apply_action(&operation, "retry").await;
-        self.wait_state(&operation, "waiting").await;
+        self.wait_and_assert_state(&operation, "waiting").await;
         self.open_to_clients(&operation).await;
     }
 }

@@ -35,7 +35,7 @@ pub(super) async fn sigkill_in_every_step(env: &mut LabEnv, operation: &str) {
         }
         env.app.restart().await;
         if state == "waiting" {
-            env.app.wait_state(operation, "waiting").await;
+            env.app.wait_and_assert_state(operation, "waiting").await;
             env.app.post(&format!("{path}/proceed"), json!({})).await;
         } else {
             step += 1;
@@ -56,11 +56,11 @@ async fn install_with_lost_host(disrupt: impl AsyncFn(&Lab, &LabHost), repair: i
     let victim = env.lab.hosts()[1].clone();
     disrupt(&env.lab, &victim).await;
     env.app.launch_without_abort().await;
-    let paused = env.app.wait_state(&operation, "stuck").await;
+    let paused = env.app.wait_and_assert_state(&operation, "stuck").await;
     assert!(paused["summary"]["reason"].as_str().is_some_and(|r| r.contains(&victim.name)), "{}", paused["summary"]);
     assert_eq!(paused["choices"], json!(["retry", "undo", "hand_over"]));
     repair(&env.lab, &victim).await;
-    env.app.finish_with(&operation, "retry").await;
+    env.app.finish_with_action(&operation, "retry").await;
     env.assert_installed().await;
 }
 

@@ -12,9 +12,9 @@ use serde_json::{Deserializer, Value, json};
 
 /// The version of `LabEnv::install_params`.
 const INSTALLED_VERSION: &str = "3.5.16";
-const DROP_IN: &str = "/run/systemd/system/etcd.service.d/refuse.conf";
+const FAIL_START_DROP_IN: &str = "/run/systemd/system/etcd.service.d/refuse.conf";
 
-fn ctl_of(env: &LabEnv) -> Ctl {
+fn ctl_client(env: &LabEnv) -> Ctl {
     Ctl { url: env.app.url(""), token: env.app.token().to_owned() }
 }
 
@@ -55,7 +55,7 @@ async fn install_labelled(env: &LabEnv, name: &str, index: usize) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_ctl_fix_runs_the_operation_that_a_finding_offers() {
     let cluster = LabCluster::with_members(3).await;
-    let ctl = ctl_of(&cluster.env);
+    let ctl = ctl_client(&cluster.env);
     // The first fix has member names as parameters, and the second has member IDs.
     let faults = [
         (1, "systemctl stop etcd", "start_members"),
@@ -81,7 +81,7 @@ async fn soak_ctl_upgrade_reaches_the_next_minor_version_and_keeps_the_data() {
     cluster.exec(0, &format!("{etcdctl} put kept yes")).await;
 
     let command = format!("upgrade demo --to v{ETCD_3_6} --set download_url={} --yes", cluster.env.lab.mirror());
-    assert_done(&ctl_of(&cluster.env).json(0, &command).await, "upgrade_cluster");
+    assert_done(&ctl_client(&cluster.env).json(0, &command).await, "upgrade_cluster");
     for index in 0..3 {
         assert_version(&cluster.env, index, ETCD_3_6).await;
     }
@@ -91,7 +91,7 @@ async fn soak_ctl_upgrade_reaches_the_next_minor_version_and_keeps_the_data() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_ctl_selector_runs_clusters_in_order_and_stops_at_the_first_failure() {
     let env = LabEnv::new(2).await;
-    let ctl = ctl_of(&env);
+    let ctl = ctl_client(&env);
     // The order of installation is not the order of the names.
     let beta = install_labelled(&env, "beta", 1).await;
     let alpha = install_labelled(&env, "alpha", 0).await;
@@ -109,18 +109,18 @@ async fn soak_ctl_selector_runs_clusters_in_order_and_stops_at_the_first_failure
 
     // alpha's member cannot start on the new version.
     let alpha_host = &env.lab.hosts()[0];
-    let refuse = format!(
-        "echo '! /usr/bin/etcd --version | grep -qF {ETCD_3_5}' >/etc/refuse; mkdir -p $(dirname {DROP_IN})
-         printf '[Service]\\nExecStartPre=/bin/sh /etc/refuse\\n' >{DROP_IN}; systemctl daemon-reload"
+    let fail_start_script = format!(
+        "echo '! /usr/bin/etcd --version | grep -qF {ETCD_3_5}' >/etc/refuse; mkdir -p $(dirname {FAIL_START_DROP_IN})
+         printf '[Service]\\nExecStartPre=/bin/sh /etc/refuse\\n' >{FAIL_START_DROP_IN}; systemctl daemon-reload"
     );
-    env.lab.exec(alpha_host, &refuse).await;
+    env.lab.exec(alpha_host, &fail_start_script).await;
     let upgrade = format!("upgrade --selector env=prod --to {ETCD_3_5} --set download_url={} --yes", env.lab.mirror());
     assert_contains_all(&ctl.run(4, &upgrade).await.1, &["is paused", "Stopped at alpha. Not started: beta"]);
     assert_eq!(ctl.json(0, "operation list beta").await[0]["id"], second["id"], "beta has a newer operation");
     assert_version(&env, 1, INSTALLED_VERSION).await;
 
     // After a retry, the same command continues with beta.
-    env.lab.exec(alpha_host, &format!("rm {DROP_IN}; systemctl daemon-reload")).await;
+    env.lab.exec(alpha_host, &format!("rm {FAIL_START_DROP_IN}; systemctl daemon-reload")).await;
     assert_done(&ctl.json(0, "operation retry alpha --yes").await, "upgrade_cluster");
     wait_until_healthy_on_version(&env, &alpha, ETCD_3_5).await;
     let resumed = ctl.json(0, &upgrade).await;

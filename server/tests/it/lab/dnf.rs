@@ -19,7 +19,7 @@ async fn soak_dnf_installs_and_locks_the_requested_version_and_a_rollback_remove
     let fail_start_script = "[ \"$1\" != start ] || exit 1; exec /usr/bin/systemctl \"$@\"";
     env.lab.fake_program(&host, "systemctl", fail_start_script).await;
     let operation = env.app.start_operation("install_cluster", params.clone()).await;
-    let paused = env.app.wait_state(&operation, "stuck").await;
+    let paused = env.app.wait_and_assert_state(&operation, "stuck").await;
     assert_eq!(env.lab.exec(&host, PACKAGE_STATE_SCRIPT).await, LOCKED_PACKAGE_STATE, "{}", paused["summary"]);
     env.lab.exec(&host, "rm /usr/local/bin/systemctl").await;
     env.app.roll_back(&operation).await;

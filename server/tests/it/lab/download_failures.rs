@@ -34,6 +34,6 @@ async fn corrupt_missing_or_truncated_archive_pauses_the_install_until_fixed() {
         assert_paused(&env, &paused, expected).await;
     }
     mirror.set_fault(Fault::None);
-    env.app.finish_with(&operation, "retry").await;
+    env.app.finish_with_action(&operation, "retry").await;
     env.assert_installed().await;
 }

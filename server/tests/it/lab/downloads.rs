@@ -12,8 +12,8 @@ async fn plan_reports_each_host_that_cannot_download_the_release() {
     let hosts = env.lab.hosts();
     // Replace curl on both hosts, so that the test needs no network access.
     env.lab.fake_program(&hosts[0], "curl", "true").await;
-    let fails = "echo \"curl: (5) Unsupported proxy syntax in 'http://u:proxy-password@p:x'\" >&2; exit 5";
-    env.lab.fake_program(&hosts[1], "curl", fails).await;
+    let failing_curl = "echo \"curl: (5) Unsupported proxy syntax in 'http://u:proxy-password@p:x'\" >&2; exit 5";
+    env.lab.fake_program(&hosts[1], "curl", failing_curl).await;
     let params = env.install_params_with(&json!({"download_url": UPSTREAM_RELEASES}));
     let plan = env.app.plan("install_cluster", params).await;
     let checks = plan["checks"].as_array().expect("checks");
@@ -33,8 +33,8 @@ async fn download_uses_the_ssh_users_proxy_and_redacts_the_proxy_password() {
     let export = "echo export https_proxy=http://u:proxy-password@127.0.0.1:9";
     env.lab.exec(host, &format!("for home in /root /home/*; do {export} >$home/.bashrc; done")).await;
     // The mirror uses plain HTTP, so the real curl ignores https_proxy.
-    let needs_proxy = "echo \"proxy: ${https_proxy:?}\" >&2; exec /usr/bin/curl \"$@\"";
-    env.lab.fake_program(host, "curl", needs_proxy).await;
+    let proxy_requiring_curl = "echo \"proxy: ${https_proxy:?}\" >&2; exec /usr/bin/curl \"$@\"";
+    env.lab.fake_program(host, "curl", proxy_requiring_curl).await;
     let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
     env.app.wait_done(&operation, TIMEOUT).await;
     let output = env.app.get(&format!("/operations/{operation}/output")).await.to_string();

@@ -44,10 +44,10 @@ impl UnmanagedCluster {
         }
         unmanaged.env.lab.exec(&unmanaged.env.lab.hosts()[0], "systemctl start etcd").await;
         let etcdctl = unmanaged.etcdctl();
-        let users = format!(
+        let enable_auth_script = format!(
             "{etcdctl} user add root --new-user-password='{PASSWORD}' && {etcdctl} user grant-role root root && {etcdctl} auth enable"
         );
-        unmanaged.env.lab.exec(&unmanaged.env.lab.hosts()[0], &users).await;
+        unmanaged.env.lab.exec(&unmanaged.env.lab.hosts()[0], &enable_auth_script).await;
         unmanaged
     }
 

@@ -36,6 +36,6 @@ async fn cluster_removed_from_the_console_keeps_running_and_frees_its_name_and_h
     assert_eq!(check("etcd_running").expect("check")["verdict"], "fail", "a running etcd blocks the install");
     env.app.try_delete(&host_path).await.assert_status(StatusCode::NO_CONTENT);
     let audit = env.app.get("/audit").await;
-    let forgotten = |e: &Value| e["action"] == "cluster.forget" && e["object"] == "demo";
-    assert!(audit["events"].items().any(forgotten), "{audit}");
+    let is_forget_event = |e: &Value| e["action"] == "cluster.forget" && e["object"] == "demo";
+    assert!(audit["events"].items().any(is_forget_event), "{audit}");
 }

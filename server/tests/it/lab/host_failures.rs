@@ -26,7 +26,7 @@ fn assert_title_contains(problem: &Value, expected: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn denied_sudo_and_a_wrong_sudo_password_have_distinct_errors() {
-    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(1).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(1).await;
     let host = &lab.hosts()[0];
     assert_check_fails(&app, &host.target(logins::NO_SUDO), "sudo", None, "sudo").await;
     let with_password = host.target(logins::SUDO_WITH_PASSWORD);
@@ -42,7 +42,7 @@ async fn unauthorized_ssh_key_is_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_address_and_closed_port_have_distinct_errors() {
-    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(1).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(1).await;
     let host = &lab.hosts()[0];
     let hosts = json!([{"target": format!("root@{}:2222", host.address)}, {"target": "root@10.77.0.99"}]);
     let added = app.post("/hosts", json!({ "hosts": hosts })).await;
@@ -77,7 +77,7 @@ async fn changed_host_key_blocks_the_host_until_it_is_trusted_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sudo_password_works_and_is_never_exposed() {
-    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(1).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(1).await;
     let target = lab.hosts()[0].target(logins::SUDO_WITH_PASSWORD);
     let id = app.add_host(json!({"target": target, "elevation": "sudo_password"})).await;
     app.trust_host(&id).await;

@@ -11,7 +11,7 @@ use quorate_testkit::until::until;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-const MIRROR: &str = "http://10.77.0.1:8000";
+const MIRROR_URL: &str = "http://10.77.0.1:8000";
 const YAML_LAYOUT: &str = "yaml+fast";
 const TLS_LAYOUT: &str = "env-tls+fast";
 
@@ -207,7 +207,7 @@ incidents! {
 
 impl LabCluster {
     async fn adopt_with_test_key(layout: &str) -> Self {
-        let env = LabEnv::with_login(3, logins::SUDO, &[("QUORATE_ETCD_DOWNLOAD_URL", MIRROR)]).await;
+        let env = LabEnv::with_login(3, logins::SUDO, &[("QUORATE_ETCD_DOWNLOAD_URL", MIRROR_URL)]).await;
         env.lab.build_layout(layout, 3).await;
         let params = env.adopt_params().await;
         let cluster = Self::adopt(env, params).await;
@@ -220,10 +220,10 @@ impl LabCluster {
     /// Inspects the hosts now, and returns the warnings and critical findings of the diagnosis.
     async fn diagnose(&self) -> Vec<Value> {
         self.env.app.post(&format!("/clusters/{}/diagnosis", self.id), json!({})).await;
-        self.urgent_findings().await
+        self.warning_and_critical_findings().await
     }
 
-    async fn urgent_findings(&self) -> Vec<Value> {
+    async fn warning_and_critical_findings(&self) -> Vec<Value> {
         let findings = self.get("/findings").await;
         let findings = findings.items().map(|status| status["finding"].clone());
         findings.filter(|finding| finding["severity"] != "advice" && finding["code"] != "version_issues").collect()
@@ -232,7 +232,7 @@ impl LabCluster {
     pub(super) async fn wait_for_finding(&self, matches: impl Fn(&Value) -> bool) -> Value {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let findings = self.urgent_findings().await;
+            let findings = self.warning_and_critical_findings().await;
             if let Some(finding) = findings.iter().find(|finding| matches(finding)) {
                 return finding.clone();
             }
@@ -258,10 +258,10 @@ async fn run_incident(incident: Incident) {
     if incident.code == UNSAFE_RESTART.code {
         cluster.diagnose().await;
     }
-    let offered = if incident.manual_fix.is_empty() { json!(incident.fix) } else { Value::Null };
+    let expected_fix = if incident.manual_fix.is_empty() { json!(incident.fix) } else { Value::Null };
     let has_expected_evidence = |finding: &Value| text(&finding["evidence"]).contains(incident.evidence);
     let mut finding = cluster
-        .wait_for_finding(|f| f["code"] == incident.code && has_expected_evidence(f) && f["fix"] == offered)
+        .wait_for_finding(|f| f["code"] == incident.code && has_expected_evidence(f) && f["fix"] == expected_fix)
         .await;
 
     if incident.code == UNSAFE_RESTART.code && finding["severity"] == "critical" {
@@ -310,7 +310,7 @@ async fn soak_rolling_restart_stops_if_a_harmful_setting_is_added_midway() {
     cluster.exec((leader + 1) % 3, slow_start).await;
     let operation = cluster.env.app.start_operation("rolling_restart", cluster.params()).await;
     cluster.exec(leader, "echo 'force-new-cluster: true' >>/etc/etcd/etcd.conf.yaml").await;
-    let detail = cluster.env.app.wait_state(&operation, "stuck").await;
+    let detail = cluster.env.app.wait_and_assert_state(&operation, "stuck").await;
     assert!(text(&detail["summary"]["reason"]).contains("force-new-cluster"), "{}", detail["summary"]);
     assert_eq!(cluster.env.etcdctl(leader, "member list").await.lines().count(), 3);
 }
@@ -360,5 +360,5 @@ async fn soak_cluster_has_no_warning_during_an_operation() {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     assert!(samples > 0, "the operation ended before the first diagnosis");
-    cluster.env.app.wait_state(&operation, "done").await;
+    cluster.env.app.wait_and_assert_state(&operation, "done").await;
 }

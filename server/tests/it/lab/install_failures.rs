@@ -2,12 +2,12 @@
 
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
-use quorate_testkit::json::{ReplyExt, failed_checks, start_body};
+use quorate_testkit::json::{ReplyExt, failed_checks, start_request_body};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 /// Returns the name and subject of each failed check in an install plan.
-async fn plan_failures(env: &LabEnv, params: &Value) -> Vec<(String, String)> {
+async fn failed_install_checks(env: &LabEnv, params: &Value) -> Vec<(String, String)> {
     let plan = env.app.plan("install_cluster", params.clone()).await;
     let failed = failed_checks(&plan);
     for check in &failed {
@@ -15,7 +15,10 @@ async fn plan_failures(env: &LabEnv, params: &Value) -> Vec<(String, String)> {
     }
     // A plan with a failed check cannot be started.
     if !failed.is_empty() {
-        env.app.try_post("/operations", start_body("install_cluster", &plan)).await.assert_status(StatusCode::CONFLICT);
+        env.app
+            .try_post("/operations", start_request_body("install_cluster", &plan))
+            .await
+            .assert_status(StatusCode::CONFLICT);
     }
     failed.iter().map(|c| (text(&c["name"]), text(&c["subject"]))).collect()
 }
@@ -25,7 +28,7 @@ async fn unmet_host_requirements_fail_the_install_checks() {
     let env = LabEnv::new(1).await;
     let host = env.lab.hosts()[0].clone();
     let params = env.install_params("demo");
-    assert_eq!(plan_failures(&env, &params).await, []);
+    assert_eq!(failed_install_checks(&env, &params).await, []);
     let cases: [(&str, &str, &str); 6] = [
         ("data_dir", "mkdir -p /var/lib/etcd/member/wal", "rm -rf /var/lib/etcd"),
         (
@@ -60,10 +63,10 @@ async fn unmet_host_requirements_fail_the_install_checks() {
     ];
     for (name, break_script, repair_script) in cases {
         env.lab.exec(&host, break_script).await;
-        assert_eq!(plan_failures(&env, &params).await, [(name.to_owned(), host.name.clone())]);
+        assert_eq!(failed_install_checks(&env, &params).await, [(name.to_owned(), host.name.clone())]);
         env.lab.exec(&host, repair_script).await;
     }
-    assert_eq!(plan_failures(&env, &params).await, []);
+    assert_eq!(failed_install_checks(&env, &params).await, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,21 +74,21 @@ async fn blocked_peer_port_is_detected_in_both_directions() {
     let env = LabEnv::new(2).await;
     let hosts = env.lab.hosts();
     env.lab.partition(&hosts[0], &[&hosts[1]]).await;
-    let mut failed = plan_failures(&env, &env.install_params("demo")).await;
+    let mut failed = failed_install_checks(&env, &env.install_params("demo")).await;
     failed.sort();
     let pair = |a: usize, b: usize| ("peer_port".to_owned(), format!("{} → {}", hosts[a].name, hosts[b].name));
     let mut expected = vec![pair(0, 1), pair(1, 0)];
     expected.sort();
     assert_eq!(failed, expected);
     env.lab.heal(&hosts[0]).await;
-    assert_eq!(plan_failures(&env, &env.install_params("demo")).await, []);
+    assert_eq!(failed_install_checks(&env, &env.install_params("demo")).await, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unavailable_version_fails_the_release_check() {
     let env = LabEnv::new(1).await;
     let params = env.install_params_with(&json!({"version": "3.5.99"}));
-    assert_eq!(plan_failures(&env, &params).await, [("release".to_owned(), String::new())]);
+    assert_eq!(failed_install_checks(&env, &params).await, [("release".to_owned(), String::new())]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,7 +117,7 @@ async fn invalid_install_parameters_are_reported_per_field() {
 async fn only_one_of_two_concurrent_install_starts_succeeds() {
     let env = LabEnv::new(1).await;
     let plan = env.app.plan("install_cluster", env.install_params("demo")).await;
-    let start = start_body("install_cluster", &plan);
+    let start = start_request_body("install_cluster", &plan);
     let send_start = || env.app.try_post("/operations", start.clone());
     let ((first, first_body), (second, second_body)) = tokio::join!(send_start(), send_start());
     let mut statuses = [first, second];
@@ -130,8 +133,11 @@ async fn install_does_not_start_if_host_facts_changed_after_the_review() {
     let env = LabEnv::new(1).await;
     let plan = env.app.plan("install_cluster", env.install_params("demo")).await;
     env.lab.exec(&env.lab.hosts()[0], "mkdir -p /etc/etcd; echo 'name: other' >/etc/etcd/etcd.conf").await;
-    let response =
-        env.app.try_post("/operations", start_body("install_cluster", &plan)).await.assert_status(StatusCode::CONFLICT);
+    let response = env
+        .app
+        .try_post("/operations", start_request_body("install_cluster", &plan))
+        .await
+        .assert_status(StatusCode::CONFLICT);
     let new_plan = if response["plan"].is_object() { &response["plan"] } else { &response };
     assert_ne!(new_plan["digest"], plan["digest"], "the new plan is shown: {response}");
     assert_eq!(env.app.get("/operations").await.as_array().map(Vec::len), Some(0));
@@ -149,9 +155,9 @@ async fn full_disk_pauses_the_install_and_retry_finishes_it() {
         )
         .await;
     let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
-    let paused = env.app.wait_state(&operation, "stuck").await;
+    let paused = env.app.wait_and_assert_state(&operation, "stuck").await;
     assert!(text(&paused["summary"]["reason"]).contains(&host.name), "{}", paused["summary"]["reason"]);
     env.lab.exec(host, "umount /var/lib/quorate-host/releases").await;
-    env.app.finish_with(&operation, "retry").await;
+    env.app.finish_with_action(&operation, "retry").await;
     env.assert_installed().await;
 }

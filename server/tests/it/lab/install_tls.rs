@@ -40,10 +40,10 @@ async fn soak_a_tls_cluster_grows_is_backed_up_and_restores_to_a_new_tls_cluster
     (params["reach"], params["daily_backup"]) = (json!("ssh"), json!(true));
     let cluster = LabCluster::install(env, 1, params).await;
     let (env, app) = (&cluster.env, &cluster.env.app);
-    cluster.run("add_member", cluster.add_params(1)).await;
+    cluster.run("add_member", cluster.add_member_params(1)).await;
     etcdctl(env, 1, "put kept yes").await;
     assert_eq!(app.get(&format!("/clusters/{}/schedules", cluster.id)).await[0]["given"]["cron"], "0 2 * * *");
-    let snapshot = cluster.verified_snapshot().await;
+    let snapshot = cluster.take_verified_snapshot_id().await;
 
     let mut install = tls_params(env, "copy");
     install["members"].as_array_mut().expect("members").drain(..2);
@@ -81,7 +81,7 @@ async fn soak_a_tls_install_that_loses_a_host_is_rolled_back_or_retried() {
         assert!(text(&paused["summary"]["reason"]).contains(&victim.name), "{}", paused["summary"]);
         env.lab.start(&victim).await;
         env.app.apply_action(&operation, choice).await;
-        env.app.wait_state(&operation, outcome).await;
+        env.app.wait_and_assert_state(&operation, outcome).await;
         if choice == "undo" {
             for host in env.lab.hosts() {
                 assert_eq!(env.lab.exec(host, "ls -d /etc/etcd /usr/bin/etcd 2>/dev/null; true").await, "");

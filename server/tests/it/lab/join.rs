@@ -13,8 +13,8 @@ const LIST_FILES_SCRIPT: &str = "find /etc/etcd* /etc/ssl/etcd /usr/bin/etcd* /u
 
 impl LabCluster {
     /// Returns the check called `name` from the plan that adds a member on `host`.
-    async fn add_member_check(&self, host: usize, name: &str) -> Value {
-        let plan = self.plan("add_member", self.add_params(host)).await;
+    async fn find_add_member_check(&self, host: usize, name: &str) -> Value {
+        let plan = self.plan("add_member", self.add_member_params(host)).await;
         plan["checks"].find_by("name", name).clone()
     }
 
@@ -25,7 +25,7 @@ impl LabCluster {
         let id = text(&member.expect("a member on the host")["id"]);
         self.exec(host, "systemctl stop etcd").await;
         self.wait_for_voters(voters - 1, voters).await;
-        self.run("replace_member", self.replace_params(&id, host)).await;
+        self.run("replace_member", self.replace_member_params(&id, host)).await;
         self.wait_healthy(voters).await;
     }
 }
@@ -34,17 +34,17 @@ impl LabCluster {
 async fn a_new_member_copies_the_layout_and_gets_its_own_certificate() {
     let cluster = LabCluster::adopted("env-root", 2, 1).await;
     let (old_name, new_name) = (&cluster.env.lab.hosts()[0].name, &cluster.env.lab.hosts()[1].name);
-    let refusal = cluster.add_member_check(1, "certificate").await;
+    let refusal = cluster.find_add_member_check(1, "certificate").await;
     assert!(refusal["verdict"] == "fail" && text(&refusal["advice"]).contains("import"), "{refusal}");
 
     cluster.import_ca().await;
-    let added = cluster.run("add_member", cluster.add_params(1)).await;
+    let added = cluster.run("add_member", cluster.add_member_params(1)).await;
     assert!(!added.to_string().contains("PRIVATE KEY"));
     cluster.wait_healthy(2).await;
     cluster.env.etcdctl(1, "put through new").await;
-    let files =
+    let files_script =
         "stat -c '%n %U:%G %a' /etc/etcd.env /etc/ssl/etcd/* /usr/local/bin/etcd; cat /etc/systemd/system/etcd.service";
-    assert_eq!(cluster.exec(1, files).await, cluster.exec(0, files).await.replace(old_name, new_name));
+    assert_eq!(cluster.exec(1, files_script).await, cluster.exec(0, files_script).await.replace(old_name, new_name));
     let key = "sha256sum </etc/ssl/etcd/$(cd /etc/ssl/etcd; ls *.key)";
     assert_ne!(cluster.exec(1, key).await, cluster.exec(0, key).await);
     assert_eq!(cluster.exec(1, "ls -d /usr/bin/etcd /etc/etcd 2>/dev/null; getent passwd etcd; true").await, "");
@@ -53,15 +53,18 @@ async fn a_new_member_copies_the_layout_and_gets_its_own_certificate() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_new_member_of_a_debian_cluster_uses_the_package_if_available() {
     let cluster = LabCluster::adopted("debian", 3, 1).await;
-    let state = "dpkg-query --show --showformat '${db:Status-Status} ' etcd-server 2>/dev/null
+    let package_state_script = "dpkg-query --show --showformat '${db:Status-Status} ' etcd-server 2>/dev/null
         systemctl show --property=FragmentPath --value etcd | sed s,^/usr,,; systemctl is-enabled etcd; ls /var/lib/etcd/default";
     cluster.exec(1, "apt-get update").await;
-    cluster.run("add_member", cluster.add_params(1)).await;
-    assert_eq!(cluster.exec(1, state).await, "installed /lib/systemd/system/etcd.service\nenabled\nmember\n");
+    cluster.run("add_member", cluster.add_member_params(1)).await;
+    assert_eq!(
+        cluster.exec(1, package_state_script).await,
+        "installed /lib/systemd/system/etcd.service\nenabled\nmember\n"
+    );
 
-    assert_eq!(cluster.add_member_check(2, "package").await["verdict"], "warn");
-    cluster.run("add_member", cluster.add_params(2)).await;
-    assert_eq!(cluster.exec(2, state).await, "/etc/systemd/system/etcd.service\nenabled\nmember\n");
+    assert_eq!(cluster.find_add_member_check(2, "package").await["verdict"], "warn");
+    cluster.run("add_member", cluster.add_member_params(2)).await;
+    assert_eq!(cluster.exec(2, package_state_script).await, "/etc/systemd/system/etcd.service\nenabled\nmember\n");
     cluster.wait_healthy(3).await;
     cluster.replace_in_place(1, 3).await;
     assert_eq!(cluster.env.etcdctl(1, "member list").await.lines().count(), 3);
@@ -70,7 +73,7 @@ async fn soak_new_member_of_a_debian_cluster_uses_the_package_if_available() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_new_members_advertise_host_names_if_existing_members_do() {
     let cluster = LabCluster::adopted("host-names", 3, 1).await;
-    let mut params = cluster.add_params(1);
+    let mut params = cluster.add_member_params(1);
     params["members"] = json!([{"host": cluster.env.host_ids[1]}, {"host": cluster.env.host_ids[2]}]);
     cluster.run("add_member", params).await;
     cluster.wait_healthy(3).await;
@@ -85,11 +88,11 @@ async fn soak_new_members_advertise_host_names_if_existing_members_do() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_replacement_on_the_same_host_keeps_its_certificate_without_the_ca_key() {
     let cluster = LabCluster::adopted("flags", 3, 3).await;
-    let files = "sha256sum /etc/etcd/own.*";
-    let before = cluster.exec(2, files).await;
+    let files_script = "sha256sum /etc/etcd/own.*";
+    let before = cluster.exec(2, files_script).await;
     cluster.replace_in_place(2, 3).await;
     cluster.env.etcdctl(2, "put through new").await;
-    assert_eq!(cluster.exec(2, files).await, before);
+    assert_eq!(cluster.exec(2, files_script).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,19 +102,19 @@ async fn soak_a_rollback_removes_the_copied_layout() {
         cluster.import_ca().await;
         cluster.exec(1, "apt-get update").await;
         let before = cluster.exec(1, LIST_FILES_SCRIPT).await;
-        let plan = cluster.plan("add_member", cluster.add_params(1)).await;
+        let plan = cluster.plan("add_member", cluster.add_member_params(1)).await;
         let start =
             plan["steps"].items().position(|step| text(&step["key"]).starts_with("start_")).expect("start step");
         // The console exits before the step that starts etcd. That step then fails, because etcd's data directory is in
         // use.
         cluster.env.app.restart_with_abort(2 * start + 1).await;
-        let operation = cluster.env.app.start_operation("add_member", cluster.add_params(1)).await;
+        let operation = cluster.env.app.start_operation("add_member", cluster.add_member_params(1)).await;
         cluster.env.app.wait_for_exit(TIMEOUT).await;
         let wal = if layout == "debian" { "/var/lib/etcd/default/wal" } else { "/var/lib/etcd/wal" };
         cluster.exec(1, &format!("mkdir {wal}")).await;
         cluster.env.app.launch_without_abort().await;
         let app = &cluster.env.app;
-        app.wait_state(&operation, "stuck").await;
+        app.wait_and_assert_state(&operation, "stuck").await;
         cluster.exec(1, &format!("rmdir {wal}")).await;
         app.roll_back(&operation).await;
         assert_eq!(cluster.exec(1, LIST_FILES_SCRIPT).await, before, "{layout}");

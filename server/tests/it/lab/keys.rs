@@ -18,7 +18,7 @@ async fn soak_key_writes_report_correct_results_when_the_leader_loses_power() {
     let leader = lab.hosts()[cluster.leader_index().await].clone();
     let path = format!("/clusters/{}/keys/value", cluster.id);
     let (under_load, leader_dead) = (AtomicBool::new(false), AtomicBool::new(false));
-    let save = async || {
+    let write_until_recovered = async || {
         let mut responses: Vec<(StatusCode, Value)> = Vec::new();
         loop {
             let (after_power_loss, n) = (leader_dead.load(Ordering::Relaxed), responses.len());
@@ -38,7 +38,7 @@ async fn soak_key_writes_report_correct_results_when_the_leader_loses_power() {
         lab.kill(&leader).await;
         leader_dead.store(true, Ordering::Relaxed);
     };
-    let (responses, ()) = tokio::join!(save(), power_off);
+    let (responses, ()) = tokio::join!(write_until_recovered(), power_off);
 
     for (n, (status, response)) in responses.iter().enumerate() {
         let read = format!("{path}?key=/save/{n}");
@@ -54,8 +54,8 @@ async fn soak_key_writes_report_correct_results_when_the_leader_loses_power() {
         } else {
             let message = response["title"].expect_str();
             assert!(status.is_server_error() && !message.is_empty(), "{n}: {status} {response}");
-            let unknown = message.contains("is unknown") || message.contains("did not confirm");
-            assert!(unknown || read_status == StatusCode::NOT_FOUND, "{n}: {message}, but the key exists");
+            let outcome_unknown = message.contains("is unknown") || message.contains("did not confirm");
+            assert!(outcome_unknown || read_status == StatusCode::NOT_FOUND, "{n}: {message}, but the key exists");
         }
     }
     lab.start(&leader).await;

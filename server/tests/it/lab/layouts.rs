@@ -18,7 +18,7 @@ impl LabEnv {
     }
 
     /// Reads `ca.pem`, `ca.key`, `client.pem`, `client.key` or `password`. `None` if the layout has no such file.
-    pub(super) async fn client_file(&self, name: &str) -> Option<String> {
+    pub(super) async fn read_client_file(&self, name: &str) -> Option<String> {
         let output = self.lab.try_exec(&self.lab.hosts()[0], &format!("cat {CLIENT_DIR}/{name}")).await;
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
@@ -28,9 +28,9 @@ impl LabEnv {
     pub(super) async fn adopt_params(&self) -> Value {
         let mut credentials = serde_json::Map::new();
         for (field, file) in [("ca", "ca.pem"), ("certificate", "client.pem"), ("key", "client.key")] {
-            credentials.extend(self.client_file(file).await.map(|pem| (field.to_owned(), json!(pem))));
+            credentials.extend(self.read_client_file(file).await.map(|pem| (field.to_owned(), json!(pem))));
         }
-        if let Some(password) = self.client_file("password").await {
+        if let Some(password) = self.read_client_file("password").await {
             credentials.extend([("user".to_owned(), json!("root")), ("password".to_owned(), json!(password))]);
         }
         let mut params = json!({"name": "adopted", "host": self.host_ids[0]});
@@ -61,8 +61,8 @@ impl LabCluster {
 
     /// Imports the layout's CA certificate and key into the console. Does nothing if the layout has no TLS.
     pub(super) async fn import_ca(&self) {
-        let Some(key) = self.env.client_file("ca.key").await else { return };
-        let body = json!({"certificate": self.env.client_file("ca.pem").await, "key": key});
+        let Some(key) = self.env.read_client_file("ca.key").await else { return };
+        let body = json!({"certificate": self.env.read_client_file("ca.pem").await, "key": key});
         self.put("/ca", body).await.assert_success();
     }
 }

@@ -39,7 +39,7 @@ async fn trust_all_hosts(app: &App, ids: &[String]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
-    let LabEnv { _dir, lab, mut app, .. } = LabEnv::unregistered(2).await;
+    let LabEnv { _dir, lab, mut app, .. } = LabEnv::with_unregistered_hosts(2).await;
     for host in lab.hosts() {
         lab.open_extra_ssh_ports(host, 48).await;
     }

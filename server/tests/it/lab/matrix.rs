@@ -12,17 +12,17 @@ use serde_json::{Value, json};
 use std::panic::AssertUnwindSafe;
 use std::time::Instant;
 
-const QUOTA: &str = "4294967296";
+const QUOTA_BYTES: &str = "4294967296";
 
 /// An adopted cluster with the key `kept`. The first host always stays a member, because etcdctl runs there.
-struct LayoutTest {
+struct LayoutFixture {
     cluster: LabCluster,
     /// Indexes of the hosts that run members.
     members: Vec<usize>,
     snapshot: String,
 }
 
-impl LayoutTest {
+impl LayoutFixture {
     async fn adopt(layout: &str, hosts: usize, members: usize) -> Self {
         let cluster = LabCluster::adopted(layout, hosts, members).await;
         if let Some(version) = layout.split('+').find_map(|variant| variant.strip_prefix('v')) {
@@ -30,11 +30,11 @@ impl LayoutTest {
         }
         cluster.import_ca().await;
         cluster.env.etcdctl(0, "put kept yes").await;
-        let layout_test = Self { cluster, members: (0..members).collect(), snapshot: String::new() };
+        let fixture = Self { cluster, members: (0..members).collect(), snapshot: String::new() };
         if layout.starts_with("debian") {
-            layout_test.cluster.exec(hosts - 1, "apt-get update").await;
+            fixture.cluster.exec(hosts - 1, "apt-get update").await;
         }
-        layout_test
+        fixture
     }
 
     async fn member_id(&self, index: usize) -> String {
@@ -68,7 +68,7 @@ impl LayoutTest {
     }
 
     async fn snapshot(&mut self) {
-        self.snapshot = self.cluster.verified_snapshot().await;
+        self.snapshot = self.cluster.take_verified_snapshot_id().await;
         let bundle = self.cluster.env.app.get(&format!("/snapshots/{}/bundle", self.snapshot)).await;
         let complete =
             bundle["members"].items().filter(|m| m["problem"] == "" && m["files"].to_string().contains(":2380"));
@@ -76,26 +76,28 @@ impl LayoutTest {
     }
 
     async fn rolling_restart(&self) {
-        let invocation = "systemctl show --property=InvocationID etcd";
-        let before = self.exec_on_members(invocation).await;
+        let invocation_id_script = "systemctl show --property=InvocationID etcd";
+        let before = self.exec_on_members(invocation_id_script).await;
         self.cluster.run("rolling_restart", self.cluster.params()).await;
         assert!(
-            self.exec_on_members(invocation).await.iter().all(|id| !before.contains(id)),
+            self.exec_on_members(invocation_id_script).await.iter().all(|id| !before.contains(id)),
             "a member was not restarted"
         );
     }
 
     async fn edit_settings(&self) {
-        self.cluster.run("edit_settings", json!({"cluster": self.cluster.id, "settings": {"quota": QUOTA}})).await;
+        self.cluster
+            .run("edit_settings", json!({"cluster": self.cluster.id, "settings": {"quota": QUOTA_BYTES}}))
+            .await;
         self.assert_quota().await;
     }
 
-    /// Asserts that every member runs with `QUOTA`, using the effective settings that etcd logs when it starts.
+    /// Asserts that every member runs with `QUOTA_BYTES`, using the effective settings that etcd logs when it starts.
     async fn assert_quota(&self) {
         let log =
             "journalctl --output=cat _SYSTEMD_INVOCATION_ID=$(systemctl show --property=InvocationID --value etcd)";
         for log in self.exec_on_members(&format!("journalctl --sync; {log} | grep 'starting an etcd server'")).await {
-            assert!(log.contains(&format!("\"quota-backend-bytes\":{QUOTA}")), "{log}");
+            assert!(log.contains(&format!("\"quota-backend-bytes\":{QUOTA_BYTES}")), "{log}");
         }
     }
 
@@ -109,7 +111,7 @@ impl LayoutTest {
     }
 
     async fn add(&mut self, hosts: &[usize]) {
-        let mut params = self.cluster.add_params(hosts[0]);
+        let mut params = self.cluster.add_member_params(hosts[0]);
         params["members"] = hosts.iter().map(|&index| json!({"host": self.cluster.env.host_ids[index]})).collect();
         self.cluster.run("add_member", params).await;
         self.members.extend(hosts);
@@ -126,7 +128,7 @@ impl LayoutTest {
         let id = self.member_id(failed).await;
         self.cluster.env.lab.kill(self.cluster.host(failed)).await;
         self.cluster.wait_for_voters(self.members.len() - 1, self.members.len()).await;
-        self.cluster.run("replace_member", self.cluster.replace_params(&id, replacement)).await;
+        self.cluster.run("replace_member", self.cluster.replace_member_params(&id, replacement)).await;
         self.members.retain(|&member| member != failed);
         self.members.push(replacement);
     }
@@ -193,7 +195,7 @@ impl LayoutTest {
 /// Runs every operation on `layout`. If an operation fails but leaves the cluster usable, the run continues, so that it
 /// reports as many failures as possible.
 async fn run_all_operations(layout: &str) {
-    let mut layout_test = LayoutTest::adopt(layout, 4, 3).await;
+    let mut fixture = LayoutFixture::adopt(layout, 4, 3).await;
     let mut failed = Vec::new();
     let operations = [
         "adopt",
@@ -211,12 +213,12 @@ async fn run_all_operations(layout: &str) {
         let started = Instant::now();
         if matches!(operation, "remove" | "replace") && failed.contains(&"add") {
             eprintln!("{layout}: {operation}: skipped");
-        } else if AssertUnwindSafe(layout_test.run(operation)).catch_unwind().await.is_ok() {
+        } else if AssertUnwindSafe(fixture.run(operation)).catch_unwind().await.is_ok() {
             eprintln!("{layout}: {operation}: passed in {:.1?}", started.elapsed());
         } else {
             eprintln!("{layout}: {operation}: FAILED");
             failed.push(operation);
-            assert!(!layout_test.is_broken().await, "{layout}: {failed:?} failed; the remaining operations cannot run");
+            assert!(!fixture.is_broken().await, "{layout}: {failed:?} failed; the remaining operations cannot run");
         }
     }
     assert!(failed.is_empty(), "{layout}: {failed:?} failed");
@@ -224,30 +226,30 @@ async fn run_all_operations(layout: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn env_file_tls_cluster_survives_add_restore_and_quorum_recovery() {
-    let mut layout_test = LayoutTest::adopt("env-tls+fast+no-loopback+secure-path", 3, 2).await;
-    layout_test.add(&[2]).await;
-    layout_test.verify_members().await;
-    layout_test.run("snapshot").await;
-    layout_test.run("restore").await;
-    layout_test.recover_quorum().await;
-    layout_test.verify_members().await;
+    let mut fixture = LayoutFixture::adopt("env-tls+fast+no-loopback+secure-path", 3, 2).await;
+    fixture.add(&[2]).await;
+    fixture.verify_members().await;
+    fixture.run("snapshot").await;
+    fixture.run("restore").await;
+    fixture.recover_quorum().await;
+    fixture.verify_members().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_restore_rollback_revert_and_uninstall_do_not_change_a_unit_with_flags() {
-    let mut layout_test = LayoutTest::adopt("flags+wal-dir", 2, 2).await;
-    layout_test.run("snapshot").await;
-    let files = "find /etc/etcd /etc/systemd/system/etcd.service* -type f -exec sha256sum {} + | sort";
-    let before = layout_test.exec_on_members(files).await;
-    let (cluster, app) = (&layout_test.cluster, &layout_test.cluster.env.app);
+    let mut fixture = LayoutFixture::adopt("flags+wal-dir", 2, 2).await;
+    fixture.run("snapshot").await;
+    let checksums_script = "find /etc/etcd /etc/systemd/system/etcd.service* -type f -exec sha256sum {} + | sort";
+    let before = fixture.exec_on_members(checksums_script).await;
+    let (cluster, app) = (&fixture.cluster, &fixture.cluster.env.app);
     cluster.env.etcdctl(0, "put later yes").await;
     let assert_unchanged = async || {
-        layout_test.verify_members().await;
+        fixture.verify_members().await;
         assert_eq!(cluster.env.etcdctl(0, "get later --print-value-only").await, "yes\n");
-        assert_eq!(layout_test.exec_on_members(files).await, before);
+        assert_eq!(fixture.exec_on_members(checksums_script).await, before);
     };
 
-    let params = json!({"cluster": cluster.id, "snapshot": layout_test.snapshot});
+    let params = json!({"cluster": cluster.id, "snapshot": fixture.snapshot});
     let restore = app.run_until("waiting", "restore_in_place", params.clone()).await;
     app.roll_back(&restore).await;
     assert_unchanged().await;
@@ -257,9 +259,9 @@ async fn soak_restore_rollback_revert_and_uninstall_do_not_change_a_unit_with_fl
     assert_unchanged().await;
 
     cluster.run("uninstall_cluster", cluster.params()).await;
-    assert_eq!(layout_test.exec_on_members(files).await, before);
+    assert_eq!(fixture.exec_on_members(checksums_script).await, before);
     assert_eq!(
-        layout_test.exec_on_members("ls /srv/fast/wal; ls -d /var/lib/etcd/member 2>/dev/null; true").await,
+        fixture.exec_on_members("ls /srv/fast/wal; ls -d /var/lib/etcd/member 2>/dev/null; true").await,
         ["", ""]
     );
 }

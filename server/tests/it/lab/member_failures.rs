@@ -8,14 +8,14 @@ use quorate_testkit::json::ValueExt;
 use serde_json::{Value, json};
 
 impl LabCluster {
-    /// Starts an operation and aborts the console just before the effects of step `key`. Then runs `meanwhile`,
+    /// Starts an operation and aborts the console just before the effects of step `key`. Then runs `while_console_down`,
     /// restarts the console and returns the operation ID.
     async fn interrupt_before_step(
         &mut self,
         kind: &str,
         params: Value,
         key: &str,
-        meanwhile: impl AsyncFn(&Self),
+        while_console_down: impl AsyncFn(&Self),
     ) -> String {
         let plan = self.plan(kind, params.clone()).await;
         let step = plan["steps"].items().position(|step| step["key"] == key).expect(key);
@@ -23,14 +23,14 @@ impl LabCluster {
         self.env.app.restart_with_abort(2 * step + 1).await;
         let operation = self.env.app.start_operation(kind, params).await;
         self.env.app.wait_for_exit(TIMEOUT).await;
-        meanwhile(self).await;
+        while_console_down(self).await;
         self.env.app.launch_without_abort().await;
         operation
     }
 
     /// Waits until the operation pauses, and asserts that its reason contains `expected`.
     async fn assert_paused(&self, operation: &str, expected: &str) {
-        let paused = self.env.app.wait_state(operation, "stuck").await;
+        let paused = self.env.app.wait_and_assert_state(operation, "stuck").await;
         let reason = text(&paused["summary"]["reason"]);
         assert!(reason.contains(expected), "{reason}");
         assert!(paused["choices"].as_array().expect("choices").contains(&json!("retry")), "{}", paused["choices"]);
@@ -43,7 +43,7 @@ async fn soak_add_member_survives_the_loss_of_the_new_host() {
     let spare = cluster.env.lab.hosts()[2].clone();
     // Power off before etcd starts: the learner is listed but not running.
     let power_off = async |cluster: &LabCluster| cluster.env.lab.kill(&spare).await;
-    let mut add = cluster.add_params(2);
+    let mut add = cluster.add_member_params(2);
     // Force a download, because by default a host that already has the binaries gets no archive.
     add["source"] = json!({"from": "download"});
     let operation =
@@ -51,7 +51,7 @@ async fn soak_add_member_survives_the_loss_of_the_new_host() {
     cluster.assert_paused(&operation, &spare.name).await;
     cluster.wait_for_voters(2, 2).await;
     cluster.env.lab.start(&spare).await;
-    cluster.env.app.finish_with(&operation, "retry").await;
+    cluster.env.app.finish_with_action(&operation, "retry").await;
     cluster.wait_healthy(3).await;
     cluster.env.assert_installed().await;
     cluster.remove_member(&spare).await;
@@ -70,7 +70,7 @@ async fn soak_add_member_survives_the_loss_of_the_new_host() {
     cluster.assert_paused(&operation, &spare.name).await;
     cluster.wait_for_voters(2, 3).await;
     cluster.env.lab.start(&spare).await;
-    cluster.env.app.finish_with(&operation, "retry").await;
+    cluster.env.app.finish_with_action(&operation, "retry").await;
     cluster.wait_healthy(3).await;
     cluster.env.assert_installed().await;
 }
@@ -81,14 +81,14 @@ async fn soak_add_member_pauses_while_the_former_leader_is_down() {
     let hosts = cluster.env.lab.hosts().to_vec();
     let (leader, spare) = (hosts[cluster.leader_index().await].clone(), &hosts[3]);
     let power_off = async |cluster: &LabCluster| cluster.env.lab.kill(&leader).await;
-    let add = cluster.add_params(3);
+    let add = cluster.add_member_params(3);
     let operation = cluster.interrupt_before_step("add_member", add, &format!("add_{}", spare.name), power_off).await;
     cluster.assert_paused(&operation, "before 3.5.30").await;
     cluster.wait_for_voters(2, 3).await;
     assert!(cluster.member(spare).await.is_none());
     cluster.env.lab.start(&leader).await;
     cluster.wait_healthy(3).await;
-    cluster.env.app.finish_with(&operation, "retry").await;
+    cluster.env.app.finish_with_action(&operation, "retry").await;
     cluster.wait_healthy(4).await;
     cluster.env.assert_installed().await;
 }
@@ -113,7 +113,7 @@ async fn soak_partition_blocks_a_member_removal_and_the_member_keeps_running() {
         cluster.env.lab.heal(host).await;
     }
     cluster.wait_healthy(3).await;
-    cluster.env.app.finish_with(&operation, "retry").await;
+    cluster.env.app.finish_with_action(&operation, "retry").await;
     cluster.wait_healthy(2).await;
     assert!(cluster.member(&leaving).await.is_none());
 }
@@ -128,24 +128,24 @@ async fn soak_add_member_detects_a_peer_port_blocked_in_one_direction() {
              nft add rule inet blocked in ip saddr {from} tcp dport 2380 drop"
         )
     };
-    let plan_failures = async || -> Vec<String> {
-        let plan = cluster.plan("add_member", cluster.add_params(2)).await;
+    let failed_check_messages = async || -> Vec<String> {
+        let plan = cluster.plan("add_member", cluster.add_member_params(2)).await;
         plan["checks"]
             .items()
             .filter(|c| c["verdict"] == "fail")
             .map(|c| format!("{}: {}", c["subject"], c["answer"]))
             .collect()
     };
-    assert_eq!(plan_failures().await, Vec::<String>::new());
+    assert_eq!(failed_check_messages().await, Vec::<String>::new());
     for (blocked, from) in [(&hosts[0], &hosts[2]), (&hosts[2], &hosts[0])] {
         cluster.env.lab.exec(blocked, &block(&from.address)).await;
-        let failures = plan_failures().await;
+        let failures = failed_check_messages().await;
         assert_eq!(failures.len(), 1, "{failures:?}");
         let names_both_hosts = [&blocked.name, &from.name].iter().all(|name| failures[0].contains(name.as_str()));
         assert!(names_both_hosts && failures[0].contains("2380"), "{failures:?}");
         cluster.env.lab.exec(blocked, "nft delete table inet blocked").await;
     }
-    assert_eq!(plan_failures().await, Vec::<String>::new());
+    assert_eq!(failed_check_messages().await, Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,12 +154,12 @@ async fn soak_member_data_directory_can_be_a_mount_point_and_keeps_old_data() {
     let spare = cluster.host(2);
     cluster.exec(2, "mkdir /var/lib/etcd && mount -t tmpfs -o size=1g,mode=755 none /var/lib/etcd").await;
     cluster.exec(2, "mkdir -p /var/lib/etcd/member/wal /var/lib/etcd/lost+found").await;
-    let plan = cluster.plan("add_member", cluster.add_params(2)).await;
+    let plan = cluster.plan("add_member", cluster.add_member_params(2)).await;
     let failed_check = plan["checks"].find_by("verdict", "fail");
     assert!(failed_check.to_string().contains("member/"));
     cluster.exec(2, "mv /var/lib/etcd/member /root/kept").await;
 
-    cluster.run("add_member", cluster.add_params(2)).await;
+    cluster.run("add_member", cluster.add_member_params(2)).await;
     cluster.wait_healthy(3).await;
     cluster.remove_member(spare).await;
     let listing = cluster.exec(2, "findmnt -n -o FSTYPE /var/lib/etcd; ls /var/lib/etcd | sed s/aside-.*/aside/").await;
@@ -179,9 +179,9 @@ async fn soak_replacing_one_of_two_dead_members_removes_both_first() {
     let healthy_member = cluster.member_id(&hosts[0]).await;
     let plan = cluster.plan("remove_member", json!({"cluster": cluster.id, "member": healthy_member})).await;
     assert!(plan["checks"].to_string().contains("writes would stop"), "{}", plan["checks"]);
-    cluster.run("replace_member", cluster.replace_params(&id, 3)).await;
+    cluster.run("replace_member", cluster.replace_member_params(&id, 3)).await;
     cluster.wait_healthy(4).await;
-    cluster.run("add_member", cluster.add_params(4)).await;
+    cluster.run("add_member", cluster.add_member_params(4)).await;
     cluster.wait_healthy(5).await;
     cluster.env.assert_installed().await;
 }

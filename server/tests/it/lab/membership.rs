@@ -15,7 +15,7 @@ async fn add_member_move_leader_rolling_restart_remove_and_re_add_succeed() {
     let cluster = LabCluster::with_members(2).await;
     let hosts = cluster.env.lab.hosts();
 
-    let added = cluster.run("add_member", cluster.add_params(2)).await;
+    let added = cluster.run("add_member", cluster.add_member_params(2)).await;
     assert!(added["log"].items().all(|e| e["kind"] != "failed"), "{}", added["log"]);
     cluster.env.assert_installed().await;
     cluster.assert_initial_cluster(&[&hosts[0], &hosts[1], &hosts[2]]).await;
@@ -47,7 +47,7 @@ async fn add_member_move_leader_rolling_restart_remove_and_re_add_succeed() {
     assert!(moved_data.contains("snap") && !moved_data.lines().any(|line| line == "member"), "{moved_data}");
 
     // The removed member's host can take a new member.
-    cluster.run("add_member", cluster.add_params(leader_index)).await;
+    cluster.run("add_member", cluster.add_member_params(leader_index)).await;
     cluster.wait_healthy(3).await;
     assert_ne!(cluster.member_id(&leader).await, id);
 }
@@ -55,7 +55,7 @@ async fn add_member_move_leader_rolling_restart_remove_and_re_add_succeed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_add_member_adds_exactly_one_member_despite_crashes_in_every_step() {
     let mut cluster = LabCluster::with_members(2).await;
-    let plan = cluster.plan("add_member", cluster.add_params(2)).await;
+    let plan = cluster.plan("add_member", cluster.add_member_params(2)).await;
     let operation = cluster.env.app.start_operation("add_member", plan["params"].clone()).await;
     sigkill_in_every_step(&mut cluster.env, &operation).await;
     cluster.wait_healthy(3).await;
@@ -70,7 +70,7 @@ async fn soak_add_member_is_fully_rolled_back_from_its_last_step() {
     let before = cluster.exec(0, "cat /etc/etcd/etcd.conf").await;
     // Make another member's configuration read-only. The write fails after the new member has been promoted.
     cluster.exec(1, "chattr +i /etc/etcd/etcd.conf || mount --bind -o ro /etc/etcd /etc/etcd").await;
-    let operation = cluster.env.app.run_until("stuck", "add_member", cluster.add_params(2)).await;
+    let operation = cluster.env.app.run_until("stuck", "add_member", cluster.add_member_params(2)).await;
     cluster.wait_healthy(3).await;
     cluster.exec(1, "chattr -i /etc/etcd/etcd.conf; umount /etc/etcd 2>/dev/null; true").await;
     cluster.env.app.roll_back(&operation).await;
@@ -121,7 +121,7 @@ async fn a_member_that_lost_its_data_is_replaced_on_its_own_host() {
     let (broken, id) = (&hosts[2], cluster.member_id(&hosts[2]).await);
     cluster.env.lab.exec(broken, "systemctl stop etcd; rm -rf /var/lib/etcd/member/wal; systemctl disable etcd").await;
     cluster.wait_until_unreachable(broken).await;
-    cluster.run("replace_member", cluster.replace_params(&id, 2)).await;
+    cluster.run("replace_member", cluster.replace_member_params(&id, 2)).await;
     cluster.wait_healthy(3).await;
     cluster.env.assert_installed().await;
     assert_ne!(cluster.member_id(broken).await, id);

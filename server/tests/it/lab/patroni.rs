@@ -15,17 +15,17 @@ use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 
 const NOBODY_UID: u32 = 65534;
-pub(super) const LOGIN: (&str, &str) = ("patroni", "a-password-for-the-test");
+pub(super) const PATRONI_ETCD_LOGIN: (&str, &str) = ("patroni", "a-password-for-the-test");
 
 /// A Patroni primary, and a database session that commits continuously until it is interrupted.
 pub(super) struct Patroni {
     dir: TempDir,
     bin_dir: PathBuf,
-    postgres: PathBuf,
+    postgres_bin_dir: PathBuf,
     /// The ports of the REST API and of PostgreSQL.
     ports: [u16; 2],
-    agent: Option<Child>,
-    session: Option<Child>,
+    patroni_process: Option<Child>,
+    psql_session: Option<Child>,
 }
 
 impl Patroni {
@@ -39,15 +39,16 @@ impl Patroni {
 
     pub(super) async fn start(bin_dir: PathBuf, endpoints: &[String], login: Option<(&str, &str)>) -> Self {
         let versions = fs::read_dir("/usr/lib/postgresql").expect("PostgreSQL, which `make soak` installs");
-        let postgres = versions.flatten().map(|entry| entry.path().join("bin")).find(|bin| bin.join("initdb").exists());
+        let postgres_bin_dir =
+            versions.flatten().map(|entry| entry.path().join("bin")).find(|bin| bin.join("initdb").exists());
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("port"));
         let mut patroni = Self {
             dir: tempfile::tempdir().expect("directory"),
             bin_dir,
-            postgres: postgres.expect("initdb"),
+            postgres_bin_dir: postgres_bin_dir.expect("initdb"),
             ports: listeners.map(|listener| listener.local_addr().expect("address").port()),
-            agent: None,
-            session: None,
+            patroni_process: None,
+            psql_session: None,
         };
         if is_root() {
             chown(patroni.dir.path(), Some(NOBODY_UID), Some(NOBODY_UID)).expect("chown");
@@ -57,7 +58,7 @@ impl Patroni {
         patroni.query("create table commits ()");
         let script = patroni.dir.path().join("session.sql");
         fs::write(&script, "insert into commits default values \\watch 0.1\n").expect("written");
-        patroni.session =
+        patroni.psql_session =
             Some(patroni.psql().arg("-f").arg(script).stdout(Stdio::null()).spawn().expect("psql starts"));
         patroni
     }
@@ -65,7 +66,7 @@ impl Patroni {
     /// Starts Patroni with the etcd configuration that the UI's Connect panel generates.
     fn launch(&mut self, endpoints: &[String], login: Option<(&str, &str)>) {
         let (directory, [api, port]) = (self.dir.path().to_str().expect("UTF-8"), self.ports);
-        let bin = self.postgres.display();
+        let bin = self.postgres_bin_dir.display();
         let configuration = format!(
             "scope: pg\nname: pg1\nrestapi: {{listen: '127.0.0.1:{api}', connect_address: '127.0.0.1:{api}'}}\n\
              bootstrap: {{dcs: {{ttl: 30, loop_wait: 2, retry_timeout: 10}}, initdb: [no-sync, {{auth: trust}}]}}\n\
@@ -78,19 +79,19 @@ impl Patroni {
         let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("log");
         let mut command = self.command(self.bin_dir.join("patroni"));
         command.arg("patroni.yml").stdout(log.try_clone().expect("handle")).stderr(log);
-        self.agent = Some(command.spawn().expect("Patroni, which `make soak` installs"));
+        self.patroni_process = Some(command.spawn().expect("Patroni, which `make soak` installs"));
     }
 
     /// Moves Patroni to new endpoints and certificates as the manual describes: the paused Patroni is restarted
     /// while PostgreSQL keeps running.
     pub(super) async fn switch_endpoints(&mut self, endpoints: &[String], issued: &Value) {
-        let mut agent = self.agent.take().expect("Patroni runs");
-        run(Command::new("sh").args(["-c", &format!("kill {}", agent.id())]));
-        agent.wait().expect("Patroni ends");
+        let mut patroni_process = self.patroni_process.take().expect("Patroni runs");
+        run(Command::new("sh").args(["-c", &format!("kill {}", patroni_process.id())]));
+        patroni_process.wait().expect("Patroni ends");
         for (file, field) in [(CA_FILE, "ca"), (CERTIFICATE_FILE, "certificate"), (KEY_FILE, "key")] {
             fs::write(self.dir.path().join(file), text(&issued[field])).expect("written");
         }
-        self.launch(endpoints, Some(LOGIN));
+        self.launch(endpoints, Some(PATRONI_ETCD_LOGIN));
         self.assert_primary_uninterrupted().await;
     }
 
@@ -100,9 +101,9 @@ impl Patroni {
 
     /// Waits for two more cycles in which Patroni updated its leader key.
     async fn wait_for_lock_renewal(&self) {
-        let cycles = || self.log().matches("the leader with the lock").count();
-        let expected = cycles() + 2;
-        until(TIMEOUT, "Patroni holds the leader lock", async || cycles() >= expected).await;
+        let lock_renewals = || self.log().matches("the leader with the lock").count();
+        let expected = lock_renewals() + 2;
+        until(TIMEOUT, "Patroni holds the leader lock", async || lock_renewals() >= expected).await;
     }
 
     pub(super) async fn assert_primary_uninterrupted(&mut self) {
@@ -114,7 +115,7 @@ impl Patroni {
         assert!(!log.contains("dcs is not accessible"), "etcd was unavailable");
         let count = |text| log.matches(text).count();
         assert!(count("failed to update leader lock") <= count("missing http content-type"), "a lock renewal failed");
-        assert_eq!(self.session.as_mut().expect("session").try_wait().expect("status"), None, "the session ended");
+        assert_eq!(self.psql_session.as_mut().expect("session").try_wait().expect("status"), None, "the session ended");
         assert_ne!(self.query("select count(*) from commits"), before, "nothing was committed");
     }
 
@@ -123,7 +124,7 @@ impl Patroni {
     }
 
     fn psql(&self) -> Command {
-        let mut command = self.command(self.postgres.join("psql"));
+        let mut command = self.command(self.postgres_bin_dir.join("psql"));
         command.args(["-X", "-h", "127.0.0.1", "-p", &self.ports[1].to_string(), "-U", "postgres"]);
         command
     }
@@ -149,10 +150,11 @@ impl Drop for Patroni {
     fn drop(&mut self) {
         // The test runner shows this log if the test fails.
         println!("{}", self.log());
-        for child in [&mut self.agent, &mut self.session].into_iter().flatten() {
+        for child in [&mut self.patroni_process, &mut self.psql_session].into_iter().flatten() {
             let _ = child.kill().and_then(|()| child.wait());
         }
-        let _ = self.command(self.postgres.join("pg_ctl")).args(["stop", "-D", "data", "-m", "immediate"]).output();
+        let _ =
+            self.command(self.postgres_bin_dir.join("pg_ctl")).args(["stop", "-D", "data", "-m", "immediate"]).output();
     }
 }
 

@@ -15,7 +15,7 @@ async fn soak_three_members_are_restored_to_a_time_between_two_snapshots() {
     let cluster = LabCluster::with_members(3).await;
     let (app, status_path) = (&cluster.env.app, format!("/clusters/{}/continuous-backup", cluster.id));
     cluster.exec(0, "etcdctl put app/3 earlier").await;
-    cluster.verified_snapshot().await;
+    cluster.take_verified_snapshot_id().await;
     cluster.put("/continuous-backup", json!({"enabled": true})).await.assert_success();
     app.wait_for(&status_path, |status| status["windows"][0].is_object()).await;
 
@@ -24,7 +24,7 @@ async fn soak_three_members_are_restored_to_a_time_between_two_snapshots() {
     let revision = expected["header"]["revision"].to_string();
     let recorded = app.wait_for(&status_path, |status| status["windows"][0]["to_revision"] == revision).await;
     let window = &recorded["windows"][0];
-    cluster.change_keys().await;
+    cluster.diverge_from_snapshot().await;
     cluster.take_snapshot().await;
 
     let built = app.post(&format!("/clusters/{}/point-in-time", cluster.id), json!({"time": window["to_time"]})).await;
@@ -47,7 +47,7 @@ async fn soak_quorum_is_recovered_from_the_newest_recorded_revision() {
     let mut cluster = LabCluster::with_hosts(2, 2).await;
     let status_path = format!("/clusters/{}/continuous-backup", cluster.id);
     cluster.exec(0, "etcdctl put app/3 earlier").await;
-    cluster.verified_snapshot().await;
+    cluster.take_verified_snapshot_id().await;
     cluster.put("/continuous-backup", json!({"enabled": true})).await.assert_success();
     cluster.env.app.wait_for(&status_path, |status| status["windows"][0].is_object()).await;
     cluster.exec(0, "etcdctl put app/3 value-3").await;
@@ -56,7 +56,7 @@ async fn soak_quorum_is_recovered_from_the_newest_recorded_revision() {
     cluster.env.app.wait_for(&status_path, |status| status["windows"][0]["to_revision"] == revision).await;
     // The log lacks these changes, so the result shows that the source was not the surviving member.
     cluster.env.app.kill().await;
-    cluster.change_keys().await;
+    cluster.diverge_from_snapshot().await;
     cluster.env.lab.kill(cluster.host(1)).await;
     cluster.env.app.launch().await;
 

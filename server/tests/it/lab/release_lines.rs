@@ -23,7 +23,7 @@ async fn install(version: &str) -> LabCluster {
 
 /// Asserts that key listings show which key has a lease, both when they are read from etcd and when they are read from
 /// the index.
-async fn assert_leases(app: &App, cluster: &str) {
+async fn assert_listings_show_leases(app: &App, cluster: &str) {
     until(TIMEOUT, "a listing from the index", async || {
         let page = app.get(&format!("/clusters/{cluster}/keys")).await;
         let entries = page["entries"].items();
@@ -48,13 +48,13 @@ async fn upload_and_open(app: &App, snapshot: &Value) {
 async fn check_main_features(version: &str) {
     let cluster = install(version).await;
     let env = &cluster.env;
-    assert_leases(&env.app, &cluster.id).await;
+    assert_listings_show_leases(&env.app, &cluster.id).await;
     let snapshot = cluster.take_snapshot().await;
     upload_and_open(&env.app, &snapshot).await;
 
     cluster.exec(0, "etcdctl del kept").await;
     cluster.run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot["id"]})).await;
-    cluster.run("add_member", cluster.add_params(1)).await;
+    cluster.run("add_member", cluster.add_member_params(1)).await;
     cluster.wait_healthy(2).await;
 
     env.lab.kill(&env.lab.hosts()[1]).await;

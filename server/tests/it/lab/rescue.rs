@@ -30,7 +30,7 @@ async fn soak_lost_members_that_boot_after_a_quorum_recovery_are_fenced() {
     assert_eq!(survivors["comes_back"], Value::Null, "{survivors}");
     assert_eq!(survivors["ways"][0]["way"]["from"], "survivor", "{survivors}");
     assert_eq!(survivors["ways"][0]["refused"], "", "{survivors}");
-    cluster.recover_quorum_without(1).await;
+    cluster.recover_quorum_with_first_hosts(1).await;
     cluster.wait_healthy(1).await;
 
     let tasks = async |host_index: usize| app.get(&format!("/hosts/{}/tasks", cluster.env.host_ids[host_index])).await;
@@ -46,7 +46,7 @@ async fn soak_lost_members_that_boot_after_a_quorum_recovery_are_fenced() {
     for host in &lab.hosts()[1..] {
         lab.start(host).await;
     }
-    let fence = until_some(TIMEOUT, "a fencing operation pauses", async || {
+    let fencing_operation = until_some(TIMEOUT, "a fencing operation pauses", async || {
         let operations = app.get("/operations").await;
         let is_paused_fence = |o: &&Value| o["kind"] == "finish_removal" && o["state"] == "stuck";
         operations.items().find(is_paused_fence).map(|o| text(&o["id"]))
@@ -54,7 +54,8 @@ async fn soak_lost_members_that_boot_after_a_quorum_recovery_are_fenced() {
     .await;
     // The console retries without user action, and succeeds once the fault is gone.
     lab.exec(failing_host, "rm /usr/local/bin/mv").await;
-    let finished = app.wait_for(&format!("/operations/{fence}"), |detail| detail["summary"]["state"] == "done").await;
+    let finished =
+        app.wait_for(&format!("/operations/{fencing_operation}"), |detail| detail["summary"]["state"] == "done").await;
     let retried = |entry: &&Value| entry["kind"] == "retried" && entry["detail"] == "console";
     assert!(finished["log"].items().any(|entry| retried(&entry)), "{}", finished["log"]);
     until(TIMEOUT, "both hosts are fenced", async || tasks(1).await == json!([]) && tasks(2).await == json!([])).await;
@@ -83,12 +84,12 @@ async fn soak_quorum_recovery_distinguishes_an_unmounted_data_disk_from_an_empty
     assert_eq!(unmounted.count(), 2, "{survivors}");
     assert!(text(&survivors["comes_back"]).starts_with("Mount /var/lib/etcd on lab"), "{survivors}");
 
-    let plan_failures = async |left_out: &[String]| {
+    let failed_check_names = async |left_out: &[String]| {
         let plan = cluster.plan("rescue_cluster", json!({"cluster": cluster.id, "left_out": left_out})).await;
         failed_checks(&plan).into_iter().map(|check| text(&check["name"])).collect::<Vec<_>>()
     };
-    assert_eq!(plan_failures(&[]).await, ["no_quorum", "survivor", "survivor"]);
-    assert_eq!(plan_failures(&cluster.env.host_ids[1..]).await, Vec::<String>::new(), "the hosts are left out");
+    assert_eq!(failed_check_names(&[]).await, ["no_quorum", "survivor", "survivor"]);
+    assert_eq!(failed_check_names(&cluster.env.host_ids[1..]).await, Vec::<String>::new(), "the hosts are left out");
     for host in &lab.hosts()[1..] {
         lab.exec(host, "mount /var/lib/etcd && systemctl start --no-block etcd").await;
     }

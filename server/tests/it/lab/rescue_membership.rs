@@ -50,7 +50,7 @@ async fn single_member_with_an_unstarted_voter_is_recovered_even_if_stopping_etc
     let app = &cluster.env.app;
     let operation = app.run_until("waiting", "rescue_cluster", cluster.params()).await;
     cluster.exec(0, "rm /etc/systemd/system/etcd.service.d/hang.conf && systemctl daemon-reload").await;
-    app.finish_with(&operation, "proceed").await;
+    app.finish_with_action(&operation, "proceed").await;
     assert_eq!(cluster.exec(0, "etcdctl member list").await.lines().count(), 1);
     assert_eq!(cluster.exec(0, "etcdctl get app/3 --print-value-only").await, "value-3\n");
 }
@@ -70,7 +70,7 @@ async fn soak_two_of_four_voters_are_recoverable_while_running_or_stopped() {
             .await;
     }
     cluster.assert_recoverable().await;
-    cluster.recover_quorum_without(2).await;
+    cluster.recover_quorum_with_first_hosts(2).await;
     assert_eq!(cluster.exec(0, "etcdctl member list").await.lines().count(), 2);
     assert_eq!(cluster.exec(0, "etcdctl get app/3 --print-value-only").await, "value-3\n");
 }

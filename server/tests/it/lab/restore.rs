@@ -5,7 +5,7 @@ use super::cluster::LabCluster;
 use super::crash::sigkill_in_every_step;
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::{VERSION, link_etcd_binaries};
-use quorate_testkit::json::{ValueExt, start_body};
+use quorate_testkit::json::{ValueExt, start_request_body};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
@@ -16,20 +16,20 @@ impl LabCluster {
         for n in 0..5 {
             self.env.lab.exec(first, &format!("etcdctl put app/{n} value-{n}")).await;
         }
-        let snapshot = self.verified_snapshot().await;
-        self.change_keys().await;
+        let snapshot = self.take_verified_snapshot_id().await;
+        self.diverge_from_snapshot().await;
         json!({"cluster": self.id, "snapshot": snapshot, "bump": {"by": "revisions", "number": "1000000"}})
     }
 
     /// Takes a snapshot into the default backup storage and waits until its content is verified. Call this only once
     /// per console.
-    pub(super) async fn verified_snapshot(&self) -> String {
+    pub(super) async fn take_verified_snapshot_id(&self) -> String {
         link_etcd_binaries(self.env.app.data_dir(), VERSION);
         text(&self.take_snapshot().await["id"])
     }
 
     /// Deletes the keys that a restore must bring back, and writes a key that it must remove.
-    pub(super) async fn change_keys(&self) {
+    pub(super) async fn diverge_from_snapshot(&self) {
         let first = self.host(0);
         let script = "etcdctl del app/ --prefix && etcdctl put later written-after-the-snapshot";
         self.env.lab.exec(first, script).await;
@@ -58,7 +58,7 @@ async fn restore_starts_only_once_and_survives_sigkill_in_every_step() {
     let params = cluster.prepare_restore().await;
     let start = async || {
         let plan = cluster.plan("restore_in_place", params.clone()).await;
-        let body = start_body("restore_in_place", &plan);
+        let body = start_request_body("restore_in_place", &plan);
         cluster.env.app.try_post("/operations", body).await
     };
     let (first, second) = tokio::join!(start(), start());

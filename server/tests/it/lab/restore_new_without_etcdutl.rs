@@ -15,7 +15,9 @@ async fn soak_restore_to_a_new_cluster_uploads_etcdutl_and_removes_it_afterwards
     install["members"].as_array_mut().expect("members").remove(0);
     install["source"] = json!({"from": "installed"});
 
-    cluster.run("restore_new", json!({"snapshot": cluster.verified_snapshot().await, "install": install})).await;
+    cluster
+        .run("restore_new", json!({"snapshot": cluster.take_verified_snapshot_id().await, "install": install}))
+        .await;
 
     assert_eq!(cluster.exec(1, "etcdctl get kept --print-value-only").await, "yes\n");
     assert_eq!(cluster.exec(1, "find /usr/bin -name etcdutl -o -name '.quorate-*'").await, "");

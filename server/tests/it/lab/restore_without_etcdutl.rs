@@ -22,7 +22,7 @@ async fn soak_restore_and_recovery_upload_etcdutl_and_remove_it_afterwards() {
     cluster.wait_healthy(2).await;
 
     cluster.env.lab.kill(cluster.host(1)).await;
-    cluster.recover_quorum_without(1).await;
+    cluster.recover_quorum_with_first_hosts(1).await;
     cluster.wait_healthy(1).await;
     assert_eq!(cluster.env.etcdctl(0, "get --print-value-only /key").await, "before\n");
     assert_eq!(cluster.exec(0, "find /usr/bin /usr/local/bin -name etcdutl -o -name '.quorate-*'").await, "");

@@ -41,8 +41,8 @@ async fn a_snapshot_of_a_cluster_that_was_never_written_to_is_restored() {
         member["status"]["revision"] == "1" && member["reachability"]["state"] == "answering"
     })
     .await;
-    let snapshot = cluster.verified_snapshot().await;
-    cluster.change_keys().await;
+    let snapshot = cluster.take_verified_snapshot_id().await;
+    cluster.diverge_from_snapshot().await;
     cluster.run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
     assert_eq!(cluster.exec(0, "etcdctl get '' --from-key").await, "");
 }
@@ -52,12 +52,12 @@ async fn restore_warns_of_a_nospace_alarm_in_the_snapshot_and_clears_it_before_a
     let cluster = cluster_with_quota(1, 1, SMALL_QUOTA_BYTES).await;
     let app = &cluster.env.app;
     fill_to_nospace(&cluster, "big").await;
-    let restore = json!({"cluster": cluster.id, "snapshot": cluster.verified_snapshot().await});
+    let restore = json!({"cluster": cluster.id, "snapshot": cluster.take_verified_snapshot_id().await});
     let plan = cluster.plan("restore_in_place", restore.clone()).await;
     assert!(warning_text(&plan, "inherited_alarms").contains("NOSPACE"));
     let operation = app.run_until("waiting", "restore_in_place", restore).await;
     assert_eq!(cluster.exec(0, "etcdctl alarm list").await, "");
-    app.finish_with(&operation, "proceed").await;
+    app.finish_with_action(&operation, "proceed").await;
     assert_eq!(cluster.exec(0, "etcdctl get big --print-value-only | wc -c").await, "1000001\n");
     cluster.exec(0, "for n in 1 2 3 4; do yes | head -c 1000000 | etcdctl put big || exit; done").await;
 }
@@ -69,7 +69,7 @@ async fn soak_nospace_is_cleared_by_a_restore_to_a_new_cluster_and_by_recovery()
     fill_to_nospace(&cluster, "big").await;
     let mut install = env.install_params("copy");
     install["members"].as_array_mut().expect("members").remove(0);
-    let restore = json!({"snapshot": cluster.verified_snapshot().await, "install": install});
+    let restore = json!({"snapshot": cluster.take_verified_snapshot_id().await, "install": install});
     assert!(warning_text(&cluster.plan("restore_new", restore.clone()).await, "inherited_alarms").contains("NOSPACE"));
     cluster.run("restore_new", restore).await;
     assert_eq!(env.lab.exec(second, "etcdctl alarm list; etcdctl put a b").await, "OK\n");
@@ -88,7 +88,7 @@ async fn soak_restore_of_live_data_above_the_quota_pauses_and_can_be_rolled_back
     let cluster = cluster_with_quota(1, 1, 2 * SMALL_QUOTA_BYTES).await;
     let app = &cluster.env.app;
     fill_to_nospace(&cluster, "big/$n").await;
-    let restore = json!({"cluster": cluster.id, "snapshot": cluster.verified_snapshot().await});
+    let restore = json!({"cluster": cluster.id, "snapshot": cluster.take_verified_snapshot_id().await});
     let script =
         format!("sed -i 's/^quota-backend-bytes:.*/quota-backend-bytes: {SMALL_QUOTA_BYTES}/' /etc/etcd/etcd.conf");
     cluster.exec(0, &script).await;
@@ -106,7 +106,7 @@ async fn v2_keys_are_reported_by_snapshots_restores_and_adoption() {
                   && ETCDCTL_API=2 etcdctl set /service/pg/leader db1";
     cluster.exec(0, enable).await;
     cluster.wait_healthy(1).await;
-    let snapshot = cluster.verified_snapshot().await;
+    let snapshot = cluster.take_verified_snapshot_id().await;
     assert_eq!(app.get(&format!("/snapshots/{snapshot}")).await["omits_v2_data"], true);
     let restore = cluster.plan("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
     assert!(warning_text(&restore, "v2_data").contains("v2 keys"));

@@ -2,7 +2,7 @@
 //! and is updated later. Also covers console crashes in every step, and rollback.
 
 use super::crash::sigkill_in_every_step;
-use super::jump::block_console;
+use super::jump::block_traffic_from_console;
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
 use quorate_testkit::json::ValueExt;
@@ -11,10 +11,10 @@ use quorate_testkit::until::until;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
-const KIND: &str = "rotate_ssh_key";
+const OPERATION_KIND: &str = "rotate_ssh_key";
 
 impl LabEnv {
-    async fn console_key(&self) -> String {
+    async fn console_public_key(&self) -> String {
         let line = text(&self.app.get("/ssh-key").await["public_key"]);
         line.split(' ').nth(1).expect("key").to_owned()
     }
@@ -39,12 +39,12 @@ fn output_lines<'a>(detail: &'a Value, host: &str) -> Vec<&'a str> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_ssh_key_rotation_survives_crashes_and_updates_a_down_host_later() {
-    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(3).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(3).await;
     let [jump_host, inner_host, offline_host] = std::array::from_fn(|n| lab.hosts()[n].clone());
-    let restricted =
+    let restrict_key_script =
         format!("sed -i 's/^ssh-ed25519/from=\"{}\" &/' /home/ops/.ssh/authorized_keys", jump_host.address);
-    lab.exec(&inner_host, &restricted).await;
-    block_console(&lab, &inner_host).await;
+    lab.exec(&inner_host, &restrict_key_script).await;
+    block_traffic_from_console(&lab, &inner_host).await;
     let mut ids: Vec<String> = Vec::new();
     for (host, login) in [(&jump_host, logins::NO_SUDO), (&inner_host, logins::SUDO), (&offline_host, logins::SUDO)] {
         let jump = if host == &inner_host { json!(ids[0]) } else { Value::Null };
@@ -55,16 +55,16 @@ async fn soak_ssh_key_rotation_survives_crashes_and_updates_a_down_host_later() 
     }
     let mut env = LabEnv { app, lab, host_ids: ids, _dir };
 
-    let old_key = env.console_key().await;
+    let old_key = env.console_public_key().await;
     env.lab.kill(&offline_host).await;
     until(TIMEOUT, "the host is unreachable", async || !env.can_connect(&env.host_ids[2]).await).await;
-    let plan = env.app.plan(KIND, json!({})).await;
+    let plan = env.app.plan(OPERATION_KIND, json!({})).await;
     let skipped_check = plan["checks"].items().find(|check| check["subject"] == offline_host.name);
     assert_eq!(skipped_check.expect("check")["verdict"], "warn", "{}", plan["checks"]);
-    let operation = env.app.start_operation(KIND, json!({})).await;
+    let operation = env.app.start_operation(OPERATION_KIND, json!({})).await;
     sigkill_in_every_step(&mut env, &operation).await;
 
-    let new_key = env.console_key().await;
+    let new_key = env.console_public_key().await;
     assert_ne!(new_key, old_key);
     for (host, login, id) in
         [(&jump_host, logins::NO_SUDO, &env.host_ids[0]), (&inner_host, logins::SUDO, &env.host_ids[1])]
@@ -92,12 +92,12 @@ async fn soak_ssh_key_rotation_survives_crashes_and_updates_a_down_host_later() 
 
     env.lab.start(&offline_host).await;
     until(TIMEOUT, "the old key still logs in", async || env.can_connect(&env.host_ids[2]).await).await;
-    let detail = env.app.run(KIND, json!({"finish": true})).await;
+    let detail = env.app.run(OPERATION_KIND, json!({"finish": true})).await;
     let occurrences = env.count_authorized_keys(&offline_host, logins::SUDO, [&new_key, &old_key]).await;
     assert_eq!(occurrences, [1, 0], "{:?}", output_lines(&detail, &offline_host.name));
-    assert_eq!((env.console_key().await, env.app.get("/ssh-keys").await), (new_key, json!([])));
+    assert_eq!((env.console_public_key().await, env.app.get("/ssh-keys").await), (new_key, json!([])));
     assert!(env.can_connect(&env.host_ids[2]).await);
-    let (status, problem) = env.app.try_plan(KIND, json!({"finish": true})).await;
+    let (status, problem) = env.app.try_plan(OPERATION_KIND, json!({"finish": true})).await;
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "nothing is left to finish: {problem}");
     let audit = env.app.get("/audit").await;
     let rows = audit["events"].as_array().expect("rows");
@@ -111,12 +111,12 @@ async fn rollback_restores_the_old_ssh_key_after_hosts_removed_it() {
     let env = LabEnv::new(1).await;
     let host = &env.lab.hosts()[0];
     let before = env.lab.exec(host, "cat /home/ops/.ssh/authorized_keys").await;
-    let old_key = env.console_key().await;
+    let old_key = env.console_public_key().await;
     // Make the removal of the old key block until the test has cancelled the operation.
     let blocking_mv = "case \"$*\" in */authorized_keys) until [ -e /var/tmp/continue ]; do sleep 0.05; done ;; esac
         exec /bin/mv \"$@\"";
     env.lab.fake_program(host, "mv", blocking_mv).await;
-    let operation = env.app.start_operation(KIND, json!({})).await;
+    let operation = env.app.start_operation(OPERATION_KIND, json!({})).await;
     env.app.wait_for_step(&operation, 2, TIMEOUT).await;
     env.app.apply_action(&operation, "cancel").await;
     env.lab.exec(host, "touch /var/tmp/continue").await;
@@ -127,7 +127,7 @@ async fn rollback_restores_the_old_ssh_key_after_hosts_removed_it() {
         env.app.try_delete(&format!("/ssh-keys/{}", text(&env.app.get("/ssh-keys").await[0]["id"]))).await;
     assert_eq!(status, StatusCode::CONFLICT, "the rollback needs the key");
     env.app.roll_back(&operation).await;
-    assert_eq!((env.console_key().await, env.app.get("/ssh-keys").await), (old_key, json!([])));
+    assert_eq!((env.console_public_key().await, env.app.get("/ssh-keys").await), (old_key, json!([])));
     let mut lines: Vec<String> =
         env.lab.exec(host, "cat /home/ops/.ssh/authorized_keys").await.lines().map(str::to_owned).collect();
     let mut original_lines: Vec<&str> = before.lines().collect();
@@ -138,15 +138,15 @@ async fn rollback_restores_the_old_ssh_key_after_hosts_removed_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rotation_readds_the_new_key_and_defers_the_host_if_authorized_keys_is_emptied() {
+async fn rotation_adds_the_new_key_again_and_keeps_the_old_key_if_authorized_keys_is_emptied() {
     let env = LabEnv::new(1).await;
     let host = &env.lab.hosts()[0];
-    let old_key = env.console_key().await;
+    let old_key = env.console_public_key().await;
     // Simulate another program that empties the file just as the old key is removed.
     let mv = "/bin/mv \"$@\" || exit; for last; do :; done; case $last in */authorized_keys) : >\"$last\" ;; esac";
     env.lab.fake_program(host, "mv", mv).await;
-    let detail = env.app.run(KIND, json!({})).await;
-    let new_key = env.console_key().await;
+    let detail = env.app.run(OPERATION_KIND, json!({})).await;
+    let new_key = env.console_public_key().await;
     let (lines, occurrences) =
         (output_lines(&detail, &host.name), env.count_authorized_keys(host, logins::SUDO, [&new_key]).await);
     assert_eq!(occurrences, [1], "{lines:?}");
@@ -154,7 +154,7 @@ async fn rotation_readds_the_new_key_and_defers_the_host_if_authorized_keys_is_e
     assert_eq!(env.app.get("/ssh-keys").await[0]["hosts"], json!([host.name]));
 
     env.lab.exec(host, "rm /usr/local/bin/mv").await;
-    let detail = env.app.run(KIND, json!({"finish": true})).await;
+    let detail = env.app.run(OPERATION_KIND, json!({"finish": true})).await;
     let occurrences = env.count_authorized_keys(host, logins::SUDO, [&new_key, &old_key]).await;
     assert_eq!(occurrences, [1, 0], "{:?}", output_lines(&detail, &host.name));
     assert_eq!(env.app.get("/ssh-keys").await, json!([]), "{:?}", output_lines(&detail, &host.name));

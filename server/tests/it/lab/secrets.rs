@@ -24,7 +24,7 @@ fn form_request(browser: &Client, app: &App, name: &str) -> RequestBuilder {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn secrets_never_leak_through_an_install_with_a_sudo_password() {
-    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(1).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(1).await;
     let host = &lab.hosts()[0];
     let target = host.target(logins::SUDO_WITH_PASSWORD);
     let id = app.add_host(json!({"target": target, "elevation": "sudo_password"})).await;

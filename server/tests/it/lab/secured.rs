@@ -24,7 +24,7 @@ async fn soak_secured_cluster_is_restored_in_place_and_recovers_quorum_from_one_
         assert!(!listing.contains(".restore") && !listing.contains(".rescue"), "{listing}");
     };
 
-    let snapshot = cluster.verified_snapshot().await;
+    let snapshot = cluster.take_verified_snapshot_id().await;
     etcdctl("del app/1").await;
     etcdctl("put app/2 later").await;
     let bump = json!({"by": "revisions", "number": "1000000"});
@@ -36,8 +36,8 @@ async fn soak_secured_cluster_is_restored_in_place_and_recovers_quorum_from_one_
     for host in &lab.hosts()[1..] {
         lab.kill(host).await;
     }
-    let rescue = json!({"cluster": cluster.id, "unfenced": &cluster.env.host_ids[1..], "bump": bump});
-    cluster.run_and_proceed("rescue_cluster", rescue).await;
+    let recovery_params = json!({"cluster": cluster.id, "unfenced": &cluster.env.host_ids[1..], "bump": bump});
+    cluster.run_and_proceed("rescue_cluster", recovery_params).await;
     cluster.wait_healthy(1).await;
     assert_original_state().await;
 }

@@ -27,8 +27,8 @@ pub(super) async fn adopt_main_and_events_clusters() -> (LabCluster, String) {
     let main = LabCluster::adopt(env, params).await;
     main.wait_healthy(3).await;
     let params = json!({"name": "events", "host": main.env.host_ids[0], "credentials_from_host": true});
-    let events = text(&main.run("adopt_cluster", params).await["summary"]["cluster"]);
-    (main, events)
+    let events_cluster_id = text(&main.run("adopt_cluster", params).await["summary"]["cluster"]);
+    (main, events_cluster_id)
 }
 
 /// The state, process IDs and configuration of the main cluster's members.
@@ -40,8 +40,8 @@ pub(super) async fn main_cluster_state(cluster: &LabCluster) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_operations_change_only_the_members_of_their_own_cluster() {
-    let (mut cluster, events) = adopt_main_and_events_clusters().await;
-    let main = std::mem::replace(&mut cluster.id, events);
+    let (mut cluster, events_cluster_id) = adopt_main_and_events_clusters().await;
+    let main = std::mem::replace(&mut cluster.id, events_cluster_id);
     cluster.wait_healthy(3).await;
     let (app, before) = (&cluster.env.app, main_cluster_state(&cluster).await);
     let host_path = format!("/hosts/{}", cluster.env.host_ids[0]);
@@ -55,11 +55,11 @@ async fn soak_operations_change_only_the_members_of_their_own_cluster() {
     cluster.run("edit_settings", json!({"cluster": cluster.id, "settings": {"log_level": "warn"}})).await;
     cluster.wait_healthy(3).await;
 
-    let params = json!({"cluster": cluster.id, "snapshot": cluster.verified_snapshot().await});
+    let params = json!({"cluster": cluster.id, "snapshot": cluster.take_verified_snapshot_id().await});
     let restore = app.run_until("waiting", "restore_in_place", params).await;
     // The unfinished restore does not lock the members of the main cluster.
     app.run("defragment", json!({"cluster": main})).await;
-    app.finish_with(&restore, "proceed").await;
+    app.finish_with_action(&restore, "proceed").await;
     cluster.wait_healthy(3).await;
 
     let view = cluster.view().await;
@@ -72,12 +72,12 @@ async fn soak_operations_change_only_the_members_of_their_own_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_member_that_lost_its_data_is_replaced_next_to_another_cluster() {
-    let (mut cluster, events) = adopt_main_and_events_clusters().await;
-    let main = std::mem::replace(&mut cluster.id, events);
+    let (mut cluster, events_cluster_id) = adopt_main_and_events_clusters().await;
+    let main = std::mem::replace(&mut cluster.id, events_cluster_id);
     cluster.wait_healthy(3).await;
     // The change time also reveals a file that was written again with the same content.
-    let shared_files = "stat -c '%n %i %z' /usr/local/bin/etcd /etc/etcd/tls/*";
-    let before = (main_cluster_state(&cluster).await, cluster.exec(1, shared_files).await);
+    let stat_shared_files_script = "stat -c '%n %i %z' /usr/local/bin/etcd /etc/etcd/tls/*";
+    let before = (main_cluster_state(&cluster).await, cluster.exec(1, stat_shared_files_script).await);
     let host = cluster.env.host_ids[1].clone();
     let old = cluster.view().await["members"].find_by("host", host.as_str()).clone();
 
@@ -91,20 +91,20 @@ async fn soak_member_that_lost_its_data_is_replaced_next_to_another_cluster() {
     assert_eq!((&new["name"], &new["peer_urls"]), (&old["name"], &old["peer_urls"]));
     assert_eq!(cluster.exec(1, "systemctl is-enabled etcd-events").await, "enabled\n");
     assert_eq!(cluster.env.app.get(&format!("/hosts/{host}")).await["clusters"], json!([main, cluster.id]));
-    assert_eq!((main_cluster_state(&cluster).await, cluster.exec(1, shared_files).await), before);
+    assert_eq!((main_cluster_state(&cluster).await, cluster.exec(1, stat_shared_files_script).await), before);
     cluster.id = main;
     cluster.wait_healthy(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_fence_stops_only_the_member_of_the_recovered_cluster() {
-    let (mut cluster, events) = adopt_main_and_events_clusters().await;
-    let main = std::mem::replace(&mut cluster.id, events);
+    let (mut cluster, events_cluster_id) = adopt_main_and_events_clusters().await;
+    let main = std::mem::replace(&mut cluster.id, events_cluster_id);
     cluster.wait_healthy(3).await;
     for host in 1..3 {
         cluster.env.lab.kill(cluster.host(host)).await;
     }
-    cluster.recover_quorum_without(1).await;
+    cluster.recover_quorum_with_first_hosts(1).await;
     cluster
         .wait_for_finding(|finding| finding["code"] == "unfenced" && finding["fix_params"]["task"].is_string())
         .await;

@@ -10,8 +10,8 @@ rm -r ${ETCD_DATA_DIR:?} /etc/etcd/events.conf /etc/systemd/system/etcd-events.s
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_member_is_added_next_to_another_cluster_without_changing_its_files() {
-    let (mut cluster, events) = adopt_main_and_events_clusters().await;
-    let main = std::mem::replace(&mut cluster.id, events);
+    let (mut cluster, events_cluster_id) = adopt_main_and_events_clusters().await;
+    let main = std::mem::replace(&mut cluster.id, events_cluster_id);
     cluster.wait_healthy(3).await;
     // With the CA key, the console could issue a certificate and overwrite the shared files.
     cluster.import_ca().await;
@@ -20,16 +20,16 @@ async fn soak_member_is_added_next_to_another_cluster_without_changing_its_files
     cluster.run("remove_member", json!({"cluster": cluster.id, "member": old["id"]})).await;
     cluster.wait_healthy(2).await;
     cluster.exec(2, REMOVE_EVENTS_FILES_SCRIPT).await;
-    let shared_files = "stat -c '%n %i %z' /usr/local/bin/etcd /etc/etcd/tls/*";
-    let before = (main_cluster_state(&cluster).await, cluster.exec(2, shared_files).await);
+    let stat_shared_files_script = "stat -c '%n %i %z' /usr/local/bin/etcd /etc/etcd/tls/*";
+    let before = (main_cluster_state(&cluster).await, cluster.exec(2, stat_shared_files_script).await);
 
-    cluster.run("add_member", cluster.add_params(2)).await;
+    cluster.run("add_member", cluster.add_member_params(2)).await;
     cluster.wait_healthy(3).await;
 
     assert_eq!(cluster.view().await["members"].find_by("host", host.as_str())["peer_urls"], old["peer_urls"]);
     assert_eq!(cluster.exec(2, "systemctl is-enabled etcd-events").await, "enabled\n");
     assert_eq!(cluster.env.app.get(&format!("/hosts/{host}")).await["clusters"], json!([main, cluster.id]));
-    assert_eq!((main_cluster_state(&cluster).await, cluster.exec(2, shared_files).await), before);
+    assert_eq!((main_cluster_state(&cluster).await, cluster.exec(2, stat_shared_files_script).await), before);
     cluster.id = main;
     cluster.wait_healthy(3).await;
 }

@@ -18,7 +18,7 @@ async fn soak_fenced_host_cannot_start_etcd_until_it_is_added_again() {
     assert_eq!(cluster.exec(1, PLAYBOOK_SCRIPT).await, "inactive\n");
 
     cluster.wait_healthy(1).await;
-    cluster.run("add_member", cluster.add_params(1)).await;
+    cluster.run("add_member", cluster.add_member_params(1)).await;
     cluster.wait_healthy(2).await;
     assert_eq!(cluster.exec(1, "ls /etc/systemd/system/etcd.service.d").await, "quorate.conf\n");
 }
@@ -26,9 +26,9 @@ async fn soak_fenced_host_cannot_start_etcd_until_it_is_added_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_add_member_to_an_ansible_managed_cluster_lists_the_playbook_changes() {
     let env = LabEnv::with_layout("env-tls+fast", 2, 1).await;
-    let mark =
+    let add_ansible_marker_script =
         "echo '# Ansible managed' >>$(systemctl show --property=FragmentPath --value etcd); systemctl daemon-reload";
-    env.lab.exec(&env.lab.hosts()[0], mark).await;
+    env.lab.exec(&env.lab.hosts()[0], add_ansible_marker_script).await;
     // usermod refuses to change an account that has running processes.
     env.lab.exec(&env.lab.hosts()[0], "sed -i '/^etcd:/s,:/home/etcd:,:/var/lib/etcd:,' /etc/passwd").await;
     let params = env.adopt_params().await;
@@ -36,13 +36,13 @@ async fn soak_add_member_to_an_ansible_managed_cluster_lists_the_playbook_change
     cluster.wait_healthy(1).await;
     cluster.import_ca().await;
 
-    let plan = cluster.plan("add_member", cluster.add_params(1)).await;
+    let plan = cluster.plan("add_member", cluster.add_member_params(1)).await;
     let name = text(&plan["params"]["members"][0]["name"]);
     assert_eq!(name, format!("node{}", cluster.host(0).number + 1));
     let note = text(plan["warnings"].items().last().expect("a note"));
     assert!(note.contains("managed by Ansible"), "{note}");
     assert!(note.contains(&format!("add member {name} on host {}", cluster.host(1).name)), "{note}");
 
-    cluster.run("add_member", cluster.add_params(1)).await;
+    cluster.run("add_member", cluster.add_member_params(1)).await;
     assert_eq!(cluster.exec(1, "getent passwd etcd | cut -d: -f6").await, "/var/lib/etcd\n");
 }

@@ -5,7 +5,7 @@ use super::cluster::LabCluster;
 use super::crash::sigkill_in_every_step;
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::{ABORT_AFTER_LOG_ENTRIES_ENV, text};
-use quorate_testkit::json::{ValueExt, start_body};
+use quorate_testkit::json::{ValueExt, start_request_body};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -17,7 +17,7 @@ async fn soak_install_survives_a_crash_after_each_log_entry() {
         let mut env = LabEnv::with_login(3, "root", &[(ABORT_AFTER_LOG_ENTRIES_ENV, &abort_after.to_string())]).await;
         let plan = env.app.plan("install_cluster", env.install_params("demo")).await;
         entries = u32::try_from(plan["steps"].as_array().expect("steps").len() * 2).expect("small number");
-        let start = start_body("install_cluster", &plan);
+        let start = start_request_body("install_cluster", &plan);
         let operation = text(&env.app.post("/operations", start).await["operation"]);
         env.app.wait_for_exit(TIMEOUT).await;
         env.app.launch_without_abort().await;
@@ -48,13 +48,13 @@ impl LabEnv {
         let plan = self.app.plan(kind, params).await;
         let steps = plan["steps"].as_array().expect("steps").clone();
         let waiting_step = steps.iter().position(|step| !step["waits"].is_null()).expect("waiting step");
-        let start = start_body(kind, &plan);
+        let start = start_request_body(kind, &plan);
         self.app.restart_with_abort(abort_after).await;
         self.post_allowing_crash("/operations", &start).await;
         // Each earlier step writes two entries, and the waiting step writes one more before it waits.
         if abort_after > waiting_step * 2 + 1 {
             let operation = self.newest_operation(kind).await;
-            self.app.wait_state(&operation, "waiting").await;
+            self.app.wait_and_assert_state(&operation, "waiting").await;
             self.post_allowing_crash(&format!("/operations/{operation}/proceed"), &json!({})).await;
         }
         self.app.wait_for_exit(TIMEOUT).await;
@@ -75,7 +75,7 @@ async fn soak_restore_in_place_survives_a_crash_after_each_log_entry() {
     let (mut abort_after, mut entries) = (0, usize::MAX);
     while abort_after < entries {
         abort_after += 1;
-        cluster.change_keys().await;
+        cluster.diverge_from_snapshot().await;
         entries = cluster.env.run_with_abort(abort_after, "restore_in_place", params.clone()).await;
         cluster.wait_healthy(3).await;
         cluster.assert_restored().await;

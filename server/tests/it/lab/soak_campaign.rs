@@ -4,7 +4,7 @@ mod checks;
 
 use super::cluster::LabCluster;
 use super::{LabEnv, TIMEOUT};
-use checks::{Outage, Writer, now};
+use checks::{BackgroundWriter, Outage, now};
 use futures::future::join_all;
 use quorate_testkit::app::{is_active, text};
 use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7};
@@ -36,7 +36,7 @@ const FAULTS: [Fault; 5] = [Fault::ConsoleKill, Fault::PowerCut, Fault::Freeze, 
 struct RandomFaultTest {
     cluster: LabCluster,
     random: StdRng,
-    writer: Writer,
+    writer: BackgroundWriter,
     /// Indexes of the hosts that must be members when the current operation is done.
     members: Vec<usize>,
     /// Index in `VERSIONS` of the release that the members must run.
@@ -49,7 +49,7 @@ impl RandomFaultTest {
         join_all(env.lab.hosts().iter().map(|host| env.lab.use_memory_disk(host))).await;
         let params = env.install_params_with(&json!({"name": "campaign", "version": VERSIONS[0]}));
         let cluster = LabCluster::install(env, 3, params).await;
-        let writer = Writer::start(cluster.env.lab.hosts());
+        let writer = BackgroundWriter::start(cluster.env.lab.hosts());
         Self { cluster, random: StdRng::seed_from_u64(seed), writer, members: vec![0, 1, 2], version_index: 0 }
     }
 
@@ -189,34 +189,40 @@ impl RandomFaultTest {
         let operation = self.cluster.env.app.start_operation(kind, params).await;
         self.wait_for_random_moment(&operation).await;
         let outage = self.inject_fault(fault, &victim).await;
-        let retries = self.finish_operation(&operation).await;
+        let retry_reasons = self.finish_operation(&operation).await;
         self.wait_until_hosts_ready().await;
 
         let members: Vec<LabHost> = self.members.iter().map(|&index| self.host(index)).collect();
         let retained_members: Vec<LabHost> =
             before.iter().filter(|index| self.members.contains(index)).map(|&index| self.host(index)).collect();
         checks::assert_one_member_down_at_a_time(&self.cluster.env.lab, &retained_members, since, outage).await;
-        let writes = self.writer.assert_members(&members, VERSIONS[self.version_index]).await;
-        eprintln!("round {round}: passed in {:.1?}, {writes} writes so far, retries: {retries:?}", started.elapsed());
+        let writes = self.writer.assert_members_have_all_writes(&members, VERSIONS[self.version_index]).await;
+        eprintln!(
+            "round {round}: passed in {:.1?}, {writes} writes so far, retries: {retry_reasons:?}",
+            started.elapsed()
+        );
         // A manual retry is expected after a full disk, and after a defragmentation with an unknown result, which the
         // console deliberately does not repeat.
-        fault != Fault::FullDisk && retries.iter().any(|reason| !reason.contains("not repeated"))
+        fault != Fault::FullDisk && retry_reasons.iter().any(|reason| !reason.contains("not repeated"))
     }
 }
 
-fn env_number(name: &str, default: u64) -> u64 {
+fn number_from_env(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |value| value.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_operations_survive_random_faults() {
-    let seed = env_number("SEED", 1);
+    let seed = number_from_env("SEED", 1);
     let mut campaign = RandomFaultTest::start(seed).await;
-    let mut retried = Vec::new();
-    for round in 1..=env_number("ROUNDS", 10) {
+    let mut rounds_with_retry = Vec::new();
+    for round in 1..=number_from_env("ROUNDS", 10) {
         if campaign.round(round).await {
-            retried.push(round);
+            rounds_with_retry.push(round);
         }
     }
-    assert!(retried.is_empty(), "SEED={seed}: rounds {retried:?} needed a manual retry after a fault that had ended");
+    assert!(
+        rounds_with_retry.is_empty(),
+        "SEED={seed}: rounds {rounds_with_retry:?} needed a manual retry after a fault that had ended"
+    );
 }

@@ -6,7 +6,7 @@ use quorate_testkit::json::{ReplyExt, ValueExt};
 use serde_json::{Value, json};
 
 /// The names of the drifted items of all members, sorted.
-async fn drift(cluster: &LabCluster) -> Vec<String> {
+async fn drifted_item_names(cluster: &LabCluster) -> Vec<String> {
     let report = cluster.get("/configurations").await;
     assert!(!report.to_string().contains("s3cret"), "{report}");
     let mut names = Vec::new();
@@ -22,15 +22,15 @@ async fn drift(cluster: &LabCluster) -> Vec<String> {
 async fn assert_drift_is_repaired(layout: &str, break_script: &str) {
     let cluster = LabCluster::adopted(layout, 3, 3).await;
     cluster.put("/managed-by", json!({"managed_by": "Ansible"})).await.assert_success();
-    assert_eq!(drift(&cluster).await, [""; 0], "the playbook owns initial-cluster-state");
+    assert_eq!(drifted_item_names(&cluster).await, [""; 0], "the playbook owns initial-cluster-state");
     cluster.put("/managed-by", json!({"managed_by": ""})).await.assert_success();
-    assert_eq!(drift(&cluster).await, ["initial-cluster-state"; 3], "paths and units are not drift");
+    assert_eq!(drifted_item_names(&cluster).await, ["initial-cluster-state"; 3], "paths and units are not drift");
     cluster.exec(1, break_script).await;
-    assert_eq!(drift(&cluster).await[3..], ["initial-cluster-token"]);
+    assert_eq!(drifted_item_names(&cluster).await[3..], ["initial-cluster-token"]);
     cluster.run("repair_drift", cluster.params()).await;
-    assert_eq!(drift(&cluster).await, [""; 0]);
+    assert_eq!(drifted_item_names(&cluster).await, [""; 0]);
     cluster.run("edit_settings", json!({"cluster": cluster.id, "settings": {"auto_compaction_hours": 0}})).await;
-    assert_eq!(drift(&cluster).await, [""; 0]);
+    assert_eq!(drifted_item_names(&cluster).await, [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,7 +11,7 @@ use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-const QUOTA: u64 = 16 << 20;
+const QUOTA_BYTES: u64 = 16 << 20;
 const ORIGINAL_VALUE: &str = "balance=1000-original";
 const ALTERED_VALUE: &str = "balance=9000-tampered";
 /// The index of the host whose database is altered.
@@ -33,10 +33,10 @@ fi
 systemctl restart etcd"#;
 
 impl LabCluster {
-    async fn with_small_quota(layout: &str, live_megabytes: usize) -> Self {
+    async fn with_small_quota(layout: &str, live_data_megabytes: usize) -> Self {
         let cluster = Self::adopted(layout, 3, 3).await;
         cluster.env.etcdctl(0, &format!("put account {ORIGINAL_VALUE}")).await;
-        cluster.write_megabytes("live/$i", live_megabytes).await;
+        cluster.write_megabytes("live/$i", live_data_megabytes).await;
         for host in cluster.env.lab.hosts() {
             cluster.env.lab.exec(host, CONFIGURE_SCRIPT).await;
         }
@@ -53,10 +53,10 @@ impl LabCluster {
 
     async fn fill_to_nospace(&self) {
         self.write_megabytes("history", 60).await;
-        self.expect_alarm("NOSPACE").await;
+        self.wait_for_alarm("NOSPACE").await;
     }
 
-    async fn expect_alarm(&self, name: &str) {
+    async fn wait_for_alarm(&self, name: &str) {
         until(TIMEOUT, "etcd raises the alarm", async || self.env.etcdctl(0, "alarm list").await.contains(name)).await;
     }
 
@@ -71,13 +71,13 @@ impl LabCluster {
         serde_json::from_str::<Value>(&json).expect("JSON")[0]["Status"].clone()
     }
 
-    async fn assert_writable_and_intact(&self, largest_database: u64) {
+    async fn assert_writable_and_intact(&self, max_db_bytes: u64) {
         assert_eq!(self.env.etcdctl(0, "alarm list").await.trim(), "");
         for host in 0..3 {
             let value = self.env.etcdctl(host, "get account --consistency=s --print-value-only").await;
             assert_eq!(value.trim(), ORIGINAL_VALUE, "on host {host}");
             let status = self.etcd_status(host).await;
-            assert!(status["dbSize"].as_u64().expect("size") < largest_database, "{status}");
+            assert!(status["dbSize"].as_u64().expect("size") < max_db_bytes, "{status}");
         }
         self.env.etcdctl(CORRUPTED_HOST, "put after yes").await;
     }
@@ -87,7 +87,7 @@ impl LabCluster {
     }
 
     /// Changes a value in the database file of the member `CORRUPTED_HOST`, and returns the member's data directory.
-    async fn alter_database(&self) -> String {
+    async fn corrupt_database(&self) -> String {
         // Write once more, because etcd 3.4 cannot run its corruption check at the compact revision.
         self.env.etcdctl(0, "put later yes").await;
         let script = format!(
@@ -96,7 +96,7 @@ impl LabCluster {
              systemctl start etcd; echo ${{db%/member/snap/db}}"
         );
         let data_dir = self.exec(CORRUPTED_HOST, &script).await;
-        self.expect_alarm("CORRUPT").await;
+        self.wait_for_alarm("CORRUPT").await;
         data_dir.trim().to_owned()
     }
 
@@ -110,7 +110,7 @@ impl LabCluster {
     }
 }
 
-async fn check_maintenance(layout: &str) {
+async fn assert_maintenance_operations_work(layout: &str) {
     let cluster = LabCluster::with_small_quota(layout, 0).await;
     let env = &cluster.env;
 
@@ -132,7 +132,7 @@ async fn check_maintenance(layout: &str) {
     let report = cluster.check_consistency().await;
     assert_eq!(report["verdict"], "consistent", "{report}");
 
-    let data_dir = cluster.alter_database().await;
+    let data_dir = cluster.corrupt_database().await;
     let report = cluster.check_consistency().await;
     let differing: Vec<&Value> = report["members"].items().filter(|m| m["differs"] == true).collect();
     assert_eq!((text(&report["verdict"]).as_str(), differing.len()), ("diverged", 1), "{report}");
@@ -155,34 +155,34 @@ async fn check_maintenance(layout: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_with_tls_and_authentication_recovers_from_nospace_and_corrupt_alarms() {
-    check_maintenance("env-tls+fast+login").await;
+    assert_maintenance_operations_work("env-tls+fast+login").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_compaction_defragmentation_and_alarm_recovery_work_on_etcd_3_4() {
-    check_maintenance("flags+login+v3.4.23").await;
+    assert_maintenance_operations_work("flags+login+v3.4.23").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_compaction_defragmentation_and_alarm_recovery_work_on_etcd_3_5() {
-    check_maintenance(&format!("env-root+login+wal-dir+v{ETCD_3_5}")).await;
+    assert_maintenance_operations_work(&format!("env-root+login+wal-dir+v{ETCD_3_5}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_compaction_defragmentation_and_alarm_recovery_work_on_etcd_3_6() {
-    check_maintenance(&format!("yaml-tls+login+data-mount+v{ETCD_3_6}")).await;
+    assert_maintenance_operations_work(&format!("yaml-tls+login+data-mount+v{ETCD_3_6}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_compaction_defragmentation_and_alarm_recovery_work_on_etcd_3_7() {
-    check_maintenance(&format!("env-tls+fast+login+no-loopback+v{ETCD_3_7}")).await;
+    assert_maintenance_operations_work(&format!("env-tls+fast+login+no-loopback+v{ETCD_3_7}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_compaction_defragmentation_and_alarm_recovery_work_on_other_layouts() {
     for layout in ["debian", "rpm", "yaml+data-link", "host-names", "any-address"] {
         println!("layout {layout}");
-        check_maintenance(layout).await;
+        assert_maintenance_operations_work(layout).await;
     }
 }
 
@@ -198,9 +198,9 @@ async fn soak_live_data_above_the_quota_keeps_the_alarm_until_the_quota_is_raise
     assert!(cluster.env.etcdctl(0, "alarm list").await.contains("NOSPACE"));
 
     app.apply_action(&operation, "hand-over").await;
-    cluster.run("edit_settings", json!({"cluster": cluster.id, "settings": {"quota": 4 * QUOTA}})).await;
+    cluster.run("edit_settings", json!({"cluster": cluster.id, "settings": {"quota": 4 * QUOTA_BYTES}})).await;
     cluster.run("reclaim_space", cluster.params()).await;
-    cluster.assert_writable_and_intact(4 * QUOTA).await;
+    cluster.assert_writable_and_intact(4 * QUOTA_BYTES).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -210,7 +210,7 @@ async fn soak_nospace_and_corrupt_alarms_are_cleared_despite_sigkill_in_every_st
     let operation = cluster.env.app.start_operation("reclaim_space", cluster.params()).await;
     sigkill_in_every_step(&mut cluster.env, &operation).await;
     cluster.assert_writable_and_intact(3 << 20).await;
-    cluster.alter_database().await;
+    cluster.corrupt_database().await;
     let operation = cluster.env.app.start_operation("repair_corruption", cluster.params()).await;
     sigkill_in_every_step(&mut cluster.env, &operation).await;
     cluster.assert_writable_and_intact(3 << 20).await;
@@ -222,7 +222,7 @@ async fn soak_runbooks_clear_nospace_and_corrupt_alarms() {
     cluster.fill_to_nospace().await;
     cluster.run_runbook("reclaim_space").await;
     cluster.assert_writable_and_intact(3 << 20).await;
-    cluster.alter_database().await;
+    cluster.corrupt_database().await;
     cluster.run_runbook("repair_corruption").await;
     cluster.assert_writable_and_intact(3 << 20).await;
 }

@@ -39,8 +39,8 @@ async fn host_login_works_with_an_imported_key_and_with_an_ssh_agent() {
     let host_entry = json!({"target": host.target(logins::SUDO), "name": host.name, "key": key["id"]});
     let id = app.add_host(host_entry).await;
     app.trust_host(&id).await;
-    let facts = format!("/hosts/{id}/facts");
-    let row = app.post(&facts, json!({})).await;
+    let facts_path = format!("/hosts/{id}/facts");
+    let row = app.post(&facts_path, json!({})).await;
     assert_eq!((&row["facts"]["hostname"], &row["key"]), (&json!(host.name), &key["id"]), "{row}");
 
     authorize_only(&lab, host, &keygen(&agent_key_file, "").await).await;
@@ -58,13 +58,13 @@ async fn host_login_works_with_an_imported_key_and_with_an_ssh_agent() {
         let edit = json!({"name": host.name, "target": host.target(logins::SUDO), "elevation": "sudo", "key": key});
         let (status, row) = app.try_put(&format!("/hosts/{id}"), edit).await;
         assert_eq!((status, &row["key"]), (StatusCode::OK, key), "{row}");
-        app.try_post(&facts, json!({})).await
+        app.try_post(&facts_path, json!({})).await
     };
     let (status, problem) = connect_with(&stored_agent["id"]).await;
     assert_eq!(status, StatusCode::BAD_GATEWAY, "the agent has no key yet: {problem}");
     let add = Command::new("ssh-add").arg("-q").arg(&agent_key_file).env("SSH_AUTH_SOCK", &socket).status().await;
     assert!(add.expect("ssh-add").success());
-    let row = app.post(&facts, json!({})).await;
+    let row = app.post(&facts_path, json!({})).await;
     assert_eq!((&row["facts"]["hostname"], &row["key"]), (&json!(host.name), &stored_agent["id"]), "{row}");
     let (status, problem) = connect_with(&key["id"]).await;
     assert_eq!(status, StatusCode::BAD_GATEWAY, "the imported key is no longer authorized: {problem}");

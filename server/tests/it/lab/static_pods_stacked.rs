@@ -1,7 +1,7 @@
 //! Stacked kubeadm control planes, verified with kubectl against the API server of each node.
 
 use super::TIMEOUT;
-use super::containers_fixture::{ContainerCluster, stage};
+use super::containers_fixture::{ContainerCluster, run_stage};
 use quorate_testkit::until::until_some;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -12,7 +12,7 @@ const AWAIT_API_SERVER_SCRIPT: &str = "await 'kubectl get --raw /readyz'";
 impl ContainerCluster {
     async fn adopt_stacked_kubeadm() -> Self {
         let test = Self::adopt("kubeadm.sh", "stacked", 3).await;
-        test.on_members(AWAIT_API_SERVER_SCRIPT).await;
+        test.exec_on_members(AWAIT_API_SERVER_SCRIPT).await;
         test.assert_kubectl_applies("kept").await;
         test
     }
@@ -20,33 +20,33 @@ impl ContainerCluster {
     /// Does not wait for the API servers, because an operation must end only when they are ready.
     async fn assert_kubectl_applies(&self, name: &str) {
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
-        self.sh(0, &format!("echo '{object}' | kubectl apply -f -")).await;
-        self.on_members(&format!("kubectl get configmap kept {name}")).await;
+        self.exec_with_helpers(0, &format!("echo '{object}' | kubectl apply -f -")).await;
+        self.exec_on_members(&format!("kubectl get configmap kept {name}")).await;
     }
 
     async fn etcd_revision(&self) -> u64 {
-        let status = self.sh(0, "etcdctl endpoint status --write-out=json").await;
+        let status = self.exec_with_helpers(0, "etcdctl endpoint status --write-out=json").await;
         let status: Value = serde_json::from_str(&status).expect("JSON");
         status[0]["Status"]["header"]["revision"].as_u64().expect("revision")
     }
 
     async fn restore_config_map(&self) {
         let params = self.prepare_restore().await;
-        self.sh(0, "kubectl delete configmap kept; kubectl create configmap later").await;
+        self.exec_with_helpers(0, "kubectl delete configmap kept; kubectl create configmap later").await;
         let revision = self.etcd_revision().await;
         let operation = self.run_until("waiting", "restore_in_place", params).await;
-        let control_plane = "ps -eo comm | grep ^kube- || true";
-        assert_eq!(self.on_members(control_plane).await, [""; 3], "the control plane is not held");
+        let list_control_plane_script = "ps -eo comm | grep ^kube- || true";
+        assert_eq!(self.exec_on_members(list_control_plane_script).await, [""; 3], "the control plane is not held");
         self.open_to_clients(&operation).await;
-        for listed in self.on_members("kubectl get configmaps --output=name").await {
+        for listed in self.exec_on_members("kubectl get configmaps --output=name").await {
             assert!(listed.contains("configmap/kept") && !listed.contains("configmap/later"), "{listed}");
         }
         assert!(self.etcd_revision().await > revision);
-        self.on_members("await 'pgrep ^kube-controller && pgrep ^kube-scheduler'").await;
+        self.exec_on_members("await 'pgrep ^kube-controller && pgrep ^kube-scheduler'").await;
         self.assert_restored().await;
     }
 
-    async fn assert_kubeadm_managed_changes_defer_to_kubeadm(&self) {
+    async fn assert_plans_refer_user_to_kubeadm(&self) {
         let upgrade = json!({"cluster": self.cluster.id, "version": "3.7.4"});
         self.assert_refused("upgrade_cluster", upgrade, "kubeadm upgrade").await;
         self.assert_refused("rotate_ca", self.cluster.params(), "kubeadm").await;
@@ -58,16 +58,16 @@ impl ContainerCluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_kubernetes_works_after_a_restore_a_recovery_and_a_rejoin() {
     let mut test = ContainerCluster::adopt_stacked_kubeadm().await;
-    stage("restore", test.restore_config_map()).await;
+    run_stage("restore", test.restore_config_map()).await;
     let params = test.lose_quorum().await;
-    stage("quorum recovery", test.recover(params)).await;
+    run_stage("quorum recovery", test.recover(params)).await;
     test.assert_kubectl_applies("recovered").await;
-    stage("rejoin", test.rejoin()).await;
-    test.on_members(AWAIT_API_SERVER_SCRIPT).await;
+    run_stage("rejoin", test.rejoin()).await;
+    test.exec_on_members(AWAIT_API_SERVER_SCRIPT).await;
     test.assert_kubectl_applies("rejoined").await;
-    stage("renewal", test.renew_certificates()).await;
+    run_stage("renewal", test.renew_certificates()).await;
     test.assert_kubectl_applies("renewed").await;
-    stage("kubeadm's tasks", test.assert_kubeadm_managed_changes_defer_to_kubeadm()).await;
+    run_stage("kubeadm's tasks", test.assert_plans_refer_user_to_kubeadm()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,33 +77,33 @@ async fn soak_recovery_stops_etcd_under_a_kubelet_that_never_reached_its_api_ser
     let (lab, survivor) = (&test.cluster.env.lab, test.cluster.host(0));
     lab.kill(survivor).await;
     lab.start(survivor).await;
-    test.sh(0, "await 'curl -f http://127.0.0.1:2381/livez'").await;
-    stage("quorum recovery", test.recover(params)).await;
+    test.exec_with_helpers(0, "await 'curl -f http://127.0.0.1:2381/livez'").await;
+    run_stage("quorum recovery", test.recover(params)).await;
     test.assert_kubectl_applies("recovered").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_rolling_restart_waits_for_the_api_server_of_each_node() {
     let test = ContainerCluster::adopt_stacked_kubeadm().await;
-    let before = test.on_members(ETCD_PID_SCRIPT).await;
+    let before = test.exec_on_members(ETCD_PID_SCRIPT).await;
     let operation = test.cluster.env.app.start_operation("rolling_restart", test.cluster.params()).await;
     let first = until_some(TIMEOUT, "a member stops", async || {
         tokio::time::sleep(Duration::from_millis(200)).await;
-        test.on_members(ETCD_PID_SCRIPT).await.iter().zip(&before).position(|(now, old)| now != old)
+        test.exec_on_members(ETCD_PID_SCRIPT).await.iter().zip(&before).position(|(now, old)| now != old)
     })
     .await;
     // The API server stays frozen until well after its etcd is healthy again.
-    let hold = "kill -STOP $(pgrep -x kube-apiserver)
+    let freeze_api_server_script = "kill -STOP $(pgrep -x kube-apiserver)
         await 'etcdctl endpoint health'; sleep 20";
-    test.sh(first, hold).await;
-    let pids_during_restart = test.on_members(ETCD_PID_SCRIPT).await;
+    test.exec_with_helpers(first, freeze_api_server_script).await;
+    let pids_during_restart = test.exec_on_members(ETCD_PID_SCRIPT).await;
     assert!(
         (0..3).all(|host| host == first || pids_during_restart[host] == before[host]),
         "{before:?} {pids_during_restart:?}"
     );
-    test.sh(first, "kill -CONT $(pgrep -x kube-apiserver)").await;
-    test.wait_state(&operation, "done").await;
+    test.exec_with_helpers(first, "kill -CONT $(pgrep -x kube-apiserver)").await;
+    test.wait_and_assert_state(&operation, "done").await;
     test.assert_kubectl_applies("restarted").await;
-    assert!(test.on_members(ETCD_PID_SCRIPT).await.iter().zip(&before).all(|(now, old)| now != old));
-    test.verify().await;
+    assert!(test.exec_on_members(ETCD_PID_SCRIPT).await.iter().zip(&before).all(|(now, old)| now != old));
+    test.assert_healthy().await;
 }

@@ -11,17 +11,17 @@ use serde_json::{Value, json};
 async fn enable_tls_serves_plain_and_tls_clients_and_then_only_tls() {
     let cluster = LabCluster::adopted("rpm", 3, 3).await;
     let operation = cluster.start_until_waiting("enable_tls").await;
-    cluster.issue_client("new").await;
+    cluster.install_client_certificate("new").await;
     assert_eq!(
         [cluster.count_accepting_members(None).await, cluster.count_accepting_members(Some("new")).await],
         [3, 3]
     );
-    cluster.env.app.finish_with(&operation, "proceed").await;
+    cluster.env.app.finish_with_action(&operation, "proceed").await;
     assert_eq!(
         [cluster.count_accepting_members(None).await, cluster.count_accepting_members(Some("new")).await],
         [0, 3]
     );
-    let members = cluster.exec(0, &format!("{} member list", cluster.etcdctl_as(Some("new"), 0))).await;
+    let members = cluster.exec(0, &format!("{} member list", cluster.etcdctl_command_as(Some("new"), 0))).await;
     assert_eq!(members.matches("https://").count(), 6, "{members}");
     cluster.wait_healthy(3).await;
 }
@@ -38,14 +38,14 @@ async fn renewal_needs_no_restart_and_rotation_rejects_the_old_ca() {
     let [before, after] = [before, after].map(|text| quorate_pki::inspect(&text).expect("certificate"));
     assert_eq!((before.common_name, before.names), (after.common_name, after.names));
 
-    cluster.issue_client("old").await;
+    cluster.install_client_certificate("old").await;
     let operation = cluster.start_until_waiting("rotate_ca").await;
-    cluster.issue_client("new").await;
+    cluster.install_client_certificate("new").await;
     assert_eq!(
         [cluster.count_accepting_members(Some("old")).await, cluster.count_accepting_members(Some("new")).await],
         [3, 3]
     );
-    cluster.env.app.finish_with(&operation, "proceed").await;
+    cluster.env.app.finish_with_action(&operation, "proceed").await;
     // Make the old client trust the new CA, so that a failure can only mean that the members reject its certificate.
     cluster.exec(0, "cp /root/new/ca /root/old/ca").await;
     assert_eq!(
@@ -61,19 +61,19 @@ impl LabCluster {
         self.env.app.run_until("waiting", kind, self.params()).await
     }
 
-    async fn client_certificate(&self, name: &str) -> Value {
+    async fn issue_client_certificate(&self, name: &str) -> Value {
         self.env.app.post(&format!("/clusters/{}/client-certificates", self.id), json!({"name": name})).await
     }
 
     /// Stores a new client certificate in `/root/{name}` on the first host.
-    async fn issue_client(&self, name: &str) {
-        let issued = self.client_certificate(name).await;
+    async fn install_client_certificate(&self, name: &str) {
+        let issued = self.issue_client_certificate(name).await;
         for file in ["ca", "certificate", "key"] {
-            self.put_file(0, &format!("/root/{name}/{file}"), &text(&issued[file])).await;
+            self.write_host_file(0, &format!("/root/{name}/{file}"), &text(&issued[file])).await;
         }
     }
 
-    async fn put_file(&self, host: usize, path: &str, content: &str) {
+    async fn write_host_file(&self, host: usize, path: &str, content: &str) {
         let (lab, script) = (&self.env.lab, format!("mkdir -p $(dirname {path}) && cat >{path}"));
         let output = lab.exec_with_input(&lab.hosts()[host], &script, content.as_bytes()).await;
         assert!(output.status.success(), "{output:?}");
@@ -81,7 +81,7 @@ impl LabCluster {
 
     /// Returns an etcdctl command for the member on `host`. It uses the certificate of `client`, or plain HTTP if
     /// `client` is `None`.
-    fn etcdctl_as(&self, client: Option<&str>, host: usize) -> String {
+    fn etcdctl_command_as(&self, client: Option<&str>, host: usize) -> String {
         let address = &self.env.lab.hosts()[host].address;
         let connection = match client {
             Some(name) => format!(
@@ -95,7 +95,8 @@ impl LabCluster {
 
     /// How many members accept a write from this client.
     async fn count_accepting_members(&self, client: Option<&str>) -> usize {
-        let put = |host| format!("({} put probe x >/dev/null && echo accepted) &\n", self.etcdctl_as(client, host));
+        let put =
+            |host| format!("({} put probe x >/dev/null && echo accepted) &\n", self.etcdctl_command_as(client, host));
         let script: String = (0..self.env.lab.hosts().len()).map(put).collect();
         self.exec(0, &format!("{script}wait")).await.matches("accepted").count()
     }

@@ -38,7 +38,7 @@ async fn hashed_known_hosts(lab: &Lab, host: &LabHost) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pasted_known_hosts_trust_matching_hosts_and_report_a_mismatch() {
-    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(2).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(2).await;
     let (host_a, host_b) = (&lab.hosts()[0], &lab.hosts()[1]);
     // The lines for the second host contain the first host's keys.
     let mismatched_lines: String =
@@ -75,7 +75,7 @@ async fn pasted_known_hosts_trust_matching_hosts_and_report_a_mismatch() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
-    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(2).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(2).await;
     let (ca, second_ca) = (HostCa::new(), HostCa::new());
     for host in lab.hosts() {
         ca.certify(&lab, host, &host.address, "-5m:+1h").await;
@@ -101,22 +101,22 @@ async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
 
     // A new key with a valid certificate stays trusted. An expired certificate is reported until it is renewed.
     let (host, id) = (&lab.hosts()[0], &ids[0]);
-    let facts = format!("/hosts/{id}/facts");
+    let facts_path = format!("/hosts/{id}/facts");
     let before = app.get(&format!("/hosts/{id}")).await["trust"]["keys"].clone();
     ca.certify(&lab, host, &host.address, "-5m:+1h").await;
-    let row = app.post(&facts, json!({})).await;
+    let row = app.post(&facts_path, json!({})).await;
     assert_eq!(row["trust"]["ca"], corp["id"], "{row}");
     assert_ne!(row["trust"]["keys"], before, "the new key is known");
     ca.certify(&lab, host, &host.address, "-2h:-1h").await;
-    let problem = app.try_post(&facts, json!({})).await.assert_status(StatusCode::BAD_GATEWAY);
+    let problem = app.try_post(&facts_path, json!({})).await.assert_status(StatusCode::BAD_GATEWAY);
     assert!(text(&problem["title"]).contains("certificate has expired"), "{problem}");
     ca.certify(&lab, host, &host.address, "-5m:+1h").await;
-    let row = app.post(&facts, json!({})).await;
+    let row = app.post(&facts_path, json!({})).await;
     assert_eq!((&row["trust"]["ca"], &row["contact"]["state"]), (&corp["id"], &json!("ok")), "{row}");
 
     // Without a certificate, the console does not connect until a user trusts the key.
     HostCa::remove_certificate(&lab, host).await;
-    app.try_post(&facts, json!({})).await.assert_status(StatusCode::BAD_GATEWAY);
+    app.try_post(&facts_path, json!({})).await.assert_status(StatusCode::BAD_GATEWAY);
     let row = app.get(&format!("/hosts/{id}")).await;
     assert_eq!(row["trust"]["state"], "waiting", "{row}");
     assert!(text(&row["contact"]["reason"]).contains("certificate"), "{row}");
@@ -168,7 +168,7 @@ impl GatedProxy {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trust_granted_during_a_key_scan_is_kept() {
-    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(1).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(1).await;
     let gate = GatedProxy::in_front_of(&lab.hosts()[0]).await;
     let target = format!("{}@127.0.0.1:{}", logins::SUDO, gate.port);
     let rows = app.post("/hosts", json!({"hosts": [{"target": target, "name": "gated"}]})).await;
@@ -190,7 +190,7 @@ async fn trust_granted_during_a_key_scan_is_kept() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn host_certificates_work_through_a_jump_host() {
-    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(2).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(2).await;
     let (ca, [jump_host, inner_host]) = (HostCa::new(), [&lab.hosts()[0], &lab.hosts()[1]]);
     for host in [jump_host, inner_host] {
         ca.certify(&lab, host, &host.address, "-5m:+1h").await;

@@ -44,9 +44,9 @@ async fn moved_data_dirs(lab: &Lab, host: &LabHost) -> Vec<String> {
     paths
 }
 
-fn expected_data_dirs(tokens: &[String]) -> Vec<String> {
+fn expected_data_dirs(cluster_tokens: &[String]) -> Vec<String> {
     let paths_for = |token| [format!("/var/lib/etcd/aside-{token}"), format!("/var/lib/etcd/aside-{token}/member")];
-    let mut expected: Vec<String> = tokens.iter().flat_map(paths_for).collect();
+    let mut expected: Vec<String> = cluster_tokens.iter().flat_map(paths_for).collect();
     expected.sort();
     expected
 }
@@ -66,7 +66,7 @@ async fn cancel_and_roll_back(env: &LabEnv, step: &str) -> Option<String> {
         .await;
     env.app.apply_action(&operation, "cancel").await;
     env.lab.exec(blocked_host, "rm /var/tmp/hold").await;
-    let stopped = env.app.wait_state(&operation, "stuck").await;
+    let stopped = env.app.wait_and_assert_state(&operation, "stuck").await;
     assert_eq!(stopped["steps"][cancel_index], "done", "a cancel waits for the step to end: {}", stopped["steps"]);
     env.app.roll_back(&operation).await;
     (stopped["steps"][start] != "waiting").then(|| text(&plan["params"]["token"]))
@@ -79,20 +79,20 @@ fn step_index(plan: &Value, key: &str) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn rollback_leaves_fresh_hosts_unchanged() {
     let env = LabEnv::new(2).await;
-    let mut tokens = Vec::new();
+    let mut cluster_tokens = Vec::new();
     for host in env.lab.hosts() {
         assert_eq!(host_state(&env.lab, host).await, FRESH_STATE, "on {}", host.name);
     }
     for step in CANCEL_STEPS {
-        tokens.extend(cancel_and_roll_back(&env, step).await);
-        let expected = if tokens.is_empty() { FRESH_STATE } else { FRESH_STATE_WITH_DATA_DIR };
+        cluster_tokens.extend(cancel_and_roll_back(&env, step).await);
+        let expected = if cluster_tokens.is_empty() { FRESH_STATE } else { FRESH_STATE_WITH_DATA_DIR };
         for host in env.lab.hosts() {
             assert_eq!(host_state(&env.lab, host).await, expected, "on {} from {step}", host.name);
             let moved = moved_data_dirs(&env.lab, host).await;
-            assert_eq!(moved, expected_data_dirs(&tokens), "on {} from {step}", host.name);
+            assert_eq!(moved, expected_data_dirs(&cluster_tokens), "on {} from {step}", host.name);
         }
     }
-    assert!(tokens.len() >= 2, "etcd ran before the late steps");
+    assert!(cluster_tokens.len() >= 2, "etcd ran before the late steps");
     // The hosts are free again, so a final install succeeds.
     env.install().await;
 }
@@ -111,11 +111,11 @@ async fn soak_rollback_restores_preexisting_files() {
         )
         .await;
     let before = host_state(&env.lab, host).await;
-    let mut tokens = Vec::new();
+    let mut cluster_tokens = Vec::new();
     for step in CANCEL_STEPS {
-        tokens.extend(cancel_and_roll_back(&env, step).await);
+        cluster_tokens.extend(cancel_and_roll_back(&env, step).await);
         assert_eq!(host_state(&env.lab, host).await, before, "from {step}");
-        assert_eq!(moved_data_dirs(&env.lab, host).await, expected_data_dirs(&tokens), "from {step}");
+        assert_eq!(moved_data_dirs(&env.lab, host).await, expected_data_dirs(&cluster_tokens), "from {step}");
     }
-    assert!(tokens.len() >= 2, "etcd ran before the late steps");
+    assert!(cluster_tokens.len() >= 2, "etcd ran before the late steps");
 }

@@ -91,9 +91,12 @@ async fn manual_installation_commands_run_the_console_under_systemd() {
         lab.exec(host, "stat -c '%U %a' /var/lib/quorate /var/lib/quorate/quorate.db; ls /var/lib/quorate").await;
     assert!(listing.starts_with("quorate 700\nquorate 600\n"), "{listing}");
     assert!(!listing.contains("master.key"), "the master key is in the data directory: {listing}");
-    let score = lab.exec(host, "systemd-analyze security quorate.service --no-pager | tail -1").await;
-    let score: f64 = score.split_whitespace().find_map(|word| word.parse().ok()).unwrap_or_else(|| panic!("{score}"));
-    assert!(score < 3.0, "exposure {score}");
+    let exposure_score = lab.exec(host, "systemd-analyze security quorate.service --no-pager | tail -1").await;
+    let exposure_score: f64 = exposure_score
+        .split_whitespace()
+        .find_map(|word| word.parse().ok())
+        .unwrap_or_else(|| panic!("{exposure_score}"));
+    assert!(exposure_score < 3.0, "exposure {exposure_score}");
 
     // Run administrative commands as root while the console is running.
     let cli = |args: &str| format!("printf 'tide lamp orbit fig' | quorate {args} --config /etc/quorate/quorate.toml");

@@ -72,10 +72,10 @@ impl LabCluster {
     }
 
     /// Starts an operation that must pause after it has rolled back one member.
-    async fn run_until_failure(&self, kind: &str, version: &str) -> String {
+    async fn run_until_step_rolled_back(&self, kind: &str, version: &str) -> String {
         let app = &self.env.app;
         let operation = app.start_operation(kind, self.upgrade_params(version)).await;
-        let summary = &app.wait_state(&operation, "stuck").await["summary"];
+        let summary = &app.wait_and_assert_state(&operation, "stuck").await["summary"];
         assert!(text(&summary["reason"]).ends_with("The step was rolled back"), "{summary}");
         operation
     }
@@ -89,16 +89,16 @@ async fn failed_upgrade_step_is_retried_and_a_setting_survives_a_downgrade() {
     let (before, leader) = (cluster.exec_on_all_hosts(FILE_CHECKSUMS_SCRIPT).await, cluster.leader_index().await);
     cluster.fail_start_on_version(leader, ETCD_3_6).await;
 
-    let operation = cluster.run_until_failure("upgrade_cluster", ETCD_3_6).await;
+    let operation = cluster.run_until_step_rolled_back("upgrade_cluster", ETCD_3_6).await;
     assert_eq!(cluster.running_versions(leader).await["etcdserver"], ETCD_3_5);
     assert_eq!(cluster.exec(leader, FILE_CHECKSUMS_SCRIPT).await, before[leader]);
 
     cluster.exec(leader, ": >/etc/refuse").await;
-    app.finish_with(&operation, "retry").await;
+    app.finish_with_action(&operation, "retry").await;
     cluster.assert_version(ETCD_3_6).await;
     let metrics = cluster.fetch_from(leader, "/metrics").await;
-    let gate = metrics.lines().find(|line| line.contains("InitialCorruptCheck"));
-    assert!(gate.is_some_and(|line| line.ends_with(" 1")), "{gate:?}");
+    let feature_gate_line = metrics.lines().find(|line| line.contains("InitialCorruptCheck"));
+    assert!(feature_gate_line.is_some_and(|line| line.ends_with(" 1")), "{feature_gate_line:?}");
     assert!(app.get("/snapshots").await.to_string().contains(&operation), "the upgrade took no snapshot");
 
     let mut params = cluster.upgrade_params(ETCD_3_5);

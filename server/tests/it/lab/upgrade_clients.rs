@@ -2,19 +2,19 @@
 //! flag edits.
 
 use super::cluster::LabCluster;
-use super::patroni::{LOGIN, Patroni};
+use super::patroni::{PATRONI_ETCD_LOGIN, Patroni};
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::{ETCD_3_6, ETCD_3_7};
 use quorate_testkit::json::{ValueExt, failed_checks};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
-fn flag_params(cluster: &LabCluster, flags: Value) -> Value {
+fn edit_flags_params(cluster: &LabCluster, flags: Value) -> Value {
     json!({"cluster": cluster.id, "settings": {"flags": flags}})
 }
 
 /// The only failed check of the plan, as `name: answer. advice`.
-async fn failed_check(cluster: &LabCluster, params: Value) -> String {
+async fn describe_failed_check(cluster: &LabCluster, params: Value) -> String {
     let plan = cluster.plan("upgrade_cluster", params).await;
     let failed = failed_checks(&plan);
     let [check] = failed[..] else { panic!("expected one failed check: {}", plan["checks"]) };
@@ -37,9 +37,9 @@ async fn assert_all_run_version(cluster: &LabCluster, members: usize, version: &
 async fn v2_key_blocks_the_upgrade_until_it_is_deleted() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     let flags = json!({"enable-v2": "true", "experimental-corrupt-check-time": "1h", "heartbeat-interval": "20", "election-timeout": "200"});
-    cluster.run("edit_settings", flag_params(&cluster, flags)).await;
+    cluster.run("edit_settings", edit_flags_params(&cluster, flags)).await;
     v2_request(&cluster, "PUT", "/legacy").await;
-    let failure = failed_check(&cluster, cluster.upgrade_params(ETCD_3_6)).await;
+    let failure = describe_failed_check(&cluster, cluster.upgrade_params(ETCD_3_6)).await;
     assert!(failure.starts_with("v2_data") && failure.contains("1 key: /legacy"), "{failure}");
 
     v2_request(&cluster, "DELETE", "/legacy").await;
@@ -54,11 +54,11 @@ async fn v2_key_blocks_the_upgrade_until_it_is_deleted() {
 async fn soak_v2_keys_block_the_upgrade_with_the_v2_api_disabled_unless_checks_are_ignored() {
     let cluster = LabCluster::adopted("rpm", 3, 3).await;
     cluster.env.etcdctl(0, "put kept yes").await;
-    cluster.run("edit_settings", flag_params(&cluster, json!({"enable-v2": "true"}))).await;
+    cluster.run("edit_settings", edit_flags_params(&cluster, json!({"enable-v2": "true"}))).await;
     v2_request(&cluster, "PUT", "/service/old/initialize").await;
-    cluster.run("edit_settings", flag_params(&cluster, json!({"enable-v2": ""}))).await;
+    cluster.run("edit_settings", edit_flags_params(&cluster, json!({"enable-v2": ""}))).await;
     let mut params = cluster.upgrade_params(ETCD_3_7);
-    let failure = failed_check(&cluster, params.clone()).await;
+    let failure = describe_failed_check(&cluster, params.clone()).await;
     assert!(failure.contains("Patroni cluster /service/old"), "{failure}");
 
     params["ignore_client_checks"] = json!(true);
@@ -70,7 +70,7 @@ async fn soak_v2_keys_block_the_upgrade_with_the_v2_api_disabled_unless_checks_a
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_three_members_with_the_v2_api_and_an_empty_directory_are_upgraded() {
     let cluster = LabCluster::adopted("rpm", 3, 3).await;
-    cluster.run("edit_settings", flag_params(&cluster, json!({"enable-v2": "true"}))).await;
+    cluster.run("edit_settings", edit_flags_params(&cluster, json!({"enable-v2": "true"}))).await;
     v2_request(&cluster, "PUT", "/directory/key").await;
     v2_request(&cluster, "DELETE", "/directory/key").await;
     cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_6)).await;
@@ -89,7 +89,8 @@ async fn soak_a_value_that_etcd_rejects_is_rolled_back_on_the_first_member() {
         }
         count
     };
-    let params = flag_params(&cluster, json!({"cipher-suites": "NO_SUCH_CIPHER", "auth-token": "no-such-provider"}));
+    let params =
+        edit_flags_params(&cluster, json!({"cipher-suites": "NO_SUCH_CIPHER", "auth-token": "no-such-provider"}));
     let operation = app.run_until("stuck", "edit_settings", params).await;
     assert_eq!(count_changed_hosts().await, 0);
     cluster.wait_healthy(2).await;
@@ -102,7 +103,7 @@ async fn soak_a_value_that_etcd_rejects_is_rolled_back_on_the_first_member() {
 /// A cluster on 3.5.16 with authentication, and a Patroni that logs in.
 async fn cluster_with_patroni(bin_dir: impl FnOnce(&LabCluster) -> PathBuf) -> (LabCluster, Patroni) {
     let cluster = LabCluster::adopted("rpm+login", 3, 3).await;
-    let (user, password) = LOGIN;
+    let (user, password) = PATRONI_ETCD_LOGIN;
     for command in [
         format!("role add {user}"),
         format!("role grant-permission {user} --prefix readwrite /service/"),
@@ -113,7 +114,7 @@ async fn cluster_with_patroni(bin_dir: impl FnOnce(&LabCluster) -> PathBuf) -> (
     }
     let endpoints: Vec<String> =
         cluster.env.lab.hosts().iter().map(|host| format!("http://{}:2379", host.address)).collect();
-    let patroni = Patroni::start(bin_dir(&cluster), &endpoints, Some(LOGIN)).await;
+    let patroni = Patroni::start(bin_dir(&cluster), &endpoints, Some(PATRONI_ETCD_LOGIN)).await;
     (cluster, patroni)
 }
 
@@ -129,7 +130,7 @@ async fn soak_current_patroni_keeps_committing_during_an_upgrade_to_3_7() {
 async fn soak_outdated_debian_patroni_blocks_the_upgrade_plan() {
     let (cluster, mut patroni) = cluster_with_patroni(|_| Patroni::debian_bin_dir()).await;
     let mut params = cluster.upgrade_params(ETCD_3_7);
-    let failure = failed_check(&cluster, params.clone()).await;
+    let failure = describe_failed_check(&cluster, params.clone()).await;
     assert!(failure.starts_with("patroni_version: pg1 (Patroni ") && failure.contains("3.3.9, 4.0.8"), "{failure}");
 
     params["ignore_client_checks"] = json!(true);

@@ -3,7 +3,7 @@
 use super::TIMEOUT;
 use super::cluster::LabCluster;
 use quorate_testkit::app::text;
-use quorate_testkit::json::{ValueExt, start_body};
+use quorate_testkit::json::{ValueExt, start_request_body};
 use quorate_testkit::until::until_some;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -51,7 +51,8 @@ async fn restore_rejects_a_snapshot_newer_than_the_installed_etcd() {
     let plan = cluster.plan("restore_in_place", params).await;
     let version = plan["checks"].find_by("name", "version");
     assert!(version["verdict"] == "fail" && text(&version["answer"]).starts_with(expected), "{version}");
-    let (status, problem) = cluster.env.app.try_post("/operations", start_body("restore_in_place", &plan)).await;
+    let (status, problem) =
+        cluster.env.app.try_post("/operations", start_request_body("restore_in_place", &plan)).await;
     assert_eq!(status, StatusCode::CONFLICT, "{problem}");
 
     // Quorum recovery lists the snapshot, with the reason why it cannot be used.

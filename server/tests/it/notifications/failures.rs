@@ -21,10 +21,10 @@ use std::{fs, thread};
 /// The behavior of an SMTP server, and the emails that it received. The server always rejects `closed@`.
 #[derive(Default)]
 struct FakeSmtpServer {
-    /// Whether `full@` is deferred.
-    full: bool,
+    /// Whether the server rejects `full@` with a temporary error.
+    mailbox_full: bool,
     /// Whether to close the connection instead of confirming the next email.
-    lose_confirmation: bool,
+    disconnect_before_confirming: bool,
     confirm_after: Duration,
     /// The RCPT command and the content of each delivery.
     delivered: Vec<(String, String)>,
@@ -32,21 +32,21 @@ struct FakeSmtpServer {
 
 type SharedSmtpServer = Arc<Mutex<FakeSmtpServer>>;
 
-fn serve_smtp(stream: &TcpStream, relay: &SharedSmtpServer) -> io::Result<()> {
+fn serve_smtp(stream: &TcpStream, smtp_server: &SharedSmtpServer) -> io::Result<()> {
     let (mut lines, mut writer) = (BufReader::new(stream).lines().map_while(Result::ok), stream);
     let mut recipients: Vec<String> = Vec::new();
     writer.write_all(b"220 ready\r\n")?;
     while let Some(line) = lines.next() {
         let reply = if line.contains("<closed@") {
             "550 User unknown\r\n"
-        } else if line.contains("<full@") && relay.lock().expect("lock").full {
+        } else if line.contains("<full@") && smtp_server.lock().expect("lock").mailbox_full {
             "452 Mailbox full\r\n"
         } else if line == "DATA" {
             writer.write_all(b"354 continue\r\n")?;
             let content = lines.by_ref().take_while(|line| line != ".").collect::<Vec<_>>().join("\n");
-            let mut state = relay.lock().expect("lock");
+            let mut state = smtp_server.lock().expect("lock");
             state.delivered.extend(recipients.iter().map(|to| (to.clone(), content.clone())));
-            if std::mem::take(&mut state.lose_confirmation) {
+            if std::mem::take(&mut state.disconnect_before_confirming) {
                 return Ok(());
             }
             let delay = state.confirm_after;
@@ -63,9 +63,9 @@ fn serve_smtp(stream: &TcpStream, relay: &SharedSmtpServer) -> io::Result<()> {
 }
 
 /// Starts an SMTP server, and adds a channel that sends to `users` through it.
-async fn email_channel(api: &Api, relay: FakeSmtpServer, users: &[&str]) -> SharedSmtpServer {
-    let (listener, relay) = (TcpListener::bind("127.0.0.1:0").expect("port"), Arc::new(Mutex::new(relay)));
-    let (url, shared) = (format!("smtp://{}", listener.local_addr().expect("address")), relay.clone());
+async fn add_email_channel(api: &Api, smtp_server: FakeSmtpServer, users: &[&str]) -> SharedSmtpServer {
+    let (listener, smtp_server) = (TcpListener::bind("127.0.0.1:0").expect("port"), Arc::new(Mutex::new(smtp_server)));
+    let (url, shared) = (format!("smtp://{}", listener.local_addr().expect("address")), smtp_server.clone());
     thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
             // The client can disconnect at any time.
@@ -76,16 +76,16 @@ async fn email_channel(api: &Api, relay: FakeSmtpServer, users: &[&str]) -> Shar
     let request =
         json!({"name": "mail", "kind": "smtp", "url": url, "plaintext": true, "from": "q@example.net", "to": to});
     api.post(CHANNELS_PATH, request).await;
-    relay
+    smtp_server
 }
 
-fn inbox(relay: &SharedSmtpServer, user: &str) -> Vec<String> {
-    let (state, address) = (relay.lock().expect("lock"), format!("<{user}@"));
+fn inbox(smtp_server: &SharedSmtpServer, user: &str) -> Vec<String> {
+    let (state, address) = (smtp_server.lock().expect("lock"), format!("<{user}@"));
     state.delivered.iter().filter(|(to, _)| to.contains(&address)).map(|(_, content)| content.clone()).collect()
 }
 
 /// Queues one alert for each evidence text.
-async fn queue(app: &App, evidence: &[&str]) {
+async fn enqueue_alerts(app: &App, evidence: &[&str]) {
     let mut alerts: Vec<Alert> = Vec::new();
     for (id, evidence) in (1..).zip(evidence) {
         let mut alert = alert(id, Severity::Critical, "env=prod");
@@ -105,21 +105,24 @@ async fn has_finding(api: &Api, code: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn closed_and_full_mailboxes_do_not_block_or_repeat_email_to_others() {
-    let (app, api) = App::with_api().await;
-    let relay =
-        email_channel(&api, FakeSmtpServer { full: true, ..FakeSmtpServer::default() }, &["closed", "full", "anna"])
-            .await;
+    let (app, api) = App::with_admin_api().await;
+    let smtp_server = add_email_channel(
+        &api,
+        FakeSmtpServer { mailbox_full: true, ..FakeSmtpServer::default() },
+        &["closed", "full", "anna"],
+    )
+    .await;
     for (index, evidence) in ["first-alert", "second-alert"].into_iter().enumerate() {
-        queue(&app, &[evidence]).await;
-        until(SETTLE_TIMEOUT, evidence, async || inbox(&relay, "anna").len() > index).await;
+        enqueue_alerts(&app, &[evidence]).await;
+        until(SETTLE_TIMEOUT, evidence, async || inbox(&smtp_server, "anna").len() > index).await;
     }
     let channel = api.get(CHANNELS_PATH).await[0].clone();
     assert!(channel["pending"] == 2 && text(&channel["last_error"]).contains("full@example.net"), "{channel}");
 
-    relay.lock().unwrap().full = false;
+    smtp_server.lock().unwrap().mailbox_full = false;
     wait_until_drained(&api).await;
     for user in ["anna", "full"] {
-        let all = inbox(&relay, user).concat();
+        let all = inbox(&smtp_server, user).concat();
         assert_eq!(["first-alert", "second-alert"].map(|evidence| all.matches(evidence).count()), [1, 1], "{all}");
     }
     let (status, problem) = api.try_post(&format!("{CHANNELS_PATH}/{}/test", text(&channel["id"])), Value::Null).await;
@@ -128,12 +131,16 @@ async fn closed_and_full_mailboxes_do_not_block_or_repeat_email_to_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
-    let (app, api) = App::with_api().await;
-    let relay =
-        email_channel(&api, FakeSmtpServer { lose_confirmation: true, ..FakeSmtpServer::default() }, &["anna"]).await;
-    queue(&app, &["evidence"]).await;
+    let (app, api) = App::with_admin_api().await;
+    let smtp_server = add_email_channel(
+        &api,
+        FakeSmtpServer { disconnect_before_confirming: true, ..FakeSmtpServer::default() },
+        &["anna"],
+    )
+    .await;
+    enqueue_alerts(&app, &["evidence"]).await;
     wait_until_drained(&api).await;
-    let emails = inbox(&relay, "anna");
+    let emails = inbox(&smtp_server, "anna");
     let ids: Vec<&str> =
         emails.iter().flat_map(|email| email.lines()).filter(|line| line.starts_with("Message-ID: <")).collect();
     assert!(ids.len() == 2 && ids[0] == ids[1], "{emails:?}");
@@ -142,17 +149,17 @@ async fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_an_email_that_is_confirmed_late_is_sent_once() {
-    let (app, api) = App::with_api().await;
-    let relay = FakeSmtpServer { confirm_after: Duration::from_secs(17), ..FakeSmtpServer::default() };
-    let relay = email_channel(&api, relay, &["anna"]).await;
-    queue(&app, &["evidence"]).await;
+    let (app, api) = App::with_admin_api().await;
+    let smtp_server = FakeSmtpServer { confirm_after: Duration::from_secs(17), ..FakeSmtpServer::default() };
+    let smtp_server = add_email_channel(&api, smtp_server, &["anna"]).await;
+    enqueue_alerts(&app, &["evidence"]).await;
     wait_until_drained(&api).await;
-    assert_eq!(inbox(&relay, "anna").len(), 1);
+    assert_eq!(inbox(&smtp_server, "anna").len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejected_chat_batch_is_split_and_only_the_rejected_alert_is_dropped() {
-    let (app, api) = App::with_api().await;
+    let (app, api) = App::with_admin_api().await;
     let accepted = Arc::new(Mutex::new(String::new()));
     let shared = accepted.clone();
     let receive = move |body: String| {
@@ -167,7 +174,7 @@ async fn a_rejected_chat_batch_is_split_and_only_the_rejected_alert_is_dropped()
     let router: Router = Router::new().route("/", routing::post(receive));
     tokio::spawn(async move { axum::serve(listener, router).await });
     api.post(CHANNELS_PATH, json!({"name": "chat", "kind": "slack", "url": url})).await;
-    queue(&app, &["alert-1", "alert-2", "alert-3", "alert-4", "alert-5"]).await;
+    enqueue_alerts(&app, &["alert-1", "alert-2", "alert-3", "alert-4", "alert-5"]).await;
     wait_until_drained(&api).await;
     let numbers: String = accepted.lock().unwrap().split("alert-").skip(1).map(|rest| &rest[..1]).collect();
     assert_eq!(numbers, "1245");
@@ -176,7 +183,7 @@ async fn a_rejected_chat_batch_is_split_and_only_the_rejected_alert_is_dropped()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn channel_failure_and_console_backup_failure_are_reported_through_a_working_channel() {
-    let (app, api) = App::with_api().await;
+    let (app, api) = App::with_admin_api().await;
     let (broken, working) = (WebhookReceiver::start().await, WebhookReceiver::start().await);
     broken.respond_with(StatusCode::NOT_FOUND);
     let channel = api.post(CHANNELS_PATH, json!({"name": "broken", "kind": "webhook", "url": broken.url})).await;
@@ -210,11 +217,11 @@ async fn channel_failure_and_console_backup_failure_are_reported_through_a_worki
 
 #[tokio::test(flavor = "multi_thread")]
 async fn alerts_stay_queued_while_the_destination_rejects_every_request() {
-    let (app, api) = App::with_api().await;
+    let (app, api) = App::with_admin_api().await;
     let receiver = WebhookReceiver::start().await;
     receiver.respond_with(StatusCode::BAD_REQUEST);
     api.post(CHANNELS_PATH, json!({"name": "hook", "kind": "webhook", "url": receiver.url})).await;
-    queue(&app, &["alert-1", "alert-2"]).await;
+    enqueue_alerts(&app, &["alert-1", "alert-2"]).await;
     let has_failed = async || api.get(CHANNELS_PATH).await[0]["last_error"].to_string().contains("400");
     until(SETTLE_TIMEOUT, "the delivery fails", has_failed).await;
     assert_eq!(api.get(CHANNELS_PATH).await[0]["pending"], 2);

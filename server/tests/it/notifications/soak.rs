@@ -18,10 +18,10 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::process::{Child, Command};
 
 const PROMETHEUS_RULES_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/package/prometheus-rules.yml");
-const SMTP_SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/notifications/smtp_server.py");
+const SMTP_SERVER_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/notifications/smtp_server.py");
 /// The timeout for an alert to arrive. It exceeds both the delay before an alert fires and the interval at which alerts
 /// are resent to Alertmanager.
-const ALERT_DEADLINE: Duration = Duration::from_secs(150);
+const ALERT_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Reserves a loopback port, so that the kernel assigns it to no other test. A server can still bind it with
 /// `SO_REUSEADDR`.
@@ -50,8 +50,8 @@ async fn get(url: &str) -> Value {
     response.json().await.unwrap_or_default()
 }
 
-/// A console that watches the cluster `orders`, labeled `env=prod`.
-async fn console(dir: &Path, etcd: &EtcdCluster) -> App {
+/// Starts a console that monitors the cluster `orders`, labeled `env=prod`.
+async fn start_console(dir: &Path, etcd: &EtcdCluster) -> App {
     let app = App::start(BINARY, &dir.join("data"), &[]).await;
     let params = json!({"name": "orders", "endpoint": etcd.member(0).client_url()});
     app.run("adopt_cluster", params).await;
@@ -74,7 +74,8 @@ async fn email_arrives_with_starttls_implicit_tls_and_plaintext() {
         let (_reservation, address) = reserve_address();
         let mut python = Command::new("/usr/bin/python3");
         let _server =
-            start_server(python.args([SMTP_SERVER, mode, &address.port().to_string()]).arg(dir.path()), address).await;
+            start_server(python.args([SMTP_SERVER_SCRIPT, mode, &address.port().to_string()]).arg(dir.path()), address)
+                .await;
         let mut request = json!({
             "name": mode, "kind": "smtp", "url": format!("{scheme}://{address}"),
             "from": "Quorate <quorate@example.net>", "to": ["a@example.net", "b@example.net"],
@@ -112,7 +113,7 @@ async fn email_arrives_with_starttls_implicit_tls_and_plaintext() {
 #[tokio::test(flavor = "multi_thread")]
 async fn alert_is_resent_after_an_alertmanager_restart_and_then_resolved() {
     let (dir, mut etcd) = (tempfile::tempdir().unwrap(), EtcdCluster::start(1).await);
-    let app = console(dir.path(), &etcd).await;
+    let app = start_console(dir.path(), &etcd).await;
     fs::write(dir.path().join("alertmanager.yml"), "route: {receiver: none}\nreceivers: [{name: none}]\n").unwrap();
     let (_reservation, address) = reserve_address();
     let mut command = Command::new("prometheus-alertmanager");
@@ -121,13 +122,13 @@ async fn alert_is_resent_after_an_alertmanager_restart_and_then_resolved() {
     let mut server = start_server(&mut command, address).await;
     let request = json!({"name": "am", "kind": "alertmanager", "url": format!("http://{address}/")});
     let id = text(&app.post(CHANNELS_PATH, request).await["id"]);
-    let active = async |matcher: &str| get(&format!("http://{address}/api/v2/alerts?filter={matcher}")).await;
+    let active_alerts = async |matcher: &str| get(&format!("http://{address}/api/v2/alerts?filter={matcher}")).await;
     app.post(&format!("{CHANNELS_PATH}/{id}/test"), json!({})).await;
-    assert!(active("alertname=QuorateTest").await[0].is_object());
+    assert!(active_alerts("alertname=QuorateTest").await[0].is_object());
 
     etcd.member_mut(0).kill();
-    let outage = async || Some(active("code=unreachable").await[0].clone()).filter(Value::is_object);
-    let first = until_some(ALERT_DEADLINE, "the outage arrives", &outage).await;
+    let outage = async || Some(active_alerts("code=unreachable").await[0].clone()).filter(Value::is_object);
+    let first = until_some(ALERT_TIMEOUT, "the outage arrives", &outage).await;
     let labels = json!({
         "alertname": "QuorateAlert", "cluster": "orders", "code": "unreachable", "severity": "critical", "label_env": "prod",
     });
@@ -135,13 +136,13 @@ async fn alert_is_resent_after_an_alertmanager_restart_and_then_resolved() {
 
     server.kill().await.unwrap();
     let _server = start_server(&mut command, address).await;
-    let resent = until_some(ALERT_DEADLINE, "the outage arrives again", &outage).await;
+    let resent = until_some(ALERT_TIMEOUT, "the outage arrives again", &outage).await;
     assert_eq!((&resent["fingerprint"], &resent["startsAt"]), (&first["fingerprint"], &first["startsAt"]));
 
-    // `ALERT_DEADLINE` is shorter than Alertmanager's `resolve_timeout` of five minutes, so only the console can
+    // `ALERT_TIMEOUT` is shorter than Alertmanager's `resolve_timeout` of five minutes, so only the console can
     // resolve the alert in time.
     etcd.member_mut(0).run();
-    until(ALERT_DEADLINE, "the outage resolves", async || active("code=unreachable").await == json!([])).await;
+    until(ALERT_TIMEOUT, "the outage resolves", async || active_alerts("code=unreachable").await == json!([])).await;
 }
 
 async fn promtool(args: &[&str]) {
@@ -154,7 +155,7 @@ async fn prometheus_discovers_the_members_and_evaluates_the_rules() {
     promtool(&["test", "rules", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/notifications/rules_test.yml")]).await;
 
     let (dir, mut etcd) = (tempfile::tempdir().unwrap(), EtcdCluster::start(3).await);
-    let app = console(dir.path(), &etcd).await;
+    let app = start_console(dir.path(), &etcd).await;
     assert_eq!(app.get("/prometheus/targets?filter=env=test").await, json!([]));
     let discovery = json!({
         "url": app.url("/api/v1/prometheus/targets"), "refresh_interval": "1s", "authorization": {"type": "Bearer", "credentials": app.token()},
@@ -181,7 +182,7 @@ async fn prometheus_discovers_the_members_and_evaluates_the_rules() {
         let url = format!("http://{address}/api/v1/query?query={query}");
         let has_series =
             async || get(&url).await["data"]["result"].as_array().is_some_and(|results| results.len() == series);
-        until(ALERT_DEADLINE, query, has_series).await;
+        until(ALERT_TIMEOUT, query, has_series).await;
     };
     expect(3, r#"count by (instance) (etcd_server_has_leader{cluster="orders",env="prod"})"#).await;
 

@@ -1,10 +1,10 @@
 //! Table cells. A cell's value determines how it is displayed, sorted and searched.
 
 use crate::components::display::badge::{Tone, badge};
-use crate::components::display::copy::copy_id;
+use crate::components::display::copy::copyable_id;
 use crate::components::display::icon::Icon;
 use crate::components::display::time;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::sorting::natural_cmp;
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
@@ -141,12 +141,12 @@ impl Cell {
 
     /// Renders the cell without action buttons.
     pub(crate) fn view(self) -> AnyView {
-        self.view_with(None)
+        self.view_with_actions(None)
     }
 
     /// Renders the cell. `handler` holds the callback for action buttons, and the row key that is passed to the
     /// callback.
-    pub(crate) fn view_with(self, handler: Option<(Callback<(String, &'static str)>, String)>) -> AnyView {
+    pub(crate) fn view_with_actions(self, handler: Option<(Callback<(String, &'static str)>, String)>) -> AnyView {
         match self {
             Self::Empty => view! { <span class="muted" aria-label="none">"–"</span> }.boxed(),
             Self::Text(text) | Self::Number { text, .. } => text.into_any(),
@@ -157,7 +157,7 @@ impl Cell {
                 view! { <a href=href>{text}</a> <span class="cell-note">{note}</span> }.boxed()
             }
             Self::AnnotatedLink { href, text, note, state, labels } => annotated_link(href, text, note, state, labels),
-            Self::Id(id) => copy_id(id),
+            Self::Id(id) => copyable_id(id),
             Self::Badge { tone, text } => badge(tone, text),
             Self::Age(at) => time::age(at),
             Self::Ago(at) => time::ago(at),

@@ -1,11 +1,11 @@
 //! The numbered step list, used both in a plan review and for a running operation.
 
-use super::{OperationSignals, latest_progress, step_label, step_times};
+use super::{OperationSignals, latest_progress, step_times, step_tone_and_label};
 use crate::clock::Clock;
 use crate::components::display::badge;
 use crate::components::keyed;
 use crate::components::operations::effects::effect_list;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::format;
 use leptos::prelude::*;
 use quorate_domain::operations::plan::{PlanStep, PlanView};
@@ -73,7 +73,7 @@ fn state_and_duration(run: &OperationSignals, index: usize) -> AnyView {
         })
     };
     let state_badge = move || {
-        let (tone, label) = step_label(state.get());
+        let (tone, label) = step_tone_and_label(state.get());
         badge(tone, label.to_owned())
     };
     view! { <span class="step-state">{move || state_badge()}</span> <span class="step-time">{move || duration()}</span> }.boxed()

@@ -3,12 +3,12 @@
 //! The code form works without WebAssembly. Only the browser requests a new secret, so that it never appears in a
 //! page's HTML source.
 
-use super::{card, plain_card, redirect_path, task_with_form_error};
-use crate::components::Task;
+use super::{form_card, plain_card, redirect_path, task_with_form_error};
+use crate::components::RequestTask;
 use crate::components::auth::enrolment::{CODE_HINT, enrol_form, recovery_codes};
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, Field};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::pages::navigate_with_reload;
 use crate::session::SecretInput;
 use crate::{routes, rpc};
@@ -30,7 +30,7 @@ pub(crate) fn SecondFactorCode() -> AnyView {
             Ok(())
         });
     };
-    card("Two-factor authentication", rpc::account::FinishLogin::PATH, submit, view! {
+    form_card("Two-factor authentication", rpc::account::FinishLogin::PATH, submit, view! {
         <Field label="Code" name="code" autocomplete="one-time-code" mono=true value=code error=task.field_error("code") hint=CODE_HINT/>
         <input type="hidden" name="next" value=move || next.get()/>
         <ProblemBox problem=task.general_error()/>
@@ -44,7 +44,7 @@ pub(crate) fn SecondFactorCode() -> AnyView {
 pub(crate) fn SecondFactorEnrolment() -> AnyView {
     let (enrolment, codes) = (RwSignal::new(None::<TotpEnrolment>), RwSignal::new(None::<RecoveryCodes>));
     let code = RwSignal::new(String::new());
-    let (enrol_task, confirm_task) = (Task::new(), Task::new());
+    let (enrol_task, confirm_task) = (RequestTask::new(), RequestTask::new());
     let next = redirect_path();
     Effect::new(move |_| {
         enrol_task.run(move || async move {

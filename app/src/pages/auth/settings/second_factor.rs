@@ -5,8 +5,8 @@ use crate::components::auth::enrolment::{enrol_form, recovery_codes};
 use crate::components::display::{ProblemBox, narrow_panel, time};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::layout::Toasts;
-use crate::components::{Task, load};
-use crate::data::{Boxed, PageData};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, PageData};
 use crate::session::{SecretInput, Session};
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -18,7 +18,7 @@ struct SecondFactorPanel {
     enrolment: RwSignal<Option<TotpEnrolment>>,
     codes: RwSignal<Option<RecoveryCodes>>,
     code: RwSignal<String>,
-    task: Task,
+    task: RequestTask,
     removing: RwSignal<bool>,
     reload: Callback<()>,
     toasts: Toasts,
@@ -31,7 +31,7 @@ pub(super) fn panel() -> AnyView {
         enrolment: RwSignal::new(None),
         codes: RwSignal::new(None),
         code: RwSignal::new(String::new()),
-        task: Task::new(),
+        task: RequestTask::new(),
         removing: RwSignal::new(false),
         reload: Callback::new(move |()| data.refetch()),
         toasts: Toasts::get(),

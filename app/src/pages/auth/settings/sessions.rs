@@ -1,10 +1,10 @@
 //! Session tables: the current user's sessions and, for admins, those of one user or of all users.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone};
 use crate::components::forms::Button;
 use crate::components::layout::Toasts;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::SessionId;
@@ -52,9 +52,9 @@ fn row_with_user(session: &SessionSummary) -> Row {
 }
 
 /// The admin's table of all users' sessions.
-pub(crate) fn all_sessions(sessions: Vec<SessionSummary>, reload: Callback<()>) -> AnyView {
+pub(crate) fn all_sessions_table(sessions: Vec<SessionSummary>, reload: Callback<()>) -> AnyView {
     let rows: Vec<Row> = sessions.iter().map(row_with_user).collect();
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let end = Callback::new(move |(key, _): (String, &'static str)| {
         let Some(selected) = sessions.iter().find(|session| session.id.as_str() == key).cloned() else { return };
         task.run(move || async move {
@@ -86,7 +86,7 @@ pub(crate) fn table(sessions: &[SessionSummary], on_end: Callback<SessionId>) ->
 
 /// The current user's sessions, with buttons that end one session or all other sessions.
 pub(super) fn own_sessions(sessions: Vec<SessionSummary>, reload: Callback<()>) -> AnyView {
-    let task = Task::new();
+    let task = RequestTask::new();
     let toasts = Toasts::get();
     let end = move |id: Option<SessionId>| {
         task.run(move || async move {

@@ -1,11 +1,11 @@
 //! The form that creates an API token. It preselects the default lifetime, and warns before creating a token that never
 //! expires.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{CopyBox, Icon, narrow_panel};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, form, submit_button};
 use crate::components::layout::Dialog;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::error::AppError;
 use crate::pages::auth::users::role_options;
 use crate::rpc;
@@ -26,8 +26,8 @@ pub(super) struct TokenFormOptions {
     pub(super) service_users: Vec<(UserId, String)>,
 }
 
-pub(super) fn panel(choices: TokenFormOptions, reload: Callback<()>) -> AnyView {
-    narrow_panel("Create token", create_form(choices, reload))
+pub(super) fn panel(form_options: TokenFormOptions, reload: Callback<()>) -> AnyView {
+    narrow_panel("Create token", create_form(form_options, reload))
 }
 
 #[derive(Clone, Copy)]
@@ -46,8 +46,8 @@ impl TokenInput {
     fn to_request(self) -> Result<CreateToken, Problem> {
         let expiry_choice = self.expiry.get_untracked();
         let expiry_text = if expiry_choice == CUSTOM_DATE { self.expiry_date.get_untracked() } else { expiry_choice };
-        let missing = |_| Problem::field("expires", "Select the last day that the token is valid");
-        let expires: TokenExpiry = expiry_text.parse().map_err(missing)?;
+        let missing_date_error = |_| Problem::field("expires", "Select the last day that the token is valid");
+        let expires: TokenExpiry = expiry_text.parse().map_err(missing_date_error)?;
         let selected_id = |(id, checked): &(ClusterId, RwSignal<bool>)| checked.get_untracked().then(|| id.clone());
         Ok(CreateToken {
             destructive: self.destructive.get_untracked(),
@@ -71,9 +71,9 @@ fn owner_options(service_users: &[(UserId, String)]) -> Vec<(String, String)> {
     options
 }
 
-fn create_form(choices: TokenFormOptions, reload: Callback<()>) -> AnyView {
+fn create_form(form_options: TokenFormOptions, reload: Callback<()>) -> AnyView {
     let max_role = Session::get().rights().map_or(Role::Viewer, |rights| rights.highest_role());
-    let TokenFormOptions { clusters, service_users } = choices;
+    let TokenFormOptions { clusters, service_users } = form_options;
     let checkboxes = clusters.iter().map(|(id, _)| (id.clone(), RwSignal::new(false))).collect();
     let input = TokenInput {
         name: RwSignal::new(String::new()),
@@ -84,7 +84,7 @@ fn create_form(choices: TokenFormOptions, reload: Callback<()>) -> AnyView {
         expiry_date: RwSignal::new(String::new()),
         destructive: RwSignal::new(false),
     };
-    let task = Task::new();
+    let task = RequestTask::new();
     let (new_token, open) = (RwSignal::new(None::<String>), RwSignal::new(false));
     let create = task.callback(move || async move {
         let created = rpc::tokens::create_token(input.to_request().map_err(AppError)?).await?;
@@ -106,13 +106,13 @@ fn create_form(choices: TokenFormOptions, reload: Callback<()>) -> AnyView {
         }
         is_open
     });
-    let owners = (!service_users.is_empty()).then(|| {
+    let owner_select = (!service_users.is_empty()).then(|| {
         view! { <Select label="Owner" name="token_owner" value=input.owner options=owner_options(&service_users) error=task.field_error("owner")/> }
             .into_any()
     });
     let fields = view! {
         <Field label="Name" name="token_name" value=input.name error=task.field_error("name") hint="The client that uses the token, such as ci"/>
-        {owners}
+        {owner_select}
         <Select label="Role" name="token_role" value=input.role options=role_options(max_role) error=task.field_error("role")/>
         {cluster_checkboxes(&clusters, input, task)}
         <Select label="Expires" name="token_ends" value=input.expiry options=expiry_options() error=task.field_error("expires")/>
@@ -150,7 +150,7 @@ fn expiry_details(input: TokenInput) -> Option<AnyView> {
     }
 }
 
-fn cluster_checkboxes(clusters: &[(ClusterId, String)], input: TokenInput, task: Task) -> Option<AnyView> {
+fn cluster_checkboxes(clusters: &[(ClusterId, String)], input: TokenInput, task: RequestTask) -> Option<AnyView> {
     if clusters.is_empty() {
         return None;
     }

@@ -3,11 +3,11 @@
 //! Saving writes every role shown, and the form is reloaded each time the dialog opens. `domain::access` defines what
 //! the roles mean.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
-use crate::components::forms::{Button, ButtonVariant, Select, close_button, prevent_default};
+use crate::components::forms::{Button, ButtonVariant, Select, close_dialog_button, prevent_default};
 use crate::components::layout::{Dialog, Toasts};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::auth::users::UserSummary;
@@ -30,7 +30,7 @@ pub(super) fn dialog(selected: RwSignal<Option<UserSummary>>, open: RwSignal<boo
 
 fn content(user: UserSummary, open: RwSignal<bool>, reload: Callback<()>) -> AnyView {
     let clusters = RwSignal::new(None::<Vec<(ClusterId, String)>>);
-    let load_task = Task::new();
+    let load_task = RequestTask::new();
     load_task.run(move || async move {
         let views = rpc::clusters::fleet().await?;
         let _ = clusters.try_set(Some(views.into_iter().map(|view| (view.id, view.name)).collect()));
@@ -72,7 +72,7 @@ fn options(user: &UserSummary) -> Vec<(String, String)> {
 }
 
 fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<bool>, reload: Callback<()>) -> AnyView {
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let lines: Vec<(ClusterId, String, RwSignal<String>)> = cluster_overrides(&user.clusters, clusters)
         .into_iter()
         .map(|(id, name, role)| (id, name, RwSignal::new(role.map_or(String::new(), |role| role.to_string()))))
@@ -107,7 +107,7 @@ fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<boo
             <ProblemBox problem=task.problem/>
             <div class="form-actions">
                 <Button label="Save roles" variant=ButtonVariant::Primary submit=true busy=task.busy disabled=no_clusters/>
-                {close_button("Cancel", open)}
+                {close_dialog_button("Cancel", open)}
             </div>
         </form>
     }

@@ -3,11 +3,11 @@
 //! Deletion and resets need confirmation. Admins cannot use this dialog to change their own account.
 
 use super::{InviteLink, role_options, show_invite_link};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Select};
 use crate::components::layout::{Toasts, dialog_open_signal};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::error::AppError;
 use crate::pages::auth::settings::sessions;
 use crate::rpc;
@@ -65,7 +65,7 @@ struct UserEditor {
     role: RwSignal<String>,
     disabled: bool,
     can_log_in: bool,
-    task: Task,
+    task: RequestTask,
     toasts: Toasts,
     invite_link: RwSignal<Option<InviteLink>>,
     reload: Callback<()>,
@@ -84,7 +84,7 @@ pub(super) fn content(
         role: RwSignal::new(user.role.to_string()),
         disabled: user.state == UserState::Disabled,
         can_log_in: user.kind.can_log_in(),
-        task: Task::new(),
+        task: RequestTask::new(),
         toasts: Toasts::get(),
         invite_link,
         reload,
@@ -180,12 +180,12 @@ impl UserEditor {
 /// The user's sessions, loaded when the dialog opens.
 fn sessions_section(id: StoredValue<UserId>) -> AnyView {
     let user_sessions = RwSignal::new(None::<Vec<SessionSummary>>);
-    let task = Task::new();
+    let task = RequestTask::new();
     let load_sessions = move || {
         task.load(user_sessions, move || rpc::users::sessions(id.get_value()));
     };
     load_sessions();
-    let end_task = Task::new();
+    let end_task = RequestTask::new();
     let end = Callback::new(move |session: SessionId| {
         end_task.run(move || async move {
             rpc::users::end_session(id.get_value(), Some(session)).await?;

@@ -6,8 +6,8 @@
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, dialog_footer, prevent_default};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::{Task, keyed};
-use crate::data::{Boxed, memo};
+use crate::components::{RequestTask, keyed};
+use crate::data::{BoxedView, memo};
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::auth::users::UserSummary;
@@ -40,7 +40,7 @@ struct StoredRules {
 
 fn content(user: UserSummary, open: RwSignal<bool>) -> AnyView {
     let stored = RwSignal::new(None::<StoredRules>);
-    let load_task = Task::new();
+    let load_task = RequestTask::new();
     let id = StoredValue::new(user.id.clone());
     load_task.run(move || async move {
         let rules = rpc::keys::key_rules(id.get_value()).await?;
@@ -173,8 +173,8 @@ struct KeyRulesForm {
     is_admin: bool,
     original_rules: StoredValue<Vec<KeyRule>>,
     clusters: StoredValue<Vec<(String, String)>>,
-    lines: RwSignal<Vec<RuleRow>>,
-    task: Task,
+    rule_rows: RwSignal<Vec<RuleRow>>,
+    task: RequestTask,
     toasts: Toasts,
     open: RwSignal<bool>,
 }
@@ -182,21 +182,23 @@ struct KeyRulesForm {
 impl KeyRulesForm {
     fn new(user: StoredValue<UserId>, is_admin: bool, stored: StoredRules, open: RwSignal<bool>) -> Self {
         let clusters = StoredValue::new(cluster_options(&stored));
-        let lines = (0..).zip(&stored.rules).map(|(id, rule)| RuleRow::new(id, RuleInput::from_rule(rule))).collect();
+        let rule_rows =
+            (0..).zip(&stored.rules).map(|(id, rule)| RuleRow::new(id, RuleInput::from_rule(rule))).collect();
         Self {
             user,
             is_admin,
             original_rules: StoredValue::new(stored.rules),
             clusters,
-            lines: RwSignal::new(lines),
-            task: Task::new(),
+            rule_rows: RwSignal::new(rule_rows),
+            task: RequestTask::new(),
             toasts: Toasts::get(),
             open,
         }
     }
 
     fn save(self) {
-        let input: Vec<RuleInput> = self.lines.with_untracked(|lines| lines.iter().map(|line| line.input()).collect());
+        let input: Vec<RuleInput> =
+            self.rule_rows.with_untracked(|rule_rows| rule_rows.iter().map(|rule_row| rule_row.input()).collect());
         let rules = match parse_rules(&input) {
             Ok(rules) => rules,
             Err(problem) => return self.task.problem.set(Some(problem)),
@@ -216,12 +218,14 @@ impl KeyRulesForm {
         let owner = Owner::current();
         let add = Callback::new(move |()| {
             let Some(owner) = &owner else { return };
-            let id = self.lines.with_untracked(|lines| lines.iter().map(|line| line.id + 1).max().unwrap_or_default());
-            let line = owner.with(|| RuleRow::new(id, RuleInput { read: true, ..RuleInput::default() }));
-            self.lines.update(|lines| lines.push(line));
+            let id = self
+                .rule_rows
+                .with_untracked(|rule_rows| rule_rows.iter().map(|rule_row| rule_row.id + 1).max().unwrap_or_default());
+            let rule_row = owner.with(|| RuleRow::new(id, RuleInput { read: true, ..RuleInput::default() }));
+            self.rule_rows.update(|rule_rows| rule_rows.push(rule_row));
         });
         let empty_note = move || {
-            let empty_note = self.lines.with(Vec::is_empty);
+            let empty_note = self.rule_rows.with(Vec::is_empty);
             empty_note
                 .then(|| view! { <p class="muted">"No rules. The user's role applies in all clusters."</p> }.boxed())
         };
@@ -230,7 +234,7 @@ impl KeyRulesForm {
         view! {
             <form class="form" on:submit=submit>
                 {move || empty_note()}
-                {keyed(move || self.lines.get(), |line| line.id.to_string(), move |line| self.line(*line))}
+                {keyed(move || self.rule_rows.get(), |rule_row| rule_row.id.to_string(), move |rule_row| self.rule_row(*rule_row))}
                 <div class="form-actions"><Button label="Add a rule" on_press=add/></div>
                 <p class="field-error" aria-live="polite">{move || rules_error.get()}</p>
                 {dialog_footer("Save rules", self.task, self.open)}
@@ -239,8 +243,9 @@ impl KeyRulesForm {
         .boxed()
     }
 
-    fn line(self, line: RuleRow) -> AnyView {
-        let index = memo(move || self.lines.with(|lines| lines.iter().position(|other| other.id == line.id)));
+    fn rule_row(self, rule_row: RuleRow) -> AnyView {
+        let index =
+            memo(move || self.rule_rows.with(|rule_rows| rule_rows.iter().position(|other| other.id == rule_row.id)));
         let error = move |part: &'static str| {
             Signal::derive(move || {
                 let field = format!("rules.{}.{part}", index.get()?);
@@ -250,25 +255,25 @@ impl KeyRulesForm {
         let remove = Callback::new(move |()| {
             // Clear the errors, because they refer to rows by position.
             self.task.problem.set(None);
-            self.lines.update(|lines| lines.retain(|other| other.id != line.id));
+            self.rule_rows.update(|rule_rows| rule_rows.retain(|other| other.id != rule_row.id));
         });
-        let name = move |part: &str| format!("rule-{}-{part}", line.id);
+        let name = move |part: &str| format!("rule-{}-{part}", rule_row.id);
         view! {
             <fieldset class="key-rule">
                 <legend>{move || index.get().map(|index| format!("Rule {}", index + 1))}</legend>
-                <Select label="Cluster" name=name("cluster") value=line.cluster options=self.clusters.get_value() error=error("cluster")/>
+                <Select label="Cluster" name=name("cluster") value=rule_row.cluster options=self.clusters.get_value() error=error("cluster")/>
                 <Field
                     label="Prefix"
                     name=name("prefix")
-                    value=line.prefix
+                    value=rule_row.prefix
                     mono=true
                     hint=PREFIX_HINT
                     error=error("prefix")
                 />
                 <div class="key-rule-rights">
-                    <CheckBox label="Read values" name=name("read") value=line.read/>
-                    <CheckBox label="Write" name=name("write") value=line.write/>
-                    <CheckBox label="Delete" name=name("delete") value=line.delete/>
+                    <CheckBox label="Read values" name=name("read") value=rule_row.read/>
+                    <CheckBox label="Write" name=name("write") value=rule_row.write/>
+                    <CheckBox label="Delete" name=name("delete") value=rule_row.delete/>
                     <Button label="Remove" variant=ButtonVariant::Bare on_press=remove/>
                 </div>
             </fieldset>

@@ -1,10 +1,10 @@
 //! The login policy panel: which users must use two-factor authentication.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, Select};
 use crate::components::layout::Toasts;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::auth::users::{LoginPolicy, TwoFactorRequirement};
@@ -20,7 +20,7 @@ pub(super) fn panel(policy: LoginPolicy) -> AnyView {
         TWO_FACTOR_OPTIONS.iter().find(|choice| choice.0 == required_for).map_or("", |choice| choice.1)
     };
     let value = RwSignal::new(value_of(policy.second_factor).to_owned());
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let save = task.callback(move || async move {
         let selected =
             value.with_untracked(|value| TWO_FACTOR_OPTIONS.iter().find(|choice| choice.1 == *value).map(|c| c.0));

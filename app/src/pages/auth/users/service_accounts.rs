@@ -2,7 +2,7 @@
 //! tokens are managed on the API tokens page.
 
 use super::{actions, role_text};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, empty_state, narrow_panel};
 use crate::components::forms::{Field, Select, form, submit_button};
 use crate::components::layout::Toasts;
@@ -65,7 +65,7 @@ pub(super) fn section(
 
 fn add_form(reload: Callback<()>) -> AnyView {
     let (name, role) = (RwSignal::new(String::new()), RwSignal::new(Role::Viewer.to_string()));
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let add = task.callback(move || async move {
         let selected_role: Role = role.get_untracked().parse().unwrap_or(Role::Viewer);
         rpc::users::add_service_user(name.get_untracked(), selected_role).await?;

@@ -17,11 +17,11 @@ const DELETES_HEIGHT: u64 = 36;
 pub(super) struct Axis {
     pub(super) start: Timestamp,
     /// The duration of a bar, in milliseconds.
-    pub(super) step: i64,
+    pub(super) bar_millis: i64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Counts {
+pub(super) struct WriteCounts {
     pub(super) puts: u64,
     pub(super) deletes: u64,
 }
@@ -29,20 +29,20 @@ pub(super) struct Counts {
 impl Axis {
     /// Returns the time axis that ends with the bar containing `now`.
     pub(super) fn new(now: Timestamp, minutes_per_bar: i64) -> Self {
-        let step = minutes_per_bar.max(1) * 60_000;
-        Self { start: Timestamp((now.0 / step + 1 - BAR_COUNT) * step), step }
+        let bar_millis = minutes_per_bar.max(1) * 60_000;
+        Self { start: Timestamp((now.0 / bar_millis + 1 - BAR_COUNT) * bar_millis), bar_millis }
     }
 
-    pub(super) fn time(self, bar: i64) -> Timestamp {
-        self.start.plus_millis(bar * self.step)
+    pub(super) fn bar_start_time(self, bar: i64) -> Timestamp {
+        self.start.plus_millis(bar * self.bar_millis)
     }
 
     pub(super) fn bar(self, at: Timestamp) -> i64 {
-        (at.0 - self.start.0).div_euclid(self.step)
+        (at.0 - self.start.0).div_euclid(self.bar_millis)
     }
 
-    pub(super) fn counts(self, activity: &[MinuteActivity]) -> Vec<Counts> {
-        let mut bars = vec![Counts::default(); BAR_COUNT as usize];
+    pub(super) fn counts(self, activity: &[MinuteActivity]) -> Vec<WriteCounts> {
+        let mut bars = vec![WriteCounts::default(); BAR_COUNT as usize];
         for minute in activity {
             if let Some(bar) = usize::try_from(self.bar(minute.at)).ok().and_then(|bar| bars.get_mut(bar)) {
                 bar.puts += minute.puts.0;
@@ -54,36 +54,38 @@ impl Axis {
 
     /// The SVG path of time spans in the band. A span that is shorter than one unit stays visible.
     pub(super) fn band_path(self, spans: impl Iterator<Item = (Timestamp, Timestamp)>) -> String {
-        let x = |at: Timestamp| ((at.0 - self.start.0) * BAR_WIDTH / self.step).clamp(0, BAR_COUNT * BAR_WIDTH);
+        let x = |at: Timestamp| ((at.0 - self.start.0) * BAR_WIDTH / self.bar_millis).clamp(0, BAR_COUNT * BAR_WIDTH);
         spans
             .filter(|(_, to)| *to >= self.start)
-            .map(|(from, to)| rectangle(x(from), RESTORE_BAND_TOP, (x(to) - x(from)).max(1), RESTORE_BAND_HEIGHT))
+            .map(|(from, to)| rectangle_path(x(from), RESTORE_BAND_TOP, (x(to) - x(from)).max(1), RESTORE_BAND_HEIGHT))
             .collect()
     }
 }
 
-fn rectangle(x: i64, y: i64, width: i64, height: i64) -> String {
+fn rectangle_path(x: i64, y: i64, width: i64, height: i64) -> String {
     format!("M{x} {y}h{width}v{height}h{}z", -width)
 }
 
-pub(super) fn peaks(bars: &[Counts]) -> Counts {
-    let peak =
-        |max: Counts, bar: &Counts| Counts { puts: max.puts.max(bar.puts), deletes: max.deletes.max(bar.deletes) };
-    bars.iter().fold(Counts::default(), peak)
+pub(super) fn peak_counts(bars: &[WriteCounts]) -> WriteCounts {
+    let peak = |max: WriteCounts, bar: &WriteCounts| WriteCounts {
+        puts: max.puts.max(bar.puts),
+        deletes: max.deletes.max(bar.deletes),
+    };
+    bars.iter().fold(WriteCounts::default(), peak)
 }
 
 /// The SVG paths of the puts and of the deletes. Each has its own scale, so that many puts cannot hide a few deletes.
-pub(super) fn bar_paths(bars: &[Counts]) -> (String, String) {
-    let (peak, mut puts, mut deletes) = (peaks(bars), String::new(), String::new());
+pub(super) fn bar_paths(bars: &[WriteCounts]) -> (String, String) {
+    let (peak, mut puts, mut deletes) = (peak_counts(bars), String::new(), String::new());
     for (index, bar) in (0_i64..).zip(bars) {
         let x = index * BAR_WIDTH + 1;
         if bar.puts > 0 {
             let height = (bar.puts * PUTS_HEIGHT / peak.puts).max(2) as i64;
-            puts.push_str(&rectangle(x, RESTORE_BAND_TOP - 1 - height, BAR_WIDTH - 2, height));
+            puts.push_str(&rectangle_path(x, RESTORE_BAND_TOP - 1 - height, BAR_WIDTH - 2, height));
         }
         if bar.deletes > 0 {
             let height = (bar.deletes * DELETES_HEIGHT / peak.deletes).max(2) as i64;
-            deletes.push_str(&rectangle(x, RESTORE_BAND_TOP + RESTORE_BAND_HEIGHT + 1, BAR_WIDTH - 2, height));
+            deletes.push_str(&rectangle_path(x, RESTORE_BAND_TOP + RESTORE_BAND_HEIGHT + 1, BAR_WIDTH - 2, height));
         }
     }
     (puts, deletes)
@@ -140,9 +142,9 @@ mod tests {
     #[test]
     fn sums_minutes_into_bars_and_ignores_earlier_minutes() {
         let axis = Axis::new(at(719), 6);
-        assert_eq!((axis.start, axis.time(BAR_COUNT)), (at(360), at(720)));
+        assert_eq!((axis.start, axis.bar_start_time(BAR_COUNT)), (at(360), at(720)));
         let bars = axis.counts(&[minute(1, 359, (2, 5)), minute(1, 714, (6, 9)), minute(1, 719, (10, 13))]);
-        assert_eq!((bars[0], bars[59]), (Counts::default(), Counts { puts: 6, deletes: 2 }));
+        assert_eq!((bars[0], bars[59]), (WriteCounts::default(), WriteCounts { puts: 6, deletes: 2 }));
         assert_eq!(bar_paths(&bars), ("M591 3h8v50h-8z".to_owned(), "M591 61h8v36h-8z".to_owned()));
         assert_eq!(axis.band_path([(at(0), at(300)), (at(330), at(366))].into_iter()), "M0 54h10v6h-10z");
     }

@@ -1,10 +1,10 @@
 //! The dialog that builds a snapshot of a revision or time, and then links to that snapshot.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Note, Tone};
-use crate::components::forms::{ButtonVariant, Field, close_button, form, link_button, submit_button};
+use crate::components::forms::{ButtonVariant, Field, close_dialog_button, form, link_button, submit_button};
 use crate::components::layout::Dialog;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::error::AppError;
 use crate::pages::backups::list::SnapshotList;
 use crate::{routes, rpc};
@@ -22,8 +22,8 @@ pub(super) struct SnapshotBuilder {
     open: RwSignal<bool>,
     point: RwSignal<String>,
     timeline: RwSignal<Option<TimelineId>>,
-    built: RwSignal<Option<Snapshot>>,
-    task: Task,
+    built_snapshot: RwSignal<Option<Snapshot>>,
+    task: RequestTask,
 }
 
 impl SnapshotBuilder {
@@ -34,8 +34,8 @@ impl SnapshotBuilder {
             open: RwSignal::new(false),
             point: RwSignal::new(String::new()),
             timeline: RwSignal::new(None),
-            built: RwSignal::new(None),
-            task: Task::new(),
+            built_snapshot: RwSignal::new(None),
+            task: RequestTask::new(),
         }
     }
 
@@ -46,7 +46,7 @@ impl SnapshotBuilder {
     /// Builds the snapshot of the revision before `revision`.
     pub(super) fn build_before(self, revision: u64, timeline: Option<TimelineId>) {
         self.show(revision.saturating_sub(1).max(1).to_string(), timeline);
-        self.start();
+        self.start_build();
     }
 
     /// Opens the dialog. A build that is still running stays on screen.
@@ -54,13 +54,13 @@ impl SnapshotBuilder {
         if !self.task.busy.get_untracked() {
             self.point.set(point);
             self.timeline.set(timeline);
-            self.built.set(None);
+            self.built_snapshot.set(None);
             self.task.problem.set(None);
         }
         self.open.set(true);
     }
 
-    fn start(self) {
+    fn start_build(self) {
         let (cluster, point) = (self.cluster.get_value(), parse_point(&self.point.get_untracked()));
         let timeline = self.timeline.get_untracked();
         self.task.run(move || async move {
@@ -73,14 +73,14 @@ impl SnapshotBuilder {
             if is_listed == Some(false) {
                 self.list.upsert(snapshot.clone());
             }
-            let _ = self.built.try_set(Some(snapshot));
+            let _ = self.built_snapshot.try_set(Some(snapshot));
             Ok(())
         });
     }
 
     pub(super) fn dialog(self) -> AnyView {
-        let content = move || match self.built.get() {
-            Some(snapshot) => self.result(&snapshot),
+        let content = move || match self.built_snapshot.get() {
+            Some(snapshot) => self.result_view(&snapshot),
             None => self.point_form(),
         };
         view! { <Dialog open=self.open title="Point-in-time snapshot">{move || content()}</Dialog> }.into_any()
@@ -103,11 +103,11 @@ impl SnapshotBuilder {
             />
             <p class="muted" role="status">{move || progress()}</p>
         };
-        let buttons = view! { {submit_button("Build snapshot", task)} {close_button("Close", self.open)} };
-        form(task, Callback::new(move |()| self.start()), fields.into_any(), buttons.into_any())
+        let buttons = view! { {submit_button("Build snapshot", task)} {close_dialog_button("Close", self.open)} };
+        form(task, Callback::new(move |()| self.start_build()), fields.into_any(), buttons.into_any())
     }
 
-    fn result(self, snapshot: &Snapshot) -> AnyView {
+    fn result_view(self, snapshot: &Snapshot) -> AnyView {
         let title = match snapshot.revision {
             Some(revision) => format!("Built a snapshot of revision {revision}"),
             None => "Built a snapshot".to_owned(),
@@ -120,7 +120,7 @@ impl SnapshotBuilder {
                     <p><code class="backup-name">{name}</code></p>
                     <p>"You can open, download or restore it like any other snapshot."</p>
                 </Note>
-                <div class="form-actions">{link}{close_button("Close", self.open)}</div>
+                <div class="form-actions">{link}{close_dialog_button("Close", self.open)}</div>
             </div>
         }
         .boxed()

@@ -1,11 +1,11 @@
 //! The prefixes and keys that a range of revisions changed, with the actions that recover from those changes.
 
 use super::build::SnapshotBuilder;
-use super::{ContinuousBackupSignals, revision_span, values};
-use crate::components::Task;
+use super::{ContinuousBackupSignals, revision_range_text, values};
+use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, Row, RowAction, Tone, text_note};
 use crate::components::forms::{Button, ButtonVariant, Field, form, link_button};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::{format, kinds, rpc};
 use leptos::prelude::*;
 use quorate_domain::backups::continuous::{ChangeCount, ChangeRange, ChangeSummary};
@@ -46,10 +46,10 @@ pub(super) struct ChangeList {
     /// The timeline of the last selection in the chart.
     timeline: RwSignal<Option<TimelineId>>,
     notice: RwSignal<Option<&'static str>>,
-    requested: RwSignal<Option<ChangeRange>>,
-    listed: RwSignal<Option<(ChangeRange, ChangeSummary)>>,
-    compared: RwSignal<Option<(ChangeRange, Key)>>,
-    task: Task,
+    requested_range: RwSignal<Option<ChangeRange>>,
+    listed_changes: RwSignal<Option<(ChangeRange, ChangeSummary)>>,
+    compared_key: RwSignal<Option<(ChangeRange, Key)>>,
+    task: RequestTask,
 }
 
 impl ChangeList {
@@ -62,10 +62,10 @@ impl ChangeList {
             prefix: RwSignal::new(String::new()),
             timeline: RwSignal::new(None),
             notice: RwSignal::new(None),
-            requested: RwSignal::new(None),
-            listed: RwSignal::new(None),
-            compared: RwSignal::new(None),
-            task: Task::new(),
+            requested_range: RwSignal::new(None),
+            listed_changes: RwSignal::new(None),
+            compared_key: RwSignal::new(None),
+            task: RequestTask::new(),
         }
     }
 
@@ -87,8 +87,8 @@ impl ChangeList {
 
     fn clear(self) {
         self.notice.set(None);
-        self.requested.set(None);
-        self.listed.set(None);
+        self.requested_range.set(None);
+        self.listed_changes.set(None);
         self.task.problem.set(None);
     }
 
@@ -118,7 +118,7 @@ impl ChangeList {
     fn submit(self) {
         self.clear();
         match self.range() {
-            Ok(range) => self.requested.set(Some(range)),
+            Ok(range) => self.requested_range.set(Some(range)),
             Err(problem) => {
                 self.task.problem.set(Some(problem));
                 return;
@@ -127,10 +127,10 @@ impl ChangeList {
         let cluster = self.recording.cluster.get_value();
         self.task.run(move || async move {
             // A task runs one request at a time, so it continues with a range that was selected in the meantime.
-            while let Some(range) = self.requested.try_get_untracked().flatten() {
+            while let Some(range) = self.requested_range.try_get_untracked().flatten() {
                 let summary = rpc::continuous_backup::summarize_changes(cluster.clone(), range.clone()).await;
-                if self.requested.try_get_untracked().flatten().as_ref() == Some(&range) {
-                    let _ = self.listed.try_set(Some((range, summary?)));
+                if self.requested_range.try_get_untracked().flatten().as_ref() == Some(&range) {
+                    let _ = self.listed_changes.try_set(Some((range, summary?)));
                     break;
                 }
             }
@@ -150,26 +150,29 @@ impl ChangeList {
         let button = view! { <Button label="List changes" submit=true busy=task.busy/> };
         let range_form = form(task, Callback::new(move |()| self.submit()), fields.into_any(), button.into_any());
         let notice = move || self.notice.get().map(|text| text_note(Tone::Info, text));
-        let totals = move || self.listed.with(|listed| listed.as_ref().map(|(range, summary)| totals(range, summary)));
-        let results = move || self.listed.get().map(|(range, summary)| self.results(range, summary));
+        let totals_text = move || {
+            self.listed_changes
+                .with(|listed_changes| listed_changes.as_ref().map(|(range, summary)| totals_text(range, summary)))
+        };
+        let results_view = move || self.listed_changes.get().map(|(range, summary)| self.results_view(range, summary));
         view! {
             <section class="panel change-list" aria-label="Recorded changes">
                 <h2>"Recorded changes"</h2>
                 {range_form}
-                <div role="status">{move || notice()}<p class="change-totals">{move || totals()}</p></div>
-                {move || results()}
+                <div role="status">{move || notice()}<p class="change-totals">{move || totals_text()}</p></div>
+                {move || results_view()}
             </section>
-            {values::dialog(self.recording.cluster, self.compared)}
+            {values::dialog(self.recording.cluster, self.compared_key)}
         }
         .into_any()
     }
 
-    fn results(self, range: ChangeRange, summary: ChangeSummary) -> AnyView {
+    fn results_view(self, range: ChangeRange, summary: ChangeSummary) -> AnyView {
         if summary.keys.is_empty() {
             return ().into_any();
         }
         let (from, timeline) = (range.from_revision.0, range.timeline.clone());
-        let before = self.recording.can(Action::ManageSnapshots).then(|| {
+        let build_before_button = self.recording.can(Action::ManageSnapshots).then(|| {
             let on_press = Callback::new(move |()| self.builder.build_before(from, timeline.clone()));
             view! { <Button label="Before these changes" on_press=on_press/> }.into_any()
         });
@@ -182,7 +185,7 @@ impl ChangeList {
         let prefixes = (!summary.prefixes.is_empty())
             .then(|| self.table("Changed prefixes", &PREFIX_COLUMNS, SHOW_KEYS, range.clone(), summary.prefixes));
         let keys = self.table("Changed keys", &KEY_COLUMNS, COMPARE, range, summary.keys);
-        view! { <div class="form-actions">{before}{undo}</div> {prefixes} {keys} {omitted} }.into_any()
+        view! { <div class="form-actions">{build_before_button}{undo}</div> {prefixes} {keys} {omitted} }.into_any()
     }
 
     fn undo_link(self, range: &ChangeRange) -> Option<AnyView> {
@@ -222,7 +225,7 @@ impl ChangeList {
             if id == BUILD_SNAPSHOT_BEFORE_CHANGE.id {
                 self.builder.build_before(count.first_revision.0, range.timeline.clone());
             } else if id == COMPARE.id {
-                self.compared.set(Some((range.clone(), count.key.clone())));
+                self.compared_key.set(Some((range.clone(), count.key.clone())));
             } else {
                 self.from.set(range.from_revision.to_string());
                 self.to.set(range.to_revision.to_string());
@@ -251,13 +254,13 @@ fn count_row(count: &ChangeCount, actions: Vec<RowAction>) -> Row {
         Cell::Mono(count.key.to_string()),
         Cell::count(count.puts.0),
         Cell::count(count.deletes.0),
-        Cell::Text(revision_span(count.first_revision.0, count.last_revision.0)),
+        Cell::Text(revision_range_text(count.first_revision.0, count.last_revision.0)),
         Cell::Actions(actions),
     ];
     Row { key: count.key.to_string(), cells }
 }
 
-fn totals(range: &ChangeRange, summary: &ChangeSummary) -> String {
+fn totals_text(range: &ChangeRange, summary: &ChangeSummary) -> String {
     let prefix = range.prefix.as_ref().filter(|prefix| !prefix.is_empty());
     let (from, to) = (range.from_revision, range.to_revision);
     let revisions = if from == to { format!("Revision {to}") } else { format!("Revisions {from} to {to}") };

@@ -1,10 +1,10 @@
 //! The timeline of windows, gaps, puts and deletes. Selecting bars with the pointer or the keyboard lists their changes.
 
 use super::ContinuousBackupSignals;
-use super::bars::{self, Axis, BAR_COUNT, Counts, VIEW_BOX};
+use super::bars::{self, Axis, BAR_COUNT, VIEW_BOX, WriteCounts};
 use super::changes::ChangeList;
 use crate::components::forms::{Select, select_options};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::format;
 use leptos::ev::{KeyboardEvent, MouseEvent};
 use leptos::prelude::*;
@@ -19,7 +19,7 @@ struct Chart {
     recording: ContinuousBackupSignals,
     changes: Option<ChangeList>,
     axis: Memo<Axis>,
-    counts: Memo<Vec<Counts>>,
+    counts: Memo<Vec<WriteCounts>>,
     /// The times at which the selection starts (its anchor) and currently ends. Bar indexes would not work, because the
     /// bars shift as time passes.
     selection: RwSignal<Option<(Timestamp, Timestamp)>>,
@@ -42,7 +42,7 @@ pub(super) fn timeline(recording: ContinuousBackupSignals, changes: Option<Chang
         current
     });
     let legend = move || {
-        let (peak, minutes) = (counts.with(|counts| bars::peaks(counts)), minutes.get());
+        let (peak, minutes) = (counts.with(|counts| bars::peak_counts(counts)), minutes.get());
         let unit = if minutes == 1 { "minute".to_owned() } else { format!("{minutes} min") };
         vec![
             legend_item("activity-puts", format!("Puts per {unit} (peak {})", format::count(peak.puts))),
@@ -64,9 +64,9 @@ pub(super) fn timeline(recording: ContinuousBackupSignals, changes: Option<Chang
             {chart.plot()}
             <p class="activity-axis">
                 <span>{move || format::minute(axis.get().start)}</span>
-                <span>{move || format::minute(axis.get().time(BAR_COUNT))}</span>
+                <span>{move || format::minute(axis.get().bar_start_time(BAR_COUNT))}</span>
             </p>
-            <p class="activity-selection">{move || chart.selected().map(|bars| chart.describe(bars))}</p>
+            <p class="activity-selection">{move || chart.selected().map(|bars| chart.describe_bars(bars))}</p>
             <p class="field-hint" id="activity-hint">{hint}</p>
         </div>
     }
@@ -94,23 +94,23 @@ impl Chart {
         self.selection_bounds().map(|(anchor, end)| (anchor.min(end), anchor.max(end)))
     }
 
-    fn cursor(self) -> i64 {
+    fn cursor_bar(self) -> i64 {
         self.selection_bounds().map_or(BAR_COUNT - 1, |(_, end)| end)
     }
 
     fn select(self, bar: i64, extend: bool) {
-        let end = self.axis.get_untracked().time(bar.clamp(0, BAR_COUNT - 1));
+        let end = self.axis.get_untracked().bar_start_time(bar.clamp(0, BAR_COUNT - 1));
         let anchor = self.selection.get_untracked().filter(|_| extend).map_or(end, |(anchor, _)| anchor);
         self.selection.set(Some((anchor, end)));
     }
 
-    fn describe(self, (first, last): (i64, i64)) -> String {
+    fn describe_bars(self, (first, last): (i64, i64)) -> String {
         let axis = self.axis.get();
         let (puts, deletes) = self.counts.with(|counts| {
             let bars = counts.get(first as usize..=last as usize).unwrap_or_default();
             (bars.iter().map(|bar| bar.puts).sum::<u64>(), bars.iter().map(|bar| bar.deletes).sum::<u64>())
         });
-        let (from, to) = (format::minute(axis.time(first)), format::minute(axis.time(last + 1)));
+        let (from, to) = (format::minute(axis.bar_start_time(first)), format::minute(axis.bar_start_time(last + 1)));
         let (puts, deletes) = (format::plural_grouped(puts, "put"), format::plural_grouped(deletes, "delete"));
         format!("{from} to {to}: {puts}, {deletes}")
     }
@@ -118,23 +118,23 @@ impl Chart {
     fn list_changes(self) {
         let (Some(changes), Some((first, last))) = (self.changes, untrack(|| self.selected())) else { return };
         let (axis, status) = (self.axis.get_untracked(), self.recording.status.get_untracked());
-        let times = (axis.time(first), axis.time(last + 1));
+        let times = (axis.bar_start_time(first), axis.bar_start_time(last + 1));
         let ranges = self.recording.activity.with_untracked(|all| bars::change_ranges(all, &status.windows, times));
         changes.select(ranges);
     }
 
     fn on_key(self, event: &KeyboardEvent) {
-        let (cursor, extend) = (untrack(|| self.cursor()), event.shift_key());
+        let (cursor_bar, extend) = (untrack(|| self.cursor_bar()), event.shift_key());
         if extend && self.selection.with_untracked(Option::is_none) && event.key().starts_with("Arrow") {
-            self.select(cursor, false);
+            self.select(cursor_bar, false);
         }
         match event.key().as_str() {
-            "ArrowLeft" | "ArrowDown" => self.select(cursor - 1, extend),
-            "ArrowRight" | "ArrowUp" => self.select(cursor + 1, extend),
+            "ArrowLeft" | "ArrowDown" => self.select(cursor_bar - 1, extend),
+            "ArrowRight" | "ArrowUp" => self.select(cursor_bar + 1, extend),
             "Home" => self.select(0, extend),
             "End" => self.select(BAR_COUNT - 1, extend),
             "Enter" | " " => {
-                self.select(cursor, true);
+                self.select(cursor_bar, true);
                 self.list_changes();
             }
             _ => return,
@@ -150,7 +150,7 @@ impl Chart {
     }
 
     /// The pointer target of one bar, which also shows whether the bar is selected.
-    fn column(self, bar: i64) -> AnyView {
+    fn bar_pointer_target(self, bar: i64) -> AnyView {
         let is_selected = move || self.selected().is_some_and(|(first, last)| (first..=last).contains(&bar));
         let on_down = move |event: MouseEvent| {
             if event.button() == 0 {
@@ -163,7 +163,7 @@ impl Chart {
                 self.select(bar, true);
             }
         };
-        let title = move || self.describe((bar, bar));
+        let title = move || self.describe_bars((bar, bar));
         view! { <span class:activity-selected=is_selected title=title on:mousedown=on_down on:mouseenter=on_enter></span> }
             .boxed()
     }
@@ -174,7 +174,7 @@ impl Chart {
         let gaps = axis.band_path(windows.windows(2).map(|pair| (pair[0].to_time, pair[1].from_time)));
         let restorable = axis.band_path(windows.iter().map(|window| (window.from_time, window.to_time)));
         vec![
-            shape("activity-track", axis.band_path(std::iter::once((axis.start, axis.time(BAR_COUNT))))),
+            shape("activity-track", axis.band_path(std::iter::once((axis.start, axis.bar_start_time(BAR_COUNT))))),
             shape("activity-windows", restorable),
             shape("activity-gaps", gaps),
             shape("activity-puts", puts),
@@ -183,10 +183,10 @@ impl Chart {
     }
 
     fn plot(self) -> AnyView {
-        let columns: Vec<AnyView> = (0..BAR_COUNT).map(|bar| self.column(bar)).collect();
+        let columns: Vec<AnyView> = (0..BAR_COUNT).map(|bar| self.bar_pointer_target(bar)).collect();
         let last_bar = (BAR_COUNT - 1).to_string();
-        let value = move || self.cursor().to_string();
-        let value_text = move || self.describe(self.selected().unwrap_or((BAR_COUNT - 1, BAR_COUNT - 1)));
+        let value = move || self.cursor_bar().to_string();
+        let value_text = move || self.describe_bars(self.selected().unwrap_or((BAR_COUNT - 1, BAR_COUNT - 1)));
         let on_key = move |event: KeyboardEvent| self.on_key(&event);
         let end_drag = move |_: MouseEvent| self.end_drag();
         view! {

@@ -1,7 +1,7 @@
 //! The dialog that enables, changes and disables continuous backup.
 
 use super::ContinuousBackupSignals;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::{Button, CheckBox, Field, Select, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts};
 use crate::error::AppError;
@@ -26,7 +26,7 @@ pub(super) fn button(recording: ContinuousBackupSignals, vaults: RwSignal<Vec<Va
 }
 
 fn settings_form(recording: ContinuousBackupSignals, vaults: RwSignal<Vec<Vault>>, open: RwSignal<bool>) -> AnyView {
-    let (task, toasts, status) = (Task::new(), Toasts::get(), recording.status.get_untracked());
+    let (task, toasts, status) = (RequestTask::new(), Toasts::get(), recording.status.get_untracked());
     let options = vaults.with_untracked(|vaults| vault_options(vaults));
     let current = status.vault.map(|id| id.to_string()).or_else(|| options.first().map(|(id, _)| id.clone()));
     let (enabled, vault) = (RwSignal::new(true), RwSignal::new(current.unwrap_or_default()));

@@ -1,12 +1,12 @@
 //! The dialog that compares a key before and after a range of revisions.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::display::diff::diff_view;
-use crate::components::forms::{Button, close_button};
+use crate::components::forms::{Button, close_dialog_button};
 use crate::components::keys::key_difference::describe_diff;
 use crate::components::layout::{Dialog, dialog_open_signal};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -15,12 +15,12 @@ use quorate_domain::keys::Key;
 
 pub(super) fn dialog(cluster: StoredValue<ClusterId>, selected: RwSignal<Option<(ChangeRange, Key)>>) -> AnyView {
     let open = dialog_open_signal(selected);
-    let content = move || selected.get().map(|(range, key)| comparison(cluster.get_value(), range, key, open));
+    let content = move || selected.get().map(|(range, key)| comparison_view(cluster.get_value(), range, key, open));
     view! { <Dialog open=open title="Value comparison">{move || content()}</Dialog> }.into_any()
 }
 
-fn comparison(cluster: ClusterId, range: ChangeRange, key: Key, open: RwSignal<bool>) -> AnyView {
-    let (task, change) = (Task::new(), RwSignal::new(None::<RecordedChange>));
+fn comparison_view(cluster: ClusterId, range: ChangeRange, key: Key, open: RwSignal<bool>) -> AnyView {
+    let (task, change) = (RequestTask::new(), RwSignal::new(None::<RecordedChange>));
     let name = key.to_string();
     let revisions = format!("Revision {} compared with {}", range.from_revision.0.saturating_sub(1), range.to_revision);
     let request = StoredValue::new((cluster, range, key));
@@ -56,7 +56,7 @@ fn comparison(cluster: ClusterId, range: ChangeRange, key: Key, open: RwSignal<b
             <p class="muted" role="status">{revisions}{move || task.busy.get().then_some(". Loading…")}</p>
             <ProblemBox problem=task.problem/>
             {move || details()}
-            <div class="form-actions">{close_button("Close", open)}</div>
+            <div class="form-actions">{close_dialog_button("Close", open)}</div>
         </div>
     }
     .boxed()

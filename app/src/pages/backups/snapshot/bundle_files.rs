@@ -3,17 +3,17 @@
 //! The files may contain secrets, so they are loaded only on request, and each access is recorded in the audit log.
 //! They are rendered as plain text only.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::forms::Button;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::SnapshotId;
 use quorate_domain::backups::snapshots::{MemberFiles, SnapshotBundle};
 
 pub(super) fn panel(id: SnapshotId) -> AnyView {
-    let (task, bundle) = (Task::new(), RwSignal::new(None::<SnapshotBundle>));
+    let (task, bundle) = (RequestTask::new(), RwSignal::new(None::<SnapshotBundle>));
     let id = StoredValue::new(id);
     let show = Callback::new(move |()| task.load(bundle, move || rpc::snapshots::snapshot_bundle(id.get_value())));
     let content = move || match bundle.get() {

@@ -19,7 +19,7 @@ pub(super) fn progress_text(snapshot: &Snapshot) -> String {
     }
 }
 
-fn storage_location(vault: &Vault) -> String {
+fn storage_location_text(vault: &Vault) -> String {
     match &vault.location {
         VaultLocation::Local { directory } => format!("{}: {directory}", vault.name),
         VaultLocation::S3 { bucket, .. } => format!("{}: bucket {bucket}", vault.name),
@@ -31,7 +31,7 @@ fn facts(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<(&'static str, Cell)
         Some(id) => Cell::Link { href: routes::cluster(id), text: snapshot.cluster_name.clone() },
         None => Cell::text_or_dash(snapshot.cluster_name.clone()),
     };
-    let vault = vault.map_or(Cell::Empty, |vault| Cell::Text(storage_location(vault)));
+    let vault = vault.map_or(Cell::Empty, |vault| Cell::Text(storage_location_text(vault)));
     let encrypted = match (snapshot.encrypted, snapshot.locked) {
         (false, _) => "no: contains all secrets of the cluster",
         (true, false) => "yes, with age",
@@ -56,7 +56,7 @@ fn facts(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<(&'static str, Cell)
     ]
 }
 
-pub(super) fn details(snapshot: &Snapshot, vault: Option<&Vault>) -> AnyView {
+pub(super) fn details_view(snapshot: &Snapshot, vault: Option<&Vault>) -> AnyView {
     fact_list(facts(snapshot, vault))
 }
 
@@ -78,7 +78,7 @@ fn restore_warnings(snapshot: &Snapshot) -> impl Iterator<Item = String> {
 }
 
 /// Renders the snapshot's checksums, key count and warnings.
-pub(super) fn verification(snapshot: &Snapshot) -> AnyView {
+pub(super) fn verification_view(snapshot: &Snapshot) -> AnyView {
     let id = |text: &str| if text.is_empty() { Cell::Empty } else { Cell::Id(text.to_owned()) };
     let content = snapshot.content.as_ref();
     let facts = vec![

@@ -1,9 +1,9 @@
 //! The form for the thresholds at which a cluster's findings are raised, and for its metrics URL.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::{Button, ButtonVariant, Field, dialog_buttons, form};
 use crate::components::layout::Toasts;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -11,7 +11,7 @@ use quorate_domain::monitoring::findings::{ThresholdField, Thresholds};
 
 /// Renders the form inside the dialog that `open` controls.
 pub(super) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView {
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let inputs: Vec<_> = Thresholds::FIELDS.iter().map(|field| (*field, RwSignal::new(String::new()))).collect();
     let field = |(field, text): &(ThresholdField, RwSignal<String>)| {
         let (name, path) = (field.name, format!("thresholds.{}", field.name));

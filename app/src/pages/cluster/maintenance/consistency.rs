@@ -1,10 +1,10 @@
 //! The consistency check, with a link to repair a member whose data differs.
 
-use super::{has_alarm, start_button};
-use crate::components::Task;
+use super::{has_alarm, start_operation_button};
+use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone, badge, panel_head};
 use crate::components::forms::{Button, ButtonVariant};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::rpc;
 use leptos::prelude::*;
@@ -16,7 +16,7 @@ const COLUMNS: [Column; 3] = [Column::text("Member"), Column::text("Hash"), Colu
 
 pub(super) fn panel(view: ClusterSignal) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
-    let (report, task) = (RwSignal::new(None::<ConsistencyReport>), Task::new());
+    let (report, task) = (RwSignal::new(None::<ConsistencyReport>), RequestTask::new());
     let check = task.callback(move || async move {
         let _ = report.try_set(None);
         let _ = report.try_set(Some(rpc::maintenance::consistency_check(id.get_value()).await?));
@@ -27,7 +27,7 @@ pub(super) fn panel(view: ClusterSignal) -> AnyView {
             || report.with(|report| report.as_ref().is_some_and(|r| r.verdict == ConsistencyVerdict::Diverged))
     });
     let repair = move || {
-        let button = start_button(
+        let button = start_operation_button(
             &id.get_value(),
             OperationKind::RepairCorruption,
             ButtonVariant::Primary,

@@ -1,10 +1,10 @@
 //! The key prefixes with the largest size and the most writes.
 
 use super::has_alarm;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, panel_head};
 use crate::components::forms::Button;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -20,17 +20,18 @@ const MAX_AUTO_SCAN_BYTES: u64 = 64 << 20;
 
 pub(super) fn panel(view: &ClusterSignal) -> AnyView {
     let (id, automatic) = view.with_untracked(|v| (StoredValue::new(v.id.clone()), scans_automatically(v)));
-    let (usage, task) = (RwSignal::new(None::<KeyUsage>), Task::new());
+    let (usage, task) = (RwSignal::new(None::<KeyUsage>), RequestTask::new());
     let scan = Callback::new(move |()| task.load(usage, move || rpc::maintenance::get_key_usage(id.get_value())));
     Effect::new(move |_| {
         if automatic {
             scan.try_run(());
         }
     });
-    let table = move |caption: &'static str, top: fn(&KeyUsage) -> &[PrefixUsage]| {
+    let table = move |caption: &'static str, select_prefixes: fn(&KeyUsage) -> &[PrefixUsage]| {
         let rows = memo(move || {
             let id = id.get_value();
-            usage.with(|usage| usage.iter().flat_map(top).map(|prefix| row(&id, prefix)).collect::<Vec<_>>())
+            usage
+                .with(|usage| usage.iter().flat_map(select_prefixes).map(|prefix| row(&id, prefix)).collect::<Vec<_>>())
         });
         view! { <div><h3 class="panel-part">{caption}</h3><DataTable caption=caption columns=&COLUMNS rows=rows/></div> }
             .boxed()
@@ -49,7 +50,7 @@ pub(super) fn panel(view: &ClusterSignal) -> AnyView {
         <section class="panel" aria-label="Prefixes">
             {panel_head("Prefixes", view! { <Button label="Scan keys" busy=task.busy on_press=scan/> })}
             <ProblemBox problem=task.problem/>
-            <p class="muted" role="status">{move || usage.with(|usage| summary(usage.as_ref()))}</p>
+            <p class="muted" role="status">{move || usage.with(|usage| scan_summary(usage.as_ref()))}</p>
             {move || has_keys.get().then(&tables)}
         </section>
     }
@@ -61,7 +62,7 @@ fn scans_automatically(view: &ClusterView) -> bool {
     status.is_some_and(|status| status.db_size_in_use.0 <= MAX_AUTO_SCAN_BYTES) && !has_alarm(view, CORRUPT)
 }
 
-fn summary(usage: Option<&KeyUsage>) -> String {
+fn scan_summary(usage: Option<&KeyUsage>) -> String {
     let Some(usage) = usage else {
         return "A scan reads all keys and values from one member, for up to 30 seconds.".into();
     };

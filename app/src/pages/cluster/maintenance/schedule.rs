@@ -2,11 +2,11 @@
 
 use super::super::security::FetchedData;
 use super::parse_number;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Cell, ProblemBox, fact_list, panel_head};
-use crate::components::forms::{ConfirmDialog, Field, dialog_buttons, form, open_button};
+use crate::components::forms::{ConfirmDialog, Field, dialog_buttons, form, open_dialog_button};
 use crate::components::layout::{Dialog, Toasts};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::error::AppError;
 use crate::live::ClusterSignal;
 use crate::pages::backups::cron;
@@ -20,16 +20,16 @@ const MEBIBYTE: f64 = 1_048_576.0;
 
 type FetchedSchedule = FetchedData<Option<DefragSchedule>>;
 
-pub(super) fn panel(view: &ClusterSignal, operator: bool) -> AnyView {
+pub(super) fn panel(view: &ClusterSignal, can_run_guarded: bool) -> AnyView {
     let stored: FetchedSchedule =
         FetchedData::new(&view.with_untracked(|v| v.id.clone()), rpc::maintenance::get_defrag_schedule);
-    let exists = memo(move || stored.value.with(|value| value.as_ref().map(Option::is_some)));
-    let (editing, deleting, task) = (RwSignal::new(false), RwSignal::new(false), Task::new());
+    let has_schedule = memo(move || stored.value.with(|value| value.as_ref().map(Option::is_some)));
+    let (editing, deleting, task) = (RwSignal::new(false), RwSignal::new(false), RequestTask::new());
     let buttons = move || {
-        Some(if exists.get().filter(|_| operator)? {
-            view! { {open_button("Edit…", editing)}{open_button("Delete…", deleting)} }.into_any()
+        Some(if has_schedule.get().filter(|_| can_run_guarded)? {
+            view! { {open_dialog_button("Edit…", editing)}{open_dialog_button("Delete…", deleting)} }.into_any()
         } else {
-            open_button("Add schedule…", editing)
+            open_dialog_button("Add schedule…", editing)
         })
     };
     let delete = task.callback(move || async move {
@@ -40,7 +40,7 @@ pub(super) fn panel(view: &ClusterSignal, operator: bool) -> AnyView {
     let view = view.clone();
     let too_few_voters = memo(move || view.with(|v| v.tolerance.voters < 3));
     let warning = move || {
-        (too_few_voters.get() && exists.get() == Some(true)).then(|| {
+        (too_few_voters.get() && has_schedule.get() == Some(true)).then(|| {
             view! { <p class="muted">"Runs are skipped: with fewer than three voters, defragmentation is an outage."</p> }
                 .boxed()
         })
@@ -85,7 +85,7 @@ fn settings_form(stored: FetchedSchedule, open: RwSignal<bool>) -> AnyView {
     let current = stored.value.get_untracked().flatten().map(|schedule| schedule.settings).unwrap_or_default();
     let texts = [current.cron, current.time_zone, current.min_percent.to_string(), mebibytes_text(current.min_bytes)];
     let [cron, zone, percent, mebibytes] = texts.map(RwSignal::new);
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
         let settings = DefragSettings {
             cron: cron.get_untracked(),

@@ -1,11 +1,11 @@
 //! Each member's database size against the quota, and the operations that free space.
 
-use super::{has_alarm, parse_number, start_button};
-use crate::components::Task;
+use super::{has_alarm, parse_number, start_operation_button};
+use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, Icon, Row, RowAction, Tone};
-use crate::components::forms::{ButtonVariant, Field, dialog_buttons, form, open_button};
+use crate::components::forms::{ButtonVariant, Field, dialog_buttons, form, open_dialog_button};
 use crate::components::layout::Dialog;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::navigate::Navigator;
 use crate::{format, kinds};
@@ -25,26 +25,26 @@ const COLUMNS: [Column; 7] = [
     Column::actions(),
 ];
 
-pub(super) fn panel(view: ClusterSignal, operator: bool) -> AnyView {
+pub(super) fn panel(view: ClusterSignal, can_run_guarded: bool) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
     let out_of_space = {
         let view = view.clone();
         memo(move || view.with(|v| has_alarm(v, NOSPACE)))
     };
-    let rows = memo(move || view.with(|v| v.members.iter().map(|m| row(v, m, operator)).collect::<Vec<_>>()));
+    let rows = memo(move || view.with(|v| v.members.iter().map(|m| row(v, m, can_run_guarded)).collect::<Vec<_>>()));
     let navigator = Navigator::get();
     let defragment = Callback::new(move |(member, _): (String, &'static str)| {
         navigator.go(kinds::path(&id.get_value(), OperationKind::Defragment, member.parse().ok()));
     });
     let compacting = RwSignal::new(false);
-    let compact = operator.then(|| open_button("Compact…", compacting));
+    let compact = can_run_guarded.then(|| open_dialog_button("Compact…", compacting));
     view! {
         <section class="panel" aria-label="Database size">
             <div class="panel-head">
                 <h2>"Database size"</h2>
                 <div class="page-actions">
                     {compact}
-                    {start_button(&id.get_value(), OperationKind::Defragment, ButtonVariant::Plain, "Defragment all…")}
+                    {start_operation_button(&id.get_value(), OperationKind::Defragment, ButtonVariant::Plain, "Defragment all…")}
                 </div>
             </div>
             <div role="status">{move || out_of_space.get().then(|| no_space_note(&id.get_value()))}</div>
@@ -65,8 +65,8 @@ fn no_space_note(id: &ClusterId) -> AnyView {
                 <p class="note-title">"NOSPACE alarm: the cluster accepts only reads and deletes"</p>
                 <p>"Reclaiming space compacts the history, defragments each member and disarms the alarm."</p>
                 <div class="form-actions">
-                    {start_button(id, OperationKind::ReclaimSpace, ButtonVariant::Primary, "Reclaim space…")}
-                    {start_button(id, OperationKind::EditSettings, ButtonVariant::Plain, "Raise quota…")}
+                    {start_operation_button(id, OperationKind::ReclaimSpace, ButtonVariant::Primary, "Reclaim space…")}
+                    {start_operation_button(id, OperationKind::EditSettings, ButtonVariant::Plain, "Raise quota…")}
                 </div>
             </div>
         </div>
@@ -74,7 +74,7 @@ fn no_space_note(id: &ClusterId) -> AnyView {
     .boxed()
 }
 
-fn row(view: &ClusterView, member: &MemberView, operator: bool) -> Row {
+fn row(view: &ClusterView, member: &MemberView, can_run_guarded: bool) -> Row {
     let name = member.name.clone();
     let name = if view.leader == Some(member.id) { Cell::Leader(name) } else { Cell::Text(name) };
     let (tone, text) = match [CORRUPT, NOSPACE].into_iter().find(|alarm| member.has_alarm(alarm)) {
@@ -95,18 +95,19 @@ fn row(view: &ClusterView, member: &MemberView, operator: bool) -> Row {
             }
             None => Cell::Number { value: size, text: format!("{} / unknown", format::bytes(size)) },
         };
-        let share = Cell::Number { value: percent.into(), text: format!("{percent}%") };
-        cells.extend([quota_usage, Cell::bytes(in_use), Cell::bytes(size.saturating_sub(in_use)), share]);
+        let fragmentation_cell = Cell::Number { value: percent.into(), text: format!("{percent}%") };
+        cells.extend([quota_usage, Cell::bytes(in_use), Cell::bytes(size.saturating_sub(in_use)), fragmentation_cell]);
     }
     cells.resize(COLUMNS.len() - 1, Cell::Empty);
-    let possible = operator && member.is_healthy() && member.role != MemberRole::Learner;
-    let action = possible.then_some(RowAction { id: "defragment", label: "Defragment…" });
+    let can_defragment = can_run_guarded && member.is_healthy() && member.role != MemberRole::Learner;
+    let action = can_defragment.then_some(RowAction { id: "defragment", label: "Defragment…" });
     cells.push(Cell::Actions(action.into_iter().collect()));
     Row { key: member.id.to_string(), cells }
 }
 
 fn compact_form(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView {
-    let (keep, task, navigator) = (RwSignal::new(DEFAULT_KEEP_REVISIONS.to_string()), Task::new(), Navigator::get());
+    let (keep, task, navigator) =
+        (RwSignal::new(DEFAULT_KEEP_REVISIONS.to_string()), RequestTask::new(), Navigator::get());
     let submit = Callback::new(move |()| match parse_number(keep, "keep") {
         Ok(keep) => navigator.go(format!("/clusters/{}/change/compact/{keep}", id.get_value())),
         Err(error) => task.problem.set(Some(error.0)),

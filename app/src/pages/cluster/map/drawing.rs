@@ -66,8 +66,8 @@ impl Drawing {
                 };
                 // With four members, the two diagonal links cross at their midpoints, so move their labels off centre.
                 let percent = if count == 4 && j == i + 2 { 35 } else { 50 };
-                let between = |a: i32, b: i32| a + (b - a) * percent / 100;
-                let label_at = (between(from.at.0, to.at.0), between(from.at.1, to.at.1));
+                let interpolate = |a: i32, b: i32| a + (b - a) * percent / 100;
+                let label_at = (interpolate(from.at.0, to.at.0), interpolate(from.at.1, to.at.1));
                 edges.push(Edge {
                     ends: [from.at, to.at],
                     title: format!("{} – {}", from.name, to.name),
@@ -83,8 +83,8 @@ impl Drawing {
 
     /// The SVG `viewBox`. Its width is constant, so that text has the same size in every cluster.
     pub fn view_box(&self) -> String {
-        let rows = || self.nodes.iter().map(|node| node.at.1);
-        let (top, bottom) = (rows().min().unwrap_or(0), rows().max().unwrap_or(0));
+        let node_y_positions = || self.nodes.iter().map(|node| node.at.1);
+        let (top, bottom) = (node_y_positions().min().unwrap_or(0), node_y_positions().max().unwrap_or(0));
         let half_width = RADIUS_X as i32 + BOX_WIDTH / 2 + 2;
         format!("{} {} {} {}", -half_width, top - BOX_HEIGHT / 2 - 2, 2 * half_width, bottom - top + BOX_HEIGHT + 4)
     }

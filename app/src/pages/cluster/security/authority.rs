@@ -1,18 +1,18 @@
 //! The cluster's CA, automatic renewal, and uploaded member certificates from an external CA.
 
 use super::certificates::{date, status_cell};
-use super::{FetchedData, confirm_deletion};
+use super::{FetchedData, deletion_dialog};
 use crate::clock::Clock;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{
     Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, fact_list, panel_head, text_note,
 };
 use crate::components::forms::{
-    Button, ButtonVariant, CertificateField, CheckBox, Field, dialog_buttons, form, link_button, open_button,
+    Button, ButtonVariant, CertificateField, CheckBox, Field, dialog_buttons, form, link_button, open_dialog_button,
     passphrase_field,
 };
 use crate::components::layout::{Dialog, Toasts};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::session::SecretInput;
 use crate::{kinds, rpc};
@@ -37,27 +37,27 @@ pub(super) fn panel(
     pki: FetchedData<ClusterPki>,
     on_import: Callback<()>,
     warning_days: Memo<u32>,
-    admin: bool,
+    is_admin: bool,
 ) -> AnyView {
     let tls = memo(move || view.with(|v| v.scheme == Scheme::Https));
     let (importing, uploading) = (RwSignal::new(false), RwSignal::new(false));
     let rotate = kinds::path(&pki.cluster.get_value(), OperationKind::RotateCa, None);
-    let actions = admin.then(|| {
+    let actions = is_admin.then(|| {
         view! {
-            {open_button("Import CA…", importing)}
-            {open_button("Upload member certificate…", uploading)}
+            {open_dialog_button("Import CA…", importing)}
+            {open_dialog_button("Upload member certificate…", uploading)}
             {move || tls.get().then(|| link_button(ButtonVariant::Plain, rotate.clone(), "Rotate CA…"))}
         }
         .boxed()
     });
-    let summary = move || pki.value.with(|stored| stored.as_ref().map(|stored| summary(stored, tls.get())));
+    let ca_summary = move || pki.value.with(|stored| stored.as_ref().map(|stored| ca_summary(stored, tls.get())));
     view! {
         <section class="panel" aria-label="Certificate authority">
             {panel_head("Certificate authority", actions)}
             <ProblemBox problem=pki.task.problem/>
-            {move || summary()}
-            {admin.then(|| renewal_switch(pki))}
-            {uploaded_certificates(pki, warning_days, admin)}
+            {move || ca_summary()}
+            {is_admin.then(|| auto_renewal_toggle(pki))}
+            {uploaded_certificates_table(pki, warning_days, is_admin)}
         </section>
         <Dialog open=importing title="Import a CA">{import_form(pki, importing, on_import)}</Dialog>
         <Dialog open=uploading title="Upload a member certificate">{upload_form(pki, uploading)}</Dialog>
@@ -65,7 +65,7 @@ pub(super) fn panel(
     .boxed()
 }
 
-fn summary(pki: &ClusterPki, tls: bool) -> AnyView {
+fn ca_summary(pki: &ClusterPki, tls: bool) -> AnyView {
     let describe = |ca: &CertificateInfo| Cell::Text(format!("{}, until {}", ca.subject, date(ca.not_after)));
     let mut facts = Vec::new();
     if let Some(ca) = &pki.current {
@@ -78,7 +78,7 @@ fn summary(pki: &ClusterPki, tls: bool) -> AnyView {
         facts.push(("Automatic renewal", Cell::Text(if pki.auto_renew { "On" } else { "Off" }.into())));
     }
     facts.extend(pki.next.as_ref().map(|ca| ("Next CA", describe(ca))));
-    let missing = pki.current.is_none().then_some(if tls {
+    let missing_ca_hint = pki.current.is_none().then_some(if tls {
         "The console does not have the key of this cluster's CA, so it cannot issue or renew certificates. Import the CA, \
          upload a certificate for each member, or rotate to a new CA."
     } else {
@@ -87,14 +87,14 @@ fn summary(pki: &ClusterPki, tls: bool) -> AnyView {
     let warnings: Vec<AnyView> = pki.warnings.iter().map(|text| text_note(Tone::Risk, text.clone())).collect();
     view! {
         {warnings}
-        {missing.map(|text| view! { <p class="muted">{text}</p> }.boxed())}
+        {missing_ca_hint.map(|text| view! { <p class="muted">{text}</p> }.boxed())}
         {(!facts.is_empty()).then(|| fact_list(facts))}
     }
     .boxed()
 }
 
-fn renewal_switch(pki: FetchedData<ClusterPki>) -> AnyView {
-    let task = Task::new();
+fn auto_renewal_toggle(pki: FetchedData<ClusterPki>) -> AnyView {
+    let task = RequestTask::new();
     let state = memo(move || pki.value.with(|p| p.as_ref().filter(|p| p.current.is_some()).map(|p| p.auto_renew)));
     let (shown, is_enabled) = (memo(move || state.get().is_some()), move || state.get() == Some(true));
     let switch = Callback::new(move |()| {
@@ -112,11 +112,11 @@ fn renewal_switch(pki: FetchedData<ClusterPki>) -> AnyView {
     .boxed()
 }
 
-fn uploaded_certificates(pki: FetchedData<ClusterPki>, warning_days: Memo<u32>, admin: bool) -> AnyView {
+fn uploaded_certificates_table(pki: FetchedData<ClusterPki>, warning_days: Memo<u32>, is_admin: bool) -> AnyView {
     let (clock, deleting) = (Clock::get(), RwSignal::new(None));
     let rows = memo(move || {
         let (days, now) = (warning_days.get(), clock.now());
-        pki.value.with(|p| p.as_ref().map(|p| uploaded_certificate_rows(p, days, now, admin)).unwrap_or_default())
+        pki.value.with(|p| p.as_ref().map(|p| uploaded_certificate_rows(p, days, now, is_admin)).unwrap_or_default())
     });
     let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));
     let on_delete = Callback::new(move |(member, _): (String, &'static str)| deleting.set(Some(member)));
@@ -133,13 +133,13 @@ fn uploaded_certificates(pki: FetchedData<ClusterPki>, warning_days: Memo<u32>, 
         .boxed()
     };
     view! {
-        {confirm_deletion(deleting, "the certificate of", "The console forgets it and its key. The files on the member's host stay.", delete)}
+        {deletion_dialog(deleting, "the certificate of", "The console forgets it and its key. The files on the member's host stay.", delete)}
         {move || has_rows.get().then(&table)}
     }
     .boxed()
 }
 
-fn uploaded_certificate_rows(pki: &ClusterPki, days: u32, now: Timestamp, admin: bool) -> Vec<Row> {
+fn uploaded_certificate_rows(pki: &ClusterPki, days: u32, now: Timestamp, is_admin: bool) -> Vec<Row> {
     let row = |(member, certificate): (&String, &CertificateInfo)| Row {
         key: member.clone(),
         cells: vec![
@@ -147,7 +147,7 @@ fn uploaded_certificate_rows(pki: &ClusterPki, days: u32, now: Timestamp, admin:
             status_cell(Some(certificate), days, now),
             Cell::Text(date(certificate.not_after)),
             Cell::text_or_dash(certificate.names.join(", ")),
-            Cell::Actions(admin.then_some(RowAction { id: "delete", label: "Delete…" }).into_iter().collect()),
+            Cell::Actions(is_admin.then_some(RowAction { id: "delete", label: "Delete…" }).into_iter().collect()),
         ],
     };
     pki.supplied.iter().map(row).collect()
@@ -155,8 +155,8 @@ fn uploaded_certificate_rows(pki: &ClusterPki, days: u32, now: Timestamp, admin:
 
 fn import_form(pki: FetchedData<ClusterPki>, open: RwSignal<bool>, on_import: Callback<()>) -> AnyView {
     let [certificate, key, passphrase] = [(); 3].map(|()| RwSignal::new(String::new()));
-    let rotation = RwSignal::new(false);
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let for_next_rotation = RwSignal::new(false);
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
         let (id, key) = (pki.cluster.get_value(), SecretInput::new(key.get_untracked()));
         let stored = rpc::security::import_cluster_ca(
@@ -164,7 +164,7 @@ fn import_form(pki: FetchedData<ClusterPki>, open: RwSignal<bool>, on_import: Ca
             certificate.get_untracked(),
             key,
             SecretInput::new(passphrase.get_untracked()),
-            rotation.get_untracked(),
+            for_next_rotation.get_untracked(),
         )
         .await?;
         let _ = (pki.value.try_set(Some(stored)), open.try_set(false), on_import.try_run(()));
@@ -176,14 +176,14 @@ fn import_form(pki: FetchedData<ClusterPki>, open: RwSignal<bool>, on_import: Ca
         <CertificateField label="CA certificate" name="ca_certificate" value=certificate error=task.field_error("certificate") hint="PEM, DER or PKCS#12. For an intermediate CA, append its chain."/>
         <CertificateField label="Private key" name="ca_key" value=key error=task.field_error("key") hint=KEY_HINT/>
         {passphrase_field("ca_passphrase", passphrase, task)}
-        <CheckBox label="Use it for the next CA rotation" name="ca_rotation" value=rotation/>
+        <CheckBox label="Use it for the next CA rotation" name="ca_rotation" value=for_next_rotation/>
     };
     form(task, submit, fields.into_any(), dialog_buttons("Import", task, open))
 }
 
 fn upload_form(pki: FetchedData<ClusterPki>, open: RwSignal<bool>) -> AnyView {
     let [member, certificate, key, passphrase] = [(); 4].map(|()| RwSignal::new(String::new()));
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
         let (id, key) = (pki.cluster.get_value(), SecretInput::new(key.get_untracked()));
         let member = member.get_untracked().trim().to_owned();

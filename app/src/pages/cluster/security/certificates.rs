@@ -4,13 +4,13 @@ use super::FetchedData;
 use crate::clock::Clock;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone, text_note};
 use crate::components::forms::{Button, ButtonVariant, link_button};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::kinds;
 use crate::live::ClusterSignal;
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::{ClusterView, Scheme};
-use quorate_domain::monitoring::findings::{Inspection, Severity, expiring_certificates};
+use quorate_domain::monitoring::findings::{Inspection, Severity, certificate_expiry_finding};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::pki::{CertificateInfo, CertificateStatus, CertificateUse, Validity};
 
@@ -26,23 +26,23 @@ const COLUMNS: [Column; 6] = [
 
 pub(super) fn panel(
     view: ClusterSignal,
-    served: FetchedData<Vec<CertificateStatus>>,
+    served_certificates: FetchedData<Vec<CertificateStatus>>,
     warning_days: Memo<u32>,
-    admin: bool,
+    is_admin: bool,
 ) -> AnyView {
-    let id = served.cluster;
+    let id = served_certificates.cluster;
     let ports = memo(move || view.with(plain_http_ports));
     let link =
         move |kind, button_variant, label| link_button(button_variant, kinds::path(&id.get_value(), kind, None), label);
     let actions = move || {
-        let (clients, peers) = ports.get();
+        let (plain_clients, plain_peers) = ports.get();
         view! {
-            {(admin && !clients).then(|| link(OperationKind::RenewCertificates, ButtonVariant::Plain, "Renew certificates…"))}
-            {(admin && (clients || peers)).then(|| link(OperationKind::EnableTls, ButtonVariant::Primary, "Enable TLS…"))}
+            {(is_admin && !plain_clients).then(|| link(OperationKind::RenewCertificates, ButtonVariant::Plain, "Renew certificates…"))}
+            {(is_admin && (plain_clients || plain_peers)).then(|| link(OperationKind::EnableTls, ButtonVariant::Primary, "Enable TLS…"))}
         }
         .boxed()
     };
-    let unencrypted = move || match ports.get() {
+    let unencrypted_warning = move || match ports.get() {
         (false, false) => None,
         (true, true) => Some("TLS is not enabled. Traffic of clients and peers is not encrypted."),
         (true, false) => Some("The client ports do not use TLS. Traffic of clients is not encrypted."),
@@ -50,29 +50,31 @@ pub(super) fn panel(
     };
     let clock = Clock::get();
     let rows = memo(move || {
-        let (days, now) = (warning_days.get(), clock.now());
-        served.value.with(|certificates| {
+        let (threshold_days, now) = (warning_days.get(), clock.now());
+        served_certificates.value.with(|certificates| {
             let numbered = certificates.iter().flatten().enumerate();
-            numbered.map(|(index, status)| row(index, status, days, now)).collect::<Vec<_>>()
+            numbered.map(|(index, status)| row(index, status, threshold_days, now)).collect::<Vec<_>>()
         })
     });
     let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));
     let warning = memo(move || {
-        served.value.with(|certificates| expiry_warning(certificates.as_deref()?, warning_days.get(), clock.now()))
+        served_certificates
+            .value
+            .with(|certificates| expiry_warning(certificates.as_deref()?, warning_days.get(), clock.now()))
     });
     view! {
         <section class="panel" aria-label="Certificates">
             <div class="panel-head">
                 <h2>"Certificates"</h2>
                 <div class="page-actions">
-                    <Button label="Refresh" busy=served.task.busy on_press=served.reload/>
+                    <Button label="Refresh" busy=served_certificates.task.busy on_press=served_certificates.reload/>
                     {move || actions()}
                 </div>
             </div>
-            <ProblemBox problem=served.task.problem/>
-            {move || unencrypted().map(|text| text_note(Tone::Risk, text))}
+            <ProblemBox problem=served_certificates.task.problem/>
+            {move || unencrypted_warning().map(|text| text_note(Tone::Risk, text))}
             {move || warning.get().map(|(tone, text)| text_note(tone, text))}
-            <p class="muted" role="status">{move || served.task.busy.get().then_some("Reading certificates from the members…")}</p>
+            <p class="muted" role="status">{move || served_certificates.task.busy.get().then_some("Reading certificates from the members…")}</p>
             {move || has_rows.get().then(|| view! { <DataTable caption="Certificates" columns=&COLUMNS rows=rows/> }.boxed())}
         </section>
     }
@@ -85,11 +87,11 @@ fn plain_http_ports(view: &ClusterView) -> (bool, bool) {
     (view.scheme == Scheme::Http, peer_urls.any(|url| url.starts_with("http:")))
 }
 
-/// Returns a warning about the certificate that expires first, if it has expired or expires within `days`.
-fn expiry_warning(certificates: &[CertificateStatus], days: u32, now: Timestamp) -> Option<(Tone, String)> {
+/// Returns a warning about the certificate that expires first, if it has expired or expires within `threshold_days`.
+fn expiry_warning(certificates: &[CertificateStatus], threshold_days: u32, now: Timestamp) -> Option<(Tone, String)> {
     let mut inspection = Inspection::default();
     inspection.set_certificates(certificates);
-    let finding = expiring_certificates(&inspection, days, now)?;
+    let finding = certificate_expiry_finding(&inspection, threshold_days, now)?;
     Some((if finding.severity == Severity::Critical { Tone::Bad } else { Tone::Risk }, finding.evidence))
 }
 
@@ -98,11 +100,12 @@ pub(super) fn date(at: Timestamp) -> String {
     crate::format::date(at)
 }
 
-/// A certificate "expires soon" within the cluster's threshold of `days`, as in the finding.
-pub(super) fn status_cell(certificate: Option<&CertificateInfo>, days: u32, now: Timestamp) -> Cell {
-    let is_due = certificate.is_some_and(|info| info.not_after <= now.plus_millis(i64::from(days) * DAY_MILLIS));
+/// A certificate "expires soon" within the cluster's threshold of `threshold_days`, as in the finding.
+pub(super) fn status_cell(certificate: Option<&CertificateInfo>, threshold_days: u32, now: Timestamp) -> Cell {
+    let expires_soon =
+        certificate.is_some_and(|info| info.not_after <= now.plus_millis(i64::from(threshold_days) * DAY_MILLIS));
     let (tone, text) = match certificate.map(|info| info.validity(now)) {
-        Some(Validity::Valid | Validity::Expiring) if is_due => (Tone::Risk, "Expires soon"),
+        Some(Validity::Valid | Validity::Expiring) if expires_soon => (Tone::Risk, "Expires soon"),
         Some(Validity::Valid | Validity::Expiring) => (Tone::Ok, "Valid"),
         Some(Validity::Expired) => (Tone::Bad, "Expired"),
         Some(Validity::NotYetValid) => (Tone::Bad, "Not yet valid"),
@@ -111,8 +114,8 @@ pub(super) fn status_cell(certificate: Option<&CertificateInfo>, days: u32, now:
     Cell::badge(tone, text)
 }
 
-fn row(index: usize, status: &CertificateStatus, days: u32, now: Timestamp) -> Row {
-    let mut cells = vec![Cell::Text(status.label()), status_cell(status.certificate.as_ref(), days, now)];
+fn row(index: usize, status: &CertificateStatus, threshold_days: u32, now: Timestamp) -> Row {
+    let mut cells = vec![Cell::Text(status.label()), status_cell(status.certificate.as_ref(), threshold_days, now)];
     cells.extend(match &status.certificate {
         Some(CertificateInfo { not_after, subject, issuer, names, .. }) => [
             Cell::Text(date(*not_after)),

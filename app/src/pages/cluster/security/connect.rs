@@ -1,10 +1,10 @@
 //! The Connect panel: a client certificate and configuration for common clients.
 
 use super::certificates::date;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{CopyBox, Icon};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, form};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -16,24 +16,24 @@ const ETCDCTL: &str = "etcdctl";
 const PATRONI: &str = "Patroni";
 const KUBE_APISERVER: &str = "kube-apiserver";
 
-pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, admin: bool) -> AnyView {
+pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, is_admin: bool) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
     let [client, user, name, directory] =
         [ETCDCTL, "", "", "/etc/etcd-client"].map(|text| RwSignal::new(text.to_owned()));
-    let cluster = memo(move || view.with(|v| (v.scheme == Scheme::Https, endpoints(v))));
-    let tls = memo(move || cluster.with(|(tls, _)| *tls));
+    let tls_and_endpoints = memo(move || view.with(|v| (v.scheme == Scheme::Https, endpoints(v))));
+    let tls = memo(move || tls_and_endpoints.with(|(tls, _)| *tls));
     let has_ca = move || pki.with(|pki| pki.as_ref().is_some_and(|pki| pki.current.is_some() || pki.next.is_some()));
-    let can_issue = memo(move || admin && tls.get() && has_ca());
+    let can_issue = memo(move || is_admin && tls.get() && has_ca());
     // etcd's JSON gateway, which Patroni uses, refuses a certificate with a Common Name while authentication is
     // enabled.
     let user_in_certificate = memo(move || can_issue.get() && client.with(|client| client != PATRONI));
     let configuration = memo(move || {
-        let (user, directory, (_, endpoints)) = (user.get(), directory.get(), cluster.get());
+        let (user, directory, (_, endpoints)) = (user.get(), directory.get(), tls_and_endpoints.get());
         let login = (!user.trim().is_empty() && !user_in_certificate.get()).then(|| (user.trim(), "PASSWORD"));
         let connection = Connection { endpoints: &endpoints, directory: directory.trim(), login };
         match client.get().as_str() {
             PATRONI => connection.patroni(),
-            KUBE_APISERVER => connection.kube_apiserver(),
+            KUBE_APISERVER => connection.kube_apiserver_flags(),
             _ => connection.etcdctl(),
         }
     });
@@ -52,7 +52,7 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, admi
         (_, false) => "Run these commands in your shell. With an etcd user, replace PASSWORD.",
     };
 
-    let (task, issued) = (Task::new(), RwSignal::new(None));
+    let (task, issued) = (RequestTask::new(), RwSignal::new(None));
     let submit = Callback::new(move |()| {
         if !can_issue.get_untracked() {
             return;

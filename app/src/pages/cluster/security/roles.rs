@@ -1,12 +1,12 @@
 //! etcd's roles and their permissions.
 
 use super::users::{DELETE, EDIT, dialog_title, name_taken_error};
-use super::{FetchedData, confirm_deletion};
+use super::{FetchedData, deletion_dialog};
 use crate::components::display::{Cell, Column, DataTable, Row};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
-use crate::components::{Task, keyed};
-use crate::data::{Boxed, memo};
+use crate::components::{RequestTask, keyed};
+use crate::data::{BoxedView, memo};
 use crate::error::AppError;
 use crate::rpc;
 use leptos::prelude::*;
@@ -45,7 +45,7 @@ pub(super) fn panel(auth: FetchedData<EtcdAuth>) -> AnyView {
                 <Button label="Add role…" on_press=Callback::new(move |()| editing.set(Some(String::new())))/>
             </div>
             <Dialog open=open title=title>{role_form(auth, editing.get_untracked().unwrap_or_default(), open)}</Dialog>
-            {confirm_deletion(deleting, "role", "Its users lose its permissions immediately.", delete)}
+            {deletion_dialog(deleting, "role", "Its users lose its permissions immediately.", delete)}
             {move || table()}
         </section>
     }
@@ -65,19 +65,19 @@ fn row(role: &EtcdRole) -> Row {
 /// One permission in the form.
 #[derive(Clone)]
 struct PermissionDraft {
-    number: usize,
+    draft_id: usize,
     /// The original permission, if it covers all keys or a range created with etcdctl. Only its access type can be
     /// edited. An empty `prefix` therefore never grants access to all keys.
-    fixed: Option<EtcdPermission>,
+    fixed_range: Option<EtcdPermission>,
     prefix: RwSignal<String>,
     access: RwSignal<String>,
 }
 
 impl PermissionDraft {
-    fn new(number: usize, permission: Option<&EtcdPermission>) -> Self {
+    fn new(draft_id: usize, permission: Option<&EtcdPermission>) -> Self {
         Self {
-            number,
-            fixed: permission.filter(|p| p.range_end.is_some() || p.key.is_empty()).cloned(),
+            draft_id,
+            fixed_range: permission.filter(|p| p.range_end.is_some() || p.key.is_empty()).cloned(),
             prefix: RwSignal::new(permission.map(|p| p.key.to_string()).unwrap_or_default()),
             access: RwSignal::new(permission.map_or(EtcdAccess::ReadWrite, |p| p.access).as_str().to_owned()),
         }
@@ -86,8 +86,8 @@ impl PermissionDraft {
     fn permission(&self) -> Result<EtcdPermission, String> {
         let selected = self.access.get_untracked();
         let access = EtcdAccess::ALL.into_iter().find(|access| access.as_str() == selected).unwrap_or(EtcdAccess::Read);
-        match (self.fixed.clone(), self.prefix.get_untracked().parse::<Key>()) {
-            (Some(fixed), _) => Ok(EtcdPermission { access, ..fixed }),
+        match (self.fixed_range.clone(), self.prefix.get_untracked().parse::<Key>()) {
+            (Some(fixed_range), _) => Ok(EtcdPermission { access, ..fixed_range }),
             (None, Ok(key)) if key.is_empty() => Err("Enter a prefix, or remove the permission".into()),
             (None, Ok(key)) => Ok(EtcdPermission { key, range_end: None, access }),
             (None, Err(error)) => Err(format!("Invalid prefix: {error}")),
@@ -95,18 +95,18 @@ impl PermissionDraft {
     }
 
     fn view(&self, drafts: RwSignal<Vec<Self>>) -> AnyView {
-        let Self { number, prefix, access, .. } = *self;
-        let keys = match &self.fixed {
-            Some(fixed) => view! { <code>{fixed.keys()}</code> }.boxed(),
-            None => view! { <Field label="Prefix" name=format!("prefix_{number}") mono=true value=prefix placeholder="/service/"/> }.boxed(),
+        let Self { draft_id, prefix, access, .. } = *self;
+        let keys = match &self.fixed_range {
+            Some(fixed_range) => view! { <code>{fixed_range.keys()}</code> }.boxed(),
+            None => view! { <Field label="Prefix" name=format!("prefix_{draft_id}") mono=true value=prefix placeholder="/service/"/> }.boxed(),
         };
         let options: Vec<_> =
             EtcdAccess::ALL.map(|access| (access.as_str().to_owned(), access.as_str().to_owned())).into();
-        let remove = Callback::new(move |()| drafts.update(|drafts| drafts.retain(|draft| draft.number != number)));
+        let remove = Callback::new(move |()| drafts.update(|drafts| drafts.retain(|draft| draft.draft_id != draft_id)));
         view! {
             <div class="permission">
                 {keys}
-                <Select label="Access" name=format!("access_{number}") value=access options=options/>
+                <Select label="Access" name=format!("access_{draft_id}") value=access options=options/>
                 <Button label="Remove" variant=ButtonVariant::Bare on_press=remove/>
             </div>
         }
@@ -114,20 +114,21 @@ impl PermissionDraft {
     }
 }
 
-fn role_form(auth: FetchedData<EtcdAuth>, existing: String, open: RwSignal<bool>) -> AnyView {
-    let is_new = existing.is_empty();
-    let initial: Vec<PermissionDraft> = match auth.value.get_untracked().unwrap_or_default().role(&existing) {
+fn role_form(auth: FetchedData<EtcdAuth>, existing_name: String, open: RwSignal<bool>) -> AnyView {
+    let is_new = existing_name.is_empty();
+    let initial: Vec<PermissionDraft> = match auth.value.get_untracked().unwrap_or_default().role(&existing_name) {
         Some(role) => {
-            role.permissions.iter().enumerate().map(|(number, p)| PermissionDraft::new(number, Some(p))).collect()
+            role.permissions.iter().enumerate().map(|(draft_id, p)| PermissionDraft::new(draft_id, Some(p))).collect()
         }
         None => vec![PermissionDraft::new(0, None)],
     };
-    let (next, drafts, name) = (StoredValue::new(initial.len()), RwSignal::new(initial), RwSignal::new(existing));
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (next_draft_id, drafts, name) =
+        (StoredValue::new(initial.len()), RwSignal::new(initial), RwSignal::new(existing_name));
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let add = move |permission: Option<EtcdPermission>| {
         Callback::new(move |()| {
-            let draft = PermissionDraft::new(next.get_value(), permission.as_ref());
-            next.update_value(|next| *next += 1);
+            let draft = PermissionDraft::new(next_draft_id.get_value(), permission.as_ref());
+            next_draft_id.update_value(|next_draft_id| *next_draft_id += 1);
             drafts.update(|drafts| drafts.push(draft));
         })
     };
@@ -147,7 +148,7 @@ fn role_form(auth: FetchedData<EtcdAuth>, existing: String, open: RwSignal<bool>
     let error = task.field_error("permissions");
     let fields = view! {
         {is_new.then(|| view! { <Field label="Name" name="etcd_role" value=name error=task.field_error("name")/> }.boxed())}
-        {keyed(move || drafts.get(), |draft: &PermissionDraft| draft.number.to_string(), move |draft| draft.view(drafts))}
+        {keyed(move || drafts.get(), |draft: &PermissionDraft| draft.draft_id.to_string(), move |draft| draft.view(drafts))}
         <p class="field-error" aria-live="polite">{move || error.get()}</p>
         <div class="form-actions">
             <Button label="Add prefix" on_press=add(None)/>

@@ -1,11 +1,11 @@
 //! The panels that enable or disable etcd authentication and manage etcd users.
 
-use super::{FetchedData, confirm_deletion, roles};
-use crate::components::Task;
+use super::{FetchedData, deletion_dialog, roles};
+use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, dialog_buttons, form, link_button};
 use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::error::AppError;
 use crate::session::SecretInput;
 use crate::{routes, rpc};
@@ -21,7 +21,7 @@ pub(super) fn panels(id: &ClusterId) -> AnyView {
     let auth = FetchedData::new(id, rpc::security::etcd_users);
     let enabled = memo(move || auth.value.with(|auth| auth.as_ref().map(|auth| auth.enabled)));
     let loaded = memo(move || enabled.get().is_some());
-    let switch = move |enabled: bool| {
+    let toggle_link = move |enabled: bool| {
         let label = if enabled { "Disable authentication…" } else { "Enable authentication…" };
         link_button(ButtonVariant::Plain, routes::set_authentication(&auth.cluster.get_value(), !enabled), label)
     };
@@ -48,7 +48,7 @@ pub(super) fn panels(id: &ClusterId) -> AnyView {
                 <h2>"Authentication"</h2>
                 <div class="page-actions">
                     <Button label="Refresh" busy=auth.task.busy on_press=auth.reload/>
-                    {move || enabled.get().map(switch)}
+                    {move || enabled.get().map(toggle_link)}
                 </div>
             </div>
             <ProblemBox problem=auth.task.problem/>
@@ -87,7 +87,7 @@ fn users(auth: FetchedData<EtcdAuth>) -> AnyView {
                 <Button label="Add user…" on_press=Callback::new(move |()| editing.set(Some(String::new())))/>
             </div>
             <Dialog open=open title=title>{user_form(auth, editing.get_untracked().unwrap_or_default(), open)}</Dialog>
-            {confirm_deletion(deleting, "user", "Clients that authenticate as this user lose access immediately.", delete)}
+            {deletion_dialog(deleting, "user", "Clients that authenticate as this user lose access immediately.", delete)}
             {move || table()}
         </section>
     }
@@ -117,26 +117,26 @@ fn rows(auth: &EtcdAuth) -> Vec<Row> {
     auth.users.iter().map(row).collect()
 }
 
-fn user_form(auth: FetchedData<EtcdAuth>, existing: String, open: RwSignal<bool>) -> AnyView {
+fn user_form(auth: FetchedData<EtcdAuth>, existing_name: String, open: RwSignal<bool>) -> AnyView {
     let state = auth.value.get_untracked().unwrap_or_default();
-    let is_new = existing.is_empty();
-    let granted = state.user(&existing).map(|user| user.roles.clone()).unwrap_or_default();
-    let others = state.roles.iter().map(|role| role.name.as_str()).filter(|name| *name != ROOT);
+    let is_new = existing_name.is_empty();
+    let granted = state.user(&existing_name).map(|user| user.roles.clone()).unwrap_or_default();
+    let non_root_roles = state.roles.iter().map(|role| role.name.as_str()).filter(|name| *name != ROOT);
     let choice = |role: &str| (role.to_owned(), RwSignal::new(granted.iter().any(|name| name == role)));
-    let choices: Vec<(String, RwSignal<bool>)> = others.chain([ROOT]).map(choice).collect();
+    let choices: Vec<(String, RwSignal<bool>)> = non_root_roles.chain([ROOT]).map(choice).collect();
     let checkboxes = choices.iter().enumerate().map(|(index, (role, checked))| {
         view! { <CheckBox label=role.clone() name=format!("etcd_role_{index}") value=*checked/> }.boxed()
     });
     let checkboxes = checkboxes.collect_view();
     let hint = if is_new {
         "Leave empty if the user authenticates only with a client certificate."
-    } else if state.console_user.as_ref() == Some(&existing) {
+    } else if state.console_user.as_ref() == Some(&existing_name) {
         "Leave empty to keep it. The console stores a new password, but older snapshots still require the old one."
     } else {
         "Leave empty to keep it. Clients need a new password at once."
     };
-    let (name, password) = (RwSignal::new(existing), RwSignal::new(String::new()));
-    let (choices, task, toasts) = (StoredValue::new(choices), Task::new(), Toasts::get());
+    let (name, password) = (RwSignal::new(existing_name), RwSignal::new(String::new()));
+    let (choices, task, toasts) = (StoredValue::new(choices), RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
         let name = if is_new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
         if is_new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.user(&name).is_some())) {

@@ -5,8 +5,8 @@
 use crate::components::clusters::timeline::timeline_item;
 use crate::components::display::Tone;
 use crate::components::forms::{Button, ButtonVariant};
-use crate::components::{Task, keyed};
-use crate::data::Boxed;
+use crate::components::{RequestTask, keyed};
+use crate::data::BoxedView;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::HostId;
@@ -41,7 +41,7 @@ pub(super) fn merge(events: &mut Vec<HostEvent>, incoming: Vec<HostEvent>) {
 }
 
 pub(super) fn panel(id: HostId, events: RwSignal<Vec<HostEvent>>) -> AnyView {
-    let task = Task::new();
+    let task = RequestTask::new();
     let has_more = RwSignal::new(is_full_page(events.with_untracked(Vec::len)));
     let older = task.callback(move || async move {
         let before = events.with_untracked(|events| events.last().map(|event| event.mark.clone()));

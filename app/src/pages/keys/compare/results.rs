@@ -50,7 +50,7 @@ impl CompareResults {
         self.only_in_source + self.only_in_target + self.different
     }
 
-    pub(super) fn compared(&self) -> u64 {
+    pub(super) fn compared_count(&self) -> u64 {
         self.differences() + self.identical
     }
 
@@ -105,7 +105,7 @@ pub(super) fn query(
 }
 
 /// Formats the size and revision of the key on each side where it exists.
-pub(super) fn note(difference: &KeyDifference) -> String {
+pub(super) fn difference_note(difference: &KeyDifference) -> String {
     let sides = [("source", &difference.here), ("target", &difference.there)];
     let parts = sides.into_iter().filter_map(|(side, meta)| {
         let meta = meta.as_ref()?;
@@ -165,7 +165,7 @@ mod tests {
         );
         results.add_page(page(None));
         assert_eq!(
-            (results.list.len(), results.only_in_source, results.compared(), results.is_complete),
+            (results.list.len(), results.only_in_source, results.compared_count(), results.is_complete),
             (MAX_LISTED_DIFFERENCES, 6000, 6004, true)
         );
         let summary = results.summary().replace('\u{202f}', " ");
@@ -174,6 +174,6 @@ mod tests {
 
     #[test]
     fn difference_note_shows_the_value_size_and_revision() {
-        assert_eq!(note(&difference(DifferenceKind::OnlyHere)), "source 10 B, rev 5");
+        assert_eq!(difference_note(&difference(DifferenceKind::OnlyHere)), "source 10 B, rev 5");
     }
 }

@@ -2,7 +2,7 @@
 //! the query time is shown.
 
 use super::selected_key::SelectedKey;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone, badge, time};
 use crate::components::forms::Button;
 use crate::data::memo;
@@ -20,7 +20,7 @@ static COLUMNS: [Column; 5] = [
 
 pub(crate) fn tab(selected: SelectedKey) -> AnyView {
     let response = RwSignal::new(None::<ReplicationCheck>);
-    let task = Task::new();
+    let task = RequestTask::new();
     let refresh = Callback::new(move |()| {
         task.load(response, move || rpc::keys::read_from_members(selected.browser.cluster(), selected.name()))
     });

@@ -4,13 +4,13 @@
 //! deletion can be undone.
 
 use super::selected_key::{SelectedKey, conflict_error};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::ConfirmDialog;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::keys::{DeleteKey, EditOutcome};
 
-pub(crate) fn dialog(selected: SelectedKey, open: RwSignal<bool>, task: Task) -> AnyView {
+pub(crate) fn dialog(selected: SelectedKey, open: RwSignal<bool>, task: RequestTask) -> AnyView {
     let delete = Callback::new(move |()| {
         let delete = DeleteKey { key: selected.name(), expected_revision: selected.expected_revision() };
         task.run(move || async move {

@@ -5,10 +5,10 @@
 
 use super::history::restore;
 use super::selected_key::{KeyTab, SelectedKey, conflict_error};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{Note, ProblemBox, Tone};
 use crate::components::forms::{Button, ButtonVariant};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::format;
 use leptos::prelude::*;
 use quorate_domain::Action;
@@ -18,7 +18,7 @@ use quorate_domain::keys::EditOutcome;
 pub(crate) fn deleted_key_banner(selected: SelectedKey) -> AnyView {
     let last_viewed = selected.view.with_untracked(|view| view.as_ref().map(|view| view.meta.mod_revision));
     let can_write = selected.may(Action::WriteKeys);
-    let task = Task::new();
+    let task = RequestTask::new();
     let on_restore = Callback::new(move |()| {
         let Some(revision) = last_viewed else { return };
         task.run(move || async move {

@@ -65,7 +65,7 @@ impl ValueDraft {
     }
 
     /// The text with the value's own line endings.
-    pub(crate) fn stored_text(self) -> String {
+    pub(crate) fn text_with_line_endings(self) -> String {
         self.text.with(|text| self.line_ending.get().apply(text))
     }
 
@@ -91,12 +91,12 @@ impl ValueDraft {
     }
 
     pub(crate) fn to_request(self, key: Key, syntax: Syntax) -> Result<PutKey, Problem> {
-        let choice = lease_choice(&self.lease.get_untracked());
+        let choice = parse_lease_choice(&self.lease.get_untracked());
         let lease_id = match choice {
-            LeaseChoice::Set => Some(parse_lease(&self.lease_id.get_untracked())?),
+            LeaseChoice::Set => Some(parse_nonzero_lease_id(&self.lease_id.get_untracked())?),
             _ => None,
         };
-        let value = normalize_value(untrack(|| self.stored_text()), self.encoding);
+        let value = normalize_value(untrack(|| self.text_with_line_endings()), self.encoding);
         Ok(PutKey {
             key,
             expected_revision: self.expected_revision.get_untracked(),
@@ -126,7 +126,7 @@ pub(crate) fn parse_syntax(name: &str) -> Syntax {
     }
 }
 
-fn lease_choice(name: &str) -> LeaseChoice {
+fn parse_lease_choice(name: &str) -> LeaseChoice {
     match name {
         "drop" => LeaseChoice::Drop,
         "set" => LeaseChoice::Set,
@@ -135,7 +135,7 @@ fn lease_choice(name: &str) -> LeaseChoice {
 }
 
 /// Parses a lease ID. Rejects 0.
-pub(crate) fn parse_lease(text: &str) -> Result<LeaseId, Problem> {
+pub(crate) fn parse_nonzero_lease_id(text: &str) -> Result<LeaseId, Problem> {
     let invalid = || Problem::field("lease_id", "Enter a lease ID in hexadecimal or decimal, such as 694d77aa9e38260f");
     text.trim().parse::<LeaseId>().ok().filter(|lease| lease.0 != 0).ok_or_else(invalid)
 }
@@ -205,10 +205,14 @@ mod tests {
 
     #[test]
     fn parses_hex_lease_ids_and_rejects_zero() {
-        assert_eq!(parse_lease(" 694d "), Ok(LeaseId(0x694d)));
+        assert_eq!(parse_nonzero_lease_id(" 694d "), Ok(LeaseId(0x694d)));
         for invalid in ["", "0", "lease", "-1"] {
-            assert_eq!(parse_lease(invalid).expect_err("invalid lease ID").fields[0].field, "lease_id", "{invalid:?}");
+            assert_eq!(
+                parse_nonzero_lease_id(invalid).expect_err("invalid lease ID").fields[0].field,
+                "lease_id",
+                "{invalid:?}"
+            );
         }
-        assert_eq!((lease_choice("drop"), lease_choice("")), (LeaseChoice::Drop, LeaseChoice::Keep));
+        assert_eq!((parse_lease_choice("drop"), parse_lease_choice("")), (LeaseChoice::Drop, LeaseChoice::Keep));
     }
 }

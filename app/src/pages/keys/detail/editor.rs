@@ -7,10 +7,10 @@ use super::draft::{ValueDraft, size_text};
 use super::merge;
 use super::save::{save, save_anyway_button};
 use super::selected_key::SelectedKey;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, Field, Select, TextArea, prevent_default, select_options};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::format;
 use leptos::ev;
 use leptos::prelude::*;
@@ -18,7 +18,7 @@ use quorate_domain::keys::{Encoding, LineEnding, Syntax};
 
 pub(crate) fn editor(selected: SelectedKey) -> AnyView {
     let Some(draft) = selected.draft.get_untracked() else { return ().into_any() };
-    let task = Task::new();
+    let task = RequestTask::new();
     let current_conflict = memo(move || draft.conflict.get());
     view! {
         {move || match current_conflict.get() {
@@ -29,7 +29,7 @@ pub(crate) fn editor(selected: SelectedKey) -> AnyView {
     .into_any()
 }
 
-fn form(selected: SelectedKey, draft: ValueDraft, task: Task) -> AnyView {
+fn form(selected: SelectedKey, draft: ValueDraft, task: RequestTask) -> AnyView {
     let submit = prevent_default(move || save(selected, draft, task, draft.selected_syntax()));
     let keydown = move |event: ev::KeyboardEvent| {
         if (event.ctrl_key() || event.meta_key()) && event.key().eq_ignore_ascii_case("s") {
@@ -37,7 +37,7 @@ fn form(selected: SelectedKey, draft: ValueDraft, task: Task) -> AnyView {
             save(selected, draft, task, draft.selected_syntax());
         }
     };
-    let size = memo(move || size_text(&draft.stored_text(), draft.encoding));
+    let size = memo(move || size_text(&draft.text_with_line_endings(), draft.encoding));
     let value_error = task.field_error("value");
     let save_unvalidated = Callback::new(move |()| save(selected, draft, task, Syntax::Any));
     let save_anyway = move || save_anyway_button(draft, value_error, save_unvalidated);
@@ -71,7 +71,7 @@ fn form(selected: SelectedKey, draft: ValueDraft, task: Task) -> AnyView {
     .boxed()
 }
 
-fn lease_fields(lease: RwSignal<String>, id: RwSignal<String>, task: Task) -> AnyView {
+fn lease_fields(lease: RwSignal<String>, id: RwSignal<String>, task: RequestTask) -> AnyView {
     let choices =
         select_options(&[("keep", "Keep current"), ("drop", "None (never expires)"), ("set", "Attach another lease…")]);
     let needs_id = memo(move || lease.with(|lease| lease == "set"));

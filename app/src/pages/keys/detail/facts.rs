@@ -3,7 +3,7 @@
 use super::selected_key::SelectedKey;
 use crate::components::display::{Icon, Tone, badge, copy_text};
 use crate::components::layout::Toasts;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::format;
 use leptos::prelude::*;
 use quorate_domain::keys::{Key, KeyMeta, ValueFormat, ValueView};

@@ -5,13 +5,13 @@
 
 use super::selected_key::{SelectedKey, conflict_error};
 use super::value;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::diff::diff_view;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::keys::key_difference::describe_diff;
 use crate::components::layout::dialog_open_signal;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::error::AppError;
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -33,9 +33,9 @@ static COLUMNS: [Column; 5] = [
 pub(crate) fn tab(selected: SelectedKey) -> AnyView {
     let history = RwSignal::new(None::<HistoryPage>);
     // The long-timeout request has its own task, so that it does not block other history requests.
-    let (task, slow_task) = (Task::new(), Task::new());
+    let (task, long_timeout_task) = (RequestTask::new(), RequestTask::new());
     let load = move |before: Option<JsonU64>, long_timeout: bool| {
-        let task = if long_timeout { slow_task } else { task };
+        let task = if long_timeout { long_timeout_task } else { task };
         task.run(move || async move {
             let query = HistoryQuery {
                 key: selected.name(),
@@ -45,7 +45,7 @@ pub(crate) fn tab(selected: SelectedKey) -> AnyView {
                 long_timeout,
             };
             let page = rpc::keys::key_history(selected.browser.cluster(), query).await?;
-            if let Some(deleted) = ends_with_deletion(&page).filter(|_| before.is_none()) {
+            if let Some(deleted) = newest_change_is_deletion(&page).filter(|_| before.is_none()) {
                 update_is_missing(selected, deleted);
             }
             let _ = history.try_update(|loaded| match loaded {
@@ -60,12 +60,14 @@ pub(crate) fn tab(selected: SelectedKey) -> AnyView {
         selected.reveal.track();
         load(None, false);
     });
-    let (compared, revision_to_restore) = (RwSignal::new(None::<JsonU64>), RwSignal::new(None::<JsonU64>));
-    let restore = Task::new();
+    let (compared_revision, revision_to_restore) = (RwSignal::new(None::<JsonU64>), RwSignal::new(None::<JsonU64>));
+    let restore = RequestTask::new();
     let can_write = selected.may(Action::WriteKeys);
     let masked = memo(move || selected.view.with(|view| view.as_ref().is_some_and(|view| view.masked)));
     let current_revision = move || {
-        history.with_untracked(|page| page.as_ref().map_or_else(|| selected.expected_revision(), latest_revision))
+        history.with_untracked(|page| {
+            page.as_ref().map_or_else(|| selected.expected_revision(), expected_revision_for_restore)
+        })
     };
     let rows = memo(move || {
         history.with(|page| {
@@ -76,31 +78,31 @@ pub(crate) fn tab(selected: SelectedKey) -> AnyView {
         let revision = revision.parse().ok().map(JsonU64);
         match action {
             "restore" => revision_to_restore.set(revision),
-            _ => compared.set(revision),
+            _ => compared_revision.set(revision),
         }
     });
     let next_page = memo(move || history.with(|page| page.as_ref().and_then(|page| page.next)));
     let load_older = Callback::new(move |()| load(next_page.get_untracked(), false));
-    let timed_out_at = memo(move || history.with(|page| page.as_ref().and_then(|page| page.timed_out_before)));
-    let retry_with_long_timeout = Callback::new(move |()| load(timed_out_at.get_untracked(), true));
+    let timed_out_revision = memo(move || history.with(|page| page.as_ref().and_then(|page| page.timed_out_before)));
+    let retry_with_long_timeout = Callback::new(move |()| load(timed_out_revision.get_untracked(), true));
     let end_note = memo(move || history.with(|page| page.as_ref().and_then(history_end_message)));
     view! {
         <ProblemBox problem=task.problem/>
-        <ProblemBox problem=slow_task.problem/>
+        <ProblemBox problem=long_timeout_task.problem/>
         <ProblemBox problem=restore.problem/>
         {move || masked.get().then(|| value::masked_note(selected))}
         {restore_dialog(selected, current_revision, revision_to_restore, restore)}
-        {move || compared.get().map(|revision| compare_dialog(selected, revision, compared))}
+        {move || compared_revision.get().map(|revision| comparison_section(selected, revision, compared_revision))}
         <DataTable caption="History" columns=&COLUMNS rows=rows on_action=on_action/>
         <p class="muted">{move || end_note.get()}</p>
         {move || next_page.get().is_some().then(|| view! { <Button label="Older" variant=ButtonVariant::Bare busy=task.busy on_press=load_older/> })}
-        {move || timed_out_at.get().is_some().then(|| view! { <Button label="Load older history" busy=slow_task.busy on_press=retry_with_long_timeout/> })}
+        {move || timed_out_revision.get().is_some().then(|| view! { <Button label="Load older history" busy=long_timeout_task.busy on_press=retry_with_long_timeout/> })}
     }
     .into_any()
 }
 
 /// Whether the newest change is a deletion. `None` if the history is empty, which does not show whether the key exists.
-fn ends_with_deletion(page: &HistoryPage) -> Option<bool> {
+fn newest_change_is_deletion(page: &HistoryPage) -> Option<bool> {
     page.changes.first().map(|newest| newest.deleted)
 }
 
@@ -169,9 +171,9 @@ fn preview_cell(text: &str) -> Cell {
     if text.is_empty() { Cell::Empty } else { Cell::Mono(preview(text)) }
 }
 
-fn compare_dialog(selected: SelectedKey, revision: JsonU64, open: RwSignal<Option<JsonU64>>) -> AnyView {
+fn comparison_section(selected: SelectedKey, revision: JsonU64, open: RwSignal<Option<JsonU64>>) -> AnyView {
     let diff = RwSignal::new(None::<ValueDiff>);
-    let task = Task::new();
+    let task = RequestTask::new();
     task.run(move || async move {
         let query = DiffQuery { key: selected.name(), from: revision, to: None, reveal: selected.revealed() };
         let difference = rpc::keys::value_diff(selected.browser.cluster(), query).await?;
@@ -199,7 +201,7 @@ fn compare_dialog(selected: SelectedKey, revision: JsonU64, open: RwSignal<Optio
 }
 
 /// The mod revision that a restore must match, or 0 if the newest change is a deletion.
-fn latest_revision(page: &HistoryPage) -> JsonU64 {
+fn expected_revision_for_restore(page: &HistoryPage) -> JsonU64 {
     page.changes.first().filter(|change| !change.deleted).map_or(JsonU64(0), |change| change.revision)
 }
 
@@ -223,7 +225,7 @@ fn restore_dialog(
     selected: SelectedKey,
     current_revision: impl Fn() -> JsonU64 + Copy + Send + Sync + 'static,
     revision_to_restore: RwSignal<Option<JsonU64>>,
-    task: Task,
+    task: RequestTask,
 ) -> AnyView {
     let open = dialog_open_signal(revision_to_restore);
     let on_confirm = Callback::new(move |()| {
@@ -280,9 +282,9 @@ mod tests {
     fn restore_expects_the_revision_of_the_newest_row() {
         let (mut last, first) = (sample::key_change("/a", 9), sample::key_change("/a", 7));
         let page = |last| page(vec![last, first.clone()]);
-        assert_eq!(latest_revision(&page(last.clone())), JsonU64(9));
+        assert_eq!(expected_revision_for_restore(&page(last.clone())), JsonU64(9));
         last.deleted = true;
-        assert_eq!(latest_revision(&page(last)), JsonU64(0), "a deleted key is recreated");
+        assert_eq!(expected_revision_for_restore(&page(last)), JsonU64(0), "a deleted key is recreated");
     }
 
     #[test]
@@ -311,11 +313,11 @@ mod tests {
 
     #[test]
     fn empty_history_does_not_imply_deletion() {
-        assert_eq!(ends_with_deletion(&page(Vec::new())), None);
+        assert_eq!(newest_change_is_deletion(&page(Vec::new())), None);
         let mut change = sample::key_change("/a", 7);
-        assert_eq!(ends_with_deletion(&page(vec![change.clone()])), Some(false));
+        assert_eq!(newest_change_is_deletion(&page(vec![change.clone()])), Some(false));
         change.deleted = true;
-        assert_eq!(ends_with_deletion(&page(vec![change])), Some(true));
+        assert_eq!(newest_change_is_deletion(&page(vec![change])), Some(true));
     }
 
     #[test]

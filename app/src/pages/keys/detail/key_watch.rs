@@ -6,7 +6,7 @@ use super::selected_key::SelectedKey;
 use crate::components::display::{Icon, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field};
 use crate::components::keyed;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::format;
 use crate::live::{Live, StreamState, Subscription};
 use crate::pages::keys::browser::KeyBrowser;
@@ -25,7 +25,7 @@ const MAX_VISIBLE_ENTRIES: usize = 200;
 enum WatchEntry {
     Change(KeyChange),
     /// A gap in the changes, with its explanation.
-    Missed(String),
+    Gap(String),
 }
 
 /// The changes received so far.
@@ -47,7 +47,7 @@ impl WatchLog {
     /// Adds a batch of changes. Skips duplicates, which are sent again after a reconnect.
     fn append(&mut self, batch: KeyWatchEvents) {
         if !batch.missed.is_empty() {
-            self.push(WatchEntry::Missed(batch.missed));
+            self.push(WatchEntry::Gap(batch.missed));
         }
         for change in batch.changes {
             if change.revision > self.revision || !self.contains(&change) {
@@ -69,7 +69,7 @@ impl WatchLog {
     /// Records a gap after the event stream has reconnected.
     fn mark_reconnected(&mut self) {
         let message = format!("Watch interrupted after rev {}: changes may be missing", format::count(self.revision.0));
-        let gap = WatchEntry::Missed(message);
+        let gap = WatchEntry::Gap(message);
         // The stream may reconnect several times without new changes, for example for another watch. Record only one
         // gap.
         let already_recorded = self.entries.first().is_some_and(|(_, newest)| *newest == gap);
@@ -83,7 +83,7 @@ impl WatchLog {
 fn matches_filter(entry: &WatchEntry, text: &str) -> bool {
     let text = text.trim().to_lowercase();
     match entry {
-        WatchEntry::Missed(_) => true,
+        WatchEntry::Gap(_) => true,
         WatchEntry::Change(change) => {
             text.is_empty()
                 || [change.key.to_string(), change.text.clone()].iter().any(|t| t.to_lowercase().contains(&text))
@@ -157,7 +157,7 @@ fn watch_list(browser: KeyBrowser, prefix: Key, is_visible: Signal<bool>, recurs
     let watched = Subscription::Keys(cluster, prefix);
     Effect::new(move |_| {
         if is_visible.get() {
-            live.watch(watched.clone());
+            live.subscribe_to_topic(watched.clone());
         }
     });
     let text = RwSignal::new(String::new());
@@ -194,9 +194,9 @@ fn watch_list(browser: KeyBrowser, prefix: Key, is_visible: Signal<bool>, recurs
     .into_any()
 }
 
-fn status_text(link: StreamState, log: &WatchLog, received_while_paused: Option<u64>) -> String {
+fn status_text(stream_state: StreamState, log: &WatchLog, received_while_paused: Option<u64>) -> String {
     let number = |n: u64| format::plural(usize::try_from(n).unwrap_or(usize::MAX), "change");
-    match (received_while_paused, link) {
+    match (received_while_paused, stream_state) {
         (Some(0), _) => "Paused".to_owned(),
         (Some(n), _) => format!("Paused, {} since pausing", number(n)),
         (None, _) if !log.problem.is_empty() => format!("Watch interrupted: {}", log.problem),
@@ -211,7 +211,7 @@ fn status_text(link: StreamState, log: &WatchLog, received_while_paused: Option<
 /// Renders a change or a gap. If `link_browser` is set, a change shows its key as a button that selects the key.
 fn entry_view(entry: &WatchEntry, link_browser: Option<KeyBrowser>) -> AnyView {
     match entry {
-        WatchEntry::Missed(message) => {
+        WatchEntry::Gap(message) => {
             view! { <li class="watch-missed tone-risk">{Icon::Risk.view()}<span>{message.clone()}</span></li> }.boxed()
         }
         WatchEntry::Change(change) => change_view(change, link_browser),
@@ -274,7 +274,7 @@ mod tests {
             .iter()
             .map(|(_, entry)| match entry {
                 WatchEntry::Change(change) => change.revision.0,
-                WatchEntry::Missed(_) => 0,
+                WatchEntry::Gap(_) => 0,
             })
             .collect();
         assert_eq!(revisions, [7, 6, 5]);
@@ -291,7 +291,7 @@ mod tests {
         let mut log = WatchLog::default();
         log.append(batch(&[5], ""));
         log.append(batch(&[9], "rev 6 to 8 were compacted"));
-        assert_eq!(log.entries[1].1, WatchEntry::Missed("rev 6 to 8 were compacted".into()));
+        assert_eq!(log.entries[1].1, WatchEntry::Gap("rev 6 to 8 were compacted".into()));
         assert!(matches_filter(&log.entries[1].1, "nothing like it"));
         assert!(!matches_filter(&log.entries[0].1, "nothing like it"));
         assert!(matches_filter(&log.entries[0].1, "VALUE 9"));
@@ -310,7 +310,7 @@ mod tests {
         assert!(status_text(StreamState::Live, &log, None).ends_with("no leader"));
         log.mark_reconnected();
         log.mark_reconnected();
-        assert!(matches!(&log.entries[0].1, WatchEntry::Missed(_)));
+        assert!(matches!(&log.entries[0].1, WatchEntry::Gap(_)));
         assert_eq!(log.entries.len(), 2, "repeated reconnects record one gap");
     }
 }

@@ -6,23 +6,23 @@
 use super::draft::{ValueDraft, WriteConflict};
 use super::save::{save, save_anyway_button};
 use super::selected_key::SelectedKey;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::diff::diff_view;
 use crate::components::display::{Note, ProblemBox, Tone};
 use crate::components::forms::{Button, ButtonVariant, TextArea};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::keys::{DiffQuery, Encoding, MergeQuery, MergeResult, Syntax, ValueDiff};
 
 /// Renders the user's version, the concurrent writer's version and the original, and the editor for the merged text.
-pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteConflict, task: Task) -> AnyView {
+pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteConflict, task: RequestTask) -> AnyView {
     let base = draft.base.get_value();
     let mine = draft.text.get_untracked();
     let revision = conflict.revision;
     let deleted = conflict.theirs.is_none();
     let diff = RwSignal::new(None::<ValueDiff>);
-    let diff_task = Task::new();
+    let diff_task = RequestTask::new();
     if !deleted {
         let (from, to) = (draft.expected_revision.get_untracked(), Some(revision));
         let query = DiffQuery { key: selected.name(), from, to, reveal: selected.revealed() };
@@ -32,7 +32,11 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
     // Binary values have no lines to merge, and a deleted key has no value to merge.
     let same_encoding = conflict.encoding == draft.encoding;
     let merge_controls = (!deleted && same_encoding && draft.encoding == Encoding::Text).then(|| {
-        auto_merge(selected, draft, MergeQuery { base: base.clone(), mine: mine.clone(), theirs: theirs.clone() })
+        auto_merge_controls(
+            selected,
+            draft,
+            MergeQuery { base: base.clone(), mine: mine.clone(), theirs: theirs.clone() },
+        )
     });
     // Base64 cannot be the base of a text draft, so keep the old base if the encodings differ.
     let next_base = StoredValue::new(same_encoding.then(|| theirs.clone()));
@@ -88,11 +92,11 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
 }
 
 /// Requests the merged text, fills it in unless the user has typed meanwhile, and reports the remaining conflicts.
-fn auto_merge(selected: SelectedKey, draft: ValueDraft, query: MergeQuery) -> AnyView {
+fn auto_merge_controls(selected: SelectedKey, draft: ValueDraft, query: MergeQuery) -> AnyView {
     let mine = StoredValue::new(query.mine.clone());
     let merged = RwSignal::new(None::<MergeResult>);
     let merge_applied = RwSignal::new(false);
-    let merge_task = Task::new();
+    let merge_task = RequestTask::new();
     merge_task.run(move || async move {
         let response = rpc::keys::merge_values(selected.browser.cluster(), query).await?;
         let text = response.text.clone();
@@ -110,7 +114,7 @@ fn auto_merge(selected: SelectedKey, draft: ValueDraft, query: MergeQuery) -> An
     let remaining = memo(move || draft.text.with(|text| count_conflicts(text)));
     let status = memo(move || {
         let conflicts = merged.with(|merged| merged.as_ref().map(|merged| merged.conflicts))?;
-        Some(merge_status(merge_applied.get().then_some((conflicts, remaining.get()))))
+        Some(merge_status_text(merge_applied.get().then_some((conflicts, remaining.get()))))
     });
     let fill = move |with_both: bool| {
         let text = match with_both {
@@ -156,7 +160,7 @@ fn count_conflicts(text: &str) -> usize {
 
 /// Describes the text in the editor. `conflicts` is the (original, remaining) count for a merged text, or `None` for
 /// the user's own version.
-fn merge_status(conflicts: Option<(u32, usize)>) -> String {
+fn merge_status_text(conflicts: Option<(u32, usize)>) -> String {
     match conflicts {
         None => "The text below is your version, without their changes.".to_owned(),
         Some((0, _)) => "Both changes were merged without conflicts. Review the result before you save.".to_owned(),
@@ -219,10 +223,10 @@ mod tests {
 
     #[test]
     fn merge_status_reports_remaining_conflicts() {
-        assert!(merge_status(None).contains("without their changes"));
-        assert!(merge_status(Some((0, 0))).contains("without conflicts"));
-        assert!(merge_status(Some((2, 1))).contains("1 conflict remains"));
-        assert!(merge_status(Some((2, 2))).contains("2 conflicts remain."));
-        assert!(merge_status(Some((2, 0))).contains("All conflicts are resolved"));
+        assert!(merge_status_text(None).contains("without their changes"));
+        assert!(merge_status_text(Some((0, 0))).contains("without conflicts"));
+        assert!(merge_status_text(Some((2, 1))).contains("1 conflict remains"));
+        assert!(merge_status_text(Some((2, 2))).contains("2 conflicts remain."));
+        assert!(merge_status_text(Some((2, 0))).contains("All conflicts are resolved"));
     }
 }

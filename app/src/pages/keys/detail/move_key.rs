@@ -1,11 +1,11 @@
 //! The dialog that renames or copies a key. The new key must not exist yet, and a rename is a single transaction.
 
 use super::selected_key::SelectedKey;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
-use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, close_button, prevent_default};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, close_dialog_button, prevent_default};
 use crate::components::layout::Dialog;
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::pages::keys::input::{KEY_HINT, parse_key};
 use crate::rpc;
 use leptos::prelude::*;
@@ -23,7 +23,7 @@ fn form(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
     // Without delete permission, the user can only copy.
     let can_delete = selected.may(Action::DeleteKeys);
     let keep = RwSignal::new(!can_delete);
-    let task = Task::new();
+    let task = RequestTask::new();
     let submit = prevent_default(move || {
         let parsed = parse_key("to", &name.get_untracked());
         match parsed.and_then(|to| selected.browser.permissions.check(Action::WriteKeys, &to, "to").map(|()| to)) {
@@ -48,14 +48,14 @@ fn form(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
             <ProblemBox problem=task.general_error()/>
             <div class="form-actions">
                 <Button label=label variant=ButtonVariant::Primary submit=true busy=task.busy/>
-                {close_button("Cancel", open)}
+                {close_dialog_button("Cancel", open)}
             </div>
         </form>
     }
     .boxed()
 }
 
-fn send_move(selected: SelectedKey, request: MoveKey, open: RwSignal<bool>, task: Task) {
+fn send_move(selected: SelectedKey, request: MoveKey, open: RwSignal<bool>, task: RequestTask) {
     task.run(move || async move {
         let (from, to, keep) = (request.from.clone(), request.to.clone(), request.keep);
         let response = rpc::keys::move_key(selected.browser.cluster(), request).await?;

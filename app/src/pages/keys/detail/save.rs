@@ -2,7 +2,7 @@
 
 use super::draft::{DraftInput, ValueDraft, WriteConflict};
 use super::selected_key::{SelectedKey, is_missing};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::Button;
 use crate::error::AppError;
 use crate::{format, rpc};
@@ -12,7 +12,7 @@ use quorate_domain::keys::{EditOutcome, EditResult, Encoding, LineEnding, Syntax
 use quorate_domain::{Problem, ProblemKind};
 
 /// Loads the full value and opens the editor.
-pub(crate) fn start_editing(selected: SelectedKey, task: Task) {
+pub(crate) fn start_editing(selected: SelectedKey, task: RequestTask) {
     task.run(move || async move {
         let is_text = selected.view.with_untracked(|view| view.as_ref().is_some_and(|view| view.is_text));
         let (full_value, encoding) =
@@ -62,7 +62,7 @@ fn editable_encoding(view: &ValueView) -> Option<Encoding> {
 }
 
 /// Saves the draft. A conflict opens the merge view.
-pub(crate) fn save(selected: SelectedKey, draft: ValueDraft, task: Task, syntax: Syntax) {
+pub(crate) fn save(selected: SelectedKey, draft: ValueDraft, task: RequestTask, syntax: Syntax) {
     if task.busy.get_untracked() {
         return;
     }

@@ -2,7 +2,7 @@
 
 use super::draft::ValueDraft;
 use crate::clock::Clock;
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::error::AppError;
 use crate::pages::keys::browser::{KeyBrowser, LastChange};
 use crate::rpc;
@@ -49,7 +49,7 @@ pub(crate) struct SelectedKey {
     pub(crate) form: RwSignal<Option<ValueFormat>>,
     pub(crate) load_all: RwSignal<bool>,
     pub(crate) reveal: RwSignal<bool>,
-    pub(crate) task: Task,
+    pub(crate) task: RequestTask,
     /// The edit in progress.
     pub(crate) draft: RwSignal<Option<ValueDraft>>,
     clock: Clock,
@@ -68,7 +68,7 @@ impl SelectedKey {
             form: RwSignal::new(None),
             load_all: RwSignal::new(false),
             reveal: RwSignal::new(false),
-            task: Task::new(),
+            task: RequestTask::new(),
             draft: RwSignal::new(None),
             clock: Clock::get(),
         }

@@ -7,7 +7,7 @@ use super::selected_key::SelectedKey;
 use crate::components::display::{Icon, Note, Tone};
 use crate::components::forms::{Button, ButtonVariant};
 use crate::components::keyed;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::keys::{TreeLine, ValueFormat, ValueView};
@@ -127,14 +127,14 @@ fn content(view: &ValueView) -> AnyView {
 }
 
 /// The indexes of the lines that are not inside a collapsed node.
-fn visible_lines(lines: &[TreeLine], collapsed: &[usize]) -> Vec<usize> {
+fn visible_line_indexes(lines: &[TreeLine], collapsed: &[usize]) -> Vec<usize> {
     let mut visible = Vec::new();
-    let mut hidden_below = None;
+    let mut collapsed_depth = None;
     for (index, line) in lines.iter().enumerate() {
-        if hidden_below.is_some_and(|depth| line.depth > depth) {
+        if collapsed_depth.is_some_and(|depth| line.depth > depth) {
             continue;
         }
-        hidden_below = (line.has_children && collapsed.contains(&index)).then_some(line.depth);
+        collapsed_depth = (line.has_children && collapsed.contains(&index)).then_some(line.depth);
         visible.push(index);
     }
     visible
@@ -143,7 +143,8 @@ fn visible_lines(lines: &[TreeLine], collapsed: &[usize]) -> Vec<usize> {
 fn tree(lines: Vec<TreeLine>) -> AnyView {
     let lines = StoredValue::new(lines);
     let collapsed = RwSignal::new(Vec::<usize>::new());
-    let visible = memo(move || lines.with_value(|lines| collapsed.with(|collapsed| visible_lines(lines, collapsed))));
+    let visible =
+        memo(move || lines.with_value(|lines| collapsed.with(|collapsed| visible_line_indexes(lines, collapsed))));
     let line = move |index: &usize| {
         let index = *index;
         lines.with_value(|lines| {
@@ -199,10 +200,10 @@ mod tests {
     fn collapsed_node_hides_only_its_descendants() {
         let line = |depth, opens| TreeLine { depth, name: "x".into(), value: "1".into(), has_children: opens };
         let lines = [line(0, true), line(1, true), line(2, false), line(1, false), line(0, false)];
-        assert_eq!(visible_lines(&lines, &[]), [0, 1, 2, 3, 4]);
-        assert_eq!(visible_lines(&lines, &[1]), [0, 1, 3, 4]);
-        assert_eq!(visible_lines(&lines, &[0, 1]), [0, 4]);
-        assert_eq!(visible_lines(&lines, &[4]), [0, 1, 2, 3, 4], "collapsing a leaf has no effect");
+        assert_eq!(visible_line_indexes(&lines, &[]), [0, 1, 2, 3, 4]);
+        assert_eq!(visible_line_indexes(&lines, &[1]), [0, 1, 3, 4]);
+        assert_eq!(visible_line_indexes(&lines, &[0, 1]), [0, 4]);
+        assert_eq!(visible_line_indexes(&lines, &[4]), [0, 1, 2, 3, 4], "collapsing a leaf has no effect");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! key count to confirm.
 
 use super::state::{LeasesPageState, key_count_text, key_links};
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::forms::{ConfirmDialog, Field};
 use crate::components::layout::{Toasts, dialog_open_signal};
 use crate::data::memo;
@@ -19,7 +19,7 @@ const RECOVERY_HINT: &str = "The keys are saved for 7 days on the Keys tab, unde
 /// Renders the dialog, which is open while a lease is selected for revocation.
 pub(super) fn dialog(state: LeasesPageState) -> AnyView {
     let open = dialog_open_signal(state.lease_to_revoke);
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let typed_count = RwSignal::new(String::new());
     Effect::new(move |_| {
         state.lease_to_revoke.track();
@@ -40,7 +40,7 @@ pub(super) fn dialog(state: LeasesPageState) -> AnyView {
             Ok(())
         });
     });
-    let content = move || state.lease_to_revoke.get().map(|lease| preview(state, &lease, typed_count));
+    let content = move || state.lease_to_revoke.get().map(|lease| deletion_preview(state, &lease, typed_count));
     view! {
         <ConfirmDialog open=open title="Revoke this lease?" confirm_label="Revoke" task=task disabled=unconfirmed on_confirm=revoke>
             {move || content()}
@@ -65,7 +65,7 @@ fn deletion_summary(count: u64) -> String {
 }
 
 /// Lists the keys that will be deleted, with a confirmation field if there are many.
-fn preview(state: LeasesPageState, lease: &Lease, typed_count: RwSignal<String>) -> AnyView {
+fn deletion_preview(state: LeasesPageState, lease: &Lease, typed_count: RwSignal<String>) -> AnyView {
     let (id, count) = (lease.id, key_count(lease));
     let summary = deletion_summary(count);
     let unlisted = count.saturating_sub(lease.keys.len() as u64);

@@ -2,8 +2,8 @@
 
 use super::pager::LeasePager;
 use crate::clock::Clock;
-use crate::components::Task;
-use crate::data::Boxed;
+use crate::components::RequestTask;
+use crate::data::BoxedView;
 use crate::{format, routes, rpc};
 use leptos::html;
 use leptos::prelude::*;
@@ -24,7 +24,7 @@ pub(super) struct LeasesPageState {
     pub(super) pager: RwSignal<LeasePager>,
     pub(super) clock: Clock,
     pub(super) lease_to_revoke: RwSignal<Option<Lease>>,
-    pub(super) task: Task,
+    pub(super) task: RequestTask,
     pub(super) panel: NodeRef<html::Section>,
 }
 

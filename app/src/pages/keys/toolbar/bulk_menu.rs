@@ -7,7 +7,7 @@ use super::sizes::SizeScan;
 use crate::components::display::Icon;
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::layout::{MenuAction, menu};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::pages::keys::browser::KeyBrowser;
 use crate::pages::keys::permissions::KeyPermissions;
 use crate::{format, routes};
@@ -60,7 +60,8 @@ impl BulkMenu {
         };
         let open_dialog = |dialog: RwSignal<bool>| MenuAction::Run(Callback::new(move |()| dialog.set(true)));
         let snapshot = self.browser.snapshot().map(|opened| opened.snapshot);
-        let restore = MenuAction::Run(Callback::new(move |()| self.restore_prefix(current_folder.get_untracked())));
+        let restore =
+            MenuAction::Run(Callback::new(move |()| self.open_restore_dialog(current_folder.get_untracked())));
         let watch = MenuAction::Run(Callback::new(move |()| self.watch(current_folder.get_untracked())));
         let watch_all = MenuAction::Run(Callback::new(move |()| self.watch(Key::default())));
         let scan = MenuAction::Run(Callback::new(move |()| self.scan.start(current_folder.get_untracked())));
@@ -94,7 +95,7 @@ impl BulkMenu {
     }
 
     /// Opens the dialog that restores the snapshot's keys under `prefix` to a cluster.
-    fn restore_prefix(self, prefix: Key) {
+    fn open_restore_dialog(self, prefix: Key) {
         self.browser.keys_to_restore.set(Some((prefix, false)));
     }
 
@@ -116,16 +117,16 @@ impl BulkMenu {
         let export = allowed.read.then(|| view! { <Button label="Export…" on_press=export/> });
         let prefix = current_folder.clone();
         let restore = self.browser.snapshot().map(|_| {
-            let restore = Callback::new(move |()| self.restore_prefix(prefix.clone()));
+            let restore = Callback::new(move |()| self.open_restore_dialog(prefix.clone()));
             view! { <Button label="Restore these keys…" variant=ButtonVariant::Primary on_press=restore/> }
         });
-        let (watched, scanned) = (current_folder.clone(), current_folder.clone());
+        let (folder_to_watch, folder_to_scan) = (current_folder.clone(), current_folder.clone());
         let watch = self.may_watch(current_folder).then(|| {
-            let watch = Callback::new(move |()| self.watch(watched.clone()));
+            let watch = Callback::new(move |()| self.watch(folder_to_watch.clone()));
             view! { <Button label="Watch changes" on_press=watch/> }
         });
         let scan = allowed.read.then(|| {
-            let scan = Callback::new(move |()| self.scan.start(scanned.clone()));
+            let scan = Callback::new(move |()| self.scan.start(folder_to_scan.clone()));
             view! { <Button label="Scan sizes" on_press=scan/> }
         });
         let copy = allowed.copy.then(|| link_button(ButtonVariant::Plain, path(routes::BulkKeyPage::Copy), "Copy…"));

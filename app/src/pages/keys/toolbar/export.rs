@@ -3,9 +3,9 @@
 //! The download link appears only for valid input, and the dialog states beforehand which keys are excluded. The file
 //! is streamed from `/transfers` and never passes through this page.
 
-use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, close_button};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, close_dialog_button};
 use crate::components::layout::Dialog;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::pages::keys::browser::KeyBrowser;
 use crate::pages::keys::input::{KEY_HINT, parse_prefix, parse_revision};
 use crate::{format, routes};
@@ -81,10 +81,10 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
                 error=Signal::derive(move || parsed_revision.with(error_message::<Option<u64>>))
             />
             <CheckBox label="Include masked keys" name="export_reveal" value=reveal/>
-            <p class="muted" role="status">{move || masked_keys_note(reveal.get())}</p>
+            <p class="muted" role="status">{move || masked_keys_message(reveal.get())}</p>
             <div class="form-actions">
                 {move || download()}
-                {close_button("Close", open)}
+                {close_dialog_button("Close", open)}
             </div>
         </div>
     }
@@ -96,7 +96,7 @@ fn error_message<T>(result: &Result<T, String>) -> Option<String> {
 }
 
 /// Explains whether masked keys are exported.
-fn masked_keys_note(reveal: bool) -> &'static str {
+fn masked_keys_message(reveal: bool) -> &'static str {
     if reveal {
         "Masked keys are exported with their values. This is recorded in the audit log."
     } else {
@@ -113,6 +113,6 @@ mod tests {
     fn describes_each_format_and_the_masked_keys_option() {
         assert!(FORMATS.iter().all(|(name, ..)| !format_description(name).is_empty()));
         assert!(format_description("yaml").contains(&format::bytes(MAX_DOCUMENT_BYTES)));
-        assert!(masked_keys_note(false).contains("excluded") && masked_keys_note(true).contains("audit log"));
+        assert!(masked_keys_message(false).contains("excluded") && masked_keys_message(true).contains("audit log"));
     }
 }

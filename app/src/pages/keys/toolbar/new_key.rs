@@ -1,14 +1,14 @@
 //! The dialog that creates a key. It never overwrites an existing key. Binary values are entered as base64.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{
-    Button, ButtonVariant, Field, Select, TextArea, close_button, prevent_default, select_options,
+    Button, ButtonVariant, Field, Select, TextArea, close_dialog_button, prevent_default, select_options,
 };
 use crate::components::layout::Dialog;
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::pages::keys::browser::{KeyBrowser, LastChange};
-use crate::pages::keys::detail::draft::{normalize_value, parse_lease, parse_syntax, size_text};
+use crate::pages::keys::detail::draft::{normalize_value, parse_nonzero_lease_id, parse_syntax, size_text};
 use crate::pages::keys::input::{KEY_HINT, parse_key};
 use crate::rpc;
 use leptos::prelude::*;
@@ -26,14 +26,14 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     let (value, lease, syntax) = (text(String::new()), text(String::new()), text("any".to_owned()));
     let encoding_name = text("text".to_owned());
     let encoding = memo(move || encoding_name.with(|encoding_name| parse_encoding(encoding_name)));
-    let task = Task::new();
+    let task = RequestTask::new();
     let create_key = move |syntax: Syntax| {
         let request = (|| {
             let (key, encoding) = (parse_key("key", &name.get_untracked())?, encoding.get_untracked());
             browser.permissions.check(Action::WriteKeys, &key, "key")?;
             let lease_id = match lease.get_untracked().trim() {
                 "" => None,
-                lease_text => Some(parse_lease(lease_text)?),
+                lease_text => Some(parse_nonzero_lease_id(lease_text)?),
             };
             Ok(PutKey {
                 key,
@@ -77,7 +77,7 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             <div class="form-actions">
                 <Button label="Create" variant=ButtonVariant::Primary submit=true busy=task.busy/>
                 {move || save_anyway()}
-                {close_button("Cancel", open)}
+                {close_dialog_button("Cancel", open)}
             </div>
         </form>
     }
@@ -88,7 +88,7 @@ fn parse_encoding(name: &str) -> Encoding {
     if name == "base64" { Encoding::Base64 } else { Encoding::Text }
 }
 
-fn create(browser: KeyBrowser, request: PutKey, open: RwSignal<bool>, task: Task) {
+fn create(browser: KeyBrowser, request: PutKey, open: RwSignal<bool>, task: RequestTask) {
     task.run(move || async move {
         let key = request.key.clone();
         let response = rpc::keys::put_key(browser.cluster(), request).await?;

@@ -3,10 +3,10 @@
 //! The list is loaded when the dialog opens. An undo never overwrites a later change.
 
 use crate::components::display::{ProblemBox, time};
-use crate::components::forms::{Button, ButtonVariant, close_button};
+use crate::components::forms::{Button, ButtonVariant, close_dialog_button};
 use crate::components::layout::Dialog;
-use crate::components::{Task, keyed};
-use crate::data::Boxed;
+use crate::components::{RequestTask, keyed};
+use crate::data::BoxedView;
 use crate::pages::keys::browser::KeyBrowser;
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -19,7 +19,7 @@ pub(crate) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
 
 fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     let undos = RwSignal::new(None::<Vec<KeyUndo>>);
-    let (load_task, task) = (Task::new(), Task::new());
+    let (load_task, task) = (RequestTask::new(), RequestTask::new());
     load_task.load(undos, move || rpc::keys::key_undos(browser.cluster()));
     let status = move || {
         undos.with(|undos| match undos {
@@ -47,12 +47,12 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
                 move |undo| undo_row(undo, task, browser.permissions.may(Action::WriteKeys, &undo.key).then_some(on_undo)),
             )}
         </ul>
-        <div class="form-actions">{close_button("Close", open)}</div>
+        <div class="form-actions">{close_dialog_button("Close", open)}</div>
     }
     .into_any()
 }
 
-fn undo_row(undo: &KeyUndo, task: Task, on_undo: Option<Callback<KeyUndo>>) -> AnyView {
+fn undo_row(undo: &KeyUndo, task: RequestTask, on_undo: Option<Callback<KeyUndo>>) -> AnyView {
     let description = describe_change(undo);
     let (at, until, key) = (undo.at, undo.until, undo.key.to_string());
     let record = undo.clone();

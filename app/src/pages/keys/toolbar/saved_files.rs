@@ -4,10 +4,10 @@
 //! its keys.
 
 use crate::components::display::{ProblemBox, time};
-use crate::components::forms::{Button, ButtonVariant, CheckBox, close_button, link_button};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, close_dialog_button, link_button};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::{Task, keyed};
-use crate::data::Boxed;
+use crate::components::{RequestTask, keyed};
+use crate::data::BoxedView;
 use crate::pages::keys::browser::KeyBrowser;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -25,7 +25,7 @@ struct SavedFilesState {
     reveal: RwSignal<bool>,
     /// The file whose deletion awaits confirmation.
     deleting: RwSignal<Option<KeyFileId>>,
-    task: Task,
+    task: RequestTask,
     toasts: Toasts,
 }
 
@@ -35,12 +35,12 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
         files: RwSignal::new(None),
         reveal: RwSignal::new(false),
         deleting: RwSignal::new(None),
-        task: Task::new(),
+        task: RequestTask::new(),
         toasts: Toasts::get(),
     };
-    let load_task = Task::new();
+    let load_task = RequestTask::new();
     load_task.load(state.files, move || rpc::keys::key_files(browser.cluster()));
-    let status = move || state.files.with(|files| list_status(files.as_deref(), load_task.busy.get()));
+    let status = move || state.files.with(|files| list_status_text(files.as_deref(), load_task.busy.get()));
     let reveal = browser.permissions.can_read_values.then(|| {
         let label = "Include masked values in downloads (recorded in the audit log)";
         view! { <CheckBox label=label name="kept_reveal" value=state.reveal/> }
@@ -57,7 +57,7 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             )}
         </ul>
         {reveal}
-        <div class="form-actions">{close_button("Close", open)}</div>
+        <div class="form-actions">{close_dialog_button("Close", open)}</div>
     }
     .into_any()
 }
@@ -80,7 +80,7 @@ impl SavedFilesState {
                 <p class="kept-file-name"><bdi>{file.name.clone()}</bdi></p>
                 <p class="muted">{file_size_text(file)}</p>
                 <p class="muted">
-                    {origin(file)}" · by "{creator(file)}" "{time::ago(file.at)}" · expires "{time::absolute(file.until)}
+                    {origin(file)}" · by "{creator_label(file)}" "{time::ago(file.at)}" · expires "{time::absolute(file.until)}
                 </p>
                 <div class="form-actions">
                     {download}
@@ -121,7 +121,7 @@ impl SavedFilesState {
     }
 }
 
-fn list_status(files: Option<&[KeyFile]>, busy: bool) -> &'static str {
+fn list_status_text(files: Option<&[KeyFile]>, busy: bool) -> &'static str {
     match files {
         None if busy => "Loading…",
         None => "",
@@ -142,7 +142,7 @@ pub(crate) fn file_size_text(file: &KeyFile) -> String {
 /// The file's purpose and the ID of the operation that saved it. `None` if the file was not saved by an operation.
 fn source_operation(file: &KeyFile) -> Option<(String, OperationId)> {
     let (_, operation) = file.origin.rsplit_once(' ')?;
-    Some((format::key_file_origin(&file.origin), operation.parse().ok()?))
+    Some((format::key_file_origin_label(&file.origin), operation.parse().ok()?))
 }
 
 fn origin(file: &KeyFile) -> AnyView {
@@ -153,7 +153,7 @@ fn origin(file: &KeyFile) -> AnyView {
 }
 
 /// The file's creator. An operation is not named, because the origin already links to it.
-fn creator(file: &KeyFile) -> String {
+fn creator_label(file: &KeyFile) -> String {
     if source_operation(file).is_some() { "the operation".to_owned() } else { file.actor.clone() }
 }
 
@@ -166,16 +166,16 @@ mod tests {
     fn shows_the_origin_and_creator_of_a_file() {
         let operation = OperationId::from_random([2; 10]);
         let mut file = sample::key_file();
-        assert_eq!((source_operation(&file), creator(&file)), (None, "anna".to_owned()));
+        assert_eq!((source_operation(&file), creator_label(&file)), (None, "anna".to_owned()));
         file.origin = format!("before delete_keys {operation}");
         assert_eq!(source_operation(&file), Some(("backup before deletion".to_owned(), operation)));
-        assert_eq!(creator(&file), "the operation");
+        assert_eq!(creator_label(&file), "the operation");
         assert_eq!(file_size_text(&file), "3 keys, 2 KiB");
     }
 
     #[test]
     fn list_status_describes_empty_and_loading_lists() {
-        assert!(list_status(Some(&[]), false).starts_with("No saved files."));
-        assert_eq!((list_status(None, true), list_status(None, false)), ("Loading…", ""));
+        assert!(list_status_text(Some(&[]), false).starts_with("No saved files."));
+        assert_eq!((list_status_text(None, true), list_status_text(None, false)), ("Loading…", ""));
     }
 }

@@ -2,11 +2,11 @@
 //!
 //! Settings that the user does not edit are saved unchanged. `domain::keys` defines their meaning.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{CheckBox, Field, TextArea, dialog_footer, prevent_default};
 use crate::components::layout::{Dialog, Toasts};
-use crate::data::Boxed;
+use crate::data::BoxedView;
 use crate::pages::keys::browser::KeyBrowser;
 use crate::rpc;
 use leptos::prelude::*;
@@ -23,7 +23,7 @@ pub(crate) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
 
 fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     let stored = RwSignal::new(None::<KeySettings>);
-    let load_task = Task::new();
+    let load_task = RequestTask::new();
     load_task.load(stored, move || rpc::keys::key_settings(browser.cluster()));
     view! {
         <p class="muted" role="status">{move || load_task.busy.get().then_some("Loading…")}</p>
@@ -46,9 +46,9 @@ struct SettingsInput {
 
 impl SettingsInput {
     fn from_settings(settings: &KeySettings) -> Self {
-        let prefixes = settings.masked.iter().filter(|prefix| !prefix.is_empty());
+        let masked_prefixes = settings.masked.iter().filter(|prefix| !prefix.is_empty());
         Self {
-            masked: prefixes.map(ToString::to_string).collect::<Vec<_>>().join("\n"),
+            masked: masked_prefixes.map(ToString::to_string).collect::<Vec<_>>().join("\n"),
             mask_all: settings.masked.iter().any(Key::is_empty),
             hash_in_audit: settings.hash_in_audit,
             hours: settings.undo_hours.to_string(),
@@ -57,22 +57,22 @@ impl SettingsInput {
 
     /// Validates the input and reports all invalid fields at once.
     fn to_settings(&self) -> Result<KeySettings, Problem> {
-        match (self.prefixes(), self.undo_hours()) {
+        match (self.masked_prefixes(), self.undo_hours()) {
             (Ok(masked), Ok(undo_hours)) => Ok(KeySettings { masked, hash_in_audit: self.hash_in_audit, undo_hours }),
             (masked, hours) => Err(Problem::invalid([masked.err(), hours.err()].into_iter().flatten().collect())),
         }
     }
 
     /// Parses the masked prefixes. Lines are not trimmed, because spaces can be part of a key.
-    fn prefixes(&self) -> Result<Vec<Key>, FieldError> {
-        let mut prefixes: Vec<Key> = self.mask_all.then(Key::default).into_iter().collect();
+    fn masked_prefixes(&self) -> Result<Vec<Key>, FieldError> {
+        let mut masked_prefixes: Vec<Key> = self.mask_all.then(Key::default).into_iter().collect();
         for (index, line) in self.masked.lines().enumerate().filter(|(_, line)| !line.is_empty()) {
-            prefixes.push(line.parse().map_err(|error| FieldError {
+            masked_prefixes.push(line.parse().map_err(|error| FieldError {
                 field: "masked".into(),
                 message: format!("Line {} is not a valid prefix: {error}", index + 1),
             })?);
         }
-        Ok(prefixes)
+        Ok(masked_prefixes)
     }
 
     fn undo_hours(&self) -> Result<u32, FieldError> {
@@ -87,7 +87,7 @@ fn form(browser: KeyBrowser, settings: &KeySettings, open: RwSignal<bool>) -> An
     let input = SettingsInput::from_settings(settings);
     let (masked, hours) = (RwSignal::new(input.masked), RwSignal::new(input.hours));
     let (mask_all, hash_in_audit) = (RwSignal::new(input.mask_all), RwSignal::new(input.hash_in_audit));
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let submit = prevent_default(move || {
         let input = SettingsInput {
             masked: masked.get_untracked(),

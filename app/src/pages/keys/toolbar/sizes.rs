@@ -3,10 +3,10 @@
 //! Sizes are known only for scanned keys, so the scan's time is shown. The scan reads one page at a time, can be
 //! stopped between pages, and pauses when its read budget is spent.
 
-use crate::components::Task;
+use crate::components::RequestTask;
 use crate::components::display::{ProblemBox, time};
 use crate::components::forms::{Button, ButtonVariant};
-use crate::data::{Boxed, memo};
+use crate::data::{BoxedView, memo};
 use crate::pages::keys::browser::KeyBrowser;
 use crate::pages::keys::scan_progress::ScanProgress;
 use crate::rpc;
@@ -21,8 +21,8 @@ pub(crate) struct SizeScan {
     progress: RwSignal<ScanProgress>,
     /// The key to continue after. `None` before the scan starts and after it ends.
     next: RwSignal<Option<Key>>,
-    stopped: RwSignal<bool>,
-    task: Task,
+    stop_requested: RwSignal<bool>,
+    task: RequestTask,
 }
 
 impl SizeScan {
@@ -32,8 +32,8 @@ impl SizeScan {
             folder: RwSignal::new(Key::default()),
             progress: RwSignal::new(ScanProgress::default()),
             next: RwSignal::new(None),
-            stopped: RwSignal::new(false),
-            task: Task::new(),
+            stop_requested: RwSignal::new(false),
+            task: RequestTask::new(),
         }
     }
 
@@ -49,7 +49,7 @@ impl SizeScan {
     }
 
     fn resume(self) {
-        self.stopped.set(false);
+        self.stop_requested.set(false);
         self.progress.update(ScanProgress::resume);
         self.task.run(move || async move {
             // The page may close during any request.
@@ -61,11 +61,12 @@ impl SizeScan {
                 });
                 let has_more = page.next.is_some();
                 let _ = self.next.try_set(page.next);
-                if !has_more || is_over_budget != Some(false) || self.stopped.try_get_untracked() != Some(false) {
+                if !has_more || is_over_budget != Some(false) || self.stop_requested.try_get_untracked() != Some(false)
+                {
                     break;
                 }
             }
-            if self.stopped.try_get_untracked().is_some() {
+            if self.stop_requested.try_get_untracked().is_some() {
                 self.browser.reload();
             }
             Ok(())
@@ -81,13 +82,15 @@ impl SizeScan {
         // Memoized, so that each response does not recreate the button that the user is about to press.
         let (busy, has_more) = (self.task.busy, memo(move || self.next.with(Option::is_some)));
         let status = move || match (busy.get() || has_more.get(), self.browser.index.with(|index| index.sizes_at)) {
-            (true, _) => self.folder.with(|folder| scan_status(folder, &self.progress.get(), busy.get())).into_any(),
+            (true, _) => {
+                self.folder.with(|folder| scan_status_text(folder, &self.progress.get(), busy.get())).into_any()
+            }
             (false, Some(at)) => view! { "Sizes scanned "{time::ago(at)} }.into_any(),
             (false, None) => "Some sizes have not been scanned".into_any(),
         };
         let start = Callback::new(move |()| self.start(Key::default()));
         let resume = Callback::new(move |()| self.resume());
-        let stop = Callback::new(move |()| self.stopped.set(true));
+        let stop = Callback::new(move |()| self.stop_requested.set(true));
         let button = move || match (busy.get(), has_more.get()) {
             (true, _) => view! { <Button label="Stop" variant=ButtonVariant::Bare on_press=stop/> }.into_any(),
             (false, true) => {
@@ -109,7 +112,7 @@ impl SizeScan {
 }
 
 /// Formats the status, such as `Scanned 12 000 of 1 002 341 keys, 48 MiB read, in /app/`.
-fn scan_status(folder: &Key, progress: &ScanProgress, busy: bool) -> String {
+fn scan_status_text(folder: &Key, progress: &ScanProgress, busy: bool) -> String {
     let scope = if folder.is_empty() { String::new() } else { format!(", in {folder}") };
     let incomplete = if busy { "" } else { " · incomplete" };
     format!("Scanned {}{scope}{incomplete}", progress.summary())
@@ -122,7 +125,7 @@ mod tests {
     #[test]
     fn scan_status_shows_the_progress_and_folder() {
         let progress = ScanProgress::default();
-        assert_eq!(scan_status(&Key::default(), &progress, true), "Scanned 0 keys");
-        assert_eq!(scan_status(&Key::raw("/app/"), &progress, false), "Scanned 0 keys, in /app/ · incomplete");
+        assert_eq!(scan_status_text(&Key::default(), &progress, true), "Scanned 0 keys");
+        assert_eq!(scan_status_text(&Key::raw("/app/"), &progress, false), "Scanned 0 keys, in /app/ · incomplete");
     }
 }

@@ -28,10 +28,10 @@ impl Tree {
     /// Replaces the entries that follow `after` with `page`.
     pub(in super::super) fn patch(&mut self, prefix: &Key, after: Option<&Key>, page: KeyPage, descending: bool) {
         let Some(level) = self.level(prefix) else { return };
-        let loaded = &level.entries;
+        let loaded_entries = &level.entries;
         let from = match after {
             None => 0,
-            Some(after) => match loaded.iter().position(|entry| entry.name == *after) {
+            Some(after) => match loaded_entries.iter().position(|entry| entry.name == *after) {
                 Some(index) => index + 1,
                 // The `after` entry was removed during the request, and its removal triggers another reload.
                 None => return,
@@ -40,13 +40,13 @@ impl Tree {
         // Without a next page, the response covers the rest of the level.
         let last = page.next.as_ref().and_then(|_| page.entries.last()).map(|entry| entry.name.clone());
         let is_covered = |entry: &&KeyEntry| last.as_ref().is_none_or(|last| !precedes(last, &entry.name, descending));
-        let to = from + loaded.iter().skip(from).take_while(is_covered).count();
+        let to = from + loaded_entries.iter().skip(from).take_while(is_covered).count();
         let mut entries = page.entries;
-        let end = loaded.last().map(|entry| entry.name.clone());
+        let end = loaded_entries.last().map(|entry| entry.name.clone());
         if level.next.is_some() {
             // Entries beyond the loaded range arrive with the next page.
             entries.retain(|entry| end.as_ref().is_some_and(|end| !precedes(end, &entry.name, descending)));
-        } else if to == loaded.len() {
+        } else if to == loaded_entries.len() {
             level.next = page.next;
         }
         level.entries.splice(from..to, entries);
@@ -96,11 +96,11 @@ mod tests {
         let mut tree = Tree::from_root_page(page(["a", "c"].map(entry).to_vec(), Some("c")));
         patch_at(&mut tree, "x", vec![entry("d"), entry("x")], None);
         assert_eq!(names(&tree), ["a", "c", ""], "d comes with the next page");
-        let mut complete = Tree::from_root_page(page(["a", "c"].map(entry).to_vec(), None));
-        patch_at(&mut complete, "x", vec![entry("x")], None);
-        assert_eq!(names(&complete), ["a", "c", "x"]);
-        patch_at(&mut complete, "y", vec![entry("y"), entry("z")], Some("z"));
-        assert_eq!(names(&complete), ["a", "c", "x", "y", "z", ""], "concurrent writes exceed one response");
+        let mut fully_loaded = Tree::from_root_page(page(["a", "c"].map(entry).to_vec(), None));
+        patch_at(&mut fully_loaded, "x", vec![entry("x")], None);
+        assert_eq!(names(&fully_loaded), ["a", "c", "x"]);
+        patch_at(&mut fully_loaded, "y", vec![entry("y"), entry("z")], Some("z"));
+        assert_eq!(names(&fully_loaded), ["a", "c", "x", "y", "z", ""], "concurrent writes exceed one response");
     }
 
     #[test]

@@ -5,14 +5,14 @@
 
 use super::status;
 use crate::components::display::{Cell, Note, Tone, badge, fact_list};
-use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, close_button, form, link_button};
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, close_dialog_button, form, link_button};
 use crate::components::layout::{Dialog, Toasts};
 use crate::components::operations::plan_review::review_body;
-use crate::components::{Task, load};
-use crate::data::{Boxed, memo};
+use crate::components::{RequestTask, load};
+use crate::data::{BoxedView, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
-use crate::pages::{load_by_path_id, tab_title};
+use crate::pages::{browser_tab_title, load_by_path_id};
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -41,12 +41,12 @@ impl ApprovalPageState {
     fn reload(self) {
         spawn_local(async move {
             let Some(id) = self.id.try_get_value() else { return };
-            let shown = || self.request.try_get_untracked().zip(self.decisions.try_get_untracked());
-            let before = shown();
+            let displayed_state = || self.request.try_get_untracked().zip(self.decisions.try_get_untracked());
+            let before = displayed_state();
             let Ok(detail) = rpc::approvals::approval(id).await else { return };
             // Skip the update if the event stream changed the state during the request, because that data is at least
             // as recent. Also skip it if nothing changed, because re-rendered buttons lose focus.
-            if shown() == before
+            if displayed_state() == before
                 && before.is_some_and(|(request, decisions)| request != detail.request || decisions != detail.decisions)
             {
                 let _ = self.request.try_set(detail.request);
@@ -67,7 +67,7 @@ impl ApprovalPageState {
     }
 
     /// Checks whether the plan has changed. This runs only in the browser, because planning contacts the hosts.
-    fn check_freshness(self) {
+    fn check_plan_unchanged(self) {
         Effect::new(move |_| {
             spawn_local(async move {
                 let Some(id) = self.id.try_get_value() else { return };
@@ -101,18 +101,18 @@ fn page(detail: ApprovalDetail) -> AnyView {
     };
     Live::get().keep_current(move || page_state.reload(), move |message| page_state.on_live_message(message));
     if needs_check {
-        page_state.check_freshness();
+        page_state.check_plan_unchanged();
     }
     let state = memo(move || page_state.request.with(status));
     view! {
-        {tab_title(move || title.clone())}
+        {browser_tab_title(move || title.clone())}
         <header class="page-head">
             <h1>{heading}</h1>
             <div class="page-actions">{link_button(ButtonVariant::Bare, routes::APPROVALS.to_owned(), "All requests")}</div>
         </header>
         <div class="above-notes" role="status" aria-live="polite">{move || { let (tone, text) = state.get(); badge(tone, text) }}</div>
-        <section class="panel" aria-label="Request">{move || fact_list(page_state.request.with(facts))}</section>
-        {freshness_note(page_state)}
+        <section class="panel" aria-label="Request">{move || fact_list(page_state.request.with(request_facts))}</section>
+        {plan_change_note(page_state)}
         {decision_buttons(page_state)}
         {match plan {
             Some(plan) => view! { <section class="review" aria-label="Plan">{review_body(&plan)}</section> }.boxed(),
@@ -123,32 +123,32 @@ fn page(detail: ApprovalDetail) -> AnyView {
     .boxed()
 }
 
-fn facts(request: &ApprovalRequest) -> Vec<(&'static str, Cell)> {
+fn request_facts(request: &ApprovalRequest) -> Vec<(&'static str, Cell)> {
     let link = |href: String, text: &str| Cell::Link { href, text: text.to_owned() };
-    let mut facts = vec![
+    let mut request_facts = vec![
         ("Cluster", link(routes::cluster(&request.cluster), &request.cluster_name)),
         ("Requested by", Cell::Text(request.requested_by.clone())),
         ("Requested", Cell::Ago(request.requested_at)),
         ("Reason", Cell::Text(request.reason.clone())),
     ];
     if request.state == ApprovalState::Open {
-        facts.push(("Expires", Cell::Until(request.expires_at)));
+        request_facts.push(("Expires", Cell::Until(request.expires_at)));
     }
     if let Some(at) = request.decided_at {
-        facts.push(("Decided by", Cell::Text(request.decided_by.clone())));
-        facts.push(("Decided", Cell::Ago(at)));
+        request_facts.push(("Decided by", Cell::Text(request.decided_by.clone())));
+        request_facts.push(("Decided", Cell::Ago(at)));
     }
     if !request.decision.is_empty() {
-        facts.push(("Decision reason", Cell::Text(request.decision.clone())));
+        request_facts.push(("Decision reason", Cell::Text(request.decision.clone())));
     }
     if let Some(operation) = &request.operation {
-        facts.push(("Operation", link(routes::operation(operation), "View operation")));
+        request_facts.push(("Operation", link(routes::operation(operation), "View operation")));
     }
-    facts
+    request_facts
 }
 
 /// Shows whether the plan has changed, which would prevent approval.
-fn freshness_note(page_state: ApprovalPageState) -> AnyView {
+fn plan_change_note(page_state: ApprovalPageState) -> AnyView {
     let note = move || {
         let is_open = page_state.request.with(|request| request.state == ApprovalState::Open);
         match page_state.freshness.get() {
@@ -176,7 +176,7 @@ fn freshness_note(page_state: ApprovalPageState) -> AnyView {
 /// The decision buttons and their dialogs.
 fn decision_buttons(page_state: ApprovalPageState) -> AnyView {
     let (approving, rejecting, withdrawing) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
-    let (task, toasts) = (Task::new(), Toasts::get());
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
     let withdraw = task.callback(move || async move {
         rpc::approvals::withdraw(page_state.id.get_value()).await?;
         toasts.show("Request withdrawn");
@@ -209,7 +209,7 @@ fn decision_buttons(page_state: ApprovalPageState) -> AnyView {
 }
 
 fn reason_form(page_state: ApprovalPageState, open: RwSignal<bool>, approve: bool) -> AnyView {
-    let (reason, task) = (RwSignal::new(String::new()), Task::new());
+    let (reason, task) = (RwSignal::new(String::new()), RequestTask::new());
     let (navigator, toasts) = (Navigator::get(), Toasts::get());
     let submit = task.callback(move || async move {
         let (id, reason) = (page_state.id.get_value(), reason.get_untracked());
@@ -247,7 +247,7 @@ fn reason_form(page_state: ApprovalPageState, open: RwSignal<bool>, approve: boo
     };
     let buttons = view! {
         <Button label=confirm_label variant=button_variant submit=true busy=task.busy/>
-        {close_button("Cancel", open)}
+        {close_dialog_button("Cancel", open)}
     };
     form(task, submit, fields.into_any(), buttons.into_any())
 }

@@ -123,19 +123,19 @@ fn classify_by_kind(error: &Error, request: RequestContext<'_>, summary: &str) -
                 request.action
             ),
         },
-        _ => match network_error(error) {
+        _ => match network_error_detail(error) {
             Some(detail) => VaultError::Unreachable { location, detail },
-            None if summary.is_empty() => VaultError::Remote { location, detail: truncate(&root_cause(error)) },
+            None if summary.is_empty() => VaultError::Remote { location, detail: truncate(&root_cause_text(error)) },
             None => VaultError::Remote { location, detail: truncate(summary) },
         },
     }
 }
 
-fn network_error(error: &Error) -> Option<String> {
+fn network_error_detail(error: &Error) -> Option<String> {
     let mut next = error.source();
     while let Some(inner) = next {
         if let Some(http) = inner.downcast_ref::<HttpError>() {
-            return Some(truncate(&root_cause(http)));
+            return Some(truncate(&root_cause_text(http)));
         }
         next = inner.source();
     }
@@ -143,7 +143,7 @@ fn network_error(error: &Error) -> Option<String> {
 }
 
 /// The innermost error's text, such as "Connection refused (os error 111)".
-fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
+fn root_cause_text(error: &(dyn std::error::Error + 'static)) -> String {
     let mut inner = error;
     while let Some(next) = inner.source() {
         inner = next;

@@ -56,7 +56,9 @@ async fn run_upload(
         Ok(Some(bytes)) => match upload.complete().await {
             Ok(_) => return Ok(bytes),
             // If the response is lost, the retry fails because the first attempt already completed the upload.
-            Err(_) if matches!(bucket.fail_fast().size(name).await, Ok(size) if size == bytes) => return Ok(bytes),
+            Err(_) if matches!(bucket.with_fewer_retries().size(name).await, Ok(size) if size == bytes) => {
+                return Ok(bytes);
+            }
             Err(error) => Some(error),
         },
         Ok(None) => None,

@@ -36,17 +36,18 @@ impl Format {
 pub(super) struct Limits {
     pub(super) database: u64,
     /// The bytes allowed beyond the size in the database's header. bbolt preallocates about 16 MiB.
-    pub(super) padding: u64,
+    pub(super) max_padding_bytes: u64,
     /// The total size of all other files, such as the WAL in an archive of a data directory.
-    pub(super) other_files: u64,
+    pub(super) max_other_file_bytes: u64,
 }
 
 impl Limits {
-    pub(super) const DEFAULT: Self = Self { database: 64 << 30, padding: 128 << 20, other_files: 1 << 30 };
+    pub(super) const DEFAULT: Self =
+        Self { database: 64 << 30, max_padding_bytes: 128 << 20, max_other_file_bytes: 1 << 30 };
 }
 
 /// A chunk of the database, with the database's size according to its header.
-pub(super) struct Output {
+pub(super) struct DatabaseChunk {
     pub(super) bytes: Bytes,
     pub(super) size: u64,
 }
@@ -56,9 +57,9 @@ pub(super) fn extract(
     format: Format,
     mut source: impl BufRead,
     limits: Limits,
-    send: &mut dyn FnMut(Output) -> io::Result<()>,
+    send: &mut dyn FnMut(DatabaseChunk) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut extractor = Extractor { limits, send, found: false, skipped: 0 };
+    let mut extractor = Extractor { limits, send, found_database: false, skipped_bytes: 0 };
     match format {
         Format::Tar => extractor.tar(source),
         Format::Zip => {
@@ -79,9 +80,9 @@ pub(super) fn extract(
 
 struct Extractor<'a> {
     limits: Limits,
-    send: &'a mut dyn FnMut(Output) -> io::Result<()>,
-    found: bool,
-    skipped: u64,
+    send: &'a mut dyn FnMut(DatabaseChunk) -> io::Result<()>,
+    found_database: bool,
+    skipped_bytes: u64,
 }
 
 impl Extractor<'_> {
@@ -90,7 +91,7 @@ impl Extractor<'_> {
         // Use raw entries, because the `tar` crate would otherwise read long names and PAX headers of any size into
         // memory.
         for entry in archive.entries()?.raw(true) {
-            self.skipped += 512;
+            self.skipped_bytes += 512;
             self.file(&mut entry?)?;
         }
         self.skip_file(archive.into_inner())
@@ -99,7 +100,7 @@ impl Extractor<'_> {
     fn file(&mut self, content: &mut dyn Read) -> io::Result<()> {
         let mut chunk = read_up_to(content, bolt::HEAD_BYTES)?;
         let Some(size) = bolt::min_file_size(&chunk) else { return self.skip_file(chunk.as_slice().chain(content)) };
-        if std::mem::replace(&mut self.found, true) {
+        if std::mem::replace(&mut self.found_database, true) {
             return Err(invalid("the archive contains more than one database; upload them one at a time"));
         }
         if size > self.limits.database {
@@ -109,22 +110,22 @@ impl Extractor<'_> {
         let mut total = 0;
         while !chunk.is_empty() {
             total += chunk.len() as u64;
-            if total > size + self.limits.padding {
+            if total > size + self.limits.max_padding_bytes {
                 return Err(invalid(format!(
                     "the database expands far beyond the {size} bytes in its header; upload it uncompressed"
                 )));
             }
-            (self.send)(Output { bytes: chunk.into(), size })?;
+            (self.send)(DatabaseChunk { bytes: chunk.into(), size })?;
             chunk = read_up_to(content, CHUNK_BYTES)?;
         }
         Ok(())
     }
 
     fn skip_file(&mut self, content: impl Read) -> io::Result<()> {
-        let allowed = self.limits.other_files.saturating_sub(self.skipped);
-        self.skipped += io::copy(&mut content.take(allowed + 1), &mut io::sink())?;
-        if self.skipped > self.limits.other_files {
-            let limit = self.limits.other_files >> 20;
+        let allowed = self.limits.max_other_file_bytes.saturating_sub(self.skipped_bytes);
+        self.skipped_bytes += io::copy(&mut content.take(allowed + 1), &mut io::sink())?;
+        if self.skipped_bytes > self.limits.max_other_file_bytes {
+            let limit = self.limits.max_other_file_bytes >> 20;
             return Err(invalid(format!(
                 "the archive has more than {limit} MiB of other files; upload only the snapshot"
             )));

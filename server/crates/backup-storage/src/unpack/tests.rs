@@ -62,7 +62,7 @@ async fn refuses_damaged_and_ambiguous_archives() {
 fn stops_decompressing_at_each_limit() {
     let extract_error = |format, upload: &[u8], limits| {
         let mut sent = 0;
-        let mut count = |output: Output| {
+        let mut count = |output: DatabaseChunk| {
             sent += output.bytes.len();
             Ok(())
         };
@@ -71,9 +71,10 @@ fn stops_decompressing_at_each_limit() {
     let (error, sent) = extract_error(Format::Gzip, &sample("db.gz"), Limits { database: 8192, ..Limits::DEFAULT });
     assert!(error.contains("the limit for archives") && sent == 0, "{error}");
     let padded = [sample("db.gz"), gzip(&vec![0; 1 << 20]).repeat(1000)].concat();
-    let (error, sent) = extract_error(Format::Gzip, &padded, Limits { padding: 1 << 20, ..Limits::DEFAULT });
+    let (error, sent) = extract_error(Format::Gzip, &padded, Limits { max_padding_bytes: 1 << 20, ..Limits::DEFAULT });
     assert!(error.contains("expands far beyond") && sent < 2 << 20, "{error}");
-    let (error, _) = extract_error(Format::Zip, &sample("folder.zip"), Limits { other_files: 10, ..Limits::DEFAULT });
+    let (error, _) =
+        extract_error(Format::Zip, &sample("folder.zip"), Limits { max_other_file_bytes: 10, ..Limits::DEFAULT });
     assert!(error.contains("of other files"), "{error}");
 }
 

@@ -21,11 +21,12 @@ pub(super) fn for_each_file(
     source: &mut impl BufRead,
     mut visit: impl FnMut(&mut dyn Read) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut signature = u32_le(source)?;
+    let mut signature = read_u32_le(source)?;
     while signature == LOCAL_FILE_SIGNATURE {
-        let (_version, flags, method, _modified) = (u16_le(source)?, u16_le(source)?, u16_le(source)?, u32_le(source)?);
-        let (mut crc, _compressed_size, size) = (u32_le(source)?, u32_le(source)?, u32_le(source)?);
-        let (name_length, extra_length) = (u16_le(source)?, u16_le(source)?);
+        let (_version, flags, method, _modified) =
+            (read_u16_le(source)?, read_u16_le(source)?, read_u16_le(source)?, read_u32_le(source)?);
+        let (mut crc, _compressed_size, size) = (read_u32_le(source)?, read_u32_le(source)?, read_u32_le(source)?);
+        let (name_length, extra_length) = (read_u16_le(source)?, read_u16_le(source)?);
         read_up_to(source, name_length.into())?;
         let extra = read_up_to(source, extra_length.into())?;
         let content: Box<dyn Read + '_> = match method {
@@ -44,7 +45,7 @@ pub(super) fn for_each_file(
         let actual_crc = content.crc().sum();
         drop(content);
         if flags & FLAG_DESCRIPTOR == 0 {
-            signature = u32_le(source)?;
+            signature = read_u32_le(source)?;
         } else {
             (crc, signature) = read_descriptor(source)?;
         }
@@ -61,36 +62,36 @@ pub(super) fn for_each_file(
 
 /// Reads a data descriptor. Returns its checksum and the next signature.
 fn read_descriptor(source: &mut impl Read) -> io::Result<(u32, u32)> {
-    let first = u32_le(source)?;
-    let crc = if first == DESCRIPTOR_SIGNATURE { u32_le(source)? } else { first };
+    let first = read_u32_le(source)?;
+    let crc = if first == DESCRIPTOR_SIGNATURE { read_u32_le(source)? } else { first };
     // The two size fields have 4 or 8 bytes each, and not every zip writer indicates the width.
-    bytes::<8>(source)?;
-    let next = u32_le(source)?;
+    read_array::<8>(source)?;
+    let next = read_u32_le(source)?;
     if matches!(next, LOCAL_FILE_SIGNATURE | CENTRAL_DIRECTORY_SIGNATURE) {
         return Ok((crc, next));
     }
-    bytes::<4>(source)?;
-    Ok((crc, u32_le(source)?))
+    read_array::<4>(source)?;
+    Ok((crc, read_u32_le(source)?))
 }
 
 fn zip64_size(mut extra: &[u8]) -> io::Result<u64> {
     loop {
-        let (id, length) = (u16_le(&mut extra)?, u16_le(&mut extra)?);
+        let (id, length) = (read_u16_le(&mut extra)?, read_u16_le(&mut extra)?);
         if id == 1 {
-            return bytes(&mut extra).map(u64::from_le_bytes);
+            return read_array(&mut extra).map(u64::from_le_bytes);
         }
         read_up_to(&mut extra, length.into())?;
     }
 }
 
-fn u16_le(source: &mut impl Read) -> io::Result<u16> {
-    bytes(source).map(u16::from_le_bytes)
+fn read_u16_le(source: &mut impl Read) -> io::Result<u16> {
+    read_array(source).map(u16::from_le_bytes)
 }
 
-fn u32_le(source: &mut impl Read) -> io::Result<u32> {
-    bytes(source).map(u32::from_le_bytes)
+fn read_u32_le(source: &mut impl Read) -> io::Result<u32> {
+    read_array(source).map(u32::from_le_bytes)
 }
 
-fn bytes<const N: usize>(source: &mut impl Read) -> io::Result<[u8; N]> {
+fn read_array<const N: usize>(source: &mut impl Read) -> io::Result<[u8; N]> {
     read_up_to(source, N)?.try_into().map_err(|_| invalid("the zip file is truncated; upload it again"))
 }

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 const TOKEN: &str = "session-token";
 const FUTURE_EXPIRY: &str = "2999-01-01T00:00:00Z";
-const ROLE: (&str, &str) = ("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/backup");
+const ROLE_ARN_VARIABLE: (&str, &str) = ("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/backup");
 const INSTANCE_ROLE_PATH: &str = "/latest/meta-data/iam/security-credentials/backup";
 
 /// A bucket, the services that issue credentials for it, and a home directory.
@@ -36,13 +36,13 @@ fn credentials(expiration: &str) -> String {
 async fn respond(request: Request) -> Result<String, StatusCode> {
     let (parts, body) = request.into_parts();
     let body = to_bytes(body, 4096).await.unwrap();
-    let has = |name: &str, value: &str| parts.headers.get(name).is_some_and(|header| header == value);
-    let imds = has("x-aws-ec2-metadata-token", "imds-token");
+    let has_header = |name: &str, value: &str| parts.headers.get(name).is_some_and(|header| header == value);
+    let has_imds_token = has_header("x-aws-ec2-metadata-token", "imds-token");
     match parts.uri.path() {
         "/latest/api/token" => Ok("imds-token".into()),
-        "/latest/meta-data/iam/security-credentials/" if imds => Ok("backup".into()),
-        INSTANCE_ROLE_PATH if imds => Ok(credentials(FUTURE_EXPIRY)),
-        "/container" if has("authorization", "container-token") => Ok(credentials(FUTURE_EXPIRY)),
+        "/latest/meta-data/iam/security-credentials/" if has_imds_token => Ok("backup".into()),
+        INSTANCE_ROLE_PATH if has_imds_token => Ok(credentials(FUTURE_EXPIRY)),
+        "/container" if has_header("authorization", "container-token") => Ok(credentials(FUTURE_EXPIRY)),
         "/expired" => Ok(credentials("2001-01-01T00:00:00Z")),
         "/sts/" if String::from_utf8_lossy(&body).contains("WebIdentityToken=pod-token&") => Ok(format!(
             "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
@@ -78,7 +78,7 @@ impl AwsFixture {
     }
 
     /// Writes a file in the home directory and returns its path.
-    fn file(&self, name: &str, content: &str) -> String {
+    fn write_home_file(&self, name: &str, content: &str) -> String {
         let path = self.home.path().join(name);
         std::fs::write(&path, content).unwrap();
         path.display().to_string()
@@ -124,7 +124,7 @@ fn profile_keys(secret: &str) -> String {
 #[tokio::test]
 async fn the_environment_precedes_profiles_and_a_changed_profile_takes_effect() {
     let aws = AwsFixture::start().await;
-    aws.file(".aws/credentials", &format!("[default]\n{}", profile_keys("wrong")));
+    aws.write_home_file(".aws/credentials", &format!("[default]\n{}", profile_keys("wrong")));
     let variables = [
         ("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID),
         ("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY),
@@ -137,7 +137,7 @@ async fn the_environment_precedes_profiles_and_a_changed_profile_takes_effect() 
     assert!(error.field() == Some("credentials") && error.to_string().contains("SignatureDoesNotMatch"), "{error}");
     let saved_on_windows =
         format!("\u{feff}[default]\n# comment\n{}", profile_keys(SECRET_ACCESS_KEY)).replace('\n', "\r\n");
-    aws.file(".aws/credentials", &saved_on_windows);
+    aws.write_home_file(".aws/credentials", &saved_on_windows);
     aws.probe(&chain).await.unwrap();
     assert_eq!(aws.take_requested_paths(), [""; 0]);
 }
@@ -145,12 +145,12 @@ async fn the_environment_precedes_profiles_and_a_changed_profile_takes_effect() 
 #[tokio::test]
 async fn a_named_profile_can_hold_keys_or_a_credential_process() {
     let aws = AwsFixture::start().await;
-    let output = aws.file("output.json", &credentials(FUTURE_EXPIRY));
+    let output = aws.write_home_file("output.json", &credentials(FUTURE_EXPIRY));
     let config = format!(
         "[profile keys]\n{}[profile process]\ncredential_process = cat {output}\n",
         profile_keys(SECRET_ACCESS_KEY)
     );
-    let config = aws.file("config", &config);
+    let config = aws.write_home_file("config", &config);
     for profile in ["keys", "process"] {
         aws.probe(&aws.chain(&[("AWS_CONFIG_FILE", &config), ("AWS_PROFILE", profile)])).await.expect(profile);
     }
@@ -160,11 +160,11 @@ async fn a_named_profile_can_hold_keys_or_a_credential_process() {
 #[tokio::test]
 async fn role_credentials_are_cached_until_they_expire() {
     let aws = AwsFixture::start().await;
-    let token = aws.file("pod-token", "pod-token");
-    aws.probe(&aws.chain(&[ROLE, ("AWS_WEB_IDENTITY_TOKEN_FILE", &token)])).await.unwrap();
+    let token = aws.write_home_file("pod-token", "pod-token");
+    aws.probe(&aws.chain(&[ROLE_ARN_VARIABLE, ("AWS_WEB_IDENTITY_TOKEN_FILE", &token)])).await.unwrap();
     assert_eq!(aws.take_requested_paths(), ["/sts/"]);
 
-    let (url, token) = (format!("{}/container", aws.url), aws.file("container-token", "container-token\n"));
+    let (url, token) = (format!("{}/container", aws.url), aws.write_home_file("container-token", "container-token\n"));
     let container = [("AWS_CONTAINER_CREDENTIALS_FULL_URI", &*url), ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &token)];
     aws.probe(&aws.chain(&container)).await.unwrap();
     assert_eq!(aws.take_requested_paths(), ["/container"]);
@@ -181,8 +181,12 @@ async fn role_credentials_are_cached_until_they_expire() {
 #[tokio::test]
 async fn failing_credential_source_is_reported_without_fallback_to_the_instance_role() {
     let aws = AwsFixture::start().await;
-    let token = aws.file("pod-token", "revoked-token");
-    let error = aws.probe(&aws.chain(&[ROLE, ("AWS_WEB_IDENTITY_TOKEN_FILE", &token)])).await.unwrap_err().to_string();
+    let token = aws.write_home_file("pod-token", "revoked-token");
+    let error = aws
+        .probe(&aws.chain(&[ROLE_ARN_VARIABLE, ("AWS_WEB_IDENTITY_TOKEN_FILE", &token)]))
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("web identity failed") && !error.contains("revoked-token"), "{error}");
     assert_eq!(aws.take_requested_paths(), ["/sts/"]);
 

@@ -7,7 +7,7 @@ use quorate_testkit::until::until;
 use std::path::Path;
 use std::process::{Command, Output};
 
-const DIR_VARIABLE: &str = "QUORATE_VAULT_CRASH_DIR";
+const CRASH_DIR_ENV_VAR: &str = "QUORATE_VAULT_CRASH_DIR";
 const NAME: &str = "20261123-181702-billing-etcd-backup.db";
 /// The size of the test file. It exceeds the file size limit of `child_on_a_full_disk`.
 const FILE_BYTES: usize = 6 * 1024 * 1024;
@@ -17,14 +17,14 @@ fn run_child(test: &str, dir: &Path, limits: &str) -> Output {
     let script = format!("{limits} exec \"$@\"");
     let binary = std::env::current_exe().expect("path of the test binary");
     let mut command = Command::new("sh");
-    command.args(["-c", &script, "sh"]).arg(binary).args(["--exact", "--nocapture", test]).env(DIR_VARIABLE, dir);
+    command.args(["-c", &script, "sh"]).arg(binary).args(["--exact", "--nocapture", test]).env(CRASH_DIR_ENV_VAR, dir);
     command.output().expect("run the child process")
 }
 
 /// The child process of the crash test. It aborts after writing all data, before the rename.
 #[tokio::test]
 async fn child_aborts_before_the_rename() {
-    let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };
+    let Ok(dir) = std::env::var(CRASH_DIR_ENV_VAR) else { return };
     let vault = local_vault(Path::new(&dir));
     let mut writer = vault.writer(NAME, ContentKind::Other, None).await.unwrap();
     writer.write(pseudo_random_bytes(FILE_BYTES)).await.unwrap();
@@ -48,7 +48,7 @@ async fn crash_before_the_rename_leaves_a_part_file_that_cleanup_removes() {
 /// The child process of the full-disk test. Its files are limited to 2 MiB, so the write fails as on a full disk.
 #[tokio::test]
 async fn child_on_a_full_disk() {
-    let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };
+    let Ok(dir) = std::env::var(CRASH_DIR_ENV_VAR) else { return };
     let vault = local_vault(Path::new(&dir));
     let error = vault
         .put(NAME, ContentKind::Other, None, chunks(&pseudo_random_bytes(FILE_BYTES), 32 * 1024))

@@ -1,7 +1,7 @@
 //! Backup storage in a local directory: private permissions and atomic writes.
 
 use crate::support::{chunks, files, listed_names, local_vault, private_dir, pseudo_random_bytes, read_to_end};
-use quorate_backup_storage::{ContentKind, Vault, VaultError, names as named};
+use quorate_backup_storage::{ContentKind, Vault, VaultError, names as file_names};
 use quorate_domain::VaultId;
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::until::{until, until_some};
@@ -76,7 +76,7 @@ async fn manifest_is_replaced_atomically_and_deleted_with_its_snapshot() {
     let dir = private_dir();
     let vault = local_vault(dir.path());
     put(&vault, NAME, b"db").await.unwrap();
-    let (manifest, configurations) = (named::manifest(NAME), named::configurations(NAME));
+    let (manifest, configurations) = (file_names::manifest(NAME), file_names::configurations(NAME));
     assert_eq!(vault.get_json::<Vec<u8>>(&manifest).await.unwrap(), None);
     vault.put_json(&manifest, &[1, 2, 3]).await.unwrap();
     vault.put_json(&manifest, &[4]).await.unwrap();

@@ -35,7 +35,7 @@ async fn an_object_is_written_read_listed_and_deleted() {
     let bytes = pseudo_random_bytes(OBJECT_BYTES);
     let written = put(&vault, &bytes).await.unwrap();
     assert_eq!((written.bytes, written.stored_bytes), (OBJECT_BYTES as u64, OBJECT_BYTES as u64));
-    assert_eq!((vault.size(NAME).await.unwrap(), server.pending_parts()), (OBJECT_BYTES as u64, 0));
+    assert_eq!((vault.size(NAME).await.unwrap(), server.pending_part_count()), (OBJECT_BYTES as u64, 0));
     assert!(std::fs::read(server.bucket().join("console/one").join(NAME)).unwrap() == bytes);
     let manifest = quorate_backup_storage::names::manifest(NAME);
     vault.put_json(&manifest, &written.sha256).await.unwrap();
@@ -71,13 +71,17 @@ async fn bucket_errors_report_their_cause() {
     let missing = s3_vault(address, "nowhere", SECRET_ACCESS_KEY).unwrap().probe().await.unwrap_err();
     assert!(matches!(&missing, VaultError::NoBucket { bucket, .. } if bucket == "nowhere"), "{missing}");
     drop(server);
-    let closed = s3_vault_with_keys("127.0.0.1:1".parse().unwrap(), BUCKET, ACCESS_KEY_ID, SECRET_ACCESS_KEY, None)
-        .unwrap()
-        .probe()
-        .await
-        .unwrap_err();
-    assert!(matches!(&closed, VaultError::Unreachable { .. }) && closed.is_transient(), "{closed}");
-    assert!(closed.to_string().contains("refused"), "{closed}");
+    let unreachable_error =
+        s3_vault_with_keys("127.0.0.1:1".parse().unwrap(), BUCKET, ACCESS_KEY_ID, SECRET_ACCESS_KEY, None)
+            .unwrap()
+            .probe()
+            .await
+            .unwrap_err();
+    assert!(
+        matches!(&unreachable_error, VaultError::Unreachable { .. }) && unreachable_error.is_transient(),
+        "{unreachable_error}"
+    );
+    assert!(unreachable_error.to_string().contains("refused"), "{unreachable_error}");
 }
 
 #[tokio::test]
@@ -88,7 +92,7 @@ async fn upload_is_retried_after_a_cut_connection() {
     let written = put(&s3_vault(proxy.address, BUCKET, SECRET_ACCESS_KEY).unwrap(), &bytes).await.unwrap();
     assert!(proxy.reached_byte_limit());
     assert_eq!(open_vault(&server).verify(NAME, &written.sha256).await.unwrap(), written);
-    assert_eq!(server.pending_parts(), 0);
+    assert_eq!(server.pending_part_count(), 0);
 }
 
 #[tokio::test]
@@ -112,15 +116,15 @@ async fn abandoned_or_corrupt_upload_is_aborted() {
     for _ in 0..4 {
         writer.write(pseudo_random_bytes(8 * 1024 * 1024)).await.unwrap();
     }
-    let has_pending_parts = async || server.pending_parts() > 0;
+    let has_pending_parts = async || server.pending_part_count() > 0;
     until(SETTLE_TIMEOUT, "the server has received a part", has_pending_parts).await;
     writer.abort().await;
-    assert_eq!((server.pending_parts(), listed_names(&vault).await), (0, vec![]));
+    assert_eq!((server.pending_part_count(), listed_names(&vault).await), (0, vec![]));
     let error = vault
         .put(NAME, ContentKind::Snapshot, None, chunks(&pseudo_random_bytes(9_000_000), 32 * 1024))
         .await
         .unwrap_err();
     assert!(matches!(error, VaultError::Corrupt { .. }), "{error}");
-    assert_eq!((server.pending_parts(), listed_names(&vault).await), (0, vec![]));
+    assert_eq!((server.pending_part_count(), listed_names(&vault).await), (0, vec![]));
     assert_eq!(files(&server.bucket()), [""; 0]);
 }

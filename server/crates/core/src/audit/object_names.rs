@@ -11,17 +11,17 @@ const MAX_KEY_LIST_CHARS: usize = 280;
 
 impl Audit {
     /// Formats a cluster and key as `prod /app/mode`, or as `prod` if the key is empty (all keys).
-    pub(crate) async fn audit_key_object(&self, cluster: &ClusterId, key: &Key) -> Result<String, CoreError> {
-        let cluster_name = self.audit_cluster_object(cluster).await?;
+    pub(crate) async fn format_key_object(&self, cluster: &ClusterId, key: &Key) -> Result<String, CoreError> {
+        let cluster_name = self.format_cluster_object(cluster).await?;
         Ok(if key.is_empty() {
             cluster_name
         } else {
-            format!("{cluster_name} {}", self.audit_key_name(cluster, key).await?)
+            format!("{cluster_name} {}", self.format_key_name(cluster, key).await?)
         })
     }
 
     /// Returns the name of a cluster or opened snapshot, or the ID if the cluster is unknown.
-    pub(crate) async fn audit_cluster_object(&self, cluster: &ClusterId) -> Result<String, CoreError> {
+    pub(crate) async fn format_cluster_object(&self, cluster: &ClusterId) -> Result<String, CoreError> {
         if let Some((name, _)) = self.opened.source(cluster) {
             return Ok(name);
         }
@@ -30,13 +30,13 @@ impl Audit {
     }
 
     /// Returns the key, or its SHA-256 if the cluster's settings require hashing.
-    pub(crate) async fn audit_key_name(&self, cluster: &ClusterId, key: &Key) -> Result<String, CoreError> {
+    pub(crate) async fn format_key_name(&self, cluster: &ClusterId, key: &Key) -> Result<String, CoreError> {
         let hashed = self.should_hash_keys(cluster).await?;
         Ok(format_key(key, hashed))
     }
 
     /// Formats a list of keys, each as in [`Self::audit_key_name`]. Keys that do not fit are omitted.
-    pub(crate) async fn audit_key_names(&self, cluster: &ClusterId, keys: &[Vec<u8>]) -> Result<String, CoreError> {
+    pub(crate) async fn format_key_names(&self, cluster: &ClusterId, keys: &[Vec<u8>]) -> Result<String, CoreError> {
         let hashed = self.should_hash_keys(cluster).await?;
         Ok(join_truncated(keys.iter().map(|key| format_key(&Key(key.clone()), hashed)), MAX_KEY_LIST_CHARS))
     }
@@ -50,11 +50,11 @@ impl Audit {
     }
 
     /// Formats the scope of a denied request. Falls back to the cluster ID if the names cannot be loaded.
-    pub(crate) async fn audit_scope_object(&self, scope: &Scope) -> String {
+    pub(crate) async fn format_scope_object(&self, scope: &Scope) -> String {
         let (cluster, object) = match scope {
             Scope::Global => return String::new(),
-            Scope::Cluster(cluster) => (cluster, self.audit_cluster_object(cluster).await),
-            Scope::Keys(cluster, key) => (cluster, self.audit_key_object(cluster, &Key(key.clone())).await),
+            Scope::Cluster(cluster) => (cluster, self.format_cluster_object(cluster).await),
+            Scope::Keys(cluster, key) => (cluster, self.format_key_object(cluster, &Key(key.clone())).await),
         };
         object.unwrap_or_else(|_| cluster.to_string())
     }

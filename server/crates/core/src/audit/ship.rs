@@ -31,17 +31,17 @@ impl Audit {
     /// Starts one forwarding job per sink, so that a failing sink does not delay the others.
     pub(crate) fn start_forwarding_jobs(&self, jobs: &Jobs) {
         for (index, sink) in self.config.audit_sinks.iter().enumerate() {
-            let sender = match sink {
+            let sink_client = match sink {
                 AuditSink::Syslog { .. } => Ok(SinkClient::Syslog),
-                AuditSink::Webhook { ca_pem: authorities, .. } => {
-                    webhook::client(authorities.as_deref()).map(SinkClient::Webhook)
+                AuditSink::Webhook { ca_pem: ca_certificates, .. } => {
+                    webhook::client(ca_certificates.as_deref()).map(SinkClient::Webhook)
                 }
             };
-            let state = Arc::new((self.clone(), sink.clone(), sender));
+            let state = Arc::new((self.clone(), sink.clone(), sink_client));
             jobs.every(&format!("audit_shipping_{index}"), POLL_INTERVAL, &state, |state| async move {
-                let (audit, sink, sender) = &*state;
+                let (audit, sink, sink_client) = &*state;
                 let mut delay = RETRY_DELAY_RANGE.0;
-                while let Err(problem) = audit.forward_records(sink, sender).await {
+                while let Err(problem) = audit.forward_records(sink, sink_client).await {
                     tracing::warn!(
                         target = sink.target(),
                         problem = problem.title,
@@ -55,21 +55,26 @@ impl Audit {
         }
     }
 
-    async fn forward_records(&self, sink: &AuditSink, sender: &Result<SinkClient, Problem>) -> Result<(), Problem> {
+    async fn forward_records(
+        &self,
+        sink: &AuditSink,
+        sink_client: &Result<SinkClient, Problem>,
+    ) -> Result<(), Problem> {
         let mut cursor = self.load_cursor(sink).await?;
         loop {
-            let window = (cursor.shipped, i64::MAX);
-            let rows = self.store.audit_entries_after(&AuditFilter::default(), None, window, RECORDS_PER_BATCH).await;
+            let seq_range = (cursor.shipped, i64::MAX);
+            let rows =
+                self.store.audit_entries_after(&AuditFilter::default(), None, seq_range, RECORDS_PER_BATCH).await;
             let rows = rows.map_err(|error| database_problem(&error.into()))?;
             let Some(last) = rows.last().map(|row| row.seq) else { return Ok(()) };
             let now = self.clock.now();
-            let result = match (sender, sink) {
+            let result = match (sink_client, sink) {
                 (Err(problem), _) => Err(problem.clone()),
                 (Ok(SinkClient::Webhook(client)), AuditSink::Webhook { url, secret, .. }) => {
                     post(client, url, secret, &rows, now).await
                 }
-                (Ok(_), AuditSink::Syslog { server, ca_pem: authorities }) => {
-                    syslog::send(server, authorities.as_deref(), &rows).await
+                (Ok(_), AuditSink::Syslog { server, ca_pem: ca_certificates }) => {
+                    syslog::send(server, ca_certificates.as_deref(), &rows).await
                 }
                 (Ok(_), AuditSink::Webhook { .. }) => Err(delivery_problem("Cannot create the HTTP client")),
             };

@@ -3,7 +3,9 @@
 use crate::actor::{Actor, AuthMethod};
 use crate::auth::Auth;
 use crate::error::CoreError;
-use crate::permit::{ActionMarker, Permit, RunPermit, account_denial, action_name, hidden_cluster_error, scope_of};
+use crate::permit::{
+    ActionMarker, Permit, RunPermit, account_management_denial, denial_audit_action, hidden_cluster_error, scope_of,
+};
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Scope, SnapshotId};
 
@@ -26,7 +28,7 @@ impl Auth {
             Err(reason) => reason,
         };
         let object = self.denial_object_name(actor, &scope).await;
-        self.audit.record_denial(actor, &action_name(A::ACTION), &object, &reason).await;
+        self.audit.record_denial(actor, &denial_audit_action(A::ACTION), &object, &reason).await;
         Err(hidden_cluster_error(actor, A::ACTION, &scope)
             .unwrap_or_else(|| Problem::new(ProblemKind::Forbidden, reason).into()))
     }
@@ -164,7 +166,7 @@ impl Auth {
         action: &str,
         object: &str,
     ) -> Result<(), CoreError> {
-        let Some(reason) = account_denial(actor) else { return Ok(()) };
+        let Some(reason) = account_management_denial(actor) else { return Ok(()) };
         self.audit.record_denial(actor, action, object, &reason).await;
         Err(Problem::new(ProblemKind::Forbidden, reason).into())
     }
@@ -174,7 +176,7 @@ impl Auth {
     pub(crate) async fn denial_object_name(&self, actor: &Actor, scope: &Scope) -> String {
         match scope {
             Scope::Cluster(cluster) | Scope::Keys(cluster, _) if !actor.rights.can_see(cluster) => cluster.to_string(),
-            _ => self.audit.audit_scope_object(scope).await,
+            _ => self.audit.format_scope_object(scope).await,
         }
     }
 }

@@ -31,7 +31,7 @@ impl Auth {
         code: &SecretString,
         source: &str,
     ) -> Result<AuthenticatedUser, CoreError> {
-        let row = self.pending_login_user(pending, false).await?;
+        let row = self.load_pending_login_user(pending, false).await?;
         let failure_record = AuditDraft::by_name(&row.name, source, "session.login", &row.name);
         let code_kind = self.verify_code((&row.id, &row.name), code, failure_record).await?;
         self.record_login(&row, source, &format!("with a {code_kind}")).await?;
@@ -40,7 +40,7 @@ impl Auth {
 
     /// Starts the enrollment that a pending login requires. The second factor stays inactive until a code confirms it.
     pub async fn enrol_during_login(&self, pending: &PendingLogin) -> Result<TotpEnrolment, CoreError> {
-        let row = self.pending_login_user(pending, true).await?;
+        let row = self.load_pending_login_user(pending, true).await?;
         self.start_enrollment(&row.id, &row.name).await
     }
 
@@ -51,7 +51,7 @@ impl Auth {
         code: &SecretString,
         source: &str,
     ) -> Result<(AuthenticatedUser, RecoveryCodes), CoreError> {
-        let row = self.pending_login_user(pending, true).await?;
+        let row = self.load_pending_login_user(pending, true).await?;
         let draft = |action: &str| AuditDraft::by_name(&row.name, source, action, &row.name);
         let codes = self.confirm_enrollment((&row.id, &row.name), code, draft("second_factor.enrol")).await?;
         self.record_login(&row, source, "with newly set up two-factor authentication").await?;
@@ -198,7 +198,7 @@ impl Auth {
             return Err(Problem::field("code", WRONG_CODE_MESSAGE).into());
         };
         tx.commit().await?;
-        self.login.throttle.succeeded(attempt);
+        self.login.throttle.record_success(attempt);
         Ok(code_kind)
     }
 
@@ -244,13 +244,13 @@ impl Auth {
         let codes = replace_recovery_codes(&mut tx, user).await?;
         draft.write(&mut tx, now).await?;
         tx.commit().await?;
-        self.login.throttle.succeeded(attempt);
+        self.login.throttle.record_success(attempt);
         Ok(codes)
     }
 
     /// Returns the user of a pending login if that login is still valid. `enrol` selects the expected step: enrollment
     /// or code entry.
-    async fn pending_login_user(&self, pending: &PendingLogin, enrol: bool) -> Result<UserRow, CoreError> {
+    async fn load_pending_login_user(&self, pending: &PendingLogin, enrol: bool) -> Result<UserRow, CoreError> {
         let expired = self.clock.now() >= pending.at.plus_millis(PENDING_LOGIN_TTL_MILLIS);
         let row = self.store.user(&pending.user).await?;
         let is_valid = |row: &UserRow| row.may_log_in() && row.auth_epoch == pending.auth_epoch;

@@ -123,7 +123,7 @@ impl Auth {
                 return Err(Problem::new(ProblemKind::Unauthenticated, "Incorrect user name or password").into());
             }
         };
-        self.login.throttle.succeeded(attempt);
+        self.login.throttle.record_success(attempt);
         if !self.is_password_login_allowed(row.role).await? {
             let draft =
                 AuditDraft::by_name(&row.name, source, "session.login", &row.name).outcome(AuditOutcome::Failed);

@@ -10,7 +10,7 @@ use crate::random;
 use quorate_domain::audit::AuditOutcome;
 use quorate_domain::auth::users::{OneTimeCode, UserState, check_user_name};
 use quorate_domain::{Problem, ProblemKind, Role, UserId};
-use quorate_store::{CodePurpose, CodeRow, Tx, UserRow};
+use quorate_store::{CodePurpose, OneTimeCodeRow, Tx, UserRow};
 use secrecy::{ExposeSecret, SecretString};
 
 pub const CODE_TTL_MILLIS: i64 = 30 * 60 * 1000;
@@ -27,8 +27,8 @@ impl Auth {
         if !has_no_login_user(&tx.users().await?) {
             return Ok(None);
         }
-        tx.delete_codes_for_setup().await?;
-        let code = self.new_code(&mut tx, CodePurpose::Setup, None).await?;
+        tx.delete_setup_codes().await?;
+        let code = self.issue_one_time_code(&mut tx, CodePurpose::Setup, None).await?;
         tx.commit().await?;
         Ok(Some(code))
     }
@@ -48,7 +48,7 @@ impl Auth {
         let mut tx = self.store.begin().await?;
         if tx.redeem_code(&random::code_hash(code.expose_secret()), CodePurpose::Setup, now).await?.is_none() {
             drop(tx);
-            return Err(self.reject_code("setup.redeem", source).await?);
+            return Err(self.record_invalid_code("setup.redeem", source).await?);
         }
         if !has_no_login_user(&tx.users().await?) {
             return Err(CoreError::conflict("The console is already set up; log in instead"));
@@ -84,7 +84,7 @@ impl Auth {
         };
         let Some(user) = invited else {
             drop(tx);
-            return Err(self.reject_code("invite.redeem", source).await?);
+            return Err(self.record_invalid_code("invite.redeem", source).await?);
         };
         passwords::check_new_password(&user.name, &password)?;
         if !self.is_password_login_allowed(user.role).await? {
@@ -107,12 +107,12 @@ impl Auth {
     }
 
     /// Creates an invitation code for `user`, which replaces any earlier codes.
-    pub(crate) async fn new_invite(&self, tx: &mut Tx, user: &UserId) -> Result<OneTimeCode, CoreError> {
+    pub(crate) async fn issue_invite_code(&self, tx: &mut Tx, user: &UserId) -> Result<OneTimeCode, CoreError> {
         tx.delete_user_codes(user).await?;
-        self.new_code(tx, CodePurpose::Invite, Some(user.clone())).await
+        self.issue_one_time_code(tx, CodePurpose::Invite, Some(user.clone())).await
     }
 
-    async fn new_code(
+    async fn issue_one_time_code(
         &self,
         tx: &mut Tx,
         purpose: CodePurpose,
@@ -120,11 +120,11 @@ impl Auth {
     ) -> Result<OneTimeCode, CoreError> {
         let code = random::code();
         let expires_at = self.clock.now().plus_millis(CODE_TTL_MILLIS);
-        tx.insert_code(&CodeRow { hash: random::code_hash(&code), purpose, user, expires_at }).await?;
+        tx.insert_code(&OneTimeCodeRow { hash: random::code_hash(&code), purpose, user, expires_at }).await?;
         Ok(OneTimeCode { code, expires_at })
     }
 
-    async fn reject_code(&self, action: &str, source: &str) -> Result<CoreError, CoreError> {
+    async fn record_invalid_code(&self, action: &str, source: &str) -> Result<CoreError, CoreError> {
         self.audit
             .record_unauthenticated(AuditDraft::by_name("nobody", source, action, "").outcome(AuditOutcome::Failed))
             .await?;

@@ -90,10 +90,10 @@ impl Auth {
 
     pub async fn tokens(&self, permit: &Permit<act::ManageOwnTokens>) -> Result<Vec<TokenSummary>, CoreError> {
         let actor = permit.actor();
-        let sees_all = actor.rights.allows(Action::ManageUsers, &Scope::Global);
+        let can_see_all_tokens = actor.rights.allows(Action::ManageUsers, &Scope::Global);
         let users = self.store.users().await?;
         let rows = self.store.tokens().await?.into_iter();
-        let visible = rows.filter(|row| row.revoked_at.is_none() && (sees_all || row.owner == actor.user));
+        let visible = rows.filter(|row| row.revoked_at.is_none() && (can_see_all_tokens || row.owner == actor.user));
         Ok(visible.filter_map(|row| summary(row, &users)).collect())
     }
 
@@ -135,7 +135,7 @@ impl Auth {
 
     /// Creates a token from the CLI, for `owner` or for the oldest user with a sufficient role. Such a token may also
     /// manage users and tokens, unless it is limited to specific clusters.
-    pub async fn create_token_for(
+    pub async fn create_cli_token(
         &self,
         owner: Option<&str>,
         request: CreateToken,
@@ -271,7 +271,7 @@ impl Auth {
             return Err(Problem::field("expires", reason).into());
         }
         let rights = self.rights_of(&owner).await?;
-        let names = self.token_cluster_names(&clusters, &rights).await?;
+        let names = self.validate_token_clusters(&clusters, &rights).await?;
         let scope = TokenScope { role: Role::Admin, clusters: clusters.clone() };
         let max_role = Rights { token: Some(scope), ..rights }.highest_role().min(creator.max_role);
         if role > max_role {
@@ -313,7 +313,7 @@ impl Auth {
     }
 
     /// Validates the clusters of a new token and returns their names. They must be visible with the owner's `rights`.
-    async fn token_cluster_names(&self, clusters: &[ClusterId], rights: &Rights) -> Result<Vec<String>, CoreError> {
+    async fn validate_token_clusters(&self, clusters: &[ClusterId], rights: &Rights) -> Result<Vec<String>, CoreError> {
         if clusters.len() > MAX_CLUSTERS_PER_TOKEN {
             let reason = format!(
                 "A token can be limited to at most {MAX_CLUSTERS_PER_TOKEN} clusters; select none to allow all clusters"

@@ -44,15 +44,15 @@ impl Auth {
     /// Lists all users, sorted by name.
     pub async fn users(&self, _permit: &Permit<act::ViewUsers>) -> Result<Vec<UserSummary>, CoreError> {
         let mut clusters = self.store.all_cluster_roles().await?;
-        let factors = self.store.users_with_second_factor().await?;
+        let users_with_2fa = self.store.users_with_second_factor().await?;
         let (tokens, sso_users) =
-            (self.store.count_tokens(self.clock.now()).await?, self.store.users_with_identity().await?);
+            (self.store.count_active_tokens_by_owner(self.clock.now()).await?, self.store.users_with_identity().await?);
         let summary = |row: UserRow| {
             let (clusters, id) = (clusters.remove(&row.id).unwrap_or_default(), row.id.clone());
             let tokens = tokens.get(&id).copied().unwrap_or_default();
             UserSummary {
                 clusters,
-                second_factor: factors.contains(&id),
+                second_factor: users_with_2fa.contains(&id),
                 provider: sso_users.contains(&id),
                 tokens,
                 ..summary(row)
@@ -81,7 +81,7 @@ impl Auth {
         let mut tx = self.store.begin().await?;
         let user = self.new_user(name, role, UserState::Invited, None);
         tx.insert_user(&user).await?;
-        let code = self.new_invite(&mut tx, &user.id).await?;
+        let code = self.issue_invite_code(&mut tx, &user.id).await?;
         let draft = AuditDraft::by(permit.actor(), "user.invite", name).detail(&format!("as {role}"));
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
@@ -135,7 +135,7 @@ impl Auth {
         }
         tx.set_user_password(user, None).await?;
         tx.delete_user_sessions(user).await?;
-        let code = self.new_invite(&mut tx, user).await?;
+        let code = self.issue_invite_code(&mut tx, user).await?;
         let draft = AuditDraft::by(permit.actor(), "user.reset_password", &row.name);
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
@@ -238,7 +238,7 @@ impl Auth {
         let mut tx = self.store.begin().await?;
         tx.insert_user(&row).await?;
         // Invalidate the setup code, which could otherwise be used to create an unintended second admin.
-        tx.delete_codes_for_setup().await?;
+        tx.delete_setup_codes().await?;
         let draft = AuditDraft::by(&Actor::cli(), "user.add", name).detail(&format!("as {role}"));
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
@@ -287,7 +287,7 @@ impl Auth {
         let hash = row.as_ref().and_then(|row| row.password_hash.as_deref());
         let is_correct = self.login.passwords.verify(hash, password, None).await?;
         if let Some(row) = row.filter(|_| is_correct) {
-            self.login.throttle.succeeded(attempt);
+            self.login.throttle.record_success(attempt);
             return Ok(row);
         }
         let draft = AuditDraft::by(actor, action, &actor.name).outcome(AuditOutcome::Failed);
@@ -319,7 +319,8 @@ impl Auth {
         let row = self.store.user(user).await?.ok_or_else(|| CoreError::not_found("user", user))?;
         let clusters = self.store.cluster_roles(user).await?;
         let second_factor = self.has_second_factor(user).await?;
-        let tokens = self.store.count_tokens(self.clock.now()).await?.get(user).copied().unwrap_or_default();
+        let tokens =
+            self.store.count_active_tokens_by_owner(self.clock.now()).await?.get(user).copied().unwrap_or_default();
         let provider = self.store.identity_by_user(user).await?.is_some();
         Ok(UserSummary { clusters, second_factor, provider, tokens, ..summary(row) })
     }
@@ -327,17 +328,19 @@ impl Auth {
     /// Fails if `row` is the last admin, or the last admin of all clusters. Only admins with a password count, because
     /// no other admin can log in while the single sign-on provider is down.
     pub(crate) async fn ensure_not_last_admin(&self, tx: &mut Tx, row: &UserRow) -> Result<(), CoreError> {
-        let active_admin =
+        let is_password_admin =
             |user: &UserRow| user.role == Role::Admin && user.may_log_in() && user.password_hash.is_some();
-        if !active_admin(row) {
+        if !is_password_admin(row) {
             return Ok(());
         }
-        let others = tx.users().await?.into_iter().filter(|user| user.id != row.id && active_admin(user));
-        let (mut has_other_admin, mut is_covered) = (false, restricts_admin(&tx.cluster_roles(&row.id).await?));
+        let others = tx.users().await?.into_iter().filter(|user| user.id != row.id && is_password_admin(user));
+        let (mut has_other_admin, mut keeps_admin_of_all_clusters) =
+            (false, restricts_admin(&tx.cluster_roles(&row.id).await?));
         for user in others {
-            (has_other_admin, is_covered) = (true, is_covered || !restricts_admin(&tx.cluster_roles(&user.id).await?));
+            (has_other_admin, keeps_admin_of_all_clusters) =
+                (true, keeps_admin_of_all_clusters || !restricts_admin(&tx.cluster_roles(&user.id).await?));
         }
-        let description = match (has_other_admin, is_covered) {
+        let description = match (has_other_admin, keeps_admin_of_all_clusters) {
             (true, true) => return Ok(()),
             (false, _) => "the only admin who can log in with a password",
             (true, false) => "the only admin of all clusters who can log in with a password",

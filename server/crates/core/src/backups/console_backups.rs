@@ -5,7 +5,7 @@ use crate::Actor;
 use crate::audit::{AuditDraft, CONSOLE_ACTOR};
 use crate::backups::Backups;
 use crate::backups::snapshots::calendar;
-use crate::backups::storage::vault_problem;
+use crate::backups::storage::storage_error_to_problem;
 use crate::error::{CoreError, chain};
 use crate::jobs::Jobs;
 use crate::permit::{Permit, act};
@@ -93,8 +93,8 @@ impl Backups {
         permit: &Permit<act::ManageSnapshots>,
         vault: Option<&VaultId>,
     ) -> Result<ConsoleBackup, CoreError> {
-        let scheduled = self.store.console_schedule().await?.map(|schedule| schedule.settings.vault);
-        let vault = match vault.or(scheduled.as_ref()) {
+        let scheduled_vault = self.store.console_schedule().await?.map(|schedule| schedule.settings.vault);
+        let vault = match vault.or(scheduled_vault.as_ref()) {
             Some(id) => self.vault_row(id).await?,
             None => self.default_vault().await?,
         };
@@ -121,7 +121,7 @@ impl Backups {
     }
 
     /// Creates a verified copy of the database in the same directory. The caller writes the copy to its destination.
-    pub async fn copy_database(&self) -> Result<DatabaseBackup, CoreError> {
+    pub async fn create_database_backup(&self) -> Result<DatabaseBackup, CoreError> {
         let stamp = BackupStamp { at: self.clock.now(), release: self.config.version.clone() };
         self.store.create_backup(&stamp).await.map_err(|error| match error {
             StoreError::Corrupt { detail } => Problem::new(
@@ -222,25 +222,27 @@ impl Backups {
         let storage = self.open_storage(vault).await?;
         // If the storage is not mounted, the backup would land on the console's own disk, and retention would then
         // delete the records of older backups.
-        self.require_vault(&vault.vault, &storage).await?;
-        let copy = self.copy_database().await?;
+        self.require_available_vault(&vault.vault, &storage).await?;
+        let copy = self.create_database_backup().await?;
         let file = File::open(copy.path()).await.map_err(|e| CoreError::caused("cannot read the console backup", e))?;
         let bytes = ReaderStream::with_capacity(file, 256 * 1024).map_err(|error| error.to_string());
-        let written =
-            storage.put(&backup.name, ContentKind::Other, Some(copy.bytes), bytes).await.map_err(vault_problem)?;
+        let written = storage
+            .put(&backup.name, ContentKind::Other, Some(copy.bytes), bytes)
+            .await
+            .map_err(storage_error_to_problem)?;
         if written.sha256 != copy.sha256 {
             let detail = "checksum mismatch during the upload to backup storage; check this machine's disk and memory"
                 .to_owned();
-            return Err(vault_problem(VaultError::Corrupt { name: backup.name.clone(), reason: detail }));
+            return Err(storage_error_to_problem(VaultError::Corrupt { name: backup.name.clone(), reason: detail }));
         }
         if !storage.encrypts() || storage.can_decrypt() {
-            storage.verify(&backup.name, &copy.sha256).await.map_err(vault_problem)?;
+            storage.verify(&backup.name, &copy.sha256).await.map_err(storage_error_to_problem)?;
         }
         (backup.bytes, backup.sha256) = (JsonU64(copy.bytes), copy.sha256.clone());
         let good = ConsoleBackup { state: SnapshotState::Good, ..backup.clone() };
         let manifest =
             ConsoleBackupManifest { backup: good, release: self.config.version.clone(), schema: copy.schema };
-        storage.put_json(&names::manifest(&backup.name), &manifest).await.map_err(vault_problem)
+        storage.put_json(&names::manifest(&backup.name), &manifest).await.map_err(storage_error_to_problem)
     }
 
     async fn delete_failed_console_backup(&self, backup: &ConsoleBackup, vault: &VaultRow) {
@@ -337,6 +339,6 @@ fn describe_schedule(settings: &NewConsoleSchedule, vault: &VaultRow) -> String 
 
 /// Deletes a backup and its manifest. Missing files are not an error.
 async fn delete_backup_files(storage: &Storage, name: &str) -> Result<(), CoreError> {
-    storage.delete(name).await.map_err(vault_problem)?;
-    storage.delete(&names::manifest(name)).await.map_err(vault_problem)
+    storage.delete(name).await.map_err(storage_error_to_problem)?;
+    storage.delete(&names::manifest(name)).await.map_err(storage_error_to_problem)
 }

@@ -15,8 +15,8 @@ use crate::backups::snapshots::locked;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::backups::continuous::{
-    Base, ContinuousBackup, ContinuousBackupSettings, DEFAULT_RETENTION_HOURS, MAX_RETENTION_HOURS, MinuteActivity,
-    RecorderState, RestoreWindow, windows,
+    BaseSnapshot, ContinuousBackup, ContinuousBackupSettings, DEFAULT_RETENTION_HOURS, MAX_RETENTION_HOURS,
+    MinuteActivity, RecorderState, RestoreWindow, windows,
 };
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::findings::Finding;
@@ -34,7 +34,7 @@ use tokio::time::{sleep, timeout};
 
 const MAX_ACTIVITY_MINUTES: u32 = 7 * 24 * 60;
 /// How long a request waits for the recorder to store the newest revisions.
-const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+const FLUSH_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESCAN_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -47,7 +47,7 @@ pub(crate) struct Recorders {
 /// The state that a cluster's task shares with requests.
 #[derive(Default)]
 struct SharedRecorderState {
-    status: Mutex<Status>,
+    status: Mutex<RecorderStatus>,
     task: tokio::sync::Mutex<Option<JoinHandle<Option<()>>>>,
     upkeep: tokio::sync::Mutex<()>,
     /// Locked for reading while files are fetched, and for writing while retention deletes files.
@@ -55,7 +55,7 @@ struct SharedRecorderState {
 }
 
 #[derive(Clone, Default)]
-struct Status {
+struct RecorderStatus {
     /// When the recorder started; `None` if it is disabled.
     started_at: Option<Timestamp>,
     /// All writes before this time are in backup storage.
@@ -63,20 +63,20 @@ struct Status {
     problem: String,
     /// A copy of the stored state, so that evaluating findings needs no query.
     state: RecorderState,
-    session: Option<Session>,
+    session: Option<RecorderSession>,
     /// Whether a new base snapshot is needed, because no existing one can restore the last recorded revision.
     needs_base: bool,
 }
 
 /// The connection of a recorder that is watching its cluster.
 #[derive(Clone)]
-struct Session {
+struct RecorderSession {
     client: MemberClient,
     /// Flush requests. The recorder answers each one after it has stored all revisions written before the request.
     sync: mpsc::Sender<oneshot::Sender<()>>,
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
@@ -117,7 +117,7 @@ impl Backups {
     async fn reconfigure_recorder(&self, mut row: ContinuousBackupRow, draft: AuditDraft) -> Result<(), CoreError> {
         let shared = self.shared(&row.cluster);
         let mut task = shared.task.lock().await;
-        self.sync_recorder(&row.cluster).await;
+        self.wait_for_recorder_flush(&row.cluster).await;
         let mut tx = self.store.begin().await?;
         if let Some(old) = tx.continuous_backup(&row.cluster).await? {
             row.state = old.state;
@@ -126,7 +126,7 @@ impl Backups {
                 position.at = position.at.max(synced_at);
             }
             if old.vault != row.vault {
-                row.state.move_to(None, false);
+                row.state.set_position(None, false);
             }
         }
         if tx.reset_unreadable_log_segments(&row.cluster).await? {
@@ -154,7 +154,7 @@ impl Backups {
     ) -> Result<Vec<MinuteActivity>, CoreError> {
         let cluster = self.clusters.load_cluster_record(permit.cluster()?).await?.id;
         let (from, to) = (from.unwrap_or(Timestamp(0)), to.unwrap_or(Timestamp(i64::MAX)));
-        Ok(self.store.log_activity(&cluster, from, to, MAX_ACTIVITY_MINUTES).await?)
+        Ok(self.store.log_activity_by_minute(&cluster, from, to, MAX_ACTIVITY_MINUTES).await?)
     }
 
     async fn continuous_status(&self, cluster: &ClusterId) -> Result<ContinuousBackup, CoreError> {
@@ -169,7 +169,7 @@ impl Backups {
                 view.members.iter().filter_map(|member| Some(member.status.as_ref()?.revision.0)).max()
             });
         let mut log_bytes = 0;
-        for timeline in self.store.log_timelines(cluster).await? {
+        for timeline in self.store.log_segment_timelines(cluster).await? {
             log_bytes += self.store.log_bytes(cluster, &timeline, 0).await?;
         }
         let windows = self.restore_windows(cluster).await?;
@@ -191,7 +191,7 @@ impl Backups {
 
     /// Returns the restorable windows, oldest first. Needs neither the cluster nor the backup storage.
     pub(crate) async fn restore_windows(&self, cluster: &ClusterId) -> Result<Vec<RestoreWindow>, CoreError> {
-        let Status { synced_at, state, .. } = self.recorder_status(cluster);
+        let RecorderStatus { synced_at, state, .. } = self.recorder_status(cluster);
         let bases = self.bases(cluster).await?;
         let mut windows = windows(&bases, &self.store.recorded_revision_ranges(cluster).await?);
         state.extend_windows(&mut windows, synced_at);
@@ -218,7 +218,7 @@ impl Backups {
     fn spawn_recorder(&self, row: ContinuousBackupRow, listing: SharedStorageListing) -> JoinHandle<Option<()>> {
         let (service, shared) = (self.clone(), self.shared(&row.cluster));
         let started_at = row.enabled.then(|| self.now());
-        *locked(&shared.status) = Status { started_at, state: row.state.clone(), ..Status::default() };
+        *locked(&shared.status) = RecorderStatus { started_at, state: row.state.clone(), ..RecorderStatus::default() };
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(async move {
             while let Err(error) = service.rescan(&row, &listing).await {
                 service.report_recorder_problem(&row.cluster, error);
@@ -234,7 +234,7 @@ impl Backups {
                 () = service.run_upkeep(&row.cluster) => {}
                 () = service.run_recorder(&row), if row.enabled => {}
             }
-            *locked(&shared.status) = Status::default();
+            *locked(&shared.status) = RecorderStatus::default();
         }))
     }
 
@@ -248,12 +248,12 @@ impl Backups {
     }
 
     /// Waits briefly until all current revisions are stored. Returns at once if the recorder is not connected.
-    async fn sync_recorder(&self, cluster: &ClusterId) {
+    async fn wait_for_recorder_flush(&self, cluster: &ClusterId) {
         let (Some(session), (request, reply)) = (self.recorder_status(cluster).session, oneshot::channel()) else {
             return;
         };
         if session.sync.try_send(request).is_ok() {
-            let _ = timeout(SYNC_TIMEOUT, reply).await;
+            let _ = timeout(FLUSH_WAIT_TIMEOUT, reply).await;
         }
     }
 
@@ -273,15 +273,15 @@ impl Backups {
     }
 
     /// Returns the cluster's base snapshots in any state, oldest first.
-    async fn bases(&self, cluster: &ClusterId) -> Result<Vec<Base>, CoreError> {
-        Ok(self.store.base_snapshots(cluster).await?.iter().filter_map(Base::of).collect())
+    async fn bases(&self, cluster: &ClusterId) -> Result<Vec<BaseSnapshot>, CoreError> {
+        Ok(self.store.base_snapshots(cluster).await?.iter().filter_map(BaseSnapshot::of).collect())
     }
 
     fn shared(&self, cluster: &ClusterId) -> Arc<SharedRecorderState> {
         locked(&self.recorders.clusters).entry(cluster.clone()).or_default().clone()
     }
 
-    fn recorder_status(&self, cluster: &ClusterId) -> Status {
+    fn recorder_status(&self, cluster: &ClusterId) -> RecorderStatus {
         let shared = self.shared(cluster);
         locked(&shared.status).clone()
     }

@@ -43,9 +43,12 @@ struct RestoredContent {
 impl Backups {
     pub(crate) fn start_drill_job(&self, jobs: &Jobs) {
         jobs.every("drill", POLL_INTERVAL, self, |service| async move { service.start_due_drills().await });
-        jobs.every("content_check", POLL_INTERVAL, self, |service| async move {
-            service.check_unverified_snapshots().await
-        });
+        jobs.every(
+            "content_check",
+            POLL_INTERVAL,
+            self,
+            |service| async move { service.queue_due_content_checks().await },
+        );
     }
 
     /// Starts a restore drill on the console's machine or on a host. The result is stored in the drill's record.
@@ -60,7 +63,7 @@ impl Backups {
         let host = match &request.host {
             None => None,
             Some(host) => {
-                let host = self.drill_host_for(permit, snapshot.cluster.as_ref(), host, "host").await?;
+                let host = self.authorize_drill_host(permit, snapshot.cluster.as_ref(), host, "host").await?;
                 // Check the host now instead of when the drill runs, so that the user sees the error immediately.
                 let checked = self.check_drill_host(&host.0, &id, snapshot.bytes.0).await;
                 checked.map_err(|reason| Problem::field("host", reason))?;
@@ -191,8 +194,10 @@ impl Backups {
             Some(Ok(result)) => {
                 let millis = u64::try_from(result.recovery_time.as_millis()).unwrap_or(u64::MAX);
                 drill.recovered_millis = Some(JsonU64(millis));
-                drill.problem =
-                    self.evaluate_drill(snapshot, &result.content_at).await.unwrap_or_else(|error| chain(&error));
+                drill.problem = self
+                    .compare_restored_content(snapshot, &result.content_at)
+                    .await
+                    .unwrap_or_else(|error| chain(&error));
                 drill.content = Some(result.content_at.content);
             }
         }
@@ -215,7 +220,11 @@ impl Backups {
 
     /// Compares the restored content with the recorded content. Returns the difference, or an empty string if they
     /// match.
-    async fn evaluate_drill(&self, snapshot: &Snapshot, restored: &ContentAtRevision) -> Result<String, CoreError> {
+    async fn compare_restored_content(
+        &self,
+        snapshot: &Snapshot,
+        restored: &ContentAtRevision,
+    ) -> Result<String, CoreError> {
         // Reload the snapshot: its first content check may have finished after the drill started.
         let Some(row) = self.store.snapshot(&snapshot.id).await? else { return Ok(String::new()) };
         let mismatch =
@@ -236,7 +245,7 @@ impl Backups {
     /// restarted if the database was restored from a console backup.
     pub(crate) async fn recover_interrupted_drills(&self, is_restored_database: bool) -> Result<(), CoreError> {
         for mut drill in self.store.running_drills().await? {
-            let restart = if is_restored_database { None } else { self.restart_spec(&drill).await? };
+            let restart = if is_restored_database { None } else { self.spec_for_restart(&drill).await? };
             (drill.cancelled, drill.problem) =
                 (true, if restart.is_some() { RESTARTED_MESSAGE } else { INTERRUPTED_MESSAGE }.to_owned());
             if restart.is_some() {
@@ -255,7 +264,7 @@ impl Backups {
 
     /// Returns the specification for restarting an interrupted drill. Returns `None` if its snapshot or host is gone,
     /// or if the drill was itself a restart.
-    async fn restart_spec(&self, drill: &Drill) -> Result<Option<DrillSpec>, CoreError> {
+    async fn spec_for_restart(&self, drill: &Drill) -> Result<Option<DrillSpec>, CoreError> {
         let drills =
             self.store.drills(drill.cluster.as_ref(), &ClusterVisibility::default(), MAX_LISTED_DRILLS).await?;
         let previous = drills.iter().find(|other| other.snapshot == drill.snapshot && other.id != drill.id);

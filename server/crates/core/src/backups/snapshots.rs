@@ -27,7 +27,7 @@ pub use upload::NewUpload;
 
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
-use crate::backups::storage::vault_problem;
+use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use crate::permit::{ActionMarker, Permit, act};
 use quorate_domain::backups::snapshots::{BackupHealth, Snapshot, SnapshotState, VaultLocation};
@@ -55,7 +55,7 @@ pub(crate) struct SnapshotTracker {
     /// hangs.
     suspended_vaults: Mutex<BTreeSet<VaultId>>,
     /// Scheduled runs that are waiting for an available member: the due time and the time of the first attempt.
-    waiting_runs: Mutex<BTreeMap<ScheduleId, (Timestamp, Timestamp)>>,
+    runs_awaiting_member: Mutex<BTreeMap<ScheduleId, (Timestamp, Timestamp)>>,
     /// Downloads that were audited, by client and snapshot. Later range requests count as the same download.
     audited_downloads: Mutex<BTreeMap<(String, SnapshotId), Timestamp>>,
     /// Incremented whenever a snapshot leaves the state `Taking`. Operations that need a snapshot wait for changes.
@@ -87,7 +87,7 @@ impl Backups {
     }
 
     pub async fn snapshot(&self, permit: &Permit<act::ViewSnapshots>, id: &SnapshotId) -> Result<Snapshot, CoreError> {
-        self.snapshot_for(permit, id).await
+        self.load_permitted_snapshot(permit, id).await
     }
 
     pub async fn backup_health(&self, permit: &Permit<act::ViewSnapshots>) -> Result<BackupHealth, CoreError> {
@@ -132,7 +132,7 @@ impl Backups {
         id: &SnapshotId,
         protected: bool,
     ) -> Result<Snapshot, CoreError> {
-        let row = self.snapshot_for(permit, id).await?;
+        let row = self.load_permitted_snapshot(permit, id).await?;
         let action = if protected { "snapshot.protect" } else { "snapshot.unprotect" };
         let mut tx = self.store.begin().await?;
         tx.protect_snapshot(id, protected).await?;
@@ -152,7 +152,7 @@ impl Backups {
         id: &SnapshotId,
         record_only: bool,
     ) -> Result<(), CoreError> {
-        let row = self.snapshot_for(permit, id).await?;
+        let row = self.load_permitted_snapshot(permit, id).await?;
         let draft = AuditDraft::by(permit.actor(), "snapshot.delete", &row.name);
         if !record_only {
             return self.delete_snapshot_and_files(&row, Some(draft)).await;
@@ -183,7 +183,7 @@ impl Backups {
         self.mark_deleting(row, draft).await?;
         if let Err(error) = budget::delete_snapshot_files_if_owned(&storage, &row.id, &row.name).await {
             self.set_vault_problem(&row.vault, &error.to_string()).await?;
-            return Err(vault_problem(error));
+            return Err(storage_error_to_problem(error));
         }
         self.delete_snapshot_row(&row.id).await
     }
@@ -257,7 +257,7 @@ impl Backups {
     }
 
     /// Loads a snapshot. Returns `NotFound` if the permit does not cover it.
-    pub(crate) async fn snapshot_for<A: ActionMarker>(
+    pub(crate) async fn load_permitted_snapshot<A: ActionMarker>(
         &self,
         permit: &Permit<A>,
         id: &SnapshotId,

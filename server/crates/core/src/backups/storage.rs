@@ -210,7 +210,7 @@ impl Backups {
     /// Returns the backup storage for an operation's safety snapshot: the oldest location without a problem, or else
     /// the oldest location. Age alone is not enough, because lost storage cannot be deleted while its snapshot records
     /// exist.
-    pub(crate) async fn healthy_vault(&self) -> Result<VaultRow, CoreError> {
+    pub(crate) async fn preferred_vault(&self) -> Result<VaultRow, CoreError> {
         let healthy = self.store.vaults().await?.into_iter().find(|row| row.vault.problem.is_empty());
         if let Some(row) = healthy { Ok(row) } else { self.default_vault().await }
     }
@@ -228,7 +228,7 @@ impl Backups {
         let (secret_access_key, session_token) = access_key::split(stored.secret_access_key.as_ref());
         let (aws_chain, identity) = (self.config.aws_chain.clone(), stored.identity.clone());
         let secrets = VaultSecrets { secret_access_key, session_token, aws_chain, identity };
-        Storage::open(&vault.location, vault.recipient.as_deref(), &secrets).map_err(vault_problem)
+        Storage::open(&vault.location, vault.recipient.as_deref(), &secrets).map_err(storage_error_to_problem)
     }
 
     async fn vault_secrets(&self, row: &VaultRow) -> Result<VaultSecrets, CoreError> {
@@ -246,7 +246,7 @@ impl Backups {
 
     async fn open_and_test(&self, row: &VaultRow, secrets: &VaultSecrets) -> Result<Storage, CoreError> {
         let storage = self.open_storage_with(&row.vault, secrets)?;
-        storage.probe().await.map_err(vault_problem)?;
+        storage.probe().await.map_err(storage_error_to_problem)?;
         Ok(storage)
     }
 
@@ -329,7 +329,7 @@ pub(crate) fn describe_location(vault_location: &VaultLocation) -> String {
     }
 }
 
-pub(crate) fn vault_problem(error: VaultError) -> CoreError {
+pub(crate) fn storage_error_to_problem(error: VaultError) -> CoreError {
     let message = error.to_string();
     if let Some(field) = error.field() {
         return Problem::field(field, message).into();
@@ -349,7 +349,7 @@ mod tests {
     use crate::testing::test_console;
 
     #[tokio::test]
-    async fn healthy_vault_prefers_the_oldest_without_a_problem() {
+    async fn preferred_vault_is_the_oldest_without_a_problem() {
         let (dir, console) = test_console().await;
         let store = &console.store;
         console.backups.ensure_default_vault().await.expect("default vault created");
@@ -366,7 +366,7 @@ mod tests {
             if let Some(failing) = failing {
                 console.backups.set_vault_problem(failing, "its disk is gone").await.expect("problem stored");
             }
-            assert_eq!(console.backups.healthy_vault().await.expect("a vault").vault.id, *expected);
+            assert_eq!(console.backups.preferred_vault().await.expect("a vault").vault.id, *expected);
         }
     }
 

@@ -78,7 +78,7 @@ impl From<TempEtcdError> for TempEtcdFailure {
     }
 }
 
-pub(crate) fn temp_etcd_error(error: TempEtcdError) -> CallError {
+pub(crate) fn temp_etcd_call_error(error: TempEtcdError) -> CallError {
     CallError::Message(error.to_string())
 }
 
@@ -91,7 +91,7 @@ pub(crate) enum TempEtcdStage {
 
 impl Backups {
     /// Spawns a task that starts a temporary etcd; shutdown waits for it briefly.
-    pub(crate) fn spawn_temporary_etcd(
+    pub(crate) fn spawn_temp_etcd_task(
         &self,
         task: impl Future<Output = Option<()>> + Send + 'static,
     ) -> tokio::task::AbortHandle {
@@ -137,7 +137,7 @@ impl Backups {
         permit: &Permit<A>,
         id: &SnapshotId,
     ) -> Result<Snapshot, CoreError> {
-        require_readable(self.snapshot_for(permit, id).await?)
+        require_readable(self.load_permitted_snapshot(permit, id).await?)
     }
 
     /// Restores a good snapshot into a temporary etcd, and reports each stage to `on_stage`. Dropping the future
@@ -163,13 +163,13 @@ impl Backups {
     async fn binaries_for(&self, version: Option<Version>) -> Result<Binaries, CallError> {
         let config = &self.config;
         let (base, cache, install_dir) =
-            (&config.etcd_download_url, config.release_cache(), config.data_dir.join("etcd"));
+            (&config.etcd_download_url, config.release_cache_dir(), config.data_dir.join("etcd"));
         if let Some(binaries) = Binaries::cached(&compatible_releases(version), &install_dir) {
             return Ok(binaries);
         }
         let arch = Arch::from_uname(std::env::consts::ARCH).unwrap_or(Arch::Amd64);
         let release = self.release_for(version, arch).await;
-        Binaries::fetch(release, base, &cache, &install_dir).await.map_err(temp_etcd_error)
+        Binaries::fetch(release, base, &cache, &install_dir).await.map_err(temp_etcd_call_error)
     }
 
     /// Returns the best release that the download source has for a snapshot of `version`. If the source has no suitable

@@ -16,18 +16,19 @@ impl Clusters {
     pub async fn store_credentials(
         &self,
         permit: &Permit<act::RunDangerous>,
-        material: &RawCredentials,
+        credentials: &RawCredentials,
     ) -> Result<SecretId, CoreError> {
-        if material.is_empty() {
+        if credentials.is_empty() {
             return Err(Problem::field("ca", "Enter certificates, or a user name and password").into());
         }
-        let material = self.decode_credentials(material.clone()).await?;
-        material.access().map_err(|invalid| Problem::field(invalid.field, invalid.message))?;
+        let credentials = self.decode_credentials(credentials.clone()).await?;
+        credentials.access().map_err(|invalid| Problem::field(invalid.field, invalid.message))?;
         let (id, now) = (SecretId::from_random(self.random()), self.clock.now());
-        let kinds = [("certificates", !material.ca.trim().is_empty()), ("login", !material.user.trim().is_empty())];
+        let kinds =
+            [("certificates", !credentials.ca.trim().is_empty()), ("login", !credentials.user.trim().is_empty())];
         let kinds: Vec<&str> = kinds.into_iter().filter(|(_, present)| *present).map(|(kind, _)| kind).collect();
         let mut tx = self.store.begin().await?;
-        tx.put_secret(&id, CLUSTER_ACCESS_PURPOSE, &material.to_text(), now).await?;
+        tx.put_secret(&id, CLUSTER_ACCESS_PURPOSE, &credentials.to_text(), now).await?;
         let draft = AuditDraft::by(permit.actor(), "credentials.keep", id.as_str()).detail(&kinds.join(", "));
         draft.write(&mut tx, now).await?;
         tx.commit().await?;

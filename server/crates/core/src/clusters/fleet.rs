@@ -22,7 +22,7 @@ impl Clusters {
     ) -> Result<Vec<ClusterView>, CoreError> {
         let mut views = Vec::new();
         for view in self.matching(permit, filter).await?.0 {
-            views.push(self.without_ended_operation(&view).await);
+            views.push(self.clear_finished_operation(&view).await);
         }
         Ok(views)
     }
@@ -68,7 +68,7 @@ impl Clusters {
             .detail(&detail)
             .write(&mut tx, self.clock.now())
             .await?;
-        let notes = tx.notes_of(id).await?;
+        let notes = tx.cluster_notes(id).await?;
         tx.commit().await?;
         self.publish_notes(id, notes);
         Ok(labels)
@@ -90,7 +90,7 @@ impl Clusters {
             .detail(&detail)
             .write(&mut tx, self.clock.now())
             .await?;
-        let notes = tx.notes_of(id).await?;
+        let notes = tx.cluster_notes(id).await?;
         tx.commit().await?;
         self.publish_notes(id, notes);
         Ok(tool)
@@ -147,8 +147,8 @@ impl Clusters {
 
     /// Starts polling all stored clusters. Loads their labels and maintenance windows in bulk, because a query per
     /// cluster would exhaust the database connections in a large fleet.
-    pub(crate) async fn watch_all_clusters(&self) -> Result<(), CoreError> {
-        let mut notes = self.store.all_notes().await?;
+    pub(crate) async fn start_polling_all_clusters(&self) -> Result<(), CoreError> {
+        let mut notes = self.store.all_cluster_notes().await?;
         let with_notes = |record: ClusterRecord| {
             let notes = notes.remove(&record.id).unwrap_or_default();
             (record, notes)
@@ -168,7 +168,7 @@ impl Clusters {
     pub(crate) fn spawn_notes_publish(&self, id: &ClusterId) {
         let (service, id) = (self.clone(), id.clone());
         tokio::spawn(async move {
-            match service.store.notes_of(&id).await {
+            match service.store.cluster_notes(&id).await {
                 Ok(notes) => service.publish_notes(&id, notes),
                 Err(error) => {
                     tracing::warn!(cluster = %id, error = chain(&error), "cannot read the labels and maintenance window of a cluster")

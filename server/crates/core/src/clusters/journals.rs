@@ -103,7 +103,7 @@ impl Clusters {
         }
     }
 
-    pub(crate) async fn journal_entries(
+    pub(crate) async fn read_journal_entries(
         &self,
         member: &ClusterMemberRecord,
         from: &JournalStart,
@@ -115,7 +115,7 @@ impl Clusters {
     }
 
     async fn journal(&self, member: &ClusterMemberRecord, from: &JournalStart) -> MemberJournal {
-        let (entries, problem) = match self.journal_entries(member, from).await {
+        let (entries, problem) = match self.read_journal_entries(member, from).await {
             Ok(entries) => (entries, None),
             Err(problem) => (Vec::new(), Some(problem)),
         };

@@ -28,7 +28,7 @@ type SharedClusterLinks = Arc<OnceCell<ClusterLinks>>;
 pub(super) struct LinkCache(Mutex<BTreeMap<ClusterId, (Instant, SharedClusterLinks)>>);
 
 impl LinkCache {
-    fn reading(&self, cluster: &ClusterId) -> SharedClusterLinks {
+    fn cache_entry(&self, cluster: &ClusterId) -> SharedClusterLinks {
         let mut readings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         readings.retain(|_, (started, _)| started.elapsed() < LINK_CACHE_TTL);
         readings.entry(cluster.clone()).or_insert_with(|| (Instant::now(), Arc::default())).1.clone()
@@ -39,8 +39,8 @@ impl Clusters {
     /// Returns the peer links and zones of the permit's cluster. Read errors are reported per member.
     pub async fn links(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterLinks, CoreError> {
         let view = self.latest_view(permit.cluster()?)?;
-        let reading = self.link_cache.reading(&view.id);
-        let links = reading.get_or_try_init(|| self.read_links(&view)).await?;
+        let cache_entry = self.link_cache.cache_entry(&view.id);
+        let links = cache_entry.get_or_try_init(|| self.read_links(&view)).await?;
         Ok(links.clone())
     }
 
@@ -64,7 +64,11 @@ impl Clusters {
     }
 
     /// Returns a member's `/metrics`, which etcd also serves without quorum.
-    pub(crate) async fn member_metrics(&self, record: &ClusterRecord, member: &MemberView) -> Result<String, String> {
+    pub(crate) async fn fetch_member_metrics(
+        &self,
+        record: &ClusterRecord,
+        member: &MemberView,
+    ) -> Result<String, String> {
         if let Reachability::Unreachable { reason, .. } = &member.reachability {
             return Err(reason.clone());
         }
@@ -90,7 +94,7 @@ impl Clusters {
     async fn read_links(&self, view: &ClusterView) -> Result<ClusterLinks, CoreError> {
         let (record, taken_at) = (self.load_cluster_record(&view.id).await?, self.now());
         let zones = self.zones(view).await?;
-        let texts = join_all(view.members.iter().map(|member| self.member_metrics(&record, member))).await;
+        let texts = join_all(view.members.iter().map(|member| self.fetch_member_metrics(&record, member))).await;
         let (mut members, mut reports) = (Vec::new(), BTreeMap::new());
         for (member, text) in view.members.iter().zip(texts) {
             let id = member.id;

@@ -36,7 +36,7 @@ impl Clusters {
         let (actor, now) = (permit.actor(), self.clock.now());
         let maintenance = new.into_window(actor.label(), actor.user.clone(), now).map_err(Problem::invalid)?;
         let mut tx = self.store.begin().await?;
-        let mut notes = tx.notes_of(id).await?;
+        let mut notes = tx.cluster_notes(id).await?;
         if let Some(other) =
             notes.maintenance.filter(|m| m.phase(now) != MaintenancePhase::Ended && m.user != actor.user)
         {
@@ -71,7 +71,7 @@ impl Clusters {
         should_end: impl FnOnce(&Maintenance) -> bool,
     ) -> Result<bool, CoreError> {
         let mut tx = self.store.begin().await?;
-        let mut notes = tx.notes_of(id).await?;
+        let mut notes = tx.cluster_notes(id).await?;
         let Some(old) = notes.maintenance.take().filter(should_end) else { return Ok(false) };
         tx.set_maintenance(id, None).await?;
         draft
@@ -86,12 +86,17 @@ impl Clusters {
     /// Returns the cluster's maintenance window if it is active now.
     pub(crate) async fn active_maintenance(&self, id: &ClusterId) -> Result<Option<Maintenance>, CoreError> {
         let now = self.clock.now();
-        Ok(self.store.notes_of(id).await?.maintenance.filter(|m| m.phase(now) == MaintenancePhase::Active))
+        Ok(self.store.cluster_notes(id).await?.maintenance.filter(|m| m.phase(now) == MaintenancePhase::Active))
     }
 
     /// Returns `Conflict` if another user's maintenance window prevents `user` from starting or resuming an operation
     /// on the cluster.
-    pub(crate) async fn check_maintenance(&self, id: &ClusterId, name: &str, user: &UserId) -> Result<(), CoreError> {
+    pub(crate) async fn ensure_not_blocked_by_maintenance(
+        &self,
+        id: &ClusterId,
+        name: &str,
+        user: &UserId,
+    ) -> Result<(), CoreError> {
         match self.active_maintenance(id).await? {
             Some(other) if other.user != *user => Err(maintenance_conflict(name, &other).into()),
             _ => Ok(()),

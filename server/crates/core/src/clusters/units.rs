@@ -31,7 +31,7 @@ impl Clusters {
         }))
         .await;
         if let Ok(live) = self.live() {
-            live.set_units(cluster, states.into_iter().flatten());
+            live.set_unit_states(cluster, states.into_iter().flatten());
         }
     }
 

@@ -111,7 +111,7 @@ impl fmt::Debug for WebhookUrl {
     }
 }
 
-macro_rules! as_text {
+macro_rules! impl_serde_as_string {
     ($type:ty, $text:expr) => {
         impl Serialize for $type {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -126,8 +126,8 @@ macro_rules! as_text {
     };
 }
 
-as_text!(SyslogServer, SyslogServer::to_string);
-as_text!(WebhookUrl, |url: &WebhookUrl| url.0.to_string());
+impl_serde_as_string!(SyslogServer, SyslogServer::to_string);
+impl_serde_as_string!(WebhookUrl, |url: &WebhookUrl| url.0.to_string());
 
 #[derive(Clone)]
 pub enum AuditSink {

@@ -32,7 +32,7 @@ impl Console {
     pub fn render_metrics(&self, permit: Option<&Permit<act::ViewClusters>>) -> Result<String, CoreError> {
         let live = self.live()?;
         let (mut views, healths) = (live.views(), self.monitoring.backup_status());
-        let mut unfinished = live.unfinished_operations();
+        let mut unfinished = live.unfinished_operation_clusters();
         if let Some(permit) = permit {
             let rights = &permit.actor().rights;
             views.retain(|view| rights.can_see(&view.id));
@@ -49,10 +49,10 @@ impl Console {
             .collect();
         let clusters = render(&inputs, unfinished.len(), self.clock.now());
         let channels = channels::render(&self.notifications.channel_states());
-        Ok(clusters + &self.finding_metrics(permit) + &channels + &job_metrics(&self.jobs.last_runs()))
+        Ok(clusters + &self.render_finding_metrics(permit) + &channels + &render_job_metrics(&self.jobs.last_runs()))
     }
 
-    fn finding_metrics(&self, permit: Option<&Permit<act::ViewClusters>>) -> String {
+    fn render_finding_metrics(&self, permit: Option<&Permit<act::ViewClusters>>) -> String {
         let is_visible =
             |cluster: Option<&ClusterId>| permit.is_none_or(|permit| permit.actor().rights.can_see_object_in(cluster));
         let line = |text: &mut MetricsWriter, name: &str, cluster: &str, finding: &Finding| {
@@ -74,7 +74,7 @@ impl Console {
     }
 }
 
-pub(crate) fn job_metrics(last_runs: &BTreeMap<String, LastRun>) -> String {
+pub(crate) fn render_job_metrics(last_runs: &BTreeMap<String, LastRun>) -> String {
     let mut text = MetricsWriter::default();
     let mut gauge = |metric: &str, help: &str, value: fn(&LastRun) -> f64| {
         text.family(metric, help);
@@ -98,7 +98,7 @@ fn render(clusters: &[ClusterMetricsInput<'_>], unfinished: usize, now: Timestam
     );
     text.single_gauge("quorate_clusters", "Number of managed clusters.", clusters.len() as f64);
     write_health(&mut text, clusters, now);
-    write_measurements(&mut text, clusters);
+    write_database_and_latency_metrics(&mut text, clusters);
     write_backups(&mut text, clusters, now);
     write_members(&mut text, clusters);
     text.finish()
@@ -130,13 +130,13 @@ fn write_health(text: &mut MetricsWriter, clusters: &[ClusterMetricsInput<'_>], 
         bool_to_gauge(v.leader.is_some())
     });
     gauge("quorate_cluster_has_quorum", "Whether the cluster has quorum and can accept writes.", &|v| {
-        bool_to_gauge(v.is_polled() && v.tolerance.has_quorum())
+        bool_to_gauge(v.has_poll_result() && v.tolerance.has_quorum())
     });
     let help = "Number of voting members that respond to the console.";
-    gauge("quorate_cluster_reachable_voters", help, &|v| v.reachable_voters() as f64);
+    gauge("quorate_cluster_reachable_voters", help, &|v| v.reachable_voter_count() as f64);
     gauge("quorate_cluster_voters", "Number of voting members.", &|v| v.tolerance.voters as f64);
     gauge("quorate_cluster_fault_tolerance", "Number of members that can fail without loss of quorum.", &|v| {
-        v.tolerance.can_lose() as f64
+        v.tolerance.tolerated_failures() as f64
     });
     gauge("quorate_cluster_alarms", "Number of active etcd alarms.", &|v| v.alarms.len() as f64);
     let help = "Number of hosts excluded by a quorum recovery and not yet fenced, which may serve stale data.";
@@ -167,7 +167,7 @@ fn write_health(text: &mut MetricsWriter, clusters: &[ClusterMetricsInput<'_>], 
     }
 }
 
-fn write_measurements(text: &mut MetricsWriter, clusters: &[ClusterMetricsInput<'_>]) {
+fn write_database_and_latency_metrics(text: &mut MetricsWriter, clusters: &[ClusterMetricsInput<'_>]) {
     let mut gauge = |name: &str, help: &str, value: &dyn Fn(&ClusterMetricsInput<'_>) -> Option<f64>| {
         text.family(name, help);
         for cluster in clusters {
@@ -179,25 +179,27 @@ fn write_measurements(text: &mut MetricsWriter, clusters: &[ClusterMetricsInput<
     let max_of = |cluster: &ClusterMetricsInput<'_>, field: fn(&quorate_domain::clusters::MemberStatus) -> u64| {
         cluster.view.members.iter().filter_map(|m| m.status.as_ref()).map(field).max().map(|value| value as f64)
     };
-    gauge("quorate_cluster_db_size_bytes", "Largest database size among the members.", &|t| {
-        max_of(t, |status| status.db_size.0)
+    gauge("quorate_cluster_db_size_bytes", "Largest database size among the members.", &|input| {
+        max_of(input, |status| status.db_size.0)
     });
-    gauge("quorate_cluster_db_in_use_bytes", "Largest database size in use among the members.", &|t| {
-        max_of(t, |status| status.db_size_in_use.0)
+    gauge("quorate_cluster_db_in_use_bytes", "Largest database size in use among the members.", &|input| {
+        max_of(input, |status| status.db_size_in_use.0)
     });
-    gauge("quorate_cluster_db_quota_bytes", "Backend quota: the database size at which etcd rejects writes.", &|t| {
-        t.view.quota.map(|quota| quota.0 as f64)
-    });
-    gauge("quorate_cluster_revision", "Latest revision.", &|t| max_of(t, |status| status.revision.0));
-    gauge("quorate_cluster_raft_term", "Latest Raft term.", &|t| max_of(t, |status| status.raft_term.0));
+    gauge(
+        "quorate_cluster_db_quota_bytes",
+        "Backend quota: the database size at which etcd rejects writes.",
+        &|input| input.view.quota.map(|quota| quota.0 as f64),
+    );
+    gauge("quorate_cluster_revision", "Latest revision.", &|input| max_of(input, |status| status.revision.0));
+    gauge("quorate_cluster_raft_term", "Latest Raft term.", &|input| max_of(input, |status| status.raft_term.0));
     let micros = |value: Option<u32>| value.map(|micros| f64::from(micros) / 1e6);
     gauge(
         "quorate_cluster_commit_p99_seconds",
         "99th percentile of the disk commit latency on the slowest member.",
-        &|t| micros(t.latencies.0),
+        &|input| micros(input.latencies.0),
     );
-    gauge("quorate_cluster_peer_rtt_p99_seconds", "99th percentile of the round-trip time between peers.", &|t| {
-        micros(t.latencies.1)
+    gauge("quorate_cluster_peer_rtt_p99_seconds", "99th percentile of the round-trip time between peers.", &|input| {
+        micros(input.latencies.1)
     });
 }
 

@@ -17,7 +17,7 @@ use quorate_store::{OperationRow, Tx};
 
 /// The error for a snapshot that was in progress when the console backup was taken. It may have completed since, so its
 /// files are kept.
-const UNKNOWN_SNAPSHOT_MESSAGE: &str = "The console was restored from a console backup taken while this snapshot was in progress, so the result is \
+const SNAPSHOT_RESULT_UNKNOWN_MESSAGE: &str = "The console was restored from a console backup taken while this snapshot was in progress, so the result is \
  unknown. Check the backup storage before you delete the snapshot";
 
 /// The reason for voiding approval requests that were open in the backup. They may have been decided since.
@@ -43,7 +43,7 @@ impl Console {
         let now = self.clock.now();
         let tasks: Vec<HostTaskId> = store.host_tasks().await?.into_iter().map(|task| task.id).collect();
         let (schedules, console_schedule) = (store.schedules().await?, store.console_schedule().await?);
-        let taking = store.snapshots_in_progress().await?;
+        let unfinished_snapshots = store.snapshots_in_progress().await?;
         let mut tx = store.begin().await?;
         let mut operations = Vec::new();
         for row in store.unfinished_operations().await? {
@@ -56,8 +56,8 @@ impl Console {
             }
         }
         void_open_requests(&mut tx, None, VOID_REASON, now).await?;
-        for row in taking {
-            tx.fail_snapshot(&row.id, UNKNOWN_SNAPSHOT_MESSAGE).await?;
+        for row in unfinished_snapshots {
+            tx.mark_snapshot_failed(&row.id, SNAPSHOT_RESULT_UNKNOWN_MESSAGE).await?;
         }
         for schedule in schedules {
             let (next_at, next_drill_at) = (next_run(&schedule.settings, now), next_drill(&schedule.settings, now));
@@ -71,20 +71,20 @@ impl Console {
         tx.delete_all_codes().await?;
         // Some recovery codes may have been used since the backup was taken.
         tx.delete_all_recovery_codes().await?;
-        let after =
+        let report =
             RestoreReport { backup_time: stamp.at, release: stamp.release, operations, host_tasks: tasks.len() };
         let restored = ConsoleRestore { at: now, backup_of: stamp.at };
         tx.set_setting(RESTORED_SETTING, &RestoreMarker { restored, host_tasks: tasks }).await?;
         let detail = format!(
             "console backup from {}; to review: {} and {}",
             stamp.at.to_utc_text(),
-            pluralize(after.operations.len() as u64, "operation"),
-            pluralize(after.host_tasks as u64, "host task")
+            pluralize(report.operations.len() as u64, "operation"),
+            pluralize(report.host_tasks as u64, "host task")
         );
         AuditDraft::by_console("console.restore", "console").detail(&detail).write(&mut tx, now).await?;
         tx.delete_backup_stamp().await?;
         tx.commit().await?;
-        Ok(Some(after))
+        Ok(Some(report))
     }
 
     async fn pause_restored_operation(

@@ -36,24 +36,24 @@ impl Console {
     pub async fn support_bundle(
         &self,
         permit: &Permit<act::CheckHosts>,
-        viewer: &Permit<act::ViewClusters>,
+        view_permit: &Permit<act::ViewClusters>,
     ) -> Result<SupportBundle, CoreError> {
-        let view = self.clusters.cluster(viewer).await?;
+        let view = self.clusters.cluster(view_permit).await?;
         if permit.cluster()? != &view.id {
             return Err(CoreError::internal("the permits are for different clusters"));
         }
         let (record, now) = (self.clusters.load_cluster_record(&view.id).await?, self.now());
         let (links, configs, logs, metrics) = tokio::join!(
-            self.clusters.links(viewer),
-            self.backups.member_files(&record),
+            self.clusters.links(view_permit),
+            self.backups.collect_member_config_files(&record),
             join_all(record.members.iter().map(|member| self.redacted_log(member))),
-            join_all(view.members.iter().map(|member| self.clusters.member_metrics(&record, member))),
+            join_all(view.members.iter().map(|member| self.clusters.fetch_member_metrics(&record, member))),
         );
-        let events = self.clusters.cluster_events(viewer, None, MAX_EVENTS).await;
-        let history = self.history.metrics(viewer, MetricRange::Day).await;
+        let events = self.clusters.cluster_events(view_permit, None, MAX_EVENTS).await;
+        let history = self.history.metrics(view_permit, MetricRange::Day).await;
         let mut parts = vec![
             json_entry("status.json", Ok(serde_json::json!({"health": view.health(), "cluster": view}))),
-            json_entry("findings.json", self.monitoring.cluster_findings(viewer)),
+            json_entry("findings.json", self.monitoring.cluster_findings(view_permit)),
             json_entry("events.json", events),
             json_entry("links.json", links),
             json_entry("metric-history.json", history),
@@ -70,7 +70,7 @@ impl Console {
             for (path, text) in config.files {
                 let path: Vec<String> =
                     path.split('/').filter(|name| !name.is_empty()).map(safe_path_component).collect();
-                parts.push((format!("{directory}/{}", path.join("/")), Ok(redaction::config_text(&text))));
+                parts.push((format!("{directory}/{}", path.join("/")), Ok(redaction::redact_config_text(&text))));
             }
             if !config.problem.is_empty() {
                 parts.push((directory, Err(config.problem)));
@@ -90,11 +90,11 @@ impl Console {
 
     async fn redacted_log(&self, member: &ClusterMemberRecord) -> Result<String, String> {
         let from = JournalStart::Last(MAX_LOG_LINES);
-        let read = timeout(LOG_READ_TIMEOUT, self.clusters.journal_entries(member, &from)).await;
+        let read = timeout(LOG_READ_TIMEOUT, self.clusters.read_journal_entries(member, &from)).await;
         let entries = read.unwrap_or_else(|_| Err("the connection to the host timed out".to_owned()))?;
         let messages: Vec<&str> = entries.iter().map(|entry| entry.message.as_str()).collect();
         let mut text = String::new();
-        for (entry, line) in entries.iter().zip(redaction::log_lines(&messages)) {
+        for (entry, line) in entries.iter().zip(redaction::redact_log_lines(&messages)) {
             let at = Timestamp(i64::try_from(entry.micros / 1000).unwrap_or(i64::MAX));
             text.push_str(&format!("{} {line}\n", at.to_rfc3339()));
         }
@@ -113,7 +113,7 @@ fn json_entry(path: &str, content: Result<impl Serialize, CoreError>) -> BundleE
 
 fn readme(title: &str, parts: &[BundleEntry]) -> String {
     let problems = parts.iter().filter_map(|(path, content)| Some(format!("{path}: {}", content.as_ref().err()?)));
-    let problems = redaction::config_text(&problems.collect::<Vec<_>>().join("\n"));
+    let problems = redaction::redact_config_text(&problems.collect::<Vec<_>>().join("\n"));
     let result = if problems.is_empty() { "All parts were read.\n" } else { "These parts could not be read:\n" };
     format!(
         "{title}\n\nKey names, key values and credentials were removed. The bundle contains host names, addresses and \

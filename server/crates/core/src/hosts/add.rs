@@ -1,7 +1,7 @@
 //! Registers hosts. A request adds all of its hosts or none, and each error names its line. Host keys are fetched and
 //! the hosts are inspected in the background.
 
-use super::{check_password, conflict_to_field_error, describe_route, known_hosts};
+use super::{check_sudo_password, conflict_to_field_error, describe_route, known_hosts};
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
 use crate::hosts::Hosts;
@@ -29,7 +29,7 @@ impl Hosts {
         sudo_password: Option<SecretString>,
         lines: &KnownHostsLines,
     ) -> Result<Vec<HostSummary>, CoreError> {
-        check_password(sudo_password.as_ref())?;
+        check_sudo_password(sudo_password.as_ref())?;
         let now = self.clock.now();
         let mut rows = self.new_host_rows(&hosts, now).await?;
         let pasted = self.parse_known_hosts(permit.actor(), lines, &rows).await?;
@@ -56,7 +56,7 @@ impl Hosts {
             }
             all_hosts.push(row.clone());
         }
-        let authorities = self.trust_authorities(&mut tx, permit, &pasted.authorities).await?;
+        let authorities = self.add_pasted_host_cas(&mut tx, permit, &pasted.authorities).await?;
         tx.commit().await?;
         if authorities.is_empty() {
             for row in &rows {

@@ -103,7 +103,7 @@ impl Hosts {
         for (host, labels) in &changes {
             let before = history::load_host(&mut tx, &host.id).await?;
             tx.set_host_labels(&host.id, labels).await?;
-            history::record_changes(&mut tx, &before, &actor.label(), now).await?;
+            history::record_host_changes(&mut tx, &before, &actor.label(), now).await?;
             let detail = if labels.is_empty() { "none".to_owned() } else { labels.join(", ") };
             AuditDraft::by(actor, "host.labels", &host.name).detail(&detail).write(&mut tx, now).await?;
         }

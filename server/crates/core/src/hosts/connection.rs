@@ -85,7 +85,7 @@ impl Hosts {
     /// Returns a target without pinned keys or jump hosts.
     async fn direct_target(&self, row: &HostSummary) -> Result<Target, CallError> {
         let sudo_password = match row.elevation {
-            Elevation::SudoPassword => self.store.host_password(&row.id).await?,
+            Elevation::SudoPassword => self.store.host_sudo_password(&row.id).await?,
             _ => None,
         };
         Ok(Target {

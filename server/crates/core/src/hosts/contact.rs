@@ -143,13 +143,13 @@ impl Hosts {
                 Some(reason)
             }
         };
-        history::record_changes(&mut tx, &before, "", now).await?;
+        history::record_host_changes(&mut tx, &before, "", now).await?;
         tx.commit().await?;
         if newly_trusted {
             self.on_trust_changed(id).await?;
             self.inspect_in_background(id);
         }
-        let host = self.publish_host(id).await?;
+        let host = self.publish_host_change(id).await?;
         match failure {
             None => Ok(host),
             Some(reason) => Err(Problem::new(ProblemKind::Unreachable, reason).into()),

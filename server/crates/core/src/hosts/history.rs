@@ -36,7 +36,7 @@ pub(super) async fn load_host(tx: &mut Tx, id: &HostId) -> Result<HostSummary, C
 
 /// Records the differences between `before` and the host's current record as events. Call it just before the commit.
 /// `actor` is empty for changes that the console detected.
-pub(crate) async fn record_changes(
+pub(crate) async fn record_host_changes(
     tx: &mut Tx,
     before: &HostSummary,
     actor: &str,

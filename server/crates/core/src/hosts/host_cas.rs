@@ -3,9 +3,9 @@
 
 use crate::audit::AuditDraft;
 use crate::error::{CoreError, capitalize};
-use crate::hosts::{Hosts, record_changes};
+use crate::hosts::{Hosts, record_host_changes};
 use crate::permit::{Permit, act};
-use quorate_domain::hosts::ca::{HostCa, NewHostCa, normalize_patterns};
+use quorate_domain::hosts::ca::{HostCa, NewHostCa, normalize_address_patterns};
 use quorate_domain::hosts::ssh_key::SshPublicKey;
 use quorate_domain::hosts::{HostSummary, Trust};
 use quorate_domain::names::check_name;
@@ -25,7 +25,8 @@ impl Hosts {
     /// Adds a trusted CA, and scans the untrusted hosts again for certificates from it.
     pub async fn add_host_ca(&self, permit: &Permit<act::ManageHosts>, new: NewHostCa) -> Result<HostCa, CoreError> {
         check_name(&new.name).map_err(|reason| Problem::field("name", reason))?;
-        let patterns = normalize_patterns(&new.patterns).map_err(|reason| Problem::field("patterns", reason))?;
+        let patterns =
+            normalize_address_patterns(&new.patterns).map_err(|reason| Problem::field("patterns", reason))?;
         let key = host_key(&new.public_key)
             .map_err(|reason| Problem::field("public_key", capitalize(&reason.to_string())))?;
         let row = self.new_ca(new.name, patterns, SshPublicKey { line: key.public_key, fingerprint: key.fingerprint });
@@ -42,7 +43,7 @@ impl Hosts {
 
     /// Adds the CAs from pasted `@cert-authority` lines, except those that already exist. Returns the names of the
     /// added CAs.
-    pub(crate) async fn trust_authorities(
+    pub(crate) async fn add_pasted_host_cas(
         &self,
         tx: &mut Tx,
         permit: &Permit<act::ManageHosts>,
@@ -50,7 +51,8 @@ impl Hosts {
     ) -> Result<Vec<String>, CoreError> {
         let (mut existing, mut added) = (tx.host_cas().await?, Vec::new());
         for line in lines {
-            let patterns = normalize_patterns(&line.names).map_err(|reason| Problem::field("known_hosts", reason))?;
+            let patterns =
+                normalize_address_patterns(&line.names).map_err(|reason| Problem::field("known_hosts", reason))?;
             let key = SshPublicKey { line: line.key.public_key.clone(), fingerprint: line.key.fingerprint.clone() };
             let row = self.new_ca(ca_name_for(line, &existing), patterns, key);
             if existing.iter().any(|existing| is_same_ca(existing, &row)) {
@@ -86,7 +88,7 @@ impl Hosts {
             let title = format!(
                 "{} trusted through {}; set `distrust` to remove it anyway, and {count} must then be trusted \
                  again",
-                host_names_with_verb(&hosts),
+                host_names_with_is_or_are(&hosts),
                 row.name
             );
             return Err(CoreError::conflict(title));
@@ -98,7 +100,7 @@ impl Hosts {
         for host in &hosts {
             if let Trust::Trusted { keys, .. } = &host.trust {
                 tx.set_host_trust(&host.id, &Trust::Waiting { offered: keys.clone() }).await?;
-                record_changes(&mut tx, host, &permit.actor().label(), now).await?;
+                record_host_changes(&mut tx, host, &permit.actor().label(), now).await?;
             }
         }
         tx.delete_host_ca(id).await?;
@@ -140,7 +142,7 @@ fn is_trusted_through(host: &HostSummary, id: &HostCaId) -> bool {
     matches!(&host.trust, Trust::Trusted { ca: Some(ca), .. } if ca == id)
 }
 
-fn host_names_with_verb(hosts: &[HostSummary]) -> String {
+fn host_names_with_is_or_are(hosts: &[HostSummary]) -> String {
     let names: Vec<&str> = hosts.iter().take(5).map(|host| host.name.as_str()).collect();
     let more = if hosts.len() > names.len() { " and others" } else { "" };
     format!("{}{more} {}", names.join(", "), if hosts.len() == 1 { "is" } else { "are" })

@@ -9,12 +9,12 @@ use crate::error::CoreError;
 use crate::hosts::Hosts;
 use crate::permit::{Permit, act};
 use quorate_domain::Problem;
-use quorate_domain::hosts::ca::{KnownHostsImportResult, KnownHostsLines, normalize_patterns};
+use quorate_domain::hosts::ca::{KnownHostsImportResult, KnownHostsLines, normalize_address_patterns};
 use quorate_domain::hosts::{Contact, HostKey, HostSummary, Trust};
 use quorate_domain::plural::pluralize;
 use quorate_remote::KnownHosts;
 use quorate_remote::known_hosts::{KnownHostsLine, Marker};
-use quorate_store::{PastedKeys, Tx};
+use quorate_store::{PastedHostKeys, Tx};
 
 /// The size limit for pasted text. A file with a thousand hosts is a few hundred KiB.
 const MAX_TEXT_BYTES: usize = 1 << 20;
@@ -23,7 +23,7 @@ const MAX_REPORTED_LINES: usize = 5;
 #[derive(Default)]
 pub(super) struct ParsedKnownHosts {
     /// The keys for each host, in the order of the hosts that were passed in.
-    pub hosts: Vec<PastedKeys>,
+    pub hosts: Vec<PastedHostKeys>,
     /// The CAs to trust.
     pub authorities: Vec<KnownHostsLine>,
 }
@@ -67,7 +67,7 @@ impl Hosts {
             let keys_with =
                 |marker: Marker| matching.iter().filter(move |line| line.marker == marker).map(|line| line.key.clone());
             let by = actor.label();
-            hosts.push(PastedKeys {
+            hosts.push(PastedHostKeys {
                 keys: keys_with(Marker::Key).collect(),
                 revoked: keys_with(Marker::Revoked).collect(),
                 pasted_by: by,
@@ -76,8 +76,8 @@ impl Hosts {
         let ca_lines = || known.lines().iter().filter(|line| line.marker == Marker::Authority);
         let mut authorities = Vec::new();
         if lines.host_cas {
-            let invalid =
-                ca_lines().filter_map(|line| normalize_patterns(&line.names).err().map(|reason| (line.number, reason)));
+            let invalid = ca_lines()
+                .filter_map(|line| normalize_address_patterns(&line.names).err().map(|reason| (line.number, reason)));
             let invalid: Vec<(usize, String)> = invalid.collect();
             if !invalid.is_empty() {
                 return Err(invalid_lines_error(invalid));
@@ -108,7 +108,7 @@ impl Hosts {
         let pasted = self.parse_known_hosts(permit.actor(), lines, &rows).await?;
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
-        let host_cas = self.trust_authorities(&mut tx, permit, &pasted.authorities).await?;
+        let host_cas = self.add_pasted_host_cas(&mut tx, permit, &pasted.authorities).await?;
         let mut result = KnownHostsImportResult { host_cas, ..KnownHostsImportResult::default() };
         let (mut changed, mut trusted) = (Vec::new(), Vec::new());
         for (row, keys) in rows.iter().zip(&pasted.hosts).filter(|(_, keys)| !has_no_keys(keys)) {
@@ -132,7 +132,7 @@ impl Hosts {
                 tx.set_host_contact(&row.id, &Contact::Failed { at: now, reason }).await?;
                 result.refused.push(row.name.clone());
             }
-            history::record_changes(&mut tx, &row, &permit.actor().label(), now).await?;
+            history::record_host_changes(&mut tx, &row, &permit.actor().label(), now).await?;
             changed.push(row.id);
         }
         let detail = format!("{}, {} trusted", pluralize(changed.len() as u64, "host"), result.trusted.len());
@@ -140,7 +140,7 @@ impl Hosts {
         tx.commit().await?;
         for id in &changed {
             self.on_trust_changed(id).await?;
-            self.publish_host(id).await?;
+            self.publish_host_change(id).await?;
         }
         for id in &trusted {
             self.inspect_in_background(id);
@@ -163,14 +163,14 @@ impl Hosts {
 }
 
 /// Stores the pasted keys of a host. Keys that were revoked earlier stay revoked.
-pub(super) async fn store_pasted_keys(tx: &mut Tx, row: &HostSummary, new: &PastedKeys) -> Result<(), CoreError> {
+pub(super) async fn store_pasted_keys(tx: &mut Tx, row: &HostSummary, new: &PastedHostKeys) -> Result<(), CoreError> {
     let mut keys = new.clone();
     let before = tx.pasted_keys(&row.id).await?;
     keys.revoked.extend(before.revoked.into_iter().filter(|key| !new.revoked.contains(key)));
     Ok(tx.set_pasted_keys(&row.id, &keys).await?)
 }
 
-fn has_no_keys(keys: &PastedKeys) -> bool {
+fn has_no_keys(keys: &PastedHostKeys) -> bool {
     keys.keys.is_empty() && keys.revoked.is_empty()
 }
 

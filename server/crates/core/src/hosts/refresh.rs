@@ -12,24 +12,26 @@ impl Hosts {
     /// Probes the operation's hosts in the background. Unlike a host check, this writes nothing to the hosts, because
     /// the next operation may already be running. A failure is only logged: operations often end with a host that is
     /// known to be down.
-    pub(crate) async fn refresh_facts_after(&self, operation: &OperationSummary) {
+    pub(crate) async fn refresh_facts_after_operation(&self, operation: &OperationSummary) {
         let ids = self.store.hosts_of_operation(&operation.id).await;
         let ids = ids.inspect_err(|error| tracing::warn!(error = chain(error), "cannot list an operation's hosts"));
         for id in ids.unwrap_or_default() {
-            let (hosts, ended) = (self.clone(), operation.updated_at);
+            let (hosts, operation_ended_at) = (self.clone(), operation.updated_at);
             tokio::spawn(async move {
                 let _slot = hosts.tasks.acquire_slot().await;
-                if let Err(error) = hosts.refresh_facts(&id, ended).await {
+                if let Err(error) = hosts.refresh_facts(&id, operation_ended_at).await {
                     tracing::info!(host = %id, error = chain(&error), "cannot refresh the host's facts");
                 }
             });
         }
     }
 
-    async fn refresh_facts(&self, id: &HostId, ended: Timestamp) -> Result<(), CoreError> {
+    async fn refresh_facts(&self, id: &HostId, operation_ended_at: Timestamp) -> Result<(), CoreError> {
         let lock = self.tasks.host_lock(id);
         let _guard = lock.lock().await;
-        let Some(old) = self.host_summary(id).await?.facts.filter(|old| old.taken_at <= ended) else { return Ok(()) };
+        let Some(old) = self.host_summary(id).await?.facts.filter(|old| old.taken_at <= operation_ended_at) else {
+            return Ok(());
+        };
         let host = self.connected(id).await.map_err(CoreError::conflict)?;
         let fresh = self.gather_facts(&host).await;
         let fresh = fresh.map_err(|error| CoreError::caused("the host probe failed", error))?;
@@ -40,7 +42,7 @@ impl Hosts {
             return Ok(tx.rollback().await?);
         }
         tx.set_host_facts(id, Some(&HostFacts { disk: old.disk, packages: old.packages, ..fresh })).await?;
-        history::record_changes(&mut tx, &before, "", self.clock.now()).await?;
+        history::record_host_changes(&mut tx, &before, "", self.clock.now()).await?;
         tx.commit().await?;
         self.publish(LiveMessage::HostChanged { host: id.clone() });
         Ok(())

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// The timeout per version, after which the version counts as unavailable. It is short, because a user is waiting for
 /// the result.
-const TIMEOUT: Duration = Duration::from_secs(4);
+const RELEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Hosts {
     /// Returns the offered versions, each with whether the source at `base` has it. An empty `base` means the
@@ -34,5 +34,5 @@ impl Hosts {
 
 async fn has_release(base: &str, version: Version) -> bool {
     let digest = releases::fetch_digest(base.trim_end_matches('/'), version, Arch::Amd64);
-    tokio::time::timeout(TIMEOUT, digest).await.is_ok_and(|result| result.is_ok())
+    tokio::time::timeout(RELEASE_CHECK_TIMEOUT, digest).await.is_ok_and(|result| result.is_ok())
 }

@@ -8,7 +8,7 @@ use crate::error::{CoreError, capitalize};
 use crate::hosts::Hosts;
 use crate::permit::{Permit, act};
 use quorate_domain::hosts::HostSummary;
-use quorate_domain::hosts::ssh_key::{SshKey, check_socket};
+use quorate_domain::hosts::ssh_key::{SshKey, check_agent_socket_path};
 use quorate_domain::names::check_name;
 use quorate_domain::{Problem, SecretId, SshKeyId};
 use quorate_operations::CallError;
@@ -68,7 +68,7 @@ impl Hosts {
         socket: String,
     ) -> Result<SshKey, CoreError> {
         check_name(&name).map_err(|reason| Problem::field("name", reason))?;
-        check_socket(&socket).map_err(|reason| Problem::field("socket", reason))?;
+        check_agent_socket_path(&socket).map_err(|reason| Problem::field("socket", reason))?;
         list_agent_keys(Path::new(&socket)).await.map_err(|reason| Problem::field("socket", capitalize(&reason)))?;
         let detail = format!("agent at {socket}");
         self.store_ssh_key(permit, name, SshKeyKind::Agent(socket), None, &detail).await
@@ -83,7 +83,13 @@ impl Hosts {
         detail: &str,
     ) -> Result<SshKey, CoreError> {
         let now = self.clock.now();
-        let row = SshKeyRow { id: SshKeyId::from_random(self.random()), name, kind, created_at: now, own_until: None };
+        let row = SshKeyRow {
+            id: SshKeyId::from_random(self.random()),
+            name,
+            kind,
+            created_at: now,
+            console_key_retired_at: None,
+        };
         let private = private.map(|private| (SecretId::from_random(self.random()), private));
         let mut tx = self.store.begin().await?;
         tx.insert_ssh_key(&row, private).await?;
@@ -95,7 +101,7 @@ impl Hosts {
     /// Deletes a key without changing authorized_keys on any host. Returns `Conflict` while hosts use the key.
     pub async fn delete_ssh_key(&self, permit: &Permit<act::ManageHosts>, id: &SshKeyId) -> Result<(), CoreError> {
         let row = self.store.ssh_key(id).await?.ok_or_else(|| CoreError::not_found("SSH key", id))?;
-        if row.own_until.is_some() {
+        if row.console_key_retired_at.is_some() {
             self.ensure_no_rotation_running().await?;
         }
         let mut tx = self.store.begin().await?;
@@ -114,7 +120,7 @@ impl Hosts {
         let to_message = |error| crate::error::chain(&error);
         let row = self.store.ssh_key(id).await.map_err(to_message)?;
         let row = row.ok_or("the host's SSH key no longer exists; choose another key")?;
-        if row.own_until.is_some() {
+        if row.console_key_retired_at.is_some() {
             return Ok(Login::Console);
         }
         match row.kind {
@@ -156,6 +162,6 @@ async fn to_ssh_key(row: SshKeyRow, hosts: &[HostSummary]) -> SshKey {
     };
     let using_key = hosts.iter().filter(|host| host.key.as_ref() == Some(&row.id));
     let hosts = using_key.map(|host| host.name.clone()).collect();
-    let SshKeyRow { id, name, created_at, own_until, .. } = row;
-    SshKey { id, name, socket, keys, problem, hosts, created_at, retired_at: own_until }
+    let SshKeyRow { id, name, created_at, console_key_retired_at, .. } = row;
+    SshKey { id, name, socket, keys, problem, hosts, created_at, retired_at: console_key_retired_at }
 }

@@ -23,7 +23,7 @@ pub(super) const MAX_CONCURRENT_HOSTS: usize = 16;
 pub(super) struct BulkCheckState {
     progress: BulkCheckProgress,
     /// Identifies the sweep, so that late results from an earlier sweep are ignored.
-    run: u64,
+    sweep_id: u64,
     waiting: VecDeque<HostId>,
     in_flight: Vec<HostId>,
 }
@@ -33,7 +33,7 @@ impl BulkCheckState {
     fn add(&mut self, hosts: impl Iterator<Item = HostId>) -> BulkCheckProgress {
         if !self.progress.running {
             self.progress = BulkCheckProgress { running: true, ..BulkCheckProgress::default() };
-            self.run += 1;
+            self.sweep_id += 1;
             self.in_flight.clear();
         }
         for host in hosts {
@@ -52,12 +52,12 @@ impl BulkCheckState {
         }
         let host = self.waiting.pop_front()?;
         self.in_flight.push(host.clone());
-        Some((self.run, host))
+        Some((self.sweep_id, host))
     }
 
     /// Records a finished check and returns the progress, or `None` if that sweep has ended.
-    fn finish_host(&mut self, run: u64, host: &HostId, failed: bool) -> Option<BulkCheckProgress> {
-        if run != self.run || !self.progress.running {
+    fn finish_host(&mut self, sweep_id: u64, host: &HostId, failed: bool) -> Option<BulkCheckProgress> {
+        if sweep_id != self.sweep_id || !self.progress.running {
             return None;
         }
         self.in_flight.retain(|other| other != host);
@@ -118,23 +118,23 @@ impl Hosts {
         if !self.is_running() {
             return;
         }
-        while let Some((run, host)) = self.tasks.next_host_to_check() {
+        while let Some((sweep_id, host)) = self.tasks.next_host_to_check() {
             let service = self.clone();
             tokio::spawn(async move {
-                let result = service.inspect_with_slot(&host).await;
+                let result = service.inspect_when_slot_is_free(&host).await;
                 if let Err(error) = &result {
                     tracing::info!(%host, error = chain(error), "host check failed");
                 }
-                service.on_host_checked(run, &host, result.is_err());
+                service.on_host_checked(sweep_id, &host, result.is_err());
             });
         }
     }
 
-    fn on_host_checked(&self, run: u64, host: &HostId, failed: bool) {
+    fn on_host_checked(&self, sweep_id: u64, host: &HostId, failed: bool) {
         if !self.is_running() {
             return;
         }
-        let sweep = self.tasks.sweep().finish_host(run, host, failed);
+        let sweep = self.tasks.sweep().finish_host(sweep_id, host, failed);
         if let Some(sweep) = sweep {
             self.publish(LiveMessage::HostSweep { sweep });
             self.start_next_checks();
@@ -142,7 +142,7 @@ impl Hosts {
     }
 
     /// Waits for a background slot and inspects the host.
-    async fn inspect_with_slot(&self, id: &HostId) -> Result<(), CoreError> {
+    async fn inspect_when_slot_is_free(&self, id: &HostId) -> Result<(), CoreError> {
         let _slot = self.tasks.acquire_slot().await;
         // A host that was removed in the meantime is not a failure.
         if self.store.host(id).await?.is_none() {
@@ -179,8 +179,8 @@ mod tests {
         let mut in_flight: VecDeque<_> = std::iter::from_fn(|| sweep.next()).collect();
         assert_eq!(in_flight.len(), MAX_CONCURRENT_HOSTS);
         let mut last = BulkCheckProgress::default();
-        while let Some((run, host)) = in_flight.pop_front() {
-            last = sweep.finish_host(run, &host, host == self::host(7)).expect("the sweep is running");
+        while let Some((sweep_id, host)) = in_flight.pop_front() {
+            last = sweep.finish_host(sweep_id, &host, host == self::host(7)).expect("the sweep is running");
             in_flight.extend(sweep.next());
             assert!(in_flight.len() <= MAX_CONCURRENT_HOSTS);
         }
@@ -191,9 +191,9 @@ mod tests {
     fn second_request_adds_only_hosts_that_are_not_queued() {
         let mut sweep = BulkCheckState::default();
         sweep.add((0..3).map(host));
-        let (run, first) = sweep.next().expect("a host");
+        let (sweep_id, first) = sweep.next().expect("a host");
         assert_eq!(sweep.add((0..4).map(host)), progress(0, 4, 0, true));
-        assert_eq!(sweep.finish_host(run, &first, false), Some(progress(1, 4, 0, true)));
+        assert_eq!(sweep.finish_host(sweep_id, &first, false), Some(progress(1, 4, 0, true)));
         assert_eq!(
             sweep.add([first].into_iter()),
             progress(1, 5, 0, true),
@@ -206,10 +206,10 @@ mod tests {
         let mut sweep = BulkCheckState::default();
         assert_eq!(sweep.cancel(), None);
         sweep.add((0..3).map(host));
-        let (run, first) = sweep.next().expect("a host");
+        let (sweep_id, first) = sweep.next().expect("a host");
         assert_eq!(sweep.cancel(), Some(progress(0, 3, 0, false)));
-        assert_eq!((sweep.finish_host(run, &first, true), sweep.next()), (None, None));
+        assert_eq!((sweep.finish_host(sweep_id, &first, true), sweep.next()), (None, None));
         assert_eq!(sweep.add([host(9)].into_iter()), progress(0, 1, 0, true));
-        assert_eq!(sweep.finish_host(run, &first, true), None, "a result from the previous sweep is ignored");
+        assert_eq!(sweep.finish_host(sweep_id, &first, true), None, "a result from the previous sweep is ignored");
     }
 }

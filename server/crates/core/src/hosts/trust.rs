@@ -14,7 +14,7 @@ use quorate_domain::hosts::{Contact, HostKey, HostSummary, Trust};
 use quorate_domain::{HostId, Problem, ProblemKind, Timestamp};
 use quorate_operations::CallError;
 use quorate_remote::{KnownHosts, RemoteError, Target};
-use quorate_store::{PastedKeys, Tx};
+use quorate_store::{PastedHostKeys, Tx};
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ impl Hosts {
     /// Scans a host's keys and updates its trust.
     pub(super) async fn scan_keys(&self, id: &HostId) -> Result<KeyScan, CoreError> {
         let row = self.host_summary(id).await?;
-        let presented = self.presented_keys(&row).await;
+        let presented = self.fetch_presented_keys(&row).await;
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
         let before = history::load_host(&mut tx, id).await?;
@@ -106,12 +106,12 @@ impl Hosts {
                 failure = Some(reason.to_string());
             }
         }
-        history::record_changes(&mut tx, &before, "", now).await?;
+        history::record_host_changes(&mut tx, &before, "", now).await?;
         tx.commit().await?;
         if newly_trusted {
             self.on_trust_changed(id).await?;
         }
-        Ok(KeyScan { host: self.publish_host(id).await?, newly_trusted, failure })
+        Ok(KeyScan { host: self.publish_host_change(id).await?, newly_trusted, failure })
     }
 
     /// Evaluates the presented keys and stores the resulting trust. `row` must have been read in `tx`.
@@ -146,13 +146,13 @@ impl Hosts {
             draft.write(tx, now).await?;
         }
         if verdict.newly_trusted() {
-            tx.set_pasted_keys(&row.id, &PastedKeys { keys: Vec::new(), ..pasted }).await?;
+            tx.set_pasted_keys(&row.id, &PastedHostKeys { keys: Vec::new(), ..pasted }).await?;
         }
         Ok(verdict)
     }
 
     /// Fetches a host's keys and verifies its certificate, through its jump hosts.
-    async fn presented_keys(&self, row: &HostSummary) -> Result<PresentedKeys, CallError> {
+    async fn fetch_presented_keys(&self, row: &HostSummary) -> Result<PresentedKeys, CallError> {
         let pool = self.pool()?;
         let target = self.unpinned_target(row.clone()).await?;
         let keys = pool.scan_host_keys(&target, KEY_SCAN_TIMEOUT).await;
@@ -234,14 +234,14 @@ impl Hosts {
             return Err(Problem::field("fingerprints", message).into());
         }
         tx.set_host_trust(id, &Trust::Trusted { keys, ca: None }).await?;
-        tx.set_pasted_keys(id, &PastedKeys { keys: Vec::new(), ..pasted }).await?;
+        tx.set_pasted_keys(id, &PastedHostKeys { keys: Vec::new(), ..pasted }).await?;
         let draft = AuditDraft::by(permit.actor(), "host.trust", &row.name).detail(&fingerprints.join(", "));
         draft.write(&mut tx, now).await?;
-        history::record_changes(&mut tx, &row, &permit.actor().label(), now).await?;
+        history::record_host_changes(&mut tx, &row, &permit.actor().label(), now).await?;
         tx.commit().await?;
         self.on_trust_changed(id).await?;
         self.inspect_in_background(id);
-        self.redact_host(permit.actor(), self.publish_host(id).await?).await
+        self.redact_host(permit.actor(), self.publish_host_change(id).await?).await
     }
 
     /// Closes connections that were verified against the old pinned keys, and scans the hosts behind `id` that could
@@ -254,7 +254,7 @@ impl Hosts {
     /// Closes the connection to a host whose trust was revoked, and scans it again in case another source trusts it.
     pub(crate) async fn on_trust_revoked(&self, id: HostId) -> Result<(), CoreError> {
         self.pool()?.remove(&id).await;
-        self.publish_host(&id).await?;
+        self.publish_host_change(&id).await?;
         self.scan_keys_in_background(id);
         Ok(())
     }

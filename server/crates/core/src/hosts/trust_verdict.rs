@@ -4,7 +4,7 @@
 
 use quorate_domain::HostCaId;
 use quorate_domain::hosts::{HostKey, Trust};
-use quorate_store::PastedKeys;
+use quorate_store::PastedHostKeys;
 
 /// The keys and certificate that a host presents.
 pub(super) struct PresentedKeys {
@@ -51,11 +51,11 @@ impl TrustVerdict {
 
 /// Evaluates a host's trust. Pinned keys take precedence, then certificates, then pasted lines. A host that still
 /// offers a pinned key stays trusted. Keys that pasted lines revoke are never accepted.
-pub(super) fn evaluate_trust(current: &Trust, pasted: &PastedKeys, presented: &PresentedKeys) -> TrustVerdict {
+pub(super) fn evaluate_trust(current: &Trust, pasted: &PastedHostKeys, presented: &PresentedKeys) -> TrustVerdict {
     let unrevoked = |keys: &[HostKey]| -> Vec<HostKey> {
         keys.iter().filter(|key| !pasted.revoked.contains(key)).cloned().collect()
     };
-    let (offered, plain_verdict) =
+    let (offered, verdict_with_trust) =
         (unrevoked(&presented.keys), |trust| TrustVerdict { trust, new_source: None, warning: None });
     let (pinned, authority) = match current {
         Trust::Trusted { keys, ca: None } | Trust::Changed { pinned: keys, .. } => (unrevoked(keys), None),
@@ -63,7 +63,7 @@ pub(super) fn evaluate_trust(current: &Trust, pasted: &PastedKeys, presented: &P
         Trust::Waiting { .. } => (Vec::new(), None),
     };
     if pinned.iter().any(|key| offered.contains(key)) {
-        return plain_verdict(Trust::Trusted { keys: pinned, ca: None });
+        return verdict_with_trust(Trust::Trusted { keys: pinned, ca: None });
     }
     match &presented.certificate {
         CertificateStatus::Valid(ca, name) => {
@@ -76,27 +76,27 @@ pub(super) fn evaluate_trust(current: &Trust, pasted: &PastedKeys, presented: &P
         }
         // Keep the trust: ssh verifies the certificate on each connection, so the host works again once it is renewed.
         CertificateStatus::Invalid(reason) if authority.is_some() => {
-            return TrustVerdict { warning: Some(reason.clone()), ..plain_verdict(current.clone()) };
+            return TrustVerdict { warning: Some(reason.clone()), ..verdict_with_trust(current.clone()) };
         }
-        CertificateStatus::Unknown if authority.is_some() => return plain_verdict(current.clone()),
+        CertificateStatus::Unknown if authority.is_some() => return verdict_with_trust(current.clone()),
         _ => {}
     }
     let matching: Vec<HostKey> = offered.iter().filter(|key| pasted.keys.contains(key)).cloned().collect();
     if !matching.is_empty() {
         return TrustVerdict {
             new_source: Some(TrustSource::KnownHosts),
-            ..plain_verdict(Trust::Trusted { keys: matching, ca: None })
+            ..verdict_with_trust(Trust::Trusted { keys: matching, ca: None })
         };
     }
     let warning = warning(pasted, presented, authority.is_some());
     // If all offered keys are revoked, show them anyway. They cannot be trusted.
     let offered = if offered.is_empty() { presented.keys.clone() } else { offered };
     let trust = if pinned.is_empty() { Trust::Waiting { offered } } else { Trust::Changed { pinned, offered } };
-    TrustVerdict { warning, ..plain_verdict(trust) }
+    TrustVerdict { warning, ..verdict_with_trust(trust) }
 }
 
 /// Returns the warning for an untrusted host, if there is one. Host lists show only its first sentence.
-fn warning(pasted: &PastedKeys, presented: &PresentedKeys, was_certified: bool) -> Option<String> {
+fn warning(pasted: &PastedHostKeys, presented: &PresentedKeys, was_certified: bool) -> Option<String> {
     if let Some(key) = presented.keys.iter().find(|key| pasted.revoked.contains(key)) {
         return Some(format!(
             "The host offers a key that the pasted known_hosts lines revoke. Connections are blocked; replace \
@@ -139,9 +139,9 @@ mod tests {
         presented_keys(keys, CertificateStatus::Missing)
     }
 
-    fn pasted(keys: &[&str], revoked: &[&str]) -> PastedKeys {
+    fn pasted(keys: &[&str], revoked: &[&str]) -> PastedHostKeys {
         let to_keys = |names: &[&str]| names.iter().map(|n| key(n)).collect();
-        PastedKeys { keys: to_keys(keys), revoked: to_keys(revoked), pasted_by: "anna".into() }
+        PastedHostKeys { keys: to_keys(keys), revoked: to_keys(revoked), pasted_by: "anna".into() }
     }
 
     fn pinned(n: &str) -> Trust {
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn changed_key_blocks_the_host_until_the_pinned_key_returns() {
-        let none = PastedKeys::default();
+        let none = PastedHostKeys::default();
         let evaluate = |current: &Trust, keys: &[&str]| evaluate_trust(current, &none, &without_certificate(keys));
         let changed = evaluate(&pinned("a"), &["b"]);
         assert_eq!(changed.trust, Trust::Changed { pinned: vec![key("a")], offered: vec![key("b")] });
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn valid_certificate_trusts_any_host_key() {
-        let (none, signed_by) = (PastedKeys::default(), |n| CertificateStatus::Valid(ca(n), "corp".into()));
+        let (none, signed_by) = (PastedHostKeys::default(), |n| CertificateStatus::Valid(ca(n), "corp".into()));
         let certified = |n: &str, signed_by: u8| Trust::Trusted { keys: vec![key(n)], ca: Some(ca(signed_by)) };
         let first = evaluate_trust(&NEW_HOST_TRUST, &none, &presented_keys(&["a"], signed_by(1)));
         assert_eq!((&first.trust, first.newly_trusted()), (&certified("a", 1), true));
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn expired_certificate_keeps_trust_but_missing_certificate_resets_trust() {
-        let none = PastedKeys::default();
+        let none = PastedHostKeys::default();
         let certified = Trust::Trusted { keys: vec![key("a")], ca: Some(ca(1)) };
         let expired = evaluate_trust(
             &certified,

@@ -29,7 +29,7 @@ const INDEX_CATCH_UP_WAIT: Duration = Duration::from_millis(500);
 const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Keys {
-    pub(crate) fn start_idle_index_job(&self, jobs: &Jobs) {
+    pub(crate) fn start_idle_eviction_job(&self, jobs: &Jobs) {
         jobs.every("idle_index", EVICTION_INTERVAL, self, |service| async move {
             service.caches.indexes.evict_idle(Instant::now());
             service.close_idle_snapshots();
@@ -42,7 +42,7 @@ impl Keys {
     pub async fn keys_page(&self, permit: &Permit<act::ViewKeys>, query: &KeyQuery) -> Result<KeyPage, CoreError> {
         let cluster = permit.cluster()?;
         let visible = self.listable_keys(permit.actor(), cluster).await?;
-        let maintainer = self.key_index_of(cluster)?;
+        let maintainer = self.get_or_start_key_index(cluster)?;
         if query.descending {
             // A small cluster is indexed quickly, and the client would discard a page in ascending order.
             maintainer.wait_until_built(INDEX_BUILD_WAIT).await;
@@ -62,7 +62,7 @@ impl Keys {
             return Ok(KeyPage { source, revision, entries, next, keys: Some(JsonU64(keys)), note, index });
         }
         if query.descending && query.after.is_some() {
-            let message = format!("Descending order requires the key index, but {}", unavailable_reason(&index));
+            let message = format!("Descending order requires the key index, but {}", index_unavailable_reason(&index));
             return Err(Problem::field("descending", message).into());
         }
         let page = self
@@ -87,7 +87,7 @@ impl Keys {
 
     /// Waits briefly for the cluster's index, if any, to reach `revision`, so that a writer sees the write in the next
     /// listing.
-    pub(crate) async fn await_index(&self, cluster: &ClusterId, revision: JsonU64) {
+    pub(crate) async fn wait_for_index_revision(&self, cluster: &ClusterId, revision: JsonU64) {
         let maintainer = self.caches.indexes.peek(cluster);
         if let Some(maintainer) = maintainer {
             maintainer.wait_for_revision(revision.0, INDEX_CATCH_UP_WAIT).await;
@@ -96,7 +96,7 @@ impl Keys {
 
     /// Returns the state of the cluster's index. Starts the index if necessary and resets its idle timer.
     pub async fn key_index(&self, permit: &Permit<act::ViewKeys>) -> Result<IndexState, CoreError> {
-        Ok(self.key_index_of(permit.cluster()?)?.state())
+        Ok(self.get_or_start_key_index(permit.cluster()?)?.state())
     }
 
     /// Searches key names in the index, for at most 150 ms per call, or in etcd if there is no index. A search with
@@ -112,7 +112,7 @@ impl Keys {
         let cluster = permit.cluster()?;
         let matcher = matcher(search)?;
         let visible = self.listable_keys(permit.actor(), cluster).await?;
-        let maintainer = self.key_index_of(cluster)?;
+        let maintainer = self.get_or_start_key_index(cluster)?;
         let (index_search, pattern, index_visible, source_index) =
             (search.clone(), matcher.clone(), visible.clone(), maintainer.clone());
         let index_result = run_blocking(move || {
@@ -122,15 +122,16 @@ impl Keys {
         if let Some(page) = index_result {
             return Ok(page);
         }
-        let changed = self.changed_since_filter(cluster, &maintainer, search).await;
+        let revision_cutoff = self.changed_since_cutoff(cluster, &maintainer, search).await;
         let mut page = self
             .read_with_failover(cluster, async |client| {
-                pager::search_keys(&client, search, &matcher, (&visible, changed.clone()), REQUEST_TIMEOUT).await
+                pager::search_keys(&client, search, &matcher, (&visible, revision_cutoff.clone()), REQUEST_TIMEOUT)
+                    .await
             })
             .await?;
         page.total =
             self.count_keys_under(cluster, &maintainer, (&visible, &search.prefix), search.after.is_none()).await?;
-        let fallback_note = format!("etcd was queried directly because {}.", unavailable_reason(&index));
+        let fallback_note = format!("etcd was queried directly because {}.", index_unavailable_reason(&index));
         page.note = join_sentences(&[&page.note, &fallback_note]);
         Ok(page)
     }
@@ -144,20 +145,20 @@ impl Keys {
         let cluster = permit.cluster()?;
         let matcher = matcher(search)?;
         let search = KeySearch { in_values: true, ..search.clone() };
-        let masked = self.key_settings_of(cluster).await?.masked;
+        let masked = self.load_key_settings(cluster).await?.masked;
         let readable = self.permitted_keys(permit.actor(), cluster, Action::ReadValues).await?;
         let unmasked = readable.intersect(&VisibleKeys::from_ranges(ranges_outside(&masked)));
         let skips_masked =
             readable.ranges_under(search.prefix.as_bytes()) != unmasked.ranges_under(search.prefix.as_bytes());
-        let maintainer = self.key_index_of(cluster)?;
-        let changed = self.changed_since_filter(cluster, &maintainer, &search).await;
+        let maintainer = self.get_or_start_key_index(cluster)?;
+        let revision_cutoff = self.changed_since_cutoff(cluster, &maintainer, &search).await;
         let mut page = self
             .read_with_failover(cluster, async |client| {
                 pager::search_values(
                     &client,
                     &search,
                     &matcher,
-                    (&unmasked, changed.clone()),
+                    (&unmasked, revision_cutoff.clone()),
                     MAX_BYTES_PER_CALL,
                     REQUEST_TIMEOUT,
                 )
@@ -182,7 +183,7 @@ impl Keys {
     ) -> Result<SearchPage, CoreError> {
         let cluster = permit.cluster()?;
         let visible = self.listable_keys(permit.actor(), cluster).await?;
-        let maintainer = self.key_index_of(cluster)?;
+        let maintainer = self.get_or_start_key_index(cluster)?;
         let (sizes, next) = self
             .read_with_failover(cluster, async |client| {
                 pager::scan_sizes(&client, prefix, after, &visible, MAX_BYTES_PER_CALL, REQUEST_TIMEOUT).await
@@ -199,21 +200,21 @@ impl Keys {
         let index = run_blocking(store_sizes).await?;
         let note = match index.phase {
             IndexPhase::Live | IndexPhase::Behind => String::new(),
-            _ => format!("The sizes were not saved because {}.", unavailable_reason(&index)),
+            _ => format!("The sizes were not saved because {}.", index_unavailable_reason(&index)),
         };
         Ok(SearchPage { hits: Vec::new(), next, scanned: scanned_keys, bytes_read, total, note })
     }
 
     /// Returns the cluster's index maintainer, starting it if necessary, and resets its idle timer.
-    pub(super) fn key_index_of(&self, cluster: &ClusterId) -> Result<Arc<IndexMaintainer>, CoreError> {
+    pub(super) fn get_or_start_key_index(&self, cluster: &ClusterId) -> Result<Arc<IndexMaintainer>, CoreError> {
         // A snapshot that is still opening cannot be indexed.
         self.opened
             .client(cluster)
             .map_or_else(|| self.clusters.latest_view(cluster).map(drop), |client| client.map(drop))?;
         let caches = &self.caches;
         let start = || {
-            let members = ClusterIndexSource { service: self.clone(), cluster: cluster.clone() };
-            IndexMaintainer::start(Arc::new(members), self.budget.clone())
+            let index_source = ClusterIndexSource { service: self.clone(), cluster: cluster.clone() };
+            IndexMaintainer::start(Arc::new(index_source), self.budget.clone())
         };
         let maintainer = caches.indexes.get_or_create(cluster, Instant::now(), start);
         maintainer.ok_or_else(|| Problem::new(ProblemKind::Unavailable, "The console is shutting down").into())
@@ -252,7 +253,7 @@ fn matcher(search: &KeySearch) -> Result<Arc<Matcher>, CoreError> {
 }
 
 /// Explains why the index is unavailable, as a clause that can follow "because".
-fn unavailable_reason(index: &IndexState) -> String {
+fn index_unavailable_reason(index: &IndexState) -> String {
     match index.phase {
         IndexPhase::Building => {
             format!("the key index is still being built ({} of {} keys)", index.keys.0, index.expected.0)
@@ -316,9 +317,9 @@ mod tests {
     fn unavailable_reason_explains_why_the_key_index_cannot_be_used() {
         let mut state =
             IndexState { phase: IndexPhase::Building, keys: JsonU64(7), expected: JsonU64(9), ..Default::default() };
-        assert_eq!(unavailable_reason(&state), "the key index is still being built (7 of 9 keys)");
+        assert_eq!(index_unavailable_reason(&state), "the key index is still being built (7 of 9 keys)");
         state = IndexState { reason: "no member is reachable".into(), ..IndexState::default() };
-        assert_eq!(unavailable_reason(&state), "the key index is unavailable (no member is reachable)");
+        assert_eq!(index_unavailable_reason(&state), "the key index is unavailable (no member is reachable)");
         assert_eq!(join_sentences(&["", "One.", "", "Two."]), "One. Two.");
     }
 }

@@ -27,7 +27,7 @@ pub(crate) struct KeyLocation {
 /// `None` for other operation kinds, and an empty list if the parameters are invalid.
 pub(crate) fn key_locations(kind: &str, params: &Value) -> Option<Vec<KeyLocation>> {
     let location = |cluster, prefix| KeyLocation { cluster, prefix };
-    let kind = OperationKind::parse(kind).filter(|kind| kind.traits().changes_keys)?;
+    let kind = OperationKind::parse(kind).filter(|kind| kind.properties().changes_keys)?;
     Some(match kind.params(params) {
         Ok(OperationParams::DeleteKeys(args)) => vec![location(args.cluster, args.prefix)],
         Ok(OperationParams::CopyKeys(args)) => {
@@ -41,12 +41,12 @@ pub(crate) fn key_locations(kind: &str, params: &Value) -> Option<Vec<KeyLocatio
 
 impl Keys {
     /// Builds the audit record that names the keys that operation `id` changes, or `None` if it changes no keys.
-    /// `start` is the record of the operation's start, which names no keys.
+    /// `start_draft` is the record of the operation's start, which names no keys.
     pub(crate) async fn bulk_audit_draft(
         &self,
         plan: &Plan,
         id: &OperationId,
-        start: &AuditDraft,
+        start_draft: &AuditDraft,
     ) -> Result<Option<AuditDraft>, CoreError> {
         let Some(locations) = key_locations(&plan.kind, &plan.params) else { return Ok(None) };
         let action = match plan.kind() {
@@ -59,13 +59,13 @@ impl Keys {
         for (number, location) in locations.iter().enumerate() {
             let prefix =
                 if action == "key.import" { prefix_for_audit_log(&location.prefix) } else { location.prefix.clone() };
-            let audited_name = self.audit.audit_key_object(&location.cluster, &prefix).await?;
+            let audited_name = self.audit.format_key_object(&location.cluster, &prefix).await?;
             match number {
                 0 => object = audited_name,
                 _ => detail = format!("{detail}, from {audited_name}"),
             }
         }
-        Ok(Some(start.with_same_actor(action, &object).detail(&detail)))
+        Ok(Some(start_draft.with_same_actor(action, &object).detail(&detail)))
     }
 
     /// Checks that `actor` has the key permissions that the operation needs, and audits a denial. A new operation kind
@@ -85,7 +85,7 @@ impl Keys {
             }
             OperationParams::ImportKeys(params) => {
                 self.auth.permit::<act::WriteKeys>(actor, Scope::Cluster(params.cluster.clone())).await?;
-                self.check_file_writable(actor, &params.cluster, &params.file).await?;
+                self.check_file_keys_writable(actor, &params.cluster, &params.file).await?;
             }
             OperationParams::UndoChanges(params) => {
                 // The earlier values come from backups.
@@ -93,7 +93,7 @@ impl Keys {
                 self.auth.permit::<act::WriteKeys>(actor, prefix_scope(&params.cluster, &params.prefix)).await?;
                 self.auth.permit::<act::DeleteKeys>(actor, prefix_scope(&params.cluster, &params.prefix)).await?;
             }
-            other if other.kind().traits().changes_keys => {
+            other if other.kind().properties().changes_keys => {
                 return Err(CoreError::internal("this kind of operation has no key authorization"));
             }
             _ => {}
@@ -103,7 +103,7 @@ impl Keys {
 
     /// Rejects copying masked values to an unmasked prefix, where reading them would not be audited.
     async fn check_copy_keeps_values_masked(&self, params: &CopyKeysParams) -> Result<(), CoreError> {
-        let (from, to) = (self.key_settings_of(&params.from).await?, self.key_settings_of(&params.cluster).await?);
+        let (from, to) = (self.load_key_settings(&params.from).await?, self.load_key_settings(&params.cluster).await?);
         let exposed = from.prefixes_unmasked_by_copy(&params.prefix, params.destination_prefix(), &to);
         let ranges: Vec<_> =
             exposed.into_iter().map(|key| (key.0.clone(), key.prefix_end().map(|end| end.0))).collect();
@@ -129,7 +129,7 @@ impl Keys {
     }
 
     /// Rejects a file that contains a key that `actor` may not write.
-    pub(super) async fn check_file_writable(
+    pub(super) async fn check_file_keys_writable(
         &self,
         actor: &Actor,
         cluster: &ClusterId,
@@ -139,17 +139,17 @@ impl Keys {
             return Ok(());
         }
         let missing = || Problem::field("file", format!("File {file} not found for this cluster; it may have expired"));
-        let stored = self.key_file_of(cluster, file).await.map_err(|error| match error {
+        let stored = self.load_cluster_key_file(cluster, file).await.map_err(|error| match error {
             CoreError::Problem(problem) if problem.kind == ProblemKind::NotFound => missing().into(),
             other => other,
         })?;
         for number in 0..stored.parts {
-            let records = self.key_file_records(file, number).await?;
+            let records = self.read_key_file_part(file, number).await?;
             if records.iter().any(|record| !may_access_key(actor, Action::WriteKeys, cluster, record.key.as_bytes())) {
                 // The audit record omits the key, which can be a secret if the file was parsed in the wrong format.
                 let message = format!("File {file} has keys that your key rules do not allow you to write");
                 self.audit
-                    .record_denial(actor, "key.import", &self.audit.audit_cluster_object(cluster).await?, &message)
+                    .record_denial(actor, "key.import", &self.audit.format_cluster_object(cluster).await?, &message)
                     .await;
                 return Err(Problem::new(ProblemKind::Forbidden, message).into());
             }
@@ -162,8 +162,8 @@ impl Keys {
 /// absolute path that contain only letters, digits and `._-`. The rest comes from the file and can be a secret if the
 /// file was parsed in the wrong format.
 fn prefix_for_audit_log(prefix: &Key) -> Key {
-    let plain = prefix.0.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(byte)).count();
-    let last_slash = prefix.0[..plain].iter().rposition(|byte| *byte == b'/').filter(|_| prefix.0.starts_with(b"/"));
+    let safe_len = prefix.0.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(byte)).count();
+    let last_slash = prefix.0[..safe_len].iter().rposition(|byte| *byte == b'/').filter(|_| prefix.0.starts_with(b"/"));
     last_slash.map(|last| Key(prefix.0[..=last].to_vec())).unwrap_or_default()
 }
 

@@ -66,7 +66,7 @@ impl KeyClientCache {
 
     /// Returns the selected member's client if it is still usable. Otherwise returns the ID of that member, which
     /// should be tried last.
-    fn selection(&self, view: &ClusterView) -> (Option<KeyClient>, Option<MemberId>) {
+    fn selected_client_or_failed_member(&self, view: &ClusterView) -> (Option<KeyClient>, Option<MemberId>) {
         let connections = self.lock();
         let Some((connections, id)) =
             connections.get(&view.id).and_then(|connections| Some((connections, connections.selected?)))
@@ -128,7 +128,7 @@ impl Keys {
         }
         let view = self.clusters.latest_view(cluster)?;
         let clients = &self.caches.clients;
-        let (selected, avoid) = clients.selection(&view);
+        let (selected, avoid) = clients.selected_client_or_failed_member(&view);
         if let Some(client) = selected {
             return Ok(client);
         }
@@ -217,7 +217,7 @@ impl Keys {
     }
 }
 
-pub(crate) fn key_problem(error: EtcdError) -> CoreError {
+pub(crate) fn etcd_error_to_problem(error: EtcdError) -> CoreError {
     use ProblemKind::{Conflict, Forbidden, Invalid, Unreachable};
     let message = error.to_string();
     let problem = |kind, title: &str, detail: &str| Problem::new(kind, title).with_detail(detail);
@@ -235,7 +235,7 @@ pub(crate) fn key_problem(error: EtcdError) -> CoreError {
             "Permission denied: the console's etcd user cannot access these keys",
             "Grant the key range to one of that user's etcd roles, or choose keys that the user can access.",
         )
-    } else if error.is_too_large() {
+    } else if error.is_request_too_large() {
         problem(
             Invalid,
             "etcd rejected the request: request is too large for its --max-request-bytes (1.5 MiB by default)",
@@ -309,20 +309,20 @@ mod tests {
         let (clients, cluster) = (KeyClientCache::default(), view(vec![member(2, MemberRole::Voter, true)]));
         let endpoint = quorate_etcd::MemberEndpoint::direct("http://127.0.0.1:1");
         let client = KeyClient::new(MemberClient::connect(&endpoint).expect("a URL"));
-        assert!(clients.selection(&cluster).0.is_none());
+        assert!(clients.selected_client_or_failed_member(&cluster).0.is_none());
         clients.insert(&cluster.id, MemberId(2), "http://10.0.0.2:2379".into(), &client);
         clients.select(&cluster.id, MemberId(2));
-        assert!(clients.selection(&cluster).0.is_some());
+        assert!(clients.selected_client_or_failed_member(&cluster).0.is_some());
         let mut moved = cluster.clone();
         moved.members[0].client_urls = vec!["http://10.0.0.9:2379".into()];
-        assert!(clients.selection(&moved).0.is_none());
+        assert!(clients.selected_client_or_failed_member(&moved).0.is_none());
         client.mark_unreachable();
-        let (selected, avoid) = clients.selection(&cluster);
+        let (selected, avoid) = clients.selected_client_or_failed_member(&cluster);
         assert!(selected.is_none() && avoid == Some(MemberId(2)));
     }
 
     fn problem_for(code: Code, message: &str) -> Problem {
-        match key_problem(EtcdError::from(Status::new(code, message))) {
+        match etcd_error_to_problem(EtcdError::from(Status::new(code, message))) {
             CoreError::Problem(problem) => problem,
             other => panic!("{other:?}"),
         }

@@ -132,8 +132,8 @@ impl Keys {
         if other != query.other_side(cluster).0 {
             return Err(CoreError::internal("the permit is for a different cluster"));
         }
-        if self.check_masked(permit, cluster, key, false).await?
-            || self.check_masked(other_permit, other, other_key, false).await?
+        if self.check_mask_and_audit_reveal(permit, cluster, key, false).await?
+            || self.check_mask_and_audit_reveal(other_permit, other, other_key, false).await?
         {
             return Err(masked_problem());
         }

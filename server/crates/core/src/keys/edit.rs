@@ -125,30 +125,36 @@ impl Keys {
             MovePermit::Copy(permit) => (permit.actor(), permitted_key(permit, &r#move.from)?),
             MovePermit::Rename(permit) => (permit.actor(), permitted_key(permit, &r#move.from)?),
         };
-        let (target_cluster, name) = permitted_key(to, &r#move.to)?;
+        let (target_cluster, destination) = permitted_key(to, &r#move.to)?;
         if target_cluster != cluster || matches!(from, MovePermit::Copy(_)) != r#move.keep {
             return Err(CoreError::internal("the permits do not match the move request"));
         }
-        check_key_length(name, "to")?;
+        check_key_length(destination, "to")?;
         let expected_revision = to_etcd_revision(r#move.expected_revision);
         if expected_revision == 0 {
             return Err(Problem::field("seen", "Specify the expected mod revision of the key").into());
         }
-        if key == name {
+        if key == destination {
             return Err(Problem::field("to", "The new name must differ from the current name").into());
         }
-        self.check_move_keeps_value_protected(actor, cluster, key, name).await?;
+        self.check_move_keeps_value_protected(actor, cluster, key, destination).await?;
         let pair = match self.check_revision(actor, cluster, key, expected_revision).await? {
             RevisionCheck::Matches(Some(pair)) => pair,
             RevisionCheck::Matches(None) => return Err(Problem::field("from", "Key not found").into()),
             RevisionCheck::Conflict(conflict) => return Ok(*conflict),
         };
-        self.check_key_absent(cluster, name).await?;
-        let edit =
-            build_move_edit(actor, cluster, pair, name, r#move.keep, self.audit.audit_key_name(cluster, name).await?);
+        self.check_key_absent(cluster, destination).await?;
+        let edit = build_move_edit(
+            actor,
+            cluster,
+            pair,
+            destination,
+            r#move.keep,
+            self.audit.format_key_name(cluster, destination).await?,
+        );
         let result = self.send_edit(edit).await?;
         if result.outcome == EditOutcome::Conflict {
-            self.check_key_absent(cluster, name).await?;
+            self.check_key_absent(cluster, destination).await?;
         }
         Ok(result)
     }
@@ -158,16 +164,16 @@ impl Keys {
         actor: &Actor,
         cluster: &ClusterId,
         key: &Key,
-        name: &Key,
+        destination: &Key,
     ) -> Result<(), CoreError> {
         if !may_access_key(actor, Action::ReadValues, cluster, key.as_bytes()) {
             let message = "Renaming a key requires permission to read its value";
-            let object = self.audit.audit_key_object(cluster, key).await?;
+            let object = self.audit.format_key_object(cluster, key).await?;
             self.audit.record_denial(actor, "key.move", &object, message).await;
             return Err(Problem::new(ProblemKind::Forbidden, message).into());
         }
-        let settings = self.key_settings_of(cluster).await?;
-        if settings.masks(key.as_bytes()) && !settings.masks(name.as_bytes()) {
+        let settings = self.load_key_settings(cluster).await?;
+        if settings.masks(key.as_bytes()) && !settings.masks(destination.as_bytes()) {
             let message = "The value is masked, but would not be masked under this name: choose a name under a masked \
                  prefix";
             return Err(Problem::field("to", message).into());
@@ -175,8 +181,8 @@ impl Keys {
         Ok(())
     }
 
-    async fn check_key_absent(&self, cluster: &ClusterId, name: &Key) -> Result<(), CoreError> {
-        match self.read_key(cluster, name.as_bytes(), 0).await? {
+    async fn check_key_absent(&self, cluster: &ClusterId, destination: &Key) -> Result<(), CoreError> {
+        match self.read_key(cluster, destination.as_bytes(), 0).await? {
             (None, _) => Ok(()),
             (Some(_), _) => {
                 Err(Problem::field("to", "A key with this name already exists; nothing was changed").into())
@@ -251,12 +257,12 @@ fn build_move_edit(
     actor: &Actor,
     cluster: &ClusterId,
     pair: Pair,
-    name: &Key,
+    destination: &Key,
     is_copy: bool,
     audited_name: String,
 ) -> Edit {
     let lease = if pair.lease == 0 { PutLease::None } else { PutLease::Id(pair.lease) };
-    let mut writes = vec![Write::Put { key: name.0.clone(), value: pair.value.clone(), lease }];
+    let mut writes = vec![Write::Put { key: destination.0.clone(), value: pair.value.clone(), lease }];
     if !is_copy {
         writes.push(Write::Delete { key: pair.key.clone() });
     }
@@ -268,7 +274,7 @@ fn build_move_edit(
         key: Key(pair.key.clone()),
         detail: format!("{} {audited_name}", if is_copy { "copied to" } else { "renamed to" }),
         store_undo: !is_copy,
-        change: GuardedTxn { guards: vec![(pair.key.clone(), pair.mod_revision), (name.0.clone(), 0)], writes },
+        change: GuardedTxn { guards: vec![(pair.key.clone(), pair.mod_revision), (destination.0.clone(), 0)], writes },
         before: Some(pair),
         undoes: None,
         note: note.to_owned(),

@@ -1,6 +1,6 @@
 //! etcd's own users and roles. They are stored in etcd only, and audit records never contain a password.
 
-use super::client::{KeyClient, key_problem};
+use super::client::{KeyClient, etcd_error_to_problem};
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
 use crate::keys::Keys;
@@ -27,7 +27,7 @@ pub enum EtcdAuthChange {
 }
 
 impl EtcdAuthChange {
-    fn audit_entry(&self, name: &str) -> (&'static str, String) {
+    fn audit_action_and_detail(&self, name: &str) -> (&'static str, String) {
         let list = |items: Vec<String>| if items.is_empty() { "none".to_owned() } else { items.join(", ") };
         match self {
             Self::PutUser { password, roles } => {
@@ -47,7 +47,7 @@ impl EtcdAuthChange {
             Self::PutUser { password, roles } => {
                 auth.user(name).map_or_else(|| check_name(name), |_| Ok(()))?;
                 password.as_ref().map_or(Ok(()), |password| check_password(password.expose_secret()))?;
-                roles.as_ref().map_or(Ok(()), |roles| auth.check_roles(name, roles))
+                roles.as_ref().map_or(Ok(()), |roles| auth.check_role_assignment(name, roles))
             }
             Self::DeleteUser => auth.check_delete_user(name),
             Self::PutRole(_) if name == ROOT => Err(Problem::field("name", "The role root always allows everything")),
@@ -121,14 +121,14 @@ impl Keys {
         self.auth
             .check_dangerous_action(permit.actor(), &format!("{}: change etcd users and roles", record.name))
             .await?;
-        let (action, detail) = change.audit_entry(&name);
+        let (action, detail) = change.audit_action_and_detail(&name);
         let (service, draft) = (self.clone(), AuditDraft::by(permit.actor(), action, &record.name).detail(&detail));
         // Spawn a task, so that the password is stored and the change is audited even if the caller disconnects.
-        let task = tokio::spawn(async move { service.apply_etcd_change(&record, &name, &change, draft).await });
+        let task = tokio::spawn(async move { service.apply_etcd_auth_change(&record, &name, &change, draft).await });
         task.await.map_err(|error| CoreError::caused("the task that changes etcd users failed", error))?
     }
 
-    async fn apply_etcd_change(
+    async fn apply_etcd_auth_change(
         &self,
         record: &ClusterRecord,
         name: &str,
@@ -139,25 +139,25 @@ impl Keys {
         let etcd = client.member();
         let auth = etcd.auth_state().await.map_err(|error| etcd_auth_problem(&client, error))?;
         change.check(name, &auth)?;
-        let own_password = match change {
+        let console_password = match change {
             EtcdAuthChange::PutUser { password, .. } if etcd.login_user() == Some(name) => password.clone(),
             _ => None,
         };
         if let Err(error) = change.send(name, &auth, etcd).await {
             self.audit.record(draft.outcome(AuditOutcome::Failed)).await?;
-            if own_password.is_some() && error.may_have_been_applied() {
+            if console_password.is_some() && error.may_have_been_applied() {
                 let advice = "If the console can no longer log in, enter the new password under Actions → Connection.";
                 let title = format!("etcd did not confirm the new password: {error}");
                 return Err(Problem::new(ProblemKind::Unreachable, title).with_detail(advice).into());
             }
             return Err(etcd_auth_problem(&client, error));
         }
-        if let (Some(password), Some(access)) = (own_password, &record.access) {
-            let store = move |material: &mut RawCredentials| {
-                material.password = password;
+        if let (Some(password), Some(access)) = (console_password, &record.access) {
+            let set_console_password = move |credentials: &mut RawCredentials| {
+                credentials.password = password;
                 Ok(())
             };
-            self.clusters.update_access(&record.id, access, store).await?;
+            self.clusters.update_access(&record.id, access, set_console_password).await?;
             self.evict_cluster(&record.id);
         }
         self.audit.record(draft).await
@@ -169,7 +169,7 @@ fn etcd_auth_problem(client: &KeyClient, error: EtcdError) -> CoreError {
         client.mark_unreachable();
     }
     if !error.is_auth_error() {
-        return key_problem(error);
+        return etcd_error_to_problem(error);
     }
     let detail = format!("{error}. Under Actions → Connection, enter the login of an etcd user with the role root.");
     Problem::new(ProblemKind::Conflict, "The console cannot manage the users of this cluster")

@@ -4,7 +4,7 @@
 //! audit record is committed before the first byte is sent.
 
 use super::browse::ranges_outside;
-use super::client::key_problem;
+use super::client::etcd_error_to_problem;
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
 use crate::keys::Keys;
@@ -54,7 +54,7 @@ impl Keys {
         query: &ExportQuery,
     ) -> Result<Export, CoreError> {
         let cluster = permitted_cluster(permit, &query.prefix)?;
-        let masked = self.key_settings_of(cluster).await?.masked;
+        let masked = self.load_key_settings(cluster).await?.masked;
         let mut readable = self.permitted_keys(permit.actor(), cluster, Action::ReadValues).await?;
         if query.exact {
             readable = readable.intersect(&VisibleKeys::from_ranges([(query.prefix.0.clone(), RangeEnd::Single)]));
@@ -72,7 +72,7 @@ impl Keys {
         let readable_keys = self.count_keys(cluster, &readable.ranges_under(prefix), revision).await?;
         let header = self.header(cluster, query.format, revision).await?;
         let draft =
-            AuditDraft::by(permit.actor(), "key.export", &self.audit.audit_key_object(cluster, &query.prefix).await?);
+            AuditDraft::by(permit.actor(), "key.export", &self.audit.format_key_object(cluster, &query.prefix).await?);
         let masked_note = if query.reveal && exported != &unmasked { ", with masked values" } else { "" };
         let key_count = plural::pluralize(keys, "key");
         let detail = format!("{key_count} at revision {revision}, {}{masked_note}", query.format.as_str());
@@ -149,7 +149,7 @@ impl Keys {
             return Ok(EtcdctlHeader::default());
         }
         let client = self.key_client(cluster).await?;
-        let status = client.member().status(REQUEST_TIMEOUT).await.map_err(key_problem)?;
+        let status = client.member().status(REQUEST_TIMEOUT).await.map_err(etcd_error_to_problem)?;
         let (member_id, raft_term) = (status.member_id.0, status.status.raft_term.0);
         Ok(EtcdctlHeader { cluster_id: status.cluster_id, member_id, revision, raft_term })
     }

@@ -17,7 +17,7 @@ use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, KeyFileId, Problem, ProblemKind};
 use quorate_keys::bulk::{self, NdjsonPartWriter};
 use quorate_keys::files::{ExportError, KeyRecord, read};
-use quorate_store::UPLOADED_REASON;
+use quorate_store::UPLOADED_ORIGIN;
 use secrecy::SecretString;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
@@ -49,7 +49,7 @@ impl Keys {
         let object = self.clusters.load_cluster_record(cluster).await?.name;
         let full_name = name.to_owned();
         let name = name.chars().filter(|c| !c.is_control()).take(MAX_NAME_CHARS).collect();
-        let file = self.new_key_file(permit.actor(), cluster, name, UPLOADED_REASON.into());
+        let file = self.new_key_file(permit.actor(), cluster, name, UPLOADED_ORIGIN.into());
         self.insert_unfinished_key_file(&file).await?;
         let (to_reader, from_body) = mpsc::channel(CHANNEL_CAPACITY);
         let (to_store, parts) = mpsc::channel(CHANNEL_CAPACITY);
@@ -99,7 +99,7 @@ impl Keys {
     ) -> Result<KeyFile, CoreError> {
         self.insert_unfinished_key_file(&file).await?;
         let (to_store, parts) = mpsc::channel(CHANNEL_CAPACITY);
-        let read_task = self.read_values(&file.cluster, keys, to_store);
+        let read_task = self.read_values_into_parts(&file.cluster, keys, to_store);
         let (summary, store_result) = tokio::join!(read_task, self.store_parts(&file.id, parts));
         match store_result.and_then(|parts| summary.map(|summary| (parts, summary))) {
             Ok((parts, summary)) => self.finish_key_file(file, parts, summary, draft).await,
@@ -108,7 +108,7 @@ impl Keys {
     }
 
     /// Reads the current values of `keys` and sends them to `parts`.
-    async fn read_values(
+    async fn read_values_into_parts(
         &self,
         cluster: &ClusterId,
         keys: &[Vec<u8>],
@@ -243,13 +243,13 @@ fn parse_upload(
 ) -> Result<FileSummary, Problem> {
     let file_problem = |message: String| Problem::field("file", message);
     let mut writer = NdjsonPartWriter::new().map_err(|error| file_problem(error.to_string()))?;
-    let mut first_lines: HashMap<[u8; 12], u32> = HashMap::new();
+    let mut first_line_by_key_hash: HashMap<[u8; 12], u32> = HashMap::new();
     let report = read(input, name, options, |record| {
-        if first_lines.len() == key_limit {
+        if first_line_by_key_hash.len() == key_limit {
             return Err(format!("a file can have at most {} keys. Split it.", format_thousands(key_limit as u64)));
         }
         let line = u32::try_from(record.line.unwrap_or_default().0).unwrap_or(u32::MAX);
-        if let Some(first) = first_lines.insert(fingerprint(&record.key), line) {
+        if let Some(first) = first_line_by_key_hash.insert(short_key_hash(&record.key), line) {
             return Err(format!("duplicate of the key on line {first}. Remove one of them."));
         }
         match writer.write_record(&record).map_err(|error| error.to_string())? {
@@ -269,7 +269,7 @@ fn parse_upload(
 }
 
 /// Returns a short hash of a key for duplicate detection. At 96 bits, a collision within one file is negligible.
-fn fingerprint(key: &Key) -> [u8; 12] {
+fn short_key_hash(key: &Key) -> [u8; 12] {
     let mut truncated = [0; 12];
     truncated.copy_from_slice(&Sha256::digest(key.as_bytes())[..12]);
     truncated

@@ -23,13 +23,13 @@ const MIN_MESSAGE_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_CHANGES_PER_MESSAGE: usize = 200;
 const PREVIEW_BYTES: usize = 512;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+const ACCESS_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 const QUEUED_MESSAGES: usize = 4;
 
 impl Keys {
     /// Streams future changes under the permit's prefix to `stream`, replacing its previous key watch. If the cluster
     /// is unreachable, the stream reports that and the watch is retried.
-    pub async fn follow_keys(
+    pub async fn watch_keys(
         &self,
         permit: &Permit<act::ReadValues>,
         stream: &mut LiveSubscription,
@@ -44,7 +44,7 @@ impl Keys {
         let watcher = KeyWatcher {
             service: self.clone(),
             permit: permit.clone(),
-            batch: PendingMessage::new(Key(prefix)),
+            pending_message: PendingMessage::new(Key(prefix)),
             cluster,
             sender,
             cursor: WatchCursor::default(),
@@ -61,7 +61,7 @@ struct KeyWatcher {
     cluster: ClusterId,
     sender: mpsc::Sender<LiveMessage>,
     cursor: WatchCursor,
-    batch: PendingMessage,
+    pending_message: PendingMessage,
 }
 
 enum StopReason {
@@ -77,7 +77,7 @@ impl KeyWatcher {
                 StopReason::Closed => return,
                 StopReason::Failed(reason) => reason,
             };
-            self.batch.set_problem(reason);
+            self.pending_message.set_problem(reason);
             if self.publish().await.is_err() {
                 return;
             }
@@ -98,7 +98,7 @@ impl KeyWatcher {
             Ok(watch) => watch,
             Err(stop) => return stop,
         };
-        self.batch.set_problem(String::new());
+        self.pending_message.set_problem(String::new());
         loop {
             if Instant::now() >= access.valid_until {
                 access = match self.check_access().await {
@@ -106,10 +106,10 @@ impl KeyWatcher {
                     Err(stop) => return stop,
                 };
             }
-            let (due, recheck) = (self.batch.due, access.valid_until);
+            let (due, recheck) = (self.pending_message.due, access.valid_until);
             tokio::select! {
                 () = self.sender.closed() => return StopReason::Closed,
-                () = sleep_until(due), if self.batch.has_content() => {
+                () = sleep_until(due), if self.pending_message.has_content() => {
                     if self.publish().await.is_err() {
                         return StopReason::Closed;
                     }
@@ -118,7 +118,7 @@ impl KeyWatcher {
                 response = watch.next() => match response {
                     Ok(response) => {
                         let new_events = self.cursor.advance(response);
-                        self.batch.add(new_events, &access, self.cursor.last_revision());
+                        self.pending_message.add(new_events, &access, self.cursor.last_revision());
                     }
                     Err(stop) => return self.handle_watch_end(stop),
                 }
@@ -128,18 +128,18 @@ impl KeyWatcher {
 
     async fn start_watch(&mut self) -> Result<KeyWatch, StopReason> {
         let watch_failed = |error: CoreError| StopReason::Failed(Problem::from(error).title);
-        let from = self.batch.prefix.0.clone();
+        let from = self.pending_message.prefix.0.clone();
         if self.cursor.next_revision == 0 {
             // Fix the start revision first, so that a reconnect cannot skip events.
             let single_key = Range::single(if from.is_empty() { vec![0] } else { from.clone() });
             let current = self.service.read_range(&self.cluster, &Range { keys_only: true, ..single_key }).await;
             let current = current.map_err(|error| watch_failed(error.into()))?.revision;
             self.cursor.next_revision = current + 1;
-            self.batch.advance_to(current);
+            self.pending_message.advance_to(current);
         }
         let client = self.service.key_client(&self.cluster).await.map_err(watch_failed)?;
         let end = RangeEnd::of_prefix(&from);
-        let range = WatchRange { from, end, start: self.cursor.next_revision, with_previous: true };
+        let range = WatchRange { from, end, start: self.cursor.next_revision, with_prev_kv: true };
         match client.member().watch(&range, REQUEST_TIMEOUT).await {
             Ok(watch) => {
                 self.cursor.mark_resumed();
@@ -158,7 +158,7 @@ impl KeyWatcher {
         match end {
             WatchEnd::Compacted(compact_revision) => {
                 let delivered = self.cursor.last_revision();
-                self.batch.add_missed_changes_notice(format!(
+                self.pending_message.add_missed_changes_notice(format!(
                     "etcd was compacted: changes after revision {delivered} up to {compact_revision} are no longer available."
                 ));
                 self.cursor = WatchCursor {
@@ -181,12 +181,12 @@ impl KeyWatcher {
         let watch_failed = |error: CoreError| StopReason::Failed(Problem::from(error).title);
         let visible =
             self.service.permitted_keys(actor, &self.cluster, Action::ReadValues).await.map_err(watch_failed)?;
-        let settings = self.service.key_settings_of(&self.cluster).await.map_err(watch_failed)?;
-        Ok(WatchAccess { visible, settings, valid_until: Instant::now() + RECHECK_INTERVAL })
+        let settings = self.service.load_key_settings(&self.cluster).await.map_err(watch_failed)?;
+        Ok(WatchAccess { visible, settings, valid_until: Instant::now() + ACCESS_RECHECK_INTERVAL })
     }
 
     async fn publish(&mut self) -> Result<(), mpsc::error::SendError<LiveMessage>> {
-        match self.batch.take() {
+        match self.pending_message.take() {
             Some(message) => self.sender.send(LiveMessage::Keys { cluster: self.cluster.clone(), news: message }).await,
             None => Ok(()),
         }
@@ -206,42 +206,42 @@ struct WatchCursor {
     next_revision: i64,
     /// How many events of `next_revision` were already received. etcd splits a revision across responses, always in the
     /// same order. A single range delete can produce a million events.
-    received: usize,
+    received_events: usize,
     /// How many events of `next_revision` the current watch has sent, including repeats.
-    replayed: usize,
+    events_since_resume: usize,
 }
 
 impl WatchCursor {
     fn mark_resumed(&mut self) {
-        self.replayed = 0;
+        self.events_since_resume = 0;
     }
 
     /// Advances the cursor and returns the events that were not received before.
     fn advance(&mut self, response: WatchBatch) -> Vec<WatchedEvent> {
         let mut new_events = Vec::with_capacity(response.events.len());
-        let (is_progress_notification, up_to) = (response.events.is_empty(), response.revision);
+        let (is_progress_notification, response_revision) = (response.events.is_empty(), response.revision);
         for event in response.events {
             let revision = event.pair.mod_revision;
             if revision > self.next_revision {
-                (self.next_revision, self.received, self.replayed) = (revision, 0, 0);
+                (self.next_revision, self.received_events, self.events_since_resume) = (revision, 0, 0);
             }
             if revision < self.next_revision {
                 continue;
             }
-            self.replayed += 1;
-            if self.replayed > self.received {
-                self.received = self.replayed;
+            self.events_since_resume += 1;
+            if self.events_since_resume > self.received_events {
+                self.received_events = self.events_since_resume;
                 new_events.push(event);
             }
         }
-        if is_progress_notification && up_to >= self.next_revision {
-            (self.next_revision, self.received, self.replayed) = (up_to + 1, 0, 0);
+        if is_progress_notification && response_revision >= self.next_revision {
+            (self.next_revision, self.received_events, self.events_since_resume) = (response_revision + 1, 0, 0);
         }
         new_events
     }
 
     fn last_revision(&self) -> i64 {
-        if self.received == 0 { self.next_revision - 1 } else { self.next_revision }
+        if self.received_events == 0 { self.next_revision - 1 } else { self.next_revision }
     }
 }
 
@@ -355,25 +355,25 @@ mod tests {
 
     #[tokio::test]
     async fn counts_changes_that_do_not_fit_in_a_message() {
-        let mut batch = PendingMessage::new(Key::default());
-        assert!(batch.take().is_some(), "the first message reports that the watch has started");
-        assert!(batch.take().is_none());
-        batch.add(
+        let mut pending_message = PendingMessage::new(Key::default());
+        assert!(pending_message.take().is_some(), "the first message reports that the watch has started");
+        assert!(pending_message.take().is_none());
+        pending_message.add(
             (0..i64::try_from(MAX_CHANGES_PER_MESSAGE).expect("fits in i64") + 3).map(|n| event("a", n)).collect(),
             &access(),
             202,
         );
-        let message = batch.take().expect("a message");
+        let message = pending_message.take().expect("a message");
         assert_eq!((message.changes.len(), message.revision.0), (MAX_CHANGES_PER_MESSAGE, 202));
         assert!(message.missed.starts_with("3 more changes"), "{}", message.missed);
-        assert!(batch.take().is_none());
+        assert!(pending_message.take().is_none());
     }
 
     #[tokio::test]
     async fn masked_value_is_not_sent() {
-        let mut batch = PendingMessage::new(Key::default());
-        batch.add(vec![event("/s/a", 5), event("/t/a", 6)], &access(), 6);
-        let changes = batch.take().expect("a message").changes;
+        let mut pending_message = PendingMessage::new(Key::default());
+        pending_message.add(vec![event("/s/a", 5), event("/t/a", 6)], &access(), 6);
+        let changes = pending_message.take().expect("a message").changes;
         assert_eq!((changes[0].text.as_str(), changes[0].meta.size.map(|s| s.0)), ("", Some(1)));
         assert_eq!(changes[1].text, "v");
     }

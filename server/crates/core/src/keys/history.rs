@@ -2,7 +2,7 @@
 //!
 //! A page has no gaps: it ends where changes were compacted or could not be read in time, and reports which. Changes
 //! since the key's creation are read revision by revision. Earlier changes, and those of a deleted key, require a
-//! watch, which may take a few seconds, or a minute on request.
+//! watch. The watch times out after `key_history_timeout`, or after a minute if the query sets `long_timeout`.
 
 use super::edit::permitted_key;
 use super::edit::read::{KeyReadError, REQUEST_TIMEOUT, meta_of, to_api_revision, to_etcd_revision};
@@ -76,9 +76,9 @@ impl Keys {
     ) -> Result<HistoryPage, CoreError> {
         let (cluster, key) = permitted_key(permit, &query.key)?;
         let limit = query.limit.clamp(1, MAX_PAGE_SIZE) as usize;
-        let masked = self.check_masked(permit, cluster, key, query.reveal).await?;
+        let masked = self.check_mask_and_audit_reveal(permit, cluster, key, query.reveal).await?;
         let (latest, current_revision) = self.read_key(cluster, key.as_bytes(), 0).await?;
-        let compacted = self.compact_revision(cluster, key).await?;
+        let compacted = self.read_compact_revision(cluster, key).await?;
         let before = query.before.map_or(i64::MAX, to_etcd_revision);
         let watch_timeout = if query.long_timeout { LONG_WATCH_TIMEOUT } else { self.config.key_history_timeout };
         let mut entries = Vec::new();
@@ -130,7 +130,7 @@ impl Keys {
     }
 
     /// Returns the revision of the last compaction, or 0 if there was none.
-    async fn compact_revision(&self, cluster: &ClusterId, key: &Key) -> Result<i64, CoreError> {
+    async fn read_compact_revision(&self, cluster: &ClusterId, key: &Key) -> Result<i64, CoreError> {
         let first = Range { revision: 1, keys_only: true, ..Range::single(key.0.clone()) };
         match self.read_range(cluster, &first).await {
             Ok(_) => return Ok(0),
@@ -138,7 +138,7 @@ impl Keys {
             Err(error) => return Err(error.into()),
         }
         let client = self.key_client(cluster).await?;
-        let range = WatchRange { from: key.0.clone(), end: RangeEnd::Single, start: 1, with_previous: false };
+        let range = WatchRange { from: key.0.clone(), end: RangeEnd::Single, start: 1, with_prev_kv: false };
         let probe = async {
             client.member().watch(&range, REQUEST_TIMEOUT).await?.next().await?;
             Ok(())
@@ -168,7 +168,7 @@ impl Keys {
         }
         let client = self.key_client(cluster).await?;
         let in_order = reports_progress_in_order(client.member()).await;
-        let range = WatchRange { from: key.0.clone(), end: RangeEnd::Single, start, with_previous: true };
+        let range = WatchRange { from: key.0.clone(), end: RangeEnd::Single, start, with_prev_kv: true };
         let mut entries: VecDeque<HistoryEntry> = VecDeque::with_capacity(limit.min(64));
         let collect = async {
             let mut watch = client.member().watch(&range, REQUEST_TIMEOUT).await?;

@@ -10,7 +10,7 @@ use crate::actor::Actor;
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
 use crate::keys::Keys;
-use crate::keys::client::key_problem;
+use crate::keys::client::etcd_error_to_problem;
 use crate::permit::{Permit, act};
 use futures::{StreamExt, TryStreamExt, stream};
 use quorate_domain::audit::AuditOutcome;
@@ -62,7 +62,7 @@ impl Keys {
             .into());
         }
         let client = self.key_client(cluster).await?;
-        let (object, detail) = (self.audit.audit_cluster_object(cluster).await?, format!("{} s", grant.ttl));
+        let (object, detail) = (self.audit.format_cluster_object(cluster).await?, format!("{} s", grant.ttl));
         self.audit.record(AuditDraft::by(actor, "lease.grant", &object).detail(&detail)).await?;
         match client.member().grant_lease(grant.ttl, REQUEST_TIMEOUT).await {
             Ok(id) => {
@@ -72,7 +72,7 @@ impl Keys {
                     .await?;
                 Ok(Lease { id, ttl: grant.ttl, granted: grant.ttl, keys: Vec::new(), key_count: Some(0) })
             }
-            Err(error) => Err(self.record_failure(AuditDraft::by(actor, "lease.grant", &object), error).await?),
+            Err(error) => Err(self.audit_lease_failure(AuditDraft::by(actor, "lease.grant", &object), error).await?),
         }
     }
 
@@ -81,7 +81,7 @@ impl Keys {
         let (cluster, actor) = (permit.cluster()?, permit.actor());
         let visible = self.listable_keys(actor, cluster).await?;
         let lease = self.read_lease(cluster, id).await?.ok_or_else(|| lease_not_found(id))?;
-        let (object, detail) = (self.audit.audit_cluster_object(cluster).await?, format!("lease {id}"));
+        let (object, detail) = (self.audit.format_cluster_object(cluster).await?, format!("lease {id}"));
         if let Some(reason) = denial_reason(actor, Action::WriteKeys, cluster, &lease) {
             self.audit.record_denial(actor, "lease.keep_alive", &object, &format!("{detail}: {reason}")).await;
             return Err(Problem::new(ProblemKind::Forbidden, reason).into());
@@ -97,7 +97,7 @@ impl Keys {
             }
             Err(error) => {
                 return Err(self
-                    .record_failure(AuditDraft::by(actor, "lease.keep_alive", &object).detail(&detail), error)
+                    .audit_lease_failure(AuditDraft::by(actor, "lease.keep_alive", &object).detail(&detail), error)
                     .await?);
             }
         }
@@ -115,7 +115,7 @@ impl Keys {
         let mut lease = self.read_lease(cluster, id).await?.ok_or_else(|| lease_not_found(id))?;
         // etcd returns the keys in no particular order.
         lease.keys.sort_unstable();
-        let object = self.audit.audit_cluster_object(cluster).await?;
+        let object = self.audit.format_cluster_object(cluster).await?;
         let draft = || AuditDraft::by(actor, "lease.revoke", &object);
         if let Some(reason) = denial_reason(actor, Action::DeleteKeys, cluster, &lease) {
             self.audit.record_denial(actor, "lease.revoke", &object, &format!("lease {id}: {reason}")).await;
@@ -142,7 +142,7 @@ impl Keys {
             return Ok(());
         }
         let may_be_revoked = error.may_have_been_applied();
-        let problem = self.record_failure(draft().detail(&detail), error).await?;
+        let problem = self.audit_lease_failure(draft().detail(&detail), error).await?;
         self.abort_revoke(backup.filter(|_| !may_be_revoked), problem).await
     }
 
@@ -175,15 +175,15 @@ impl Keys {
         };
         let reason = format!("before lease {id} was revoked");
         let file = self.new_key_file(actor, cluster, format!("lease-{id}.ndjson"), reason);
-        let names = self.audit.audit_key_names(cluster, &lease.keys).await?;
+        let names = self.audit.format_key_names(cluster, &lease.keys).await?;
         let detail = format!("lease {id}, {key_count} attached, saved as {}: {names}", file.id);
         let file = self.back_up_values(file, &lease.keys, draft.detail(&detail)).await?;
         Ok((Some(file), detail))
     }
 
-    async fn record_failure(&self, draft: AuditDraft, error: EtcdError) -> Result<CoreError, CoreError> {
+    async fn audit_lease_failure(&self, draft: AuditDraft, error: EtcdError) -> Result<CoreError, CoreError> {
         self.audit.record(draft.outcome(AuditOutcome::Failed)).await?;
-        Ok(key_problem(error))
+        Ok(etcd_error_to_problem(error))
     }
 
     async fn read_lease(&self, cluster: &ClusterId, id: LeaseId) -> Result<Option<LeaseReply>, CoreError> {

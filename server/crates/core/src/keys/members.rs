@@ -38,14 +38,14 @@ impl Keys {
         let (view, record) = (self.clusters.latest_view(cluster)?, self.clusters.load_cluster_record(cluster).await?);
         let at = self.clock.now();
         // A secret salt lets the digest of a masked value show whether members agree, without revealing the value.
-        let masked = self.key_settings_of(cluster).await?.masks(key.as_bytes());
+        let masked = self.load_key_settings(cluster).await?.masks(key.as_bytes());
         let salt = if masked { [self.random(), self.random()].concat() } else { Vec::new() };
         let salt = salt.as_slice();
         let read = |member, revision| self.read_from_member(&record, member, key, revision, salt);
         let mut readings: Vec<MemberReading> = join_all(view.members.iter().map(|member| read(member, 0))).await;
         for _ in 0..MAX_RETRIES {
             let max_revision = highest_revision(&readings);
-            let lagging = lagging_members(&readings);
+            let lagging = lagging_member_indexes(&readings);
             if lagging.is_empty() {
                 break;
             }
@@ -134,7 +134,7 @@ fn highest_revision(readings: &[MemberReading]) -> i64 {
 }
 
 /// Returns the indexes of the members whose revision is below the highest, or none if all members agree.
-fn lagging_members(readings: &[MemberReading]) -> Vec<usize> {
+fn lagging_member_indexes(readings: &[MemberReading]) -> Vec<usize> {
     let max_revision = highest_revision(readings);
     let first = successful_readings(readings).next().map(|(_, reading)| key_state(reading));
     if successful_readings(readings).all(|(_, reading)| Some(key_state(reading)) == first) {
@@ -174,7 +174,7 @@ fn agreement_verdict(readings: &[MemberReading]) -> (Option<bool>, String) {
         None => format!("no such key on {}", names(group)),
     };
     let groups: Vec<String> = groups.into_iter().map(describe).collect();
-    let lagging = lagging_members(readings).into_iter().map(|i| &readings[i]).collect::<Vec<_>>();
+    let lagging = lagging_member_indexes(readings).into_iter().map(|i| &readings[i]).collect::<Vec<_>>();
     let lagging = if lagging.is_empty() {
         String::new()
     } else {
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn members_with_the_same_value_agree_at_different_revisions() {
         let readings = [reading("a", 9, Some(4), "x"), reading("b", 7, Some(4), "x"), unreachable("c")];
-        assert!(lagging_members(&readings).is_empty());
+        assert!(lagging_member_indexes(&readings).is_empty());
         let (agree, message) = agreement_verdict(&readings);
         assert_eq!(agree, Some(true));
         assert_eq!(
@@ -224,7 +224,7 @@ mod tests {
             reading("c", 9, Some(8), "y"),
             unreachable("d"),
         ];
-        assert_eq!((lagging_members(&readings), highest_revision(&readings)), (vec![1], 9));
+        assert_eq!((lagging_member_indexes(&readings), highest_revision(&readings)), (vec![1], 9));
         let (agree, message) = agreement_verdict(&readings);
         assert_eq!(agree, Some(false));
         assert!(message.contains("revision 8 on a, c; revision 4 on b"), "{message}");
@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn different_values_at_one_revision_are_reported_without_retry() {
         let readings = [reading("a", 9, Some(4), "x"), reading("b", 9, Some(4), "y"), reading("c", 9, None, "")];
-        assert!(lagging_members(&readings).is_empty());
+        assert!(lagging_member_indexes(&readings).is_empty());
         let (agree, message) = agreement_verdict(&readings);
         assert!(agree == Some(false) && message.contains("no such key on c"), "{message}");
     }

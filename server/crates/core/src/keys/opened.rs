@@ -217,7 +217,7 @@ impl Keys {
         }
         let (service, opened_id, stop) = (self.clone(), new.id.clone(), self.stop.clone());
         let opening = stop.run_until_cancelled_owned(async move { service.open(&opened_id, &snapshot).await });
-        let task = self.backups.spawn_temporary_etcd(opening);
+        let task = self.backups.spawn_temp_etcd_task(opening);
         opened.with_entry(&new.id, |entry| entry.task = Some(task));
         opened
             .with_entry(&new.id, |entry| entry.status_at(now))

@@ -38,13 +38,13 @@ impl Keys {
         query: &PreviewQuery,
     ) -> Result<ImportPreview, CoreError> {
         let cluster = permit.cluster()?;
-        let stored = self.key_file_of(cluster, id).await?;
+        let stored = self.load_cluster_key_file(cluster, id).await?;
         let deadline = Instant::now() + MAX_TIME_PER_CALL;
         let mut position = query.from.unwrap_or_default();
         let mut preview = PreviewBuilder::new(query.names, stored.file.keys);
         preview.result.parsed = stored.file.parsed;
         while position.part < stored.parts {
-            let records = self.key_file_records(id, position.part).await?;
+            let records = self.read_key_file_part(id, position.part).await?;
             let next = FileCursor {
                 part: position.part + 1,
                 skip: 0,
@@ -70,7 +70,7 @@ impl Keys {
                     let change = bulk::decide(query.mode, &record, existing.get(record.key.as_bytes()), None);
                     preview.add_change(positions.pop_front().unwrap_or(next), record, change);
                 }
-                if preview.is_finished() {
+                if preview.stopped_at_full_list() {
                     return Ok(preview.result);
                 }
             }
@@ -92,12 +92,12 @@ impl Keys {
         key: &Key,
     ) -> Result<ValueDiff, CoreError> {
         let (cluster, key) = permitted_key(permit, key)?;
-        let stored = self.key_file_of(cluster, id).await?;
-        if self.check_masked(permit, cluster, key, false).await? {
+        let stored = self.load_cluster_key_file(cluster, id).await?;
+        if self.check_mask_and_audit_reveal(permit, cluster, key, false).await? {
             return Err(masked_problem());
         }
         for part in 0..stored.parts {
-            let records = self.key_file_records(id, part).await?;
+            let records = self.read_key_file_part(id, part).await?;
             if let Some(record) = records.into_iter().find(|record| record.key == *key) {
                 let current = self.pair_at_revision(cluster, key, None).await?.0;
                 let value = current.map(|pair| pair.value).unwrap_or_default();
@@ -111,7 +111,7 @@ impl Keys {
 struct PreviewBuilder {
     result: ImportPreview,
     /// Stop scanning as soon as the list of keys is full.
-    stop_when_listed: bool,
+    stop_when_list_is_full: bool,
     /// The size of the records scanned so far.
     bytes: usize,
 }
@@ -127,8 +127,8 @@ fn record_line(position: FileCursor, record: &KeyRecord) -> u64 {
 }
 
 impl PreviewBuilder {
-    fn new(stop_when_listed: bool, total: JsonU64) -> Self {
-        Self { result: ImportPreview { total, ..ImportPreview::default() }, stop_when_listed, bytes: 0 }
+    fn new(stop_when_list_is_full: bool, total: JsonU64) -> Self {
+        Self { result: ImportPreview { total, ..ImportPreview::default() }, stop_when_list_is_full, bytes: 0 }
     }
 
     fn count_scanned_record(&mut self, record: &KeyRecord) {
@@ -145,11 +145,11 @@ impl PreviewBuilder {
     }
 
     fn add_change(&mut self, position: FileCursor, record: KeyRecord, change: ImportAction) {
-        if self.is_finished() {
+        if self.stopped_at_full_list() {
             return;
         }
         if change != ImportAction::Same && self.result.sample.len() == MAX_LISTED_ITEMS {
-            if self.stop_when_listed {
+            if self.stop_when_list_is_full {
                 self.result.next = Some(position);
                 return;
             }
@@ -170,7 +170,7 @@ impl PreviewBuilder {
     }
 
     /// Whether the scan stops because the list of keys is full.
-    fn is_finished(&self) -> bool {
+    fn stopped_at_full_list(&self) -> bool {
         self.result.next.is_some()
     }
 }
@@ -202,14 +202,14 @@ mod tests {
 
     #[test]
     fn scan_stops_at_the_key_list_limit_only_on_request() {
-        for stop_when_listed in [false, true] {
-            let mut preview = PreviewBuilder::new(stop_when_listed, JsonU64(152));
+        for stop_when_list_is_full in [false, true] {
+            let mut preview = PreviewBuilder::new(stop_when_list_is_full, JsonU64(152));
             preview.add_change(position(3), record(None), ImportAction::Same);
             (4..=152).for_each(|number| preview.add_change(position(number), record(None), ImportAction::Add));
             assert_eq!((preview.result.sample.len(), preview.result.sample[0].line), (MAX_LISTED_ITEMS, JsonU64(4)));
             let first_unlisted = Some(position(104));
             let (next, unlisted, adds) =
-                if stop_when_listed { (first_unlisted, None, 100) } else { (None, first_unlisted, 149) };
+                if stop_when_list_is_full { (first_unlisted, None, 100) } else { (None, first_unlisted, 149) };
             assert_eq!(
                 (preview.result.next, preview.result.first_unlisted, preview.result.adds),
                 (next, unlisted, JsonU64(adds))

@@ -39,9 +39,9 @@ impl Keys {
             let title = format!("Revisions {from} to {to} did not change the key {key}");
             return Err(Problem::new(ProblemKind::NotFound, title).into());
         };
-        let has_mask = self.key_settings_of(cluster).await?.masks(key.as_bytes());
+        let has_mask = self.load_key_settings(cluster).await?.masks(key.as_bytes());
         if has_mask && reveal {
-            let object = self.audit.audit_key_object(cluster, key).await?;
+            let object = self.audit.format_key_object(cluster, key).await?;
             self.audit.record(AuditDraft::by(permit.actor(), "key.reveal", &object)).await?;
         }
         let masked = has_mask && !reveal;

@@ -21,7 +21,7 @@ impl Keys {
         merge_histories(stored, recent)
     }
 
-    pub(super) async fn changed_since_filter(
+    pub(super) async fn changed_since_cutoff(
         &self,
         cluster: &ClusterId,
         maintainer: &IndexMaintainer,

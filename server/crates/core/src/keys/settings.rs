@@ -15,7 +15,7 @@ impl Keys {
     pub async fn key_settings(&self, permit: &Permit<act::ViewKeys>) -> Result<KeySettings, CoreError> {
         let cluster = permit.cluster()?;
         self.key_source_name(cluster).await?;
-        let mut settings = self.key_settings_of(cluster).await?;
+        let mut settings = self.load_key_settings(cluster).await?;
         if let Some(prefixes) = self.key_prefixes(permit.actor(), Action::ViewKeys, cluster) {
             settings.masked.retain(|mask| prefixes.iter().any(|prefix| prefixes_overlap(prefix, mask)));
         }
@@ -41,7 +41,7 @@ impl Keys {
         Ok(())
     }
 
-    pub(crate) async fn key_settings_of(&self, cluster: &ClusterId) -> Result<KeySettings, CoreError> {
+    pub(crate) async fn load_key_settings(&self, cluster: &ClusterId) -> Result<KeySettings, CoreError> {
         // An opened snapshot uses the settings of its source cluster.
         let cluster = match self.opened.source(cluster) {
             Some((_, source_cluster)) => source_cluster,

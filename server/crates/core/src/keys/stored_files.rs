@@ -66,12 +66,12 @@ impl Keys {
         reveal: bool,
     ) -> Result<KeyFileDownload, CoreError> {
         let cluster = permit.cluster()?;
-        let stored = self.key_file_of(cluster, id).await?;
-        let settings = self.key_settings_of(cluster).await?;
+        let stored = self.load_cluster_key_file(cluster, id).await?;
+        let settings = self.load_key_settings(cluster).await?;
         let filter = RecordFilter { permit: permit.clone(), cluster: cluster.clone(), settings, reveal };
         let (mut keys, mut has_masked) = (0, false);
         for number in 0..stored.parts {
-            for record in self.key_file_records(id, number).await?.iter().filter(|record| filter.includes(record)) {
+            for record in self.read_key_file_part(id, number).await?.iter().filter(|record| filter.includes(record)) {
                 keys += 1;
                 has_masked |= filter.is_masked(record);
             }
@@ -101,7 +101,7 @@ impl Keys {
         parts: &mpsc::Sender<io::Result<Vec<u8>>>,
     ) -> io::Result<()> {
         for number in 0..count {
-            let records = self.key_file_records(id, number).await.map_err(io::Error::other)?;
+            let records = self.read_key_file_part(id, number).await.map_err(io::Error::other)?;
             let mut writer = NdjsonPartWriter::new().map_err(io::Error::other)?;
             // Line numbers refer to the uploaded file and are meaningless in the download.
             for record in records.into_iter().filter(|record| filter.includes(record)) {
@@ -127,8 +127,8 @@ impl Keys {
     /// operation needs it.
     pub async fn delete_key_file(&self, permit: &Permit<act::WriteKeys>, id: &KeyFileId) -> Result<(), CoreError> {
         let cluster = permit.cluster()?;
-        let stored = self.key_file_of(cluster, id).await?;
-        self.check_file_writable(permit.actor(), cluster, id).await?;
+        let stored = self.load_cluster_key_file(cluster, id).await?;
+        self.check_file_keys_writable(permit.actor(), cluster, id).await?;
         let name = self.clusters.load_cluster_record(cluster).await?.name;
         let mut tx = self.store.begin().await?;
         if tx.key_file_is_needed(id).await? {
@@ -170,12 +170,16 @@ impl Keys {
             .into())
     }
 
-    pub(crate) async fn key_file_of(&self, cluster: &ClusterId, id: &KeyFileId) -> Result<StoredKeyFile, CoreError> {
+    pub(crate) async fn load_cluster_key_file(
+        &self,
+        cluster: &ClusterId,
+        id: &KeyFileId,
+    ) -> Result<StoredKeyFile, CoreError> {
         let stored = self.store.key_file(id, self.clock.now()).await?;
         stored.filter(|stored| stored.file.cluster == *cluster).ok_or_else(|| CoreError::not_found("key file", id))
     }
 
-    pub(crate) async fn key_file_records(&self, id: &KeyFileId, number: u32) -> Result<Vec<KeyRecord>, CoreError> {
+    pub(crate) async fn read_key_file_part(&self, id: &KeyFileId, number: u32) -> Result<Vec<KeyRecord>, CoreError> {
         let part = self.store.key_file_part(id, number).await?;
         bulk::parse_part(part.expose_secret())
             .map_err(|error| CoreError::caused("cannot read a stored key file", error))

@@ -7,7 +7,7 @@ use super::edit::read::{REQUEST_TIMEOUT, meta_of};
 use super::edit::send::Edit;
 use crate::error::CoreError;
 use crate::keys::Keys;
-use crate::keys::client::key_problem;
+use crate::keys::client::etcd_error_to_problem;
 use crate::permit::{Permit, act};
 use quorate_domain::ids::KeyUndoId;
 use quorate_domain::keys::{EditResult, KeyMeta, KeyUndo};
@@ -112,7 +112,7 @@ impl Keys {
                 PutLease::None,
                 "The console's etcd user cannot access the key's previous lease, so the key now has no lease.",
             ),
-            Err(error) => return Err(key_problem(error)),
+            Err(error) => return Err(etcd_error_to_problem(error)),
         })
     }
 

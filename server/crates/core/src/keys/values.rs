@@ -36,7 +36,7 @@ impl Keys {
     /// compacted.
     pub async fn value(&self, permit: &Permit<act::ReadValues>, query: &ValueQuery) -> Result<ValueView, CoreError> {
         let (cluster, key) = permitted_key(permit, &query.key)?;
-        let masked = self.check_masked(permit, cluster, key, query.reveal).await?;
+        let masked = self.check_mask_and_audit_reveal(permit, cluster, key, query.reveal).await?;
         let (pair, revision) = self.pair_at_revision(cluster, key, query.revision).await?;
         let pair = pair.ok_or_else(|| key_not_found(key, query.revision))?;
         let options = DisplayOptions { form: query.form, untruncated: query.all, masked };
@@ -70,7 +70,7 @@ impl Keys {
         query: &ValueQuery,
     ) -> Result<Vec<u8>, CoreError> {
         let (cluster, key) = permitted_key(permit, &query.key)?;
-        if self.check_masked(permit, cluster, key, query.reveal).await? {
+        if self.check_mask_and_audit_reveal(permit, cluster, key, query.reveal).await? {
             return Err(masked_problem());
         }
         let (pair, _) = self.pair_at_revision(cluster, key, query.revision).await?;
@@ -85,7 +85,7 @@ impl Keys {
         query: &DiffQuery,
     ) -> Result<ValueDiff, CoreError> {
         let (cluster, key) = permitted_key(permit, &query.key)?;
-        if self.check_masked(permit, cluster, key, query.reveal).await? {
+        if self.check_mask_and_audit_reveal(permit, cluster, key, query.reveal).await? {
             return Err(masked_problem());
         }
         let (from, to) = tokio::try_join!(
@@ -114,7 +114,7 @@ impl Keys {
     }
 
     /// Formats the current value for a conflict response. The value is masked if `actor` may not read it.
-    pub(crate) async fn value_view(
+    pub(crate) async fn conflict_value_view(
         &self,
         actor: &Actor,
         cluster: &ClusterId,
@@ -123,7 +123,7 @@ impl Keys {
         revision: i64,
     ) -> Result<ValueView, CoreError> {
         let readable = may_access_key(actor, Action::ReadValues, cluster, key.as_bytes());
-        let masked = !readable || self.key_settings_of(cluster).await?.masks(key.as_bytes());
+        let masked = !readable || self.load_key_settings(cluster).await?.masks(key.as_bytes());
         let key = key.clone();
         run_blocking(move || {
             to_value_view(&key, &pair, revision, DisplayOptions { form: None, untruncated: false, masked })
@@ -132,18 +132,18 @@ impl Keys {
     }
 
     /// Returns whether the value stays masked. Revealing a masked value is audited here, before it is read.
-    pub(super) async fn check_masked(
+    pub(super) async fn check_mask_and_audit_reveal(
         &self,
         permit: &Permit<act::ReadValues>,
         cluster: &ClusterId,
         key: &Key,
         reveal: bool,
     ) -> Result<bool, CoreError> {
-        if !self.key_settings_of(cluster).await?.masks(key.as_bytes()) {
+        if !self.load_key_settings(cluster).await?.masks(key.as_bytes()) {
             return Ok(false);
         }
         if reveal {
-            let object = self.audit.audit_key_object(cluster, key).await?;
+            let object = self.audit.format_key_object(cluster, key).await?;
             self.audit.record(AuditDraft::by(permit.actor(), "key.reveal", &object)).await?;
         }
         Ok(!reveal)

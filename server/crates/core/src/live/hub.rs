@@ -37,9 +37,9 @@ pub(super) struct Hub {
     broadcast: broadcast::Sender<Arc<SerializedMessage>>,
     clusters: Mutex<BTreeMap<ClusterId, ClusterSlot>>,
     retained: Mutex<RetainedState>,
-    watchers: watch::Sender<usize>,
+    subscriber_count: watch::Sender<usize>,
     /// Counts the pollers with a shortened poll interval: each holds a clone of this `Arc`.
-    pub fast_pollers: Arc<()>,
+    pub fast_poller_counter: Arc<()>,
 }
 
 /// The published state of one cluster.
@@ -69,7 +69,7 @@ fn message_for_view(view: &Arc<ClusterView>) -> Arc<SerializedMessage> {
 struct RetainedState {
     operations: BTreeMap<OperationId, LiveMessage>,
     finished: VecDeque<OperationId>,
-    hosts: BTreeSet<HostId>,
+    changed_hosts: BTreeSet<HostId>,
     /// The latest progress message of the scan of all hosts.
     sweep: Option<LiveMessage>,
     removed_clusters: BTreeSet<ClusterId>,
@@ -86,8 +86,8 @@ impl Hub {
             broadcast: broadcast::Sender::new(MAX_BACKLOG_MESSAGES),
             clusters: Mutex::default(),
             retained: Mutex::default(),
-            watchers: watch::Sender::new(0),
-            fast_pollers: Arc::default(),
+            subscriber_count: watch::Sender::new(0),
+            fast_poller_counter: Arc::default(),
         }
     }
 
@@ -143,8 +143,8 @@ impl Hub {
     }
 
     /// Returns a receiver for the number of open subscriptions.
-    pub fn watchers(&self) -> watch::Receiver<usize> {
-        self.watchers.subscribe()
+    pub fn subscriber_count(&self) -> watch::Receiver<usize> {
+        self.subscriber_count.subscribe()
     }
 
     /// The recent metrics of a cluster.
@@ -204,7 +204,7 @@ impl RetainedState {
             }
             LiveMessage::Snapshot { snapshot } => self.retain_snapshot_message(&snapshot.id, message),
             LiveMessage::SnapshotGone { snapshot } => self.retain_snapshot_message(snapshot, message),
-            LiveMessage::HostChanged { host } => _ = self.hosts.insert(host.clone()),
+            LiveMessage::HostChanged { host } => _ = self.changed_hosts.insert(host.clone()),
             LiveMessage::HostSweep { .. } => self.sweep = Some(message.clone()),
             LiveMessage::ConsoleBackups => self.console_backups_changed = true,
             LiveMessage::ClusterGone { cluster } => _ = self.removed_clusters.insert(cluster.clone()),
@@ -229,7 +229,7 @@ pub struct LiveSubscription {
     hub: Arc<Hub>,
     receiver: broadcast::Receiver<Arc<SerializedMessage>>,
     end: CancellationToken,
-    ready: VecDeque<Arc<SerializedMessage>>,
+    outbox: VecDeque<Arc<SerializedMessage>>,
     /// The sequence number of the last view sent for each cluster.
     sent: BTreeMap<ClusterId, u64>,
     output: Option<OutputCursor>,
@@ -248,12 +248,12 @@ struct OutputCursor {
 
 impl LiveSubscription {
     pub(super) fn new(hub: Arc<Hub>, end: CancellationToken) -> Self {
-        hub.watchers.send_modify(|n| *n += 1);
+        hub.subscriber_count.send_modify(|n| *n += 1);
         // Subscribe before reading the state, so that a concurrent change is duplicated and not lost.
         let receiver = hub.broadcast.subscribe();
-        let ready = VecDeque::from([SerializedMessage::new(LiveMessage::Hello { version: hub.version.clone() })]);
+        let outbox = VecDeque::from([SerializedMessage::new(LiveMessage::Hello { version: hub.version.clone() })]);
         let mut subscription =
-            Self { hub, receiver, end, ready, sent: BTreeMap::new(), output: None, private_messages: None };
+            Self { hub, receiver, end, outbox, sent: BTreeMap::new(), output: None, private_messages: None };
         subscription.enqueue_full_state(false);
         subscription
     }
@@ -283,14 +283,14 @@ impl LiveSubscription {
             if end.is_cancelled() {
                 return None;
             }
-            if let Some(message) = self.ready.pop_front() {
+            if let Some(message) = self.outbox.pop_front() {
                 return Some(message);
             }
             if let Some(output) = self.output.as_mut().filter(|o| o.needs_replay) {
                 tokio::select! {
                     biased;
                     () = end.cancelled() => return None,
-                    page = output.replay_page() => self.ready.extend(page.map(SerializedMessage::new)),
+                    page = output.replay_page() => self.outbox.extend(page.map(SerializedMessage::new)),
                 }
                 continue;
             }
@@ -318,30 +318,30 @@ impl LiveSubscription {
                 let sent = self.sent.entry(view.id.clone()).or_default();
                 if *sent < view.seq.0 {
                     *sent = view.seq.0;
-                    self.ready.push_back(serialized);
+                    self.outbox.push_back(serialized);
                 }
             }
             LiveMessage::Output { operation, lines } => {
                 if let Some(output) = self.output.as_mut().filter(|o| o.operation == *operation) {
-                    self.ready.extend(output.unsent_lines(lines.clone()).map(SerializedMessage::new));
+                    self.outbox.extend(output.unsent_lines(lines.clone()).map(SerializedMessage::new));
                 }
             }
-            _ => self.ready.push_back(serialized),
+            _ => self.outbox.push_back(serialized),
         }
     }
 
-    /// Queues the full state. With `missed`, also queues the notifications that may have been missed and that no view
+    /// Queues the full state. With `after_lag`, also queues the notifications that may have been missed and that no view
     /// contains.
-    fn enqueue_full_state(&mut self, missed: bool) {
+    fn enqueue_full_state(&mut self, after_lag: bool) {
         let hub = self.hub.clone();
         let retained = hub.retained();
-        if missed {
+        if after_lag {
             let removed = retained.removed_clusters.iter().map(|c| LiveMessage::ClusterGone { cluster: c.clone() });
-            self.ready.extend(removed.map(SerializedMessage::new));
-            let hosts = retained.hosts.iter().map(|h| LiveMessage::HostChanged { host: h.clone() });
-            self.ready.extend(hosts.map(SerializedMessage::new));
-            self.ready.extend(retained.sweep.clone().map(SerializedMessage::new));
-            self.ready
+            self.outbox.extend(removed.map(SerializedMessage::new));
+            let changed_hosts = retained.changed_hosts.iter().map(|h| LiveMessage::HostChanged { host: h.clone() });
+            self.outbox.extend(changed_hosts.map(SerializedMessage::new));
+            self.outbox.extend(retained.sweep.clone().map(SerializedMessage::new));
+            self.outbox
                 .extend(retained.console_backups_changed.then(|| SerializedMessage::new(LiveMessage::ConsoleBackups)));
             if let Some(output) = &mut self.output {
                 output.needs_replay = true;
@@ -352,14 +352,15 @@ impl LiveSubscription {
                 // The full state includes views that have not changed.
                 self.sent.insert(view.id.clone(), view.seq.0);
             }
-            self.ready.push_back(serialized);
+            self.outbox.push_back(serialized);
         }
-        self.ready.extend(retained.operations.values().cloned().map(SerializedMessage::new));
+        self.outbox.extend(retained.operations.values().cloned().map(SerializedMessage::new));
         // A freshly rendered page already has the finished snapshots, so it needs only those in progress.
         let is_needed = |message: &LiveMessage| {
-            missed || matches!(message, LiveMessage::Snapshot { snapshot } if snapshot.state == SnapshotState::Taking)
+            after_lag
+                || matches!(message, LiveMessage::Snapshot { snapshot } if snapshot.state == SnapshotState::Taking)
         };
-        self.ready.extend(
+        self.outbox.extend(
             retained
                 .snapshots
                 .iter()
@@ -381,7 +382,7 @@ async fn recv_optional(channel: &mut Option<mpsc::Receiver<LiveMessage>>) -> Opt
 
 impl Drop for LiveSubscription {
     fn drop(&mut self) {
-        self.hub.watchers.send_modify(|n| *n = n.saturating_sub(1));
+        self.hub.subscriber_count.send_modify(|n| *n = n.saturating_sub(1));
     }
 }
 

@@ -95,7 +95,7 @@ impl MemberLink {
                 None => self.connect().await?,
             };
             let text = match id {
-                Some(id) => client.metrics_of(id, deadline).await,
+                Some(id) => client.metrics_of_member(id, deadline).await,
                 None => client.metrics(deadline).await,
             };
             text.map_err(|e| format!("{}: {e}", client.endpoint().url))
@@ -137,10 +137,10 @@ impl MemberLink {
         .clone()
     }
 
-    /// Makes the next request reconnect, unless another request has already replaced `used`.
-    fn reset(&self, used: &SharedConnectFuture) {
+    /// Makes the next request reconnect, unless another request has already replaced `failed_connection`.
+    fn reset(&self, failed_connection: &SharedConnectFuture) {
         let mut slot = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
-        if slot.as_ref().is_some_and(|current| current.ptr_eq(used)) {
+        if slot.as_ref().is_some_and(|current| current.ptr_eq(failed_connection)) {
             *slot = None;
         }
     }

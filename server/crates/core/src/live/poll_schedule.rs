@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::time::Instant;
 
-pub(super) const WATCHED_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const SUBSCRIBED_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) const FAST_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) const MAX_INTERVAL: Duration = Duration::from_secs(30);
@@ -24,8 +24,8 @@ pub(super) const SCRAPE_INTERVAL: Duration = Duration::from_secs(60);
 /// How much each additional cluster widens the period over which scrapes are spread.
 const SCRAPE_SPREAD_PER_CLUSTER: Duration = Duration::from_millis(150);
 
-/// After this many views without any response, a watched cluster returns to the normal interval. Each poll waits for
-/// the full one-second timeout anyway.
+/// After this many views without any response, a cluster with subscribers returns to the normal interval. Each poll
+/// waits for the full one-second timeout anyway.
 const MAX_FAST_POLLS_WHILE_UNREACHABLE: u32 = 40;
 /// How long a member counts as recently lost. Further changes are likely during this time.
 const RECENTLY_LOST_MILLIS: u64 = 60_000;
@@ -33,15 +33,15 @@ const RECENTLY_LOST_MILLIS: u64 = 60_000;
 /// Returns the interval until the next poll.
 pub(super) fn poll_interval(
     view: &ClusterView,
-    watched: bool,
+    has_subscribers: bool,
     has_late_response: bool,
     unreachable_views: u32,
 ) -> Duration {
-    if unreachable_views > 0 && !watched {
+    if unreachable_views > 0 && !has_subscribers {
         return (FAST_INTERVAL * 2u32.saturating_pow(unreachable_views.min(8) - 1)).min(MAX_INTERVAL);
     }
     if unreachable_views > MAX_FAST_POLLS_WHILE_UNREACHABLE {
-        return WATCHED_INTERVAL;
+        return SUBSCRIBED_INTERVAL;
     }
     let (mut recently_lost, mut any_unreachable) = (false, false);
     for member in &view.members {
@@ -52,8 +52,8 @@ pub(super) fn poll_interval(
     }
     if recently_lost || has_late_response || view.leader.is_none() {
         FAST_INTERVAL
-    } else if watched || any_unreachable {
-        WATCHED_INTERVAL
+    } else if has_subscribers || any_unreachable {
+        SUBSCRIBED_INTERVAL
     } else {
         IDLE_INTERVAL
     }
@@ -76,7 +76,7 @@ pub(super) fn max_member_list_age(clusters: usize) -> Duration {
 /// tick in either direction. Shortened ticks are not aligned.
 pub(super) fn next_poll_at(cluster: &ClusterId, started: Instant, tick: Duration) -> Instant {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
-    if tick < WATCHED_INTERVAL {
+    if tick < SUBSCRIBED_INTERVAL {
         return started + tick;
     }
     let elapsed = started.saturating_duration_since(*ORIGIN);
@@ -150,11 +150,11 @@ mod tests {
     fn fast_polling_is_throttled_when_many_clusters_are_unhealthy() {
         assert_eq!(
             [1, 50, 5000].map(|fast_pollers| throttled_interval(FAST_INTERVAL, fast_pollers, 5000)),
-            [FAST_INTERVAL, WATCHED_INTERVAL, IDLE_INTERVAL]
+            [FAST_INTERVAL, SUBSCRIBED_INTERVAL, IDLE_INTERVAL]
         );
         assert_eq!(
             [50, 400].map(|fast_pollers| throttled_interval(FAST_INTERVAL, fast_pollers, 400)),
-            [FAST_INTERVAL, WATCHED_INTERVAL]
+            [FAST_INTERVAL, SUBSCRIBED_INTERVAL]
         );
     }
 

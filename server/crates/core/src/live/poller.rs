@@ -13,7 +13,7 @@ use super::events::{events_between, has_polled_members, is_term_lagging};
 use super::hub::Hub;
 use super::link::MemberLink;
 use super::poll_schedule::{
-    IDLE_INTERVAL, LARGE_FLEET_SIZE, WATCHED_INTERVAL, max_member_list_age, next_poll_at, poll_interval,
+    IDLE_INTERVAL, LARGE_FLEET_SIZE, SUBSCRIBED_INTERVAL, max_member_list_age, next_poll_at, poll_interval,
     throttled_interval,
 };
 use super::recorder::EventBatch;
@@ -72,8 +72,8 @@ pub(super) struct Poller {
     endpoints: Arc<dyn EndpointResolver>,
     recorder: mpsc::UnboundedSender<EventBatch>,
     inputs: watch::Receiver<PollerInputs>,
-    watchers: watch::Receiver<usize>,
-    watched: bool,
+    subscriber_count: watch::Receiver<usize>,
+    has_subscribers: bool,
     fast_poll_token: Option<Arc<()>>,
     slots: Vec<MemberSlot>,
     next_slot_number: u64,
@@ -134,7 +134,7 @@ impl Poller {
     ) -> Self {
         let record = Arc::new(record);
         let previous = hub.view(&record.id);
-        let (watchers, sampler) = (hub.watchers(), hub.sampler(&record.id).unwrap_or_default());
+        let (subscriber_count, sampler) = (hub.subscriber_count(), hub.sampler(&record.id).unwrap_or_default());
         let mut poller = Self {
             record: record.clone(),
             hub,
@@ -142,8 +142,8 @@ impl Poller {
             endpoints,
             recorder,
             inputs,
-            watchers,
-            watched: false,
+            subscriber_count,
+            has_subscribers: false,
             fast_poll_token: None,
             slots: Vec::new(),
             next_slot_number: 0,
@@ -262,11 +262,11 @@ impl Poller {
         // This also runs without a leader, because adding a voter that never starts can be the cause of the quorum
         // loss.
         let voters = view.members.iter().filter(|m| m.role == MemberRole::Voter);
-        let followers = voters.filter(|m| m.reachability == Reachability::Answering).filter_map(|m| {
+        let list_sources = voters.filter(|m| m.reachability == Reachability::Answering).filter_map(|m| {
             let status = m.status.as_ref().filter(|s| s.leader == view.leader)?;
             Some((Some(m.id) == view.leader, status.raft_applied.0, m.id))
         });
-        let Some((_, applied, id)) = followers.max() else { return };
+        let Some((_, applied, id)) = list_sources.max() else { return };
         let Some(slot) = self.slots.iter().find(|l| l.member.config.id == id) else { return };
         let link = slot.link.clone();
         self.list.pending = true;
@@ -301,10 +301,10 @@ impl Poller {
                 }
                 Ok(()) = self.inputs.changed() => { self.publish(); }
                 // A tab has opened, and must not see a view that is five seconds old.
-                Ok(()) = self.watchers.changed() => {
-                    let was_watched = self.watched;
-                    self.watched = self.is_watched();
-                    if self.watched && !was_watched {
+                Ok(()) = self.subscriber_count.changed() => {
+                    let had_subscribers = self.has_subscribers;
+                    self.has_subscribers = self.should_poll_for_subscribers();
+                    if self.has_subscribers && !had_subscribers {
                         return;
                     }
                 }
@@ -467,11 +467,11 @@ impl Poller {
         let all_unreachable = view.members.iter().all(|m| m.reachability != Reachability::Answering);
         self.unreachable_views = if all_unreachable { self.unreachable_views.saturating_add(1) } else { 0 };
         self.slots.iter_mut().for_each(|l| l.awaited = false);
-        let late = self.slots.iter().any(|l| l.pending && l.expected);
-        self.watched = self.is_watched();
-        let tick = poll_interval(&view, self.watched, late, self.unreachable_views);
-        let normal_interval = if self.watched { WATCHED_INTERVAL } else { IDLE_INTERVAL };
-        self.fast_poll_token = (tick < normal_interval).then(|| self.hub.fast_pollers.clone());
+        let has_late_response = self.slots.iter().any(|l| l.pending && l.expected);
+        self.has_subscribers = self.should_poll_for_subscribers();
+        let tick = poll_interval(&view, self.has_subscribers, has_late_response, self.unreachable_views);
+        let normal_interval = if self.has_subscribers { SUBSCRIBED_INTERVAL } else { IDLE_INTERVAL };
+        self.fast_poll_token = (tick < normal_interval).then(|| self.hub.fast_poller_counter.clone());
         let tick = throttled_interval(
             tick,
             self.fast_poll_token.as_ref().map_or(0, Arc::strong_count),
@@ -483,9 +483,10 @@ impl Poller {
         tick
     }
 
-    fn is_watched(&self) -> bool {
-        let watchers = *self.watchers.borrow();
-        watchers > 0 && (self.hub.cluster_count() <= LARGE_FLEET_SIZE || self.inputs.borrow().operation.is_some())
+    fn should_poll_for_subscribers(&self) -> bool {
+        let subscriber_count = *self.subscriber_count.borrow();
+        subscriber_count > 0
+            && (self.hub.cluster_count() <= LARGE_FLEET_SIZE || self.inputs.borrow().operation.is_some())
     }
 
     fn publish_with_events(&mut self, view: ClusterView, at: Timestamp) {

@@ -52,7 +52,7 @@ struct MemberSamples {
     /// The samples of the last hour, oldest first.
     points: VecDeque<SamplePoint>,
     /// The number of consecutive failed scrapes, and the last error.
-    failures: Option<(u32, String)>,
+    scrape_failures: Option<(u32, String)>,
 }
 
 struct SamplePoint {
@@ -101,8 +101,8 @@ impl Samples {
     /// Records the result of the scrape behind the member's latest sample.
     pub fn record_scrape(&mut self, id: MemberId, error: Option<String>) {
         let Some(member) = self.members.get_mut(&id) else { return };
-        let earlier = member.failures.as_ref().map_or(0, |(count, _)| *count);
-        member.failures = error.map(|error| (earlier.saturating_add(1), error));
+        let earlier = member.scrape_failures.as_ref().map_or(0, |(count, _)| *count);
+        member.scrape_failures = error.map(|error| (earlier.saturating_add(1), error));
     }
 
     /// The smallest quota that the `current` members report, or else the inventory's quota `recorded`.
@@ -157,7 +157,7 @@ impl MemberSamples {
             growth: self.growth(),
             quota: self.reading.as_ref().and_then(|(_, reading)| reading.quota).map(|bytes| bytes as u64),
             // A single failure can be a restart.
-            scrape_error: self.failures.as_ref().filter(|(count, _)| *count > 1).map(|(_, error)| error.clone()),
+            scrape_error: self.scrape_failures.as_ref().filter(|(count, _)| *count > 1).map(|(_, error)| error.clone()),
         })
     }
 

@@ -71,7 +71,11 @@ impl MetricsReading {
     /// Returns the p99 of WAL fsyncs, backend commits and peer round trips since `before`, in microseconds. An entry is
     /// `None` if there were no observations.
     pub fn latencies(&self, before: &Self) -> [Option<u32>; 3] {
-        [quantile(&before.wal, &self.wal), quantile(&before.backend, &self.backend), quantile(&before.rtt, &self.rtt)]
+        [
+            p99_micros(&before.wal, &self.wal),
+            p99_micros(&before.backend, &self.backend),
+            p99_micros(&before.rtt, &self.rtt),
+        ]
     }
 
     /// The number of client requests since `before`, or `None` if a restart has reset the counters.
@@ -95,7 +99,7 @@ fn parse_bucket(rest: &str) -> Option<(u64, u64)> {
 
 /// Calculates the quantile of the observations between two readings as Prometheus does: linear within a bucket, and
 /// capped at the highest finite bound.
-fn quantile(before: &Buckets, current: &Buckets) -> Option<u32> {
+fn p99_micros(before: &Buckets, current: &Buckets) -> Option<u32> {
     let mut deltas = Vec::with_capacity(current.len());
     for (bound, count) in current {
         // The counters start from zero after a member restarts.

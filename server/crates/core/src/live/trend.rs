@@ -89,12 +89,12 @@ impl TrendBuffer {
 
     /// Returns the hour before `now`. `step_seconds` is a multiple of ten, and at most half an hour.
     pub fn trend(&self, step_seconds: u32, now: Timestamp) -> Trend {
-        let width = i64::from(step_seconds / 10).clamp(1, SLOT_COUNT / 2);
-        let newest = now.0.div_euclid(SLOT_MILLIS).div_euclid(width);
-        let count = SLOT_COUNT / width;
+        let slots_per_step = i64::from(step_seconds / 10).clamp(1, SLOT_COUNT / 2);
+        let newest = now.0.div_euclid(SLOT_MILLIS).div_euclid(slots_per_step);
+        let count = SLOT_COUNT / slots_per_step;
         let mut steps: BTreeMap<i64, Slot> = BTreeMap::new();
         for slot in &self.slots {
-            let step = steps.entry(slot.number.div_euclid(width)).or_default();
+            let step = steps.entry(slot.number.div_euclid(slots_per_step)).or_default();
             step.db_kib = slot.db_kib.or(step.db_kib);
             step.revision = slot.revision.or(step.revision);
             step.cluster_id_changed |= slot.cluster_id_changed;
@@ -102,14 +102,14 @@ impl TrendBuffer {
             step.rtt_micros = step.rtt_micros.max(slot.rtt_micros);
         }
         let mut trend = Trend {
-            until: Timestamp((newest + 1) * width * SLOT_MILLIS),
-            step_seconds: u32::try_from(width * SLOT_MILLIS / 1000).unwrap_or(u32::MAX),
+            until: Timestamp((newest + 1) * slots_per_step * SLOT_MILLIS),
+            step_seconds: u32::try_from(slots_per_step * SLOT_MILLIS / 1000).unwrap_or(u32::MAX),
             ..Trend::default()
         };
         let mut before = None;
         for number in newest - count..=newest {
             let step = steps.get(&number).copied().unwrap_or_default();
-            let rate = rate(before, step.revision, MAX_RATE_GAP_INTERVALS * width * SLOT_MILLIS)
+            let rate = rate(before, step.revision, MAX_RATE_GAP_INTERVALS * slots_per_step * SLOT_MILLIS)
                 .filter(|_| !step.cluster_id_changed);
             before = step.revision.or(before);
             // The step before the first returned point is read only to calculate that point's revision rate.

@@ -33,15 +33,15 @@ const MAX_CLUSTERS_PER_RUN: usize = 32;
 struct Symptoms {
     operation: Option<OperationId>,
     /// The members that are not healthy, and whether each responds.
-    down: Vec<(MemberId, bool)>,
+    unhealthy_members: Vec<(MemberId, bool)>,
 }
 
 impl Symptoms {
     fn of(view: &ClusterView) -> Self {
-        let down = view.members.iter().filter(|member| !member.is_healthy());
+        let unhealthy_members = view.members.iter().filter(|member| !member.is_healthy());
         Self {
             operation: view.operation.clone(),
-            down: down.map(|member| (member.id, !member.poll_failed())).collect(),
+            unhealthy_members: unhealthy_members.map(|member| (member.id, !member.poll_failed())).collect(),
         }
     }
 }
@@ -51,7 +51,7 @@ struct DiagnosisEntry {
     symptoms: Symptoms,
     result: Option<Arc<Diagnosis>>,
     due: Option<Instant>,
-    retry: Duration,
+    retry_delay: Duration,
 }
 
 #[derive(Default)]
@@ -65,8 +65,8 @@ impl Diagnoses {
 
     /// Resets the retry delay when a user views the cluster, because the user is probably repairing the failure.
     pub fn mark_viewed(&mut self, cluster: &ClusterId) {
-        if let Some(DiagnosisEntry { due: Some(due), retry, .. }) = self.0.get_mut(cluster) {
-            (*due, *retry) = ((*due).min(Instant::now() + MIN_RETRY_DELAY), Duration::ZERO);
+        if let Some(DiagnosisEntry { due: Some(due), retry_delay, .. }) = self.0.get_mut(cluster) {
+            (*due, *retry_delay) = ((*due).min(Instant::now() + MIN_RETRY_DELAY), Duration::ZERO);
         }
     }
 
@@ -74,12 +74,12 @@ impl Diagnoses {
     fn due_clusters(&mut self, views: Vec<Arc<ClusterView>>) -> Vec<Arc<ClusterView>> {
         self.0 = views.iter().filter_map(|view| self.0.remove_entry(&view.id)).collect();
         let (now, mut due) = (Instant::now(), Vec::new());
-        for view in views.into_iter().filter(|view| view.is_polled()) {
+        for view in views.into_iter().filter(|view| view.has_poll_result()) {
             let (entry, symptoms) = (self.0.entry(view.id.clone()).or_default(), Symptoms::of(&view));
             if entry.symptoms != symptoms {
                 let due = match &symptoms.operation {
                     None => Some(now + DIAGNOSIS_DELAY),
-                    Some(_) => (!symptoms.down.is_empty()).then(|| now + DIAGNOSIS_DELAY_DURING_OPERATION),
+                    Some(_) => (!symptoms.unhealthy_members.is_empty()).then(|| now + DIAGNOSIS_DELAY_DURING_OPERATION),
                 };
                 *entry = DiagnosisEntry { symptoms, due, ..DiagnosisEntry::default() };
             }
@@ -94,12 +94,16 @@ impl Diagnoses {
         if entry.result.as_ref().is_some_and(|newer| newer.taken_at > diagnosis.taken_at) {
             return;
         }
-        let retry = (entry.retry * 2).clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
+        let retry_delay = (entry.retry_delay * 2).clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
         let has_fault = diagnosis.members.iter().any(|member| member.blockers().next().is_some());
-        let watch =
-            symptoms.operation.is_none() && (!symptoms.down.is_empty() || has_fault || diagnosis.console.is_some());
-        *entry =
-            DiagnosisEntry { symptoms, result: Some(diagnosis), due: watch.then(|| Instant::now() + retry), retry };
+        let should_repeat = symptoms.operation.is_none()
+            && (!symptoms.unhealthy_members.is_empty() || has_fault || diagnosis.console.is_some());
+        *entry = DiagnosisEntry {
+            symptoms,
+            result: Some(diagnosis),
+            due: should_repeat.then(|| Instant::now() + retry_delay),
+            retry_delay,
+        };
     }
 }
 
@@ -117,14 +121,15 @@ impl Monitoring {
 
     pub(super) async fn diagnose_cluster(&self, view: Arc<ClusterView>) -> Result<Option<Arc<Diagnosis>>, CoreError> {
         let Some(record) = self.store.cluster(&view.id).await? else { return Ok(None) };
-        self.record_version(&view, &record).await?;
+        self.update_recorded_version(&view, &record).await?;
         let diagnosis = Arc::new(Box::pin(self.operations.engine()?.planner().diagnose(&record, &view)).await);
         self.diagnoses().record(&view, diagnosis.clone());
         Ok(Some(diagnosis))
     }
 
-    /// Follows an upgrade by another tool. When all members are down, a repair installs the recorded version.
-    async fn record_version(&self, view: &ClusterView, record: &ClusterRecord) -> Result<(), CoreError> {
+    /// Records a version that another tool installed. When all members are down, a repair installs the recorded
+    /// version.
+    async fn update_recorded_version(&self, view: &ClusterView, record: &ClusterRecord) -> Result<(), CoreError> {
         let version =
             |member: &MemberView| member.status.as_ref().filter(|_| member.is_healthy())?.version.parse().ok();
         let oldest: Option<Version> = view.members.iter().map(version).min().flatten();

@@ -7,7 +7,7 @@ use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::monitoring::findings::{
     Alert, ClusterObservation, Evaluation, Finding, FindingCode, FindingSettings, FindingStatus, Incidents, Severity,
-    evaluate, failed_console_backup, failing_channel, paused_operation,
+    evaluate, failed_console_backup_finding, failing_channel_finding, paused_operation_finding,
 };
 use quorate_domain::operations::OperationSummary;
 use quorate_domain::{ClusterId, Timestamp};
@@ -39,11 +39,11 @@ impl Monitoring {
 
     pub(super) async fn evaluate(&self) -> Result<(), CoreError> {
         let mut evaluator = self.evaluator().await?;
-        let operations = self.store.unfinished_summaries().await?;
+        let operations = self.store.unfinished_operation_summaries().await?;
         let tasks = self.store.host_tasks().await?;
         let channels = self.store.channels().await?;
-        let backup = failed_console_backup(&self.backups.load_console_backups().await?.health);
-        let console: Vec<Finding> = channels.iter().filter_map(failing_channel).chain(backup).collect();
+        let backup = failed_console_backup_finding(&self.backups.load_console_backups().await?.health);
+        let console: Vec<Finding> = channels.iter().filter_map(failing_channel_finding).chain(backup).collect();
         let now = self.now();
         let (findings, mut changes) = self.evaluate_all(&mut evaluator, &operations, &tasks, console, now)?;
         // Publish the findings before storing alerts, so that pages still update when the disk is full.
@@ -122,32 +122,34 @@ impl Monitoring {
             evaluation.findings.extend(self.backups.continuous_findings(&view.id, now));
             // While a new snapshot is in progress, the backup status hides the previous failure. Leave the findings
             // undecided, because this attempt can fail too.
-            if self.taking_snapshots.borrow().contains(&view.id)
+            if self.clusters_taking_snapshots.borrow().contains(&view.id)
                 && observed.backups.is_some_and(|health| health.overdue_since.is_none() && health.problem.is_empty())
             {
                 evaluation.unevaluated_codes.extend([FindingCode::BackupFailed, FindingCode::BackupOverdue]);
             }
-            let hazards: Vec<String> = evaluation.findings.iter().filter(is_hazard).map(Finding::title).collect();
+            let hazards: Vec<String> =
+                evaluation.findings.iter().filter(puts_cluster_at_risk).map(Finding::title).collect();
             if hazards != view.hazards {
                 live.set_risk_findings(&view.id, hazards);
             }
             add(Some(view), settings, evaluation);
         }
 
-        let watched: HashSet<&ClusterId> = views.iter().map(|view| &view.id).collect();
-        let is_watched = |cluster: &Option<ClusterId>| cluster.as_ref().is_some_and(|id| watched.contains(id));
+        let polled_clusters: HashSet<&ClusterId> = views.iter().map(|view| &view.id).collect();
+        let is_polled_cluster =
+            |cluster: &Option<ClusterId>| cluster.as_ref().is_some_and(|id| polled_clusters.contains(id));
         // Some operations have no polled cluster. For example, an installation can pause before its cluster is
         // registered.
-        let others = operations.iter().filter(|operation| !is_watched(&operation.cluster));
+        let others = operations.iter().filter(|operation| !is_polled_cluster(&operation.cluster));
         let mut findings: Vec<Finding> =
             others.filter_map(|operation| paused_operation_console_finding(operation, now)).collect();
-        findings.extend(self.jobs.stopped().into_iter().map(unhealthy_job_finding));
+        findings.extend(self.jobs.unhealthy_jobs().into_iter().map(unhealthy_job_finding));
         findings.extend(console_findings);
         add(None, &defaults, Evaluation { findings, unevaluated_codes: Vec::new() });
 
         // The alerts of a removed cluster resolve.
         incidents.retain(|cluster, open| {
-            let removed = cluster.is_some() && !is_watched(cluster);
+            let removed = cluster.is_some() && !is_polled_cluster(cluster);
             if removed {
                 changes.extend(open.advance(&[], &[], &[], now));
             }
@@ -159,7 +161,7 @@ impl Monitoring {
 }
 
 /// Whether a cluster with this finding must not be shown as healthy, although all its members respond.
-fn is_hazard(finding: &&Finding) -> bool {
+fn puts_cluster_at_risk(finding: &&Finding) -> bool {
     // A current member that serves another cluster has a cause, and already counts as down.
     let is_former_member = finding.code == FindingCode::SplitCluster && finding.cause.is_none();
     finding.severity == Severity::Critical
@@ -180,7 +182,7 @@ fn status(view: Option<&ClusterView>, settings: &FindingSettings, finding: Findi
 /// Builds the console-level finding for a paused operation without a polled cluster. Every user sees the console's
 /// findings, so the details of a cluster's operation are omitted.
 fn paused_operation_console_finding(operation: &OperationSummary, now: Timestamp) -> Option<Finding> {
-    let mut finding = paused_operation(operation, now)?;
+    let mut finding = paused_operation_finding(operation, now)?;
     if operation.cluster.is_some() {
         finding.evidence = "An operation needs a decision. Open the operation for details.".to_owned();
     }

@@ -24,7 +24,8 @@ impl Monitoring {
         view: &ClusterView,
         previous: &[FormerEndpoint],
     ) -> Result<Vec<FormerEndpoint>, CoreError> {
-        let plans = self.store.removal_plans(&record.id, self.now().plus_millis(-PROBE_AFTER_REMOVAL_MILLIS)).await?;
+        let plans =
+            self.store.member_removal_plans(&record.id, self.now().plus_millis(-PROBE_AFTER_REMOVAL_MILLIS)).await?;
         let mut probes = Vec::new();
         for member in members_in_plans(&plans) {
             let Some(id) = &member.host else { continue };
@@ -36,7 +37,7 @@ impl Monitoring {
             });
             // An unfenced host has a finding of its own.
             let is_free = !is_reused && host.operation.is_none() && !view.unfenced.contains(&host.name);
-            if is_free && !self.is_managed(&member)? {
+            if is_free && !self.is_url_used_by_any_member(&member)? {
                 probes.push(Box::pin(self.probe_endpoint(record, member, host.name, previous)));
             }
         }
@@ -44,7 +45,7 @@ impl Monitoring {
     }
 
     /// Whether a member of any cluster has one of these URLs. The inventory does not know the host of every member.
-    fn is_managed(&self, former: &MemberTarget) -> Result<bool, CoreError> {
+    fn is_url_used_by_any_member(&self, former: &MemberTarget) -> Result<bool, CoreError> {
         let views = self.live()?.views();
         let mut members = views.iter().flat_map(|view| &view.members);
         Ok(members.any(|m| m.client_urls.contains(&former.client_url) || m.peer_urls.contains(&former.peer_url)))

@@ -20,7 +20,7 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// log.
 const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(15 * 60);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
-const CONCURRENCY: usize = 8;
+const MAX_CONCURRENT_INSPECTIONS: usize = 8;
 /// The maximum number of clusters inspected per run, which limits its duration when many hosts time out. The clusters
 /// that waited longest come first.
 const MAX_CLUSTERS_PER_RUN: usize = 256;
@@ -59,9 +59,9 @@ impl Inspections {
     fn due_clusters(
         &mut self,
         views: Vec<Arc<ClusterView>>,
-        changed: Vec<(ClusterId, Timestamp)>,
+        operation_ends: Vec<(ClusterId, Timestamp)>,
     ) -> Vec<(Arc<ClusterView>, bool)> {
-        for (cluster, at) in changed {
+        for (cluster, at) in operation_ends {
             self.last_handled_operation_end = self.last_handled_operation_end.max(at);
             if let Some(inspected) = self.clusters.get_mut(&cluster) {
                 inspected.last_full_inspection_at = None;
@@ -71,34 +71,38 @@ impl Inspections {
         let mut due = Vec::new();
         for view in views {
             let last = self.clusters.get(&view.id);
-            let full =
+            let is_full_inspection =
                 last.and_then(|last| last.last_full_inspection_at).is_none_or(|at| at.elapsed() >= FULL_CHECK_INTERVAL);
-            if full || last.is_some_and(|last| last.at.elapsed() >= DISK_CHECK_INTERVAL) {
-                due.push((last.map(|last| last.at), view, full));
+            if is_full_inspection || last.is_some_and(|last| last.at.elapsed() >= DISK_CHECK_INTERVAL) {
+                due.push((last.map(|last| last.at), view, is_full_inspection));
             }
         }
         due.sort_by_key(|(at, ..)| *at);
-        due.into_iter().take(MAX_CLUSTERS_PER_RUN).map(|(_, view, full)| (view, full)).collect()
+        due.into_iter()
+            .take(MAX_CLUSTERS_PER_RUN)
+            .map(|(_, view, is_full_inspection)| (view, is_full_inspection))
+            .collect()
     }
 }
 
 impl Monitoring {
     pub(super) async fn inspect_due_clusters(&self) -> Result<(), CoreError> {
-        let seen = self.inspections().last_handled_operation_end;
-        let changed = self.store.operation_end_times_after(seen).await?;
-        let due = self.inspections().due_clusters(self.live()?.views(), changed);
-        let inspections: Vec<_> = due.into_iter().map(|(view, full)| self.inspect(view, full)).collect();
-        let results: Vec<_> = stream::iter(inspections).buffer_unordered(CONCURRENCY).collect().await;
+        let last_handled_end = self.inspections().last_handled_operation_end;
+        let operation_ends = self.store.operation_end_times_after(last_handled_end).await?;
+        let due = self.inspections().due_clusters(self.live()?.views(), operation_ends);
+        let inspections: Vec<_> =
+            due.into_iter().map(|(view, is_full_inspection)| self.inspect(view, is_full_inspection)).collect();
+        let results: Vec<_> = stream::iter(inspections).buffer_unordered(MAX_CONCURRENT_INSPECTIONS).collect().await;
         results.into_iter().collect()
     }
 
     /// Inspects a cluster. A failed check keeps its previous result, because an unreachable member is reported by a
     /// separate finding.
-    pub(super) async fn inspect(&self, view: Arc<ClusterView>, full: bool) -> Result<(), CoreError> {
+    pub(super) async fn inspect(&self, view: Arc<ClusterView>, is_full_inspection: bool) -> Result<(), CoreError> {
         let Some(record) = self.store.cluster(&view.id).await? else { return Ok(()) };
         let previous = self.inspections().result(&record.id);
         let mut result = previous.as_deref().cloned().unwrap_or_default();
-        result.check_restorable(&record);
+        result.update_restorability(&record);
         result.critical_zones = critical_zones(&view.members, &self.clusters.zones(&view).await?);
         let disks = join_all(record.members.iter().map(|member| timeout(CHECK_TIMEOUT, self.disk(member)))).await;
         let previous_disk =
@@ -108,7 +112,7 @@ impl Monitoring {
         result.disks = disks.collect();
         result.former_endpoints = self.former_endpoints(&record, &view, &result.former_endpoints).await?;
         result.lacks_ca_key = self.pki.stored(&record.id).await?.current.is_none();
-        if full {
+        if is_full_inspection {
             match self.pki.certificates_of(&record).await {
                 Ok(certificates) => result.set_certificates(&certificates),
                 Err(error) => tracing::warn!(cluster = record.name, error = chain(&error), "cannot read certificates"),
@@ -121,7 +125,7 @@ impl Monitoring {
         }
         let mut inspections = self.inspections();
         let at = Instant::now();
-        let last_full_inspection_at = if full {
+        let last_full_inspection_at = if is_full_inspection {
             Some(at)
         } else {
             inspections.clusters.get(&record.id).and_then(|last| last.last_full_inspection_at)

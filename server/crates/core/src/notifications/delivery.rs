@@ -37,7 +37,7 @@ const UNDELIVERED_TTL_MILLIS: i64 = 24 * 3_600_000;
 const CONTENT_REJECTED_STATUSES: [StatusCode; 3] =
     [StatusCode::BAD_REQUEST, StatusCode::PAYLOAD_TOO_LARGE, StatusCode::UNPROCESSABLE_ENTITY];
 /// The maximum number of notifications that are tried one by one while the destination rejects their content.
-const MAX_CONTENT_ATTEMPTS: usize = 10;
+const MAX_REJECTED_CONTENT_ATTEMPTS: usize = 10;
 
 /// The delivery task of each channel, and the channel list from the last poll.
 #[derive(Default)]
@@ -141,7 +141,7 @@ impl Notifications {
         }
         let (mut advanced, mut errors, mut dropped) = (false, Vec::new(), Vec::new());
         for (position, mut group) in groups.into_iter().rev() {
-            let limit = batch_size(channel.kind).max(MAX_CONTENT_ATTEMPTS);
+            let limit = batch_size(channel.kind).max(MAX_REJECTED_CONTENT_ATTEMPTS);
             let queued = self.store.pending_notifications(id, position, limit).await?;
             if queued.is_empty() {
                 continue;
@@ -149,11 +149,11 @@ impl Notifications {
             let (seqs, messages): (Vec<i64>, Vec<Message>) =
                 queued.into_iter().map(|(seq, alert)| (seq, Message::new(alert, &self.config.public_url))).unzip();
             let batch = &messages[..messages.len().min(batch_size(channel.kind))];
-            let (mut count, mut outcome) = self.send_leading_batch(&channel, &secrets, &group, batch).await;
+            let (mut count, mut outcome) = self.send_as_many_as_fit(&channel, &secrets, &group, batch).await;
             // A misconfigured destination can reject everything. The content is at fault only if a later notification
             // is accepted, so nothing is dropped before that.
             let mut rejected = Vec::new();
-            while count < messages.len().min(MAX_CONTENT_ATTEMPTS) {
+            while count < messages.len().min(MAX_REJECTED_CONTENT_ATTEMPTS) {
                 let Err(Failure::Content(error)) = &outcome else { break };
                 rejected.push(format!("{}: {error}", messages[count - 1].title));
                 outcome = self.send(&channel, &secrets, &group, &messages[count..=count]).await;
@@ -208,15 +208,18 @@ impl Notifications {
 
     /// Sends as many of the first messages as fit in one request, and returns their number. A rejected batch is halved,
     /// so [`Failure::Content`] always concerns the first message alone.
-    async fn send_leading_batch(
+    async fn send_as_many_as_fit(
         &self,
         channel: &Channel,
         secrets: &Secrets,
         recipients: &[String],
         messages: &[Message],
     ) -> (usize, Outcome) {
-        let mut count =
-            if channel.kind == ChannelKind::Slack { message::chat_capacity(messages) } else { messages.len() };
+        let mut count = if channel.kind == ChannelKind::Slack {
+            message::count_fitting_chat_message(messages)
+        } else {
+            messages.len()
+        };
         loop {
             match self.send(channel, secrets, recipients, &messages[..count]).await {
                 Err(Failure::Content(_)) if count > 1 => count /= 2,
@@ -237,7 +240,7 @@ impl Notifications {
         let (url, body) = match channel.kind {
             ChannelKind::Webhook => (url, messages.first().map(message::webhook).unwrap_or_default()),
             ChannelKind::Slack => (url, message::slack(messages)),
-            ChannelKind::Alertmanager => (alerts_url(url), message::alertmanager(messages)),
+            ChannelKind::Alertmanager => (alertmanager_endpoint_url(url), message::alertmanager(messages)),
             ChannelKind::Smtp => {
                 let public_url = &self.config.public_url;
                 return Box::pin(email::send(channel, &url, &secrets.password, public_url, recipients, messages)).await;
@@ -276,7 +279,7 @@ impl Notifications {
 }
 
 /// Accepts Alertmanager's base URL or the full URL of the endpoint.
-fn alerts_url(mut url: Url) -> Url {
+fn alertmanager_endpoint_url(mut url: Url) -> Url {
     const PATH: &str = "/api/v2/alerts";
     let path = format!("{}{PATH}", url.path().trim_end_matches('/').trim_end_matches(PATH));
     url.set_path(&path);

@@ -25,7 +25,7 @@ const TEST_CONFIRM_TIMEOUT: Duration = Duration::from_secs(45);
 const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The sender and the recipients.
-pub(super) fn addresses(settings: &ChannelSettings) -> Result<(Mailbox, Vec<Mailbox>), Problem> {
+pub(super) fn parse_addresses(settings: &ChannelSettings) -> Result<(Mailbox, Vec<Mailbox>), Problem> {
     let parse = |field: &str, text: &str| {
         let mailbox = text.parse::<Mailbox>().ok().filter(|_| !text.contains(char::is_control));
         mailbox.ok_or_else(|| Problem::field(field, format!("Invalid email address “{text}”; use name@example.net")))
@@ -73,7 +73,7 @@ async fn with_smtp_timeout<T>(limit: Duration, step: impl Future<Output = T>) ->
     timeout(limit, step).await.map_err(timed_out)
 }
 
-fn failed(error: smtp::Error) -> Failure {
+fn smtp_failure(error: smtp::Error) -> Failure {
     Failure::Retry(format!("SMTP delivery failed: {error}"))
 }
 
@@ -87,7 +87,7 @@ pub(super) async fn send(
     messages: &[Message],
 ) -> Outcome {
     let settings = &channel.settings;
-    let ((from, to), (subject, body)) = (addresses(settings)?, message::email(messages));
+    let ((from, to), (subject, body)) = (parse_addresses(settings)?, message::email(messages));
     let sender = from.email.clone();
     let mut envelope: Vec<(String, Address)> =
         settings.to.iter().cloned().zip(to.iter().map(|mailbox| mailbox.email.clone())).collect();
@@ -102,7 +102,7 @@ pub(super) async fn send(
     let hello = domain.filter(|domain| domain.contains('.')).map(ClientId::Domain).unwrap_or_default();
     let confirm_timeout = if messages.iter().any(Message::is_test) { TEST_CONFIRM_TIMEOUT } else { CONFIRM_TIMEOUT };
     let mut connection =
-        with_smtp_timeout(TIMEOUT, Box::pin(connect(settings, url, password, &hello))).await?.map_err(failed)?;
+        with_smtp_timeout(TIMEOUT, Box::pin(connect(settings, url, password, &hello))).await?.map_err(smtp_failure)?;
     let outcome = send_over_connection(&mut connection, sender, envelope, &email, confirm_timeout).await;
     // The reply to QUIT does not change the outcome.
     let _ = timeout(QUIT_TIMEOUT, connection.abort()).await;
@@ -121,12 +121,12 @@ async fn send_over_connection(
     if !email.is_ascii() && connection.server_info().supports_feature(Extension::SmtpUtfEight) {
         parameters.extend([MailParameter::SmtpUtfEight, MailParameter::Body(MailBodyParameter::EightBitMime)]);
     }
-    with_smtp_timeout(TIMEOUT, connection.command(Mail::new(Some(sender), parameters))).await?.map_err(failed)?;
+    with_smtp_timeout(TIMEOUT, connection.command(Mail::new(Some(sender), parameters))).await?.map_err(smtp_failure)?;
     let (total, mut refusals) = (envelope.len(), Vec::new());
     for (recipient, address) in envelope {
         match with_smtp_timeout(TIMEOUT, connection.command(Rcpt::new(address, Vec::new()))).await? {
             Ok(_) => {}
-            Err(error) if error.status().is_none() => return Err(failed(error)),
+            Err(error) if error.status().is_none() => return Err(smtp_failure(error)),
             Err(error) => {
                 refusals.push(Refusal { recipient, permanent: error.is_permanent(), reply: error.to_string() })
             }
@@ -137,12 +137,12 @@ async fn send_over_connection(
     if refusals.len() == total {
         return Err(Failure::Retry(describe_refusals(&refusals)));
     }
-    with_smtp_timeout(TIMEOUT, connection.command(Data)).await?.map_err(failed)?;
+    with_smtp_timeout(TIMEOUT, connection.command(Data)).await?.map_err(smtp_failure)?;
     match with_smtp_timeout(confirm_timeout, connection.message(email)).await? {
         Ok(_) => Ok(refusals),
         Err(error) if error.is_permanent() => {
             Err(Failure::Content(format!("The SMTP server rejected the email: {error}")))
         }
-        Err(error) => Err(failed(error)),
+        Err(error) => Err(smtp_failure(error)),
     }
 }

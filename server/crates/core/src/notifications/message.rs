@@ -98,7 +98,7 @@ fn chat_text(messages: &[Message]) -> String {
 }
 
 /// How many of the first messages fit in one chat message; at least one.
-pub(super) fn chat_capacity(messages: &[Message]) -> usize {
+pub(super) fn count_fitting_chat_message(messages: &[Message]) -> usize {
     (2..=messages.len()).take_while(|count| chat_text(&messages[..*count]).len() <= MAX_CHAT_BYTES).last().unwrap_or(1)
 }
 
@@ -189,7 +189,7 @@ mod tests {
     fn chat_messages_fit_the_size_limit_after_escaping() {
         for (text, capacity) in [("short".to_owned(), 10), ("x".repeat(400), 3), ("&".repeat(5000), 3)] {
             let messages: Vec<Message> = (0..10).map(|_| Message { text: text.clone(), ..message(None) }).collect();
-            assert_eq!(chat_capacity(&messages), capacity, "{text}");
+            assert_eq!(count_fitting_chat_message(&messages), capacity, "{text}");
         }
         let longest = Message { title: "<".repeat(5000), text: "&".repeat(5000), ..message(None) };
         assert!(chat_text(&[longest]).len() <= MAX_CHAT_BYTES);

@@ -104,7 +104,7 @@ pub(super) fn validate(
         plaintext: request.plaintext,
     };
     if kind == ChannelKind::Smtp {
-        email::addresses(&settings)?;
+        email::parse_addresses(&settings)?;
         require(
             settings.user.is_empty() != settings.has_password,
             "password",
@@ -113,8 +113,8 @@ pub(super) fn validate(
         require(!settings.plaintext || url.scheme() == "smtp", "url", "An unencrypted relay needs an smtp:// URL")?;
         require(!settings.plaintext || !settings.has_password, "password", "A password is not sent without TLS")?;
     } else {
-        let unused = settings.from.is_empty() && settings.to.is_empty() && !settings.plaintext;
-        require(unused, "kind", "Only an email channel has `from`, `to` and `plaintext`")?;
+        let no_email_fields = settings.from.is_empty() && settings.to.is_empty() && !settings.plaintext;
+        require(no_email_fields, "kind", "Only an email channel has `from`, `to` and `plaintext`")?;
     }
     Ok((settings, Secrets { url: url.into(), password, signing_secret }))
 }

@@ -115,13 +115,13 @@ impl Operations {
             return Ok(ApprovalOutcome::SwitchedOff);
         }
         let plan = self.plan_for_both_users(&requester_access.actor, permit, &row).await?;
-        let ready = self.check_start_conditions(&plan, matches_reviewed_plan(&plan, &row)?, &request.user).await;
-        if !matches!(ready, Ok(Some(_))) {
+        let start_check = self.check_start_conditions(&plan, matches_reviewed_plan(&plan, &row)?, &request.user).await;
+        if !matches!(start_check, Ok(Some(_))) {
             // The start may be blocked by the operation that another approver has just started. In that case, report
             // that the request is already approved.
             ensure_open(&self.approval_row(actor, id).await?.request)?;
         }
-        let Some(superseded) = ready? else {
+        let Some(superseded) = start_check? else {
             return Ok(ApprovalOutcome::PlanChanged { plan: Box::new(self.plan_view(&plan).await?) });
         };
         // Check the requester again: planning can take seconds, and rights or tokens may have been revoked since.
@@ -153,7 +153,7 @@ impl Operations {
             return Err(Problem::new(ProblemKind::Forbidden, message).into());
         }
         let reason = normalize_reason(reason).map_err(|message| Problem::field("reason", message))?;
-        self.end_approval(permit.actor(), &request, ApprovalState::Rejected, &reason).await
+        self.close_request_as_user(permit.actor(), &request, ApprovalState::Rejected, &reason).await
     }
 
     /// Withdraws the actor's own request.
@@ -163,7 +163,7 @@ impl Operations {
             let message = format!("{} made this request; reject it instead", request.requested_by);
             return Err(Problem::new(ProblemKind::Forbidden, message).into());
         }
-        self.end_approval(permit.actor(), &request, ApprovalState::Withdrawn, "").await
+        self.close_request_as_user(permit.actor(), &request, ApprovalState::Withdrawn, "").await
     }
 
     /// Marks a request as approved in `tx` and writes the audit record, if both users are still authorized. The caller
@@ -186,7 +186,7 @@ impl Operations {
     }
 
     /// Closes a request without starting anything.
-    async fn end_approval(
+    async fn close_request_as_user(
         &self,
         actor: &Actor,
         request: &ApprovalRequest,
@@ -222,7 +222,7 @@ impl Operations {
             }
             other => other?,
         };
-        self.authorized_params(permit, &request.kind, &params).await?;
+        self.parse_and_authorize_params(permit, &request.kind, &params).await?;
         self.authorize_targets(permit, plan.cluster.as_ref(), &plan.hosts).await?;
         Ok(plan)
     }
@@ -248,7 +248,7 @@ impl Operations {
     pub(crate) async fn publish_approval(&self, id: &ApprovalId) {
         let publish = async {
             let Some(request) = self.store.approval_request(id).await? else { return Ok(()) };
-            let notes = self.store.notes_of(&request.cluster).await?;
+            let notes = self.store.cluster_notes(&request.cluster).await?;
             self.clusters.publish_notes(&request.cluster, notes);
             self.publish(LiveMessage::Approval { request });
             Ok::<_, CoreError>(())

@@ -12,7 +12,7 @@ use serde_json::Value;
 impl Operations {
     /// Rejects parameters that refer to a host or snapshot that the actor may not use. A snapshot of a hidden cluster
     /// is reported as not found.
-    pub(crate) async fn check_references(
+    pub(crate) async fn authorize_references(
         &self,
         permit: &RunPermit,
         cluster: Option<&ClusterId>,
@@ -25,7 +25,7 @@ impl Operations {
         }
         if !registered.is_empty() {
             let cluster = self.load_cluster(cluster).await?;
-            self.check_hosts(permit, cluster.as_ref(), &registered).await?;
+            self.authorize_hosts(permit, cluster.as_ref(), &registered).await?;
         }
         if let Some(id) = snapshot
             && let Some(snapshot) = self.store.snapshot(id).await?
@@ -56,7 +56,7 @@ impl Operations {
         let record = self.load_cluster(cluster).await?;
         // Creating a cluster requires the console-wide role.
         self.authorize_scope(permit, &scope_of(record.as_ref().map(|record| &record.id))).await?;
-        self.check_hosts(permit, record.as_ref(), hosts).await
+        self.authorize_hosts(permit, record.as_ref(), hosts).await
     }
 
     async fn load_cluster(&self, cluster: Option<&ClusterId>) -> Result<Option<ClusterRecord>, CoreError> {
@@ -67,16 +67,20 @@ impl Operations {
     }
 
     /// Checks access to `hosts`. A host without a member of `cluster` requires the console-wide role.
-    async fn check_hosts(
+    async fn authorize_hosts(
         &self,
         permit: &RunPermit,
         cluster: Option<&ClusterRecord>,
         hosts: &[HostId],
     ) -> Result<(), CoreError> {
-        let hosts_member = |host: &HostId| {
+        let hosts_a_cluster_member = |host: &HostId| {
             cluster.is_some_and(|record| record.members.iter().any(|member| member.host.as_ref() == Some(host)))
         };
-        if hosts.iter().all(hosts_member) { Ok(()) } else { self.authorize_scope(permit, &Scope::Global).await }
+        if hosts.iter().all(hosts_a_cluster_member) {
+            Ok(())
+        } else {
+            self.authorize_scope(permit, &Scope::Global).await
+        }
     }
 
     async fn authorize_scope(&self, permit: &RunPermit, scope: &Scope) -> Result<(), CoreError> {

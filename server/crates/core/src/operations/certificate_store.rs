@@ -26,8 +26,8 @@ impl CertificateStore for Operations {
             .map_err(CallError::from)
     }
 
-    async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], also: &str) -> Result<String, CallError> {
-        self.pki.trust(cluster, cas, also).await.map_err(CallError::from)
+    async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], extra_ca_pem: &str) -> Result<String, CallError> {
+        self.pki.trust(cluster, cas, extra_ca_pem).await.map_err(CallError::from)
     }
 
     async fn import_credentials(
@@ -56,8 +56,8 @@ impl CertificateStore for Operations {
             PkiWork::CreateCa { slot } => self.pki.create_ca(cluster, *slot).await,
             PkiWork::DiscardCa { slot } => self.pki.discard_ca(cluster, *slot).await,
             PkiWork::ActivateNextCa => self.pki.activate_next_ca(cluster).await,
-            PkiWork::ConsoleCredentials { access, issuer, trust, extra_pem: also } => {
-                let ca = self.trust(cluster, trust, also).await?;
+            PkiWork::ConsoleCredentials { access, issuer, trust, extra_pem: extra_ca_pem } => {
+                let ca = self.trust(cluster, trust, extra_ca_pem).await?;
                 // The key browser's clients hold the previous certificates.
                 self.pki
                     .update_credentials(cluster, access, *issuer, ca)

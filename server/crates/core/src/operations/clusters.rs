@@ -35,8 +35,12 @@ impl Operations {
         if self.store.cluster(id).await?.is_none() {
             return Err(CoreError::not_found("cluster", id));
         }
-        self.check_references(permit, Some(id), ReferencedResources { hosts: Vec::new(), snapshot: extra_snapshot })
-            .await?;
+        self.authorize_references(
+            permit,
+            Some(id),
+            ReferencedResources { hosts: Vec::new(), snapshot: extra_snapshot },
+        )
+        .await?;
         Ok(self.engine()?.survivors(id, extra_snapshot).await?)
     }
 
@@ -52,7 +56,7 @@ impl Operations {
         let id = permit.cluster()?;
         let record = self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?;
         let mut tx = self.store.begin().await?;
-        if tx.notes_of(id).await?.two_person_rule {
+        if tx.cluster_notes(id).await?.two_person_rule {
             let title = format!("The two-person rule is enabled for {}; disable it first", record.name);
             return Err(Problem::new(ProblemKind::Conflict, title)
                 .with_detail("Removing the cluster from the console and adopting it again would bypass the rule.")

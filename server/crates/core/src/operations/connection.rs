@@ -49,8 +49,8 @@ impl Operations {
             Some(secret) => self.store.secret(secret, CLUSTER_ACCESS_PURPOSE).await?,
             None => None,
         };
-        let (material, replaced) = merge_credentials(stored, supplied.clone());
-        let access = material.access().map_err(|invalid| Problem::field(invalid.field, invalid.message))?;
+        let (credentials, replaced) = merge_credentials(stored, supplied.clone());
+        let access = credentials.access().map_err(|invalid| Problem::field(invalid.field, invalid.message))?;
         self.verify_connection(&ClusterRecord { reach: connection_mode, access: None, ..record.clone() }, &access)
             .await?;
 
@@ -63,12 +63,12 @@ impl Operations {
                 Some(secret) => tx.secret(secret, CLUSTER_ACCESS_PURPOSE).await?,
                 None => None,
             };
-            let (material, _) = merge_credentials(stored, supplied);
+            let (credentials, _) = merge_credentials(stored, supplied);
             // The ID stays the same unless it is shared, so that a paused operation continues with the new credentials.
             let shared = tx.clusters().await?.iter().any(|other| other.id != *id && other.access == record.access);
             let reusable_id = record.access.clone().filter(|_| !shared);
             let id = secret.insert(reusable_id.unwrap_or_else(|| SecretId::from_random(self.random())));
-            tx.put_secret(id, CLUSTER_ACCESS_PURPOSE, &material.to_text(), now).await?;
+            tx.put_secret(id, CLUSTER_ACCESS_PURPOSE, &credentials.to_text(), now).await?;
         }
         tx.set_cluster_connection(id, connection_mode, secret.as_ref()).await?;
         let mode = if connection_mode == ConnectionMode::Ssh { "SSH tunnel" } else { "direct" };
@@ -165,8 +165,9 @@ impl Operations {
             let discovered = self.engine()?.planner().discover_member(&host, &urls).await;
             (new.layout, new.data_dir) = discovered.map_err(|reason| Problem::field("host", reason))?;
             let clusters = self.store.clusters_on_host(&host.id).await?;
-            let occupies = |other: &ClusterMemberRecord| other.occupies(&host.id, &new.layout, &new.data_dir);
-            if clusters.iter().any(|other| other.id != *id && other.members.iter().any(occupies)) {
+            let uses_unit_or_data_dir =
+                |other: &ClusterMemberRecord| other.uses_unit_or_data_dir(&host.id, &new.layout, &new.data_dir);
+            if clusters.iter().any(|other| other.id != *id && other.members.iter().any(uses_unit_or_data_dir)) {
                 return Err(host_in_use_error());
             }
             detail = format!("{}: {}", new.name, host.name);
@@ -205,17 +206,17 @@ impl Operations {
 /// Merges the parts that `supplied` has into the stored credentials. Also returns the names of the replaced parts.
 fn merge_credentials(stored: Option<SecretString>, supplied: RawCredentials) -> (RawCredentials, Vec<&'static str>) {
     let mut stored = stored.and_then(|text| RawCredentials::from_text(&text).ok()).unwrap_or_default();
-    let filled = |texts: &[&str]| texts.iter().any(|text| !text.trim().is_empty());
+    let any_non_empty = |texts: &[&str]| texts.iter().any(|text| !text.trim().is_empty());
     let mut replaced = Vec::new();
-    if filled(&[&supplied.ca]) {
+    if any_non_empty(&[&supplied.ca]) {
         stored.ca = supplied.ca;
         replaced.push("new CA certificate");
     }
-    if filled(&[&supplied.certificate, supplied.key.expose_secret()]) {
+    if any_non_empty(&[&supplied.certificate, supplied.key.expose_secret()]) {
         (stored.certificate, stored.key) = (supplied.certificate, supplied.key);
         replaced.push("new client certificate");
     }
-    if filled(&[&supplied.user, supplied.password.expose_secret()]) {
+    if any_non_empty(&[&supplied.user, supplied.password.expose_secret()]) {
         (stored.user, stored.password) = (supplied.user, supplied.password);
         replaced.push("new login");
     }

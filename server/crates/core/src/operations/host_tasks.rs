@@ -67,7 +67,7 @@ pub(super) struct Backoff {
 
 fn task_state(task: &HostTask, host: &HostSummary, restored: bool) -> TaskState {
     match (&host.operation, &host.cluster, &task.attempt) {
-        (Some(claimed_by), _, Some(attempt)) if task.fences_member && claimed_by == attempt && !restored => {
+        (Some(lock_holder), _, Some(attempt)) if task.fences_member && lock_holder == attempt && !restored => {
             TaskState::Fencing
         }
         (Some(_), ..) => TaskState::HostLocked,
@@ -126,7 +126,7 @@ impl Operations {
     /// Lists the pending tasks of a host, oldest first.
     pub async fn host_tasks(&self, permit: &Permit<act::ViewHosts>, id: &HostId) -> Result<Vec<HostTask>, CoreError> {
         self.hosts.host_summary(id).await?;
-        let mut tasks = self.store.host_tasks_of(id).await?;
+        let mut tasks = self.store.host_tasks_of_host(id).await?;
         tasks.retain(|task| permit.actor().rights.can_see(&task.cluster));
         Ok(tasks)
     }
@@ -217,7 +217,7 @@ impl Operations {
             TaskState::Fencing => match self.paused_fence_operation(&task).await? {
                 None => Ok(TaskOutcome::Running),
                 Some(paused) => match self.hosts.connected(&task.host).await {
-                    Ok(_) => self.retry_fence(&paused).await,
+                    Ok(_) => self.retry_fence_operation(&paused).await,
                     Err(_) => Ok(TaskOutcome::Unreachable),
                 },
             },
@@ -232,13 +232,13 @@ impl Operations {
                 Ok(TaskOutcome::Idle)
             }
             TaskState::Due => match self.hosts.connected(&task.host).await {
-                Ok(_) => self.try_task(&task).await,
+                Ok(_) => self.plan_and_start_task(&task).await,
                 Err(_) => Ok(TaskOutcome::Unreachable),
             },
         }
     }
 
-    async fn try_task(&self, task: &HostTask) -> Result<TaskOutcome, CoreError> {
+    async fn plan_and_start_task(&self, task: &HostTask) -> Result<TaskOutcome, CoreError> {
         // Fencing protects data, so it ignores maintenance windows.
         if !task.fences_member && self.clusters.active_maintenance(&task.cluster).await?.is_some() {
             self.set_task_problem(task, "Waiting for the cluster's maintenance window to end").await?;
@@ -270,7 +270,7 @@ impl Operations {
     }
 
     /// Retries a paused fencing operation from its failed step.
-    async fn retry_fence(&self, paused: &OperationRow) -> Result<TaskOutcome, CoreError> {
+    async fn retry_fence_operation(&self, paused: &OperationRow) -> Result<TaskOutcome, CoreError> {
         let draft = AuditDraft::by_console("operation.retry", &paused.title);
         match self.apply_action_as(paused, OperationAction::Retry, CONSOLE_ACTOR, draft).await {
             // A user acted on the operation concurrently.

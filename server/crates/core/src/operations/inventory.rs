@@ -57,8 +57,8 @@ impl HostStore for ConsoleInventory {
         self.0.store.hosts().await
     }
 
-    async fn has_modified_host(&self, host: &HostId) -> Result<bool, StoreError> {
-        self.0.store.was_ever_locked(host).await
+    async fn console_has_modified_host(&self, host: &HostId) -> Result<bool, StoreError> {
+        self.0.store.host_was_ever_locked(host).await
     }
 
     fn report_host_key_change(&self, host: &HostId) {
@@ -67,7 +67,7 @@ impl HostStore for ConsoleInventory {
 
     async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyId>, StoreError> {
         let rows = self.0.store.ssh_keys().await?.into_iter();
-        Ok(rows.filter(|row| row.own_until.is_some()).map(|row| row.id).collect())
+        Ok(rows.filter(|row| row.console_key_retired_at.is_some()).map(|row| row.id).collect())
     }
 
     async fn run_ssh_key_work(
@@ -97,7 +97,7 @@ impl ClusterStore for ConsoleInventory {
     async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), CallError> {
         let record = new_cluster_record(id, new, self.now());
         // The cluster is already running, so missing backup storage must not fail the install.
-        let daily = if new.daily_backup {
+        let daily_schedule_and_audit = if new.daily_backup {
             let schedule = self.0.backups.daily_schedule(&record).await;
             schedule
                 .inspect_err(|error| {
@@ -113,12 +113,12 @@ impl ClusterStore for ConsoleInventory {
             tx.set_managed_by(id, &new.managed_by).await?;
         }
         // A retried step finds the cluster already registered and must not add a second schedule.
-        if let Some((schedule, audit)) = daily.filter(|_| inserted) {
+        if let Some((schedule, audit)) = daily_schedule_and_audit.filter(|_| inserted) {
             tx.insert_schedule(&schedule).await?;
             audit.write(&mut tx, record.created_at).await?;
         }
         tx.commit().await?;
-        self.0.clusters.watch_cluster(record).map_err(CallError::from)
+        self.0.clusters.start_polling_cluster(record).map_err(CallError::from)
     }
 
     async fn unregister_cluster(&self, id: &ClusterId) -> Result<(), CallError> {
@@ -166,12 +166,12 @@ impl ClusterStore for ConsoleInventory {
         live.synchronize(id).await;
         let view = live.view(id);
         if let Some(revision) = view.and_then(|view| Some(view.leader_member()?.status.as_ref()?.revision)) {
-            self.0.keys.await_index(id, revision).await;
+            self.0.keys.wait_for_index_revision(id, revision).await;
         }
     }
 
     async fn managed_by(&self, id: &ClusterId) -> Result<String, StoreError> {
-        Ok(self.0.store.notes_of(id).await?.managed_by)
+        Ok(self.0.store.cluster_notes(id).await?.managed_by)
     }
 
     async fn has_changed_quota(&self, id: &ClusterId) -> Result<bool, StoreError> {
@@ -196,9 +196,9 @@ impl CredentialStore for ConsoleInventory {
         user: &str,
         password: SecretString,
     ) -> Result<(), CallError> {
-        let store = move |material: &mut quorate_etcd::RawCredentials| {
-            if material.user.trim() != user {
-                (material.user, material.password) = (user.to_owned(), password);
+        let store = move |raw_credentials: &mut quorate_etcd::RawCredentials| {
+            if raw_credentials.user.trim() != user {
+                (raw_credentials.user, raw_credentials.password) = (user.to_owned(), password);
             }
             Ok(())
         };
@@ -283,7 +283,7 @@ impl SnapshotStore for ConsoleInventory {
     }
 
     async fn backup_storage_problem(&self) -> Option<String> {
-        match self.0.backups.healthy_vault().await {
+        match self.0.backups.preferred_vault().await {
             Ok(row) if row.vault.problem.is_empty() => None,
             Ok(row) => Some(format!("backup storage {} has an error: {}", row.vault.name, row.vault.problem)),
             Err(_) => Some("no backup storage is available".into()),
@@ -309,10 +309,10 @@ impl HostTaskStore for ConsoleInventory {
         &self,
         operation_id: &OperationId,
         cluster: &ClusterId,
-        part: &HostCleanup,
+        cleanup: &HostCleanup,
     ) -> Result<(), CallError> {
         let HostCleanup { host, host_name, cluster_name, member, peer_url, data_dir, layout, cluster_token, token } =
-            part.clone();
+            cleanup.clone();
         let task = HostTask {
             id: HostTaskId::from_random(self.random()),
             host,
@@ -338,11 +338,11 @@ impl HostTaskStore for ConsoleInventory {
         Ok(())
     }
 
-    async fn close_host_task(&self, part: &HostCleanup) -> Result<(), CallError> {
+    async fn complete_host_task(&self, cleanup: &HostCleanup) -> Result<(), CallError> {
         let mut tx = self.0.store.begin().await?;
-        tx.close_host_task(&part.host, &part.data_dir, &part.token).await?;
+        tx.complete_host_task(&cleanup.host, &cleanup.data_dir, &cleanup.token).await?;
         tx.commit().await?;
-        self.0.publish_task_changes(&part.host).await;
+        self.0.publish_task_changes(&cleanup.host).await;
         Ok(())
     }
 }
@@ -420,8 +420,8 @@ impl Environment for ConsoleInventory {
         self.0.config.etcd_download_url.clone()
     }
 
-    fn release_cache(&self) -> PathBuf {
-        self.0.config.release_cache()
+    fn release_cache_dir(&self) -> PathBuf {
+        self.0.config.release_cache_dir()
     }
 
     fn reboot_wait(&self) -> std::time::Duration {

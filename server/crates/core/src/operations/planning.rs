@@ -4,7 +4,7 @@ use super::Operations;
 use crate::actor::{Actor, AuthMethod};
 use crate::permit::{Permit, act};
 use quorate_domain::UserId;
-use quorate_domain::operations::planning::PlanningWaits;
+use quorate_domain::operations::planning::PendingPlanningHosts;
 use quorate_remote::HostWaits;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -23,7 +23,7 @@ impl PlansInProgress {
         waits
     }
 
-    fn latest(&self, actor: &Actor) -> PlanningWaits {
+    fn latest(&self, actor: &Actor) -> PendingPlanningHosts {
         let (wanted, plans) = (requester(actor), self.plans());
         plans.iter().rfind(|(owner, _)| *owner == wanted).map(|(_, waits)| waits.pending()).unwrap_or_default()
     }
@@ -42,7 +42,7 @@ fn requester(actor: &Actor) -> Requester {
 
 impl Operations {
     /// The hosts that the caller's latest plan in progress is waiting for. Never shows another user's plan.
-    pub fn planning_waits(&self, permit: &Permit<act::ViewHosts>) -> PlanningWaits {
+    pub fn planning_waits(&self, permit: &Permit<act::ViewHosts>) -> PendingPlanningHosts {
         self.plans_in_progress.latest(permit.actor())
     }
 }

@@ -62,7 +62,7 @@ impl Operations {
                         tracing::warn!(operation = %id, %error, "cannot remove the temporary snapshot files of an operation");
                     }
                     self.poll_cluster_units(summary.cluster.as_ref()).await;
-                    self.hosts.refresh_facts_after(&summary).await;
+                    self.hosts.refresh_facts_after_operation(&summary).await;
                 }
                 if !summary.state.is_active() || entry.as_ref().is_none_or(|entry| entry.seq == 1) {
                     self.publish_operation_hosts(id).await;

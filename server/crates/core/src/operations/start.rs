@@ -62,39 +62,41 @@ impl Operations {
     /// Returns whether starting `plan` needs a second user's approval.
     async fn needs_approval(&self, plan: &Plan) -> Result<bool, CoreError> {
         match &plan.cluster {
-            Some(cluster) if is_under_two_person_rule(plan) => Ok(self.store.notes_of(cluster).await?.two_person_rule),
+            Some(cluster) if is_under_two_person_rule(plan) => {
+                Ok(self.store.cluster_notes(cluster).await?.two_person_rule)
+            }
             _ => Ok(false),
         }
     }
 
     /// Checks locks, the plan's checks and maintenance windows just before a start. `user` is the requester, even if
     /// another user approved. Returns the operations that the plan supersedes, or `None` if the plan no longer matches
-    /// the `reviewed` one.
+    /// the `matches_review` one.
     pub(crate) async fn check_start_conditions(
         &self,
         plan: &Plan,
-        reviewed: bool,
+        matches_review: bool,
         user: &UserId,
     ) -> Result<Option<Vec<OperationRow>>, CoreError> {
         let superseded = self.superseded_operations(plan).await?;
         if let Some(holder) = self.conflicting_operation(plan, &superseded).await? {
             return Err(locked_error(&holder, "the cluster name or a required host"));
         }
-        if !reviewed {
+        if !matches_review {
             return Ok(None);
         }
         if !plan.can_start() {
             return Err(CoreError::conflict("Cannot start the operation: a check failed. See the plan for details"));
         }
         if let Some(cluster) = &plan.cluster {
-            self.clusters.check_maintenance(cluster, &plan.cluster_name, user).await?;
+            self.clusters.ensure_not_blocked_by_maintenance(cluster, &plan.cluster_name, user).await?;
         }
         Ok(Some(superseded))
     }
 
     /// Returns the paused operations on the same cluster that this plan supersedes. They end when it starts.
     async fn superseded_operations(&self, plan: &Plan) -> Result<Vec<OperationRow>, CoreError> {
-        if !plan.kind().is_some_and(|kind| kind.traits().supersedes_paused) {
+        if !plan.kind().is_some_and(|kind| kind.properties().supersedes_paused) {
             return Ok(Vec::new());
         }
         let mut paused = self.store.unfinished_operations().await?;
@@ -153,7 +155,7 @@ impl Operations {
             StartedBy::Console => None,
             StartedBy::User => {
                 if let Some(cluster) = plan.cluster.as_ref().filter(|_| is_under_two_person_rule(plan))
-                    && tx.notes_of(cluster).await?.two_person_rule
+                    && tx.cluster_notes(cluster).await?.two_person_rule
                 {
                     let title = format!(
                         "The two-person rule is now enabled for {}; plan the operation again",
@@ -171,7 +173,9 @@ impl Operations {
             }
         };
         tx.insert_operation(&row).await.map_err(|error| match error {
-            StoreError::Locked { holder: started_by, object: what } => locked_error(&started_by, &what),
+            StoreError::Locked { holder: started_by, object: locked_object } => {
+                locked_error(&started_by, &locked_object)
+            }
             other => other.into(),
         })?;
         draft.detail(&detail).write(&mut tx, now).await?;
@@ -194,17 +198,17 @@ impl Operations {
         Ok(id)
     }
 
-    /// Returns the unfinished operation that holds a host or the cluster name of `plan`, ignoring those in `ending`.
+    /// Returns the unfinished operation that holds a host or the cluster name of `plan`, ignoring those in `superseded_rows`.
     /// This is reported before a digest mismatch, because a locked host also fails a check and so changes the digest.
     async fn conflicting_operation(
         &self,
         plan: &Plan,
-        ending: &[OperationRow],
+        superseded_rows: &[OperationRow],
     ) -> Result<Option<OperationId>, CoreError> {
-        let is_ending = |id: &OperationId| ending.iter().any(|row| row.id == *id);
+        let is_superseded = |id: &OperationId| superseded_rows.iter().any(|row| row.id == *id);
         for host in &plan.hosts {
-            let holders = self.store.blocking_locks(host, &plan.kind, plan.cluster.as_ref()).await?;
-            if let Some(holder) = holders.into_iter().find(|holder| !is_ending(holder)) {
+            let holders = self.store.blocking_lock_holders(host, &plan.kind, plan.cluster.as_ref()).await?;
+            if let Some(holder) = holders.into_iter().find(|holder| !is_superseded(holder)) {
                 return Ok(Some(holder));
             }
         }
@@ -213,7 +217,7 @@ impl Operations {
         }
         let unfinished = self.store.unfinished_operations().await?;
         let has_same_name =
-            |o: &OperationRow| o.cluster_name.eq_ignore_ascii_case(&plan.cluster_name) && !is_ending(&o.id);
+            |o: &OperationRow| o.cluster_name.eq_ignore_ascii_case(&plan.cluster_name) && !is_superseded(&o.id);
         Ok(unfinished.into_iter().find(has_same_name).map(|o| o.id))
     }
 }
@@ -229,7 +233,7 @@ pub(crate) async fn run_detached(
 fn is_under_two_person_rule(plan: &Plan) -> bool {
     let deletes = match plan.params() {
         Some(params) => params.destroys_keys(),
-        None => plan.kind().is_some_and(|kind| kind.traits().changes_keys),
+        None => plan.kind().is_some_and(|kind| kind.properties().changes_keys),
     };
     approval::requires_approval(plan.class, plan.confirm.is_some(), deletes)
 }
@@ -283,13 +287,16 @@ mod tests {
         tx.insert_operation(&other).await.expect("accepted");
         tx.append_log(&other.id, 0, LogKind::Started, "", Timestamp(1)).await.expect("log entry appended");
         tx.commit().await.expect("commits");
-        let rescue = plan("rescue_cluster", &cluster);
+        let quorum_recovery = plan("rescue_cluster", &cluster);
         assert_eq!(
-            console.operations.superseded_operations(&rescue).await.expect("read"),
+            console.operations.superseded_operations(&quorum_recovery).await.expect("read"),
             [],
             "a running operation is not superseded"
         );
-        assert_eq!(console.operations.conflicting_operation(&rescue, &[]).await.expect("read"), Some(other.id.clone()));
+        assert_eq!(
+            console.operations.conflicting_operation(&quorum_recovery, &[]).await.expect("read"),
+            Some(other.id.clone())
+        );
         let mut tx = store.begin().await.expect("begins");
         tx.append_log(&other.id, 0, LogKind::Failed, "why", Timestamp(2)).await.expect("log entry appended");
         tx.commit().await.expect("commits");
@@ -297,18 +304,22 @@ mod tests {
             console.operations.superseded_operations(&plan("rolling_restart", &cluster)).await.expect("read"),
             []
         );
-        let superseded = console.operations.superseded_operations(&rescue).await.expect("read");
+        let superseded = console.operations.superseded_operations(&quorum_recovery).await.expect("read");
         assert_eq!(superseded.iter().map(|row| &row.id).collect::<Vec<_>>(), [&other.id]);
-        assert_eq!(console.operations.conflicting_operation(&rescue, &superseded).await.expect("read"), None);
-        let draft = AuditDraft::by_name("bea", "", "operation.start", &rescue.title);
-        let start = AuthorizedStart { plan: &rescue, actor: "bea", draft, superseded, started_by: StartedBy::User };
+        assert_eq!(console.operations.conflicting_operation(&quorum_recovery, &superseded).await.expect("read"), None);
+        let draft = AuditDraft::by_name("bea", "", "operation.start", &quorum_recovery.title);
+        let start =
+            AuthorizedStart { plan: &quorum_recovery, actor: "bea", draft, superseded, started_by: StartedBy::User };
         let id = console.operations.start_authorized(start).await.expect("accepted");
         let state = async |id: &OperationId| store.operation(id).await.expect("read").expect("operation exists").state;
         assert_eq!(state(&other.id).await, OperationState::FinishedManually);
         let rows = store.audit_page(None, 20).await.expect("rows");
-        let hand_over = rows.iter().find(|row| row.action == "operation.hand_over").expect("a row");
-        assert_eq!(hand_over.actor, "bea");
-        assert!(hand_over.detail.contains(id.as_str()) && hand_over.object == other.title, "{hand_over:?}");
+        let finish_manually_row = rows.iter().find(|row| row.action == "operation.hand_over").expect("a row");
+        assert_eq!(finish_manually_row.actor, "bea");
+        assert!(
+            finish_manually_row.detail.contains(id.as_str()) && finish_manually_row.object == other.title,
+            "{finish_manually_row:?}"
+        );
     }
 
     #[tokio::test]
@@ -345,7 +356,7 @@ mod tests {
             .await
             .expect("finishing manually is allowed");
         assert!(
-            console.clusters.check_maintenance(&cluster, "demo", &bea).await.is_ok(),
+            console.clusters.ensure_not_blocked_by_maintenance(&cluster, "demo", &bea).await.is_ok(),
             "the window's owner is not blocked"
         );
     }

@@ -37,16 +37,21 @@ impl Pki {
         }
     }
 
-    /// Builds a trust bundle from the CAs in `cas` and the PEM in `also`. Omits the chain of an intermediate CA: with
+    /// Builds a trust bundle from the CAs in `cas` and the PEM in `extra_ca_pem`. Omits the chain of an intermediate CA: with
     /// the root in the bundle, etcd would accept every certificate issued under that root.
-    pub(crate) async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], also: &str) -> Result<String, CoreError> {
+    pub(crate) async fn trust(
+        &self,
+        cluster: &ClusterId,
+        cas: &[CaSlot],
+        extra_ca_pem: &str,
+    ) -> Result<String, CoreError> {
         let pki = self.stored(cluster).await?;
         let mut cluster_cas = Vec::new();
         for slot in cas {
             cluster_cas
                 .extend(inspect_each(&pki.ca(*slot).ok_or_else(|| missing_ca_error(*slot))?.pem).into_iter().next());
         }
-        Ok(bundle(cluster_cas.iter().map(|ca| ca.pem.as_str()).chain([also])))
+        Ok(bundle(cluster_cas.iter().map(|ca| ca.pem.as_str()).chain([extra_ca_pem])))
     }
 
     pub(crate) async fn create_ca(&self, cluster: &ClusterId, slot: CaSlot) -> Result<(), CoreError> {
@@ -92,20 +97,20 @@ impl Pki {
             Some(slot) => Some(self.authority(cluster, slot).await?),
             None => None,
         };
-        let change = |material: &mut RawCredentials| {
+        let change = |credentials: &mut RawCredentials| {
             if let Some(authority) = authority {
                 // New credentials can reuse the ID of credentials left by a removed cluster with the same name, so
                 // discard the old content.
                 if !in_use {
-                    *material = RawCredentials::default();
+                    *credentials = RawCredentials::default();
                 }
-                let user = inspect(&material.certificate).map(|info| info.common_name).unwrap_or_default();
+                let user = inspect(&credentials.certificate).map(|info| info.common_name).unwrap_or_default();
                 let pair = authority.issue_client("console", &user, self.now())?;
-                (material.certificate, material.key) = (pair.certificate, pair.key);
+                (credentials.certificate, credentials.key) = (pair.certificate, pair.key);
             } else if ca.is_empty() {
-                (material.certificate, material.key) = Default::default();
+                (credentials.certificate, credentials.key) = Default::default();
             }
-            material.ca = ca;
+            credentials.ca = ca;
             Ok(())
         };
         self.clusters.update_access(cluster, access, change).await

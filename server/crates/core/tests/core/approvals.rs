@@ -38,7 +38,7 @@ impl Fixture {
     /// Creates an API token for the user `owner` and returns its actor.
     pub async fn token_actor(&self, owner: &str, destructive: bool) -> Actor {
         let new_token = CreateToken { destructive, ..CreateToken::new("ci", Role::Operator) };
-        let created = self.console.auth.create_token_for(Some(owner), new_token).await.unwrap();
+        let created = self.console.auth.create_cli_token(Some(owner), new_token).await.unwrap();
         let token = secrecy::ExposeSecret::expose_secret(&created.1).to_owned();
         self.console.auth.actor_for_token(&token, "").await.unwrap().unwrap()
     }
@@ -122,7 +122,7 @@ async fn approved_request_runs_as_the_requester() {
         (plan.digest.clone(), vec![Decision::Approve, Decision::Reject])
     );
     assert_eq!(fixture.detail(&anna, &id).await.decisions, [Decision::Withdraw]);
-    assert_eq!(fixture.store.notes_of(&fixture.id).await.unwrap().requests, 1);
+    assert_eq!(fixture.store.cluster_notes(&fixture.id).await.unwrap().requests, 1);
 
     assert_refused(fixture.approve(&anna, &id).await, ProblemKind::Forbidden, "another user must approve");
     let own_token = fixture.token_actor("anna", true).await;

@@ -1,6 +1,6 @@
 //! A console that starts from a restored database must not act automatically on its stale contents.
 
-use crate::support::snapshots::{operation_row, with_nightly_drills};
+use crate::support::snapshots::{nightly_drill_schedule, operation_row};
 use crate::support::{DAY, Fixture, data_dir, open_store};
 use quorate_core::clock::TestClock;
 use quorate_core::{Config, Console};
@@ -85,7 +85,7 @@ async fn insert_pending_work(store: &Store, vault: &VaultId) {
     let schedule = Schedule {
         id: ScheduleId::from_random([1; 10]),
         cluster: cluster(9),
-        settings: with_nightly_drills(vault.clone()),
+        settings: nightly_drill_schedule(vault.clone()),
         at: Timestamp(0),
         next_at: Some(Timestamp(10)),
         last_at: None,
@@ -173,8 +173,8 @@ async fn restored_database_triggers_no_automatic_actions() {
         let log = store.log(&operation(n)).await.unwrap();
         assert_eq!(log.last().map(|entry| entry.kind), Some(LogKind::Restored), "the operation must not continue");
     }
-    let handed_over = store.operation(&operation(6)).await.unwrap().unwrap();
-    assert_eq!(handed_over.state, OperationState::FinishedManually);
+    let finished_manually = store.operation(&operation(6)).await.unwrap().unwrap();
+    assert_eq!(finished_manually.state, OperationState::FinishedManually);
     let schedule = store.schedules().await.unwrap().remove(0);
     assert!(schedule.next_at > Some(Timestamp(30 * DAY)) && schedule.next_drill_at > Some(Timestamp(30 * DAY)));
     let snapshot = store.snapshots(&Default::default(), 9).await.unwrap().remove(0);

@@ -15,13 +15,13 @@ async fn alerts_after(fixture: &Fixture, seconds: i64) -> Vec<Alert> {
     fixture.clock.advance(seconds * 1000);
     let configure = fixture.permit::<act::ConfigureClusters>().await;
     console.monitoring.change_settings(&configure, |_| {}).await.unwrap();
-    let view = fixture.global_permit::<act::ViewClusters>().await;
-    console.monitoring.alerts(&view, AlertState::All, None, None, 100).await.unwrap()
+    let view_permit = fixture.global_permit::<act::ViewClusters>().await;
+    console.monitoring.alerts(&view_permit, AlertState::All, None, None, 100).await.unwrap()
 }
 
 async fn has_finding(fixture: &Fixture, code: FindingCode) -> bool {
-    let view = fixture.permit::<act::ViewClusters>().await;
-    let findings = fixture.console.monitoring.cluster_findings(&view).unwrap();
+    let view_permit = fixture.permit::<act::ViewClusters>().await;
+    let findings = fixture.console.monitoring.cluster_findings(&view_permit).unwrap();
     findings.iter().any(|status| status.finding.code == code)
 }
 
@@ -76,7 +76,7 @@ async fn soak_starting_a_new_snapshot_does_not_resolve_the_backup_failed_alert()
             .await;
         alerts_after(&fixture, 10).await;
 
-        fixture.commit(async |tx| tx.fail_snapshot(&row.id, "timed out").await).await;
+        fixture.commit(async |tx| tx.mark_snapshot_failed(&row.id, "timed out").await).await;
         until(SETTLE_TIMEOUT, "the failure is seen", async || has_finding(&fixture, FindingCode::BackupFailed).await)
             .await;
         let alerts = alerts_after(&fixture, 10).await;
@@ -99,13 +99,13 @@ async fn settings_are_validated_and_survive_a_restart() {
     assert!(expect_problem(result).message_for("thresholds.quota_critical_percent").is_some());
 
     let fixture = fixture.restart().await;
-    let view = fixture.permit::<act::ViewClusters>().await;
-    assert_eq!(fixture.console.monitoring.settings(&view).await.unwrap(), saved);
+    let view_permit = fixture.permit::<act::ViewClusters>().await;
+    assert_eq!(fixture.console.monitoring.settings(&view_permit).await.unwrap(), saved);
     until(SETTLE_TIMEOUT, "the NoBackup finding is listed", async || {
         has_finding(&fixture, FindingCode::NoBackup).await
     })
     .await;
-    let findings = fixture.console.monitoring.cluster_findings(&view).unwrap();
+    let findings = fixture.console.monitoring.cluster_findings(&view_permit).unwrap();
     assert!(
         findings.iter().all(|status| status.dismissed == (status.finding.code == FindingCode::NoBackup)),
         "{findings:?}"

@@ -55,9 +55,9 @@ async fn export_is_byte_exact_and_omits_masked_values() {
         fixture.put(&format!("/many/{n:03}"), "x").await;
     }
     for format in [FileFormat::Ndjson, FileFormat::Json, FileFormat::Yaml, FileFormat::Etcdctl] {
-        let (file, keys, left_out) = export_file(&fixture, "", format, false).await;
+        let (file, keys, omitted_count) = export_file(&fixture, "", format, false).await;
         let parsed = parse_records(&file);
-        assert_eq!((parsed.len() as u64, keys, left_out), (302, 302, 1), "{}", format.as_str());
+        assert_eq!((parsed.len() as u64, keys, omitted_count), (302, 302, 1), "{}", format.as_str());
         assert!(
             parsed
                 .iter()
@@ -65,8 +65,8 @@ async fn export_is_byte_exact_and_omits_masked_values() {
         );
         assert!(!parsed.iter().any(|record| record.key == Key::raw("/registry/secrets/x")));
     }
-    let (file, _, left_out) = export_file(&fixture, "/registry/", FileFormat::Ndjson, true).await;
-    assert_eq!((parse_records(&file).len(), left_out), (1, 0));
+    let (file, _, omitted_count) = export_file(&fixture, "/registry/", FileFormat::Ndjson, true).await;
+    assert_eq!((parse_records(&file).len(), omitted_count), (1, 0));
     let audit_log = fixture.audit_details("key.export").await;
     assert!(audit_log.iter().any(|row| row.contains("with masked values")), "{audit_log:?}");
     let counts: Vec<_> = audit_log.iter().filter_map(|row| Some(row.split_once(" at revision ")?.0)).collect();
@@ -191,12 +191,12 @@ async fn key_file_downloads_without_masked_values_and_can_be_deleted() {
     let download_as = async |actor: &Actor, reveal| {
         let permit = fixture.permit_as::<act::ReadValues>(actor, fixture.cluster_scope()).await;
         let download = fixture.console.keys.download_key_file(&permit, &file.id, reveal).await.unwrap();
-        let (keys, left_out) = (download.keys.0, download.omitted.0);
+        let (keys, omitted_count) = (download.keys.0, download.omitted.0);
         let parts: Vec<Vec<u8>> = download.parts.map(|part| part.unwrap()).collect().await;
         assert!(!String::from_utf8_lossy(&parts.concat()).contains("\"line\""), "a download has no line numbers");
         let names: Vec<String> =
             parse_records(&parts.concat()).into_iter().map(|record| record.key.to_string()).collect();
-        (names, keys, left_out)
+        (names, keys, omitted_count)
     };
     assert_eq!(download_as(&Actor::cli(), false).await, (vec!["/app/a".into(), "/other/b".into()], 2, 1));
     assert_eq!(download_as(&Actor::cli(), true).await.0.len(), 3);

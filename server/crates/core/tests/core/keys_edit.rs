@@ -232,14 +232,15 @@ async fn revoking_a_lease_saves_its_keys_and_audits_their_names() {
     let empty = grant_lease(&fixture).await;
     fixture.console.keys.revoke_lease(&fixture.permit().await, empty).await.unwrap();
     assert_eq!(fixture.key_files().await.len(), 1);
-    let full =
+    let full_storage_fixture =
         Fixture::with_config(EtcdCluster::start(1).await, |config| config.max_key_file_bytes_per_cluster = 10).await;
-    let lease = grant_lease(&full).await;
+    let lease = grant_lease(&full_storage_fixture).await;
     let attached = put_with_lease("/session/a", "of a", lease);
-    full.put_key(&attached).await.unwrap();
-    let error = full.console.keys.revoke_lease(&full.permit().await, lease).await.unwrap_err();
+    full_storage_fixture.put_key(&attached).await.unwrap();
+    let error =
+        full_storage_fixture.console.keys.revoke_lease(&full_storage_fixture.permit().await, lease).await.unwrap_err();
     assert_eq!(Problem::from(error).kind, ProblemKind::Conflict);
-    assert!(full.bytes("/session/a").await.is_some());
+    assert!(full_storage_fixture.bytes("/session/a").await.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -81,7 +81,7 @@ async fn history_timeout_is_reported_and_a_longer_wait_returns_the_rest() {
     );
     assert_eq!(page.compacted, JsonU64(0), "nothing was compacted");
     let next_query = HistoryQuery { before: page.timed_out_before, long_timeout: true, ..history_query("/a") };
-    let next_page = fixture.history_of("/a", next_query).await;
+    let next_page = fixture.history_with_query("/a", next_query).await;
     assert_eq!(
         (revisions(&next_page), next_page.next, next_page.timed_out_before),
         (vec![deleted_at, first], None, None)
@@ -93,7 +93,7 @@ async fn history_is_complete_when_etcd_reports_progress_too_early() {
     let fixture = Fixture::with_config(EtcdCluster::start_version("3.4.23", 1).await, |_| {}).await;
     let first = fixture.write("/a", "1").await;
     let deleted_at = fixture.delete("/a", first).await.revision.0;
-    let page = fixture.history_of("/a", HistoryQuery { long_timeout: true, ..history_query("/a") }).await;
+    let page = fixture.history_with_query("/a", HistoryQuery { long_timeout: true, ..history_query("/a") }).await;
     let revisions: Vec<u64> = page.changes.iter().map(|change| change.revision.0).collect();
     assert_eq!((revisions, page.timed_out_before), (vec![deleted_at, first], None));
 }
@@ -117,7 +117,7 @@ async fn masked_key_history_hides_values_until_an_audited_reveal() {
     let difference = fixture.console.keys.value_diff(&permit, &diff(true)).await.unwrap();
     assert_eq!(difference.lines.iter().filter(|line| ["hidden", "words"].contains(&line.text.as_str())).count(), 2);
     assert_eq!(reveal_count().await, 1);
-    let page = fixture.history_of(key, HistoryQuery { reveal: true, ..history_query(key) }).await;
+    let page = fixture.history_with_query(key, HistoryQuery { reveal: true, ..history_query(key) }).await;
     assert_eq!(page.changes.iter().map(|c| c.text.as_str()).collect::<Vec<_>>(), ["words", "hidden"]);
     assert_eq!(reveal_count().await, 2);
 }
@@ -163,7 +163,7 @@ async fn next_key_update(subscription: &mut LiveSubscription) -> KeyWatchEvents 
 async fn subscriber_receives_changes_under_its_prefix_across_an_outage() {
     let mut fixture = Fixture::new(1).await;
     let mut subscription = subscribe(&fixture).await;
-    fixture.console.keys.follow_keys(&fixture.key_permit("/a/").await, &mut subscription).await.unwrap();
+    fixture.console.keys.watch_keys(&fixture.key_permit("/a/").await, &mut subscription).await.unwrap();
     let initial = next_key_update(&mut subscription).await;
     assert_eq!((initial.prefix, initial.changes.len(), initial.problem.as_str()), (Key::raw("/a/"), 0, ""));
     fixture.write("/b/", "not for it").await;
@@ -189,7 +189,7 @@ async fn subscriber_receives_changes_under_its_prefix_across_an_outage() {
 async fn subscription_reports_changes_lost_to_compaction() {
     let mut fixture = Fixture::new(1).await;
     let mut subscription = subscribe(&fixture).await;
-    fixture.console.keys.follow_keys(&fixture.key_permit("").await, &mut subscription).await.unwrap();
+    fixture.console.keys.watch_keys(&fixture.key_permit("").await, &mut subscription).await.unwrap();
     next_key_update(&mut subscription).await;
     let delivered_revision = fixture.write("/a", "1").await;
     assert_eq!(next_key_update(&mut subscription).await.changes[0].revision.0, delivered_revision);

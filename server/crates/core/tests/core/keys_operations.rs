@@ -104,7 +104,7 @@ async fn bulk_operation_avoids_an_isolated_member() {
         fixture.etcd.status(0).await.is_ok_and(|reply| reply.status.leader.is_none())
     })
     .await;
-    fixture.etcd.leader_among(&[1, 2]).await;
+    fixture.etcd.wait_for_leader_among(&[1, 2]).await;
     let plan = fixture.plan_delete(&Actor::cli()).await;
     run_to_completion(&fixture, &plan).await;
     let remaining = fixture.etcd.client(1).range(&Range::single("/app/a"), CALL_TIMEOUT).await.unwrap();

@@ -98,7 +98,7 @@ async fn saving_during_a_leader_failure_never_reports_a_wrong_result() {
     let mut fixture = Fixture::new(3).await;
     let mut mod_revision = fixture.write("/a", "start").await;
     for round in 0..3 {
-        let leader = fixture.etcd.leader_among(&[0, 1, 2]).await;
+        let leader = fixture.etcd.wait_for_leader_among(&[0, 1, 2]).await;
         let value = format!("round {round}");
         let change = put("/a", mod_revision, &value);
         let permit: Permit<act::WriteKeys> = fixture.key_permit("/a").await;
@@ -107,7 +107,7 @@ async fn saving_during_a_leader_failure_never_reports_a_wrong_result() {
         fixture.etcd.member_mut(leader).kill();
         let response = save_task.await.unwrap();
         let others: Vec<usize> = (0..3).filter(|i| *i != leader).collect();
-        fixture.etcd.leader_among(&others).await;
+        fixture.etcd.wait_for_leader_among(&others).await;
         let pair = until_some(SETTLE_TIMEOUT, "the key is read", async || {
             let reply = fixture.etcd.client(others[0]).range(&Range::single("/a"), CALL_TIMEOUT).await.ok()?;
             reply.pairs.into_iter().next()
@@ -124,6 +124,6 @@ async fn saving_during_a_leader_failure_never_reports_a_wrong_result() {
         }
         mod_revision = current_revision;
         fixture.etcd.member_mut(leader).run();
-        fixture.etcd.leader_among(&[0, 1, 2]).await;
+        fixture.etcd.wait_for_leader_among(&[0, 1, 2]).await;
     }
 }

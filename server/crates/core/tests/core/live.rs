@@ -5,7 +5,7 @@ use crate::support::cluster_record;
 use async_trait::async_trait;
 use quorate_core::clock::SystemClock;
 use quorate_core::live::{
-    DirectEndpoints, EndpointResolver, EventSink, Live, LiveSubscription, MemberAddress, NewEvent,
+    ClusterMonitor, DirectEndpoints, EndpointResolver, EventSink, LiveSubscription, MemberAddress, NewEvent,
 };
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{
@@ -49,14 +49,14 @@ impl EventSink for MemorySink {
 }
 
 /// A real cluster and the live status service that polls it.
-struct LiveFixture {
+struct MonitorFixture {
     etcd: EtcdCluster,
-    live: Live,
+    live: ClusterMonitor,
     sink: Arc<MemorySink>,
     id: ClusterId,
 }
 
-impl LiveFixture {
+impl MonitorFixture {
     async fn new(size: usize) -> Self {
         let fixture = Self::with_endpoints(EtcdCluster::start(size).await, Arc::new(DirectEndpoints));
         fixture.wait_for_view("all members are healthy", |v| v.cluster_id_hex.is_some() && is_healthy(v, size)).await;
@@ -66,7 +66,7 @@ impl LiveFixture {
     /// Starts polling `etcd` without waiting for the first view.
     fn with_endpoints(etcd: EtcdCluster, endpoints: Arc<dyn EndpointResolver>) -> Self {
         let (sink, record) = (Arc::new(MemorySink::default()), record(&etcd));
-        let (live, id) = (new_live(endpoints, sink.clone()), record.id.clone());
+        let (live, id) = (new_monitor(endpoints, sink.clone()), record.id.clone());
         live.add(record);
         Self { etcd, live, sink, id }
     }
@@ -99,8 +99,8 @@ fn record(etcd: &EtcdCluster) -> ClusterRecord {
     record
 }
 
-fn new_live(endpoints: Arc<dyn EndpointResolver>, sink: Arc<MemorySink>) -> Live {
-    Live::new("1.2.3", Arc::new(SystemClock), endpoints, sink)
+fn new_monitor(endpoints: Arc<dyn EndpointResolver>, sink: Arc<MemorySink>) -> ClusterMonitor {
+    ClusterMonitor::new("1.2.3", Arc::new(SystemClock), endpoints, sink)
 }
 
 fn host(i: usize) -> HostId {
@@ -130,7 +130,7 @@ async fn next_view(subscription: &mut LiveSubscription) -> ClusterView {
 
 #[tokio::test]
 async fn healthy_cluster_has_a_complete_view_and_no_events() {
-    let fixture = LiveFixture::new(3).await;
+    let fixture = MonitorFixture::new(3).await;
     let view = fixture.current_view();
     assert_eq!(view.health().text, "Healthy: 3 of 3 voters, can lose 1");
     assert_eq!(view.members.iter().map(|m| m.name.as_str()).collect::<Vec<_>>(), ["m0", "m1", "m2"]);
@@ -147,9 +147,9 @@ async fn healthy_cluster_has_a_complete_view_and_no_events() {
 
 #[tokio::test]
 async fn killed_leader_is_replaced_in_the_view_and_reported_once() {
-    let mut fixture = LiveFixture::new(3).await;
+    let mut fixture = MonitorFixture::new(3).await;
     fixture.sink.pending_failures.store(1, Ordering::SeqCst);
-    let old_leader = fixture.etcd.leader_among(&[0, 1, 2]).await;
+    let old_leader = fixture.etcd.wait_for_leader_among(&[0, 1, 2]).await;
     let old_id = fixture.etcd.id(old_leader).await;
     let (first, name) = (fixture.current_view(), fixture.name(old_leader).to_owned());
     fixture.etcd.member_mut(old_leader).kill();
@@ -180,8 +180,8 @@ async fn killed_leader_is_replaced_in_the_view_and_reported_once() {
 
 #[tokio::test]
 async fn isolated_leader_is_reachable_but_not_shown_as_leader() {
-    let fixture = LiveFixture::new(3).await;
-    let old_leader = fixture.etcd.leader_among(&[0, 1, 2]).await;
+    let fixture = MonitorFixture::new(3).await;
+    let old_leader = fixture.etcd.wait_for_leader_among(&[0, 1, 2]).await;
     let (old_id, name) = (fixture.etcd.id(old_leader).await, fixture.name(old_leader).to_owned());
     fixture.etcd.isolate(old_leader).await;
     fixture.live.refresh(&fixture.id);
@@ -201,8 +201,8 @@ async fn isolated_leader_is_reachable_but_not_shown_as_leader() {
 
 #[tokio::test]
 async fn frozen_member_does_not_delay_the_other_members() {
-    let fixture = LiveFixture::new(3).await;
-    let leader = fixture.etcd.leader_among(&[0, 1, 2]).await;
+    let fixture = MonitorFixture::new(3).await;
+    let leader = fixture.etcd.wait_for_leader_among(&[0, 1, 2]).await;
     let frozen = (leader + 1) % 3;
     let name = fixture.name(frozen).to_owned();
     let mut subscription = fixture.live.subscribe(CancellationToken::new());
@@ -234,7 +234,7 @@ async fn frozen_member_does_not_delay_the_other_members() {
 
 #[tokio::test]
 async fn quorum_loss_and_recovery_are_reported() {
-    let mut fixture = LiveFixture::new(3).await;
+    let mut fixture = MonitorFixture::new(3).await;
     fixture.etcd.member_mut(0).kill();
     fixture.etcd.member_mut(1).kill();
     fixture.live.refresh(&fixture.id);
@@ -252,7 +252,7 @@ async fn quorum_loss_and_recovery_are_reported() {
 
 #[tokio::test]
 async fn view_follows_membership_changes() {
-    let mut fixture = LiveFixture::new(3).await;
+    let mut fixture = MonitorFixture::new(3).await;
     let _subscription = fixture.live.subscribe(CancellationToken::new());
     let learner = fixture.etcd.add_learner(0).await;
     let view = fixture.wait_for_view("the learner is listed", |v| v.members.len() == 4 && is_healthy(v, 3)).await;
@@ -272,7 +272,7 @@ async fn view_follows_membership_changes() {
 async fn member_ids_derived_from_a_wrong_token_are_corrected_by_polling() {
     let etcd = EtcdCluster::start(3).await;
     let sink = Arc::new(MemorySink::default());
-    let live = new_live(Arc::new(DirectEndpoints), sink.clone());
+    let live = new_monitor(Arc::new(DirectEndpoints), sink.clone());
     // As in an adopted cluster, the token is unknown, so the member IDs cannot be derived.
     let mut wrong = record(&etcd);
     wrong.token = "another".into();
@@ -292,7 +292,7 @@ async fn member_ids_derived_from_a_wrong_token_are_corrected_by_polling() {
 
 #[tokio::test]
 async fn subscription_gets_the_full_state_first_and_again_after_lagging() {
-    let fixture = LiveFixture::new(1).await;
+    let fixture = MonitorFixture::new(1).await;
     let shutdown = CancellationToken::new();
     let mut subscription = fixture.live.subscribe(shutdown.clone());
     assert!(matches!(subscription.next().await, Some(LiveMessage::Hello { version }) if version == "1.2.3"));
@@ -307,7 +307,7 @@ async fn subscription_gets_the_full_state_first_and_again_after_lagging() {
     let operation = OperationId::from_random([1; 10]);
     let unit = UnitState { active: "active".into(), enabled: true, taken_at: Timestamp(1) };
     fixture.live.set_operation(&fixture.id, Some(operation.clone()));
-    fixture.live.set_units(&fixture.id, [(host(0), unit.clone())]);
+    fixture.live.set_unit_states(&fixture.id, [(host(0), unit.clone())]);
     loop {
         let view = next_view(&mut subscription).await;
         if view.operation.as_ref() == Some(&operation) && view.members[0].unit.as_ref() == Some(&unit) {
@@ -325,7 +325,7 @@ async fn subscription_gets_the_full_state_first_and_again_after_lagging() {
 
 #[tokio::test]
 async fn restarting_the_poller_keeps_the_last_view_and_sequence_number() {
-    let fixture = LiveFixture::new(1).await;
+    let fixture = MonitorFixture::new(1).await;
     let before = fixture.current_view();
     fixture.live.add(record(&fixture.etcd));
     assert!(fixture.current_view().seq > before.seq);
@@ -352,7 +352,7 @@ impl EndpointResolver for SlowEndpoints {
 async fn slow_connection_is_awaited_and_not_restarted() {
     let etcd = EtcdCluster::start(1).await;
     let endpoints = Arc::new(SlowEndpoints { gate: tokio::sync::Semaphore::new(0), calls: AtomicU32::new(0) });
-    let fixture = LiveFixture::with_endpoints(etcd, endpoints.clone());
+    let fixture = MonitorFixture::with_endpoints(etcd, endpoints.clone());
     let is_connecting = |view: &ClusterView| matches!(&view.members[0].reachability, Reachability::Unreachable { reason, .. } if reason == "still connecting");
     fixture.wait_for_view("the member is shown as connecting", is_connecting).await;
     assert_eq!(endpoints.calls.load(Ordering::SeqCst), 1);
@@ -380,7 +380,7 @@ async fn expired_certificate_is_detected_while_the_open_connection_still_works()
     record.members[0].client_url.clone_from(&url);
     record.members[0].peer_url = etcd.process_mut().peer_url().to_owned();
     let (id, sink) = (record.id.clone(), Arc::new(MemorySink::default()));
-    let live = new_live(Arc::new(AuthenticatedEndpoints(etcd.credentials())), sink.clone());
+    let live = new_monitor(Arc::new(AuthenticatedEndpoints(etcd.credentials())), sink.clone());
     live.add(record);
     let _subscription = live.subscribe(CancellationToken::new());
     let health = || live.view(&id).unwrap().health();
@@ -396,7 +396,7 @@ async fn expired_certificate_is_detected_while_the_open_connection_still_works()
 
 #[tokio::test]
 async fn synchronize_updates_the_view_with_a_new_learner_immediately() {
-    let mut fixture = LiveFixture::new(1).await;
+    let mut fixture = MonitorFixture::new(1).await;
     let learner = fixture.etcd.add_learner(0).await;
     fixture.live.synchronize(&fixture.id).await;
     let id = fixture.etcd.id(learner).await;
@@ -408,7 +408,7 @@ async fn learner_is_visible_when_etcd_authentication_is_enabled() {
     let mut etcd = EtcdCluster::start_version("3.5.30", 1).await;
     let learner = etcd.add_learner(0).await;
     let login = Arc::new(AuthenticatedEndpoints(etcd.enable_auth(0).await));
-    let fixture = LiveFixture::with_endpoints(etcd, login);
+    let fixture = MonitorFixture::with_endpoints(etcd, login);
     let name = fixture.name(learner);
     let is_learner =
         |view: &ClusterView| find_member(view, name).role == MemberRole::Learner && is_reachable(view, name);

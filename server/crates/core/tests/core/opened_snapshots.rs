@@ -74,21 +74,21 @@ async fn drill_checks_that_the_restored_content_matches() {
     for n in 0..50 {
         fixture.put(&format!("/a/{n}"), "x").await;
     }
-    let live = content(&fixture.etcd.client(0), None).await.unwrap();
+    let live_state = content(&fixture.etcd.client(0), None).await.unwrap();
     let snapshot = fixture.snapshot("one.db").await;
     fixture.put("/a/0", "changed later").await;
     let first = fixture.run_drill(&snapshot.id).await;
-    assert_eq!((first.problem.as_str(), first.content.as_ref()), ("", Some(&live.content)));
+    assert_eq!((first.problem.as_str(), first.content.as_ref()), ("", Some(&live_state.content)));
     assert!(first.recovered_millis.is_some_and(|millis| millis > JsonU64(0)));
     let stored = fixture.row(&snapshot.id).await;
     assert_eq!(
         (stored.content, stored.revision),
-        (Some(live.content.clone()), Some(live.revision)),
+        (Some(live_state.content.clone()), Some(live_state.revision)),
         "the drill stores the content summary"
     );
     assert_eq!(fixture.run_drill(&snapshot.id).await.problem, "");
 
-    let other = ContentSummary { digest: "ab".repeat(32), ..live.content };
+    let other = ContentSummary { digest: "ab".repeat(32), ..live_state.content };
     fixture.commit(async |tx| tx.set_snapshot_content(&snapshot.id, None, Some(&other), "").await).await;
     assert!(fixture.run_drill(&snapshot.id).await.problem.contains("checksum"));
     let missing = fixture.snapshot("gone.db").await;

@@ -28,13 +28,13 @@ use std::path::{Path, PathBuf};
 /// A revision and all keys at that revision.
 type KeyspaceAtRevision = (u64, Vec<Pair>);
 
-async fn state_at(client: &MemberClient, revision: u64) -> KeyspaceAtRevision {
+async fn keyspace_at(client: &MemberClient, revision: u64) -> KeyspaceAtRevision {
     let range = Range { end: RangeEnd::Last, revision: revision.cast_signed(), ..Range::default() };
     let reply = client.range(&range, SETTLE_TIMEOUT).await.unwrap();
     (if revision == 0 { reply.revision.unsigned_abs() } else { revision }, reply.pairs)
 }
 
-async fn apply(client: &MemberClient, operations: Vec<TxnOp>) {
+async fn apply_txn(client: &MemberClient, operations: Vec<TxnOp>) {
     let txn = Txn::new().and_then(operations);
     client.call(SETTLE_TIMEOUT, async move |etcd| Ok(etcd.kv_client().txn(txn).await.map(drop)?)).await.unwrap();
 }
@@ -52,7 +52,7 @@ async fn restore(etcd: &mut EtcdCluster, version: &str, snapshot: &Path, flags: 
     let token = etcd.token().to_owned();
     etcd.member_mut(0).set_version(version);
     etcd.member_mut(0).restore(snapshot, &token, flags);
-    etcd.leader_among(&[0]).await;
+    etcd.wait_for_leader_among(&[0]).await;
 }
 
 fn change_range(from: u64, to: u64) -> ChangeRange {
@@ -65,8 +65,8 @@ fn segment_files(directory: &Path) -> Vec<PathBuf> {
 
 impl Fixture {
     async fn pitr_put(&self, key: &str, value: &str) -> KeyspaceAtRevision {
-        apply(&self.etcd.client(0), vec![TxnOp::put(key, value, None)]).await;
-        state_at(&self.etcd.client(0), 0).await
+        apply_txn(&self.etcd.client(0), vec![TxnOp::put(key, value, None)]).await;
+        keyspace_at(&self.etcd.client(0), 0).await
     }
 
     /// Puts a key and waits until its revision is stored, so that each call writes one segment.
@@ -79,7 +79,7 @@ impl Fixture {
     async fn pitr_enable(&self, vault: Option<VaultId>) {
         let settings = ContinuousBackupSettings { enabled: true, vault, retention_hours: None };
         self.console.backups.set_continuous_backup(&self.permit().await, settings).await.unwrap();
-        self.pitr_wait_for_revision(state_at(&self.etcd.client(0), 0).await.0).await;
+        self.pitr_wait_for_revision(keyspace_at(&self.etcd.client(0), 0).await.0).await;
     }
 
     async fn pitr_status(&self) -> ContinuousBackup {
@@ -120,7 +120,7 @@ impl Fixture {
         let built = self.pitr_build(expected.0).await.unwrap();
         assert_eq!((built.revision, built.etcd_checksum_valid), (Some(JsonU64(expected.0)), Some(true)));
         restore(target, version, &self.vault_dir().join(&built.name), &[]).await;
-        assert!(state_at(&target.client(0), expected.0).await == *expected, "revision {} differs", expected.0);
+        assert!(keyspace_at(&target.client(0), expected.0).await == *expected, "revision {} differs", expected.0);
     }
 
     /// Starts a new console after `console.stop()`.
@@ -144,7 +144,7 @@ impl Fixture {
 }
 
 /// Starts a console that records a one-member cluster, whose base snapshot is at revision 2.
-async fn recording() -> Fixture {
+async fn continuous_backup_fixture() -> Fixture {
     let fixture = Fixture::with_data(1, 0).await;
     fixture.pitr_put("/app/a", "1").await;
     fixture.pitr_enable(None).await;
@@ -153,14 +153,14 @@ async fn recording() -> Fixture {
 
 #[tokio::test]
 async fn accidental_change_is_found_and_the_state_before_it_is_restored() {
-    let mut fixture = recording().await;
+    let mut fixture = continuous_backup_fixture().await;
     let client = fixture.etcd.client(0);
     let lease = client.grant_lease(600, SETTLE_TIMEOUT).await.unwrap();
-    apply(&client, vec![leased_put("/app/lock", lease), TxnOp::put("/other/x", "1", None)]).await;
+    apply_txn(&client, vec![leased_put("/app/lock", lease), TxnOp::put("/other/x", "1", None)]).await;
     let before = fixture.pitr_put_and_wait("/app/a", "2").await;
     let time = fixture.console.now().plus_millis(1000);
     fixture.clock.advance(MINUTE);
-    apply(&client, vec![delete_prefix("/app/")]).await;
+    apply_txn(&client, vec![delete_prefix("/app/")]).await;
     fixture.pitr_put_and_wait("/app/a", "3").await;
     assert_eq!(fixture.pitr_windows().await, [(2, 6)]);
 
@@ -184,7 +184,7 @@ async fn accidental_change_is_found_and_the_state_before_it_is_restored() {
     let file = fixture.vault_dir().join(&built.name);
     restore(&mut fixture.etcd, VERSION, &file, &[]).await;
     let restored = fixture.etcd.client(0);
-    assert_eq!(state_at(&restored, 0).await, before);
+    assert_eq!(keyspace_at(&restored, 0).await, before);
     assert_eq!(restored.lease(lease, false, SETTLE_TIMEOUT).await.unwrap().granted, 600);
 }
 
@@ -221,12 +221,12 @@ async fn assert_random_revisions_match_the_source(version: &str) {
         match round % 4 {
             1 => fixture.console.stop().await,
             2 => {
-                let leader = fixture.etcd.leader_among(&[0, 1, 2]).await;
+                let leader = fixture.etcd.wait_for_leader_among(&[0, 1, 2]).await;
                 fixture.etcd.member_mut(leader).kill();
-                fixture.etcd.leader_among(&[(leader + 1) % 3, (leader + 2) % 3]).await;
+                fixture.etcd.wait_for_leader_among(&[(leader + 1) % 3, (leader + 2) % 3]).await;
                 fixture.etcd.member_mut(leader).run();
                 fixture.wait_until_healthy(3).await;
-                fixture.etcd.leader_among(&[0, 1, 2]).await;
+                fixture.etcd.wait_for_leader_among(&[0, 1, 2]).await;
             }
             3 => client.compact(JsonU64(start), SETTLE_TIMEOUT).await.unwrap(),
             _ => {}
@@ -245,10 +245,10 @@ async fn assert_random_revisions_match_the_source(version: &str) {
                 13..=15 => vec![TxnOp::delete(key, None)],
                 _ => vec![TxnOp::put(key, random.random::<u64>().to_string(), None)],
             };
-            apply(&client, operations).await;
+            apply_txn(&client, operations).await;
         }
         let end = fixture.pitr_put("/round", "done").await.0;
-        samples.push(state_at(&client, random.random_range(start..=end)).await);
+        samples.push(keyspace_at(&client, random.random_range(start..=end)).await);
         if round % 4 == 1 {
             fixture.pitr_start_console().await;
         }
@@ -285,7 +285,7 @@ async fn soak_snapshots_built_at_random_revisions_match_the_source_cluster_on_3_
 
 #[tokio::test]
 async fn soak_missing_or_damaged_segment_fails_the_build_and_splits_the_restore_window() {
-    let fixture = recording().await;
+    let fixture = continuous_backup_fixture().await;
     for value in ["3", "4", "5"] {
         fixture.pitr_put_and_wait("/a", value).await;
     }
@@ -304,8 +304,8 @@ async fn soak_missing_or_damaged_segment_fails_the_build_and_splits_the_restore_
 
 #[tokio::test]
 async fn soak_verification_against_a_base_snapshot_detects_an_event_missing_from_the_log() {
-    let fixture = recording().await;
-    apply(&fixture.etcd.client(0), vec![TxnOp::put("/a", "1", None), TxnOp::put("/b", "1", None)]).await;
+    let fixture = continuous_backup_fixture().await;
+    apply_txn(&fixture.etcd.client(0), vec![TxnOp::put("/a", "1", None), TxnOp::put("/b", "1", None)]).await;
     fixture.pitr_wait_for_revision(3).await;
     let path = segment_files(&fixture.vault_dir()).remove(0);
     let mut segment = Segment::from_file(&std::fs::read(&path).unwrap()).unwrap();
@@ -320,7 +320,7 @@ async fn soak_verification_against_a_base_snapshot_detects_an_event_missing_from
 
 #[tokio::test]
 async fn soak_restore_outside_the_console_starts_a_new_timeline() {
-    let mut fixture = recording().await;
+    let mut fixture = continuous_backup_fixture().await;
     let file = fixture.vault_dir().join(fixture.take_snapshot().await.name);
     let old = fixture.pitr_put_and_wait("/a", "old history").await;
     fixture.console.stop().await;
@@ -347,7 +347,7 @@ async fn soak_restore_outside_the_console_starts_a_new_timeline() {
 
 #[tokio::test]
 async fn soak_compaction_of_unrecorded_revisions_is_reported_as_a_gap() {
-    let mut fixture = recording().await;
+    let mut fixture = continuous_backup_fixture().await;
     fixture.pitr_put_and_wait("/a", "3").await;
     fixture.console.stop().await;
     for value in ["4", "5", "6"] {
@@ -364,7 +364,7 @@ async fn soak_compaction_of_unrecorded_revisions_is_reported_as_a_gap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_long_backlog_is_filled_from_a_snapshot() {
-    let mut fixture = recording().await;
+    let mut fixture = continuous_backup_fixture().await;
     fixture.pitr_put_and_wait("/a", "3").await;
     fixture.console.stop().await;
     let client = fixture.etcd.client(0);
@@ -375,14 +375,14 @@ async fn soak_long_backlog_is_filled_from_a_snapshot() {
     until(SETTLE_TIMEOUT, "the gap is filled", async || fixture.pitr_windows().await == [(2, 10_004)]).await;
     assert_eq!(fixture.store.base_snapshots(&fixture.id).await.unwrap().len(), 2);
     fixture
-        .pitr_assert_restore_matches(&mut EtcdCluster::start(1).await, VERSION, &state_at(&client, 5000).await)
+        .pitr_assert_restore_matches(&mut EtcdCluster::start(1).await, VERSION, &keyspace_at(&client, 5000).await)
         .await;
     fixture.console.stop().await;
 }
 
 #[tokio::test]
 async fn soak_retention_deletes_only_segments_outside_the_restore_window() {
-    let fixture = recording().await;
+    let fixture = continuous_backup_fixture().await;
     for value in ["3", "4"] {
         fixture.pitr_put_and_wait("/a", value).await;
         fixture.clock.advance(DAY);
@@ -399,14 +399,14 @@ async fn soak_retention_deletes_only_segments_outside_the_restore_window() {
 
 #[tokio::test]
 async fn soak_full_storage_interrupts_recording_without_loss() {
-    let fixture = recording().await;
-    fixture.set_budget(1 << 20).await;
+    let fixture = continuous_backup_fixture().await;
+    fixture.set_vault_size_limit(1 << 20).await;
     let state = fixture.pitr_put("/large", &"x".repeat(1 << 20)).await;
     let problem = until_some(SETTLE_TIMEOUT, "the recorder reports the budget", async || {
         Some(fixture.pitr_status().await.problem).filter(|problem| !problem.is_empty())
     });
     assert!(problem.await.contains("size limit"));
-    fixture.set_budget(1 << 30).await;
+    fixture.set_vault_size_limit(1 << 30).await;
     fixture.pitr_wait_for_revision(state.0).await;
     assert_eq!(fixture.pitr_windows().await, [(2, 3)]);
     fixture.console.stop().await;
@@ -415,14 +415,14 @@ async fn soak_full_storage_interrupts_recording_without_loss() {
 /// Records a continuous backup, then starts a console with an empty database and the same backup storage. Asserts that
 /// the new console finds the stored log and continues its timeline without a gap.
 async fn assert_log_survives_console_database_loss(vault: NewVault, secrets: NewVaultSecrets) {
-    let lost = Fixture::with_data(1, 0).await;
-    lost.pitr_put("/a", "2").await;
-    lost.pitr_enable(Some(lost.create_vault(vault.clone(), secrets.clone()).await.unwrap().id)).await;
-    let expected = lost.pitr_put_and_wait("/a", "3").await;
-    lost.console.stop().await;
-    lost.pitr_put("/a", "4").await;
+    let lost_console = Fixture::with_data(1, 0).await;
+    lost_console.pitr_put("/a", "2").await;
+    lost_console.pitr_enable(Some(lost_console.create_vault(vault.clone(), secrets.clone()).await.unwrap().id)).await;
+    let expected = lost_console.pitr_put_and_wait("/a", "3").await;
+    lost_console.console.stop().await;
+    lost_console.pitr_put("/a", "4").await;
 
-    let fixture = Fixture::with_config(lost.etcd, |_| {}).await;
+    let fixture = Fixture::with_config(lost_console.etcd, |_| {}).await;
     fixture.pitr_enable(Some(fixture.create_vault(vault, secrets).await.unwrap().id)).await;
     assert_eq!(fixture.pitr_windows().await, [(2, 4)]);
     fixture.pitr_assert_restore_matches(&mut EtcdCluster::start(1).await, VERSION, &expected).await;

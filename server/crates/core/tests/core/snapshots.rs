@@ -15,7 +15,7 @@ use std::os::unix::fs::PermissionsExt;
 #[tokio::test]
 async fn snapshot_has_a_valid_checksum_owner_only_permissions_and_a_manifest() {
     let fixture = Fixture::with_data(3, 2).await;
-    let leader = fixture.etcd.member(fixture.etcd.leader_among(&[0, 1, 2]).await).name().to_owned();
+    let leader = fixture.etcd.member(fixture.etcd.wait_for_leader_among(&[0, 1, 2]).await).name().to_owned();
     let row = fixture.take_snapshot().await;
     assert!(row.name.ends_with("-orders-etcd-backup.db"), "{}", row.name);
     assert_ne!(row.member, leader, "snapshots are taken from a follower");
@@ -70,7 +70,7 @@ async fn soak_cancelled_snapshot_is_reported_and_leaves_no_files() {
 #[tokio::test]
 async fn snapshot_over_the_budget_is_rejected_before_writing() {
     let fixture = Fixture::with_data(1, 2).await;
-    fixture.set_budget(4096).await;
+    fixture.set_vault_size_limit(4096).await;
     let rejected = fixture.start_snapshot().await.unwrap_err();
     assert!(rejected.title.contains("size limit of 1 MiB"), "{rejected:?}");
     assert_eq!((fixture.files(), fixture.store.snapshots_in_progress().await.unwrap()), (Vec::new(), Vec::new()));

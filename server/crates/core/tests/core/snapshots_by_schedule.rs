@@ -101,7 +101,7 @@ async fn no_snapshot_starts_during_a_restore() {
 #[tokio::test]
 async fn failed_scheduled_run_is_recorded_as_a_failed_snapshot() {
     let fixture = Fixture::with_data(1, 2).await;
-    fixture.set_budget(1 << 20).await;
+    fixture.set_vault_size_limit(1 << 20).await;
     let schedule = schedule_hourly(&fixture, 9).await;
     fixture.clock.advance(2 * HOUR);
     let failed = until_some(SETTLE_TIMEOUT, "the failed run is recorded", async || {
@@ -164,7 +164,7 @@ async fn full_vault_evicts_expired_snapshots_to_fit_a_new_snapshot() {
     wait_for_verified(1).await;
     fixture.clock.advance(HOUR + 60_000);
     let both = wait_for_verified(2).await;
-    fixture.set_budget(both[0].bytes.0 * 5 / 2).await;
+    fixture.set_vault_size_limit(both[0].bytes.0 * 5 / 2).await;
     fixture.clock.advance(HOUR + 60_000);
     let remaining = fixture
         .wait_for_snapshot_rows("the next snapshot is good", |rows| {

@@ -1,7 +1,7 @@
 //! Restore drills and content verification of snapshots that are encrypted, corrupt or need a login, and interrupted
 //! runs.
 
-use crate::support::snapshots::{IDENTITY, download_database, with_nightly_drills};
+use crate::support::snapshots::{IDENTITY, download_database, nightly_drill_schedule};
 use crate::support::{DAY, Fixture, cluster_record};
 use quorate_core::act;
 use quorate_core::backups::storage::NewVaultSecrets;
@@ -19,14 +19,14 @@ use std::fs;
 
 /// Creates a schedule with a yearly snapshot and a nightly drill.
 async fn schedule_nightly_drills(fixture: &Fixture) -> Schedule {
-    let yearly = NewSchedule { cron: "0 0 1 1 *".into(), ..with_nightly_drills(fixture.vault().await.id) };
+    let yearly = NewSchedule { cron: "0 0 1 1 *".into(), ..nightly_drill_schedule(fixture.vault().await.id) };
     fixture.create_schedule(yearly).await.unwrap()
 }
 
 /// Inserts the row of a running drill without starting the drill.
-async fn insert_running_drill(fixture: &Fixture, n: u8, snapshot: &Snapshot) -> Drill {
+async fn insert_running_drill(fixture: &Fixture, id_seed: u8, snapshot: &Snapshot) -> Drill {
     let drill = Drill {
-        id: DrillId::from_random([n; 10]),
+        id: DrillId::from_random([id_seed; 10]),
         snapshot: snapshot.id.clone(),
         snapshot_name: snapshot.name.clone(),
         cluster: snapshot.cluster.clone(),
@@ -49,9 +49,9 @@ async fn drill_of_an_encrypted_snapshot_requires_the_age_identity() {
     let row = fixture.take_snapshot().await;
     assert_eq!((row.encrypted, row.locked, row.problem.as_str()), (true, true, ""));
     let drill = fixture.start_drill(&row.id, &NewDrill::default()).await.map(drop);
-    let read = fixture.global_permit().await;
-    let open = fixture.console.keys.open_snapshot(&read, &row.id).await.map(drop).map_err(Problem::from);
-    for rejected in [drill, open] {
+    let read_permit = fixture.global_permit().await;
+    let open_result = fixture.console.keys.open_snapshot(&read_permit, &row.id).await.map(drop).map_err(Problem::from);
+    for rejected in [drill, open_result] {
         let rejected = rejected.unwrap_err();
         assert!(rejected.kind == ProblemKind::Conflict && rejected.detail.contains("age identity"), "{rejected:?}");
     }
@@ -120,8 +120,8 @@ async fn snapshot_rejected_by_etcd_does_not_count_as_last_good() {
 }
 
 /// Inserts a good, unverified upload from an etcd with authentication enabled.
-async fn insert_upload_with_auth(fixture: &Fixture, secured: &SecuredEtcd, template: &Snapshot) -> Snapshot {
-    let bytes = download_database(&secured.client(&secured.root_credentials())).await;
+async fn insert_upload_with_auth(fixture: &Fixture, auth_etcd: &SecuredEtcd, template: &Snapshot) -> Snapshot {
+    let bytes = download_database(&auth_etcd.client(&auth_etcd.root_credentials())).await;
     let uploaded = Snapshot {
         id: SnapshotId::from_random([6; 10]),
         cluster: None,
@@ -139,10 +139,10 @@ async fn insert_upload_with_auth(fixture: &Fixture, secured: &SecuredEtcd, templ
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_with_auth_is_verified_only_once_credentials_exist() {
-    let (fixture, secured) = (Fixture::with_data(1, 0).await, SecuredEtcd::start().await);
-    secured.enable_auth().await;
+    let (fixture, auth_etcd) = (Fixture::with_data(1, 0).await, SecuredEtcd::start().await);
+    auth_etcd.enable_auth().await;
     let original = fixture.wait_for_content_verification(&fixture.take_snapshot().await.id).await;
-    let id = insert_upload_with_auth(&fixture, &secured, &original).await.id;
+    let id = insert_upload_with_auth(&fixture, &auth_etcd, &original).await.id;
     let fixture = fixture.restart().await;
     until(SETTLE_TIMEOUT, "verification was attempted", async || {
         fixture.row(&id).await.problem.contains("authentication is enabled")
@@ -158,7 +158,7 @@ async fn snapshot_with_auth_is_verified_only_once_credentials_exist() {
     assert_eq!(fixture.row(&id).await.problem, "as it was", "verification is not repeated");
 
     let permit = fixture.global_permit::<act::RunDangerous>().await;
-    let access = fixture.console.clusters.store_credentials(&permit, &secured.root_credentials()).await.unwrap();
+    let access = fixture.console.clusters.store_credentials(&permit, &auth_etcd.root_credentials()).await.unwrap();
     let cluster = ClusterId::from_random([8; 10]);
     let record = ClusterRecord {
         id: cluster.clone(),
@@ -168,7 +168,7 @@ async fn snapshot_with_auth_is_verified_only_once_credentials_exist() {
     };
     let mut tx = fixture.store.begin().await.unwrap();
     tx.insert_cluster(&record).await.unwrap();
-    tx.assign_snapshot(&id, &cluster).await.unwrap();
+    tx.assign_snapshot_to_cluster(&id, &cluster).await.unwrap();
     tx.commit().await.unwrap();
     let fixture = fixture.restart().await;
     assert_eq!(fixture.wait_for_content_verification(&id).await.problem, "");

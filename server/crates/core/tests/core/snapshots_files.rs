@@ -122,14 +122,14 @@ async fn etcd_version_is_read_from_an_uploaded_database() {
         file.windows(VERSION_RECORD.len()).any(|window| window == VERSION_RECORD).then_some(file)
     })
     .await;
-    let etcd_version = |row: Snapshot| row.version_label();
-    assert_eq!(etcd_version(upload_bytes(&fixture, &contents, None, "own").await.unwrap()).as_deref(), Some("3.5"));
+    let version_label_of = |row: Snapshot| row.version_label();
+    assert_eq!(version_label_of(upload_bytes(&fixture, &contents, None, "own").await.unwrap()).as_deref(), Some("3.5"));
     // Rewrite the version as etcd 3.6 stores it, and drop etcd's checksum, which would no longer match.
     let mut newer = contents[..contents.len() - 32].to_vec();
     while let Some(offset) = newer.windows(VERSION_RECORD.len()).position(|window| window == VERSION_RECORD) {
         newer[offset + VERSION_RECORD.len() - 5..][..5].copy_from_slice(b"3.6.0");
     }
-    assert_eq!(etcd_version(upload_bytes(&fixture, &newer, None, "newer").await.unwrap()).as_deref(), Some("3.6"));
+    assert_eq!(version_label_of(upload_bytes(&fixture, &newer, None, "newer").await.unwrap()).as_deref(), Some("3.6"));
     fixture.console.stop().await;
 }
 
@@ -149,9 +149,12 @@ async fn truncated_or_invalid_upload_leaves_no_files() {
         assert_eq!(rejected.kind, ProblemKind::Invalid, "{rejected:?}");
         assert_eq!((fixture.rows().await.len(), stored_files(&fixture)), (1, files.clone()), "{rejected:?}");
     }
-    fixture.set_budget(original.bytes.0 + (1 << 20)).await;
-    let full = upload_bytes(&fixture, &contents, None, "orders").await.unwrap_err();
-    assert_eq!((full.kind, fixture.rows().await.len(), stored_files(&fixture)), (ProblemKind::Conflict, 1, files));
+    fixture.set_vault_size_limit(original.bytes.0 + (1 << 20)).await;
+    let over_budget = upload_bytes(&fixture, &contents, None, "orders").await.unwrap_err();
+    assert_eq!(
+        (over_budget.kind, fixture.rows().await.len(), stored_files(&fixture)),
+        (ProblemKind::Conflict, 1, files)
+    );
     fixture.console.stop().await;
 }
 
@@ -197,8 +200,11 @@ async fn a_compressed_snapshot_is_stored_uncompressed_within_the_budget() {
     let truncated = upload_bytes(&fixture, &gzip[..gzip.len() - 4], None, "orders").await.unwrap_err();
     assert_eq!(truncated.fields[0].field, "file", "{truncated:?}");
     // The upload never ends, so only the size in the database's header can cause the refusal.
-    fixture.set_budget(2 * original.bytes.0 + original.bytes.0 / 2).await;
-    let full = start_stalled_upload(&fixture, &gzip[..gzip.len() / 4]).await.unwrap().unwrap_err();
-    assert_eq!((full.kind, fixture.rows().await.len(), stored_files(&fixture)), (ProblemKind::Conflict, 2, files));
+    fixture.set_vault_size_limit(2 * original.bytes.0 + original.bytes.0 / 2).await;
+    let over_budget = start_stalled_upload(&fixture, &gzip[..gzip.len() / 4]).await.unwrap().unwrap_err();
+    assert_eq!(
+        (over_budget.kind, fixture.rows().await.len(), stored_files(&fixture)),
+        (ProblemKind::Conflict, 2, files)
+    );
     fixture.console.stop().await;
 }

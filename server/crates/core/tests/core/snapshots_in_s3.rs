@@ -115,7 +115,7 @@ async fn truncated_or_corrupt_upload_leaves_nothing_in_the_bucket() {
         let rejected = upload_bytes(&fixture, &vault, bytes, declared_size).await.expect_err(case);
         assert_eq!(rejected.kind, ProblemKind::Invalid, "{case}: {rejected:?}");
         assert_eq!(
-            (fixture.rows().await.len(), files(&objects_dir(&server)), server.pending_parts()),
+            (fixture.rows().await.len(), files(&objects_dir(&server)), server.pending_part_count()),
             (1, files_before.clone(), 0),
             "{case}"
         );
@@ -221,15 +221,15 @@ async fn emptied_bucket_is_a_vault_problem_and_does_not_fail_snapshots() {
     std::fs::rename(objects_dir(&server), &moved_dir).unwrap();
     let rejected = fixture.try_download(&row.id).await;
     assert!(rejected.unwrap_err().title.contains("Check the bucket and prefix"));
-    let deleted = fixture.delete_snapshot(&row.id, false).await;
-    assert!(deleted.is_err() && fixture.row(&row.id).await.is_good());
-    let tested = fixture.console.backups.test_vault(&fixture.permit().await, &vault.id).await.unwrap();
-    assert!(tested.problem.contains("Backup storage far not found"), "{}", tested.problem);
+    let delete_result = fixture.delete_snapshot(&row.id, false).await;
+    assert!(delete_result.is_err() && fixture.row(&row.id).await.is_good());
+    let tested_vault = fixture.console.backups.test_vault(&fixture.permit().await, &vault.id).await.unwrap();
+    assert!(tested_vault.problem.contains("Backup storage far not found"), "{}", tested_vault.problem);
     std::fs::remove_dir_all(objects_dir(&server)).unwrap();
     std::fs::rename(&moved_dir, objects_dir(&server)).unwrap();
     fixture.try_download(&row.id).await.unwrap();
-    let tested = fixture.console.backups.test_vault(&fixture.permit().await, &vault.id).await.unwrap();
-    assert_eq!(tested.problem, "");
+    let tested_vault = fixture.console.backups.test_vault(&fixture.permit().await, &vault.id).await.unwrap();
+    assert_eq!(tested_vault.problem, "");
     // Overlapping bucket prefixes are rejected, like overlapping directories.
     for prefix in ["one", "", "/one/within/"] {
         let rejected =

@@ -12,7 +12,7 @@ use quorate_testkit::until::{until, until_some};
 use std::os::unix::fs::OpenOptionsExt;
 
 /// Clears the fields that content verification fills in later.
-fn without_verification(row: Snapshot) -> Snapshot {
+fn without_verification_fields(row: Snapshot) -> Snapshot {
     Snapshot { content: None, problem: String::new(), ..row }
 }
 
@@ -22,7 +22,7 @@ async fn complete_snapshot_is_recovered_after_a_console_crash() {
     let good = fixture.take_snapshot().await;
     fixture.reset_to_in_progress(&good).await;
     let fixture = fixture.restart().await;
-    assert_eq!(without_verification(fixture.row(&good.id).await), without_verification(good.clone()));
+    assert_eq!(without_verification_fields(fixture.row(&good.id).await), without_verification_fields(good.clone()));
     assert_eq!(fixture.files(), [good.name.clone(), format!("{}.manifest.json", good.name)]);
     assert_eq!(fixture.audited_actions(&good.name).await[0], "snapshot.take_up");
     fixture.console.stop().await;
@@ -35,7 +35,7 @@ async fn recovered_upload_keeps_its_cluster() {
     let good = fixture.upload(&fixture.contents(&original)).await;
     fixture.reset_to_in_progress(&good).await;
     let fixture = fixture.restart().await;
-    assert_eq!(without_verification(fixture.row(&good.id).await), without_verification(good));
+    assert_eq!(without_verification_fields(fixture.row(&good.id).await), without_verification_fields(good));
     fixture.console.stop().await;
 }
 
@@ -70,8 +70,8 @@ async fn hanging_disk_does_not_block_startup_and_is_not_written_to() {
     })
     .await;
     assert!(rejected.title.contains("Backup storage local is not responding"), "{rejected:?}");
-    let deleted = fixture.delete_snapshot(&good.id, false).await;
-    assert_eq!(deleted.unwrap_err().kind, ProblemKind::Unavailable);
+    let delete_result = fixture.delete_snapshot(&good.id, false).await;
+    assert_eq!(delete_result.unwrap_err().kind, ProblemKind::Unavailable);
     assert_eq!(fixture.row(&good.id).await.state, SnapshotState::Good);
     // The disk responds again. The FIFO is not a valid manifest, so the snapshot's files are removed.
     until(SETTLE_TIMEOUT, "the vault cleanup has finished", async || {

@@ -12,14 +12,14 @@ use std::path::{Path, PathBuf};
 
 /// Simulates an unmounted disk by replacing the backup storage with an empty directory. Returns the directory that the
 /// files were moved to.
-fn unmount(fixture: &Fixture) -> PathBuf {
+fn simulate_unmount(fixture: &Fixture) -> PathBuf {
     let disk = fixture.dir.path().join("disk");
     fs::rename(fixture.vault_dir(), &disk).unwrap();
     fs::DirBuilder::new().mode(0o700).create(fixture.vault_dir()).unwrap();
     disk
 }
 
-fn remount(fixture: &Fixture, disk: &Path) {
+fn simulate_remount(fixture: &Fixture, disk: &Path) {
     fs::remove_dir(fixture.vault_dir()).unwrap();
     fs::rename(disk, fixture.vault_dir()).unwrap();
 }
@@ -37,9 +37,9 @@ async fn recheck(fixture: &Fixture, row: &Snapshot) -> Snapshot {
 #[tokio::test]
 async fn unmounted_disk_does_not_mark_snapshots_as_failed() {
     let fixture = Fixture::with_data(1, 1).await;
-    let first = fixture.wait_until_verified(fixture.take_snapshot().await).await;
-    let second = fixture.wait_until_verified(fixture.take_snapshot().await).await;
-    let disk = unmount(&fixture);
+    let first = fixture.wait_for_manifest_rewrite(fixture.take_snapshot().await).await;
+    let second = fixture.wait_for_manifest_rewrite(fixture.take_snapshot().await).await;
+    let disk = simulate_unmount(&fixture);
     let rejected = fixture.try_download(&first.id).await.unwrap_err();
     assert!(rejected.title.contains("Check that the disk is mounted."), "{rejected:?}");
     assert!(fixture.vault().await.problem.contains("Check that the disk is mounted."));
@@ -51,7 +51,7 @@ async fn unmounted_disk_does_not_mark_snapshots_as_failed() {
     assert_eq!(files(&fixture.vault_dir()), Vec::<String>::new(), "nothing is written to the bare mount point");
     // The record of a snapshot whose file is lost can still be deleted with `record_only`.
     fixture.delete_snapshot(&second.id, true).await.unwrap();
-    remount(&fixture, &disk);
+    simulate_remount(&fixture, &disk);
     fixture.try_download(&first.id).await.unwrap();
     assert!(fixture.files().contains(&second.name), "the file of a forgotten snapshot is kept");
     fixture.delete_snapshot(&first.id, false).await.unwrap();
@@ -66,17 +66,17 @@ async fn vault_test_reports_an_unmounted_disk_even_without_snapshots() {
     let test_vault =
         async || fixture.console.backups.test_vault(&fixture.permit().await, &vault.id).await.unwrap().problem;
     assert_eq!(test_vault().await, "");
-    let disk = unmount(&fixture);
+    let disk = simulate_unmount(&fixture);
     let problem = test_vault().await;
     assert!(
         problem.contains("Check that the disk is mounted.") && problem.contains("save the storage settings"),
         "{problem}"
     );
-    remount(&fixture, &disk);
+    simulate_remount(&fixture, &disk);
     assert_eq!(test_vault().await, "");
     // Saving the backup storage's settings confirms that the directory is empty on purpose.
-    unmount(&fixture);
-    fixture.set_budget(1 << 30).await;
+    simulate_unmount(&fixture);
+    fixture.set_vault_size_limit(1 << 30).await;
     assert_eq!(test_vault().await, "");
     fixture.console.stop().await;
 }
@@ -98,7 +98,7 @@ async fn missing_vault_marker_is_recreated_if_a_manifest_identifies_the_vault() 
 #[tokio::test]
 async fn recheck_marks_an_intact_snapshot_good_and_reports_corruption() {
     let fixture = Fixture::with_data(1, 1).await;
-    let row = fixture.wait_until_verified(fixture.take_snapshot().await).await;
+    let row = fixture.wait_for_manifest_rewrite(fixture.take_snapshot().await).await;
     let path = fixture.vault_dir().join(&row.name);
     let contents = fs::read(&path).unwrap();
     fs::write(&path, &contents[..contents.len() - 1]).unwrap();
@@ -123,13 +123,13 @@ async fn recheck_marks_an_intact_snapshot_good_and_reports_corruption() {
     assert!(rechecked.is_err_and(|problem| problem.title.contains("has not failed")));
     // For a snapshot that was never recorded as good, the expected size and checksum come from its manifest.
     fixture.reset_to_in_progress(&good).await;
-    fixture.commit(async |tx| tx.fail_snapshot(&row.id, "its vault did not answer").await).await;
+    fixture.commit(async |tx| tx.mark_snapshot_failed(&row.id, "its vault did not answer").await).await;
     let good = recheck(&fixture, &row).await;
     assert_eq!((good.is_good(), &good.sha256, good.bytes), (true, &row.sha256, row.bytes), "{}", good.problem);
     // For an upload, the manifest also provides the cluster.
     let uploaded = fixture.upload(&contents).await;
     fixture.reset_to_in_progress(&uploaded).await;
-    fixture.commit(async |tx| tx.fail_snapshot(&uploaded.id, "its vault did not answer").await).await;
+    fixture.commit(async |tx| tx.mark_snapshot_failed(&uploaded.id, "its vault did not answer").await).await;
     let rechecked = recheck(&fixture, &uploaded).await;
     assert!(
         rechecked.is_good() && rechecked.cluster.is_some() && rechecked.cluster == uploaded.cluster,

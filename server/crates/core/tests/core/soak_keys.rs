@@ -17,9 +17,9 @@ const WRITERS: usize = 16;
 
 /// Writes `KEY_COUNT` keys of 40 bytes, with values of 100 bytes.
 async fn write_test_keys(fixture: &Fixture) {
-    let writer = async |first: usize| {
+    let writer = async |writer_index: usize| {
         let client = fixture.etcd.client(0);
-        for start in (first * KEYS_PER_TXN..KEY_COUNT).step_by(KEYS_PER_TXN * WRITERS) {
+        for start in (writer_index * KEYS_PER_TXN..KEY_COUNT).step_by(KEYS_PER_TXN * WRITERS) {
             let put = |n: usize| Write::Put {
                 key: format!("/million/{:04}/{n:026}", n / 1000).into_bytes(),
                 value: format!("{n:0100}").into_bytes(),
@@ -36,18 +36,19 @@ async fn write_test_keys(fixture: &Fixture) {
 async fn million_keys_round_trip_through_the_largest_format() {
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     write_test_keys(&fixture).await;
-    let read = fixture.key_permit::<act::ReadValues>("").await;
-    let write = fixture.permit::<act::WriteKeys>().await;
+    let read_permit = fixture.key_permit::<act::ReadValues>("").await;
+    let write_permit = fixture.permit::<act::WriteKeys>().await;
     // This format produces a single line of 260 MiB.
     let query = export_query("", FileFormat::Etcdctl);
-    let export = fixture.console.keys.export_keys(&read, &query).await.unwrap();
+    let export = fixture.console.keys.export_keys(&read_permit, &query).await.unwrap();
     assert_eq!(export.keys, JsonU64(KEY_COUNT as u64));
-    let file = fixture.console.keys.store_key_file(&write, "all", Default::default(), export.parts).await.unwrap();
+    let file =
+        fixture.console.keys.store_key_file(&write_permit, "all", Default::default(), export.parts).await.unwrap();
     assert_eq!(file.keys, JsonU64(KEY_COUNT as u64));
     let mut query = PreviewQuery { mode: ImportMode::Overwrite, ..PreviewQuery::default() };
     let (mut examined, mut same, mut pages) = (0, 0, 0);
     loop {
-        let preview = fixture.console.keys.preview_import(&write, &file.id, &query).await.unwrap();
+        let preview = fixture.console.keys.preview_import(&write_permit, &file.id, &query).await.unwrap();
         (examined, same, pages) = (examined + preview.scanned.0, same + preview.same.0, pages + 1);
         query.from = preview.next;
         if query.from.is_none() {

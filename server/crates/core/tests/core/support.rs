@@ -82,7 +82,7 @@ impl Fixture {
 
     async fn build(
         etcd: EtcdCluster,
-        other_clock: Option<Arc<dyn Clock>>,
+        clock_override: Option<Arc<dyn Clock>>,
         configure: impl FnOnce(&mut Config),
     ) -> Self {
         let (dir, clock) = (data_dir(), TestClock::default());
@@ -93,7 +93,7 @@ impl Fixture {
         link_etcd_binaries(dir.path(), VERSION);
         let mut config = config(&dir);
         configure(&mut config);
-        let console_clock = other_clock.unwrap_or_else(|| Arc::new(clock.clone()));
+        let console_clock = clock_override.unwrap_or_else(|| Arc::new(clock.clone()));
         let console = Console::new(store.clone(), console_clock.clone(), config);
         console.start().await.unwrap();
         Self { etcd, id: cluster_id(), console, store, clock, console_clock, scope: Scope::Cluster(cluster_id()), dir }

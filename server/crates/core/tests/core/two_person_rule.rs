@@ -10,16 +10,16 @@ use quorate_domain::{ApprovalId, ProblemKind, Role};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::until::until;
 
-fn rule_off() -> TwoPersonRule {
+fn disable_rule_request() -> TwoPersonRule {
     TwoPersonRule { on: false, reason: "maintenance day".into() }
 }
 
 async fn is_rule_enabled(fixture: &Fixture) -> bool {
-    fixture.store.notes_of(&fixture.id).await.unwrap().two_person_rule
+    fixture.store.cluster_notes(&fixture.id).await.unwrap().two_person_rule
 }
 
 /// Returns the rule changes in the cluster's timeline, newest first.
-async fn rule_events(fixture: &Fixture) -> Vec<String> {
+async fn rule_change_messages(fixture: &Fixture) -> Vec<String> {
     let events = fixture.store.cluster_events(&fixture.id, None, 50).await.unwrap();
     events.into_iter().filter(|event| event.kind == ClusterEventKind::RuleChanged).map(|event| event.text).collect()
 }
@@ -29,7 +29,7 @@ async fn enabling_the_rule_takes_one_admin_and_disabling_takes_two() {
     let (fixture, anna, bea) = with_two_person_rule().await;
     assert!(is_rule_enabled(&fixture).await);
     let open_request = fixture.request_approval(&bea).await;
-    let request: ApprovalId = fixture.set_rule(&anna, rule_off()).await.unwrap().unwrap();
+    let request: ApprovalId = fixture.set_rule(&anna, disable_rule_request()).await.unwrap().unwrap();
     assert!(is_rule_enabled(&fixture).await, "the rule stays enabled until approved");
     let self_approval = fixture.approve(&anna, &request).await.unwrap_err();
     assert_eq!(self_approval.kind, ProblemKind::Forbidden);
@@ -46,7 +46,7 @@ async fn enabling_the_rule_takes_one_admin_and_disabling_takes_two() {
         "disabling the rule voids open requests"
     );
     assert_eq!(fixture.stored_request(&request).await.state, ApprovalState::Approved);
-    assert!(rule_events(&fixture).await[0].starts_with("anna and bea disabled the two-person rule"));
+    assert!(rule_change_messages(&fixture).await[0].starts_with("anna and bea disabled the two-person rule"));
     let audit_log = fixture.audit_log_by_actor().await;
     assert!(
         audit_log.iter().any(|row| row.starts_with("anna two_person_rule.off ok approved by bea")),
@@ -62,18 +62,18 @@ async fn enabling_the_rule_takes_one_admin_and_disabling_takes_two() {
 async fn rule_requires_an_approver_and_blocks_removing_the_cluster() {
     let (fixture, anna, bea) = with_two_person_rule().await;
 
-    let forget = fixture.permit_as::<act::ForgetClusters>(&anna, fixture.cluster_scope()).await;
-    let problem = expect_problem(fixture.console.operations.remove_cluster(&forget).await);
+    let forget_permit = fixture.permit_as::<act::ForgetClusters>(&anna, fixture.cluster_scope()).await;
+    let problem = expect_problem(fixture.console.operations.remove_cluster(&forget_permit).await);
     assert!(problem.kind == ProblemKind::Conflict && problem.title.contains("two-person rule"), "{problem:?}");
 
     fixture.console.operations.override_two_person_rule(&fixture.id, "nobody answers").await.unwrap();
-    let manage = fixture.global_permit::<act::ManageUsers>().await;
-    fixture.console.auth.set_disabled(&manage, &bea.user, true).await.unwrap();
-    fixture.console.auth.add_service_account(&manage, "bot", Role::Admin).await.unwrap();
+    let manage_users_permit = fixture.global_permit::<act::ManageUsers>().await;
+    fixture.console.auth.set_disabled(&manage_users_permit, &bea.user, true).await.unwrap();
+    fixture.console.auth.add_service_account(&manage_users_permit, "bot", Role::Admin).await.unwrap();
     let on = TwoPersonRule { on: true, reason: "prod".into() };
     let problem = expect_problem(fixture.set_rule(&anna, on).await);
     assert!(problem.title.contains("No other user"), "{problem:?}");
-    fixture.console.operations.remove_cluster(&forget).await.unwrap();
+    fixture.console.operations.remove_cluster(&forget_permit).await.unwrap();
 }
 
 #[tokio::test]
@@ -92,7 +92,7 @@ async fn local_override_disables_the_rule_and_is_audited() {
         audit_log.iter().any(|row| row.starts_with("cli two_person_rule.override ok quorum is lost")),
         "{audit_log:#?}"
     );
-    assert!(rule_events(&fixture).await[0].contains("on the console's machine: quorum is lost"));
+    assert!(rule_change_messages(&fixture).await[0].contains("on the console's machine: quorum is lost"));
     assert!(fixture.console.operations.override_two_person_rule(&fixture.id, "again").await.is_err());
 }
 

@@ -204,11 +204,11 @@ mod tests {
             last_used: None,
             last_source: String::new(),
         };
-        let week = NOW.plus_millis(7 * 86_400_000);
+        let in_one_week = NOW.plus_millis(7 * 86_400_000);
         for (end, status) in [
             (None, TokenStatus::Valid),
-            (Some(week.plus_millis(1)), TokenStatus::Valid),
-            (Some(week), TokenStatus::ExpiringSoon),
+            (Some(in_one_week.plus_millis(1)), TokenStatus::Valid),
+            (Some(in_one_week), TokenStatus::ExpiringSoon),
             (Some(NOW.plus_millis(1)), TokenStatus::ExpiringSoon),
             (Some(NOW), TokenStatus::Expired),
         ] {

@@ -101,7 +101,7 @@ pub struct ConsoleBackupHealth {
 }
 
 /// How late a backup can be before it is overdue.
-const GRACE_MILLIS: u64 = 3_600_000;
+const OVERDUE_GRACE_MILLIS: u64 = 3_600_000;
 
 impl ConsoleBackupHealth {
     /// Derives the status from the schedule, the latest successful backup and the latest finished attempt.
@@ -125,7 +125,7 @@ impl ConsoleBackupHealth {
 
     /// Returns the due time of the earliest missed backup, or `None` if no backup is overdue at `now`.
     pub fn overdue_since(&self, now: Timestamp) -> Option<Timestamp> {
-        let missed = self.due.iter().filter(|due| now.since(**due) > GRACE_MILLIS);
+        let missed = self.due.iter().filter(|due| now.since(**due) > OVERDUE_GRACE_MILLIS);
         missed.filter(|due| self.last_good.is_none_or(|last_success| last_success < **due)).min().copied()
     }
 }

@@ -4,7 +4,9 @@
 mod catalog;
 mod state;
 
-pub use catalog::{Base, RecordedRevisionRange, SegmentInfo, expired_base_count, snapshot_with_revision, windows};
+pub use catalog::{
+    BaseSnapshot, RecordedRevisionRange, SegmentInfo, expired_base_count, snapshot_index_for_revision, windows,
+};
 pub use state::{LogGap, RecorderPosition, RecorderState, TimelineEnd};
 
 use crate::ids::{SnapshotId, TimelineId, VaultId};

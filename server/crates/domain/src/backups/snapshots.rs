@@ -213,7 +213,7 @@ impl Snapshot {
     }
 
     /// Describes which writes a restore loses, such as `after 2026-11-23 18:17:02 UTC`.
-    pub fn data_loss_period(&self) -> String {
+    pub fn describe_data_loss_period(&self) -> String {
         match (self.taken_at(), self.revision) {
             (Some(at), _) => format!("after {}", at.to_utc_text()),
             (None, Some(revision)) => format!("after revision {revision}"),

@@ -50,16 +50,16 @@ pub fn capabilities(record: &ClusterRecord, pki: &ClusterPki) -> Vec<Capability>
 
 /// Whether `kind` can run on a cluster, and if not, what would enable it.
 pub fn capability(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Capability {
-    let limits = [
+    let restrictions = [
         version_restriction(record, kind),
         container_restriction(record, kind),
         host_access_restriction(record, kind),
         certificate_restriction(record, pki, kind),
     ];
     // Use the first refusal or, if there is no refusal, the first restriction.
-    let limit = limits.into_iter().flatten().min_by_key(|limit| limit.possible);
+    let restriction = restrictions.into_iter().flatten().min_by_key(|restriction| restriction.possible);
     let Restriction { possible, reason, remedy } =
-        limit.unwrap_or(Restriction { possible: true, reason: String::new(), remedy: "" });
+        restriction.unwrap_or(Restriction { possible: true, reason: String::new(), remedy: "" });
     Capability { kind: kind.name().into(), possible, reason, remedy: remedy.into() }
 }
 
@@ -97,7 +97,7 @@ pub fn capability_checks(capabilities: &[Capability], scheme: Scheme) -> Vec<Che
 /// The access that an operation kind needs on a member's host.
 #[derive(Clone, Copy)]
 enum HostAccess {
-    Service,
+    ServiceControl,
     Configuration,
 }
 
@@ -130,8 +130,10 @@ fn required_access(kind: OperationKind) -> Option<(HostAccess, RequiredMembers)>
             (Configuration, AtLeastOne("Not available for some members"))
         }
         K::RescueCluster => (Configuration, AtLeastOne("Some members are left out, and you must stop them")),
-        K::RollingRestart | K::StartMembers => (Service, AtLeastOne("Not available for some members")),
-        K::RemoveMember | K::ShrinkCluster | K::UninstallCluster => (Service, Optional("You must stop etcd yourself")),
+        K::RollingRestart | K::StartMembers => (ServiceControl, AtLeastOne("Not available for some members")),
+        K::RemoveMember | K::ShrinkCluster | K::UninstallCluster => {
+            (ServiceControl, Optional("You must stop etcd yourself"))
+        }
         K::AdoptCluster
         | K::Compact
         | K::CopyKeys
@@ -167,8 +169,9 @@ fn missing_access_reason(member: &ClusterMemberRecord, access: HostAccess) -> Op
     if member.host.is_none() {
         return Some("its host is not registered in the console".into());
     }
-    let unreadable = member.layout.unreadable().filter(|_| matches!(access, HostAccess::Configuration));
-    member.layout.check_controllable().err().or(unreadable.map(str::to_owned))
+    let unreadable_config_reason =
+        member.layout.unreadable_config_reason().filter(|_| matches!(access, HostAccess::Configuration));
+    member.layout.check_controllable().err().or(unreadable_config_reason.map(str::to_owned))
 }
 
 fn container_restriction(record: &ClusterRecord, kind: OperationKind) -> Option<Restriction> {
@@ -188,21 +191,21 @@ fn container_restriction(record: &ClusterRecord, kind: OperationKind) -> Option<
 /// How to do `kind` with the system that owns the member.
 fn manager_remedy(manager: Manager, kind: OperationKind) -> &'static str {
     use OperationKind as K;
-    let restores = matches!(kind, K::RescueCluster | K::RestoreInPlace | K::ReturnFromRestore);
+    let is_restore = matches!(kind, K::RescueCluster | K::RestoreInPlace | K::ReturnFromRestore);
     match (manager, kind) {
-        (Manager::K3s, _) if restores => {
+        (Manager::K3s, _) if is_restore => {
             "Stop k3s on all servers and run `k3s server --cluster-reset` on one. To restore a snapshot, add \
              `--cluster-reset-restore-path=FILE`"
         }
-        (Manager::Rke2, _) if restores => {
+        (Manager::Rke2, _) if is_restore => {
             "Stop rke2-server on all servers and run `rke2 server --cluster-reset` on one. To restore a snapshot, add \
              `--cluster-reset-restore-path=FILE`"
         }
-        (Manager::K0s, _) if restores => "Run `k0s restore FILE` with an archive from `k0s backup`",
+        (Manager::K0s, _) if is_restore => "Run `k0s restore FILE` with an archive from `k0s backup`",
         (Manager::K3s, _) => "Use the commands and configuration of k3s",
         (Manager::Rke2, _) => "Use the commands and configuration of RKE2",
         (Manager::K0s, _) => "Use the commands and configuration of k0s",
-        (Manager::StaticPod, _) if restores => "Download a snapshot and restore it with `etcdutl snapshot restore`",
+        (Manager::StaticPod, _) if is_restore => "Download a snapshot and restore it with `etcdutl snapshot restore`",
         (Manager::StaticPod, K::UpgradeCluster) => {
             "Run `kubeadm upgrade apply VERSION` on one control-plane node, then `kubeadm upgrade node` on the others"
         }
@@ -230,11 +233,11 @@ fn host_access_restriction(record: &ClusterRecord, kind: OperationKind) -> Optio
     // Registering another host does not help if a distribution manages the cluster.
     let mut managers = blocked.iter().filter_map(|(member, _)| member.layout.manager);
     let distribution = managers.find(|manager| *manager != Manager::StaticPod);
-    let restores = matches!(kind, OperationKind::RescueCluster | OperationKind::RestoreInPlace);
+    let is_restore = matches!(kind, OperationKind::RescueCluster | OperationKind::RestoreInPlace);
     let remedy = match distribution.or(first.layout.manager.filter(|_| first.host.is_some())) {
         Some(manager) => manager_remedy(manager, kind),
         None if first.host.is_some() => REMEDY_REDISCOVER,
-        None if restores && record.members.iter().all(|member| member.host.is_none()) => REMEDY_RESTORE_WITHOUT_HOSTS,
+        None if is_restore && record.members.iter().all(|member| member.host.is_none()) => REMEDY_RESTORE_WITHOUT_HOSTS,
         None => REMEDY_REGISTER_HOST,
     };
     let mut groups: Vec<(Vec<&str>, &str)> = Vec::new();
@@ -258,9 +261,9 @@ fn host_access_restriction(record: &ClusterRecord, kind: OperationKind) -> Optio
 
 fn certificate_restriction(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Option<Restriction> {
     use OperationKind as K;
-    let plain = |url: &String| url.starts_with("http:");
+    let is_plaintext = |url: &String| url.starts_with("http:");
     let client_tls = record.scheme == Scheme::Https;
-    let peer_tls = record.members.iter().any(|member| !plain(&member.peer_url));
+    let peer_tls = record.members.iter().any(|member| !is_plaintext(&member.peer_url));
     let no_issuer = pki.current.is_none() && pki.supplied.is_empty();
     match kind {
         // Only the plan can see whether the new host already has a certificate.
@@ -275,7 +278,7 @@ fn certificate_restriction(record: &ClusterRecord, pki: &ClusterPki, kind: Opera
         K::RenewCertificates | K::RotateCa if !client_tls => {
             refusal("The cluster does not use TLS", "Enable TLS first")
         }
-        K::EnableTls if client_tls && !record.members.iter().any(|member| plain(&member.peer_url)) => {
+        K::EnableTls if client_tls && !record.members.iter().any(|member| is_plaintext(&member.peer_url)) => {
             refusal("The cluster already uses TLS", "")
         }
         _ => None,

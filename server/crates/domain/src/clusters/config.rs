@@ -94,10 +94,10 @@ pub fn majority_settings(members: &[&Settings]) -> Settings {
     let has_majority = |name: &String, value: &String| {
         2 * members.iter().filter(|member| member.get(name) == Some(value)).count() > members.len()
     };
-    let all = members.iter().flat_map(|member| member.iter());
+    let all_settings = members.iter().flat_map(|member| member.iter());
     // A repair must never copy force-new-cluster to the remaining members.
     let is_shared = |name: &str| !is_member_specific(name) && name != "force-new-cluster";
-    let common = all.filter(|(name, value)| is_shared(name) && has_majority(name, value));
+    let common = all_settings.filter(|(name, value)| is_shared(name) && has_majority(name, value));
     common.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 

@@ -25,7 +25,7 @@ impl Connection<'_> {
     /// Shell commands that set etcdctl's environment.
     pub fn etcdctl(&self) -> String {
         let mut settings = vec![("ENDPOINTS", self.endpoints.join(","))];
-        settings.extend(self.files(["CACERT", "CERT", "KEY"]));
+        settings.extend(self.tls_file_settings(["CACERT", "CERT", "KEY"]));
         settings.extend(self.login(["USER", "PASSWORD"]));
         settings.iter().map(|(name, value)| format!("export ETCDCTL_{name}={}\n", quote(value))).collect()
     }
@@ -37,9 +37,9 @@ impl Connection<'_> {
             let authority = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest).trim_end_matches('/');
             let _ = writeln!(text, "    - {}", yaml_string(authority));
         }
-        let _ = writeln!(text, "  protocol: {}", if self.tls() { "https" } else { "http" });
+        let _ = writeln!(text, "  protocol: {}", if self.uses_tls() { "https" } else { "http" });
         for (name, value) in
-            self.files(["cacert", "cert", "key"]).into_iter().chain(self.login(["username", "password"]))
+            self.tls_file_settings(["cacert", "cert", "key"]).into_iter().chain(self.login(["username", "password"]))
         {
             let _ = writeln!(text, "  {name}: {}", yaml_string(&value));
         }
@@ -47,21 +47,21 @@ impl Connection<'_> {
     }
 
     /// Flags of kube-apiserver, as shell words. It cannot send a password, so `login` is not used.
-    pub fn kube_apiserver(&self) -> String {
+    pub fn kube_apiserver_flags(&self) -> String {
         let mut flags = vec![("servers", self.endpoints.join(","))];
-        flags.extend(self.files(["cafile", "certfile", "keyfile"]));
+        flags.extend(self.tls_file_settings(["cafile", "certfile", "keyfile"]));
         let flags: Vec<String> = flags.iter().map(|(name, value)| format!("--etcd-{name}={}", quote(value))).collect();
         flags.join(" \\\n") + "\n"
     }
 
-    fn tls(&self) -> bool {
+    fn uses_tls(&self) -> bool {
         self.endpoints.iter().any(|url| url.starts_with("https:"))
     }
 
-    fn files(&self, names: [&'static str; 3]) -> Vec<(&'static str, String)> {
+    fn tls_file_settings(&self, names: [&'static str; 3]) -> Vec<(&'static str, String)> {
         let directory = self.directory.trim_end_matches('/');
         let paths = [CA_FILE, CERTIFICATE_FILE, KEY_FILE].map(|file| format!("{directory}/{file}"));
-        if self.tls() { names.into_iter().zip(paths).collect() } else { Vec::new() }
+        if self.uses_tls() { names.into_iter().zip(paths).collect() } else { Vec::new() }
     }
 
     fn login(&self, [user_setting, password_setting]: [&'static str; 2]) -> Vec<(&'static str, String)> {
@@ -96,7 +96,7 @@ mod tests {
             connection.patroni(),
             "etcd3:\n  hosts:\n    - \"a:2379\"\n    - \"[fd00::1]:2379\"\n  protocol: http\n"
         );
-        assert_eq!(connection.kube_apiserver(), "--etcd-servers='http://a:2379,http://[fd00::1]:2379'\n");
+        assert_eq!(connection.kube_apiserver_flags(), "--etcd-servers='http://a:2379,http://[fd00::1]:2379'\n");
     }
 
     #[test]
@@ -113,7 +113,7 @@ mod tests {
             patroni.ends_with("  username: \"no\"\n  password: \"it's \\\"$(x)\\\"\\\\\\U0000000A\"\n"),
             "{patroni}"
         );
-        let flags = connection.kube_apiserver();
+        let flags = connection.kube_apiserver_flags();
         assert!(flags.ends_with(" \\\n--etcd-keyfile='/my tls/client.key'\n") && !flags.contains("$(x)"), "{flags}");
     }
 }

@@ -35,16 +35,20 @@ fn map_volatile_numbers(view: &mut ClusterView, map: &mut dyn FnMut(i64) -> i64)
 
 /// Encodes the change from `old` to `new`. Returns `None` if anything other than numbers changed.
 pub fn encode(old: &ClusterView, new: &ClusterView) -> Option<String> {
-    let mut targets = Vec::new();
+    let mut new_numbers = Vec::new();
     map_volatile_numbers(&mut new.clone(), &mut |number| {
-        targets.push(number);
+        new_numbers.push(number);
         number
     });
-    let (mut patched, mut targets, mut differences) = (old.clone(), targets.into_iter(), Vec::new());
+    let (mut patched, mut new_numbers, mut differences) = (old.clone(), new_numbers.into_iter(), Vec::new());
     map_volatile_numbers(&mut patched, &mut |number| {
-        let target = targets.next().unwrap_or(number);
-        differences.push(if target == number { String::new() } else { target.wrapping_sub(number).to_string() });
-        target
+        let new_number = new_numbers.next().unwrap_or(number);
+        differences.push(if new_number == number {
+            String::new()
+        } else {
+            new_number.wrapping_sub(number).to_string()
+        });
+        new_number
     });
     (patched == *new).then(|| format!("{} {}", new.id, differences.join(",").trim_end_matches(',')))
 }

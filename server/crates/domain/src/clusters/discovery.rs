@@ -1,6 +1,6 @@
 //! Scrape targets in the format of Prometheus's HTTP service discovery.
 
-use crate::clusters::listeners::{MetricsListeners, is_host_only, listener_url};
+use crate::clusters::listeners::{MetricsListeners, is_reachable_only_locally, resolve_listener_url};
 use crate::clusters::{ClusterView, client_url};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -25,8 +25,8 @@ pub fn prometheus_labels(prefix: &str, labels: &[String]) -> BTreeMap<String, St
 pub fn target_groups(view: &ClusterView, listeners: &MetricsListeners) -> Vec<TargetGroup> {
     let groups = view.members.iter().filter_map(|member| {
         let client = client_url(&member.client_urls, &member.peer_urls, None)?;
-        let listener = listeners.get(&member.name).map(|listener| listener_url(listener, &client));
-        let url = listener.filter(|url| !is_host_only(url, &client)).unwrap_or(client);
+        let listener = listeners.get(&member.name).map(|listener| resolve_listener_url(listener, &client));
+        let url = listener.filter(|url| !is_reachable_only_locally(url, &client)).unwrap_or(client);
         let (scheme, address) = url.split_once("://").filter(|(scheme, _)| scheme.starts_with("http"))?;
         let mut labels = prometheus_labels("__meta_quorate_label_", &view.notes.labels);
         let builtin_labels = [

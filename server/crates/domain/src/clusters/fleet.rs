@@ -6,7 +6,7 @@ mod hosts;
 mod maintenance;
 
 pub use filter::{Filter, SavedFilter, search_text};
-pub use hosts::{BulkCheckProgress, HostSelection, host_matches, host_problems, label_key, update_labels};
+pub use hosts::{BulkCheckProgress, HostSelection, host_matches, host_problem_names, label_key, update_labels};
 pub use maintenance::{Maintenance, MaintenancePhase, NewMaintenance};
 
 use serde::{Deserialize, Serialize};

@@ -100,7 +100,7 @@ impl ClusterView {
     /// The condition that determines the health.
     pub fn health_reason(&self) -> HealthReason {
         let down = |m: &MemberView| m.reachability != Reachability::Answering;
-        if !self.is_polled() {
+        if !self.has_poll_result() {
             HealthReason::NotPolled
         } else if !self.tolerance.has_quorum() {
             if self.quorum_is_lost() { HealthReason::NoQuorum } else { HealthReason::Unreachable }
@@ -122,7 +122,7 @@ impl ClusterView {
     }
 
     /// The number of voting members that respond, whether or not they have a leader.
-    pub fn reachable_voters(&self) -> usize {
+    pub fn reachable_voter_count(&self) -> usize {
         self.voters().filter(|m| m.reachability == Reachability::Answering).count()
     }
 
@@ -139,15 +139,17 @@ impl ClusterView {
             m.poll_failed() && inactive
         };
         let possibly_running = self.tolerance.voters.saturating_sub(self.voters().filter(stopped).count());
-        let leaderless = self.leader.is_none() && self.reachable_voters() > 0;
-        leaderless || possibly_running < self.tolerance.quorum || self.reachable_voters() == self.tolerance.voters
+        let leaderless = self.leader.is_none() && self.reachable_voter_count() > 0;
+        leaderless || possibly_running < self.tolerance.quorum || self.reachable_voter_count() == self.tolerance.voters
     }
 
     fn health_text(&self, reason: HealthReason) -> String {
         let tolerance = self.tolerance;
-        let votes = format!("{} of {} voters", tolerance.healthy, tolerance.voters);
+        let healthy_voters_text = format!("{} of {} voters", tolerance.healthy, tolerance.voters);
         match reason {
-            HealthReason::Healthy => format!("Healthy: {votes}, can lose {}", tolerance.can_lose()),
+            HealthReason::Healthy => {
+                format!("Healthy: {healthy_voters_text}, can lose {}", tolerance.tolerated_failures())
+            }
             HealthReason::NotPolled => "Not polled yet".to_owned(),
             HealthReason::Unreachable => {
                 let error = self.voters().find_map(MemberView::connection_error);
@@ -159,24 +161,30 @@ impl ClusterView {
             }
             HealthReason::Electing => "Electing a leader".to_owned(),
             HealthReason::Alarm => format!("Alarm: {}", self.alarms.first().map_or("", String::as_str)),
-            HealthReason::VoterDown if tolerance.can_lose() == 0 => {
-                format!("At risk: {votes}, one more failure stops writes")
+            HealthReason::VoterDown if tolerance.tolerated_failures() == 0 => {
+                format!("At risk: {healthy_voters_text}, one more failure stops writes")
             }
-            HealthReason::VoterDown => format!("At risk: {votes}, can lose {}", tolerance.can_lose()),
+            HealthReason::VoterDown => {
+                format!("At risk: {healthy_voters_text}, can lose {}", tolerance.tolerated_failures())
+            }
             HealthReason::LearnerDown => {
                 let learner = self.members.iter().find(|m| m.reachability != Reachability::Answering);
                 format!("Learner {} is unreachable", learner.map_or("", |m| m.name.as_str()))
             }
-            HealthReason::Hazard => format!("At risk: {votes}. {}", self.hazards.join("; ")),
+            HealthReason::Hazard => format!("At risk: {healthy_voters_text}. {}", self.hazards.join("; ")),
             HealthReason::Unfenced => {
-                format!("Not fenced: {}; {votes}, can lose {}", self.unfenced.join(", "), tolerance.can_lose())
+                format!(
+                    "Not fenced: {}; {healthy_voters_text}, can lose {}",
+                    self.unfenced.join(", "),
+                    tolerance.tolerated_failures()
+                )
             }
         }
     }
 
     /// Describes the reachable voters of a cluster without quorum, such as "2 of 4 voters reachable, 3 needed".
     pub fn describe_reachable_voters(&self) -> String {
-        let (reachable, tolerance) = (self.reachable_voters(), self.tolerance);
+        let (reachable, tolerance) = (self.reachable_voter_count(), self.tolerance);
         let cause = if reachable < tolerance.quorum {
             format!("{} needed", tolerance.quorum)
         } else {

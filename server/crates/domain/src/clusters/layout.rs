@@ -110,7 +110,7 @@ impl Layout {
 
     /// Why discovery could not read the unit's configuration. A reason without a `conf` path is ignored: release 0.1.0
     /// stored such reasons for units that use environment variables or flags, which are supported now.
-    pub(super) fn unreadable(&self) -> Option<&str> {
+    pub(super) fn unreadable_config_reason(&self) -> Option<&str> {
         (!self.conf.is_empty() && !self.unmanaged_reason.is_empty()).then_some(&self.unmanaged_reason)
     }
 

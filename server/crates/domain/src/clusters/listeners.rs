@@ -38,16 +38,16 @@ impl MetricsListeners {
 
 /// The listen URL that serves `/version` and `/metrics`; `None` if the client URL does.
 pub fn http_listener(settings: &Settings) -> Option<&str> {
-    preferred(settings, &[HTTP_URLS_SETTING])
+    preferred_listen_url(settings, &[HTTP_URLS_SETTING])
 }
 
 /// The listen URL that serves `/metrics`; `None` if the client URL does.
 pub fn metrics_listener(settings: &Settings) -> Option<&str> {
-    http_listener(settings).and(preferred(settings, &["listen-metrics-urls", HTTP_URLS_SETTING]))
+    http_listener(settings).and(preferred_listen_url(settings, &["listen-metrics-urls", HTTP_URLS_SETTING]))
 }
 
 /// The first TCP URL of these settings that other hosts can reach, or else the first on loopback.
-fn preferred<'s>(settings: &'s Settings, names: &[&str]) -> Option<&'s str> {
+fn preferred_listen_url<'s>(settings: &'s Settings, names: &[&str]) -> Option<&'s str> {
     let urls = names.iter().filter_map(|name| settings.get(*name)).flat_map(|list| list.split(',')).map(str::trim);
     let urls =
         urls.map(|url| url.trim_end_matches('/')).filter(|url| url.starts_with("http") && split_url(url).is_ok());
@@ -59,7 +59,7 @@ fn is_loopback_url(url: &str) -> bool {
 }
 
 /// Replaces a wildcard address in `listener` with the host of the member's `client_url`.
-pub fn listener_url(listener: &str, client_url: &str) -> String {
+pub fn resolve_listener_url(listener: &str, client_url: &str) -> String {
     match (listener.split_once("://"), split_url(listener), split_url(client_url.trim_end_matches('/'))) {
         (Some((scheme, _)), Ok((address, port)), Ok((host, _))) if is_wildcard(&address) => {
             format!("{scheme}://{}:{port}", url_host(&host))
@@ -69,7 +69,7 @@ pub fn listener_url(listener: &str, client_url: &str) -> String {
 }
 
 /// Whether `url` is reachable only from the member's own host, unlike its `client_url`.
-pub fn is_host_only(url: &str, client_url: &str) -> bool {
+pub fn is_reachable_only_locally(url: &str, client_url: &str) -> bool {
     is_local_url(url) && !is_local_url(client_url)
 }
 
@@ -106,9 +106,9 @@ mod tests {
 
     #[test]
     fn wildcard_listener_address_is_replaced_by_the_member_address() {
-        assert_eq!(listener_url("http://0.0.0.0:2381", "https://db1:2379/"), "http://db1:2381");
-        assert_eq!(listener_url("http://[::]:2381", "http://[fd00::1]:2379"), "http://[fd00::1]:2381");
-        assert_eq!(listener_url("http://127.0.0.1:2381", "http://db1:2379"), "http://127.0.0.1:2381");
+        assert_eq!(resolve_listener_url("http://0.0.0.0:2381", "https://db1:2379/"), "http://db1:2381");
+        assert_eq!(resolve_listener_url("http://[::]:2381", "http://[fd00::1]:2379"), "http://[fd00::1]:2381");
+        assert_eq!(resolve_listener_url("http://127.0.0.1:2381", "http://db1:2379"), "http://127.0.0.1:2381");
     }
 
     #[test]

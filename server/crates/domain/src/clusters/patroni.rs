@@ -62,7 +62,7 @@ pub fn describe_nodes<'a>(nodes: impl IntoIterator<Item = &'a PatroniNode>) -> S
 }
 
 /// Whether this etcd release requires a login for member lists and lease renewal when authentication is enabled.
-pub fn etcd_requires_login(etcd: Version) -> bool {
+pub fn etcd_requires_login_for_lease_renewal(etcd: Version) -> bool {
     match (etcd.major, etcd.minor) {
         (3, 4) => etcd.patch >= 42,
         (3, 5) => etcd.patch >= 28,
@@ -187,7 +187,7 @@ mod tests {
         let skips = |text: &str| PatroniNode { name: "pg1".into(), version: text.parse().ok() }.skips_login();
         assert_eq!(["3.0.2", "3.3.8", "4.0.7", "4.1.0"].map(skips), [true; 4]);
         assert_eq!(["3.3.9", "4.0.8", "4.1.1", "4.2.0", "unknown"].map(skips), [false; 5]);
-        let requires = |text: &str| etcd_requires_login(text.parse().expect("a version"));
+        let requires = |text: &str| etcd_requires_login_for_lease_renewal(text.parse().expect("a version"));
         assert_eq!(["3.4.41", "3.5.27", "3.6.8"].map(requires), [false; 3]);
         assert_eq!(["3.4.42", "3.5.28", "3.6.9", "3.7.0"].map(requires), [true; 4]);
     }

@@ -35,7 +35,7 @@ impl Tolerance {
     }
 
     /// How many more voters can be lost before writes stop; 0 also when they have stopped.
-    pub fn can_lose(self) -> usize {
+    pub fn tolerated_failures(self) -> usize {
         self.healthy.saturating_sub(self.quorum)
     }
 
@@ -53,7 +53,7 @@ impl Tolerance {
                 "{n} members tolerate no more failures than {} members ({}), and every write needs one more \
                  vote. Use an odd number.",
                 n - 1,
-                Self::new(n, n).can_lose()
+                Self::new(n, n).tolerated_failures()
             )),
             n if n > 7 => Some(format!("{n} voters slow down every write; etcd recommends at most seven.")),
             _ => None,
@@ -68,8 +68,8 @@ mod tests {
 
     #[test]
     fn fault_tolerance_depends_on_the_number_of_healthy_voters() {
-        assert_eq!(Tolerance::new(3, 3).can_lose(), 1);
-        assert_eq!((Tolerance::new(3, 2).can_lose(), Tolerance::new(3, 2).has_quorum()), (0, true));
+        assert_eq!(Tolerance::new(3, 3).tolerated_failures(), 1);
+        assert_eq!((Tolerance::new(3, 2).tolerated_failures(), Tolerance::new(3, 2).has_quorum()), (0, true));
         assert!(!Tolerance::new(3, 1).has_quorum());
         assert!(!Tolerance::new(0, 0).has_quorum());
     }
@@ -94,8 +94,8 @@ mod tests {
         fn can_lose_is_the_exact_number_of_tolerated_failures(voters in 1usize..20, healthy in 0usize..20) {
             let tolerance = Tolerance::new(voters, healthy);
             prop_assume!(tolerance.has_quorum());
-            prop_assert!(Tolerance::new(voters, tolerance.healthy - tolerance.can_lose()).has_quorum());
-            prop_assert!(!Tolerance::new(voters, tolerance.healthy - tolerance.can_lose() - 1).has_quorum());
+            prop_assert!(Tolerance::new(voters, tolerance.healthy - tolerance.tolerated_failures()).has_quorum());
+            prop_assert!(!Tolerance::new(voters, tolerance.healthy - tolerance.tolerated_failures() - 1).has_quorum());
         }
     }
 }

@@ -45,7 +45,7 @@ const DATA_MARKERS: [&str; 17] = [
     "token\"",
 ];
 /// A structured log field is hidden if its name contains one of these words.
-const SENSITIVE_WORDS: [&str; 16] = [
+const SENSITIVE_FIELD_NAME_PARTS: [&str; 16] = [
     "args",
     "compare",
     "detail",
@@ -65,7 +65,7 @@ const SENSITIVE_WORDS: [&str; 16] = [
 ];
 
 /// Redacts consecutive journal messages, and returns one line for each.
-pub fn log_lines(messages: &[&str]) -> Vec<String> {
+pub fn redact_log_lines(messages: &[&str]) -> Vec<String> {
     let is_long = |message: &&str| message.len() > MAX_LINE_BYTES;
     let redact = |(index, message): (usize, &&str)| match serde_json::from_str::<Value>(message) {
         Ok(mut line) if line.get("msg").is_some() => {
@@ -84,7 +84,7 @@ pub fn document(value: &mut Value) {
 }
 
 /// Redacts credentials in commands, comments and URLs of a configuration file.
-pub fn config_text(text: &str) -> String {
+pub fn redact_config_text(text: &str) -> String {
     text.lines().map(|line| hide_after_marker(line, &[&CREDENTIAL_MARKERS]) + "\n").collect()
 }
 
@@ -96,7 +96,7 @@ fn is_sensitive_field(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let is_path = name.ends_with("file") || name.ends_with("path");
     ["data", "response"].contains(&name.as_str())
-        || (!is_path && SENSITIVE_WORDS.iter().any(|word| name.contains(word)))
+        || (!is_path && SENSITIVE_FIELD_NAME_PARTS.iter().any(|word| name.contains(word)))
 }
 
 fn redact_json(value: &mut Value, is_sensitive: fn(&str) -> bool) {
@@ -160,7 +160,7 @@ mod tests {
             ("proxy https://ops:s3cret@proxy:3128/a@b", "@proxy:3128/a@b"),
             ("open /var/lib/etcd/member: permission denied", "member: permission denied"),
         ] {
-            let redacted = log_lines(&[line]).remove(0);
+            let redacted = redact_log_lines(&[line]).remove(0);
             assert!(!redacted.contains("s3cret") && redacted.contains(kept), "{redacted}");
         }
     }
@@ -168,12 +168,12 @@ mod tests {
     #[test]
     fn parts_of_a_split_line_are_hidden() {
         let long = "x".repeat(48 << 10);
-        assert_eq!(log_lines(&[long.as_str(), "s3cret", "next"]), [HIDDEN, HIDDEN, "next"]);
+        assert_eq!(redact_log_lines(&[long.as_str(), "s3cret", "next"]), [HIDDEN, HIDDEN, "next"]);
     }
 
     #[test]
     fn config_redaction_keeps_settings_and_hides_credentials() {
         let text = "key-file: /a.key\nExecStartPost=etcdctl --user root:s3cret put a b\n";
-        assert_eq!(config_text(text), "key-file: /a.key\nExecStartPost=etcdctl --user <hidden>\n");
+        assert_eq!(redact_config_text(text), "key-file: /a.key\nExecStartPost=etcdctl --user <hidden>\n");
     }
 }

@@ -108,7 +108,7 @@ pub struct MemberHash {
 
 impl MemberHash {
     /// The hash and compact revision, which are equal for members with the same data; `None` if the data is unknown.
-    fn state(&self) -> Option<(Option<u32>, JsonU64)> {
+    fn data_fingerprint(&self) -> Option<(Option<u32>, JsonU64)> {
         (self.hash.is_some() || self.lacks_revision).then_some((self.hash, self.compact_revision))
     }
 }
@@ -129,14 +129,19 @@ impl ConsistencyReport {
     /// Compares the hashes of all voting members, and marks those that differ from the majority.
     pub fn compare(revision: JsonU64, mut members: Vec<MemberHash>) -> Self {
         members.sort_by(|a, b| a.name.cmp(&b.name));
-        let states: Vec<_> = members.iter().filter_map(MemberHash::state).collect();
-        let votes = |state| states.iter().filter(|other| **other == state).count();
-        let majority = states.iter().copied().find(|state| state.0.is_some() && votes(*state) > members.len() / 2);
+        let fingerprints: Vec<_> = members.iter().filter_map(MemberHash::data_fingerprint).collect();
+        let votes = |data_fingerprint| fingerprints.iter().filter(|other| **other == data_fingerprint).count();
+        let majority = fingerprints
+            .iter()
+            .copied()
+            .find(|data_fingerprint| data_fingerprint.0.is_some() && votes(*data_fingerprint) > members.len() / 2);
         for member in &mut members {
-            member.differs = majority.zip(member.state()).is_some_and(|(majority, state)| state != majority);
+            member.differs = majority
+                .zip(member.data_fingerprint())
+                .is_some_and(|(majority, data_fingerprint)| data_fingerprint != majority);
         }
-        let verdict = match (states.windows(2).all(|pair| pair[0] == pair[1]), majority) {
-            (true, Some(_)) if states.len() == members.len() => ConsistencyVerdict::Consistent,
+        let verdict = match (fingerprints.windows(2).all(|pair| pair[0] == pair[1]), majority) {
+            (true, Some(_)) if fingerprints.len() == members.len() => ConsistencyVerdict::Consistent,
             (true, _) => ConsistencyVerdict::Incomplete,
             (false, Some(_)) => ConsistencyVerdict::Diverged,
             (false, None) => ConsistencyVerdict::NoMajority,
@@ -152,7 +157,8 @@ impl ConsistencyReport {
     /// Whether the members that are not in `names` form a majority and all have the same hash.
     pub fn majority_agrees_without(&self, names: &[String]) -> bool {
         let others: Vec<_> = self.members.iter().filter(|member| !names.contains(&member.name)).collect();
-        let same = |member: &&MemberHash| member.hash.is_some() && member.state() == others[0].state();
+        let same =
+            |member: &&MemberHash| member.hash.is_some() && member.data_fingerprint() == others[0].data_fingerprint();
         others.len() > self.members.len() / 2 && others.iter().all(same)
     }
 

@@ -15,9 +15,9 @@ pub fn zone_of(labels: &[String]) -> Option<&str> {
 pub fn critical_zones(members: &[MemberView], zones: &BTreeMap<MemberId, String>) -> Vec<String> {
     let voters = members.iter().filter(|member| member.role == MemberRole::Voter);
     let placed: Vec<&String> = voters.map(|voter| zones.get(&voter.id)).collect::<Option<_>>().unwrap_or_default();
-    let remaining = |lost: &String| placed.iter().filter(|zone| **zone != lost).count();
+    let voters_outside = |lost: &String| placed.iter().filter(|zone| **zone != lost).count();
     let distinct: BTreeSet<&String> = placed.iter().copied().collect();
-    distinct.into_iter().filter(|zone| remaining(zone) < quorum(placed.len())).cloned().collect()
+    distinct.into_iter().filter(|zone| voters_outside(zone) < quorum(placed.len())).cloned().collect()
 }
 
 #[cfg(test)]

@@ -172,7 +172,7 @@ impl EtcdAuth {
     ///
     /// # Errors
     /// A role does not exist, or the console or etcd depends on the user's `root` role.
-    pub fn check_roles(&self, name: &str, roles: &[String]) -> Result<(), Problem> {
+    pub fn check_role_assignment(&self, name: &str, roles: &[String]) -> Result<(), Problem> {
         // etcd grants `root` even if no role of that name was created.
         if let Some(unknown) = roles.iter().find(|role| *role != ROOT && self.role(role).is_none()) {
             return Err(Problem::field("roles", format!("The role {unknown} does not exist")));
@@ -307,10 +307,15 @@ mod tests {
     fn console_user_and_root_cannot_be_deleted_or_lose_the_root_role() {
         let mut auth = sample_auth();
         for name in [CONSOLE_USER, ROOT] {
-            assert!(auth.check_delete_user(name).is_err() && auth.check_roles(name, &["pg".into()]).is_err(), "{name}");
-            assert!(auth.check_roles(name, &["pg".into(), ROOT.into()]).is_ok());
+            assert!(
+                auth.check_delete_user(name).is_err() && auth.check_role_assignment(name, &["pg".into()]).is_err(),
+                "{name}"
+            );
+            assert!(auth.check_role_assignment(name, &["pg".into(), ROOT.into()]).is_ok());
         }
-        assert!(auth.check_delete_role(ROOT).is_err() && auth.check_roles("patroni", &["typo".into()]).is_err());
+        assert!(
+            auth.check_delete_role(ROOT).is_err() && auth.check_role_assignment("patroni", &["typo".into()]).is_err()
+        );
         assert!(auth.check_delete_user("patroni").is_ok() && auth.check_delete_role("pg").is_ok());
         auth.enabled = false;
         assert!(auth.check_delete_user(ROOT).is_ok() && auth.check_delete_user(CONSOLE_USER).is_err());

@@ -77,26 +77,26 @@ pub fn check(name: &str, value: &str, version: Version) -> Result<(), String> {
         return Ok(());
     }
     if version < setting.since {
-        let instead = predecessor(name, version).map(|old| format!(". Use {}", old.name)).unwrap_or_default();
+        let replacement_hint = predecessor(name, version).map(|old| format!(". Use {}", old.name)).unwrap_or_default();
         return Err(format!(
-            "{name} requires etcd {} or later, but the cluster runs {version}{instead}",
+            "{name} requires etcd {} or later, but the cluster runs {version}{replacement_hint}",
             setting.since
         ));
     }
     if !setting.exists_in(version) {
-        let instead = match setting.successor {
+        let replacement_hint = match setting.successor {
             Successor::Renamed(new) => format!(". Use {new}"),
             Successor::Gate(gate) => format!(". Use {FEATURE_GATES} with {gate}"),
             Successor::None | Successor::Obsolete => String::new(),
         };
-        return Err(format!("{name} was removed in etcd 3.{}{instead}", setting.last_minor + 1));
+        return Err(format!("{name} was removed in etcd 3.{}{replacement_hint}", setting.last_minor + 1));
     }
     setting.value.check(value, version).map_err(|expected| format!("Invalid value “{value}” for {name}: {expected}"))
 }
 
 /// Checks the settings of one member for combinations that prevent etcd from starting. The error describes the first
 /// invalid combination.
-pub fn check_combination(settings: &Settings) -> Result<(), String> {
+pub fn check_setting_conflicts(settings: &Settings) -> Result<(), String> {
     let get = |name: &str| settings.get(name).map(String::as_str);
     let gates = value::parse_gates(get(FEATURE_GATES).unwrap_or_default());
     for old in settings.keys().filter_map(|name| find(name)) {
@@ -113,7 +113,7 @@ pub fn check_combination(settings: &Settings) -> Result<(), String> {
 
 /// Checks that a change of the auto-compaction settings does not switch compaction off unnoticed. `default_mode` is
 /// the mode that etcd uses if none is set, and `sets_retention` is whether the change names the retention.
-pub fn check_compaction(
+pub fn check_auto_compaction_change(
     before: &Settings,
     after: &Settings,
     default_mode: &str,
@@ -174,7 +174,8 @@ mod tests {
 
     #[test]
     fn a_setting_and_its_successor_conflict() {
-        let check_pair = |pairs: [(&str, &str); 2]| check_combination(&pairs.map(|(k, v)| (k.into(), v.into())).into());
+        let check_pair =
+            |pairs: [(&str, &str); 2]| check_setting_conflicts(&pairs.map(|(k, v)| (k.into(), v.into())).into());
         assert!(check_pair([("experimental-memory-mlock", "true"), ("memory-mlock", "true")]).is_err());
         let old = ("experimental-initial-corrupt-check", "true");
         assert!(check_pair([old, (FEATURE_GATES, "InitialCorruptCheck=true")]).is_err());
@@ -203,7 +204,7 @@ mod tests {
             // An existing mistake does not block other changes.
             ("revision 1h", "revision 1h", "periodic", false, true),
         ] {
-            let result = check_compaction(&parse(before), &parse(after), default_mode, sets_retention);
+            let result = check_auto_compaction_change(&parse(before), &parse(after), default_mode, sets_retention);
             assert_eq!(result.is_ok(), valid, "{before} to {after}: {result:?}");
         }
     }

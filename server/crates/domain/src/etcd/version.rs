@@ -82,7 +82,7 @@ impl Version {
     }
 
     /// Whether a keys-only range response omits lease IDs, because etcd serves it from its in-memory index.
-    pub fn omits_leases(self) -> bool {
+    pub fn keys_only_omits_leases(self) -> bool {
         self.major_minor() >= (3, 7)
     }
 
@@ -93,12 +93,12 @@ impl Version {
 
     /// Whether this release adds a member only while all voters are connected (fixed in 3.5.30 and 3.6.11;
     /// CHANGELOG-3.5).
-    pub fn add_requires_all_voters(self) -> bool {
+    pub fn member_add_requires_all_voters(self) -> bool {
         self < Self::new(3, 5, 30) || (self >= Self::new(3, 6, 0) && self < Self::new(3, 6, 11))
     }
 
     /// Whether a learner's peer URL can be updated. Before 3.5.31 and 3.6.12, the update silently promotes the learner.
-    pub fn updates_learners_safely(self) -> bool {
+    pub fn can_update_learner_peer_url(self) -> bool {
         (self >= Self::new(3, 5, 31) && self < Self::new(3, 6, 0)) || self >= Self::new(3, 6, 12)
     }
 
@@ -207,7 +207,7 @@ pub enum IssueSeverity {
     DataLoss,
 }
 
-/// /// The date of the etcd changelogs from which [`LATEST_RELEASES`] and the known issues were taken.
+/// The date of the etcd changelogs from which [`LATEST_RELEASES`] and the known issues were taken.
 pub const RELEASE_DATA_DATE: &str = "2026-11-14";
 
 /// The latest known release of each minor version, oldest first.
@@ -315,9 +315,9 @@ mod tests {
 
     #[test]
     fn old_releases_do_not_guarantee_the_order_of_watch_progress_notifications() {
-        let trusted = |minor, patch| Version::new(3, minor, patch).sends_watch_progress_in_order();
-        assert!(!trusted(4, 23) && !trusted(5, 0) && !trusted(5, 7));
-        assert!(trusted(4, 25) && trusted(5, 8) && trusted(6, 0));
+        let is_in_order = |minor, patch| Version::new(3, minor, patch).sends_watch_progress_in_order();
+        assert!(!is_in_order(4, 23) && !is_in_order(5, 0) && !is_in_order(5, 7));
+        assert!(is_in_order(4, 25) && is_in_order(5, 8) && is_in_order(6, 0));
     }
 
     #[test]
@@ -331,11 +331,11 @@ mod tests {
 
     #[test]
     fn known_issue_ends_with_its_fix_in_each_minor_version() {
-        let has =
+        let has_issue =
             |text, minor, patch| Version::new(3, minor, patch).known_issues().iter().any(|m| m.text.contains(text));
         let fixes = [("corrupt", 5, 23), ("corrupt", 6, 5), ("watch", 5, 33), ("watch", 6, 14), ("watch", 7, 1)];
         for (text, minor, fixed) in fixes {
-            assert!(has(text, minor, fixed - 1) && !has(text, minor, fixed), "{text} in 3.{minor}.{fixed}");
+            assert!(has_issue(text, minor, fixed - 1) && !has_issue(text, minor, fixed), "{text} in 3.{minor}.{fixed}");
         }
         assert!(ISSUES.is_sorted_by_key(|(severity, ..)| Reverse(*severity)));
     }

@@ -66,7 +66,7 @@ pub struct KnownHostsImportResult {
 }
 
 /// Validates address patterns and joins them with commas, as in known_hosts.
-pub fn normalize_patterns(text: &str) -> Result<String, String> {
+pub fn normalize_address_patterns(text: &str) -> Result<String, String> {
     let parts: Vec<&str> = text.split([',', ' ', '\t', '\n', '\r']).filter(|part| !part.is_empty()).collect();
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._:-*?[]".contains(c);
     for part in &parts {
@@ -93,8 +93,8 @@ mod tests {
 
     #[test]
     fn host_patterns_are_normalized_and_validated() {
-        assert_eq!(normalize_patterns(" *.corp, 10.0.*\n!10.0.9.* "), Ok("*.corp,10.0.*,!10.0.9.*".into()));
-        assert_eq!(normalize_patterns("[*.corp]:2222,fd00::*"), Ok("[*.corp]:2222,fd00::*".into()));
+        assert_eq!(normalize_address_patterns(" *.corp, 10.0.*\n!10.0.9.* "), Ok("*.corp,10.0.*,!10.0.9.*".into()));
+        assert_eq!(normalize_address_patterns("[*.corp]:2222,fd00::*"), Ok("[*.corp]:2222,fd00::*".into()));
         for (invalid, expected) in [
             ("", "Enter the addresses"),
             ("!10.0.*", "Enter the addresses"),
@@ -104,7 +104,7 @@ mod tests {
             ("!", "Invalid address pattern"),
             (&"x".repeat(501), "at most 500"),
         ] {
-            let error = normalize_patterns(invalid).expect_err(invalid);
+            let error = normalize_address_patterns(invalid).expect_err(invalid);
             assert!(error.contains(expected), "{invalid}: {error}");
         }
     }

@@ -105,9 +105,9 @@ impl FromStr for HistoryCursor {
     }
 }
 
-/// Returns the events for a change to a host. `routes` describes the connection before and after the change.
-pub fn change_events(before: &HostSummary, after: &HostSummary, routes: [&str; 2]) -> Vec<(HostEventKind, String)> {
-    let mut events = vec![(HostEventKind::Edited, describe_settings_change(before, after, routes))];
+/// Returns the events for a change to a host. `ssh_routes` describes the connection before and after the change.
+pub fn change_events(before: &HostSummary, after: &HostSummary, ssh_routes: [&str; 2]) -> Vec<(HostEventKind, String)> {
+    let mut events = vec![(HostEventKind::Edited, describe_settings_change(before, after, ssh_routes))];
     if before.labels != after.labels {
         events.push((HostEventKind::Labelled, describe_labels(&after.labels)));
     }
@@ -164,13 +164,13 @@ fn reachability_event(before: &Contact, after: &Contact) -> Option<(HostEventKin
 }
 
 /// Describes changes to the name and connection settings; empty if there are none.
-fn describe_settings_change(before: &HostSummary, after: &HostSummary, routes: [&str; 2]) -> String {
+fn describe_settings_change(before: &HostSummary, after: &HostSummary, ssh_routes: [&str; 2]) -> String {
     let mut parts = Vec::new();
     if before.name != after.name {
         parts.push(format!("name {} → {}", before.name, after.name));
     }
-    if routes[0] != routes[1] {
-        parts.push(format!("{} → {}", routes[0], routes[1]));
+    if ssh_routes[0] != ssh_routes[1] {
+        parts.push(format!("{} → {}", ssh_routes[0], ssh_routes[1]));
     }
     if before.key != after.key {
         parts.push("SSH key changed".into());

@@ -8,7 +8,7 @@ mod yaml;
 
 use crate::clusters::fleet::normalize_labels;
 use crate::hosts::NewHost;
-use crate::names::{SshTarget, check_login, check_name, url_host};
+use crate::names::{SshTarget, check_login_name, check_name, url_host};
 use inventory::Inventory;
 use std::net::IpAddr;
 use table::Table;
@@ -29,7 +29,7 @@ pub struct HostList {
 impl HostList {
     /// Parses `text`. A line with an error does not affect the other lines.
     pub fn parse(text: &str) -> Self {
-        let text = normalize(text);
+        let text = strip_paste_artifacts(text);
         let (mut list, inventory) = (Self::default(), Inventory::new(&text));
         if yaml::is_inventory(&text) {
             yaml::read(&text, &mut list);
@@ -49,14 +49,14 @@ impl HostList {
     }
 
     fn read_lines(&mut self, text: &str, mut inventory: Inventory) {
-        let is_table = text.lines().filter(|line| looks_like_row(line)).count() > 1;
+        let is_table = text.lines().filter(|line| looks_like_table_row(line)).count() > 1;
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
             if line.is_empty() || line.starts_with(['#', ';']) {
                 continue;
             }
             let parsed = if inventory.accepts(line) {
                 inventory.read(number, line)
-            } else if is_table && looks_like_row(line) {
+            } else if is_table && looks_like_table_row(line) {
                 Err("The line looks like a table row. Add a header such as name,address,user, or put each host on its \
                      own line"
                     .to_owned())
@@ -120,10 +120,13 @@ impl HostList {
     /// Why a line of `/etc/hosts` adds no host.
     fn reason_to_skip(&self, address: IpAddr, names: &[&str]) -> Option<String> {
         let name = *names.first()?;
-        let is_standard =
+        let is_builtin_hosts_entry =
             |name: &&str| ["localhost", "ip6-", "broadcasthost"].iter().any(|start| name.starts_with(start));
         // Debian maps the machine's own name to 127.0.1.1.
-        if names.iter().any(is_standard) || address.is_unspecified() || address == IpAddr::from([127, 0, 1, 1]) {
+        if names.iter().any(is_builtin_hosts_entry)
+            || address.is_unspecified()
+            || address == IpAddr::from([127, 0, 1, 1])
+        {
             return Some("The /etc/hosts entry is not a remote host. To add it, write user@address".to_owned());
         }
         let has_other_family =
@@ -151,7 +154,7 @@ impl HostList {
 }
 
 /// Removes what copying adds to a text: byte order marks, no-break spaces and code fences. Line numbers do not change.
-fn normalize(text: &str) -> String {
+fn strip_paste_artifacts(text: &str) -> String {
     let text = text.replace('\u{feff}', "").replace('\u{a0}', " ").replace("\r\n", "\n");
     let lines: Vec<&str> =
         text.split(['\n', '\r']).map(|line| if line.starts_with("```") { "" } else { line }).collect();
@@ -162,7 +165,7 @@ fn normalize(text: &str) -> String {
 fn new_host(address: &str, user: &str, port: &str, name: &str) -> Result<NewHost, String> {
     let parsed = SshTarget::parse(address)?;
     let user = if user.is_empty() { parsed.user.as_str() } else { user };
-    check_login(user)?;
+    check_login_name(user)?;
     let port = if port.is_empty() { parsed.port.to_string() } else { port.to_owned() };
     let target = format!("{user}@{}:{port}", url_host(&parsed.address));
     SshTarget::parse(&target)?;
@@ -174,7 +177,7 @@ fn new_host(address: &str, user: &str, port: &str, name: &str) -> Result<NewHost
 }
 
 /// Whether `line` has one IP address among single words, like `db1,10.0.0.1,ops`.
-fn looks_like_row(line: &str) -> bool {
+fn looks_like_table_row(line: &str) -> bool {
     let cells = line.split('#').next().unwrap_or_default().split([',', ';', '\t']).map(str::trim);
     let cells: Vec<&str> = cells.filter(|cell| !cell.is_empty()).collect();
     // `address<TAB>name` is a line of `/etc/hosts`.

@@ -51,7 +51,7 @@ pub struct RotateSshKeyParams {
 }
 
 /// Checks the path of an SSH agent socket. ssh expands some characters in this path and splits it at others.
-pub fn check_socket(path: &str) -> Result<(), String> {
+pub fn check_agent_socket_path(path: &str) -> Result<(), String> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
     if !path.starts_with('/') || path.len() > 107 || !path.chars().all(is_allowed) {
         return Err("Enter the absolute path of the agent socket: at most 107 letters, digits and / . _ -".into());
@@ -65,9 +65,9 @@ mod tests {
 
     #[test]
     fn agent_socket_must_be_an_absolute_path_of_safe_characters() {
-        assert_eq!(check_socket("/run/user/1000/ssh-agent.socket"), Ok(()));
+        assert_eq!(check_agent_socket_path("/run/user/1000/ssh-agent.socket"), Ok(()));
         for bad in ["", "agent", "/run/a b", "/run/%h", "~/agent", "/run/$X", &format!("/{}", "x".repeat(107))] {
-            assert!(check_socket(bad).is_err(), "{bad}");
+            assert!(check_agent_socket_path(bad).is_err(), "{bad}");
         }
     }
 }

@@ -56,7 +56,7 @@ impl HostTask {
     pub fn is_superseded_by(&self, cluster: &ClusterId, member: &ClusterMemberRecord) -> bool {
         let same_identity = *cluster == self.cluster || member.peer_url == self.peer_url;
         (same_identity && member.host.as_ref() == Some(&self.host))
-            || member.occupies(&self.host, &self.layout, &self.data_dir)
+            || member.uses_unit_or_data_dir(&self.host, &self.layout, &self.data_dir)
     }
 
     /// The cluster whose member has taken the removed member's place on the host.
@@ -83,7 +83,7 @@ mod tests {
     #[test]
     fn task_is_superseded_only_by_a_member_that_reuses_its_unit_data_dir_or_peer_url() {
         let (task, other) = (crate::fixtures::host_task(), ClusterId::from_random([9; 10]));
-        let events = ClusterMemberRecord {
+        let other_cluster_member = ClusterMemberRecord {
             name: "events3".into(),
             host: Some(task.host.clone()),
             client_url: "http://10.77.0.13:2383".into(),
@@ -91,12 +91,12 @@ mod tests {
             data_dir: "/var/lib/etcd-events".into(),
             layout: Layout { unit: "etcd-events.service".into(), ..Layout::default() },
         };
-        assert!(!task.is_superseded_by(&other, &events));
-        assert!(task.is_superseded_by(&task.cluster, &events));
+        assert!(!task.is_superseded_by(&other, &other_cluster_member));
+        assert!(task.is_superseded_by(&task.cluster, &other_cluster_member));
         for member in [
-            ClusterMemberRecord { layout: Layout::default(), ..events.clone() },
-            ClusterMemberRecord { data_dir: "/var/lib/etcd/".into(), ..events.clone() },
-            ClusterMemberRecord { peer_url: task.peer_url.clone(), ..events },
+            ClusterMemberRecord { layout: Layout::default(), ..other_cluster_member.clone() },
+            ClusterMemberRecord { data_dir: "/var/lib/etcd/".into(), ..other_cluster_member.clone() },
+            ClusterMemberRecord { peer_url: task.peer_url.clone(), ..other_cluster_member },
         ] {
             assert!(task.is_superseded_by(&other, &member), "{member:?}");
             assert!(!task.is_superseded_by(&task.cluster, &ClusterMemberRecord { host: None, ..member }));

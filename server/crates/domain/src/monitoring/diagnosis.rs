@@ -8,7 +8,7 @@ mod log;
 mod rules;
 
 pub use inspection::{
-    ConfigError, Data, DataFileStatus, Disk, FileReadError, MemberInspection, NextStartConfig, Process,
+    ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,
 };
 pub use log::{fatal_line, reports_damaged_database};
 pub use rules::{ExpectedMemberState, causes};
@@ -168,7 +168,7 @@ impl MemberDiagnosis {
     }
 
     /// Whether the member was inspected, and could start once its repairs are done.
-    pub fn starts_after_repair(&self) -> bool {
+    pub fn can_start_after_repair(&self) -> bool {
         // A masked unit hides its configuration, so other causes are unknown until it is unmasked.
         let is_repaired = |cause: &Cause| matches!(&cause.remedy, Remedy::Repair(repair) if *repair != Repair::Unmask);
         self.problem.is_empty() && self.blockers().all(is_repaired)

@@ -9,7 +9,7 @@ pub const RECENT_MINUTES: usize = 3;
 
 /// Figures are integers, which keeps floating-point formatting out of the WebAssembly module. `None` means no data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyFigures {
+pub struct OverviewFigures {
     pub taken_at: Timestamp,
     /// The client requests of all members in ten seconds, which gives the rate with one decimal place.
     pub requests_per_ten_seconds: Option<u32>,
@@ -19,7 +19,7 @@ pub struct KeyFigures {
     pub next_expiry: Option<(String, Timestamp)>,
 }
 
-impl KeyFigures {
+impl OverviewFigures {
     /// `series` have one value per minute and end at `now`.
     pub fn new(now: Timestamp, series: &[MetricSeries], next_expiry: Option<(String, Timestamp)>) -> Self {
         let rate = latest_values(series, Metric::RequestsPerSecond).map(|(_, rate)| rate).reduce(|a, b| a + b);
@@ -45,12 +45,12 @@ fn latest_values(series: &[MetricSeries], metric: Metric) -> impl Iterator<Item 
 mod tests {
     use super::*;
 
-    fn figures(metric: Metric, members: &[(&str, [Option<f64>; 4])]) -> KeyFigures {
+    fn figures(metric: Metric, members: &[(&str, [Option<f64>; 4])]) -> OverviewFigures {
         let series: Vec<MetricSeries> = members
             .iter()
             .map(|(member, values)| MetricSeries { metric, member: (*member).to_owned(), values: values.to_vec() })
             .collect();
-        KeyFigures::new(Timestamp(0), &series, None)
+        OverviewFigures::new(Timestamp(0), &series, None)
     }
 
     #[test]

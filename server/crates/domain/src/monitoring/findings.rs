@@ -11,11 +11,11 @@ mod settings;
 mod tests;
 mod upkeep;
 
-pub use console::{failed_console_backup, failing_channel};
+pub use console::{failed_console_backup_finding, failing_channel_finding};
 pub use incidents::Incidents;
-pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation};
+pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation_finding};
 pub use settings::{FindingSettings, ThresholdField, Thresholds};
-pub use upkeep::{Disk, FormerEndpoint, Inspection, expiring_certificates};
+pub use upkeep::{Disk, FormerEndpoint, Inspection, certificate_expiry_finding};
 
 use crate::monitoring::diagnosis::CauseKind;
 use crate::operations::OperationKind;
@@ -169,7 +169,7 @@ impl Finding {
     }
 
     /// Sets the fix to an operation whose only parameter is the cluster. `evaluate` adds the cluster ID.
-    fn fixed_by(self, kind: OperationKind) -> Self {
+    fn with_cluster_fix(self, kind: OperationKind) -> Self {
         self.with_fix_params(kind, json!({}))
     }
 

@@ -101,9 +101,9 @@ impl MetricRange {
 }
 
 /// How long samples are kept per minute, in seconds.
-pub const MINUTE_RETENTION_SECONDS: i64 = 86_400;
+pub const MINUTE_SAMPLE_RETENTION_SECONDS: i64 = 86_400;
 /// How long samples are kept per hour, in seconds.
-pub const HOUR_RETENTION_SECONDS: i64 = 30 * 86_400;
+pub const HOURLY_SAMPLE_RETENTION_SECONDS: i64 = 30 * 86_400;
 /// The fewest intervals that zooming shows.
 const MIN_ZOOM_POINTS: u32 = 4;
 
@@ -121,9 +121,9 @@ impl MetricWindow {
     /// The window of a zoomed chart, at the finest resolution that is stored for all of it. A period outside the stored
     /// history is moved into it.
     pub fn between(from: Timestamp, to: Timestamp, now: Timestamp) -> Self {
-        let length = to.0.saturating_sub(from.0).clamp(0, HOUR_RETENTION_SECONDS * 1000);
-        let from = from.0.clamp(now.0 - HOUR_RETENTION_SECONDS * 1000, now.0 - length);
-        let step_seconds: u32 = if now.0 - from <= MINUTE_RETENTION_SECONDS * 1000 { 60 } else { 3600 };
+        let length = to.0.saturating_sub(from.0).clamp(0, HOURLY_SAMPLE_RETENTION_SECONDS * 1000);
+        let from = from.0.clamp(now.0 - HOURLY_SAMPLE_RETENTION_SECONDS * 1000, now.0 - length);
+        let step_seconds: u32 = if now.0 - from <= MINUTE_SAMPLE_RETENTION_SECONDS * 1000 { 60 } else { 3600 };
         // A short period is extended on both sides.
         let extended = (length as u32).max(MIN_ZOOM_POINTS * step_seconds * 1000);
         let last = Timestamp(from + (length + i64::from(extended)) / 2 - 1).min(now);

@@ -239,14 +239,14 @@ pub(crate) fn check_members(members: &[InstallMember]) -> Result<(), String> {
     if members.iter().any(|m| !hosts.insert(&m.host)) {
         return Err("The same host is selected twice".into());
     }
-    let repeated = |values: Vec<&str>| {
+    let first_duplicate = |values: Vec<&str>| {
         let mut seen = HashSet::new();
         values.into_iter().find(|v| !v.is_empty() && !seen.insert(*v)).map(str::to_owned)
     };
-    if let Some(name) = repeated(members.iter().map(|m| m.name.as_str()).collect()) {
+    if let Some(name) = first_duplicate(members.iter().map(|m| m.name.as_str()).collect()) {
         return Err(format!("Two members are named {name}"));
     }
-    if let Some(address) = repeated(members.iter().map(|m| m.address.as_str()).collect()) {
+    if let Some(address) = first_duplicate(members.iter().map(|m| m.address.as_str()).collect()) {
         return Err(format!("Two members have the address {address}"));
     }
     Ok(())

@@ -47,11 +47,11 @@ const DANGEROUS: KindProperties = KindProperties {
     supersedes_paused: false,
 };
 const GUARDED: KindProperties = KindProperties { class: OperationClass::Guarded, ..DANGEROUS };
-const KEYS: KindProperties = KindProperties { changes_keys: true, ..GUARDED };
+const CHANGES_KEYS: KindProperties = KindProperties { changes_keys: true, ..GUARDED };
 const RESTORE: KindProperties = KindProperties { blocks_snapshots: true, ..DANGEROUS };
 
 macro_rules! kinds {
-    ($($kind:ident($params:ident) = $name:literal, $label:literal, $traits:expr;)+) => {
+    ($($kind:ident($params:ident) = $name:literal, $label:literal, $properties:expr;)+) => {
         /// A kind of operation.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum OperationKind {
@@ -77,8 +77,8 @@ macro_rules! kinds {
                 match self { $(Self::$kind => $label,)+ }
             }
 
-            pub fn traits(self) -> KindProperties {
-                match self { $(Self::$kind => $traits,)+ }
+            pub fn properties(self) -> KindProperties {
+                match self { $(Self::$kind => $properties,)+ }
             }
 
             /// Deserializes the parameters for this kind.
@@ -115,14 +115,14 @@ kinds! {
     AddMember(AddMemberParams) = "add_member", "Add members", DANGEROUS;
     AdoptCluster(AdoptParams) = "adopt_cluster", "Adopt a cluster", DANGEROUS;
     Compact(CompactParams) = "compact", "Compact history", GUARDED;
-    CopyKeys(CopyKeysParams) = "copy_keys", "Copy keys", KEYS;
+    CopyKeys(CopyKeysParams) = "copy_keys", "Copy keys", CHANGES_KEYS;
     Defragment(DefragmentParams) = "defragment", "Defragment", GUARDED;
-    DeleteKeys(DeleteKeysParams) = "delete_keys", "Delete keys", KEYS;
+    DeleteKeys(DeleteKeysParams) = "delete_keys", "Delete keys", CHANGES_KEYS;
     DowngradeCluster(UpgradeParams) = "downgrade_cluster", "Downgrade etcd", DANGEROUS;
     EditSettings(SettingsParams) = "edit_settings", "Change settings", DANGEROUS;
     EnableTls(TlsParams) = "enable_tls", "Enable TLS", DANGEROUS;
     FinishRemoval(FinishRemovalParams) = "finish_removal", "Finish a removal", DANGEROUS;
-    ImportKeys(ImportKeysParams) = "import_keys", "Import keys", KEYS;
+    ImportKeys(ImportKeysParams) = "import_keys", "Import keys", CHANGES_KEYS;
     InstallCluster(InstallParams) = "install_cluster", "Install a cluster", KindProperties { version: 2, ..DANGEROUS };
     MoveLeader(MemberParams) = "move_leader", "Transfer leadership", GUARDED;
     PromoteMember(MemberParams) = "promote_member", "Promote a learner", GUARDED;
@@ -142,7 +142,7 @@ kinds! {
     SetAuthentication(AuthenticationParams) = "set_authentication", "Change etcd authentication", DANGEROUS;
     ShrinkCluster(ShrinkParams) = "shrink_cluster", "Shrink a cluster", DANGEROUS;
     StartMembers(StartParams) = "start_members", "Start members", DANGEROUS;
-    UndoChanges(UndoChangesParams) = "undo_changes", "Undo changes", KEYS;
+    UndoChanges(UndoChangesParams) = "undo_changes", "Undo changes", CHANGES_KEYS;
     UninstallCluster(UninstallParams) = "uninstall_cluster", "Uninstall a cluster", KindProperties { version: 2, ..DANGEROUS };
     UpdateMemberUrls(UpdateUrlsParams) = "update_member_urls", "Change the URLs of a member", DANGEROUS;
     UpgradeCluster(UpgradeParams) = "upgrade_cluster", "Upgrade etcd", DANGEROUS;
@@ -157,7 +157,7 @@ impl OperationKind {
     /// Whether the operation can run while another cluster on the same hosts has an operation. Kinds that replace
     /// binaries or certificates cannot, because the clusters can share those files. Quorum recovery can, because an
     /// outage must not wait for another cluster.
-    pub fn shares_hosts(self) -> bool {
+    pub fn can_run_on_shared_hosts(self) -> bool {
         matches!(
             self,
             Self::AddMember
@@ -249,7 +249,7 @@ impl OperationParams {
             Self::CopyKeys(CopyKeysParams { mode, .. }) | Self::ImportKeys(ImportKeysParams { mode, .. }) => {
                 *mode != ImportMode::Skip
             }
-            other => other.kind().traits().changes_keys,
+            other => other.kind().properties().changes_keys,
         }
     }
 }

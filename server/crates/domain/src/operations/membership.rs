@@ -204,7 +204,8 @@ impl ClusterSettings {
         let is_valid_level =
             self.log_level.as_deref().is_none_or(|is_valid_level| log_levels.contains(&is_valid_level));
         check("log_level", if is_valid_level { Ok(()) } else { Err(format!("Use one of {}", log_levels.join(", "))) });
-        for (name, _) in self.named_settings().into_iter().filter(|(name, _)| self.flags.contains_key(*name)) {
+        for (name, _) in self.dedicated_field_settings().into_iter().filter(|(name, _)| self.flags.contains_key(*name))
+        {
             check("flags", Err(format!("{name} is given twice. Remove one of the values")));
         }
         if *self == Self::default() {
@@ -239,7 +240,8 @@ impl ClusterSettings {
 
     /// The settings to change, by etcd's flag names. `None` removes a setting.
     pub fn changes(&self) -> Vec<(&str, Option<String>)> {
-        let mut changes: Vec<_> = self.named_settings().into_iter().map(|(name, value)| (name, Some(value))).collect();
+        let mut changes: Vec<_> =
+            self.dedicated_field_settings().into_iter().map(|(name, value)| (name, Some(value))).collect();
         changes
             .extend(self.flags.iter().map(|(name, value)| (name.as_str(), (!value.is_empty()).then(|| value.clone()))));
         changes
@@ -252,7 +254,7 @@ impl ClusterSettings {
     }
 
     /// Returns the settings that have a dedicated field, by flag name.
-    fn named_settings(&self) -> Vec<(&'static str, String)> {
+    fn dedicated_field_settings(&self) -> Vec<(&'static str, String)> {
         let number = |key, value: Option<u64>| value.map(|n| (key, n.to_string()));
         let text = |key, value: Option<&str>| value.map(|t| (key, t.to_owned()));
         // A retention of 0 disables auto-compaction in any mode.
@@ -386,12 +388,12 @@ mod tests {
 
     #[test]
     fn rejects_an_election_timeout_under_five_heartbeats() {
-        let times = |heartbeat, election| ClusterSettings {
+        let timing_settings = |heartbeat, election| ClusterSettings {
             heartbeat_millis: heartbeat,
             election_millis: election,
             ..ClusterSettings::default()
         };
-        let error_count = |heartbeat, election| times(Some(heartbeat), Some(election)).validate().len();
+        let error_count = |heartbeat, election| timing_settings(Some(heartbeat), Some(election)).validate().len();
         assert_eq!((error_count(500, 2499), error_count(500, 2500), error_count(10, 50_001)), (1, 0, 1));
         let error_field = |settings: &ClusterSettings, current: &[(&str, &str)]| {
             let current = current.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
@@ -401,20 +403,23 @@ mod tests {
             (Some("heartbeat_millis".to_owned()), Some("election_millis".to_owned()));
         // The defaults are 100 ms and 1000 ms.
         assert_eq!(
-            (error_field(&times(None, Some(499)), &[]), error_field(&times(None, Some(500)), &[])),
+            (error_field(&timing_settings(None, Some(499)), &[]), error_field(&timing_settings(None, Some(500)), &[])),
             (election_field.clone(), None)
         );
         assert_eq!(
-            (error_field(&times(Some(201), None), &[]), error_field(&times(Some(200), None), &[])),
+            (error_field(&timing_settings(Some(201), None), &[]), error_field(&timing_settings(Some(200), None), &[])),
             (heartbeat_field, None)
         );
         let slow = &[("heartbeat-interval", "500"), ("election-timeout", "5000")];
         assert_eq!(
-            (error_field(&times(None, Some(2000)), slow), error_field(&times(Some(1000), None), slow)),
+            (
+                error_field(&timing_settings(None, Some(2000)), slow),
+                error_field(&timing_settings(Some(1000), None), slow)
+            ),
             (election_field, None)
         );
         assert_eq!(
-            error_field(&times(Some(1000), Some(5000)), &[]),
+            error_field(&timing_settings(Some(1000), Some(5000)), &[]),
             None,
             "the current values are ignored if both settings change"
         );

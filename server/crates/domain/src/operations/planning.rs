@@ -7,29 +7,29 @@ const MAX_LISTED_HOSTS: usize = 5;
 
 /// The type of a pending SSH call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WaitKind {
+pub enum SshWaitKind {
     Connection,
     Command,
 }
 
 /// The names of the hosts that the planner is waiting for. Each list is sorted, and a host is in at most one list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PlanningWaits {
+pub struct PendingPlanningHosts {
     connecting: Vec<String>,
     running: Vec<String>,
 }
 
-impl PlanningWaits {
+impl PendingPlanningHosts {
     /// Summarizes pending calls. A command that waits for its host's connection is not running yet.
-    pub fn new(calls: &[(WaitKind, String)]) -> Self {
-        let hosts = |wanted: WaitKind| {
+    pub fn new(calls: &[(SshWaitKind, String)]) -> Self {
+        let hosts = |wanted: SshWaitKind| {
             let mut hosts: Vec<String> =
                 calls.iter().filter(|(kind, _)| *kind == wanted).map(|(_, host)| host.clone()).collect();
             hosts.sort();
             hosts.dedup();
             hosts
         };
-        let (connecting, mut running) = (hosts(WaitKind::Connection), hosts(WaitKind::Command));
+        let (connecting, mut running) = (hosts(SshWaitKind::Connection), hosts(SshWaitKind::Command));
         running.retain(|host| !connecting.contains(host));
         Self { connecting, running }
     }
@@ -39,13 +39,13 @@ impl PlanningWaits {
         let sentences: Vec<String> = [("an SSH connection to", &self.connecting), ("checks on", &self.running)]
             .into_iter()
             .filter(|(_, hosts)| !hosts.is_empty())
-            .map(|(subject, hosts)| format!("Waiting for {subject} {}.", host_list(hosts)))
+            .map(|(subject, hosts)| format!("Waiting for {subject} {}.", format_host_list(hosts)))
             .collect();
         (!sentences.is_empty()).then(|| sentences.join(" "))
     }
 }
 
-fn host_list(hosts: &[String]) -> String {
+fn format_host_list(hosts: &[String]) -> String {
     if hosts.len() <= MAX_LISTED_HOSTS {
         return hosts.join(", ");
     }
@@ -58,18 +58,18 @@ mod tests {
 
     #[test]
     fn message_names_each_host_once_with_the_cause_of_its_wait() {
-        let (connection, command) = (WaitKind::Connection, WaitKind::Command);
+        let (connection, command) = (SshWaitKind::Connection, SshWaitKind::Command);
         let calls = [(command, "db2"), (command, "db4"), (connection, "db4"), (command, "db1"), (command, "db2")];
-        let waits = PlanningWaits::new(&calls.map(|(kind, host)| (kind, host.to_owned())));
+        let waits = PendingPlanningHosts::new(&calls.map(|(kind, host)| (kind, host.to_owned())));
         let expected = "Waiting for an SSH connection to db4. Waiting for checks on db1, db2.";
         assert_eq!(waits.message().as_deref(), Some(expected));
-        assert_eq!(PlanningWaits::new(&[]).message(), None);
+        assert_eq!(PendingPlanningHosts::new(&[]).message(), None);
     }
 
     #[test]
     fn long_host_list_is_shortened() {
-        let calls: Vec<(WaitKind, String)> = (1..=7).map(|n| (WaitKind::Command, format!("db{n}"))).collect();
+        let calls: Vec<(SshWaitKind, String)> = (1..=7).map(|n| (SshWaitKind::Command, format!("db{n}"))).collect();
         let expected = "Waiting for checks on db1, db2, db3, db4, db5 and 2 more.";
-        assert_eq!(PlanningWaits::new(&calls).message().as_deref(), Some(expected));
+        assert_eq!(PendingPlanningHosts::new(&calls).message().as_deref(), Some(expected));
     }
 }

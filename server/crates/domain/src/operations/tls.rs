@@ -53,18 +53,18 @@ pub fn is_renewal_due(certificate: &CertificateInfo, ca: &CertificateInfo, now: 
 /// its own way, and a certificate that ends together with one of `cas` was cut short.
 pub fn lifetime_days_to_preserve(certificate: &CertificateInfo, cas: &[CertificateInfo]) -> Option<u32> {
     let days = certificate.lifetime_days();
-    let chosen = certificate.issued_by_console && cas.iter().all(|ca| ca.not_after != certificate.not_after);
-    (days > DEFAULT_LIFETIME_DAYS || chosen && days < DEFAULT_LIFETIME_DAYS).then_some(days)
+    let is_user_chosen = certificate.issued_by_console && cas.iter().all(|ca| ca.not_after != certificate.not_after);
+    (days > DEFAULT_LIFETIME_DAYS || is_user_chosen && days < DEFAULT_LIFETIME_DAYS).then_some(days)
 }
 
 /// Rounds to the nearest day, because issuers backdate certificates slightly.
-pub fn whole_days(millis: u64) -> u32 {
+pub fn round_to_days(millis: u64) -> u32 {
     u32::try_from((millis + DAY_MILLIS / 2) / DAY_MILLIS).unwrap_or(MAX_LIFETIME_DAYS).clamp(1, MAX_LIFETIME_DAYS)
 }
 
 impl CertificateInfo {
     pub fn lifetime_days(&self) -> u32 {
-        whole_days(self.not_after.since(self.not_before))
+        round_to_days(self.not_after.since(self.not_before))
     }
 }
 
@@ -100,15 +100,15 @@ mod tests {
 
     #[test]
     fn renewal_is_due_in_the_last_third_of_the_lifetime_if_the_ca_expires_later() {
-        let until = |end| CertificateInfo {
+        let certificate_expiring_at = |end| CertificateInfo {
             not_before: Timestamp(0),
             not_after: Timestamp(end),
             issued_by_console: true,
             ..CertificateInfo::default()
         };
-        let (certificate, ca) = (until(90), until(900));
+        let (certificate, ca) = (certificate_expiring_at(90), certificate_expiring_at(900));
         assert_eq!([59, 60, 91].map(|now| is_renewal_due(&certificate, &ca, Timestamp(now))), [false, true, true]);
-        assert!(!is_renewal_due(&certificate, &until(90), Timestamp(80)));
+        assert!(!is_renewal_due(&certificate, &certificate_expiring_at(90), Timestamp(80)));
         assert!(!is_renewal_due(&CertificateInfo { issued_by_console: false, ..certificate }, &ca, Timestamp(80)));
     }
 }

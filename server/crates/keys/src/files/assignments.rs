@@ -1,7 +1,7 @@
 //! Reads `.env` and Java properties files. Variables are never expanded: the usual libraries would substitute the
 //! console's own environment.
 
-use super::read::Sink;
+use super::read::RecordSink;
 use super::{BACKSLASH_ADVICE, ImportError};
 use quorate_domain::keys::ParseWarningKind;
 
@@ -10,7 +10,7 @@ fn lines(text: &str) -> impl Iterator<Item = (u64, &str)> {
     (1..).zip(text.lines().flat_map(|line| line.split('\r')))
 }
 
-pub(super) fn env(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+pub(super) fn parse_env(text: &str, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
     let mut lines = lines(text);
     while let Some((number, line)) = lines.next() {
         let line = line.trim_start();
@@ -24,11 +24,11 @@ pub(super) fn env(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
             .ok_or_else(|| ImportError::at(number, "expected NAME=value. Quote values that span several lines."))?;
         let value = match rest.trim_start().chars().next() {
             Some(quote @ ('"' | '\'')) => {
-                let escapes = quote == '"' && !sink.report.literal_backslashes;
+                let resolves_escapes = quote == '"' && !sink.report.literal_backslashes;
                 let text = std::iter::once(&rest.trim_start()[1..]).chain(lines.by_ref().map(|(_, line)| line));
-                let (value, suspicious) =
-                    read_quoted_value(text, quote, escapes).map_err(|reason| ImportError::at(number, reason))?;
-                if suspicious {
+                let (value, has_unusual_escapes) = read_quoted_value(text, quote, resolves_escapes)
+                    .map_err(|reason| ImportError::at(number, reason))?;
+                if has_unusual_escapes {
                     warn_about_backslash(number, sink);
                 }
                 value
@@ -53,24 +53,28 @@ pub(super) fn env(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
 fn read_quoted_value<'a>(
     lines: impl Iterator<Item = &'a str>,
     quote: char,
-    escapes: bool,
+    resolves_escapes: bool,
 ) -> Result<(String, bool), &'static str> {
-    let (mut value, mut suspicious) = (String::new(), false);
+    let (mut value, mut has_unusual_escapes) = (String::new(), false);
     'lines: for line in lines {
         let mut chars = line.chars();
         while let Some(c) = chars.next() {
             if c == quote {
                 let rest = chars.as_str().trim_start();
-                let ends = rest.is_empty() || rest.starts_with('#');
-                return if ends { Ok((value, suspicious)) } else { Err("unexpected text after the closing quote.") };
+                let is_end_of_value = rest.is_empty() || rest.starts_with('#');
+                return if is_end_of_value {
+                    Ok((value, has_unusual_escapes))
+                } else {
+                    Err("unexpected text after the closing quote.")
+                };
             }
-            if c != '\\' || !escapes {
+            if c != '\\' || !resolves_escapes {
                 value.push(c);
                 continue;
             }
             // As in a shell and in systemd, a backslash at the end of a line joins the next line.
             let Some(escaped) = chars.next() else { continue 'lines };
-            suspicious |= !matches!(escaped, 'n' | 'r' | '"' | '\\' | '$');
+            has_unusual_escapes |= !matches!(escaped, 'n' | 'r' | '"' | '\\' | '$');
             match escaped {
                 '"' | '\\' | '$' => value.push(escaped),
                 'n' | 'r' | 't' => value.push(unescape_char(escaped)),
@@ -82,31 +86,31 @@ fn read_quoted_value<'a>(
     Err("the value has no closing quote.")
 }
 
-pub(super) fn properties(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
-    const SPACE: [char; 3] = [' ', '\t', '\u{c}'];
-    let escapes = !sink.report.literal_backslashes;
-    let continues = |line: &str| escapes && (line.len() - line.trim_end_matches('\\').len()) % 2 == 1;
-    let mut lines = lines(text).map(|(number, line)| (number, line.trim_start_matches(SPACE)));
+pub(super) fn parse_properties(text: &str, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
+    const WHITESPACE: [char; 3] = [' ', '\t', '\u{c}'];
+    let resolves_escapes = !sink.report.literal_backslashes;
+    let is_continued = |line: &str| resolves_escapes && (line.len() - line.trim_end_matches('\\').len()) % 2 == 1;
+    let mut lines = lines(text).map(|(number, line)| (number, line.trim_start_matches(WHITESPACE)));
     while let Some((number, mut last)) = lines.next() {
         if last.is_empty() || last.starts_with(['#', '!']) {
             continue;
         }
         let mut line = last.to_owned();
-        while continues(last) {
+        while is_continued(last) {
             line.pop();
             last = lines.next().map_or("", |(_, next)| next);
             line.push_str(last);
         }
         let mut escaped = false;
         let separator = line.find(|c: char| {
-            let is_separator = !escaped && (c == '=' || c == ':' || SPACE.contains(&c));
-            escaped = escapes && !escaped && c == '\\';
+            let is_separator = !escaped && (c == '=' || c == ':' || WHITESPACE.contains(&c));
+            escaped = resolves_escapes && !escaped && c == '\\';
             is_separator
         });
         // Java would read a line without a separator as a key, but such a line is more often a stray part of a value.
         let (name, rest) = line.split_at(separator.ok_or_else(|| ImportError::at(number, "expected name=value."))?);
-        let rest = rest.trim_start_matches(SPACE);
-        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(SPACE);
+        let rest = rest.trim_start_matches(WHITESPACE);
+        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(WHITESPACE);
         if sink.report.detected && value.starts_with('"') && value.ends_with('"') {
             let message = "quotes are part of the value in a properties file. To remove them, select the format env.";
             sink.warn(ParseWarningKind::Ambiguous, Some(number), message);
@@ -123,7 +127,7 @@ pub(super) fn properties(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportEr
 }
 
 /// Resolves Java's escape sequences. A `\uXXXX` is a UTF-16 code unit, so two of them can form one character.
-fn unescape(text: &str, line: u64, sink: &mut Sink<'_>) -> Result<String, ImportError> {
+fn unescape(text: &str, line: u64, sink: &mut RecordSink<'_>) -> Result<String, ImportError> {
     if sink.report.literal_backslashes || !text.contains('\\') {
         return Ok(text.to_owned());
     }
@@ -158,7 +162,7 @@ fn unescape_char(c: char) -> char {
     }
 }
 
-fn warn_about_backslash(line: u64, sink: &mut Sink<'_>) {
+fn warn_about_backslash(line: u64, sink: &mut RecordSink<'_>) {
     let message = format!("backslashes were read as escape sequences. {BACKSLASH_ADVICE}");
     sink.warn(ParseWarningKind::Backslash, Some(line), &message);
 }

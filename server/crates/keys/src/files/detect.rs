@@ -15,7 +15,7 @@ const UNSUPPORTED_FORMATS: [(&str, &str); 5] = [
 ];
 
 /// Completes the user's options for a file that begins with `head`.
-pub(super) fn choose(head: &str, name: &str, options: ImportOptions) -> Result<ParseReport, ImportError> {
+pub(super) fn resolve_options(head: &str, name: &str, options: ImportOptions) -> Result<ParseReport, ImportError> {
     if let Some((_, message)) = UNSUPPORTED_FORMATS.iter().find(|(start, _)| head.trim_start().starts_with(start)) {
         return Err(ImportError::file(*message));
     }
@@ -38,7 +38,7 @@ pub(super) fn choose(head: &str, name: &str, options: ImportOptions) -> Result<P
     };
     let mut warnings = Vec::new();
     let is_binary_key = |(name, key): &(&str, &str)| *name == "key" && !is_base64_text(key.as_bytes());
-    if detected && format == ImportFormat::Etcdctl && first_object(head).iter().any(is_binary_key) {
+    if detected && format == ImportFormat::Etcdctl && first_object_fields(head).iter().any(is_binary_key) {
         let message = "The first key was decoded from base64, but the result is not text. If the records are already \
                        decoded, select the format json.";
         warnings.push(ParseWarning { kind: ParseWarningKind::Ambiguous, message: message.to_owned() });
@@ -67,8 +67,8 @@ fn detect(head: &str, name: &str) -> Option<ImportFormat> {
     let lines: Vec<&str> = head.split(['\n', '\r']).map(str::trim).filter(is_content).collect();
     let Some(&first) = lines.first() else { return Some(ImportFormat::Yaml) };
     let second = lines.get(1).copied();
-    let layout = table::Layout::find(head, &table::DELIMITERS);
-    let table = layout.as_ref().map(table::Layout::format);
+    let layout = table::TableLayout::find(head, &table::DELIMITERS);
+    let table = layout.as_ref().map(table::TableLayout::format);
     // A path on the first line can also be a key that contains a separator, followed by its value.
     let path_then_value = first.starts_with('/') && second.is_some_and(|line| !line.starts_with('/'));
     if first == "-" || ["- ", "---", "%YAML", "%TAG"].iter().any(|start| first.starts_with(start)) {
@@ -122,12 +122,12 @@ fn is_hex(head: &str) -> bool {
 }
 
 fn json_format(head: &str) -> Option<ImportFormat> {
-    let list = head.starts_with('[');
-    if list && !head[1..].trim_start().starts_with(['{', '[', ']', '"']) && head.trim_end().len() > 1 {
+    let is_list = head.starts_with('[');
+    if is_list && !head[1..].trim_start().starts_with(['{', '[', ']', '"']) && head.trim_end().len() > 1 {
         // An INI or TOML section.
         return None;
     }
-    let fields = first_object(head);
+    let fields = first_object_fields(head);
     let position = |name: &str| fields.iter().position(|(field, _)| field.eq_ignore_ascii_case(name));
     let (key, value) = (position("key"), position("value").or(position("value_base64")));
     // Quorate writes the value before the revisions. etcd writes it after them, and encodes the key.
@@ -144,9 +144,9 @@ fn json_format(head: &str) -> Option<ImportFormat> {
     let is_record = key.and(value).is_some() || (fields.len() == 1 && key.or(value).is_some());
     Some(if from_etcd || is_range_response(head) {
         ImportFormat::Etcdctl
-    } else if list && key.and(position("flags")).is_some() {
+    } else if is_list && key.and(position("flags")).is_some() {
         ImportFormat::Consul
-    } else if list {
+    } else if is_list {
         ImportFormat::Json
     } else if is_record || has_named_records {
         ImportFormat::Ndjson
@@ -157,15 +157,16 @@ fn json_format(head: &str) -> Option<ImportFormat> {
 
 /// Whether the file is a whole range response, as opposed to only its `kvs`.
 pub(super) fn is_range_response(head: &str) -> bool {
-    let fields = first_object(head);
-    let only = |names: &[&str]| fields.iter().all(|(name, _)| names.contains(name));
-    let has = |field_name: &str| fields.iter().any(|(name, _)| *name == field_name);
+    let fields = first_object_fields(head);
+    let has_only_fields = |names: &[&str]| fields.iter().all(|(name, _)| names.contains(name));
+    let has_field = |field_name: &str| fields.iter().any(|(name, _)| *name == field_name);
     head.trim_start().starts_with('{')
-        && (has("kvs") || (has("header") && only(&["header", "count", "more"]) && head.contains("\"revision\"")))
+        && (has_field("kvs")
+            || (has_field("header") && has_only_fields(&["header", "count", "more"]) && head.contains("\"revision\"")))
 }
 
 /// The field names of the first JSON object, each with its value if that is a scalar.
-fn first_object(head: &str) -> Vec<(&str, &str)> {
+fn first_object_fields(head: &str) -> Vec<(&str, &str)> {
     let mut fields: Vec<(&str, &str)> = Vec::new();
     let (mut depth, mut in_value) = (0, false);
     for token in tokens(head).skip_while(|token| *token != Token::Open('{')) {

@@ -1,6 +1,6 @@
 //! Builds a record from the named fields of a JSON object or a YAML map.
 
-use super::read::Sink;
+use super::read::RecordSink;
 use super::{BACKSLASH_ADVICE, ImportError, KeyRecord};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -25,31 +25,31 @@ pub(super) enum RecordDialect {
 
 /// The fields of one record, in the order of `FIELD_NAMES`. A null value is stored as an empty field.
 #[derive(Default)]
-pub(super) struct Fields {
+pub(super) struct RecordFields {
     known: [Option<Vec<u8>>; FIELD_NAMES.len()],
     /// The field `name`, which is the key of a record that has no `key`.
     name: Option<Vec<u8>>,
-    unknown: bool,
-    repeated: bool,
+    has_unknown_field: bool,
+    has_duplicate_field: bool,
 }
 
-impl Fields {
+impl RecordFields {
     pub fn set(&mut self, name: &[u8], content: Vec<u8>) {
         match FIELD_NAMES.iter().position(|known| name.eq_ignore_ascii_case(known.as_bytes())) {
-            Some(index) => self.repeated |= self.known[index].replace(content).is_some(),
+            Some(index) => self.has_duplicate_field |= self.known[index].replace(content).is_some(),
             None if self.name.is_none() && name.eq_ignore_ascii_case(b"name") => self.name = Some(content),
-            None => self.unknown = true,
+            None => self.has_unknown_field = true,
         }
     }
 
-    pub fn emit(mut self, line: u64, dialect: RecordDialect, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    pub fn emit(mut self, line: u64, dialect: RecordDialect, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
         if self.known[0].is_none() {
             self.known[0] = self.name.take();
         }
-        let unknown = self.unknown || self.name.is_some();
+        let has_unknown_field = self.has_unknown_field || self.name.is_some();
         let mut record = self.record(dialect).map_err(|reason| sink.invalid(line, &reason))?;
         if dialect == RecordDialect::Quorate {
-            if unknown {
+            if has_unknown_field {
                 sink.warn(ParseWarningKind::Ignored, Some(line), "the record has unknown fields, which were ignored.");
             }
             record.key = unescape(record.key, line, sink)?;
@@ -58,7 +58,7 @@ impl Fields {
     }
 
     fn record(self, dialect: RecordDialect) -> Result<KeyRecord, String> {
-        if self.repeated {
+        if self.has_duplicate_field {
             return Err("the record has the same field twice.".into());
         }
         let [key, value, value_base64, lease, create_revision, mod_revision, version, _] = self.known;
@@ -102,7 +102,7 @@ fn number(name: &str, field: Option<Vec<u8>>, parse: impl Fn(&str) -> Option<u64
 }
 
 /// Resolves the escape sequences in a key, and warns about those that an export would not contain.
-fn unescape(key: Key, line: u64, sink: &mut Sink<'_>) -> Result<Key, ImportError> {
+fn unescape(key: Key, line: u64, sink: &mut RecordSink<'_>) -> Result<Key, ImportError> {
     let text = match std::str::from_utf8(&key.0) {
         Ok(text) if text.contains('\\') && !sink.report.literal_backslashes => text,
         _ => return Ok(key),

@@ -22,7 +22,7 @@ pub(super) fn expansion_limit(bytes: u64, ratio: u64) -> u64 {
 pub(super) fn open<'a>(upload: impl Read + 'a) -> io::Result<(String, impl BufRead + 'a)> {
     let (magic, upload) = peek(upload, 2)?;
     let plain: Box<dyn Read + 'a> = match magic[..] {
-        [0x1f, 0x8b] => Box::new(Gunzip { decoder: MultiGzDecoder::new(upload.take(u64::MAX)), expanded: 0 }),
+        [0x1f, 0x8b] => Box::new(Gunzip { decoder: MultiGzDecoder::new(upload.take(u64::MAX)), expanded_bytes: 0 }),
         _ => Box::new(upload),
     };
     let (first, plain) = peek(plain, 4)?;
@@ -48,15 +48,15 @@ fn peek<R: Read>(mut input: R, length: u64) -> io::Result<(Vec<u8>, impl Read)> 
 struct Gunzip<R> {
     /// The gzip decoder. `Take` is used only to count the compressed bytes.
     decoder: MultiGzDecoder<Take<R>>,
-    expanded: u64,
+    expanded_bytes: u64,
 }
 
 impl<R: Read> Read for Gunzip<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read =
             self.decoder.read(buffer).map_err(|error| io::Error::other(format!("invalid gzip data: {error}")))?;
-        self.expanded += read as u64;
-        if self.expanded > expansion_limit(u64::MAX - self.decoder.get_ref().limit(), MAX_GZIP_RATIO) {
+        self.expanded_bytes += read as u64;
+        if self.expanded_bytes > expansion_limit(u64::MAX - self.decoder.get_ref().limit(), MAX_GZIP_RATIO) {
             return Err(io::Error::other(format!(
                 "the gzip data expands to more than {MAX_GZIP_RATIO} times its size or more than {} MiB. Upload it \
                  uncompressed, or split it",
@@ -67,7 +67,7 @@ impl<R: Read> Read for Gunzip<R> {
     }
 }
 
-pub(super) fn document(input: impl Read) -> Result<Vec<u8>, ImportError> {
+pub(super) fn read_document(input: impl Read) -> Result<Vec<u8>, ImportError> {
     let mut bytes = Vec::new();
     input.take(MAX_DOCUMENT_BYTES + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MAX_DOCUMENT_BYTES {
@@ -78,7 +78,7 @@ pub(super) fn document(input: impl Read) -> Result<Vec<u8>, ImportError> {
 }
 
 /// Checks that `bytes`, which begin on line `first`, are UTF-8.
-pub(super) fn utf8(bytes: &[u8], first: u64) -> Result<&str, ImportError> {
+pub(super) fn decode_utf8(bytes: &[u8], first: u64) -> Result<&str, ImportError> {
     std::str::from_utf8(bytes).map_err(|error| {
         let line = first + count_line_breaks(&bytes[..error.valid_up_to()]);
         ImportError::at(line, "the text is not valid UTF-8. Save the file as UTF-8.")

@@ -2,9 +2,9 @@
 //! where each record ends, so that one record is in memory at a time. serde_json parses the record.
 
 use super::ImportError;
-use super::fields::{Fields, INVALID_RECORD_ERROR, RecordDialect};
-use super::input::{count_line_breaks, utf8};
-use super::read::Sink;
+use super::fields::{INVALID_RECORD_ERROR, RecordDialect, RecordFields};
+use super::input::{count_line_breaks, decode_utf8};
+use super::read::RecordSink;
 use crate::forms::json::parse;
 use quorate_domain::keys::{MAX_DOCUMENT_BYTES, ParseWarningKind};
 use serde::de::{Error as _, MapAccess, Visitor};
@@ -13,19 +13,19 @@ use serde_json::value::RawValue;
 use std::fmt;
 use std::io::BufRead;
 
-/// Reads all records. With `responses`, a top-level object is a range response and not a record.
+/// Reads all records. With `has_range_responses`, a top-level object is a range response and not a record.
 pub(super) fn records(
     input: impl BufRead,
     dialect: RecordDialect,
-    responses: bool,
-    sink: &mut Sink<'_>,
+    has_range_responses: bool,
+    sink: &mut RecordSink<'_>,
 ) -> Result<(), ImportError> {
-    let mut stream = Stream { input, position: Position { line: 1, column: 0 }, dialect };
+    let mut stream = JsonRecordStream { input, position: Position { line: 1, column: 0 }, dialect };
     while let Some(first) = stream.peek()? {
         match first {
-            b'[' => stream.items(b']', |stream| stream.record(sink))?,
-            b'{' if responses => stream.items(b'}', |stream| stream.response_field(sink))?,
-            _ => stream.record(sink)?,
+            b'[' => stream.for_each_item(b']', |stream| stream.read_record(sink))?,
+            b'{' if has_range_responses => stream.for_each_item(b'}', |stream| stream.read_response_field(sink))?,
+            _ => stream.read_record(sink)?,
         }
     }
     Ok(())
@@ -62,46 +62,47 @@ impl Position {
     }
 }
 
-struct Stream<R> {
+struct JsonRecordStream<R> {
     input: R,
     position: Position,
     dialect: RecordDialect,
 }
 
-impl<R: BufRead> Stream<R> {
+impl<R: BufRead> JsonRecordStream<R> {
     /// Calls `item` for each comma-separated item between the next bracket and `close`.
-    fn items(
+    fn for_each_item(
         &mut self,
         close: u8,
         mut item: impl FnMut(&mut Self) -> Result<(), ImportError>,
     ) -> Result<(), ImportError> {
-        self.skip();
+        self.skip_byte();
         while self.peek()? != Some(close) {
             item(self)?;
             match self.peek()? {
-                Some(b',') => self.skip(),
+                Some(b',') => self.skip_byte(),
                 Some(next) if next == close => {}
                 _ => return Err(self.expected(&format!("`,` or `{}`", char::from(close)))),
             }
         }
-        self.skip();
+        self.skip_byte();
         Ok(())
     }
 
-    fn record(&mut self, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    fn read_record(&mut self, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
         let (start, bytes) = self.value()?;
-        let Object(fields) = serde_json::from_str(utf8(&bytes, start.line)?).map_err(|error| start.error(&error))?;
+        let RecordObject(fields) =
+            serde_json::from_str(decode_utf8(&bytes, start.line)?).map_err(|error| start.error(&error))?;
         fields.emit(start.line, self.dialect, sink)
     }
 
-    fn response_field(&mut self, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    fn read_response_field(&mut self, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
         let (_, name) = self.value()?;
         if !name.starts_with(b"\"") || self.peek()? != Some(b':') {
             return Err(self.expected("a field name and `:`"));
         }
-        self.skip();
+        self.skip_byte();
         if name == b"\"kvs\"" && self.peek()? == Some(b'[') {
-            return self.items(b']', |stream| stream.record(sink));
+            return self.for_each_item(b']', |stream| stream.read_record(sink));
         }
         let (start, value) = self.value()?;
         if name == b"\"more\"" && value == b"true" {
@@ -109,23 +110,23 @@ impl<R: BufRead> Stream<R> {
                 "The response was cut off by a limit (\"more\": true), so the range has more keys than the file.";
             sink.warn(ParseWarningKind::Incomplete, None, message);
         }
-        parse(utf8(&value, start.line)?).map_err(|error| start.error(&error))
+        parse(decode_utf8(&value, start.line)?).map_err(|error| start.error(&error))
     }
 
     /// Skips whitespace and returns the next byte.
     fn peek(&mut self) -> Result<Option<u8>, ImportError> {
         loop {
             let bytes = self.input.fill_buf()?;
-            let spaces = bytes.len() - bytes.trim_ascii_start().len();
-            if spaces == 0 {
+            let whitespace_bytes = bytes.len() - bytes.trim_ascii_start().len();
+            if whitespace_bytes == 0 {
                 return Ok(bytes.first().copied());
             }
-            self.position = self.position.after(&bytes[..spaces]);
-            self.input.consume(spaces);
+            self.position = self.position.after(&bytes[..whitespace_bytes]);
+            self.input.consume(whitespace_bytes);
         }
     }
 
-    fn skip(&mut self) {
+    fn skip_byte(&mut self) {
         self.input.consume(1);
         self.position.column += 1;
     }
@@ -178,15 +179,15 @@ pub(super) fn content(json: &str) -> Result<String, serde_json::Error> {
 }
 
 #[derive(Default)]
-struct Object(Fields);
+struct RecordObject(RecordFields);
 
-impl<'de> Deserialize<'de> for Object {
+impl<'de> Deserialize<'de> for RecordObject {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_map(Self::default())
     }
 }
 
-impl<'de> Visitor<'de> for Object {
+impl<'de> Visitor<'de> for RecordObject {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 
 #[derive(Clone, Copy)]
-enum State {
+enum CellState {
     CellStart,
     Unquoted,
     Quoted,
@@ -14,22 +14,22 @@ enum State {
 pub(super) struct UnpaddingReader<R> {
     input: R,
     delimiter: Option<u8>,
-    state: State,
+    state: CellState,
 }
 
 impl<R> UnpaddingReader<R> {
     /// Without a `delimiter`, the input passes unchanged.
     pub fn new(input: R, delimiter: Option<u8>) -> Self {
-        Self { input, delimiter, state: State::CellStart }
+        Self { input, delimiter, state: CellState::CellStart }
     }
 
     fn should_keep_byte(&mut self, byte: u8) -> bool {
         self.state = match (self.state, byte) {
-            (State::Quoted, b'"') => State::AfterQuote,
-            (State::Quoted, _) | (State::CellStart | State::AfterQuote, b'"') => State::Quoted,
-            _ if Some(byte) == self.delimiter || matches!(byte, b'\n' | b'\r') => State::CellStart,
-            (State::CellStart, b' ' | b'\t') => return false,
-            _ => State::Unquoted,
+            (CellState::Quoted, b'"') => CellState::AfterQuote,
+            (CellState::Quoted, _) | (CellState::CellStart | CellState::AfterQuote, b'"') => CellState::Quoted,
+            _ if Some(byte) == self.delimiter || matches!(byte, b'\n' | b'\r') => CellState::CellStart,
+            (CellState::CellStart, b' ' | b'\t') => return false,
+            _ => CellState::Unquoted,
         };
         true
     }

@@ -3,14 +3,14 @@
 
 use super::ImportError;
 use super::detect::looks_like_key_name;
-use super::read::Sink;
+use super::read::RecordSink;
 use quorate_domain::keys::{MAX_DOCUMENT_BYTES, ParseWarningKind};
 use std::io::{BufRead, Read as _};
 
 const AMBIGUITY_ADVICE: &str =
     "Plain etcdctl output is ambiguous if a value contains a line break. Use etcdctl get -w json.";
 
-pub(super) fn read(input: impl BufRead, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+pub(super) fn read(input: impl BufRead, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
     let mut lines = Lines { input, number: 0, crlf: false };
     let mut previous: Option<Vec<u8>> = None;
     let (mut keys_are_paths, mut values_are_paths) = (false, true);

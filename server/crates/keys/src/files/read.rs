@@ -25,34 +25,40 @@ pub fn read(
     mut emit: impl FnMut(KeyRecord) -> Result<(), String>,
 ) -> Result<ParseReport, ImportError> {
     let (head, text) = input::open(upload)?;
-    let report = detect::choose(&head, name, options)?;
+    let report = detect::resolve_options(&head, name, options)?;
     let format = report.format;
-    let mut sink =
-        Sink { emit: &mut emit, report, records: 0, bytes_left: MAX_FILE_BYTES, all_empty: true, all_base64: true };
+    let mut sink = RecordSink {
+        emit: &mut emit,
+        report,
+        records: 0,
+        bytes_left: MAX_FILE_BYTES,
+        all_values_empty: true,
+        all_base64: true,
+    };
     match format {
         ImportFormat::Ndjson | ImportFormat::Json => json::records(text, RecordDialect::Quorate, false, &mut sink),
         ImportFormat::Consul => json::records(text, RecordDialect::Consul, false, &mut sink),
         ImportFormat::Etcdctl => json::records(text, RecordDialect::Etcd, detect::is_range_response(&head), &mut sink),
-        ImportFormat::JsonMap => tree::json_map(input::utf8(&input::document(text)?, 1)?, &mut sink),
-        ImportFormat::Yaml => yaml::read(input::utf8(&input::document(text)?, 1)?, &mut sink),
+        ImportFormat::JsonMap => tree::read_json_map(input::decode_utf8(&input::read_document(text)?, 1)?, &mut sink),
+        ImportFormat::Yaml => yaml::read(input::decode_utf8(&input::read_document(text)?, 1)?, &mut sink),
         ImportFormat::EtcdctlSimple => plain::read(text, &mut sink),
         ImportFormat::Csv | ImportFormat::Tsv => table::read(text, &head, &mut sink),
-        ImportFormat::Env => assignments::env(&sink.text(&input::document(text)?), &mut sink),
-        ImportFormat::Properties => assignments::properties(&sink.text(&input::document(text)?), &mut sink),
+        ImportFormat::Env => assignments::parse_env(&sink.text(&input::read_document(text)?), &mut sink),
+        ImportFormat::Properties => assignments::parse_properties(&sink.text(&input::read_document(text)?), &mut sink),
     }?;
     Ok(sink.finish())
 }
 
-pub(super) struct Sink<'a> {
+pub(super) struct RecordSink<'a> {
     emit: &'a mut dyn FnMut(KeyRecord) -> Result<(), String>,
     pub report: ParseReport,
     records: u64,
     pub bytes_left: u64,
-    all_empty: bool,
+    all_values_empty: bool,
     all_base64: bool,
 }
 
-impl Sink<'_> {
+impl RecordSink<'_> {
     pub fn push(&mut self, line: u64, mut record: KeyRecord) -> Result<(), ImportError> {
         if let Some(decoding) = self.report.decode {
             let invalid = |part| self.invalid(line, &format!("the {part} cannot be decoded as {}.", decoding.as_str()));
@@ -63,7 +69,7 @@ impl Sink<'_> {
         }
         let size = (record.key.0.len() + record.value.len()) as u64;
         self.bytes_left = self.bytes_left.checked_sub(size).ok_or_else(|| expansion_error(line))?;
-        self.all_empty &= record.value.is_empty();
+        self.all_values_empty &= record.value.is_empty();
         self.all_base64 = self.all_base64 && is_base64_text(&record.key.0) && STANDARD.decode(&record.value).is_ok();
         if let Some(reason) = bulk::oversize_warning(&record) {
             self.warn(ParseWarningKind::LargeValue, Some(line), &format!("{reason}. {}.", bulk::OVERSIZED_ADVICE));
@@ -110,7 +116,7 @@ impl Sink<'_> {
     }
 
     fn finish(mut self) -> ParseReport {
-        if self.records > 0 && self.all_empty {
+        if self.records > 0 && self.all_values_empty {
             let message = "The file has no values, like the output of etcdctl get --keys-only. Overwriting existing \
                            keys would erase their values.";
             self.warn(ParseWarningKind::NoValues, None, message);
@@ -135,9 +141,9 @@ pub(super) fn is_base64_text(encoded: &[u8]) -> bool {
 
 /// Removes an encoding. Whitespace is ignored, because `base64` wraps its output.
 pub(super) fn decode(decoding: ImportDecoding, encoded: &[u8]) -> Option<Vec<u8>> {
-    let compact: String = std::str::from_utf8(encoded).ok()?.split_ascii_whitespace().collect();
+    let without_whitespace: String = std::str::from_utf8(encoded).ok()?.split_ascii_whitespace().collect();
     match decoding {
-        ImportDecoding::Base64 | ImportDecoding::Base64Values => STANDARD.decode(compact).ok(),
-        ImportDecoding::Hex => hex::decode(compact.replace("\\x", "")).ok(),
+        ImportDecoding::Base64 | ImportDecoding::Base64Values => STANDARD.decode(without_whitespace).ok(),
+        ImportDecoding::Hex => hex::decode(without_whitespace.replace("\\x", "")).ok(),
     }
 }

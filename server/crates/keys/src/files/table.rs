@@ -4,7 +4,7 @@ use super::ImportError;
 use super::detect::looks_like_key_name;
 use super::input::count_line_breaks;
 use super::padding::UnpaddingReader;
-use super::read::Sink;
+use super::read::RecordSink;
 use csv::{ByteRecord, ReaderBuilder, Terminator};
 use quorate_domain::keys::{ImportFormat, ParseWarningKind};
 use std::io::Read;
@@ -19,24 +19,24 @@ const MAX_ROW_BYTES: u64 = 16 << 20;
 /// unclosed quote, and then reads the sentinel as part of the quoted cell.
 const END_MARKER: u8 = 0;
 
-pub(super) struct Layout {
+pub(super) struct TableLayout {
     delimiter: u8,
     /// The index of the header among the rows that are not blank or comments.
     header: Option<usize>,
     key: usize,
     value: usize,
-    width: usize,
+    column_count: usize,
     /// The header, or every row, has spaces next to its delimiters, so the spaces around values are padding.
     padded: bool,
 }
 
-impl Layout {
+impl TableLayout {
     /// Finds a header that names the key and value columns, or else a table with two columns.
     pub fn find(head: &str, delimiters: &[u8]) -> Option<Self> {
         let samples: Vec<(u8, Vec<ByteRecord>)> = delimiters
             .iter()
             .map(|&delimiter| {
-                let rows = parser(head.as_bytes(), delimiter, terminator(head)).into_byte_records().flatten();
+                let rows = csv_reader(head.as_bytes(), delimiter, terminator(head)).into_byte_records().flatten();
                 (delimiter, rows.filter(|row| !is_blank(row) && !is_comment(row)).take(SAMPLE_ROWS).collect())
             })
             .collect();
@@ -54,12 +54,13 @@ impl Layout {
                 && !first.split_once('=').is_some_and(|(name, _)| looks_like_key_name(name))
         });
         rows_above_data.enumerate().filter(|(_, row)| !row[0].contains(&b':')).find_map(|(index, row)| {
-            let column = |name: &str| row.iter().position(|cell| title(cell).eq_ignore_ascii_case(name.as_bytes()));
+            let column =
+                |name: &str| row.iter().position(|cell| header_name(cell).eq_ignore_ascii_case(name.as_bytes()));
             let key = ["key", "keys", "path", "name"].into_iter().find_map(column)?;
             let value = ["value", "values", "val"].into_iter().find_map(column)?;
             let cell = row[value].strip_suffix(b"\r").unwrap_or(&row[value]);
             let padded = cell.trim_ascii().len() < cell.len();
-            Some(Self { delimiter, header: Some(index), key, value, width: row.len(), padded })
+            Some(Self { delimiter, header: Some(index), key, value, column_count: row.len(), padded })
         })
     }
 
@@ -73,11 +74,11 @@ impl Layout {
             || (allows_spaces && !first_key.contains(": ") && looks_like_key_name(&first_key.replace(' ', "")));
         let is_table = is_key && !first_key.ends_with(':') && rows.iter().take(2).all(|row| row.len() == 2);
         let padded = rows.iter().all(|row| row.get(1).is_some_and(|value| value.starts_with(b" ")));
-        is_table.then(|| Self { header, padded, ..Self::plain(delimiter) })
+        is_table.then(|| Self { header, padded, ..Self::headerless(delimiter) })
     }
 
-    fn plain(delimiter: u8) -> Self {
-        Self { delimiter, header: None, key: 0, value: 1, width: 2, padded: false }
+    fn headerless(delimiter: u8) -> Self {
+        Self { delimiter, header: None, key: 0, value: 1, column_count: 2, padded: false }
     }
 
     /// Whether a cell can be quoted after its padding. In Markdown, quotes are text.
@@ -86,7 +87,9 @@ impl Layout {
     }
 
     fn is_same_header(&self, row: &ByteRecord, header: &ByteRecord) -> bool {
-        [self.key, self.value].into_iter().all(|column| row.get(column).map(title) == header.get(column).map(title))
+        [self.key, self.value]
+            .into_iter()
+            .all(|column| row.get(column).map(header_name) == header.get(column).map(header_name))
     }
 
     pub fn has_header(&self) -> bool {
@@ -98,15 +101,15 @@ impl Layout {
     }
 }
 
-pub(super) fn read(input: impl Read, head: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+pub(super) fn read(input: impl Read, head: &str, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
     let delimiters: &[u8] = if sink.report.format == ImportFormat::Tsv { b"\t" } else { &DELIMITERS };
-    let layout = Layout::find(head, delimiters).unwrap_or_else(|| Layout::plain(delimiters[0]));
+    let layout = TableLayout::find(head, delimiters).unwrap_or_else(|| TableLayout::headerless(delimiters[0]));
     let (terminator, crlf) = (terminator(head), head.contains("\r\n"));
     let end = [terminator, END_MARKER];
     let input = UnpaddingReader::new(input, layout.has_padded_quotes().then_some(layout.delimiter));
-    let mut rows = parser(input.chain(&end[..]).take(MAX_ROW_BYTES), layout.delimiter, terminator);
+    let mut rows = csv_reader(input.chain(&end[..]).take(MAX_ROW_BYTES), layout.delimiter, terminator);
     let (mut row, mut index) = (ByteRecord::new(), 0);
-    let mut titles = ByteRecord::new();
+    let mut header_row = ByteRecord::new();
     while rows.read_byte_record(&mut row).map_err(std::io::Error::from)? && row.as_slice() != [END_MARKER] {
         // The parser's own start position is before any blank lines, so count back from the end of the row.
         let unclosed = row.as_slice().ends_with(&end);
@@ -145,27 +148,33 @@ pub(super) fn read(input: impl Read, head: &str, sink: &mut Sink<'_>) -> Result<
                 if columns.any(|(column, _)| column != layout.key && column != layout.value) {
                     sink.warn(ParseWarningKind::Ignored, Some(line), "columns other than key and value were ignored.");
                 }
-                titles.clone_from(&row);
+                header_row.clone_from(&row);
             }
             Some(header) if index == header + 2 && layout.delimiter == b'|' && is_separator_row(&row) => {}
-            Some(_) if layout.is_same_header(&row, &titles) => {
+            Some(_) if layout.is_same_header(&row, &header_row) => {
                 sink.warn(ParseWarningKind::Ignored, Some(line), "a repeated header was ignored.");
             }
             None if index == 1 && !row[0].starts_with(b"/") => {
                 let message = "the first row was read as data. If it is a header, name its columns key and value.";
                 sink.warn(ParseWarningKind::Ambiguous, Some(line), message);
-                emit(&row, line, &layout, crlf, sink)?;
+                emit_row(&row, line, &layout, crlf, sink)?;
             }
-            _ => emit(&row, line, &layout, crlf, sink)?,
+            _ => emit_row(&row, line, &layout, crlf, sink)?,
         }
     }
     Ok(())
 }
 
-fn emit(row: &ByteRecord, line: u64, layout: &Layout, crlf: bool, sink: &mut Sink<'_>) -> Result<(), ImportError> {
-    let has_extra_cells = row.iter().skip(layout.width).any(|cell| !cell.trim_ascii().is_empty());
+fn emit_row(
+    row: &ByteRecord,
+    line: u64,
+    layout: &TableLayout,
+    crlf: bool,
+    sink: &mut RecordSink<'_>,
+) -> Result<(), ImportError> {
+    let has_extra_cells = row.iter().skip(layout.column_count).any(|cell| !cell.trim_ascii().is_empty());
     let (Some(key), Some(mut value), false) = (row.get(layout.key), row.get(layout.value), has_extra_cells) else {
-        let counts = format!("expected {} cells but found {}", layout.width, row.len());
+        let counts = format!("expected {} cells but found {}", layout.column_count, row.len());
         return Err(ImportError::at(line, format!("{counts}. Quote cells that contain the delimiter.")));
     };
     if key.starts_with(b"#") {
@@ -187,7 +196,7 @@ fn emit(row: &ByteRecord, line: u64, layout: &Layout, crlf: bool, sink: &mut Sin
     sink.pair(line, key.as_bytes(), value.as_bytes())
 }
 
-fn parser<R: Read>(input: R, delimiter: u8, terminator: u8) -> csv::Reader<R> {
+fn csv_reader<R: Read>(input: R, delimiter: u8, terminator: u8) -> csv::Reader<R> {
     let mut builder = ReaderBuilder::new();
     builder.has_headers(false).flexible(true).delimiter(delimiter).terminator(Terminator::Any(terminator));
     builder.from_reader(input)
@@ -200,7 +209,7 @@ fn terminator(head: &str) -> u8 {
 }
 
 /// A header cell without padding and quotes. In concatenated files, a later header can have a byte order mark.
-fn title(cell: &[u8]) -> &[u8] {
+fn header_name(cell: &[u8]) -> &[u8] {
     let cell = cell.strip_prefix(b"\xef\xbb\xbf").unwrap_or(cell).trim_ascii();
     cell.strip_prefix(b"\"").and_then(|cell| cell.strip_suffix(b"\"")).unwrap_or(cell)
 }

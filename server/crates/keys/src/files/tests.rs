@@ -23,7 +23,7 @@ fn parse(file: &[u8], name: &str, options: ImportOptions) -> Result<(Vec<KeyReco
     report.map(|report| (records, report)).map_err(|error| error.to_string())
 }
 
-fn records_in(file: &[u8]) -> Vec<KeyRecord> {
+fn parse_records(file: &[u8]) -> Vec<KeyRecord> {
     let (records, _) = parse(file, "", ImportOptions::default()).expect("a valid file");
     records.into_iter().map(|record| KeyRecord { line: None, ..record }).collect()
 }
@@ -58,14 +58,14 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 }
 
 const AUTO: ImportOptions = ImportOptions { format: None, decode: None, literal_backslashes: false };
-const LITERAL: ImportOptions = ImportOptions { literal_backslashes: true, ..AUTO };
-const APP: &[(&str, &str)] = &[("/app/host", "db1"), ("/app/port", "5432")];
+const LITERAL_BACKSLASHES: ImportOptions = ImportOptions { literal_backslashes: true, ..AUTO };
+const APP_PAIRS: &[(&str, &str)] = &[("/app/host", "db1"), ("/app/port", "5432")];
 
 fn record(key: &[u8], value: &[u8]) -> KeyRecord {
     KeyRecord { key: Key(key.to_vec()), value: value.to_vec(), ..KeyRecord::default() }
 }
 
-fn text_of(records: &[KeyRecord], format: FileFormat) -> String {
+fn export_as_text(records: &[KeyRecord], format: FileFormat) -> String {
     String::from_utf8(export(records, format).expect("the export succeeds")).expect("text")
 }
 
@@ -77,12 +77,12 @@ fn exports_match_the_documented_formats() {
     let records = [first, record(b"/b", b"\xff")];
     let lines = "{\"key\":\"/a\\\\x0a\",\"value\":\"text\",\"lease\":\"694d\",\"mod_revision\":\"7\"}\n\
                  {\"key\":\"/b\",\"value_base64\":\"/w==\"}\n";
-    assert_eq!(text_of(&records, FileFormat::Ndjson), lines);
+    assert_eq!(export_as_text(&records, FileFormat::Ndjson), lines);
     let etcdctl = "{\"header\":{\"cluster_id\":1,\"member_id\":2,\"revision\":3,\"raft_term\":4},\"kvs\":[\
                    {\"key\":\"L2EK\",\"create_revision\":0,\"mod_revision\":7,\"version\":0,\"value\":\"dGV4dA==\",\"lease\":26957},\
                    {\"key\":\"L2I=\",\"create_revision\":0,\"mod_revision\":0,\"version\":0,\"value\":\"/w==\"}],\"count\":2}\n";
-    assert_eq!(text_of(&records, FileFormat::Etcdctl), etcdctl);
-    assert_eq!(text_of(&records[1..], FileFormat::Yaml), "- key: /b\n  value_base64: /w==\n");
+    assert_eq!(export_as_text(&records, FileFormat::Etcdctl), etcdctl);
+    assert_eq!(export_as_text(&records[1..], FileFormat::Yaml), "- key: /b\n  value_base64: /w==\n");
 }
 
 #[test]
@@ -96,9 +96,9 @@ fn reads_etcdctl_output() {
         version: Some(JsonU64(3)),
         ..record(b"foo", b"bar")
     };
-    assert!(records_in(printed.as_bytes()) == [expected]);
-    assert!(records_in(br#"{"header":{"revision":5}}"#).is_empty());
-    assert!(records_in(b"foo\nbar\nzoo\n\n") == [record(b"foo", b"bar"), record(b"zoo", b"")]);
+    assert!(parse_records(printed.as_bytes()) == [expected]);
+    assert!(parse_records(br#"{"header":{"revision":5}}"#).is_empty());
+    assert!(parse_records(b"foo\nbar\nzoo\n\n") == [record(b"foo", b"bar"), record(b"zoo", b"")]);
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn exports_are_detected_and_have_no_warnings() {
         let file = export(&records, format).unwrap();
         let (_, report) = parse(&file, "", AUTO).unwrap();
         assert_eq!((report.format.as_str(), report.warnings), (format.as_str(), Vec::new()));
-        assert!(records_in(&file) == records);
+        assert!(parse_records(&file) == records);
     }
 }
 
@@ -179,10 +179,10 @@ fn any_bytes() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![proptest::collection::vec(any::<u8>(), 0..20), text.prop_map(String::into_bytes)]
 }
 
-fn any_record() -> impl Strategy<Value = NoDebug> {
+fn any_record() -> impl Strategy<Value = DebugRecord> {
     let number = || proptest::option::of(1..=u64::MAX);
     (any_bytes(), any_bytes(), number(), number()).prop_map(|(key, value, lease, number)| {
-        NoDebug(KeyRecord {
+        DebugRecord(KeyRecord {
             lease: lease.map(LeaseId),
             mod_revision: number.map(JsonU64),
             version: number.map(JsonU64),
@@ -197,7 +197,7 @@ proptest! {
         let records: Vec<KeyRecord> = records.into_iter().map(|record| record.0).collect();
         for format in [FileFormat::Ndjson, FileFormat::Json, FileFormat::Yaml, FileFormat::Etcdctl] {
             let file = export(&records, format).expect("the export succeeds");
-            prop_assert!(records_in(&file) == records, "{}", String::from_utf8_lossy(&file));
+            prop_assert!(parse_records(&file) == records, "{}", String::from_utf8_lossy(&file));
         }
     }
 
@@ -216,9 +216,9 @@ proptest! {
 
 /// Lets proptest hold a record, which has no `Debug` of its own.
 #[derive(Clone)]
-struct NoDebug(KeyRecord);
+struct DebugRecord(KeyRecord);
 
-impl std::fmt::Debug for NoDebug {
+impl std::fmt::Debug for DebugRecord {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} and {} bytes", self.0.key, self.0.value.len())
     }

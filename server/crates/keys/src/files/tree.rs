@@ -2,7 +2,7 @@
 
 use super::input::{count_line_breaks, expansion_limit};
 use super::json::{Position, content};
-use super::read::Sink;
+use super::read::RecordSink;
 use super::{ImportError, v2};
 use crate::forms::json::{Token, parse, tokens};
 use quorate_domain::keys::{MAX_KEY_BYTES, ParseWarningKind};
@@ -51,7 +51,7 @@ impl Node<'_> {
     }
 }
 
-pub(super) fn size_limit(text: &str) -> u64 {
+pub(super) fn expanded_size_limit(text: &str) -> u64 {
     expansion_limit(text.len() as u64, MAX_EXPANSION_RATIO)
 }
 
@@ -67,7 +67,7 @@ pub(super) fn check_limits(line: u64, nodes: usize, depth: usize) -> Result<(), 
 }
 
 /// Emits the entries of a map. A flat map keeps its names. In a nested map, every key is a path that begins with `/`.
-pub(super) fn flatten(entries: &[(Rc<Node<'_>>, Rc<Node<'_>>)], sink: &mut Sink<'_>) -> Result<(), ImportError> {
+pub(super) fn flatten(entries: &[(Rc<Node<'_>>, Rc<Node<'_>>)], sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
     let nested = entries.iter().any(|(_, node)| node.value().is_none());
     for (name, node) in entries {
         match node.value() {
@@ -90,7 +90,7 @@ fn flatten_node(
     name: &[u8],
     line: u64,
     node: &Node<'_>,
-    sink: &mut Sink<'_>,
+    sink: &mut RecordSink<'_>,
 ) -> Result<(), ImportError> {
     let path = [parent.strip_suffix(b"/").unwrap_or(parent), name.strip_prefix(b"/").unwrap_or(name)].join(&b'/');
     if path.len() > MAX_KEY_BYTES {
@@ -112,15 +112,15 @@ fn flatten_node(
 }
 
 /// Reads a JSON object as a map of keys.
-pub(super) fn json_map(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+pub(super) fn read_json_map(text: &str, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
     parse(text).map_err(|error| {
         let line = error.line() as u64;
         ImportError::at(line, format!("invalid JSON: {error}."))
     })?;
-    sink.bytes_left = size_limit(text);
+    sink.bytes_left = expanded_size_limit(text);
     // The children of each open collection. The first entry receives the root.
     let mut open: Vec<Vec<Rc<Node<'_>>>> = vec![Vec::new()];
-    let (mut line, mut counted, mut nodes) = (1, 0, 0);
+    let (mut line, mut counted_offset, mut nodes) = (1, 0, 0);
     for token in tokens(text) {
         let content = match token {
             Token::Colon | Token::Comma => continue,
@@ -136,8 +136,8 @@ pub(super) fn json_map(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportErro
             }
             Token::Scalar(scalar) => {
                 let offset = scalar.as_ptr().addr() - text.as_ptr().addr();
-                line += count_line_breaks(&text.as_bytes()[counted..offset]);
-                counted = offset;
+                line += count_line_breaks(&text.as_bytes()[counted_offset..offset]);
+                counted_offset = offset;
                 let scalar = content(scalar).map_err(|error| Position { line, column: 0 }.error(&error))?;
                 Content::Scalar(scalar.into_bytes().into())
             }

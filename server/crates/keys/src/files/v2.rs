@@ -1,7 +1,7 @@
 //! Reads a response of the etcd v2 API, such as `GET /v2/keys?recursive=true`.
 
 use super::ImportError;
-use super::read::Sink;
+use super::read::RecordSink;
 use super::tree::{Content, Node};
 use quorate_domain::keys::ParseWarningKind;
 
@@ -16,7 +16,7 @@ pub(super) fn top_node<'n, 'a>(document: &'n Node<'a>) -> Option<&'n Node<'a>> {
     field(node, "dir").or(field(node, "modifiedIndex")).map(|_| node)
 }
 
-pub(super) fn read(node: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+pub(super) fn read(node: &Node<'_>, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
     if field(node, "ttl").is_some() {
         sink.warn(ParseWarningKind::Ignored, Some(node.line), "v2 TTLs were ignored, so these keys will not expire.");
     }

@@ -2,8 +2,8 @@
 //! target is never copied.
 
 use super::ImportError;
-use super::fields::{Fields, INVALID_RECORD_ERROR, RecordDialect};
-use super::read::{Sink, decode, expansion_error};
+use super::fields::{INVALID_RECORD_ERROR, RecordDialect, RecordFields};
+use super::read::{RecordSink, decode, expansion_error};
 use super::tree::{self, Content, Node};
 use crate::forms::yaml::{events, reason};
 use granit_parser::{Event, ScalarStyle, Tag};
@@ -31,13 +31,13 @@ struct OpenCollection<'a> {
     height: usize,
 }
 
-pub(super) fn read(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
-    sink.bytes_left = tree::size_limit(text);
+pub(super) fn read(text: &str, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
+    sink.bytes_left = tree::expanded_size_limit(text);
     let mut alias_budget = sink.bytes_left;
     let mut anchors: HashMap<usize, MeasuredNode<'_>> = HashMap::new();
     let mut open: Vec<OpenCollection<'_>> = Vec::new();
-    // `nodes` counts the nodes in memory, and `retained` counts those that an anchor may keep alive.
-    let (mut nodes, mut retained) = (0, 0);
+    // `nodes` counts the nodes in memory, and `anchored_nodes` counts those that an anchor may keep alive.
+    let (mut nodes, mut anchored_nodes) = (0, 0);
     let mut has_anchor = false;
     for event in events(text) {
         let (event, span) = event.map_err(|error| {
@@ -70,7 +70,7 @@ pub(super) fn read(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
             }
             Event::Scalar { value, style, anchor_id, tag, .. } => {
                 let size = NODE_OVERHEAD_BYTES + value.len() as u64;
-                let content = scalar(value, style, tag.as_deref())
+                let content = scalar_content(value, style, tag.as_deref())
                     .ok_or_else(|| ImportError::at(line, "the !!binary value is not valid base64."))?;
                 (anchor_id, MeasuredNode { node: Rc::new(Node { line, content }), size, height: 0 })
             }
@@ -88,9 +88,9 @@ pub(super) fn read(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
             has_anchor = true;
         }
         match open.as_mut_slice() {
-            [] => document(&completed.node, sink)?,
+            [] => emit_document(&completed.node, sink)?,
             // The items of a top-level list are emitted at once, so a long export needs little memory.
-            [OpenCollection { is_map: false, .. }] => record(&completed.node, sink)?,
+            [OpenCollection { is_map: false, .. }] => emit_record(&completed.node, sink)?,
             [.., parent] => {
                 parent.size += completed.size;
                 parent.height = parent.height.max(completed.height + 1);
@@ -99,14 +99,14 @@ pub(super) fn read(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
             }
         }
         if std::mem::take(&mut has_anchor) {
-            retained = nodes;
+            anchored_nodes = nodes;
         }
-        nodes = retained;
+        nodes = anchored_nodes;
     }
     Ok(())
 }
 
-fn scalar<'a>(text: Cow<'a, str>, style: ScalarStyle, tag: Option<&Tag>) -> Option<Content<'a>> {
+fn scalar_content<'a>(text: Cow<'a, str>, style: ScalarStyle, tag: Option<&Tag>) -> Option<Content<'a>> {
     if tag.is_some_and(|tag| tag.suffix_in_namespace("tag:yaml.org,2002:").is_some_and(|name| name == "binary")) {
         return decode(ImportDecoding::Base64, text.as_bytes()).map(|bytes| Content::Scalar(bytes.into()));
     }
@@ -124,21 +124,21 @@ fn scalar<'a>(text: Cow<'a, str>, style: ScalarStyle, tag: Option<&Tag>) -> Opti
 /// Pairs names with values and applies merge keys (`<<`). A map's own entries take precedence over merged entries, and
 /// earlier merged maps over later ones.
 fn map(children: Vec<Rc<Node<'_>>>) -> Result<Content<'_>, ImportError> {
-    let (mut entries, mut sources) = (Vec::new(), Vec::new());
+    let (mut entries, mut merge_sources) = (Vec::new(), Vec::new());
     let mut children = children.into_iter();
     while let Some((name, value)) = children.next().zip(children.next()) {
         match &value.content {
-            Content::Map(_) if name.name()? == b"<<" => sources.push(value),
-            Content::List(maps) if name.name()? == b"<<" => sources.extend(maps.iter().cloned()),
+            Content::Map(_) if name.name()? == b"<<" => merge_sources.push(value),
+            Content::List(maps) if name.name()? == b"<<" => merge_sources.extend(maps.iter().cloned()),
             _ => entries.push((name, value)),
         }
     }
-    if sources.is_empty() {
+    if merge_sources.is_empty() {
         return Ok(Content::Map(entries));
     }
     let mut names = entries.iter().map(|(name, _)| name.name()).collect::<Result<HashSet<_>, _>>()?;
     let mut merged = Vec::new();
-    for source in &sources {
+    for source in &merge_sources {
         let Content::Map(inherited) = &source.content else {
             return Err(ImportError::at(source.line, "only maps can be merged with <<."));
         };
@@ -152,7 +152,7 @@ fn map(children: Vec<Rc<Node<'_>>>) -> Result<Content<'_>, ImportError> {
     Ok(Content::Map(entries))
 }
 
-fn document(root: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+fn emit_document(root: &Node<'_>, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
     match &root.content {
         Content::Map(entries) => tree::flatten(entries, sink),
         Content::List(_) | Content::Null(_) => Ok(()),
@@ -160,9 +160,9 @@ fn document(root: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
     }
 }
 
-fn record(item: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+fn emit_record(item: &Node<'_>, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
     let Content::Map(entries) = &item.content else { return Err(sink.invalid(item.line, INVALID_RECORD_ERROR)) };
-    let mut fields = Fields::default();
+    let mut fields = RecordFields::default();
     for (name, node) in entries {
         let content = match &node.content {
             Content::Null(spelling) if name.name()? == b"key" => Some(&**spelling),

@@ -30,7 +30,7 @@ fn truncate_line(prefix: &str, text: &str, max_chars: usize, has_more: bool) -> 
     let has_more = has_more || text.chars().nth(available).is_some();
     let char_count = if has_more { available.saturating_sub(1) } else { available };
     let mut line = prefix.to_owned();
-    line.extend(text.chars().take(char_count).map(printable));
+    line.extend(text.chars().take(char_count).map(to_printable));
     if has_more && max_chars > 0 {
         line.push('…');
     }
@@ -38,7 +38,7 @@ fn truncate_line(prefix: &str, text: &str, max_chars: usize, has_more: bool) -> 
 }
 
 /// Replaces line breaks and tabs with a space, and invisible characters with U+FFFD.
-fn printable(c: char) -> char {
+fn to_printable(c: char) -> char {
     match c {
         '\n' | '\r' | '\t' => ' ',
         c if is_invisible(c) => '\u{fffd}',

@@ -47,28 +47,28 @@ impl<'a> TreeBuilder<'a> {
                 self.name = Some(name);
             }
             Token::Scalar(scalar) => {
-                self.add(scalar, false);
+                self.add_line(scalar, false);
             }
             Token::Open(bracket) => {
-                let line = self.add("", true);
+                let line = self.add_line("", true);
                 self.open.push(OpenCollection { line, is_object: bracket == '{', count: 0 });
             }
-            Token::Close(_) => self.close(),
+            Token::Close(_) => self.close_collection(),
             Token::Colon | Token::Comma => {}
         }
     }
 
     /// Adds a line for a value and returns its index, or `None` if a limit is reached.
-    fn add(&mut self, value: &str, opens_collection: bool) -> Option<usize> {
+    fn add_line(&mut self, value: &str, opens_collection: bool) -> Option<usize> {
         let depth = u32::try_from(self.open.len()).unwrap_or(u32::MAX);
         let field = self.name.take();
-        let number = self.open.last().map(|open| open.count);
+        let item_index = self.open.last().map(|open| open.count);
         if let Some(open) = self.open.last_mut() {
             open.count += 1;
         }
-        let name = match (field, number) {
+        let name = match (field, item_index) {
             (Some(field), _) => self.shorten(field.get(1..field.len().saturating_sub(1)).unwrap_or_default()),
-            (None, Some(number)) => number.to_string(),
+            (None, Some(item_index)) => item_index.to_string(),
             (None, None) => String::new(),
         };
         let value = self.shorten(value);
@@ -84,7 +84,7 @@ impl<'a> TreeBuilder<'a> {
         Some(self.lines.len() - 1)
     }
 
-    fn close(&mut self) {
+    fn close_collection(&mut self) {
         let Some(closed) = self.open.pop() else { return };
         if let Some(line) = closed.line.and_then(|line| self.lines.get_mut(line)) {
             let count = closed.count;

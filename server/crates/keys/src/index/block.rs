@@ -42,10 +42,10 @@ impl DecodedKeys {
     /// Splits the keys into ranges of similar length, each with at most `max_keys` keys and `max_bytes` bytes. A single
     /// key may exceed `max_bytes`.
     pub fn split_ranges(&self, max_keys: usize, max_bytes: usize) -> Vec<Range<usize>> {
-        let pieces = self.len().div_ceil(max_keys.max(1));
-        let mut parts = Vec::with_capacity(pieces);
-        for piece in 0..pieces {
-            let (first, to) = (self.len() * piece / pieces, self.len() * (piece + 1) / pieces);
+        let range_count = self.len().div_ceil(max_keys.max(1));
+        let mut parts = Vec::with_capacity(range_count);
+        for range_index in 0..range_count {
+            let (first, to) = (self.len() * range_index / range_count, self.len() * (range_index + 1) / range_count);
             let mut from = first;
             for index in first + 1..to {
                 if self.ends[index] - self.start(from) > max_bytes {
@@ -99,10 +99,10 @@ impl Block {
         let mut previous: &[u8] = &[];
         for index in part.clone() {
             let (key, meta) = (keys.key(index), keys.meta(index));
-            let shared = previous.iter().zip(key).take_while(|(a, b)| a == b).count();
-            encode_varint(shared as u64, &mut data);
-            encode_varint((key.len() - shared) as u64, &mut data);
-            data.extend_from_slice(&key[shared..]);
+            let shared_prefix_len = previous.iter().zip(key).take_while(|(a, b)| a == b).count();
+            encode_varint(shared_prefix_len as u64, &mut data);
+            encode_varint((key.len() - shared_prefix_len) as u64, &mut data);
+            data.extend_from_slice(&key[shared_prefix_len..]);
             encode_varint(meta.mod_revision, &mut data);
             encode_varint(meta.mod_revision.wrapping_sub(meta.create_revision), &mut data);
             encode_varint(meta.version, &mut data);
@@ -117,9 +117,9 @@ impl Block {
         let mut data = &*self.data;
         let mut previous_start = keys.bytes.len();
         for _ in 0..self.count {
-            let (shared, suffix_length) = (read_length(&mut data), read_length(&mut data));
+            let (shared_prefix_len, suffix_length) = (read_length(&mut data), read_length(&mut data));
             let start = keys.bytes.len();
-            keys.bytes.extend_from_within(previous_start..previous_start + shared);
+            keys.bytes.extend_from_within(previous_start..previous_start + shared_prefix_len);
             let (suffix, after) = data.split_at(suffix_length);
             keys.bytes.extend_from_slice(suffix);
             data = after;

@@ -87,13 +87,13 @@ impl KeyIndex {
             if let Some(block) = self.blocks.get(block) {
                 block.decode(&mut old);
             }
-            if merge(&old, in_block, &key, &update, &mut new) {
-                self.replace(block, &mut new);
+            if merge_changes(&old, in_block, &key, &update, &mut new) {
+                self.replace_block(block, &mut new);
             }
         }
     }
 
-    fn replace(&mut self, block: usize, keys: &mut DecodedKeys) {
+    fn replace_block(&mut self, block: usize, keys: &mut DecodedKeys) {
         let mut to = (block + 1).min(self.blocks.len());
         // Merge a small block with the next one, so that deletions do not leave many tiny blocks.
         if keys.len() < MIN_BLOCK_KEYS
@@ -114,7 +114,7 @@ impl KeyIndex {
 }
 
 /// Applies `changes` to `old` and writes the result to `new`. Returns whether anything changed.
-fn merge<C>(
+fn merge_changes<C>(
     old: &DecodedKeys,
     changes: &[C],
     key: impl Fn(&C) -> &[u8],

@@ -17,7 +17,7 @@ pub(crate) struct MetaFilter {
     min_mod_revision: Option<u64>,
     size_range: Option<(u64, u64)>,
     /// The number of keys that might match but whose value size is unknown.
-    unsized_keys: u64,
+    unknown_size_keys: u64,
 }
 
 impl MetaFilter {
@@ -25,7 +25,7 @@ impl MetaFilter {
         let (min, max) = (search.min_size, search.max_size);
         let sizes = (min.is_some() || max.is_some())
             .then(|| (min.map_or(0, |size| size.0), max.map_or(u64::MAX, |size| size.0)));
-        Self { lease: search.lease.map(|lease| lease.0), min_mod_revision, size_range: sizes, unsized_keys: 0 }
+        Self { lease: search.lease.map(|lease| lease.0), min_mod_revision, size_range: sizes, unknown_size_keys: 0 }
     }
 
     /// Whether the metadata matches. Also counts keys of unknown size.
@@ -37,14 +37,14 @@ impl MetaFilter {
                 (None, _) => true,
                 (Some((min, max)), Some(size)) => (min..=max).contains(&size),
                 (Some(_), None) => {
-                    self.unsized_keys += 1;
+                    self.unknown_size_keys += 1;
                     false
                 }
             }
     }
 
     pub fn note(&self) -> String {
-        match self.unsized_keys {
+        match self.unknown_size_keys {
             0 => String::new(),
             1 => "The value size of 1 key is unknown. Scan sizes to include it.".to_owned(),
             count => format!("The value sizes of {count} keys are unknown. Scan sizes to include them."),
@@ -57,18 +57,18 @@ pub(crate) fn hit_limit(search: &KeySearch) -> usize {
 }
 
 impl KeyIndex {
-    /// Searches key names from `after` until the hit limit is reached, `stop` returns true or all keys are scanned.
-    /// `stop` is called every few hundred keys.
+    /// Searches key names from `after` until the hit limit is reached, `should_stop` returns true or all keys are scanned.
+    /// `should_stop` is called every few hundred keys.
     pub fn search(
         &self,
         search: &KeySearch,
         matcher: &Matcher,
         visible: &VisibleKeys,
-        stop: impl FnMut() -> bool,
+        should_stop: impl FnMut() -> bool,
     ) -> SearchPage {
-        let mut progress = IncrementalSearch::new(search);
-        progress.resume(self, matcher, visible, stop);
-        progress.into_page()
+        let mut incremental_search = IncrementalSearch::new(search);
+        incremental_search.resume(self, matcher, visible, should_stop);
+        incremental_search.into_page()
     }
 }
 
@@ -81,27 +81,28 @@ pub(crate) struct IncrementalSearch<'a> {
     hits: Vec<Hit>,
     scanned: u64,
     total: u64,
-    changed: Option<RevisionCutoff>,
+    revision_cutoff: Option<RevisionCutoff>,
 }
 
 impl<'a> IncrementalSearch<'a> {
     pub fn new(search: &'a KeySearch) -> Self {
         let after = search.after.clone();
         let filter = MetaFilter::new(search, None);
-        Self { search, filter, after, hits: Vec::new(), scanned: 0, total: 0, changed: None }
+        Self { search, filter, after, hits: Vec::new(), scanned: 0, total: 0, revision_cutoff: None }
     }
 
-    /// Continues until the hit limit is reached, `stop` returns true or all keys are scanned. Returns whether the
+    /// Continues until the hit limit is reached, `should_stop` returns true or all keys are scanned. Returns whether the
     /// search is finished.
     pub fn resume(
         &mut self,
         index: &KeyIndex,
         matcher: &Matcher,
         visible: &VisibleKeys,
-        mut stop: impl FnMut() -> bool,
+        mut should_stop: impl FnMut() -> bool,
     ) -> bool {
-        self.changed = self.search.changed_since.map(|moment| index.changed_since(moment));
-        self.filter.min_mod_revision = self.changed.as_ref().map(|changed| changed.first_revision);
+        self.revision_cutoff = self.search.changed_since.map(|moment| index.changed_since(moment));
+        self.filter.min_mod_revision =
+            self.revision_cutoff.as_ref().map(|revision_cutoff| revision_cutoff.first_revision);
         let ranges = visible.ranges_under(self.search.prefix.as_bytes());
         self.total = index.count_in(&ranges);
         let limit = hit_limit(self.search);
@@ -123,7 +124,7 @@ impl<'a> IncrementalSearch<'a> {
                     self.hits.push(Hit { key: Key(key.to_vec()), meta: index.meta(meta), excerpt: String::new() });
                 }
                 let limit_reached = self.hits.len() >= limit;
-                if limit_reached || (scanned.is_multiple_of(MAX_BLOCK_KEYS as u64) && stop()) {
+                if limit_reached || (scanned.is_multiple_of(MAX_BLOCK_KEYS as u64) && should_stop()) {
                     self.after = Some(Key(key.to_vec()));
                     return limit_reached;
                 }
@@ -134,7 +135,10 @@ impl<'a> IncrementalSearch<'a> {
     }
 
     pub fn into_page(self) -> SearchPage {
-        let note = join_notes([self.changed.map(|changed| changed.note).unwrap_or_default(), self.filter.note()]);
+        let note = join_notes([
+            self.revision_cutoff.map(|revision_cutoff| revision_cutoff.note).unwrap_or_default(),
+            self.filter.note(),
+        ]);
         let (scanned, total) = (JsonU64(self.scanned), Some(JsonU64(self.total)));
         SearchPage { hits: self.hits, next: self.after, scanned, bytes_read: JsonU64(0), total, note }
     }

@@ -123,11 +123,11 @@ proptest! {
 
     #[test]
     fn batched_and_repeated_changes_match_the_model(
-        listed in vec(key(), 0..40),
+        initial_keys in vec(key(), 0..40),
         changes in vec((key(), any::<bool>(), 0..3_i64, 0..3_usize), 0..120),
         batch in 1..20_usize,
     ) {
-        let (mut index, mut model) = index_with(listed);
+        let (mut index, mut model) = index_with(initial_keys);
         let events: Vec<WatchedEvent> = changes.iter().zip(2..).map(|((key, deleted, lease, value), revision)| {
             if *deleted { delete(&mut model, key, revision) } else { put(&mut model, key, revision, *lease, *value) }
         }).collect();
@@ -167,14 +167,14 @@ proptest! {
     }
 
     #[test]
-    fn interrupted_search_finds_each_key_once(keys in vec(key(), 0..60), pattern in "[ab/]{0,2}", limit in 1..5_u32, stops in any::<bool>()) {
+    fn interrupted_search_finds_each_key_once(keys in vec(key(), 0..60), pattern in "[ab/]{0,2}", limit in 1..5_u32, always_interrupt in any::<bool>()) {
         let (index, model) = index_with(keys);
         for mode in [MatchMode::Prefix, MatchMode::Substring] {
             let mut search = KeySearch { pattern: pattern.clone(), mode, limit, ..KeySearch::default() };
             let matcher = Matcher::new(&search).expect("a pattern");
             let mut hits = Vec::new();
             loop {
-                let page = index.search(&search, &matcher, &VisibleKeys::all(), || stops);
+                let page = index.search(&search, &matcher, &VisibleKeys::all(), || always_interrupt);
                 hits.extend(page.hits.into_iter().map(|hit| hit.key.0));
                 search.after = page.next;
                 if search.after.is_none() { break }

@@ -13,9 +13,9 @@ use std::sync::LazyLock;
 
 /// The YAML key that lists unknown fields from a newer Kubernetes release, so that incomplete YAML does not look
 /// complete.
-const UNKNOWN_FIELDS: &str = "(unknown protobuf fields)";
+const UNKNOWN_FIELDS_KEY: &str = "(unknown protobuf fields)";
 
-static DEFINITIONS: LazyLock<Option<DescriptorPool>> =
+static DESCRIPTOR_POOL: LazyLock<Option<DescriptorPool>> =
     LazyLock::new(|| DescriptorPool::decode(decompress(include_bytes!("descriptors.pb.gz")).bytes.as_ref()).ok());
 
 /// The object in `value` as YAML; none unless it is a built-in kind in valid protobuf, or CBOR.
@@ -42,14 +42,14 @@ fn message_descriptor(api_version: &str, kind: &str) -> Option<MessageDescriptor
         Some((first, _)) if group.ends_with(".k8s.io") => first,
         Some(_) => return None,
     };
-    DEFINITIONS.as_ref()?.get_message_by_name(&format!("k8s.io.api.{package}.{version}.{kind}"))
+    DESCRIPTOR_POOL.as_ref()?.get_message_by_name(&format!("k8s.io.api.{package}.{version}.{kind}"))
 }
 
 fn fields(message: &DynamicMessage) -> Json {
     let mut object = Map::new();
     for (field, value) in message.fields() {
         let (name, option) = field.json_name().split_once(',').unwrap_or((field.json_name(), ""));
-        match (option, json(value)) {
+        match (option, value_to_json(value)) {
             (_, Json::Null) => {}
             ("inline", Json::Object(embedded)) => object.extend(embedded),
             ("inline", wrapped) => return wrapped,
@@ -70,12 +70,12 @@ fn fields(message: &DynamicMessage) -> Json {
         .map(|field| field.number().into())
         .collect();
     if !unknown.is_empty() {
-        object.insert(UNKNOWN_FIELDS.into(), unknown.into());
+        object.insert(UNKNOWN_FIELDS_KEY.into(), unknown.into());
     }
     Json::Object(object)
 }
 
-fn json(value: &Value) -> Json {
+fn value_to_json(value: &Value) -> Json {
     match value {
         Value::Bool(value) => (*value).into(),
         Value::I32(value) | Value::EnumNumber(value) => (*value).into(),
@@ -86,8 +86,10 @@ fn json(value: &Value) -> Json {
         Value::F64(value) => (*value).into(),
         Value::String(text) => text.as_str().into(),
         Value::Bytes(bytes) => STANDARD.encode(bytes).into(),
-        Value::List(items) => items.iter().map(json).collect(),
-        Value::Map(entries) => entries.iter().filter_map(|(key, value)| Some((key.as_str()?, json(value)))).collect(),
+        Value::List(items) => items.iter().map(value_to_json).collect(),
+        Value::Map(entries) => {
+            entries.iter().filter_map(|(key, value)| Some((key.as_str()?, value_to_json(value)))).collect()
+        }
         Value::Message(message) => custom_json_encoding(message).unwrap_or_else(|| fields(message)),
     }
 }
@@ -103,11 +105,15 @@ fn custom_json_encoding(message: &DynamicMessage) -> Option<Json> {
             let micros = field(2)?.as_i32()? / 1000;
             rfc3339(field(1)?.as_i64()?).replace('Z', &format!(".{micros:06}Z")).into()
         }
-        "util.intstr.IntOrString" => json(field(if field(1)?.as_i64()? == 0 { 2 } else { 3 })?.as_ref()),
+        "util.intstr.IntOrString" => value_to_json(field(if field(1)?.as_i64()? == 0 { 2 } else { 3 })?.as_ref()),
         "apis.meta.v1.FieldsV1" | "runtime.RawExtension" => {
             let raw = field(1)?;
             let bytes = raw.as_bytes()?;
-            if bytes.is_empty() { Json::Null } else { serde_json::from_slice(bytes).unwrap_or_else(|_| json(&raw)) }
+            if bytes.is_empty() {
+                Json::Null
+            } else {
+                serde_json::from_slice(bytes).unwrap_or_else(|_| value_to_json(&raw))
+            }
         }
         _ => return None,
     })
@@ -149,17 +155,17 @@ mod tests {
         let mut files: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
         files.retain(|path| path.extension().is_some_and(|extension| extension == "pb"));
         assert!(!files.is_empty());
-        let mut different = Vec::new();
+        let mut mismatches = Vec::new();
         for path in files {
             let decoded = yaml(&fs::read(&path).expect("protobuf")).map(|text| parse(&text)).unwrap_or_default();
             let served = parse(&fs::read_to_string(path.with_extension("yaml")).expect("YAML"));
             let lines = diff(served.to_string().as_bytes(), decoded.to_string().as_bytes()).lines;
             let changed: Vec<_> = lines.into_iter().filter(|line| line.change != DiffChange::Same).take(6).collect();
             if decoded != served {
-                different.push(format!("{}: {changed:?}", path.display()));
+                mismatches.push(format!("{}: {changed:?}", path.display()));
             }
         }
-        assert!(different.is_empty(), "{}", different.join("\n"));
+        assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
     }
 
     #[test]

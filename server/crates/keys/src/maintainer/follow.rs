@@ -42,7 +42,7 @@ pub(super) async fn follow(
             }
         };
         let (batch, failure) = collect_batch(&mut watch, response).await;
-        apply(shared.clone(), batch, source.now()).await?;
+        apply_batch(shared.clone(), batch, source.now()).await?;
         if let Some(failure) = failure {
             return Err(failure);
         }
@@ -78,7 +78,7 @@ async fn collect_batch(watch: &mut KeyWatch, first: WatchBatch) -> (ChangeBatch,
     (batch, None)
 }
 
-async fn apply(shared: Arc<SharedIndex>, batch: ChangeBatch, at: Timestamp) -> Result<(), IndexFailure> {
+async fn apply_batch(shared: Arc<SharedIndex>, batch: ChangeBatch, at: Timestamp) -> Result<(), IndexFailure> {
     let revision = u64::try_from(batch.revision).unwrap_or_default();
     let applied = spawn_blocking(move || {
         let mut guard = shared.write();

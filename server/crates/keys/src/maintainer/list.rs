@@ -4,7 +4,7 @@
 //! with a memory limit. Only the first page makes etcd count all keys, which gives the expected total. Later pages are
 //! limited to a key window.
 
-use super::task::{IndexFailure, REQUEST_TIMEOUT, all_keys_from};
+use super::task::{IndexFailure, REQUEST_TIMEOUT, all_keys_watch_range};
 use super::{IndexSlot, IndexSource, SharedIndex};
 use crate::index::{IndexChange, KeyIndex};
 use quorate_domain::Timestamp;
@@ -59,10 +59,10 @@ pub(super) async fn build(
     let first = Range { end: RangeEnd::Last, limit: FIRST_PAGE_KEYS as i64, keys_only: true, ..Range::default() };
     // Read the history before the first page, because a later entry could be ahead of that page's revision.
     let history = source.revision_history().await;
-    let omits_leases = client.omits_leases(REQUEST_TIMEOUT).await;
-    let mut reply = list(client, &first, omits_leases).await?;
+    let keys_only_omits_leases = client.keys_only_omits_leases(REQUEST_TIMEOUT).await;
+    let mut reply = fetch_keys_page(client, &first, keys_only_omits_leases).await?;
     let (revision, expected) = (reply.revision, reply.count);
-    let mut watch = client.watch(&all_keys_from(revision + 1), REQUEST_TIMEOUT).await?;
+    let mut watch = client.watch(&all_keys_watch_range(revision + 1), REQUEST_TIMEOUT).await?;
     let mut index = KeyIndex::default();
     index.start_at(u64::try_from(revision).unwrap_or_default(), source.now(), &history);
     let cluster_id = reply.cluster_id;
@@ -75,12 +75,17 @@ pub(super) async fn build(
         end = window.end(&from);
         // This member has already served the revision, so a serializable read is sufficient.
         let next = Range { from, end: end.clone(), limit: limit as i64, revision, serializable: true, ..first.clone() };
-        let request = await_page(list(client, &next, omits_leases), &mut watch, &mut buffered, source);
-        let (inserted, next_reply) = tokio::join!(insert(index, reply), request);
-        (index, reply) = (inserted?, next_reply?);
+        let request = await_page_buffering_changes(
+            fetch_keys_page(client, &next, keys_only_omits_leases),
+            &mut watch,
+            &mut buffered,
+            source,
+        );
+        let (appended_index, next_reply) = tokio::join!(append_page(index, reply), request);
+        (index, reply) = (appended_index?, next_reply?);
         shared.report_progress(&index, expected)?;
     }
-    index = insert(index, reply).await?;
+    index = append_page(index, reply).await?;
     let shared = shared.clone();
     let task = spawn_blocking(move || {
         for (changes, at) in buffered.changes {
@@ -92,15 +97,19 @@ pub(super) async fn build(
     Ok(watch)
 }
 
-async fn list(client: &MemberClient, range: &Range, omits_leases: bool) -> Result<RangeReply, EtcdError> {
+async fn fetch_keys_page(
+    client: &MemberClient,
+    range: &Range,
+    keys_only_omits_leases: bool,
+) -> Result<RangeReply, EtcdError> {
     let mut reply = client.range(range, REQUEST_TIMEOUT).await?;
-    if omits_leases {
+    if keys_only_omits_leases {
         client.fill_lease_ids(range, &mut reply, REQUEST_TIMEOUT).await?;
     }
     Ok(reply)
 }
 
-async fn await_page(
+async fn await_page_buffering_changes(
     request: impl Future<Output = Result<RangeReply, EtcdError>>,
     watch: &mut KeyWatch,
     buffered: &mut BufferedChanges,
@@ -126,15 +135,15 @@ fn listing_error(error: EtcdError) -> IndexFailure {
 /// report its size.
 async fn max_page_keys(client: &MemberClient, keys: u64) -> usize {
     let Ok(reply) = client.status(REQUEST_TIMEOUT).await else { return FIRST_PAGE_KEYS };
-    let JsonU64(stored) = reply.status.db_size_in_use;
-    let bytes_per_key = stored / keys.max(1);
+    let JsonU64(db_bytes_in_use) = reply.status.db_size_in_use;
+    let bytes_per_key = db_bytes_in_use / keys.max(1);
     usize::try_from(MAX_READ_BYTES_PER_PAGE / bytes_per_key.max(1))
         .unwrap_or(usize::MAX)
         .clamp(FIRST_PAGE_KEYS, MAX_PAGE_KEYS)
 }
 
 /// Appends a page to the index. Runs on a blocking thread, because a page can be large.
-async fn insert(mut index: KeyIndex, reply: RangeReply) -> Result<KeyIndex, IndexFailure> {
+async fn append_page(mut index: KeyIndex, reply: RangeReply) -> Result<KeyIndex, IndexFailure> {
     let appended = spawn_blocking(move || {
         index.append(&reply.pairs);
         index
@@ -156,9 +165,9 @@ impl SharedIndex {
         }
         reserved.map_err(|error| {
             let keys = u128::try_from(new.len().max(1)).unwrap_or(1);
-            let needed = new.bytes() as u128 * u128::from(expected) / keys;
-            let needed = usize::try_from(needed).unwrap_or(usize::MAX).max(new.bytes());
-            IndexFailure::TooLarge { reason: error.to_string(), needed, keys: expected }
+            let needed_bytes = new.bytes() as u128 * u128::from(expected) / keys;
+            let needed_bytes = usize::try_from(needed_bytes).unwrap_or(usize::MAX).max(new.bytes());
+            IndexFailure::TooLarge { reason: error.to_string(), needed_bytes, keys: expected }
         })?;
         if guard.index.is_none() {
             guard.state.phase = IndexPhase::Building;
@@ -186,8 +195,8 @@ impl SharedIndex {
 impl IndexSlot {
     pub(super) fn mark_live(&mut self, revision: u64) -> Result<(), IndexFailure> {
         self.reserve_memory(0).map_err(|error| {
-            let (needed, keys) = self.index.as_ref().map_or((0, 0), |index| (index.bytes(), index.len() as u64));
-            IndexFailure::TooLarge { reason: error.to_string(), needed, keys }
+            let (needed_bytes, keys) = self.index.as_ref().map_or((0, 0), |index| (index.bytes(), index.len() as u64));
+            IndexFailure::TooLarge { reason: error.to_string(), needed_bytes, keys }
         })?;
         self.state.phase = IndexPhase::Live;
         self.state.reason.clear();

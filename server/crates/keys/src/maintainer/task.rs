@@ -24,10 +24,10 @@ pub(super) enum IndexFailure {
     NeedsRebuild(String),
     /// The etcd user may not read all keys.
     Denied,
-    /// The index exceeds the budget. It would need `needed` bytes for `keys` keys.
+    /// The index exceeds the budget. It would need `needed_bytes` bytes for `keys` keys.
     TooLarge {
         reason: String,
-        needed: usize,
+        needed_bytes: usize,
         keys: u64,
     },
 }
@@ -58,18 +58,20 @@ impl From<WatchEnd> for IndexFailure {
 
 pub(super) async fn maintain(source: Arc<dyn IndexSource>, shared: Arc<SharedIndex>) {
     let mut backoff = MIN_BACKOFF;
-    let mut rebuild = true;
+    let mut needs_rebuild = true;
     loop {
         let mut live_since = None;
         let failure = match source.client().await {
             Err(reason) => IndexFailure::Disconnected(reason),
-            Ok(client) => match maintain_with_member(&client, &*source, &shared, rebuild, &mut live_since).await {
-                Ok(never) => match never {},
-                Err(failure) => failure,
-            },
+            Ok(client) => {
+                match maintain_with_member(&client, &*source, &shared, needs_rebuild, &mut live_since).await {
+                    Ok(never) => match never {},
+                    Err(failure) => failure,
+                }
+            }
         };
         if let Some(live_since) = live_since {
-            rebuild = false;
+            needs_rebuild = false;
             // Keep backing off if the watch failed right away.
             if Instant::elapsed(&live_since) > MAX_BACKOFF {
                 backoff = MIN_BACKOFF;
@@ -78,23 +80,23 @@ pub(super) async fn maintain(source: Arc<dyn IndexSource>, shared: Arc<SharedInd
         match failure {
             IndexFailure::Disconnected(reason) => shared.mark_behind(format!("Reconnecting the watch: {reason}.")),
             IndexFailure::NeedsRebuild(reason) => {
-                rebuild = true;
+                needs_rebuild = true;
                 shared.mark_behind(format!("Rebuilding the key index: {reason}."));
             }
             IndexFailure::Denied => {
-                rebuild = true;
+                needs_rebuild = true;
                 let reason = "The key index is unavailable because the cluster's etcd user cannot list all keys. Keys \
                      are read directly from etcd.";
                 shared.write().clear(IndexPhase::Off, reason.to_owned());
                 sleep(SLOW_RETRY_INTERVAL).await;
             }
-            IndexFailure::TooLarge { reason, needed, keys } => {
-                rebuild = true;
+            IndexFailure::TooLarge { reason, needed_bytes, keys } => {
+                needs_rebuild = true;
                 shared.write().clear(
                     IndexPhase::TooLarge,
                     format!("The key index is unavailable: {reason}. Keys are read directly from etcd."),
                 );
-                shared.wait_for_memory(&*source, needed, keys).await;
+                shared.wait_for_memory(&*source, needed_bytes, keys).await;
             }
         }
         sleep(backoff).await;
@@ -107,12 +109,12 @@ async fn maintain_with_member(
     client: &MemberClient,
     source: &dyn IndexSource,
     shared: &Arc<SharedIndex>,
-    rebuild: bool,
+    needs_rebuild: bool,
     live_since: &mut Option<Instant>,
 ) -> Result<std::convert::Infallible, IndexFailure> {
-    let identity = if rebuild { None } else { shared.read().identity() };
+    let identity = if needs_rebuild { None } else { shared.read().identity() };
     let watch = match identity {
-        Some(identity) => resume(client, identity).await?,
+        Some(identity) => verify_and_resume_watch(client, identity).await?,
         None => list::build(client, source, shared).await?,
     };
     *live_since = Some(Instant::now());
@@ -140,7 +142,7 @@ impl IndexSlot {
     }
 }
 
-async fn resume(client: &MemberClient, identity: IndexIdentity) -> Result<KeyWatch, IndexFailure> {
+async fn verify_and_resume_watch(client: &MemberClient, identity: IndexIdentity) -> Result<KeyWatch, IndexFailure> {
     let revision = i64::try_from(identity.revision).unwrap_or(i64::MAX);
     let range = Range { end: RangeEnd::Last, revision, count_only: true, ..Range::default() };
     let reply = match client.range(&range, REQUEST_TIMEOUT).await {
@@ -173,7 +175,7 @@ async fn resume(client: &MemberClient, identity: IndexIdentity) -> Result<KeyWat
             return Err(mismatch());
         }
     }
-    Ok(client.watch(&all_keys_from(revision), REQUEST_TIMEOUT).await?)
+    Ok(client.watch(&all_keys_watch_range(revision), REQUEST_TIMEOUT).await?)
 }
 
 /// Returns the current number of keys, or `None` if the request fails.
@@ -183,13 +185,13 @@ async fn count_keys(source: &dyn IndexSource) -> Option<u64> {
     client.range(&range, REQUEST_TIMEOUT).await.ok().map(|reply| reply.count)
 }
 
-/// Estimates the memory for `current_keys` keys, given that `keys` keys need `needed` bytes.
-fn estimate_index_bytes(needed: usize, keys: u64, current_keys: u64) -> usize {
-    let bytes = needed as u128 * u128::from(current_keys) / u128::from(keys.max(1));
+/// Estimates the memory for `current_keys` keys, given that `keys` keys need `needed_bytes` bytes.
+fn estimate_index_bytes(needed_bytes: usize, keys: u64, current_keys: u64) -> usize {
+    let bytes = needed_bytes as u128 * u128::from(current_keys) / u128::from(keys.max(1));
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-pub(super) fn all_keys_from(start: i64) -> WatchRange {
+pub(super) fn all_keys_watch_range(start: i64) -> WatchRange {
     WatchRange { end: RangeEnd::Last, start, ..WatchRange::default() }
 }
 
@@ -200,18 +202,15 @@ impl SharedIndex {
         guard.state.reason = reason;
     }
 
-    /// Waits until an index would fit, because memory was freed or keys were deleted. `needed` is the size for `keys`
+    /// Waits until an index would fit, because memory was freed or keys were deleted. `needed_bytes` is the size for `keys`
     /// keys.
-    async fn wait_for_memory(&self, source: &dyn IndexSource, needed: usize, keys: u64) {
+    async fn wait_for_memory(&self, source: &dyn IndexSource, needed_bytes: usize, keys: u64) {
         loop {
             sleep(SLOW_RETRY_INTERVAL).await;
             let current_keys = count_keys(source).await.unwrap_or(keys);
-            if self
-                .read()
-                .reservation
-                .as_ref()
-                .is_some_and(|reservation| reservation.would_fit(estimate_index_bytes(needed, keys, current_keys)))
-            {
+            if self.read().reservation.as_ref().is_some_and(|reservation| {
+                reservation.would_fit(estimate_index_bytes(needed_bytes, keys, current_keys))
+            }) {
                 return;
             }
         }

@@ -56,7 +56,7 @@ pub async fn fill(
             if !reply.more {
                 break;
             }
-            let dense = (page.entries.len() - entries_before) * 2 > reply.pairs.len();
+            let has_few_folders = (page.entries.len() - entries_before) * 2 > reply.pairs.len();
             let Some(entry) = page.entries.last_mut() else { break };
             if entry.meta.is_none() {
                 // The rest of this folder is skipped.
@@ -68,7 +68,8 @@ pub async fn fill(
             }
             // If most keys become separate entries, there are few folders to skip, so fewer and larger requests are
             // better.
-            request_limit = if dense { KEYS_PER_REQUEST.max(limit - page.entries.len() + 1) } else { KEYS_PER_REQUEST };
+            request_limit =
+                if has_few_folders { KEYS_PER_REQUEST.max(limit - page.entries.len() + 1) } else { KEYS_PER_REQUEST };
             unread = clip(range, &from, None);
         }
     }

@@ -15,7 +15,7 @@ pub struct RangeClient<'a> {
     soft_deadline: Instant,
     deadline: Instant,
     /// Whether the member omits leases from keys-only ranges; `None` until the first keys-only range.
-    omits_leases: Option<bool>,
+    keys_only_omits_leases: Option<bool>,
 }
 
 impl<'a> RangeClient<'a> {
@@ -28,7 +28,7 @@ impl<'a> RangeClient<'a> {
             switch_reason: None,
             soft_deadline: now + timeout / 2,
             deadline: now + timeout,
-            omits_leases: None,
+            keys_only_omits_leases: None,
         }
     }
 
@@ -74,10 +74,10 @@ impl<'a> RangeClient<'a> {
             }
         }
         let mut reply = result?;
-        if keys_only && self.omits_leases.is_none() {
-            self.omits_leases = Some(self.client.omits_leases(self.time_remaining()).await);
+        if keys_only && self.keys_only_omits_leases.is_none() {
+            self.keys_only_omits_leases = Some(self.client.keys_only_omits_leases(self.time_remaining()).await);
         }
-        if keys_only && self.omits_leases == Some(true) {
+        if keys_only && self.keys_only_omits_leases == Some(true) {
             self.client.fill_lease_ids(&request, &mut reply, self.time_remaining()).await?;
         }
         if request.revision == 0 {

@@ -62,18 +62,18 @@ impl<'a> RangeScan<'a> {
     }
 }
 
-/// Searches keys and values from `after`, until the hit limit, `budget_bytes` or `deadline` is reached. `changed` is
+/// Searches keys and values from `after`, until the hit limit, `budget_bytes` or `deadline` is reached. `revision_cutoff` is
 /// the filter for the search's `changed_since`.
 pub async fn search_values(
     client: &MemberClient,
     search: &KeySearch,
     matcher: &Arc<Matcher>,
-    (visible, changed): (&VisibleKeys, Option<RevisionCutoff>),
+    (visible, revision_cutoff): (&VisibleKeys, Option<RevisionCutoff>),
     budget_bytes: usize,
     deadline: Duration,
 ) -> Result<SearchPage, EtcdError> {
     let matcher = matcher.clone();
-    run_search(client, search, visible, changed, Some(budget_bytes), deadline, move |pair| {
+    run_search(client, search, visible, revision_cutoff, Some(budget_bytes), deadline, move |pair| {
         if matcher.matches_key(&pair.key) {
             return Some(String::new());
         }
@@ -86,14 +86,14 @@ pub async fn search_keys(
     client: &MemberClient,
     search: &KeySearch,
     matcher: &Arc<Matcher>,
-    (visible, changed): (&VisibleKeys, Option<RevisionCutoff>),
+    (visible, revision_cutoff): (&VisibleKeys, Option<RevisionCutoff>),
     deadline: Duration,
 ) -> Result<SearchPage, EtcdError> {
     // Only keys with the pattern's literal prefix can match.
     let candidates = VisibleKeys::from_prefixes([Key(matcher.literal_prefix().to_vec())]);
     let matcher = matcher.clone();
     let match_excerpt = move |pair: &Pair| matcher.matches_key(&pair.key).then(String::new);
-    run_search(client, search, &visible.intersect(&candidates), changed, None, deadline, match_excerpt).await
+    run_search(client, search, &visible.intersect(&candidates), revision_cutoff, None, deadline, match_excerpt).await
 }
 
 /// Runs a search. Without `budget_bytes`, only keys are read. `match_excerpt` returns the excerpt of a matching pair.
@@ -101,15 +101,15 @@ async fn run_search(
     client: &MemberClient,
     search: &KeySearch,
     visible: &VisibleKeys,
-    changed: Option<RevisionCutoff>,
+    revision_cutoff: Option<RevisionCutoff>,
     budget_bytes: Option<usize>,
     deadline: Duration,
     mut match_excerpt: impl Fn(&Pair) -> Option<String> + Send + 'static,
 ) -> Result<SearchPage, EtcdError> {
     let keys_only = budget_bytes.is_none();
     let range_client = RangeClient::new(client, 0, deadline);
-    let (first_revision, changed_note) =
-        changed.map_or_else(Default::default, |changed| (Some(changed.first_revision), changed.note));
+    let (first_revision, cutoff_note) = revision_cutoff
+        .map_or_else(Default::default, |revision_cutoff| (Some(revision_cutoff.first_revision), revision_cutoff.note));
     let mut collector = HitCollector::new(
         MetaFilter::new(search, first_revision),
         hit_limit(search),
@@ -122,21 +122,21 @@ async fn run_search(
     }
     let mut next = None;
     while let Some(pairs) = scan.next().await? {
-        let (page_pairs, stopped, returned_collector, returned_matcher) = run_blocking(move || {
-            let stopped = collector.scan(&pairs, &match_excerpt);
-            (pairs, stopped, collector, match_excerpt)
+        let (page_pairs, stopped_after, returned_collector, returned_match_excerpt) = run_blocking(move || {
+            let stopped_after = collector.scan(&pairs, &match_excerpt);
+            (pairs, stopped_after, collector, match_excerpt)
         })
         .await;
-        (collector, match_excerpt) = (returned_collector, returned_matcher);
-        let consumed = stopped.unwrap_or(page_pairs.len());
-        let exhausted =
+        (collector, match_excerpt) = (returned_collector, returned_match_excerpt);
+        let consumed = stopped_after.unwrap_or(page_pairs.len());
+        let limit_reached =
             budget_bytes.is_some_and(|budget| collector.bytes_read >= budget) || scan.client.is_past_soft_deadline();
-        if (stopped.is_some() || exhausted) && !(scan.is_done() && consumed == page_pairs.len()) {
+        if (stopped_after.is_some() || limit_reached) && !(scan.is_done() && consumed == page_pairs.len()) {
             next = consumed.checked_sub(1).map(|last| Key(page_pairs[last].key.clone()));
             break;
         }
     }
-    let note = join_notes([changed_note, collector.filter.note()]);
+    let note = join_notes([cutoff_note, collector.filter.note()]);
     let HitCollector { hits, scanned, bytes_read, .. } = collector;
     Ok(SearchPage { hits, next, scanned: JsonU64(scanned), bytes_read: JsonU64(bytes_read as u64), total: None, note })
 }

@@ -12,7 +12,8 @@ use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEt
 use quorate_testkit::until::until;
 use std::sync::Arc;
 use support::{
-    Churn, TestIndexSource, apply, compact, etcd_entries, fill, indexed_keys, put, query, read_all_keys, wait_for_phase,
+    BackgroundWriter, TestIndexSource, apply, compact, etcd_entries, indexed_keys, put, query, read_all_keys,
+    wait_for_phase, write_keys,
 };
 
 fn large_budget() -> Arc<IndexMemoryBudget> {
@@ -45,58 +46,58 @@ async fn assert_matches_etcd(maintainer: &IndexMaintainer, client: &quorate_etcd
 #[tokio::test(flavor = "multi_thread")]
 async fn index_matches_etcd_after_churn_compactions_and_restarts() {
     let mut cluster = EtcdCluster::start(1).await;
-    fill(&cluster.client(0), 3000).await;
-    let mut churn = Churn::start(cluster.client(0), 1);
+    write_keys(&cluster.client(0), 3000).await;
+    let mut writer = BackgroundWriter::start(cluster.client(0), 1);
     let maintainer = start_live_index(TestIndexSource::from_members(&cluster, &[0])).await;
     for round in 0..3 {
-        churn.wait_for_writes(200).await;
+        writer.wait_for_writes(200).await;
         compact(&cluster.client(0)).await;
         cluster.member_mut(0).kill();
         wait_for_phase(&maintainer, IndexPhase::Behind).await;
         assert!(maintainer.read(|index| index.len()).is_some(), "the stale index is readable, round {round}");
         cluster.member_mut(0).run();
-        churn.wait_for_writes(50).await;
+        writer.wait_for_writes(50).await;
     }
-    churn.stop().await;
+    writer.stop().await;
     assert_matches_etcd(&maintainer, &cluster.client(0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn index_fails_over_when_the_watched_member_is_killed() {
     let mut cluster = EtcdCluster::start(3).await;
-    fill(&cluster.client(1), 1500).await;
+    write_keys(&cluster.client(1), 1500).await;
     let maintainer = start_live_index(TestIndexSource::from_members(&cluster, &[0, 1, 2])).await;
-    let mut churn = Churn::start(cluster.client(1), 7);
-    churn.wait_for_writes(100).await;
+    let mut writer = BackgroundWriter::start(cluster.client(1), 7);
+    writer.wait_for_writes(100).await;
     cluster.member_mut(0).kill();
-    churn.wait_for_writes(100).await;
+    writer.wait_for_writes(100).await;
     cluster.member_mut(0).run();
-    churn.stop().await;
+    writer.stop().await;
     assert_matches_etcd(&maintainer, &cluster.client(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn index_is_rebuilt_if_missed_changes_were_compacted() {
     let mut cluster = EtcdCluster::start(3).await;
-    fill(&cluster.client(1), 500).await;
+    write_keys(&cluster.client(1), 500).await;
     let source = TestIndexSource::from_members(&cluster, &[0, 1]);
     let maintainer = start_live_index(source.clone()).await;
-    source.close();
+    source.make_unavailable();
     cluster.member_mut(0).kill();
     wait_for_phase(&maintainer, IndexPhase::Behind).await;
     assert!(maintainer.state().reason.contains("Reconnecting the watch"), "{}", maintainer.state().reason);
-    let mut churn = Churn::start(cluster.client(1), 3);
-    churn.wait_for_writes(150).await;
-    churn.stop().await;
+    let mut writer = BackgroundWriter::start(cluster.client(1), 3);
+    writer.wait_for_writes(150).await;
+    writer.stop().await;
     compact(&cluster.client(1)).await;
-    source.open();
+    source.make_available();
     assert_matches_etcd(&maintainer, &cluster.client(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn index_is_rebuilt_if_the_cluster_revision_decreases() {
     let (mut before, after) = (EtcdCluster::start(1).await, EtcdCluster::start(1).await);
-    fill(&before.client(0), 400).await;
+    write_keys(&before.client(0), 400).await;
     put(&after.client(0), b"/restored", b"1").await;
     let source = TestIndexSource::from_members(&before, &[0]);
     let maintainer = start_live_index(source.clone()).await;
@@ -127,12 +128,12 @@ async fn index_is_rebuilt_for_different_keys_with_the_same_count() {
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_index_is_dropped_and_releases_its_memory() {
     let cluster = EtcdCluster::start(1).await;
-    fill(&cluster.client(0), 3000).await;
-    let small = Arc::new(IndexMemoryBudget::new(16 << 10, 1 << 20));
-    let maintainer = IndexMaintainer::start(TestIndexSource::from_members(&cluster, &[0]), small.clone());
+    write_keys(&cluster.client(0), 3000).await;
+    let small_budget = Arc::new(IndexMemoryBudget::new(16 << 10, 1 << 20));
+    let maintainer = IndexMaintainer::start(TestIndexSource::from_members(&cluster, &[0]), small_budget.clone());
     wait_for_phase(&maintainer, IndexPhase::TooLarge).await;
     assert!(maintainer.read(|index| index.len()).is_none() && maintainer.state().reason.contains("MiB"));
-    assert_eq!(small.used_bytes(), 0);
+    assert_eq!(small_budget.used_bytes(), 0);
 
     let budget = large_budget();
     let maintainer = IndexMaintainer::start(TestIndexSource::from_members(&cluster, &[0]), budget.clone());
@@ -186,7 +187,7 @@ async fn etcd_pages_match_index_pages_for_unusual_keys() {
     for key in unusual_keys {
         put(&client, key, b"v").await;
     }
-    fill(&client, 700).await;
+    write_keys(&client, 700).await;
     let maintainer = start_live_index(TestIndexSource::from_members(&cluster, &[0])).await;
     let restricted = VisibleKeys::from_prefixes([Key::raw("/a"), Key::raw("/b/2"), Key::raw("p")]);
     for visible in [VisibleKeys::all(), restricted] {
@@ -211,7 +212,7 @@ async fn etcd_pages_match_index_pages_for_unusual_keys() {
 async fn paging_continues_with_a_note_after_a_compaction() {
     let cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
-    fill(&client, 60).await;
+    write_keys(&client, 60).await;
     let mut request = query("/churn/", "", 20);
     let first = pager::page(&client, &request, &VisibleKeys::all(), CALL_TIMEOUT).await.expect("a page");
     assert_eq!((first.entries.len(), first.keys, first.note.as_str()), (20, Some(60), ""));
@@ -285,7 +286,7 @@ async fn value_search_scans_every_key_of_a_large_cluster() {
     const KEY_COUNT: u64 = 21_000;
     let cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
-    fill(&client, KEY_COUNT).await;
+    write_keys(&client, KEY_COUNT).await;
     let mut search = KeySearch { pattern: "20999".into(), in_values: true, ..KeySearch::default() };
     let matcher = Arc::new(Matcher::new(&search).expect("a pattern"));
     let (mut hits, mut scanned) = (Vec::new(), 0);

@@ -13,15 +13,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio::task::JoinHandle;
 
-/// An index source that provides the first reachable member. After `close`, it fails until `open` is called.
+/// An index source that provides the first reachable member. After `make_unavailable`, it fails until `make_available` is called.
 pub struct TestIndexSource {
     clients: Mutex<Vec<MemberClient>>,
-    closed: AtomicBool,
+    unavailable: AtomicBool,
 }
 
 impl TestIndexSource {
     pub fn from_clients(clients: Vec<MemberClient>) -> Arc<Self> {
-        Arc::new(Self { clients: Mutex::new(clients), closed: AtomicBool::new(false) })
+        Arc::new(Self { clients: Mutex::new(clients), unavailable: AtomicBool::new(false) })
     }
 
     pub fn from_members(cluster: &EtcdCluster, members: &[usize]) -> Arc<Self> {
@@ -32,19 +32,19 @@ impl TestIndexSource {
         *self.clients.lock().expect("lock") = members.iter().map(|&i| cluster.client(i)).collect();
     }
 
-    pub fn close(&self) {
-        self.closed.store(true, Ordering::SeqCst);
+    pub fn make_unavailable(&self) {
+        self.unavailable.store(true, Ordering::SeqCst);
     }
 
-    pub fn open(&self) {
-        self.closed.store(false, Ordering::SeqCst);
+    pub fn make_available(&self) {
+        self.unavailable.store(false, Ordering::SeqCst);
     }
 }
 
 #[async_trait]
 impl IndexSource for TestIndexSource {
     async fn client(&self) -> Result<MemberClient, String> {
-        if self.closed.load(Ordering::SeqCst) {
+        if self.unavailable.load(Ordering::SeqCst) {
             return Err("the test source is closed".to_owned());
         }
         let clients = self.clients.lock().expect("lock").clone();
@@ -64,13 +64,13 @@ impl IndexSource for TestIndexSource {
 }
 
 /// A background task that writes and deletes keys continuously.
-pub struct Churn {
+pub struct BackgroundWriter {
     writes: Arc<AtomicU64>,
     stopped: Arc<AtomicBool>,
     task: JoinHandle<()>,
 }
 
-impl Churn {
+impl BackgroundWriter {
     pub fn start(client: MemberClient, seed: u64) -> Self {
         let (write_count, stopped) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
         let (count, stop) = (write_count.clone(), stopped.clone());
@@ -140,7 +140,7 @@ pub async fn apply(client: &MemberClient, writes: Vec<Write>) -> u64 {
 }
 
 /// Writes `count` keys.
-pub async fn fill(client: &MemberClient, count: u64) {
+pub async fn write_keys(client: &MemberClient, count: u64) {
     let names: Vec<u64> = (0..count).collect();
     for batch in names.chunks(100) {
         let put = |i: &u64| Write::Put { key: key_name(*i), value: i.to_string().into_bytes(), lease: PutLease::None };

@@ -77,7 +77,10 @@ impl TlsFiles {
         }
         let text = output.text();
         let contents = arguments.into_iter().zip(text.split('|').skip(1));
-        Ok(Self::from_contents(config, &contents.filter_map(|(path, text)| Some((path, parse(text)?))).collect())?)
+        Ok(Self::from_contents(
+            config,
+            &contents.filter_map(|(path, text)| Some((path, parse_file_output(text)?))).collect(),
+        )?)
     }
 
     /// The lifetime of a certificate that replaces `pair` or is modelled on it; `None` for the default.
@@ -121,7 +124,7 @@ impl TlsFiles {
 }
 
 /// Splits the output of `READ_SCRIPT` for one file into its ownership and its certificates.
-fn parse(text: &str) -> Option<(Ownership, &str)> {
+fn parse_file_output(text: &str) -> Option<(Ownership, &str)> {
     let (head, pem) = text.split_once('\n')?;
     let mut fields = head.split_whitespace();
     let (owner, group, mode) = (fields.next()?, fields.next()?, fields.next()?);

@@ -37,8 +37,8 @@ impl CredentialFiles {
 
     /// Reads and validates the files. Expired certificates are accepted, so that they can be renewed after adoption.
     pub(crate) async fn read(&self, host: &Host) -> Result<RawCredentials, CallError> {
-        let own = read_certificates(host, &self.ca).await?;
-        let ca = quorate_pki::bundle([own.as_str(), self.pinned.as_str()]);
+        let host_ca_pem = read_certificates(host, &self.ca).await?;
+        let ca = quorate_pki::bundle([host_ca_pem.as_str(), self.pinned.as_str()]);
         let mut credentials = RawCredentials { ca, ..RawCredentials::default() };
         if let Some((certificate, key)) = &self.client {
             credentials.certificate = read_certificates(host, certificate).await?;

@@ -18,12 +18,13 @@ pub fn issuer(
     needs_rsa: bool,
     now: Timestamp,
 ) -> Result<Issuer, Check> {
-    let failed = |message: String, advice: &str| Check::new("certificate", member, Verdict::Fail, message, advice);
+    let failed_check =
+        |message: String, advice: &str| Check::new("certificate", member, Verdict::Fail, message, advice);
     let from_ca = match &pki.current {
         Some(ca) => check_usable(ca, files, now).map(|()| Issuer::Ca(CaSlot::Current)).map_err(|reason| {
-            failed(format!("the CA {reason}"), "Import the CA that the members trust, or rotate the CA")
+            failed_check(format!("the CA {reason}"), "Import the CA that the members trust, or rotate the CA")
         }),
-        None => Err(failed(
+        None => Err(failed_check(
             "the console has neither the CA key nor a certificate for this member".into(),
             &format!("On the Security tab, import the cluster's CA or upload a certificate for {member}"),
         )),
@@ -32,17 +33,17 @@ pub fn issuer(
     if from_ca.is_ok() && supplied.validity(now) != Validity::Valid {
         return from_ca;
     }
-    let refused = |reason: String| {
-        failed(format!("the uploaded certificate {reason}"), &format!("Upload another certificate for {member}"))
+    let rejected_upload_check = |reason: String| {
+        failed_check(format!("the uploaded certificate {reason}"), &format!("Upload another certificate for {member}"))
     };
-    check_usable(supplied, files, now).map_err(refused)?;
+    check_usable(supplied, files, now).map_err(rejected_upload_check)?;
     if needs_rsa && !quorate_pki::has_rsa_key(&supplied.pem) {
-        return Err(refused("has no RSA key, but the member's cipher-suites allow only RSA".into()));
+        return Err(rejected_upload_check("has no RSA key, but the member's cipher-suites allow only RSA".into()));
     }
     let missing = names.iter().filter(|name| !is_loopback(name) && !quorate_pki::covers(supplied, name));
     match missing.map(String::as_str).collect::<Vec<_>>().as_slice() {
         [] => Ok(Issuer::Supplied { member: member.to_owned() }),
-        missing => Err(refused(format!("lacks the subject alternative names {}", missing.join(", ")))),
+        missing => Err(rejected_upload_check(format!("lacks the subject alternative names {}", missing.join(", ")))),
     }
 }
 

@@ -52,9 +52,9 @@ pub(super) fn find_program(
             let is_command_option = |word: &str| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
             let script = words.find(|word| is_command_option(word)).and_then(|_| words.next());
             let script = script.ok_or("runs a shell script instead of etcd")?;
-            let mut visible = variables.clone();
-            visible.extend(assignments.clone());
-            words = shell_words(&script, &visible)?.into_iter();
+            let mut shell_variables = variables.clone();
+            shell_variables.extend(assignments.clone());
+            words = shell_words(&script, &shell_variables)?.into_iter();
             wrapper.clear();
         } else if WRAPPERS.contains(&name) {
             name.clone_into(&mut wrapper);
@@ -140,8 +140,9 @@ fn shell_words(script: &str, variables: &Variables) -> Result<Vec<String>, Strin
 
 /// The value of `NAME`, `{NAME}` or `{NAME:-default}` at the start of `text`, and the text after it.
 fn shell_variable<'t>(text: &'t str, variables: &'t Variables) -> (&'t str, &'t str) {
-    let plain = || text.split_at(text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len()));
-    let (name, rest) = text.strip_prefix('{').and_then(|text| text.split_once('}')).unwrap_or_else(plain);
+    let split_unbraced =
+        || text.split_at(text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len()));
+    let (name, rest) = text.strip_prefix('{').and_then(|text| text.split_once('}')).unwrap_or_else(split_unbraced);
     let (name, default) = name.split_once(":-").unwrap_or((name, ""));
     match is_variable(name) {
         true => (variables.get(name).filter(|value| !value.is_empty()).map_or(default, String::as_str), rest),
@@ -172,7 +173,7 @@ pub(super) fn flags(arguments: impl Iterator<Item = String>) -> Result<BTreeMap<
 mod tests {
     use super::*;
 
-    fn run(command: &str) -> Result<String, String> {
+    fn parse_and_format(command: &str) -> Result<String, String> {
         let variables = [("N", "a b"), ("ARGS", "--x 1 --y='2 3'"), ("SHORT", "-x 1")];
         let words = unit::words(command, 0).into_iter().map(|word| word.text).collect();
         let invocation = parse(words, &variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into())?;
@@ -192,7 +193,7 @@ mod tests {
             ("/bin/sh -ec 'exec etcd $SHORT --n \"$N\" --d=${U:-5} 2>>/log'", "etcd|d=5|n=a b|x=1"),
             ("/usr/bin/env A=/b ionice -c2 -n 0 /opt/etcd-v3.5.16", "/opt/etcd-v3.5.16|A=/b"),
         ] {
-            assert_eq!(run(command).as_deref(), Ok(expected), "{command}");
+            assert_eq!(parse_and_format(command).as_deref(), Ok(expected), "{command}");
         }
     }
 
@@ -206,7 +207,7 @@ mod tests {
             "/usr/bin/env -i /bin/etcd",
             "/bin/etcd --n=1 stray",
         ] {
-            assert!(run(command).is_err(), "{command}");
+            assert!(parse_and_format(command).is_err(), "{command}");
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Derives the container of a Compose service from the project's files.
 
-use super::container::{self, ContainerSpec, Definition, parse_short_mount, unsupported};
-use super::resolve::{Context, ResolveError, ResolvedConfig, is_setting, lookup, not_found};
+use super::container::{self, ContainerDefinition, ContainerSpec, parse_short_mount, unsupported};
+use super::resolve::{Context, ResolveError, ResolvedConfig, is_setting, lookup_files, not_found};
 use super::{ConfigFile, FileRole, MemberConfig, env_file, text, unit};
 use quorate_domain::clusters::Container;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Encloses the name of a variable that has no value, so that it is an error only where it affects etcd.
-const UNSET: char = '\u{1}';
+const UNSET_MARKER: char = '\u{1}';
 
 fn parse(file: &ConfigFile) -> Result<Value, ResolveError> {
     let invalid = |error: String| ResolveError::Invalid(format!("{} is not valid YAML: {error}", file.path));
@@ -46,36 +46,36 @@ fn interpolate(text: &str, variables: &BTreeMap<String, String>) -> String {
             (Some(("+", word)), Some(_)) | (Some(("-", word)), None) => interpolate(word, variables),
             (Some(("+", _)), None) => String::new(),
             (_, Some(value)) => value.clone(),
-            (_, None) => format!("{UNSET}{name}{UNSET}"),
+            (_, None) => format!("{UNSET_MARKER}{name}{UNSET_MARKER}"),
         });
     }
     expanded + rest
 }
 
 /// The assignments in `.env` or an `env_file`. Unlike systemd, Compose allows `export`, trailing comments and variables.
-fn dotenv(text: &str, variables: &BTreeMap<String, String>) -> Vec<(String, String)> {
-    let (mut visible, mut assignments) = (variables.clone(), Vec::new());
+fn parse_dotenv(text: &str, variables: &BTreeMap<String, String>) -> Vec<(String, String)> {
+    let (mut known_variables, mut assignments) = (variables.clone(), Vec::new());
     for assignment in env_file::parse(text) {
         let raw = text[assignment.raw].trim();
         let value = match raw.chars().next() {
             Some('\'') => raw.split('\'').nth(1).unwrap_or_default().to_owned(),
-            Some('"') => interpolate(raw.split('"').nth(1).unwrap_or_default(), &visible),
-            _ => interpolate(raw.split(" #").next().unwrap_or_default().trim_end(), &visible),
+            Some('"') => interpolate(raw.split('"').nth(1).unwrap_or_default(), &known_variables),
+            _ => interpolate(raw.split(" #").next().unwrap_or_default().trim_end(), &known_variables),
         };
         let name = assignment.name.trim_start_matches("export ").to_owned();
-        visible.insert(name.clone(), value.clone());
+        known_variables.insert(name.clone(), value.clone());
         assignments.push((name, value));
     }
     assignments
 }
 
 /// A variable without a value that etcd's container depends on.
-fn unset_variable(definition: &Definition) -> Option<&str> {
-    let Definition { spec, environment, command } = definition;
+fn first_unset_variable(definition: &ContainerDefinition) -> Option<&str> {
+    let ContainerDefinition { spec, environment, command } = definition;
     let settings = environment.iter().filter(|(name, ..)| is_setting(name)).map(|(_, value, _)| value);
     let mounts = spec.mounts.iter().flat_map(|(source, target)| [source, target]);
     let mut values = settings.chain(mounts).chain(command).chain(&spec.ports).chain([&spec.image]);
-    values.find_map(|value| value.split(UNSET).nth(1))
+    values.find_map(|value| value.split(UNSET_MARKER).nth(1))
 }
 
 /// The items of a list, or a single value as one item.
@@ -92,62 +92,68 @@ pub(super) fn resolve(
     files: Vec<ConfigFile>,
     context: Context,
 ) -> Result<MemberConfig, ResolveError> {
-    let on_host = |path: &str| text::absolute(&identity.directory, path);
+    let absolute_host_path = |path: &str| text::absolute(&identity.directory, path);
     // The console runs Compose in the project's directory.
     let mut variables = BTreeMap::from([("PWD".to_owned(), identity.directory.clone())]);
-    for file in lookup(&files, &context, FileRole::Environment, &on_host(".env"))? {
-        let assignments = dotenv(&file.text, &variables);
+    for file in lookup_files(&files, &context, FileRole::Environment, &absolute_host_path(".env"))? {
+        let assignments = parse_dotenv(&file.text, &variables);
         variables.extend(assignments);
     }
-    let string = |value: &Value| match value {
+    let interpolated_string = |value: &Value| match value {
         Value::String(text) => interpolate(text, &variables),
         Value::Null => String::new(),
         other => other.to_string(),
     };
     let words = |value: &Value| -> Vec<String> {
         match value {
-            Value::Array(items) => items.iter().map(string).collect(),
-            line => unit::words(&string(line), 0).into_iter().map(|word| word.text).collect(),
+            Value::Array(items) => items.iter().map(interpolated_string).collect(),
+            line => unit::words(&interpolated_string(line), 0).into_iter().map(|word| word.text).collect(),
         }
     };
     let (mut spec, mut resolved) = (ContainerSpec::default(), ResolvedConfig::default());
-    let (mut environment, mut assigned, mut entrypoint, mut arguments) =
+    let (mut environment, mut inline_environment, mut entrypoint, mut arguments) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let mut volume_names: BTreeMap<String, String> = BTreeMap::new();
     for path in &identity.files {
-        let file = lookup(&files, &context, FileRole::Compose, path)?.pop().ok_or_else(|| not_found(path))?;
+        let file = lookup_files(&files, &context, FileRole::Compose, path)?.pop().ok_or_else(|| not_found(path))?;
         let document = parse(file)?;
         for (key, volume) in document["volumes"].as_object().into_iter().flatten() {
             let explicit = [&volume["name"], &volume["external"]["name"]].into_iter().find(|name| name.is_string());
             let external = (volume["external"] == true).then(|| key.clone());
-            volume_names.extend(explicit.map(string).or(external).map(|name| (key.clone(), name)));
+            volume_names.extend(explicit.map(interpolated_string).or(external).map(|name| (key.clone(), name)));
         }
         for (key, value) in document["services"][identity.name.as_str()].as_object().into_iter().flatten() {
             match key.as_str() {
-                "image" => spec.image = string(value),
-                "network_mode" => spec.host_network = string(value) == "host",
+                "image" => spec.image = interpolated_string(value),
+                "network_mode" => spec.host_network = interpolated_string(value) == "host",
                 "entrypoint" => entrypoint = words(value),
                 "command" => arguments = words(value),
-                "ports" => spec.ports.extend(items(value).iter().filter(|port| port.is_string()).map(string)),
-                "volumes" => spec.mounts.extend(items(value).iter().filter_map(|mount| match mount {
-                    Value::String(_) => parse_short_mount(&string(mount)),
-                    _ => mount.get("source").map(|source| (string(source), string(&mount["target"]))),
+                "ports" => {
+                    spec.ports.extend(items(value).iter().filter(|port| port.is_string()).map(interpolated_string))
+                }
+                "volumes" => spec.mounts.extend(items(value).iter().filter_map(|mount| {
+                    match mount {
+                        Value::String(_) => parse_short_mount(&interpolated_string(mount)),
+                        _ => mount
+                            .get("source")
+                            .map(|source| (interpolated_string(source), interpolated_string(&mount["target"]))),
+                    }
                 })),
                 "environment" => {
                     let map = value.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-                    let list = value.as_array().into_iter().flatten().map(string);
-                    for entry in map.map(|(name, value)| format!("{name}={}", string(value))).chain(list) {
+                    let list = value.as_array().into_iter().flatten().map(interpolated_string);
+                    for entry in map.map(|(name, value)| format!("{name}={}", interpolated_string(value))).chain(list) {
                         let pair =
                             entry.split_once('=').or_else(|| Some((entry.as_str(), variables.get(&entry)?.as_str())));
-                        assigned
+                        inline_environment
                             .extend(pair.map(|(name, value)| (name.to_owned(), value.to_owned(), file.path.clone())));
                     }
                 }
                 "env_file" => {
                     for entry in items(value) {
-                        let path = on_host(&string(entry.get("path").unwrap_or(entry)));
-                        for file in lookup(&files, &context, FileRole::Environment, &path)? {
-                            let assignments = dotenv(&file.text, &variables).into_iter();
+                        let path = absolute_host_path(&interpolated_string(entry.get("path").unwrap_or(entry)));
+                        for file in lookup_files(&files, &context, FileRole::Environment, &path)? {
+                            let assignments = parse_dotenv(&file.text, &variables).into_iter();
                             environment.extend(assignments.map(|(name, value)| (name, value, file.path.clone())));
                         }
                     }
@@ -162,18 +168,18 @@ pub(super) fn resolve(
     }
     for (source, _) in &mut spec.mounts {
         *source = match source.starts_with(['/', '.']) {
-            true => on_host(source.as_str()),
+            true => absolute_host_path(source.as_str()),
             false => {
                 volume_names.get(source.as_str()).cloned().unwrap_or_else(|| format!("{}_{source}", identity.project))
             }
         };
     }
-    environment.extend(assigned);
+    environment.extend(inline_environment);
     spec.identity = identity.clone();
-    let definition = Definition { spec, environment, command: [entrypoint, arguments].concat() };
-    if let Some(name) = unset_variable(&definition) {
+    let definition = ContainerDefinition { spec, environment, command: [entrypoint, arguments].concat() };
+    if let Some(name) = first_unset_variable(&definition) {
         // The operator's shell may set it, but the console's `up` would start etcd with an empty value.
-        return Err(unsupported(&format!("the variable {name} is not set. Set it in {}", on_host(".env"))));
+        return Err(unsupported(&format!("the variable {name} is not set. Set it in {}", absolute_host_path(".env"))));
     }
     container::resolve("", definition, files, context, resolved)
 }
@@ -225,7 +231,7 @@ mod tests {
         let variables = BTreeMap::from([("A".to_owned(), "a".to_owned()), ("E".to_owned(), String::new())]);
         let text = "$A ${A:?missing} ${E:-d} ${E-d}|${U-d} ${U:-${A}x} ${A:+y}${U:+n} $$A $(id)";
         assert_eq!(interpolate(text, &variables), "a a d |d ax y $A $(id)");
-        let assignments = dotenv("export B=$A # note\nC=\"${B} #\"\nD='$A'\n", &variables);
+        let assignments = parse_dotenv("export B=$A # note\nC=\"${B} #\"\nD='$A'\n", &variables);
         let assignments: Vec<String> = assignments.iter().map(|(name, value)| format!("{name}={value}")).collect();
         assert_eq!(assignments, ["B=a", "C=a #", "D=$A"]);
     }
@@ -271,7 +277,7 @@ mod tests {
                     command:\n      - --name=n1\n      - *data\n";
         let config = project(text, &[("/opt/.env", "ADDRESS=10.0.0.1\n")]).unwrap();
         let open = config.with(&[("snapshot-count", Some("5".into()))]).unwrap();
-        let closed = open.with_local_port(2379).unwrap();
+        let closed = open.with_loopback_port(2379).unwrap();
         let shown = closed.public_text(&closed.files()[0]);
         assert!(
             shown.contains("      - --snapshot-count=5\n") && shown.contains("[\"127.0.0.1:2379:2379\"]"),

@@ -2,7 +2,7 @@
 //!
 //! Settings keep the container's paths. [`MemberConfig::path`] translates them through the mounts.
 
-use super::resolve::{Context, ResolveError, ResolvedConfig, flag_to_variable, is_setting, lookup, not_found};
+use super::resolve::{Context, ResolveError, ResolvedConfig, flag_to_variable, is_setting, lookup_files, not_found};
 use super::{ConfigFile, FileRole, MemberConfig, command, inline, secrets, text, unit, yaml};
 use quorate_domain::clusters::Container;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub(super) struct ContainerSpec {
 
 /// A container with the variables and the command that it receives.
 #[derive(Default)]
-pub(super) struct Definition {
+pub(super) struct ContainerDefinition {
     pub spec: ContainerSpec,
     /// Name, value and file, in order of increasing precedence.
     pub environment: Vec<(String, String, String)>,
@@ -85,18 +85,18 @@ pub(super) fn wrapper_command(script: &str, command: &[String]) -> Vec<String> {
 }
 
 /// Interprets the arguments of the engine in a unit. `variables` is the unit's environment.
-pub(super) fn from_run(
+pub(super) fn parse_run_command(
     (engine, arguments): (&str, Vec<String>),
     variables: &BTreeMap<String, String>,
     files: &[ConfigFile],
     context: &Context,
     resolved: &ResolvedConfig,
-) -> Result<Definition, ResolveError> {
+) -> Result<ContainerDefinition, ResolveError> {
     let mut words = arguments.into_iter().skip_while(|word| word == "container");
     if words.next().as_deref() != Some("run") {
         return Err(unsupported(&format!("ExecStart is not `{engine} run`")));
     }
-    let (mut spec, mut environment, mut assigned) = (ContainerSpec::default(), Vec::new(), Vec::new());
+    let (mut spec, mut environment, mut inline_environment) = (ContainerSpec::default(), Vec::new(), Vec::new());
     spec.identity.engine = engine.to_owned();
     while let Some(word) = words.next() {
         let (option, value) = match word.strip_prefix("--") {
@@ -128,16 +128,18 @@ pub(super) fn from_run(
             }
             "e" | "env" => match value.split_once('=') {
                 Some((name, value)) => {
-                    assigned.push((name.to_owned(), value.to_owned(), resolved.command_file.clone()))
+                    inline_environment.push((name.to_owned(), value.to_owned(), resolved.command_file.clone()))
                 }
                 None => {
                     let inherited = variables.get(&value).zip(resolved.assigned_in.get(&value));
-                    assigned.extend(inherited.map(|(text, file)| (value.clone(), text.clone(), file.clone())));
+                    inline_environment
+                        .extend(inherited.map(|(text, file)| (value.clone(), text.clone(), file.clone())));
                 }
             },
             "env-file" => {
-                let file =
-                    lookup(files, context, FileRole::Environment, &value)?.pop().ok_or_else(|| not_found(&value))?;
+                let file = lookup_files(files, context, FileRole::Environment, &value)?
+                    .pop()
+                    .ok_or_else(|| not_found(&value))?;
                 // Unlike systemd, the engines keep quotes as part of the value.
                 let lines = file.text.lines().filter_map(|line| text::assignment(line.trim_start()));
                 environment.extend(lines.map(|(name, value)| (name.to_owned(), value.to_owned(), file.path.clone())));
@@ -148,8 +150,8 @@ pub(super) fn from_run(
     if spec.identity.name.is_empty() {
         return Err(unsupported(&format!("`{engine} run` needs --name")));
     }
-    environment.extend(assigned);
-    Ok(Definition { spec, environment, command: words.collect() })
+    environment.extend(inline_environment);
+    Ok(ContainerDefinition { spec, environment, command: words.collect() })
 }
 
 /// Parses `SOURCE:TARGET[:OPTIONS]`.
@@ -160,12 +162,12 @@ pub(super) fn parse_short_mount(entry: &str) -> Option<(String, String)> {
 
 pub(super) fn resolve(
     unit: &str,
-    definition: Definition,
+    definition: ContainerDefinition,
     files: Vec<ConfigFile>,
     context: Context,
     mut resolved: ResolvedConfig,
 ) -> Result<MemberConfig, ResolveError> {
-    let Definition { spec, environment, command: mut words } = definition;
+    let ContainerDefinition { spec, environment, command: mut words } = definition;
     let mut variables = BTreeMap::new();
     for (name, value, file) in environment {
         resolved.assigned_in.insert(name.clone(), file);
@@ -193,11 +195,11 @@ pub(super) fn resolve(
             let path = spec
                 .host_path(&path, &context)
                 .ok_or_else(|| unsupported(&format!("{path} is not on a bind mount")))?;
-            let file = lookup(&files, &context, FileRole::Yaml, &path)?.pop().ok_or_else(|| not_found(&path))?;
+            let file = lookup_files(&files, &context, FileRole::Yaml, &path)?.pop().ok_or_else(|| not_found(&path))?;
             resolved.settings = yaml::parse(&file.text)
                 .map_err(|reason| ResolveError::Invalid(format!("{path} is not valid YAML: {reason}")))?;
         }
-        None => resolved.merge(variables, flags, &files),
+        None => resolved.merge_variables_and_flags(variables, flags, &files),
     }
     resolved.settings.retain(|_, value| !value.is_empty());
     let is_mounted = |name: &str| resolved.settings.get(name).map(|path| spec.mount(path).is_some());
@@ -218,7 +220,7 @@ fn map_entries(text: &str, key: &str) -> Vec<(Range<usize>, usize)> {
 }
 
 /// The list item after the flag at `flag`, which is its value in `["--name", "n1"]`.
-fn next_item(text: &str, flag: &Range<usize>) -> Option<Range<usize>> {
+fn next_list_item(text: &str, flag: &Range<usize>) -> Option<Range<usize>> {
     let rest = text[flag.end..].trim_start();
     let item = rest.strip_prefix(',').or(rest.strip_prefix("- "))?.trim_start();
     let length = match item.chars().next()? {
@@ -244,7 +246,7 @@ pub(super) fn edits(file: &ConfigFile, name: &str, value: Option<&str>) -> Vec<S
     for found in inline::find(text, name).into_iter().chain(inline::find(text, &variable)) {
         let (before, line) = (text[..found.span.start].trim_end(), text::line_at(text, found.span.start));
         let option = ["--env=", "--env", "-e", ","].into_iter().find_map(|option| before.strip_suffix(option));
-        let with_item = next_item(text, &found.span).map(|item| match (&value, option) {
+        let next_item_edit = next_list_item(text, &found.span).map(|item| match (&value, option) {
             (Some(value), _) => text::splice(text, item, &text::double_quoted(value)),
             (None, Some(rest)) => text::splice(text, rest.len()..item.end, ""),
             (None, None) => text::splice(text, line.start..text::line_at(text, item.end).end, ""),
@@ -255,7 +257,7 @@ pub(super) fn edits(file: &ConfigFile, name: &str, value: Option<&str>) -> Vec<S
             (None, None) if text[line.start..found.span.start].trim() == "-" => text::splice(text, line, ""),
             (None, None) => text::remove_word(text, found.span),
         });
-        edits.extend(with_item);
+        edits.extend(next_item_edit);
     }
     let Some(value) = value else { return edits };
     for (line, key) in map_entries(text, "ETCD_DATA_DIR") {
@@ -319,26 +321,26 @@ impl MemberConfig {
     }
 
     /// Whether the host's `port` is published on loopback only. `None` if etcd is on the host's network.
-    pub(crate) fn publishes_locally(&self, port: u16) -> Option<bool> {
+    pub(crate) fn publishes_on_loopback_only(&self, port: u16) -> Option<bool> {
         let entries = self.resolved.container.as_ref().filter(|spec| !spec.host_network)?.port_mappings_for(port);
         Some(!entries.is_empty() && entries.iter().all(|entry| entry.starts_with("127.0.0.1:")))
     }
 
     /// Publishes the host's `port` on loopback only. A listener on the container's own loopback would be unreachable.
-    pub(crate) fn with_local_port(&self, port: u16) -> Result<Self, String> {
+    pub(crate) fn with_loopback_port(&self, port: u16) -> Result<Self, String> {
         let failed = || format!("cannot publish port {port} on 127.0.0.1. Publish it once, as {port}:CONTAINER_PORT");
         let entries = self.resolved.container.as_ref().map(|spec| spec.port_mappings_for(port)).unwrap_or_default();
         let [entry] = entries.as_slice() else { return Err(failed()) };
         let local = format!("127.0.0.1:{port}:{}", entry.rsplit(':').next().unwrap_or_default());
-        let copy = self.override_with_exec_start();
-        for file in self.files.iter().filter(|file| !file.packaged).chain(&copy) {
+        let exec_start_override = self.override_with_exec_start();
+        for file in self.files.iter().filter(|file| !file.packaged).chain(&exec_start_override) {
             // The entry can be written with variables, as in `${ADDRESS}:2379:2379`.
             let words = file.text.split(|c: char| c.is_whitespace() || "\"',[]=".contains(c));
             let written = words.filter(|word| word.contains('$') && word.contains(':')).chain([entry.as_str()]);
             for (at, word) in written.flat_map(|word| file.text.match_indices(word)) {
                 let edited = text::splice(&file.text, at..at + word.len(), &local);
                 if let Ok(after) = self.with_files(self.with_file_text(file, edited))
-                    && after.publishes_locally(port) == Some(true)
+                    && after.publishes_on_loopback_only(port) == Some(true)
                     && after.hidden_lines() == self.hidden_lines()
                 {
                     return Ok(after);
@@ -365,8 +367,8 @@ mod tests {
             assert_eq!(config.path("data-dir").as_deref(), Some("/srv/db"));
             let edited = config.with(&[("snapshot-count", Some("5".into()))]).unwrap();
             assert_eq!(edited.with(&[("snapshot-count", None)]).unwrap().files(), config.files());
-            assert_eq!(config.publishes_locally(2379), Some(false));
-            assert!(config.with_local_port(2379).unwrap().files()[0].text.contains("-p 127.0.0.1:2379:2379 "));
+            assert_eq!(config.publishes_on_loopback_only(2379), Some(false));
+            assert!(config.with_loopback_port(2379).unwrap().files()[0].text.contains("-p 127.0.0.1:2379:2379 "));
             assert!(config.with(&[("data-dir", Some("/unmounted".into()))]).is_err());
         }
     }
@@ -380,7 +382,7 @@ mod tests {
         let edited = config.with(&[("name", Some("n2".into())), ("snapshot-count", Some("5".into()))]).unwrap();
         assert_eq!(edited.files()[0], config.files()[0]);
         assert!(edited.files()[1].text.contains("-e ETCD_SNAPSHOT_COUNT=5 --env ETCD_NAME=n2 image"));
-        assert_eq!(config.with_local_port(2379).unwrap().publishes_locally(2379), Some(true));
+        assert_eq!(config.with_loopback_port(2379).unwrap().publishes_on_loopback_only(2379), Some(true));
         let with_password = generated(&unit.replace("--rm", "--env ROOT_PASSWORD=x"));
         assert!(with_password.with(&[("name", Some("n2".into()))]).is_err());
     }
@@ -388,7 +390,7 @@ mod tests {
     #[test]
     fn unit_that_starts_a_container_with_a_script_is_resolved_and_edited() {
         let unit = "[Service]\nExecStart=/opt/bin/etcd --name n1\nExecStop=/usr/bin/docker stop kv\n";
-        let wrapper = "#!/bin/sh\n/usr/bin/docker run \\\n  --name=kv --net=host \\\n  --env-file=/etc/e \\\n  \
+        let wrapper_script = "#!/bin/sh\n/usr/bin/docker run \\\n  --name=kv --net=host \\\n  --env-file=/etc/e \\\n  \
                        -v /srv:/data:rw \\\n  image /usr/local/bin/etcd \\\n  \"$@\"\n";
         let files = vec![
             ConfigFile::new(FileRole::Unit, "/etc/systemd/system/etcd.service", unit),
@@ -396,7 +398,7 @@ mod tests {
         ];
         assert_eq!(wrapper_path(&files).as_deref(), Some("/opt/bin/etcd"));
         assert_eq!(wrapper_path(MemberConfig::from_yaml("").files()), None);
-        let context = Context { wrapper: wrapper.into(), ..Context::default() };
+        let context = Context { wrapper_script: wrapper_script.into(), ..Context::default() };
         let config = crate::config::resolve::resolve("etcd.service", files, context).unwrap();
         assert_eq!((config.container().unwrap().name.as_str(), config.get("name")), ("kv", Some("n1")));
         assert_eq!(config.path("data-dir").as_deref(), Some("/srv"));

@@ -59,8 +59,8 @@ impl MemberConfig {
             Some(value) => self.candidates_to_set(name, value),
             None => self.candidates_to_unset(name),
         };
-        let copy = self.override_with_exec_start();
-        let container_files = self.files.iter().chain(&copy);
+        let exec_start_override = self.override_with_exec_start();
+        let container_files = self.files.iter().chain(&exec_start_override);
         let container_files = container_files.filter(|file| self.container().is_some() && !is_yaml && !file.packaged);
         let container_candidates = container_files.flat_map(|file| {
             container::edits(file, name, value).into_iter().map(move |text| self.with_file_text(file, text))
@@ -91,8 +91,8 @@ impl MemberConfig {
     fn candidates_to_set(&self, name: &str, value: &str) -> Vec<CandidateFiles> {
         let variable = flag_to_variable(name);
         let mut candidates = Vec::new();
-        if let Some(written) = self.inline_name(name) {
-            for (file, occurrence) in self.occurrences(&[written]) {
+        if let Some(written_name) = self.command_line_name(name) {
+            for (file, occurrence) in self.occurrences(&[written_name]) {
                 if let Some(referenced) = occurrence.variable(&file.text) {
                     candidates.extend(self.candidates_to_assign(referenced, value));
                 }
@@ -112,11 +112,11 @@ impl MemberConfig {
 
     fn candidates_to_unset(&self, name: &str) -> Vec<CandidateFiles> {
         let variable = flag_to_variable(name);
-        let without_flag = self.inline_name(name).and_then(|written| {
-            self.occurrences(&[written]).into_iter().find_map(|(file, occurrence)| {
+        let without_flag = self.command_line_name(name).and_then(|written_name| {
+            self.occurrences(&[written_name]).into_iter().find_map(|(file, occurrence)| {
                 let after =
                     self.with_files(self.with_file_text(&file, text::remove_word(&file.text, occurrence.span))).ok()?;
-                after.inline_name(name).is_none().then_some(after)
+                after.command_line_name(name).is_none().then_some(after)
             })
         });
         let base = without_flag.as_ref().unwrap_or(self);
@@ -129,9 +129,13 @@ impl MemberConfig {
     }
 
     /// The name of the flag or variable that sets `name` on the command line, if any.
-    fn inline_name(&self, name: &str) -> Option<&str> {
+    fn command_line_name(&self, name: &str) -> Option<&str> {
         let variable = flag_to_variable(name);
-        self.resolved.inline.iter().find(|written| *written == name || **written == variable).map(String::as_str)
+        self.resolved
+            .inline
+            .iter()
+            .find(|written_name| *written_name == name || **written_name == variable)
+            .map(String::as_str)
     }
 
     /// Whether most of the settings in the main file are flags.
@@ -147,8 +151,9 @@ impl MemberConfig {
         self.file(&self.resolved.command_file).filter(|file| file.packaged)?;
         let file = self.override_file();
         let text = unit::append(&file.text, &format!("ExecStart=\n{}", self.resolved.command));
-        let copy = ConfigFile { text, ..file };
-        (self.container().is_none() || container::sensitive_value_ranges(&copy).is_empty()).then_some(copy)
+        let exec_start_override = ConfigFile { text, ..file };
+        (self.container().is_none() || container::sensitive_value_ranges(&exec_start_override).is_empty())
+            .then_some(exec_start_override)
     }
 
     /// The editable occurrences of `names`, last first.
@@ -170,12 +175,13 @@ impl MemberConfig {
         let main = Some(self.main_file()).filter(|main| self.resolved.sources.values().any(|s| s.file == main.path));
         let existing = self.files.iter().rev().filter(|file| file.role == FileRole::Environment);
         let editable = current.into_iter().chain(main).chain(existing).filter(|file| !file.packaged).cloned();
-        let absent = self.resolved.absent.iter().rev().map(|path| ConfigFile::new(FileRole::Environment, path, ""));
+        let absent_env_files =
+            self.resolved.absent_env_files.iter().rev().map(|path| ConfigFile::new(FileRole::Environment, path, ""));
         let assign = |file: ConfigFile| {
             let set = if file.is_unit() { unit::set_variable } else { env_file::set };
             self.with_file_text(&file, set(&file.text, variable, value))
         };
-        editable.chain(absent).chain([self.override_file()]).map(assign).collect()
+        editable.chain(absent_env_files).chain([self.override_file()]).map(assign).collect()
     }
 
     fn override_file(&self) -> ConfigFile {

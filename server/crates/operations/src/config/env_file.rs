@@ -39,13 +39,13 @@ pub(super) fn follows_continued_comment(text: &str, at: usize) -> bool {
 }
 
 /// The empty line that every systemd version needs to read the line at `at`, if any.
-fn comment_end(text: &str, at: usize) -> &'static str {
+fn blank_line_after_comment(text: &str, at: usize) -> &'static str {
     if follows_continued_comment(text, at) { newline(text) } else { "" }
 }
 
 /// The value at the start of `text`, and its length as written.
 fn value(text: &str) -> (String, usize) {
-    let (mut value, mut significant, mut end) = (String::new(), 0, text.len());
+    let (mut value, mut trimmed_length, mut end) = (String::new(), 0, text.len());
     // Quotes are ordinary characters once an unquoted part has begun.
     let (mut quote, mut unquoted) = (None, false);
     let mut chars = text.char_indices();
@@ -75,9 +75,9 @@ fn value(text: &str) -> (String, usize) {
                 value.push(c);
             }
         }
-        significant = value.len();
+        trimmed_length = value.len();
     }
-    value.truncate(significant);
+    value.truncate(trimmed_length);
     (value, end)
 }
 
@@ -85,29 +85,30 @@ fn value(text: &str) -> (String, usize) {
 /// style of the file's last assignment.
 pub(super) fn set(text: &str, name: &str, value: &str) -> String {
     let assignments = parse(text);
-    let written = |like: Option<&Assignment>| match like.map(|like| text[like.raw.clone()].trim_start().chars().next())
+    let format_value = |template: Option<&Assignment>| match template
+        .map(|template| text[template.raw.clone()].trim_start().chars().next())
     {
         Some(Some('\'')) if !value.contains('\'') => format!("'{value}'"),
         Some(first) if first != Some('"') && is_plain(value) => value.to_owned(),
         _ => double_quoted(value),
     };
     let (edited, at) = match assignments.iter().rfind(|assignment| assignment.name == name) {
-        Some(old) => (splice(text, old.raw.clone(), &written(Some(old))), old.lines.start),
+        Some(old) => (splice(text, old.raw.clone(), &format_value(Some(old))), old.lines.start),
         None => {
-            let line = format!("{name}={}", written(assignments.last()));
+            let line = format!("{name}={}", format_value(assignments.last()));
             let edited = insert_line(text, text.len(), &line);
             let at = edited.len() - line.len() - newline(text).len();
             (edited, at)
         }
     };
-    splice(&edited, at..at, comment_end(&edited, at))
+    splice(&edited, at..at, blank_line_after_comment(&edited, at))
 }
 
 /// Removes every assignment of `name`.
 pub(super) fn unset(text: &str, name: &str) -> String {
     let assignments = parse(text).into_iter().rev().filter(|assignment| assignment.name == name);
     assignments.fold(text.to_owned(), |text, assignment| {
-        let replacement = comment_end(&text, assignment.lines.start);
+        let replacement = blank_line_after_comment(&text, assignment.lines.start);
         splice(&text, assignment.lines, replacement)
     })
 }

@@ -25,10 +25,10 @@ fn occurrence(text: &str, name: Range<usize>) -> Option<Occurrence> {
     if !is_word || !(has_dashes || after.starts_with('=')) || is_comment(&text[line_at(text, name.start)]) {
         return None;
     }
-    let spaced = after.trim_start_matches([' ', '\t']);
-    let has_spaced_value = spaced.len() < after.len()
-        && (spaced.starts_with("\\\"") || spaced.starts_with(|c: char| !"-\\\r\n".contains(c)));
-    let (value, end) = match after.strip_prefix('=').or(has_spaced_value.then_some(spaced)) {
+    let after_spaces = after.trim_start_matches([' ', '\t']);
+    let has_spaced_value = after_spaces.len() < after.len()
+        && (after_spaces.starts_with("\\\"") || after_spaces.starts_with(|c: char| !"-\\\r\n".contains(c)));
+    let (value, end) = match after.strip_prefix('=').or(has_spaced_value.then_some(after_spaces)) {
         Some(rest) => {
             let (value, end) = value_at(text, text.len() - rest.len());
             (Some(value), end)

@@ -28,10 +28,11 @@ pub(super) fn resolve(files: Vec<ConfigFile>, context: Context) -> Result<Member
     };
     let (mounts, has_variables) = (items(&container["volumeMounts"]), !items(&container["env"]).is_empty());
     // The service script identifies the member's process by this form of the flag.
-    let is_readable = |dir: &String| text::is_plain(dir) && files[0].text.contains(&format!("--data-dir={dir}"));
+    let is_plain_data_dir_flag =
+        |dir: &String| text::is_plain(dir) && files[0].text.contains(&format!("--data-dir={dir}"));
     if has_variables
         || spec["hostNetwork"] != true
-        || !settings.get("data-dir").is_some_and(is_readable)
+        || !settings.get("data-dir").is_some_and(is_plain_data_dir_flag)
         || !mounts.iter().all(is_on_host)
     {
         return Err(unsupported("needs hostNetwork, --data-dir=PATH, no env, and volumes at their host paths"));

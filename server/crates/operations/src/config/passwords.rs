@@ -31,8 +31,8 @@ fn yaml_value(text: &str, after_key: usize) -> Option<Range<usize>> {
     let indent = |line: &str| line.len() - line.trim_start_matches(' ').len();
     let key_line = &text[line.clone()];
     let continues = |next: &&str| !text::is_comment(key_line) && indent(next) > indent(key_line);
-    let below: usize = text[line.end..].split_inclusive('\n').take_while(continues).map(str::len).sum();
-    let value = text[start..line.end + below].trim_end();
+    let continuation_bytes: usize = text[line.end..].split_inclusive('\n').take_while(continues).map(str::len).sum();
+    let value = text[start..line.end + continuation_bytes].trim_end();
     (!["", "''", "\"\""].contains(&value.trim_start())).then_some(start..start + value.len())
 }
 
@@ -44,9 +44,9 @@ fn flag_value(text: &str, start: usize) -> Option<Range<usize>> {
     };
     // A quote that is open before the flag encloses several arguments, as in `DAEMON_ARGS="…"`.
     let before = &text[text::line_at(text, start).start..start];
-    let outer = ['"', '\''].into_iter().find(|quote| before.matches(*quote).count() % 2 == 1);
+    let enclosing_quote = ['"', '\''].into_iter().find(|quote| before.matches(*quote).count() % 2 == 1);
     let length = match ["\\\"", "\"", "'"].into_iter().find(|quote| value.starts_with(quote)) {
-        Some(quote) if outer.is_some_and(|outer| quote.starts_with(outer)) => 0,
+        Some(quote) if enclosing_quote.is_some_and(|enclosing_quote| quote.starts_with(enclosing_quote)) => 0,
         Some(quote) => value[quote.len()..].find(quote)? + 2 * quote.len(),
         None => value.find(|c: char| c.is_whitespace() || c == '"' || c == '\'').unwrap_or(value.len()),
     };

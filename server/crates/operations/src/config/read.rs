@@ -1,7 +1,7 @@
 //! Reads a configuration from a host. It uses the files on disk, so etcd does not have to run.
 
 use super::resolve::{Context, ResolveError, resolve};
-use super::write::absent_marker;
+use super::write::absent_marker_path;
 use super::{ConfigFile, FileRole, MemberConfig, container, manifest, text};
 use crate::error::CallError;
 use crate::service::container::ContainerService;
@@ -155,18 +155,18 @@ impl MemberConfig {
         }
         if let Some(path) = container::wrapper_path(&files) {
             let read = Command::script(r#"[ "$(head -c 2 -- "$1")" = '#!' ] && cat -- "$1""#, &[path.as_str()]);
-            context.wrapper = Box::pin(host.run(read.root().deadline(DEADLINE))).await?.text().into_owned();
+            context.wrapper_script = Box::pin(host.run(read.root().deadline(DEADLINE))).await?.text().into_owned();
         }
-        Box::pin(Self::read_remaining(host, unit, files, context)).await
+        Box::pin(Self::read_referenced_files(host, unit, files, context)).await
     }
 
     pub(crate) async fn read_compose(host: &Host, service: &Container) -> Result<Self, ReadError> {
         let context = Context { compose: Some(Box::new(service.clone())), ..Context::default() };
-        Box::pin(Self::read_remaining(host, "", Vec::new(), context)).await
+        Box::pin(Self::read_referenced_files(host, "", Vec::new(), context)).await
     }
 
     /// Looks up a container's named volumes, and the owner of its data. An image can choose its own user.
-    async fn with_volumes(mut self, host: &Host) -> Result<Self, ReadError> {
+    async fn with_resolved_volumes(mut self, host: &Host) -> Result<Self, ReadError> {
         let Some(spec) = self.resolved.container.clone() else { return Ok(self) };
         let service = ContainerService::new(&spec.identity, &self.unit);
         for (name, _) in &spec.mounts {
@@ -187,7 +187,7 @@ impl MemberConfig {
     }
 
     /// Reads the files that `files` refer to, until the configuration resolves.
-    async fn read_remaining(
+    async fn read_referenced_files(
         host: &Host,
         unit: &str,
         mut files: Vec<ConfigFile>,
@@ -195,10 +195,10 @@ impl MemberConfig {
     ) -> Result<Self, ReadError> {
         loop {
             match resolve(unit, files.clone(), context.clone()) {
-                Ok(config) => return Box::pin(config.with_volumes(host)).await,
+                Ok(config) => return Box::pin(config.with_resolved_volumes(host)).await,
                 Err(ResolveError::Invalid(reason)) => return Err(ReadError::Files(reason)),
                 Err(ResolveError::Unsupported(reason)) => return Err(ReadError::Unsupported(reason)),
-                Err(ResolveError::Needs(role, pattern)) => {
+                Err(ResolveError::NeedsLookup(role, pattern)) => {
                     let mut matched = parse(&run(host, &["pattern", &pattern]).await?, role);
                     context.matches.insert(pattern, matched.iter().map(|file| file.loaded_as.clone()).collect());
                     matched.retain(|file| !files.contains(file));
@@ -217,7 +217,7 @@ impl MemberConfig {
             [&file.path, &file.loaded_as].map(|path| current_and_legacy_paths(&backup_path(path, token))).concat()
         };
         let mut paths: Vec<String> = self.files.iter().flat_map(backup_paths).collect();
-        paths.extend(self.files.iter().map(|file| absent_marker(&file.path, token)));
+        paths.extend(self.files.iter().map(|file| absent_marker_path(&file.path, token)));
         paths.sort();
         paths.dedup();
         let arguments: Vec<&str> = ["paths"].into_iter().chain(paths.iter().map(String::as_str)).collect();
@@ -227,12 +227,13 @@ impl MemberConfig {
         }
         let text_of =
             |path: &String| backups.iter().find(|backup| backup.loaded_as == *path).map(|backup| backup.text.clone());
-        let existed = self.files.iter().filter(|file| text_of(&absent_marker(&file.path, token)).is_none());
+        let preexisting_files =
+            self.files.iter().filter(|file| text_of(&absent_marker_path(&file.path, token)).is_none());
         let restore = |file: &ConfigFile| {
             let text = backup_paths(file).iter().find_map(text_of).unwrap_or_else(|| file.text.clone());
             ConfigFile { text, ..file.clone() }
         };
-        Ok(self.with_files(existed.map(restore).collect()).map(Some)?)
+        Ok(self.with_files(preexisting_files.map(restore).collect()).map(Some)?)
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) struct Context {
     /// The Compose service that the files define.
     pub compose: Option<Box<Container>>,
     /// The text of the script with which the unit starts a container; empty if there is none. It is never edited.
-    pub wrapper: String,
+    pub wrapper_script: String,
     /// The host directory of each named volume.
     pub volumes: BTreeMap<String, String>,
     /// The user and group IDs that own a container's data, unless root owns it.
@@ -32,7 +32,7 @@ pub(super) struct Context {
 pub(super) struct ResolvedConfig {
     pub settings: BTreeMap<String, String>,
     /// The source of each setting; empty if etcd uses a YAML file.
-    pub sources: BTreeMap<String, Source>,
+    pub sources: BTreeMap<String, SettingSource>,
     pub ignored: Vec<String>,
     /// The variables that name etcdctl's TLS files.
     pub etcdctl_files: BTreeMap<String, String>,
@@ -42,7 +42,7 @@ pub(super) struct ResolvedConfig {
     /// For each variable, the file of the assignment that takes effect.
     pub assigned_in: BTreeMap<String, String>,
     /// Optional environment files that do not exist.
-    pub absent: Vec<String>,
+    pub absent_env_files: Vec<String>,
     /// The effective `ExecStart=` as written.
     pub command: String,
     pub command_file: String,
@@ -52,7 +52,7 @@ pub(super) struct ResolvedConfig {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Source {
+pub(super) struct SettingSource {
     pub file: String,
     pub is_flag: bool,
 }
@@ -61,7 +61,7 @@ pub(super) struct Source {
 pub(super) enum ResolveError {
     /// The path or pattern has not been looked up on the host.
     #[error("{1} not found")]
-    Needs(FileRole, String),
+    NeedsLookup(FileRole, String),
     #[error("{0}")]
     Invalid(String),
     /// The start command cannot be interpreted.
@@ -83,13 +83,13 @@ pub(super) fn is_setting(variable: &str) -> bool {
 
 /// The `[Service]` section after all drop-ins.
 #[derive(Default)]
-struct Service {
+struct ServiceSection {
     /// The last value of each single-valued directive.
     values: BTreeMap<String, String>,
     /// Name, value and file, in order of increasing precedence.
     environment: Vec<(String, String, String)>,
     environment_files: Vec<String>,
-    unset: Vec<String>,
+    unset_variables: Vec<String>,
     command: Vec<String>,
 }
 
@@ -106,8 +106,8 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     }
     let mut resolved = ResolvedConfig::default();
     let mut service = service(name, &files, &context, &mut resolved);
-    if !context.wrapper.is_empty() {
-        service.command = container::wrapper_command(&context.wrapper, &service.command);
+    if !context.wrapper_script.is_empty() {
+        service.command = container::wrapper_command(&context.wrapper_script, &service.command);
     }
     let value = |key: &str| service.values.get(key).map(String::as_str).filter(|value| !value.is_empty());
     let user = value("User").unwrap_or("root").to_owned();
@@ -124,17 +124,19 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     ] {
         variables.extend(value(key).map(|directory| (variable.to_owned(), format!("{base}/{directory}"))));
     }
-    for (variable, value, file) in environment(&service, &files, &context, &mut resolved.absent)? {
+    for (variable, value, file) in environment(&service, &files, &context, &mut resolved.absent_env_files)? {
         resolved.assigned_in.insert(variable.clone(), file);
         variables.insert(variable, value);
     }
-    variables
-        .retain(|name, value| !service.unset.contains(name) && !service.unset.contains(&format!("{name}={value}")));
+    variables.retain(|name, value| {
+        !service.unset_variables.contains(name) && !service.unset_variables.contains(&format!("{name}={value}"))
+    });
 
     if let Ok((engine, _, arguments)) =
         command::find_program(service.command.clone(), &variables, container::is_container_engine)
     {
-        let definition = container::from_run((engine.as_str(), arguments), &variables, &files, &context, &resolved)?;
+        let definition =
+            container::parse_run_command((engine.as_str(), arguments), &variables, &files, &context, &resolved)?;
         return container::resolve(name, definition, files, context, resolved);
     }
     let invocation = command::parse(service.command.clone(), &variables).map_err(|reason| {
@@ -151,13 +153,13 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     match config_paths.into_iter().flatten().find(|path| !path.is_empty()) {
         Some(path) => {
             let path = text::absolute(&working_directory, &path);
-            let file = lookup(&files, &context, FileRole::Yaml, &path)?.pop().ok_or_else(|| not_found(&path))?;
+            let file = lookup_files(&files, &context, FileRole::Yaml, &path)?.pop().ok_or_else(|| not_found(&path))?;
             resolved.settings = yaml::parse(&file.text)
                 .map_err(|reason| ResolveError::Invalid(format!("{path} is not valid YAML: {reason}")))?;
             resolved.ignored.extend(variables.iter().map(|(variable, value)| format!("{variable}={value}")));
             resolved.ignored.extend(flags.iter().map(|(flag, value)| format!("--{flag}={value}")));
         }
-        None => resolved.merge(variables, flags, &files),
+        None => resolved.merge_variables_and_flags(variables, flags, &files),
     }
     resolved.settings.retain(|_, value| !value.is_empty());
 
@@ -173,8 +175,8 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     Ok(MemberConfig { unit: name.into(), user, group, binary, working_directory, files, context, resolved })
 }
 
-fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut ResolvedConfig) -> Service {
-    let mut service = Service::default();
+fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut ResolvedConfig) -> ServiceSection {
+    let mut service = ServiceSection::default();
     for file in files.iter().filter(|file| file.is_unit()) {
         for directive in unit::service_directives(&file.text) {
             let value = unit::expand_specifiers(&directive.value(), name, context);
@@ -186,8 +188,8 @@ fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut R
                 })),
                 "EnvironmentFile" if value.is_empty() => service.environment_files.clear(),
                 "EnvironmentFile" => service.environment_files.push(value),
-                "UnsetEnvironment" if value.is_empty() => service.unset.clear(),
-                "UnsetEnvironment" => service.unset.extend(words),
+                "UnsetEnvironment" if value.is_empty() => service.unset_variables.clear(),
+                "UnsetEnvironment" => service.unset_variables.extend(words),
                 // A service has one command, so each later `ExecStart=` follows a reset.
                 "ExecStart" => {
                     service.command = words.collect();
@@ -206,20 +208,20 @@ fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut R
 /// Returns all variable assignments in order of increasing precedence. Environment files override `Environment=`,
 /// regardless of the order of the directives.
 fn environment(
-    service: &Service,
+    service: &ServiceSection,
     files: &[ConfigFile],
     context: &Context,
-    absent: &mut Vec<String>,
+    absent_env_files: &mut Vec<String>,
 ) -> Result<Vec<(String, String, String)>, ResolveError> {
     let mut assignments = service.environment.clone();
     for entry in &service.environment_files {
         let pattern = entry.strip_prefix('-').unwrap_or(entry);
-        let matched = lookup(files, context, FileRole::Environment, pattern)?;
+        let matched = lookup_files(files, context, FileRole::Environment, pattern)?;
         if matched.is_empty() && !entry.starts_with('-') {
             return Err(not_found(pattern));
         }
         if matched.is_empty() && !pattern.contains(['*', '?', '[']) {
-            absent.push(pattern.to_owned());
+            absent_env_files.push(pattern.to_owned());
         }
         for file in matched {
             let valid = env_file::parse(&file.text).into_iter().filter(|assignment| text::is_variable(assignment.name));
@@ -234,7 +236,7 @@ fn environment(
     Ok(assignments)
 }
 
-pub(super) fn lookup<'f>(
+pub(super) fn lookup_files<'f>(
     files: &'f [ConfigFile],
     context: &Context,
     role: FileRole,
@@ -244,7 +246,7 @@ pub(super) fn lookup<'f>(
     match (file(pattern), context.matches.get(pattern)) {
         (Some(file), _) => Ok(vec![file]),
         (None, Some(paths)) => Ok(paths.iter().filter_map(|path| file(path)).collect()),
-        (None, None) => Err(ResolveError::Needs(role, pattern.into())),
+        (None, None) => Err(ResolveError::NeedsLookup(role, pattern.into())),
     }
 }
 
@@ -254,7 +256,7 @@ pub(super) fn not_found(path: &str) -> ResolveError {
 
 impl ResolvedConfig {
     /// Without a YAML file, etcd takes its settings from both variables and flags.
-    pub(super) fn merge(
+    pub(super) fn merge_variables_and_flags(
         &mut self,
         variables: BTreeMap<String, String>,
         flags: BTreeMap<String, String>,
@@ -264,13 +266,13 @@ impl ResolvedConfig {
         for (variable, value) in variables {
             let name = variable_to_flag(&variable);
             let file = self.assigned_in.get(&variable).unwrap_or(&self.command_file).clone();
-            self.sources.insert(name.clone(), Source { file, is_flag: false });
+            self.sources.insert(name.clone(), SettingSource { file, is_flag: false });
             self.settings.insert(name, value);
         }
         for (name, value) in flags {
             let file_with_flag = files.iter().rfind(|file| !inline::find(&file.text, &name).is_empty());
             let file = file_with_flag.map_or(&self.command_file, |file| &file.path).clone();
-            self.sources.insert(name.clone(), Source { file, is_flag: true });
+            self.sources.insert(name.clone(), SettingSource { file, is_flag: true });
             self.settings.insert(name, value);
         }
     }

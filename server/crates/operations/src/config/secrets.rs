@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// The placeholder for a private value and the rest of its line. `write` restores the original line on the host.
-const HIDDEN: &str = "<hidden>";
+const HIDDEN_PLACEHOLDER: &str = "<hidden>";
 const PUBLIC_VARIABLES: [&str; 13] = [
     "DAEMON_ARGS",
     "ETCDCTL_API",
@@ -28,39 +28,45 @@ const PUBLIC_VARIABLES: [&str; 13] = [
 /// command line, so it is private only if its name suggests a secret.
 pub(super) fn is_private(name: &str, command: &str) -> bool {
     let mut references = command.split('$').skip(1).map(|rest| rest.trim_start_matches('{'));
-    let expanded = references.any(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next() == Some(name));
-    let harmless = name.starts_with("ETCD_") || name.ends_with("_FILE") || PUBLIC_VARIABLES.contains(&name) || expanded;
+    let is_used_in_command =
+        references.any(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next() == Some(name));
+    let harmless =
+        name.starts_with("ETCD_") || name.ends_with("_FILE") || PUBLIC_VARIABLES.contains(&name) || is_used_in_command;
     !harmless || ["PASS", "SECRET"].iter().any(|word| name.contains(word))
 }
 
 /// Replaces `range`, which ends at the end of a line, with one placeholder per line.
-fn hide_range(shown: &str, range: Range<usize>) -> String {
-    let hidden = format!("{HIDDEN}\n").repeat(shown[range.clone()].lines().count().max(1));
-    text::splice(shown, range, &hidden)
+fn hide_range(redacted_text: &str, range: Range<usize>) -> String {
+    let hidden = format!("{HIDDEN_PLACEHOLDER}\n").repeat(redacted_text[range.clone()].lines().count().max(1));
+    text::splice(redacted_text, range, &hidden)
 }
 
 impl MemberConfig {
     /// The text of `file` for display, without passwords and the values of private variables.
     pub fn public_text(&self, file: &ConfigFile) -> String {
-        passwords::replace(&self.without_private_values(file), file.role == FileRole::Yaml, HIDDEN)
+        passwords::replace(&self.without_private_values(file), file.role == FileRole::Yaml, HIDDEN_PLACEHOLDER)
     }
 
     /// The text of `file` for a plan that replaces `old`. The host restores hidden lines from `old`, so a password on a
     /// changed line cannot be hidden. Refusing such an edit would block the recovery of the member.
     pub(super) fn staged_text(&self, file: &ConfigFile, old: &str) -> String {
-        let (shown, old) = (self.without_private_values(file), format!("\n{old}\n"));
-        passwords::find(&shown, file.role == FileRole::Yaml).into_iter().rev().fold(shown, |shown, value| {
-            let lines = text::line_at(&shown, value.start).start..text::line_at(&shown, value.end).end;
-            let unchanged = old.contains(&format!("\n{}\n", shown[lines.clone()].trim_end_matches('\n')));
-            if unchanged { hide_range(&shown, value.start..lines.end) } else { shown }
-        })
+        let (redacted_text, old) = (self.without_private_values(file), format!("\n{old}\n"));
+        passwords::find(&redacted_text, file.role == FileRole::Yaml).into_iter().rev().fold(
+            redacted_text,
+            |redacted_text, value| {
+                let lines =
+                    text::line_at(&redacted_text, value.start).start..text::line_at(&redacted_text, value.end).end;
+                let unchanged = old.contains(&format!("\n{}\n", redacted_text[lines.clone()].trim_end_matches('\n')));
+                if unchanged { hide_range(&redacted_text, value.start..lines.end) } else { redacted_text }
+            },
+        )
     }
 
     fn without_private_values(&self, file: &ConfigFile) -> String {
         self.sensitive_value_ranges(file)
             .into_iter()
             .rev()
-            .fold(file.text.clone(), |shown, (_, value)| hide_range(&shown, value))
+            .fold(file.text.clone(), |redacted_text, (_, value)| hide_range(&redacted_text, value))
     }
 
     /// The text of `file` for another host, without passwords and private variables.

@@ -20,7 +20,7 @@ ExecStart=/bin/bash -c "GOMAXPROCS=$(nproc) /usr/bin/etcd --name=\"${ETCD_NAME}\
 const UNIT_WITH_FLAGS: &str = "[Service]\nExecStart=/opt/etcd/etcd \\\n  --name n1 \\\n  # --log-level=debug \\\n  \
     --client-cert-auth \\\n  --data-dir=/data\nRestart=always\n[Install]\nWantedBy=multi-user.target\n";
 
-fn try_member(files: &[(&str, &str)]) -> Result<MemberConfig, String> {
+fn try_resolve_config(files: &[(&str, &str)]) -> Result<MemberConfig, String> {
     let file = |(path, text): &(&str, &str)| {
         let role = match path {
             _ if path.ends_with(".service") => FileRole::Unit,
@@ -36,7 +36,7 @@ fn try_member(files: &[(&str, &str)]) -> Result<MemberConfig, String> {
 }
 
 pub(super) fn member(files: &[(&str, &str)]) -> MemberConfig {
-    try_member(files).expect("a valid configuration")
+    try_resolve_config(files).expect("a valid configuration")
 }
 
 /// The files that differ after the changes. An empty value unsets a setting.
@@ -109,7 +109,7 @@ fn edit_preserves_quoting_and_other_variables_in_kubespray_and_autobase_files() 
             single_file("/etc/etcd.env", &expected)
         );
     }
-    assert_eq!(try_member(&[(LOCAL_UNIT_PATH, unit)]), Err("/etc/etcd.env not found".into()));
+    assert_eq!(try_resolve_config(&[(LOCAL_UNIT_PATH, unit)]), Err("/etc/etcd.env not found".into()));
 }
 
 #[test]
@@ -144,17 +144,21 @@ fn flags_are_edited_in_a_local_unit_and_overridden_for_a_packaged_unit() {
 
 #[test]
 fn drop_ins_apply_in_name_order_and_environment_files_take_precedence() {
-    let late = ("/etc/systemd/system/etcd.service.d/20.conf", "[Service]\nEnvironment=ETCD_NAME=late ETCD_A=1\n");
+    let later_drop_in =
+        ("/etc/systemd/system/etcd.service.d/20.conf", "[Service]\nEnvironment=ETCD_NAME=late ETCD_A=1\n");
     let reset =
         ("/usr/lib/systemd/system/etcd.service.d/10.conf", "[Service]\nEnvironment=\nUnsetEnvironment=ETCD_B\n");
     let config = member(&[
         (PACKAGED_UNIT_PATH, DEBIAN_UNIT),
-        late,
+        later_drop_in,
         reset,
         (DEFAULTS_PATH, "ETCD_NAME=file\nETCD_B=1\nexport ETCD_C=1\n"),
     ]);
     assert_eq!(*config.settings(), BTreeMap::from([("a".to_owned(), "1".to_owned()), ("name".into(), "file".into())]));
-    assert_eq!(edited_files(&config, &[("a", "2")]), single_file(late.0, &late.1.replace("A=1", "A=2")));
+    assert_eq!(
+        edited_files(&config, &[("a", "2")]),
+        single_file(later_drop_in.0, &later_drop_in.1.replace("A=1", "A=2"))
+    );
 }
 
 #[test]

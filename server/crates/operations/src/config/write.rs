@@ -17,7 +17,7 @@ sync -- "$1.quorate-new"
 mv -T -- "$1.quorate-new" "$1""#;
 
 /// The path of the marker file that an operation writes instead of a backup when it creates `path`.
-pub(super) fn absent_marker(path: &str, token: &str) -> String {
+pub(super) fn absent_marker_path(path: &str, token: &str) -> String {
     format!("{}.absent", files::backup_path(path, token))
 }
 
@@ -25,7 +25,7 @@ impl MemberConfig {
     /// Returns the actions that change the host from `before` to this configuration and back up the files for a
     /// rollback. There are no actions if nothing differs.
     pub fn write(&self, before: &Self, token: &str) -> ReversibleActions {
-        self.changes_from(before, |file| match before.file(&file.path) {
+        self.actions_to_change_from(before, |file| match before.file(&file.path) {
             _ if file.role == FileRole::Manifest => files::back_up(&file.path, token),
             Some(_) => files::back_up(&file.path, token),
             None => record_creation(file, token),
@@ -35,10 +35,14 @@ impl MemberConfig {
     /// Returns the actions for a later write in the same operation. They make no backup, so they may change only files
     /// that [`Self::write`] has already changed.
     pub fn overwrite(&self, previous: &Self) -> Vec<Action> {
-        self.changes_from(previous, |_| ReversibleActions::default()).actions
+        self.actions_to_change_from(previous, |_| ReversibleActions::default()).actions
     }
 
-    fn changes_from(&self, before: &Self, back_up: impl Fn(&ConfigFile) -> ReversibleActions) -> ReversibleActions {
+    fn actions_to_change_from(
+        &self,
+        before: &Self,
+        back_up: impl Fn(&ConfigFile) -> ReversibleActions,
+    ) -> ReversibleActions {
         let (mut actions, mut reload) = (ReversibleActions::default(), false);
         for file in &self.files {
             let old = before.file(&file.path);
@@ -68,16 +72,16 @@ impl MemberConfig {
             let files::Ownership { owner, group, mode } = file.ownership.clone();
             Action::from(Effect::PutFile { path: path.into(), owner, group, mode, content, before: before.clone() })
         };
-        let public = self.staged_text(file, old.map_or("", |old| old.text.as_str()));
-        let staged = format!("{}.quorate-edit", file.path);
+        let redacted_text = self.staged_text(file, old.map_or("", |old| old.text.as_str()));
+        let staged_path = format!("{}.quorate-edit", file.path);
         let (actions, undo) = if before.is_none() {
             let directory = Run::new(["mkdir", "--parents", "--mode=0755", text::directory(&file.path)]);
             (vec![directory.into(), put(&file.path, self.portable_text(file))], Vec::new())
-        } else if public == file.text {
-            (vec![put(&file.path, public)], Vec::new())
+        } else if redacted_text == file.text {
+            (vec![put(&file.path, redacted_text)], Vec::new())
         } else {
             let merge = Run::new(["/bin/sh", "-c", MERGE_SCRIPT, "sh", &file.path]);
-            (vec![put(&staged, public), merge.into()], vec![Run::new(["rm", "-f", &staged]).into()])
+            (vec![put(&staged_path, redacted_text), merge.into()], vec![Run::new(["rm", "-f", &staged_path]).into()])
         };
         ReversibleActions { actions, undo }
     }
@@ -94,7 +98,7 @@ impl MemberConfig {
 fn record_creation(file: &ConfigFile, token: &str) -> ReversibleActions {
     let actions = vec![
         Run::new(["install", "-d", "-m", "0700", &undo_dir(token)]).into(),
-        Run::new(["touch", &absent_marker(&file.path, token)]).into(),
+        Run::new(["touch", &absent_marker_path(&file.path, token)]).into(),
     ];
     let mut undo = vec![Run::new(["rm", "-f", &file.path]).into()];
     if file.role == FileRole::DropIn {

@@ -37,10 +37,10 @@ fn nested_key(name: &str) -> Option<(&'static str, &'static str)> {
 /// The settings by flag name. Empty values are included.
 pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     // Parse into a map, because `Value` rejects a repeated key. etcd uses the last occurrence.
-    let top: Option<BTreeMap<String, Value>> = yaml_serde::from_str(text).map_err(|error| error.to_string())?;
-    let top = top.unwrap_or_default();
+    let top_level: Option<BTreeMap<String, Value>> = yaml_serde::from_str(text).map_err(|error| error.to_string())?;
+    let top_level = top_level.unwrap_or_default();
     // etcd ignores a TLS setting outside its section.
-    let flat = top.iter().filter(|(key, _)| {
+    let flat = top_level.iter().filter(|(key, _)| {
         ![CLIENT_TLS_SECTION, PEER_TLS_SECTION].contains(&key.as_str()) && nested_key(key).is_none()
     });
     let mut settings: BTreeMap<String, String> = flat.map(|(key, value)| (key.clone(), flatten(value))).collect();
@@ -49,7 +49,9 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     }
     for (key, client, peer) in TLS_SETTINGS {
         for (section, name) in [(CLIENT_TLS_SECTION, client), (PEER_TLS_SECTION, peer)] {
-            settings.extend(top.get(section).and_then(|keys| keys.get(key)).map(|value| (name.into(), flatten(value))));
+            settings.extend(
+                top_level.get(section).and_then(|keys| keys.get(key)).map(|value| (name.into(), flatten(value))),
+            );
         }
     }
     for (_, value) in settings.iter_mut().filter(|(name, _)| !STRING_SETTINGS.contains(&name.as_str())) {
@@ -85,9 +87,9 @@ struct Entry<'t> {
     key: &'t str,
     indent: &'t str,
     /// The value on the key's line, without a comment. It starts after the colon.
-    inline: Range<usize>,
+    inline_value: Range<usize>,
     /// The byte range of the following lines that belong to the key's value.
-    below: Range<usize>,
+    nested_lines: Range<usize>,
     start: usize,
 }
 
@@ -101,10 +103,16 @@ fn entries(text: &str, range: Range<usize>) -> Vec<Entry<'_>> {
         }
         if let Some(last) = entries.last_mut().filter(|last| indent.len() > last.indent.len() || body.starts_with('-'))
         {
-            last.below.end = end;
+            last.nested_lines.end = end;
         } else if let Some((key, value)) = line.split_once(':') {
-            let inline = start + key.len() + 1..start + key.len() + 1 + without_comment(value).len();
-            entries.push(Entry { key: key.trim().trim_matches(['"', '\'']), indent, inline, below: end..end, start });
+            let inline_value = start + key.len() + 1..start + key.len() + 1 + without_comment(value).len();
+            entries.push(Entry {
+                key: key.trim().trim_matches(['"', '\'']),
+                indent,
+                inline_value,
+                nested_lines: end..end,
+                start,
+            });
         }
     }
     entries
@@ -126,12 +134,12 @@ pub(super) fn edit(text: &str, name: &str, value: Option<&str>) -> String {
         let text = insert_line(text, text.len(), &format!("{section}:"));
         return edit_mapping(&text, text.len()..text.len(), "  ", key, value);
     };
-    if entry.inline.is_empty() {
-        return edit_mapping(text, entry.below, "  ", key, value);
+    if entry.inline_value.is_empty() {
+        return edit_mapping(text, entry.nested_lines, "  ", key, value);
     }
     // The section is written as `{…}` or `null`. Convert it to a block.
-    let mut block = splice(text, entry.inline.start..entry.below.end, newline(text));
-    let at = entry.inline.start + newline(text).len();
+    let mut block = splice(text, entry.inline_value.start..entry.nested_lines.end, newline(text));
+    let at = entry.inline_value.start + newline(text).len();
     let mut settings = parse(text).unwrap_or_default();
     settings.insert(name.into(), value.unwrap_or_default().into());
     for (name, value) in settings.iter().rev().filter(|(_, value)| !value.is_empty()) {
@@ -146,12 +154,12 @@ fn edit_mapping(text: &str, mapping: Range<usize>, indent: &str, key: &str, valu
     let entries = entries(text, mapping.clone());
     let mut matching = entries.iter().rev().filter(|entry| entry.key == key);
     let Some(value) = value else {
-        return matching.fold(text.to_owned(), |text, entry| splice(&text, entry.start..entry.below.end, ""));
+        return matching.fold(text.to_owned(), |text, entry| splice(&text, entry.start..entry.nested_lines.end, ""));
     };
     match matching.next() {
         Some(entry) => {
-            let scalar = scalar(key, value, text[entry.inline.clone()].trim_start());
-            splice(&splice(text, entry.below.clone(), ""), entry.inline.clone(), &format!(" {scalar}"))
+            let scalar = scalar(key, value, text[entry.inline_value.clone()].trim_start());
+            splice(&splice(text, entry.nested_lines.clone(), ""), entry.inline_value.clone(), &format!(" {scalar}"))
         }
         None => {
             let indent = entries.first().map_or(indent, |first| first.indent);
@@ -167,11 +175,12 @@ fn scalar(key: &str, value: &str, old: &str) -> String {
         return format!("[{}]", value.split(',').map(single_quoted).collect::<Vec<_>>().join(", "));
     }
     let parsed = yaml_serde::from_str::<Value>(value).ok();
-    let typed = matches!(parsed, Some(Value::Bool(_) | Value::Number(_))) && !STRING_SETTINGS.contains(&key);
+    let is_bool_or_number =
+        matches!(parsed, Some(Value::Bool(_) | Value::Number(_))) && !STRING_SETTINGS.contains(&key);
     let ambiguous = boolean(value).is_some() || value.chars().all(|c| c.is_ascii_digit() || "_:.".contains(c));
     let plain = is_plain(value) && !ambiguous && matches!(parsed, Some(Value::String(_)));
     match old.chars().next() {
-        _ if typed => value.to_owned(),
+        _ if is_bool_or_number => value.to_owned(),
         Some('"') => double_quoted(value),
         Some(first) if first != '\'' && plain => value.to_owned(),
         _ => single_quoted(value),

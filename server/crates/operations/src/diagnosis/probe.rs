@@ -12,7 +12,7 @@ use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::clusters::config::Settings;
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::monitoring::diagnosis::{
-    ConfigError, Data, DataFileStatus, Disk, FileReadError, MemberInspection, NextStartConfig, Process,
+    ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,
 };
 use quorate_domain::names::split_url;
 use quorate_remote::{Command, Host, JournalStart};
@@ -42,7 +42,7 @@ const TLS_SETTINGS: [&str; 6] =
     ["cert-file", "key-file", "peer-cert-file", "peer-key-file", "trusted-ca-file", "peer-trusted-ca-file"];
 
 /// Prints each `name address port` entry that does not accept a connection.
-const PEERS_SCRIPT: &str = r#"command -v bash >/dev/null || exit 0
+const UNREACHABLE_PEERS_SCRIPT: &str = r#"command -v bash >/dev/null || exit 0
 while [ $# -gt 0 ]; do
   { timeout 2 bash -c ': <"/dev/tcp/$1/$2"' bash "$2" "$3" 2>/dev/null || echo "$1 at $2:$3"; } &
   shift 3
@@ -105,24 +105,30 @@ pub(super) async fn read(
         Some(TlsFiles::read(host, config).await)
     };
     let (output, tls) = tokio::join!(host.run_ok(command.root().deadline(PROBE_TIMEOUT)), read_tls);
-    let records = output?.text().split('\0').filter_map(|record| record.split_once('=')).map(to_owned_pair).collect();
-    let records = ProbeOutput(records);
+    let probe_output =
+        output?.text().split('\0').filter_map(|record| record.split_once('=')).map(to_owned_pair).collect();
+    let probe_output = ProbeOutput(probe_output);
 
-    let age =
-        records.number("age").filter(|age| status.ready || status.restarts == 0 || *age >= MIN_STABLE_UPTIME_SECONDS);
+    let uptime_seconds = probe_output
+        .number("age")
+        .filter(|uptime_seconds| status.ready || status.restarts == 0 || *uptime_seconds >= MIN_STABLE_UPTIME_SECONDS);
     let mut log = Vec::new();
-    if down || age.is_none() {
+    if down || uptime_seconds.is_none() {
         log = service.logs(host, &JournalStart::Last(LOG_LINES)).await?;
     }
-    let started = age.zip(records.number("now")).map(|(age, now)| now.saturating_sub(age));
-    let last_event = started.or(log.last().map(|entry| entry.micros / 1_000_000)).unwrap_or(u64::MAX);
-    let changed = records.all("modified").filter_map(|time| time.parse::<u64>().ok()).any(|time| time >= last_event);
+    let started_at =
+        uptime_seconds.zip(probe_output.number("now")).map(|(uptime_seconds, now)| now.saturating_sub(uptime_seconds));
+    let last_start_or_log_time = started_at.or(log.last().map(|entry| entry.micros / 1_000_000)).unwrap_or(u64::MAX);
+    let changed = probe_output
+        .all("modified")
+        .filter_map(|time| time.parse::<u64>().ok())
+        .any(|time| time >= last_start_or_log_time);
     let (tls, tls_error) = match tls {
         Some(Err(CallError::Message(error))) => (TlsFiles::default(), Some(error)),
         tls => (tls.transpose()?.unwrap_or_default(), None),
     };
     let next = config.as_ref().map(|config| {
-        let next = next_start(config, &records, &tls, changed, now);
+        let next = next_start_config(config, &probe_output, &tls, changed, now);
         // A missing file is a cause of its own.
         let tls_error = tls_error.filter(|_| next.unreadable_files.is_empty());
         NextStartConfig { tls_problem: tls_error.or(next.tls_problem), ..next }
@@ -133,11 +139,11 @@ pub(super) async fn read(
         disabled: status.disabled,
         masked: status.masked,
         hold: status.held.then(|| service.hold_path()),
-        running: age.map(|_| process(&records)),
+        running: uptime_seconds.map(|_| process(&probe_output)),
         next: next.map_err(Clone::clone),
-        addresses: records.get("addresses").lines().filter_map(|address| address.parse().ok()).collect(),
-        listeners: records.get("listeners").lines().filter_map(parse_listener).collect(),
-        disk: disk(&records),
+        addresses: probe_output.get("addresses").lines().filter_map(|address| address.parse().ok()).collect(),
+        listeners: probe_output.get("listeners").lines().filter_map(parse_listener).collect(),
+        disk: disk(&probe_output),
         data: None,
         log: log.into_iter().map(|entry| entry.message).collect(),
         unreachable_peers: Vec::new(),
@@ -156,10 +162,10 @@ pub(super) async fn read(
         _ => {}
     }
     let facts = RepairFacts {
-        arch: Arch::from_uname(records.get("machine")),
-        tools: records.all("tool").map(str::to_owned).collect(),
-        selinux: !records.get("selinux").is_empty(),
-        pid: records.get("pid").parse().ok(),
+        arch: Arch::from_uname(probe_output.get("machine")),
+        tools: probe_output.all("tool").map(str::to_owned).collect(),
+        selinux: !probe_output.get("selinux").is_empty(),
+        pid: probe_output.get("pid").parse().ok(),
     };
     Ok((config.ok(), facts, inspection))
 }
@@ -181,9 +187,9 @@ fn arguments(member: &ClusterMemberRecord, config: Option<&MemberConfig>, status
     let data_dir = settings::data_dir(config);
     let wal_dir = survivor::wal_dir_of(&data_dir, settings::wal_dir(config).as_deref());
     // A container reaches its mounts without access to their parent directories.
-    let account = |name: &str| if config.container().is_some() { "root" } else { name }.to_owned();
+    let probe_account = |name: &str| if config.container().is_some() { "root" } else { name }.to_owned();
     let mut arguments =
-        vec![pid, account(&config.user), account(&config.group), config.binary.clone(), data_dir, wal_dir];
+        vec![pid, probe_account(&config.user), probe_account(&config.group), config.binary.clone(), data_dir, wal_dir];
     for file in config.files() {
         arguments.push(format!("{}:{}", if file.role == FileRole::Yaml { "file" } else { "unit" }, file.path));
     }
@@ -197,16 +203,16 @@ fn arguments(member: &ClusterMemberRecord, config: Option<&MemberConfig>, status
     arguments
 }
 
-fn process(records: &ProbeOutput) -> Process {
-    let arguments: Vec<String> = records.all("argument").map(str::to_owned).collect();
-    let settings = process_settings(&arguments, &records.0.iter().cloned().collect(), None);
-    let db = records.get("db");
-    Process {
-        version: records.version("running"),
+fn process(probe_output: &ProbeOutput) -> EtcdProcess {
+    let arguments: Vec<String> = probe_output.all("argument").map(str::to_owned).collect();
+    let settings = process_settings(&arguments, &probe_output.0.iter().cloned().collect(), None);
+    let db = probe_output.get("db");
+    EtcdProcess {
+        version: probe_output.version("running"),
         all_settings_known: !settings.contains_key("config-file"),
         settings,
         data_dir: db.rsplit_once("/member/snap/db").map(|(directory, _)| directory.to_owned()).unwrap_or_default(),
-        data_file: match records.get("same_db") {
+        data_file: match probe_output.get("same_db") {
             "yes" => DataFileStatus::Same,
             _ if db.ends_with("(deleted)") => DataFileStatus::Deleted,
             _ => DataFileStatus::Different,
@@ -229,30 +235,33 @@ fn logged_settings(log: &str) -> Settings {
     LOGGED_SETTINGS.into_iter().filter_map(setting).collect()
 }
 
-fn next_start(
+fn next_start_config(
     config: &MemberConfig,
-    records: &ProbeOutput,
+    probe_output: &ProbeOutput,
     tls: &TlsFiles,
     changed: bool,
     now: Timestamp,
 ) -> NextStartConfig {
-    let accesses = [
+    let read_errors = [
         ("missing", FileReadError::Missing),
         ("denied", FileReadError::Denied),
         ("restricted", FileReadError::Restricted),
     ];
-    let unreadable =
-        accesses.into_iter().flat_map(|(key, access)| records.all(key).map(move |path| (path.to_owned(), access)));
+    let unreadable = read_errors
+        .into_iter()
+        .flat_map(|(key, read_error)| probe_output.all(key).map(move |path| (path.to_owned(), read_error)));
     let mut unreadable_files: Vec<(String, FileReadError)> = unreadable.collect();
     unreadable_files.sort_by(|a, b| a.0.cmp(&b.0));
     unreadable_files.dedup();
     // Without a process, the probe does not know the groups that the unit adds.
-    if records.get("pid").is_empty() && config.files().iter().any(|file| file.text.contains("SupplementaryGroups=")) {
-        unreadable_files.retain(|(_, access)| *access == FileReadError::Missing);
+    if probe_output.get("pid").is_empty()
+        && config.files().iter().any(|file| file.text.contains("SupplementaryGroups="))
+    {
+        unreadable_files.retain(|(_, read_error)| *read_error == FileReadError::Missing);
     }
     // Such a unit corrects the owner itself.
     let sets_owner = config.files().iter().any(|file| file.text.contains("chown"));
-    let inaccessible = records.get("inaccessible").split_once(' ').filter(|_| !sets_owner);
+    let inaccessible = probe_output.get("inaccessible").split_once(' ').filter(|_| !sets_owner);
     let peer_trust = tls.trust.iter().find(|file| file.sides.contains(&TlsSide::Peer));
     let peer_pair = tls.pairs.iter().find(|pair| pair.sides.contains(&TlsSide::Peer));
     let untrusted_peer_pair =
@@ -267,11 +276,11 @@ fn next_start(
         changed,
         user: config.user.clone(),
         binary: config.binary.clone(),
-        version: records.version("installed"),
+        version: probe_output.version("installed"),
         data_dir: settings::data_dir(config),
         inaccessible_data: inaccessible.map(|(owner, path)| to_owned_pair((path, owner))),
         unreadable_files,
-        mismatched_keys: records
+        mismatched_keys: probe_output
             .all("mismatch")
             .filter_map(|paths| paths.split_once('\n'))
             .map(to_owned_pair)
@@ -290,14 +299,14 @@ fn parse_listener(line: &str) -> Option<(String, u16, String)> {
     Some((address.trim_matches(['[', ']']).to_owned(), port.parse().ok()?, process.to_owned()))
 }
 
-fn disk(records: &ProbeOutput) -> Option<Disk> {
+fn disk(probe_output: &ProbeOutput) -> Option<Disk> {
     let file = |line: &str| line.split_once(' ').and_then(|(size, path)| Some((path.to_owned(), size.parse().ok()?)));
     Some(Disk {
-        mount_point: records.get("mount").to_owned(),
-        free: records.number("free")?,
-        out_of_inodes: records.number("inodes") == Some(0),
-        read_only: !records.get("read_only").is_empty(),
-        largest: records.get("largest").lines().filter_map(file).collect(),
+        mount_point: probe_output.get("mount").to_owned(),
+        free: probe_output.number("free")?,
+        out_of_inodes: probe_output.number("inodes") == Some(0),
+        read_only: !probe_output.get("read_only").is_empty(),
+        largest: probe_output.get("largest").lines().filter_map(file).collect(),
     })
 }
 
@@ -331,7 +340,7 @@ pub(super) async fn unreachable_peers(host: &Host, peers: &[&ClusterMemberRecord
         split_url(&peer.peer_url).ok().map(|(address, port)| [peer.name.clone(), address, port.to_string()])
     };
     let arguments: Vec<String> = peers.iter().filter_map(entry).flatten().collect();
-    let command = Command::script(PEERS_SCRIPT, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
+    let command = Command::script(UNREACHABLE_PEERS_SCRIPT, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
     let Ok(output) = host.run(command.deadline(PROBE_TIMEOUT)).await else { return Vec::new() };
     let mut peers: Vec<String> = output.text().lines().map(str::to_owned).collect();
     peers.sort();

@@ -51,7 +51,7 @@ impl Planner {
     /// Adds a check for each member that `plan` restarts, and a guard to each lane that restarts a member.
     pub(crate) async fn check_restarts(&self, kind: OperationKind, plan: &mut Plan) -> Result<(), PlanError> {
         // A restore replaces the data and the settings, and has its own checks.
-        let Some(id) = plan.cluster.clone().filter(|_| !kind.traits().blocks_snapshots) else { return Ok(()) };
+        let Some(id) = plan.cluster.clone().filter(|_| !kind.properties().blocks_snapshots) else { return Ok(()) };
         let Some(record) = self.clusters.cluster(&id).await? else { return Ok(()) };
         let is_restarted = |plan: &Plan, member: &ClusterMemberRecord| {
             plan.steps.iter().flat_map(|step| &step.lanes).any(|lane| restarts(lane, member, kind))
@@ -61,11 +61,12 @@ impl Planner {
         }
         let tolerated = tolerated_causes(kind);
         // An upgrade's rollback starts the installed binary, so it must be usable before the operation begins.
-        let fixed: Vec<CauseKind> = tolerated.iter().copied().filter(|kind| *kind != CauseKind::Binary).collect();
+        let tolerated_at_planning: Vec<CauseKind> =
+            tolerated.iter().copied().filter(|kind| *kind != CauseKind::Binary).collect();
         for member in self.inspect_members(&record, &Symptoms::default()).await {
             let (Some(host), true) = (&member.host, is_restarted(plan, &member.record)) else { continue };
             let name = &member.record.name;
-            if let Some(cause) = member.restart_blocker(&fixed) {
+            if let Some(cause) = member.restart_blocker(&tolerated_at_planning) {
                 let message = format!("the member would not come back from a restart: {}", cause.evidence);
                 let advice = match cause.advice.as_str() {
                     "" => "Run the fix that the finding on the cluster's overview offers",
@@ -92,7 +93,7 @@ impl Planner {
     }
 
     /// Evaluates [`Condition::WouldRestart`].
-    pub(crate) async fn would_restart(
+    pub(crate) async fn check_survives_restart(
         &self,
         id: &ClusterId,
         name: &str,

@@ -28,7 +28,7 @@ pub(crate) async fn container_servers(host: &Host) -> Result<Vec<EtcdServer>, Ca
         let config = match line.strip_prefix("unit\t") {
             Some(unit) => Box::pin(MemberConfig::try_read(host, unit)).await,
             None => {
-                let Some(service) = compose_service(line) else { continue };
+                let Some(service) = parse_compose_service(line) else { continue };
                 Box::pin(MemberConfig::read_compose(host, &service)).await
             }
         };
@@ -50,9 +50,11 @@ pub(super) async fn container_of(host: &Host, pid: &str, data_dir: &str) -> Resu
         if service.status(host).await.is_ok_and(|status| status.pid.to_string() == pid) {
             // The definition can name a different data directory than the running process uses, if it was edited after
             // the start or depends on a shell variable.
-            let inner = format!("/proc/{pid}/root{data_dir}");
-            let compare =
-                Command::script(r#"[ "$1" -ef "$2" ] && echo same"#, &[inner.as_str(), server.data_dir.as_str()]);
+            let container_data_path = format!("/proc/{pid}/root{data_dir}");
+            let compare = Command::script(
+                r#"[ "$1" -ef "$2" ] && echo same"#,
+                &[container_data_path.as_str(), server.data_dir.as_str()],
+            );
             return Ok((command_output(host, compare).await?.trim() == "same").then_some(server));
         }
     }
@@ -62,7 +64,7 @@ pub(super) async fn container_of(host: &Host, pid: &str, data_dir: &str) -> Resu
 /// Why the console cannot read the Compose service in which the process `pid` runs.
 pub(super) async fn compose_error(host: &Host, pid: &str) -> Result<Option<String>, CallError> {
     let listed = command_output(host, Command::script(LIST_SCRIPT, &[])).await?;
-    let containers: Vec<Container> = listed.lines().filter_map(compose_service).collect();
+    let containers: Vec<Container> = listed.lines().filter_map(parse_compose_service).collect();
     for container in containers {
         let service = ContainerService::new(&container, "");
         if service.status(host).await.is_ok_and(|status| status.pid.to_string() == pid) {
@@ -73,7 +75,7 @@ pub(super) async fn compose_error(host: &Host, pid: &str) -> Result<Option<Strin
     Ok(None)
 }
 
-fn compose_service(line: &str) -> Option<Container> {
+fn parse_compose_service(line: &str) -> Option<Container> {
     let [_, name, project, directory, files] = <[&str; 5]>::try_from(line.split('\t').collect::<Vec<_>>()).ok()?;
     // Compose 1 records relative paths.
     let absolute = |file: &str| match file.starts_with('/') {

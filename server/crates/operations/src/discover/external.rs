@@ -32,22 +32,23 @@ pub(super) async fn server(
         let observed = Some(MemberConfig::observed(settings));
         return Ok(Some(EtcdServer { layout: Layout::managed_by(manager), observed, ..server }));
     }
-    let inner = command_output(host, Command::new(["cat", &format!("/proc/{}/mountinfo", running.pid)])).await?;
-    let outer = command_output(host, Command::new(["cat", "/proc/self/mountinfo"])).await?;
+    let container_mountinfo =
+        command_output(host, Command::new(["cat", &format!("/proc/{}/mountinfo", running.pid)])).await?;
+    let host_mountinfo = command_output(host, Command::new(["cat", "/proc/self/mountinfo"])).await?;
     if distribution.is_none()
-        && is_static_pod(&inner)
+        && is_static_pod(&container_mountinfo)
         && let Some(pod) = kubeadm_server(host).await
         && pod.peer_urls == server.peer_urls
     {
         return Ok(Some(pod));
     }
     if distribution.is_none()
-        && !is_static_pod(&inner)
+        && !is_static_pod(&container_mountinfo)
         && let Some(container) = Box::pin(container_of(host, &running.pid, &server.data_dir)).await?
     {
         return Ok(Some(container));
     }
-    let layout = match distribution.or(is_static_pod(&inner).then_some(Manager::StaticPod)) {
+    let layout = match distribution.or(is_static_pod(&container_mountinfo).then_some(Manager::StaticPod)) {
         Some(manager) => Layout::managed_by(manager),
         None => match Box::pin(compose_error(host, &running.pid)).await? {
             Some(reason) => Layout::unmanaged(reason),
@@ -57,11 +58,11 @@ pub(super) async fn server(
     // A path without a volume is dropped, because the same path on the host is a different file.
     settings.retain(|name, value| {
         if name.ends_with("-file") {
-            *value = host_path(value, &inner, &outer).unwrap_or_default();
+            *value = host_path(value, &container_mountinfo, &host_mountinfo).unwrap_or_default();
         }
         !value.is_empty()
     });
-    let data_dir = host_path(&server.data_dir, &inner, &outer).unwrap_or_default();
+    let data_dir = host_path(&server.data_dir, &container_mountinfo, &host_mountinfo).unwrap_or_default();
     Ok(Some(EtcdServer { layout, data_dir, observed: Some(MemberConfig::observed(settings)), ..server }))
 }
 
@@ -78,12 +79,12 @@ pub(super) async fn distribution_servers(host: &Host) -> Result<Vec<EtcdServer>,
     let mut servers = Vec::new();
     for (path, manager) in DISTRIBUTION_CONFIGS {
         let text = command_output(host, Command::new(["cat", path])).await?;
-        servers.extend(configured_server(&text, manager));
+        servers.extend(server_from_yaml(&text, manager));
     }
     Ok(servers)
 }
 
-fn configured_server(yaml: &str, manager: Manager) -> Option<EtcdServer> {
+fn server_from_yaml(yaml: &str, manager: Manager) -> Option<EtcdServer> {
     let config = Some(MemberConfig::from_yaml(yaml)).filter(|config| !config.settings().is_empty())?;
     let server = EtcdServer::from_settings(config.settings(), "/");
     Some(EtcdServer { layout: Layout::managed_by(manager), observed: Some(config), ..server })
@@ -103,22 +104,25 @@ fn is_static_pod(mountinfo: &str) -> bool {
 fn mounts(mountinfo: &str) -> Vec<(&str, &str, &str)> {
     let mut mounts = Vec::new();
     for line in mountinfo.lines() {
-        if let [_, _, device, root, point, ..] = line.split(' ').collect::<Vec<_>>().as_slice() {
-            mounts.push((*device, *root, *point));
+        if let [_, _, device, root, mount_point, ..] = line.split(' ').collect::<Vec<_>>().as_slice() {
+            mounts.push((*device, *root, *mount_point));
         }
     }
     mounts
 }
 
 /// Translates a container's path through the mount tables of the container and the host. `None` if no volume has it.
-fn host_path(path: &str, inner: &str, outer: &str) -> Option<String> {
+fn host_path(path: &str, container_mountinfo: &str, host_mountinfo: &str) -> Option<String> {
     let path = Path::new(path);
-    let volumes = mounts(inner).into_iter().filter(|(_, _, point)| *point != "/" && path.starts_with(point));
-    let (device, root, point) = volumes.max_by_key(|(_, _, point)| point.len())?;
-    let on_device = Path::new(root).join(path.strip_prefix(point).ok()?);
-    let sources = mounts(outer).into_iter().filter(|(other, root, _)| *other == device && on_device.starts_with(root));
-    let (_, root, point) = sources.min_by_key(|(_, root, point)| (root.len(), point.len()))?;
-    let on_host: PathBuf = Path::new(point).join(on_device.strip_prefix(root).ok()?).components().collect();
+    let volumes = mounts(container_mountinfo)
+        .into_iter()
+        .filter(|(_, _, mount_point)| *mount_point != "/" && path.starts_with(mount_point));
+    let (device, root, mount_point) = volumes.max_by_key(|(_, _, mount_point)| mount_point.len())?;
+    let on_device = Path::new(root).join(path.strip_prefix(mount_point).ok()?);
+    let sources =
+        mounts(host_mountinfo).into_iter().filter(|(other, root, _)| *other == device && on_device.starts_with(root));
+    let (_, root, mount_point) = sources.min_by_key(|(_, root, mount_point)| (root.len(), mount_point.len()))?;
+    let on_host: PathBuf = Path::new(mount_point).join(on_device.strip_prefix(root).ok()?).components().collect();
     on_host.to_str().map(str::to_owned)
 }
 
@@ -128,9 +132,10 @@ mod tests {
 
     #[test]
     fn container_paths_are_translated_through_volumes() {
-        let outer = "1 0 8:1 / / rw\n2 1 8:2 / /mnt/ssd rw\n3 1 0:9 / /run/rootfs rw\n";
-        let inner = "4 3 0:9 / / rw\n5 4 8:2 /etcd /data rw\n6 4 8:1 /srv/pki /certs ro\n7 4 8:2 / /disk rw\n";
-        let translate = |path: &str| host_path(path, inner, outer);
+        let host_mountinfo = "1 0 8:1 / / rw\n2 1 8:2 / /mnt/ssd rw\n3 1 0:9 / /run/rootfs rw\n";
+        let container_mountinfo =
+            "4 3 0:9 / / rw\n5 4 8:2 /etcd /data rw\n6 4 8:1 /srv/pki /certs ro\n7 4 8:2 / /disk rw\n";
+        let translate = |path: &str| host_path(path, container_mountinfo, host_mountinfo);
         assert_eq!(translate("/data").as_deref(), Some("/mnt/ssd/etcd"));
         assert_eq!(translate("/certs/ca.crt").as_deref(), Some("/srv/pki/ca.crt"));
         assert_eq!(translate("/disk").as_deref(), Some("/mnt/ssd"));
@@ -152,11 +157,11 @@ mod tests {
         for (path, manager) in DISTRIBUTION_CONFIGS {
             let data_dir = path.trim_end_matches("/config");
             let yaml = format!("data-dir: {data_dir}\nclient-transport-security:\n  trusted-ca-file: /tls/ca.crt\n");
-            let server = configured_server(&yaml, manager).unwrap();
+            let server = server_from_yaml(&yaml, manager).unwrap();
             assert_eq!((server.layout.manager, server.data_dir.as_str()), (Some(manager), data_dir));
             assert!(server.config.is_none() && server.layout.check_controllable().is_err());
             assert_eq!(server.observed.unwrap().get("trusted-ca-file"), Some("/tls/ca.crt"));
-            assert!(configured_server("", manager).is_none());
+            assert!(server_from_yaml("", manager).is_none());
         }
     }
 }

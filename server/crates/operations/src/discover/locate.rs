@@ -33,13 +33,13 @@ pub(crate) struct Locator<'p> {
     planner: &'p Planner,
     hosts: &'p [HostSummary],
     /// The host that the user selected. Loopback URLs can identify a member only on this host.
-    chosen: Option<HostId>,
+    selected_host: Option<HostId>,
     running: BTreeMap<HostId, Result<Vec<EtcdServer>, CallError>>,
 }
 
 impl<'p> Locator<'p> {
-    pub fn new(planner: &'p Planner, hosts: &'p [HostSummary], chosen: Option<HostId>) -> Self {
-        Self { planner, hosts, chosen, running: BTreeMap::new() }
+    pub fn new(planner: &'p Planner, hosts: &'p [HostSummary], selected_host: Option<HostId>) -> Self {
+        Self { planner, hosts, selected_host, running: BTreeMap::new() }
     }
 
     pub async fn servers_running_on(&mut self, host: &HostSummary) -> Result<Vec<EtcdServer>, CallError> {
@@ -50,25 +50,26 @@ impl<'p> Locator<'p> {
     /// Returns the location of each member. Each entry of `members` lists a member's peer and client URLs.
     pub async fn locate(&mut self, members: &[Vec<String>]) -> Vec<Option<MemberLocation>> {
         let addresses = addresses_of(&members.concat());
-        let mut expected = self.hosts.to_vec();
-        expected.retain(|host| self.chosen.as_ref() == Some(&host.id) || has_address(host, &addresses));
-        self.inspect(expected, MATCHED_HOST_DEADLINE).await;
+        let mut likely_hosts = self.hosts.to_vec();
+        likely_hosts.retain(|host| self.selected_host.as_ref() == Some(&host.id) || has_address(host, &addresses));
+        self.inspect(likely_hosts, MATCHED_HOST_DEADLINE).await;
         if members.iter().any(|urls| self.advertising_host(urls).is_none() && !addresses_of(urls).is_empty()) {
-            let mut unused = self.hosts.to_vec();
+            let mut other_hosts = self.hosts.to_vec();
             // Clusters that share one host usually share the other hosts too.
-            let chosen = self.hosts.iter().find(|host| self.chosen.as_ref() == Some(&host.id));
-            let shared = chosen.map(|host| host.clusters.clone()).unwrap_or_default();
-            unused.retain(|host| host.cluster.is_none() || host.clusters.iter().any(|id| shared.contains(id)));
-            unused.retain(|host| matches!(host.trust, Trust::Trusted { .. }));
-            unused.truncate(MAX_SEARCHED_HOSTS);
-            self.inspect(unused, SEARCH_DEADLINE).await;
+            let selected_host = self.hosts.iter().find(|host| self.selected_host.as_ref() == Some(&host.id));
+            let shared_clusters = selected_host.map(|host| host.clusters.clone()).unwrap_or_default();
+            other_hosts
+                .retain(|host| host.cluster.is_none() || host.clusters.iter().any(|id| shared_clusters.contains(id)));
+            other_hosts.retain(|host| matches!(host.trust, Trust::Trusted { .. }));
+            other_hosts.truncate(MAX_SEARCHED_HOSTS);
+            self.inspect(other_hosts, SEARCH_DEADLINE).await;
         }
         let peer = members.iter().find_map(|urls| self.advertising_host(urls));
         let mut locations = Vec::new();
         for urls in members {
             let mut host = self.advertising_host(urls).or_else(|| host_of(self.hosts, urls));
             if host.is_none() {
-                let resolved = resolve(self.planner, peer, urls).await;
+                let resolved = resolve_host_names(self.planner, peer, urls).await;
                 host = self.hosts.iter().find(|host| has_address(host, &resolved));
             }
             locations.push(match host {
@@ -94,13 +95,13 @@ impl<'p> Locator<'p> {
     /// The host whose running etcd advertises one of `urls`. If several hosts match, only the host that the user
     /// selected is returned.
     fn advertising_host(&self, urls: &[String]) -> Option<&'p HostSummary> {
-        let runs = |host: &&HostSummary| {
+        let runs_member = |host: &&HostSummary| {
             let mut processes = self.running.get(&host.id).into_iter().flatten().flatten();
-            processes.any(|process| advertises_member_url(process, urls, self.chosen.as_ref() == Some(&host.id)))
+            processes.any(|process| advertises_member_url(process, urls, self.selected_host.as_ref() == Some(&host.id)))
         };
-        match self.hosts.iter().filter(runs).collect::<Vec<_>>().as_slice() {
+        match self.hosts.iter().filter(runs_member).collect::<Vec<_>>().as_slice() {
             [only] => Some(*only),
-            several => several.iter().copied().find(|host| self.chosen.as_ref() == Some(&host.id)),
+            several => several.iter().copied().find(|host| self.selected_host.as_ref() == Some(&host.id)),
         }
     }
 
@@ -138,15 +139,15 @@ async fn inspect(
 }
 
 /// Whether `process` advertises one of a member's URLs. Any member can advertise a loopback or wildcard URL, so such
-/// URLs count only if `local` is set and the member has no other URLs.
-fn advertises_member_url(process: &EtcdServer, urls: &[String], local: bool) -> bool {
-    let local = local && urls.iter().all(|url| is_local_url(url));
+/// URLs count only if `allow_local_urls` is set and the member has no other URLs.
+fn advertises_member_url(process: &EtcdServer, urls: &[String], allow_local_urls: bool) -> bool {
+    let allow_local_urls = allow_local_urls && urls.iter().all(|url| is_local_url(url));
     let mut advertised = process.peer_urls.iter().chain(&process.client_urls);
-    advertised.any(|url| urls.contains(url) && (local || !is_local_url(url)))
+    advertised.any(|url| urls.contains(url) && (allow_local_urls || !is_local_url(url)))
 }
 
 /// Resolves the host names in `urls` on the host `peer`, or on the console's machine if that gives no result.
-async fn resolve(planner: &Planner, peer: Option<&HostSummary>, urls: &[String]) -> Vec<String> {
+async fn resolve_host_names(planner: &Planner, peer: Option<&HostSummary>, urls: &[String]) -> Vec<String> {
     let mut addresses = Vec::new();
     for name in addresses_of(urls) {
         if let Some(peer) = peer
@@ -193,7 +194,8 @@ mod tests {
         };
         assert!(advertises_member_url(&process("db1"), &urls("db1"), false));
         assert!(!advertises_member_url(&process("db1"), &urls("db2"), true));
-        let matches_loopback = |chosen| advertises_member_url(&process("localhost"), &urls("localhost"), chosen);
+        let matches_loopback =
+            |selected_host| advertises_member_url(&process("localhost"), &urls("localhost"), selected_host);
         assert_eq!((matches_loopback(true), matches_loopback(false)), (true, false));
     }
 }

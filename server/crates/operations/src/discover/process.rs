@@ -26,7 +26,7 @@ done"#;
 pub(super) struct ProcessInfo {
     pub pid: String,
     pub directory: String,
-    parent: String,
+    parent_pid: String,
     parent_program: String,
     cgroup: String,
     arguments: Vec<String>,
@@ -43,7 +43,7 @@ impl ProcessInfo {
             let (Some(process), value) = (processes.last_mut(), value.to_owned()) else { continue };
             match key {
                 "pid" => process.pid = value,
-                "parent" => process.parent = value,
+                "parent" => process.parent_pid = value,
                 "parent_program" => process.parent_program = value,
                 "directory" => process.directory = value,
                 "cgroup" => process.cgroup = value,
@@ -83,10 +83,10 @@ impl ProcessInfo {
         parts.find(|part| part.ends_with(".service")).map(str::to_owned).ok_or("its etcd is not started by systemd")
     }
 
-    /// Whether the PID `main` is this process or a parent shell that wraps it.
-    pub fn is_started_by(&self, main: &str) -> bool {
+    /// Whether the PID `main_pid` is this process or a parent shell that wraps it.
+    pub fn is_started_by(&self, main_pid: &str) -> bool {
         let shell = matches!(self.parent_program.rsplit('/').next(), Some("sh" | "bash" | "dash"));
-        self.pid == main || (self.parent == main && shell)
+        self.pid == main_pid || (self.parent_pid == main_pid && shell)
     }
 }
 
@@ -150,7 +150,7 @@ impl EtcdServer {
 mod tests {
     use super::*;
 
-    fn running(cgroup: &str, records: &[&str]) -> Vec<ProcessInfo> {
+    fn parse_processes(cgroup: &str, records: &[&str]) -> Vec<ProcessInfo> {
         let cgroup = format!("cgroup=0::{cgroup}");
         let fixed = ["pid=7", "parent=6", "parent_program=/usr/bin/bash", "directory=/srv", &cgroup];
         ProcessInfo::parse(&[fixed.as_slice(), records].concat().join("\0"))
@@ -159,21 +159,21 @@ mod tests {
     #[test]
     fn server_settings_combine_flags_variables_and_defaults() {
         let records = ["argument=--name", "argument=n1", "ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2479"];
-        let etcd = running("/system.slice/kv.service", &records).remove(0);
+        let etcd = parse_processes("/system.slice/kv.service", &records).remove(0);
         let process = EtcdServer::from_settings(&etcd.settings(None), &etcd.directory);
         assert_eq!((process.data_dir.as_str(), process.ports), ("/srv/n1.etcd", BTreeSet::from([2380, 2479])));
         assert_eq!(etcd.unit().as_deref(), Ok("kv.service"));
-        assert_eq!(["7", "6", "1"].map(|main| etcd.is_started_by(main)), [true, true, false]);
-        let yaml = running("/", &["argument=--config-file=etcd.yml"]).remove(0);
+        assert_eq!(["7", "6", "1"].map(|main_pid| etcd.is_started_by(main_pid)), [true, true, false]);
+        let yaml = parse_processes("/", &["argument=--config-file=etcd.yml"]).remove(0);
         assert_eq!(yaml.config_file().as_deref(), Some("/srv/etcd.yml"));
     }
 
     #[test]
     fn containers_have_no_unit_and_proxies_are_ignored() {
-        let unit = |cgroup| running(cgroup, &[])[0].unit();
+        let unit = |cgroup| parse_processes(cgroup, &[])[0].unit();
         assert_eq!(unit("/system.slice/docker-0123.scope"), Err("its etcd runs in a container"));
         assert_eq!(unit("/kubepods.slice/cri-containerd-1.scope"), Err("its etcd runs in a Kubernetes pod"));
         assert_eq!(unit("/user.slice/session-1.scope"), Err("its etcd is not started by systemd"));
-        assert!(running("/", &["argument=grpc-proxy"]).is_empty());
+        assert!(parse_processes("/", &["argument=grpc-proxy"]).is_empty());
     }
 }

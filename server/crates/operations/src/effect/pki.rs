@@ -123,17 +123,19 @@ impl PkiWork {
                 };
                 format!("write {source} to {certificate}, and its {kind} to {key} ({access})")
             }
-            Self::WriteTrust { cas, extra_pem: also, path, .. } => {
-                format!("write {} to {path}", describe_trust(cas, also))
+            Self::WriteTrust { cas, extra_pem: extra_ca_pem, path, .. } => {
+                format!("write {} to {path}", describe_trust(cas, extra_ca_pem))
             }
-            Self::ConsoleCredentials { trust, extra_pem: also, .. } if trust.is_empty() && also.is_empty() => {
+            Self::ConsoleCredentials { trust, extra_pem: extra_ca_pem, .. }
+                if trust.is_empty() && extra_ca_pem.is_empty() =>
+            {
                 "remove the certificates from the console's credentials".into()
             }
-            Self::ConsoleCredentials { issuer, trust, extra_pem: also, .. } => {
+            Self::ConsoleCredentials { issuer, trust, extra_pem: extra_ca_pem, .. } => {
                 let issue = |slot: CaSlot| format!(" and issue its client certificate from the {} CA", slot.as_str());
                 format!(
                     "make the console trust {}{}",
-                    describe_trust(trust, also),
+                    describe_trust(trust, extra_ca_pem),
                     issuer.map(issue).unwrap_or_default()
                 )
             }

@@ -61,6 +61,6 @@ pub(crate) fn minor_version(version: Version) -> String {
 }
 
 /// The etcdctl arguments of [`super::Effect::Downgrade`].
-pub(crate) fn downgrade_command(to: Option<Version>) -> String {
+pub(crate) fn downgrade_etcdctl_args(to: Option<Version>) -> String {
     to.map_or_else(|| "downgrade cancel".into(), |to| format!("downgrade enable {}", minor_version(to)))
 }

@@ -12,7 +12,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 use quorate_domain::OperationId;
 use quorate_domain::operations::OperationState;
-use quorate_store::{NewOutput, OperationRow};
+use quorate_store::{NewOutputLine, OperationRow};
 use std::fmt;
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ impl Engine {
         let sender = writer.sender();
         let sink: OutputSink = Arc::new(move |host, text, progress| {
             // The writer outlives the lanes, so only a late line can be dropped.
-            let _ = sender.send(NewOutput {
+            let _ = sender.send(NewOutputLine {
                 step: step_index(step),
                 host: host.to_owned(),
                 text,
@@ -54,21 +54,21 @@ impl Engine {
             });
         });
         let cancelled = self.cancel_check(&row.id);
-        let task =
+        let step_context =
             StepContext { operation: row.id.clone(), cluster: row.cluster.clone(), step, output: sink, cancelled };
-        let (executor, task_ref) = (&self.0.executor, &task);
+        let (executor, step_context_ref) = (&self.0.executor, &step_context);
         let results = join_all(lanes.iter().map(|lane| {
             let work = select_work(lane);
             async move {
-                let error = match executor.run(task_ref, &lane.location, work).await {
+                let error = match executor.run(step_context_ref, &lane.location, work).await {
                     Err(error) if !matches!(error, OperationError::Cancelled) => error,
                     result => return result,
                 };
-                executor.diagnose(task_ref, &lane.location, &lane.diagnose).await;
-                if !lane.rolls_back || !work.undoes.is_empty() {
+                executor.diagnose(step_context_ref, &lane.location, &lane.diagnose).await;
+                if !lane.rolls_back || !work.actions_to_undo.is_empty() {
                     return Err(error);
                 }
-                let outcome = match executor.run(task_ref, &lane.location, LaneWork::rollback(lane)).await {
+                let outcome = match executor.run(step_context_ref, &lane.location, LaneWork::rollback(lane)).await {
                     Ok(()) => "The step was rolled back".to_owned(),
                     Err(error) => format!("The step could not be rolled back: {error}"),
                 };
@@ -76,7 +76,7 @@ impl Engine {
             }
         }))
         .await;
-        drop(task);
+        drop(step_context);
         writer.finish().await;
         let (mut failed, mut cancelled) = (Vec::new(), false);
         for (lane, result) in lanes.iter().zip(results) {

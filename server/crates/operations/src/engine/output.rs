@@ -2,14 +2,14 @@
 
 use crate::context::EngineEvents;
 use quorate_domain::OperationId;
-use quorate_store::{NewOutput, Store};
+use quorate_store::{NewOutputLine, Store};
 use std::sync::Arc;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::task::JoinHandle;
 
 /// A background task that writes lines until all senders are dropped.
 pub(super) struct OutputWriter {
-    sender: UnboundedSender<NewOutput>,
+    sender: UnboundedSender<NewOutputLine>,
     task: JoinHandle<()>,
 }
 
@@ -18,11 +18,11 @@ const MAX_BATCH_LINES: usize = 200;
 impl OutputWriter {
     pub(super) fn start(store: Store, events: Arc<dyn EngineEvents>, operation: OperationId) -> Self {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let task = tokio::spawn(write(store, events, operation, receiver));
+        let task = tokio::spawn(write_batches(store, events, operation, receiver));
         Self { sender, task }
     }
 
-    pub(super) fn sender(&self) -> UnboundedSender<NewOutput> {
+    pub(super) fn sender(&self) -> UnboundedSender<NewOutputLine> {
         self.sender.clone()
     }
 
@@ -35,11 +35,11 @@ impl OutputWriter {
     }
 }
 
-async fn write(
+async fn write_batches(
     store: Store,
     events: Arc<dyn EngineEvents>,
     operation: OperationId,
-    mut receiver: UnboundedReceiver<NewOutput>,
+    mut receiver: UnboundedReceiver<NewOutputLine>,
 ) {
     let mut batch = Vec::new();
     while receiver.recv_many(&mut batch, MAX_BATCH_LINES).await > 0 {

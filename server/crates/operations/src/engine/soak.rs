@@ -11,7 +11,7 @@ use futures::future::ready;
 use quorate_domain::OperationId;
 use quorate_domain::audit::AuditOutcome;
 use quorate_domain::operations::{OperationState, Progress};
-use quorate_store::{NewAudit, OperationRow, Tx};
+use quorate_store::{NewAuditEntry, OperationRow, Tx};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ impl Engine {
     }
 
     async fn stays_healthy(&self, row: &OperationRow, plan: &Plan) -> bool {
-        let Some((cluster, down)) = Self::final_health_check(plan) else { return true };
+        let Some((cluster, down)) = Self::final_health_check_target(plan) else { return true };
         let task = StepContext {
             operation: row.id.clone(),
             cluster: row.cluster.clone(),
@@ -42,7 +42,7 @@ impl Engine {
         let executor = StepExecutor { planner: self.0.planner.clone(), task };
         let deadline = tokio::time::Instant::now() + SOAK_DURATION;
         while tokio::time::Instant::now() < deadline {
-            if let Err(reason) = executor.members_agree(cluster, down).await {
+            if let Err(reason) = executor.check_members_agree(cluster, down).await {
                 if self.is_superseded(row).await {
                     return true;
                 }
@@ -74,7 +74,7 @@ impl Engine {
     pub(super) async fn resume_soaks(&self) -> Result<(), OperationError> {
         let cutoff = self.now().plus_millis(-10 * 60 * 1000);
         for row in self.0.store.operations(20, None, None).await? {
-            if row.state == OperationState::Done && row.soaked.is_none() && row.updated_at >= cutoff {
+            if row.state == OperationState::Done && row.recheck_passed.is_none() && row.updated_at >= cutoff {
                 let plan = parse_plan(&row)?;
                 self.start_soak(row, plan);
             }
@@ -90,7 +90,7 @@ impl Engine {
         detail: &str,
     ) -> Result<(), OperationError> {
         let row = tx.operation(id).await?.ok_or_else(|| OperationError::NotFound(id.clone()))?;
-        let audit = NewAudit {
+        let audit = NewAuditEntry {
             at: self.now(),
             actor: row.actor.clone(),
             source: String::new(),

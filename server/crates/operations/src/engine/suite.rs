@@ -62,8 +62,8 @@ impl Executor for RecordingExecutor {
         let lane =
             self.plan.steps[task.step].lanes.iter().find(|l| l.location == *location).expect("a lane of the plan");
         let forward = work.actions == lane.actions.as_slice();
-        let undoes = if forward { &[][..] } else { lane.actions.as_slice() };
-        assert_eq!(work.undoes, undoes, "only a rollback waits for the step's running jobs");
+        let actions_to_undo = if forward { &[][..] } else { lane.actions.as_slice() };
+        assert_eq!(work.actions_to_undo, actions_to_undo, "only a rollback waits for the step's running jobs");
         let fault = self.fault;
         if forward && fault == Fault::Fail(task.step) {
             return Err(OperationError::Verify("told to fail".into()));
@@ -88,7 +88,7 @@ impl Executor for RecordingExecutor {
         Ok(())
     }
 
-    async fn diagnose(&self, _task: &StepContext, _place: &LaneLocation, _commands: &[Run]) {}
+    async fn diagnose(&self, _task: &StepContext, _location: &LaneLocation, _commands: &[Run]) {}
 }
 
 #[derive(Default)]
@@ -222,7 +222,7 @@ impl Fixture {
         self.applied.lanes.lock().expect("lock").clone()
     }
 
-    async fn start_count(&self) -> usize {
+    async fn step_start_count(&self) -> usize {
         self.store.log(&self.id).await.expect("log").iter().filter(|e| e.kind == LogKind::Started).count()
     }
 }
@@ -293,7 +293,7 @@ fn plans() -> Vec<Plan> {
 
 /// The plans that get a fault at each step. `make soak` tests every kind. Other runs test three plans: a reversible
 /// plan, a plan with a point of no return, and a plan whose steps can stop midway.
-fn fault_plans() -> Vec<Plan> {
+fn fault_injection_plans() -> Vec<Plan> {
     let all = std::env::var("NEXTEST_PROFILE").is_ok_and(|profile| profile == "soak");
     let chosen = |plan: &Plan| all || ["add_member", "remove_member", "import_keys"].contains(&plan.kind.as_str());
     plans().into_iter().filter(chosen).collect()
@@ -305,28 +305,28 @@ async fn successful_run_applies_each_lane_and_logs_each_step_once() {
         let fixture = Fixture::new(plan).await;
         assert_eq!(fixture.run(Fault::None, None).await, OperationState::Done);
         assert_eq!(fixture.applied_lanes(), fixture.all_lanes());
-        assert_eq!(fixture.start_count().await, fixture.plan.steps.len());
+        assert_eq!(fixture.step_start_count().await, fixture.plan.steps.len());
     }
 }
 
 #[tokio::test]
 async fn step_is_repeated_after_a_crash_before_its_log_entry() {
-    for plan in fault_plans() {
+    for plan in fault_injection_plans() {
         for step in 0..plan.steps.len() {
             let fixture = Fixture::new(plan.clone()).await;
             assert_eq!(fixture.run(Fault::CrashAfter(step), None).await, OperationState::Running);
             assert_eq!(fixture.run(Fault::None, None).await, OperationState::Done);
             assert_eq!(fixture.applied_lanes(), fixture.all_lanes());
-            assert_eq!(fixture.start_count().await, fixture.plan.steps.len() + 1, "step {step} starts twice");
+            assert_eq!(fixture.step_start_count().await, fixture.plan.steps.len() + 1, "step {step} starts twice");
         }
     }
 }
 
 #[tokio::test]
 async fn resumes_after_a_crash_at_each_log_entry() {
-    for plan in fault_plans() {
-        let waits = plan.steps.iter().filter(|step| step.confirmation.is_some()).count();
-        for entry in 1..u32::try_from(plan.steps.len() * 2 + waits).expect("fits in u32") {
+    for plan in fault_injection_plans() {
+        let confirmation_count = plan.steps.iter().filter(|step| step.confirmation.is_some()).count();
+        for entry in 1..u32::try_from(plan.steps.len() * 2 + confirmation_count).expect("fits in u32") {
             let fixture = Fixture::new(plan.clone()).await;
             fixture.run(Fault::None, Some(entry)).await;
             assert_eq!(fixture.run(Fault::None, None).await, OperationState::Done, "after entry {entry}");
@@ -337,7 +337,7 @@ async fn resumes_after_a_crash_at_each_log_entry() {
 
 #[tokio::test]
 async fn failed_step_can_be_retried_or_rolled_back() {
-    for plan in fault_plans() {
+    for plan in fault_injection_plans() {
         for step in 0..plan.steps.len() {
             let fixture = Fixture::new(plan.clone()).await;
             assert_eq!(fixture.run(Fault::Fail(step), None).await, OperationState::Stuck);
@@ -361,7 +361,7 @@ async fn failed_step_can_be_retried_or_rolled_back() {
 
 #[tokio::test]
 async fn rollback_resumes_after_a_crash() {
-    for plan in fault_plans() {
+    for plan in fault_injection_plans() {
         let last = plan.point_of_no_return.map_or(plan.steps.len(), |p| p as usize).saturating_sub(1);
         for step in 0..last {
             let fixture = Fixture::new(plan.clone()).await;
@@ -392,7 +392,7 @@ async fn confirmation_step_survives_a_restart_and_can_be_rolled_back() {
             let engine = fixture.engine(Fault::None, None);
             assert_eq!(fixture.run_until_idle(&engine).await, OperationState::Waiting, "a restart changes nothing");
             assert!(fixture.applied_lanes().iter().all(|(applied_step, _)| *applied_step < step));
-            assert_eq!(fixture.start_count().await, step);
+            assert_eq!(fixture.step_start_count().await, step);
         }
         assert!(fixture.rejects(OperationAction::Retry).await && fixture.rejects(OperationAction::Cancel).await);
         assert_eq!(fixture.store.lock_holders_by_host().await.expect("claims").len(), fixture.plan.hosts.len());
@@ -413,7 +413,7 @@ async fn confirmation_step_survives_a_restart_and_can_be_rolled_back() {
 }
 
 #[tokio::test]
-async fn finishing_manually_releases_claims_and_invalid_actions_fail() {
+async fn finishing_manually_releases_locks_and_invalid_actions_fail() {
     for plan in plans() {
         let fixture = Fixture::new(plan).await;
         fixture.run(Fault::Fail(fixture.plan.steps.len().min(2) - 1), None).await;
@@ -423,8 +423,8 @@ async fn finishing_manually_releases_claims_and_invalid_actions_fail() {
         assert!(engine.apply_action(&mut tx, &row, OperationAction::Cancel, "tester").await.is_err());
         tx.rollback().await.expect("rolls back");
         assert_eq!(fixture.store.lock_holders_by_host().await.expect("claims").len(), fixture.plan.hosts.len());
-        let cluster_claims = fixture.store.lock_holders_by_cluster().await.expect("claims");
-        assert_eq!(cluster_claims.is_empty(), fixture.plan.cluster_name.is_empty(), "{}", fixture.plan.kind);
+        let cluster_locks = fixture.store.lock_holders_by_cluster().await.expect("claims");
+        assert_eq!(cluster_locks.is_empty(), fixture.plan.cluster_name.is_empty(), "{}", fixture.plan.kind);
         assert_eq!(
             fixture.apply_and_run(OperationAction::FinishManually, Fault::None).await,
             OperationState::FinishedManually

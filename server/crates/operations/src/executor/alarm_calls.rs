@@ -19,7 +19,7 @@ impl StepExecutor {
         location: &LaneLocation,
         cluster: &ClusterTarget,
         quota: u64,
-        corrupt: bool,
+        may_disarm_corrupt: bool,
     ) -> Result<(), OperationError> {
         let mut members: Vec<NamedClient<'_>> = Vec::new();
         for (index, member) in cluster.members.iter().enumerate() {
@@ -27,8 +27,8 @@ impl StepExecutor {
         }
         let Some((name, first)) = members.first() else { return Ok(()) };
         let alarms = first.status(DEADLINE).await.map_err(etcd_error(name, "read the alarms"))?.alarms();
-        let raised = |name: &str| alarms.iter().any(|alarm| alarm.name == name);
-        if raised(CORRUPT) && !corrupt {
+        let is_raised = |name: &str| alarms.iter().any(|alarm| alarm.name == name);
+        if is_raised(CORRUPT) && !may_disarm_corrupt {
             return Err(OperationError::Verify(
                 "The restored data has a CORRUPT alarm, which the plan did not show. Roll back and use an older snapshot, or inspect \
                  the data, run `etcdctl alarm disarm` on a member's host and retry"
@@ -37,7 +37,7 @@ impl StepExecutor {
         }
         // Keep 10% headroom after NOSPACE. With a database just below the quota, the test write would pass and the
         // first client write would raise the alarm again.
-        let limit = if raised(NOSPACE) { quota / 10 * 9 } else { quota };
+        let limit = if is_raised(NOSPACE) { quota / 10 * 9 } else { quota };
         if largest_db_size(&members).await? >= limit {
             self.reclaim_space(location, &members).await?;
             let size = largest_db_size(&members).await?;

@@ -16,7 +16,7 @@ const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 impl StepExecutor {
     /// Checks that exactly the planned members are in the cluster and have started, and that all except `down` follow
     /// the same leader.
-    pub async fn members_agree(&self, cluster: &ClusterTarget, down: &[String]) -> Result<(), CallError> {
+    pub async fn check_members_agree(&self, cluster: &ClusterTarget, down: &[String]) -> Result<(), CallError> {
         Ok(check_membership(cluster, down, &self.planner.observe(cluster).await?)?)
     }
 

@@ -96,7 +96,7 @@ impl BulkRun<'_> {
                 if bulk::changed_after(&pair, revision) {
                     continue;
                 }
-                file.append(bulk::record_with_prefix(pair, prefix, renamed)).await?;
+                file.append(bulk::record_with_replaced_prefix(pair, prefix, renamed)).await?;
                 self.tally.applied += 1;
             }
             self.report_progress("saved");
@@ -156,20 +156,20 @@ impl BulkRun<'_> {
         while let Some(batch) = records.next_batch().await? {
             self.check_cancelled().await?;
             // No read is needed first: if the comparisons fail, the response contains the current keys.
-            let mut pending: Vec<(Vec<u8>, i64)> = batch.iter().map(expected_revision).collect();
+            let mut pending: Vec<(Vec<u8>, i64)> = batch.iter().map(revision_guard).collect();
             let mut attempt = 0;
             while !pending.is_empty() {
                 let writes = pending.iter().map(|(key, _)| Write::Delete { key: key.clone() }).collect();
-                let change = GuardedTxn { guards: pending.clone(), writes };
+                let txn = GuardedTxn { guards: pending.clone(), writes };
                 attempt += 1;
-                match self.try_change(&change, attempt).await? {
-                    Some(changed) if changed.succeeded => {
+                match self.try_commit_txn(&txn, attempt).await? {
+                    Some(outcome) if outcome.succeeded => {
                         self.tally.applied += pending.len() as u64;
                         break;
                     }
-                    Some(changed) => {
+                    Some(outcome) => {
                         let current: BTreeMap<&[u8], i64> =
-                            changed.current.iter().map(|pair| (pair.key.as_slice(), pair.mod_revision)).collect();
+                            outcome.current.iter().map(|pair| (pair.key.as_slice(), pair.mod_revision)).collect();
                         pending.retain(|(key, expected)| match current.get(key.as_slice()) {
                             None => {
                                 self.tally.unchanged += 1;
@@ -197,12 +197,12 @@ impl BulkRun<'_> {
     }
 
     async fn open_file(&mut self, file: &KeyFileRef) -> Result<KeyFileReader, CallError> {
-        let cursor = self.open_if_stored(file).await?;
-        let cursor = cursor.ok_or_else(|| {
+        let file_reader = self.open_if_stored(file).await?;
+        let file_reader = file_reader.ok_or_else(|| {
             format!("cannot read {}: the file is no longer available. Create a new plan", file.label())
         })?;
-        self.tally.total = cursor.key_count();
-        Ok(cursor)
+        self.tally.total = file_reader.key_count();
+        Ok(file_reader)
     }
 
     /// Creates a file. Returns `None` if an earlier attempt completed it.
@@ -234,7 +234,7 @@ impl BulkRun<'_> {
     }
 }
 
-fn expected_revision(record: &KeyRecord) -> (Vec<u8>, i64) {
+fn revision_guard(record: &KeyRecord) -> (Vec<u8>, i64) {
     let mod_revision = record.mod_revision.and_then(|revision| i64::try_from(revision.0).ok()).unwrap_or(-1);
     (record.key.0.clone(), mod_revision)
 }
@@ -247,7 +247,7 @@ mod tests {
     #[test]
     fn record_without_a_revision_matches_no_existing_key() {
         let record = |mod_revision| KeyRecord { key: Key::raw("a"), mod_revision, ..KeyRecord::default() };
-        assert_eq!(expected_revision(&record(None)).1, -1);
-        assert_eq!(expected_revision(&record(Some(JsonU64(7)))).1, 7);
+        assert_eq!(revision_guard(&record(None)).1, -1);
+        assert_eq!(revision_guard(&record(Some(JsonU64(7)))).1, 7);
     }
 }

@@ -100,9 +100,12 @@ impl StepExecutor {
         observation: &Observation,
         change: &MembershipChange,
     ) -> Result<MemberClient, EtcdError> {
-        let leaving = |id: MemberId| *change == MembershipChange::Remove(id);
-        let healthy =
-            observation.roster.members.iter().filter(|m| m.role == MemberRole::Voter && m.healthy && !leaving(m.id));
+        let is_being_removed = |id: MemberId| *change == MembershipChange::Remove(id);
+        let healthy = observation
+            .roster
+            .members
+            .iter()
+            .filter(|m| m.role == MemberRole::Voter && m.healthy && !is_being_removed(m.id));
         let chosen = healthy.max_by_key(|m| Some(m.id) == observation.roster.leader);
         let listed =
             chosen.and_then(|m| observation.list.members.iter().find(|l| l.id == m.id)).ok_or(EtcdError::NoLeader)?;
@@ -113,11 +116,11 @@ impl StepExecutor {
     }
 
     /// Checks that `member` has nearly caught up with the leader's log. The error reports the lag.
-    pub(super) async fn caught_up(
+    pub(super) async fn check_caught_up(
         &self,
         cluster: &ClusterTarget,
         member: &MemberRef,
-        entries: u64,
+        max_lag_entries: u64,
     ) -> Result<(), CallError> {
         let observation = self.planner.observe(cluster).await?;
         let listed = observation.find(member).ok_or_else(|| format!("{} is not in the cluster", member.name))?;
@@ -129,7 +132,7 @@ impl StepExecutor {
             return Err(format!("{}: {reason}", member.name).into());
         };
         // etcd rejects a promotion below 90%.
-        if behind <= entries && behind <= total / 10 {
+        if behind <= max_lag_entries && behind <= total / 10 {
             return Ok(());
         }
         let percent = (total - behind) * 100 / total.max(1);
@@ -138,7 +141,7 @@ impl StepExecutor {
     }
 
     /// Checks that the other members keep quorum while `member` is down.
-    pub(super) async fn can_stop(&self, cluster: &ClusterTarget, member: &MemberRef) -> Result<(), CallError> {
+    pub(super) async fn check_can_stop(&self, cluster: &ClusterTarget, member: &MemberRef) -> Result<(), CallError> {
         let observation = self.planner.observe(cluster).await?;
         let Some(listed) = observation.find(member) else { return Ok(()) };
         observation

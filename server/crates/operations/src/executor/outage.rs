@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 pub(super) struct OutageRetryState {
     since: Option<Instant>,
     attempts: u32,
-    reported: String,
+    last_reported_line: String,
 }
 
 impl StepExecutor {
@@ -32,9 +32,9 @@ impl StepExecutor {
             }
         }
         let line = format!("{error}; retrying");
-        if line != outage.reported {
+        if line != outage.last_reported_line {
             self.print(location, line.clone());
-            outage.reported = line;
+            outage.last_reported_line = line;
         }
         sleep(retry_delay(outage.attempts.min(MIN_ATTEMPTS - 1))).await;
         Ok(())
@@ -58,7 +58,7 @@ impl StepExecutor {
         }
     }
 
-    pub(super) async fn guard(
+    pub(super) async fn run_guard(
         &self,
         location: &LaneLocation,
         condition: &Condition,

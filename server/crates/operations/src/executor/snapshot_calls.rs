@@ -24,7 +24,7 @@ static FETCH_LOCK: Mutex<()> = Mutex::const_new(());
 const RESERVED_BYTES: u64 = 64 << 20;
 
 impl StepExecutor {
-    pub(super) async fn snapshot_work(
+    pub(super) async fn run_snapshot_work(
         &self,
         location: &LaneLocation,
         work: &SnapshotWork,

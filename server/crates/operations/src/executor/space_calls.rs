@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 const DEADLINE: Duration = Duration::from_secs(10);
 /// How long a member may take to respond again after the connection was lost during its defragmentation.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
-const MAX_QUOTA: u64 = 8 << 30;
+const MAX_RECOMMENDED_QUOTA: u64 = 8 << 30;
 
 impl StepExecutor {
     pub(super) async fn run_space_call(
@@ -199,18 +199,21 @@ fn defragment_failure(member: &MemberTarget, error: EtcdError) -> OperationError
 }
 
 fn no_headroom_message(member: &str, size: u64, quota: u64) -> String {
-    let (relation, skip) = match size >= quota {
+    let (relation, skip_advice) = match size >= quota {
         true => ("exceeds", ""),
         false => ("is more than 90% of", ". To disarm the alarm anyway, skip this step"),
     };
-    let raise = match size < nospace_disarm_threshold(MAX_QUOTA) {
-        true => format!("raise the quota to {}", format_bytes((size + size / 4).next_power_of_two().min(MAX_QUOTA))),
+    let raise_quota_advice = match size < nospace_disarm_threshold(MAX_RECOMMENDED_QUOTA) {
+        true => format!(
+            "raise the quota to {}",
+            format_bytes((size + size / 4).next_power_of_two().min(MAX_RECOMMENDED_QUOTA))
+        ),
         false => "set quota-backend-bytes above the 8 GiB that etcd recommends".to_owned(),
     };
     format!(
         "{member}: after compaction and defragmentation, the live data ({}) {relation} the quota ({}). Choose Finish manually. \
-         Then {raise} under Change settings, or delete keys; the Maintenance tab lists the largest prefixes. Afterwards, run \
-         Reclaim space again{skip}",
+         Then {raise_quota_advice} under Change settings, or delete keys; the Maintenance tab lists the largest prefixes. Afterwards, run \
+         Reclaim space again{skip_advice}",
         format_bytes(size),
         format_bytes(quota),
     )

@@ -1,7 +1,7 @@
 //! Observes versions and calls etcd's downgrade API.
 
 use super::StepExecutor;
-use crate::effect::{ClusterTarget, LaneLocation, VersionState, downgrade_command, minor_version};
+use crate::effect::{ClusterTarget, LaneLocation, VersionState, downgrade_etcdctl_args, minor_version};
 use crate::error::{CallError, OperationError};
 use futures::future::join_all;
 use quorate_domain::etcd::version::Version;
@@ -44,8 +44,9 @@ impl StepExecutor {
                 let reported = client.feature_gates(DEADLINE).await;
                 let reported =
                     reported.map_err(|error| OperationError::MemberDown(CallError::context(member, error)))?;
-                let wrong = gates.iter().find(|(name, enabled)| reported.get(name) != Some(enabled));
-                wrong.map_or(Ok(()), |(name, enabled)| Err(format!("{member} does not report {name}={enabled}")))
+                let mismatched_gate = gates.iter().find(|(name, enabled)| reported.get(name) != Some(enabled));
+                mismatched_gate
+                    .map_or(Ok(()), |(name, enabled)| Err(format!("{member} does not report {name}={enabled}")))
             }
         })
     }
@@ -56,7 +57,7 @@ impl StepExecutor {
         cluster: &ClusterTarget,
         to: Option<Version>,
     ) -> Result<(), OperationError> {
-        self.print(location, format!("$ etcdctl {}", downgrade_command(to)));
+        self.print(location, format!("$ etcdctl {}", downgrade_etcdctl_args(to)));
         let observation = self.planner.observe(cluster).await.map_err(OperationError::MemberDown)?;
         let client = self.planner.leader_client(cluster, &observation).await.map_err(OperationError::MemberDown)?;
         // Once the cluster version is lowered, etcd rejects the same request as an invalid target. With
@@ -66,7 +67,7 @@ impl StepExecutor {
         {
             return Ok(());
         }
-        client.set_downgrade(to, DEADLINE).await.map_err(retryable_error)
+        client.set_downgrade(to, DEADLINE).await.map_err(to_operation_error)
     }
 
     /// Makes every member write the voting members to its v3 store.
@@ -82,7 +83,7 @@ impl StepExecutor {
                 location,
                 format!("$ etcdctl member update {} --peer-urls={}", member.id, member.peer_urls.join(",")),
             );
-            client.rewrite_member_record(member, DEADLINE).await.map_err(retryable_error)?;
+            client.rewrite_member_record(member, DEADLINE).await.map_err(to_operation_error)?;
         }
         Ok(())
     }
@@ -99,7 +100,7 @@ impl StepExecutor {
     }
 }
 
-fn retryable_error(error: EtcdError) -> OperationError {
+fn to_operation_error(error: EtcdError) -> OperationError {
     if error.is_transient() {
         OperationError::MemberDown(error.into())
     } else {

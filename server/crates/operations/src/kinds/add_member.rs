@@ -61,13 +61,19 @@ fn build_plan(context: &PlanningContext, params: &AddMemberParams, joining: &Joi
     let target = joining.target(context, new_count);
     if params.restart_others {
         let new_voters = if params.leave_as_learner { 0 } else { new_count };
-        let outage = membership::restart_is_an_outage(context, new_voters);
+        let causes_outage = membership::restart_is_an_outage(context, new_voters);
         let reachable =
             context.leader_last(|_| true).into_iter().filter_map(|member| Some((member, member.location()?)));
         for (member, location) in reachable {
-            plan.steps.push(membership::restart_step(&target, &context.down_member_names(), member, location, outage));
+            plan.steps.push(membership::restart_step(
+                &target,
+                &context.down_member_names(),
+                member,
+                location,
+                causes_outage,
+            ));
         }
-        if outage {
+        if causes_outage {
             plan.warnings.push(
                 "Writes are unavailable while each existing member restarts, because quorum requires every voting \
              member."

@@ -51,7 +51,7 @@ fn build_plan(params: &AdoptParams, inspection: &ClusterInspection) -> Result<Pl
         .parse()
         .map_err(|_| PlanError::field("endpoint", format!("etcd version {version} is not recognized")))?;
     let new = new_cluster(params, inspection, scheme, version);
-    let checks = [checks(params, inspection, version), available_operation_checks(&new, inspection)].concat();
+    let checks = [checks(params, inspection, version), operation_availability_checks(&new, inspection)].concat();
     let register = ReversibleActions {
         actions: vec![Effect::RegisterCluster(new).into()],
         undo: vec![Effect::ForgetCluster { name: params.name.clone() }.into()],
@@ -77,14 +77,14 @@ fn build_plan(params: &AdoptParams, inspection: &ClusterInspection) -> Result<Pl
 }
 
 fn new_cluster(params: &AdoptParams, inspection: &ClusterInspection, scheme: Scheme, version: Version) -> NewCluster {
-    let processes = || inspection.members.iter().filter_map(InspectedMember::process);
+    let servers = || inspection.members.iter().filter_map(InspectedMember::process);
     NewCluster {
         name: params.name.clone(),
         scheme,
         reach: params.reach,
         version,
-        token: processes().map(|p| p.token.clone()).find(|token| !token.is_empty()).unwrap_or_default(),
-        quota: JsonU64(processes().map(|p| p.quota).max().unwrap_or_default()),
+        token: servers().map(|p| p.token.clone()).find(|token| !token.is_empty()).unwrap_or_default(),
+        quota: JsonU64(servers().map(|p| p.quota).max().unwrap_or_default()),
         members: inspection.members.iter().map(member_record).collect(),
         adopted: true,
         access: inspection.imports.access.clone().or_else(|| params.access.clone()),
@@ -111,7 +111,7 @@ fn checks(params: &AdoptParams, inspection: &ClusterInspection, version: Version
     let mut check = |name: &str, subject: &str, verdict, message: String, advice: &str| {
         checks.push(Check::new(name, subject, verdict, message, advice));
     };
-    match (&inspection.offline, &inspection.confirmed) {
+    match (&inspection.offline, &inspection.quorum_confirmation) {
         (Some((source, reason)), _) => check(
             "members_confirmed",
             "",
@@ -224,7 +224,7 @@ fn member_checks(params: &AdoptParams, member: &InspectedMember) -> Vec<Check> {
     checks
 }
 
-fn available_operation_checks(new: &NewCluster, inspection: &ClusterInspection) -> Vec<Check> {
+fn operation_availability_checks(new: &NewCluster, inspection: &ClusterInspection) -> Vec<Check> {
     let NewCluster { name, scheme, reach, version, token, quota, members, adopted, access, .. } = new.clone();
     let (id, created_at) = (ClusterId::from_random([0; 10]), Timestamp(0));
     let record = ClusterRecord { id, name, scheme, reach, version, token, quota, members, created_at, adopted, access };

@@ -45,7 +45,7 @@ fn build_plan(context: &PlanningContext, params: &mut CompactParams) -> Result<P
     }
     let mut plan =
         super::base_plan(KIND, context, format!("{}: compact to revision {revision}", context.record.name), params)?;
-    space::relax_checks(&mut plan, context, &[NOSPACE]);
+    space::drop_version_and_alarm_checks(&mut plan, context, &[NOSPACE]);
     let title = format!("Compact the history to revision {revision}");
     plan.steps = vec![
         space::step(context, "compact", &title, vec![SpaceCall::Compact { revision: Some(revision) }]),

@@ -31,7 +31,7 @@ fn build_plan(context: &PlanningContext, params: &DefragmentParams, disks: &Free
         _ => format!("{} members, one at a time", members.len()),
     };
     let mut plan = super::base_plan(KIND, context, format!("{}: defragment {subject}", context.record.name), params)?;
-    space::relax_checks(&mut plan, context, &[NOSPACE]);
+    space::drop_version_and_alarm_checks(&mut plan, context, &[NOSPACE]);
     space::defragment(&mut plan, context, &members, disks, Verdict::Fail);
     plan.steps.push(space::verify_step(context, &context.down_member_names(), "defragment"));
     if space::has_alarm(context, NOSPACE) {

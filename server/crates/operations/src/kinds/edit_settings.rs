@@ -53,7 +53,7 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
         let endpoints = membership::endpoints(context, &[], &[]);
         membership::allow_despite_alarms(&mut plan, reason, "After all members have restarted", &endpoints);
     }
-    let (target, down, outage) =
+    let (target, down, causes_outage) =
         (context.target(), context.down_member_names(), membership::restart_is_an_outage(context, 0));
     let (mut lanes, mut restarts) = (Vec::new(), Vec::new());
     for member in context.leader_last(|_| true) {
@@ -66,13 +66,13 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
             membership::settings_lane(member, &member_changes, "write_settings", &params.token).map(|lane| {
                 let location = lane.as_ref().map(|lane| lane.location.clone());
                 lanes.extend(lane);
-                location.map(|location| membership::restart_step(&target, &down, member, location, outage))
+                location.map(|location| membership::restart_step(&target, &down, member, location, causes_outage))
             })
         } else {
             let name = ("restart", format!("Write the settings and restart {}", member.name()));
             membership::settings_actions(member, &member_changes, &params.token).and_then(|files| {
                 files
-                    .map(|(_, files)| membership::write_and_restart(context, member, files, name, &params.token))
+                    .map(|(_, files)| membership::write_and_restart_step(context, member, files, name, &params.token))
                     .transpose()
             })
         };
@@ -122,7 +122,7 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
         .iter()
         .filter(|(name, value, _)| params.settings.flags.get(*name).is_some_and(|new| new == value));
     plan.warnings.extend(risks.map(|(_, _, risk)| (*risk).to_owned()));
-    plan.confirm = outage.then(|| context.record.name.clone());
+    plan.confirm = causes_outage.then(|| context.record.name.clone());
     plan.expected_seconds = 4 * u32::try_from(context.members.len()).unwrap_or(1);
     Ok(plan)
 }
@@ -151,8 +151,8 @@ fn changes_for_member<'s>(
     // Before 3.6, only the flag has a default compaction mode.
     let default_mode = if file.role == FileRole::Yaml && version.minor < 6 { "" } else { "periodic" };
     let sets_retention = changes.iter().any(|(name, _)| *name == "auto-compaction-retention");
-    settings::check_combination(&after)
-        .and_then(|()| settings::check_compaction(config.settings(), &after, default_mode, sets_retention))
+    settings::check_setting_conflicts(&after)
+        .and_then(|()| settings::check_auto_compaction_change(config.settings(), &after, default_mode, sets_retention))
         .map_err(|reason| PlanError::field("flags", format!("{member}: {reason}")))?;
     Ok(changes)
 }

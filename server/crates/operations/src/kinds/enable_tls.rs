@@ -5,7 +5,9 @@
 mod stages;
 
 use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca};
-use crate::certificates::{MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY, TlsSide, credentials_id, managed_files};
+use crate::certificates::{
+    MANAGED_CA_PATH, MANAGED_CERTIFICATE_PATH, MANAGED_KEY_PATH, TlsSide, credentials_id, managed_tls_file_actions,
+};
 use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTION_BUG, MemberCall, PkiWork};
@@ -19,7 +21,7 @@ use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Confirmation, Verdict};
 use quorate_domain::operations::tls::TlsParams;
 use quorate_domain::pki::CaSlot;
-use stages::{Stages, https, is_plain, urls, uses_tls};
+use stages::{MigrationStages, is_plain_http, to_https, urls, uses_tls};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -31,17 +33,18 @@ pub(super) async fn plan(planner: &Planner, mut params: TlsParams) -> Result<Pla
 
 fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError> {
     let mut plan = survey.plan(OperationKind::EnableTls, "enable TLS", params)?;
-    plan.checks
-        .extend(survey.unreadable_checks(Verdict::Fail, "Every member needs a certificate. Fix this problem first"));
-    plan.checks.extend(survey.rolling_checks());
+    plan.checks.extend(
+        survey.unreadable_member_checks(Verdict::Fail, "Every member needs a certificate. Fix this problem first"),
+    );
+    plan.checks.extend(survey.rolling_restart_checks());
     plan.checks.extend(survey.ca_check(CaSlot::Current));
     let initial_cluster = membership::initial_cluster(&survey.context, &[], &[]).replace("=http://", "=https://");
     let mut members = Vec::new();
     for (node, cluster_member) in survey.nodes.iter().filter_map(|node| Some((node, survey.cluster_member(node)?))) {
-        match Stages::new(
+        match MigrationStages::new(
             &node.config,
             &cluster_member.listed.client_urls,
-            &https(&node.member.peer_url),
+            &to_https(&node.member.peer_url),
             &initial_cluster,
         ) {
             Ok(stages) => members.push(MigratingMember { node, cluster_member, stages }),
@@ -52,7 +55,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
         }
     }
     plan.checks
-        .extend(members.iter().flat_map(|member| [member.peer_check(survey), member.ca_check(survey)]).flatten());
+        .extend(members.iter().flat_map(|member| [member.peer_url_check(survey), member.ca_check(survey)]).flatten());
     if members.is_empty() {
         return Ok(plan);
     }
@@ -78,7 +81,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
 struct MigratingMember<'a> {
     node: &'a Node,
     cluster_member: &'a ClusterMember,
-    stages: Stages,
+    stages: MigrationStages,
 }
 
 impl MigratingMember<'_> {
@@ -87,7 +90,7 @@ impl MigratingMember<'_> {
     }
 
     fn has_plain_peer_url(&self) -> bool {
-        self.cluster_member.listed.peer_urls.iter().any(|url| is_plain(url))
+        self.cluster_member.listed.peer_urls.iter().any(|url| is_plain_http(url))
     }
 
     /// The subject alternative names for the member's certificate. A peer verifies the source address of a connection,
@@ -104,10 +107,10 @@ impl MigratingMember<'_> {
         names.into_iter().filter(|name| !name.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())).collect()
     }
 
-    fn peer_check(&self, survey: &TlsSurvey) -> Option<Check> {
+    fn peer_url_check(&self, survey: &TlsSurvey) -> Option<Check> {
         let peer_urls = &self.cluster_member.listed.peer_urls;
         let learners_are_safe =
-            survey.context.observation.as_ref().is_ok_and(|observation| observation.updates_learners_safely());
+            survey.context.observation.as_ref().is_ok_and(|observation| observation.can_update_learner_peer_url());
         let (name, message, advice) = if !self.has_plain_peer_url() {
             return None;
         } else if peer_urls.len() > 1 {
@@ -129,12 +132,12 @@ impl MigratingMember<'_> {
         let paths = files.pairs.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
         let mut paths = paths.chain(files.trust.iter().map(|file| &file.path));
         let overwritten = self.needs_tls_files()
-            && paths.any(|path| [MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY].contains(&path.as_str()));
-        let incomplete = |side: TlsSide| {
-            let console = side == TlsSide::Client && survey.context.record.scheme == Scheme::Http;
-            console || survey.nodes.iter().any(|node| !uses_tls(&node.config, side))
+            && paths.any(|path| [MANAGED_CA_PATH, MANAGED_CERTIFICATE_PATH, MANAGED_KEY_PATH].contains(&path.as_str()));
+        let is_side_incomplete = |side: TlsSide| {
+            let console_uses_http = side == TlsSide::Client && survey.context.record.scheme == Scheme::Http;
+            console_uses_http || survey.nodes.iter().any(|node| !uses_tls(&node.config, side))
         };
-        let affected = |side: &TlsSide| uses_tls(config, *side) && (overwritten || incomplete(*side));
+        let affected = |side: &TlsSide| uses_tls(config, *side) && (overwritten || is_side_incomplete(*side));
         let issued_by_console_ca =
             |pem: &str| survey.pki.current.as_ref().is_some_and(|ca| quorate_pki::trusts(&ca.pem, pem, survey.now));
         let pair =
@@ -169,7 +172,7 @@ impl TlsMigration<'_> {
             let Node { config, .. } = member.node;
             let (name, mut work) = (member.node.name(), member.stages.dual_protocol.write(config, self.token));
             if member.needs_tls_files() {
-                work = managed_files(
+                work = managed_tls_file_actions(
                     name,
                     &member.names(),
                     &config.user,
@@ -194,8 +197,8 @@ impl TlsMigration<'_> {
         let (record, pki) = (&self.survey.context.record, &self.survey.pki);
         let access = record.access.clone().unwrap_or_else(|| credentials_id(&record.name, self.token));
         let before = self.records.clone();
-        self.records.iter_mut().for_each(|member| member.client_url = https(&member.client_url));
-        self.target.members.iter_mut().for_each(|member| member.client_url = https(&member.client_url));
+        self.records.iter_mut().for_each(|member| member.client_url = to_https(&member.client_url));
+        self.target.members.iter_mut().for_each(|member| member.client_url = to_https(&member.client_url));
         if record.scheme == Scheme::Https {
             return;
         }
@@ -216,13 +219,13 @@ impl TlsMigration<'_> {
 
     fn switch_peers_to_https(&mut self, members: &[MigratingMember]) {
         for member in members {
-            let Stages { dual_protocol: both, peer_tls: peers, .. } = &member.stages;
-            if !member.has_plain_peer_url() && both == peers {
+            let MigrationStages { dual_protocol: dual_config, peer_tls: peer_tls_config, .. } = &member.stages;
+            if !member.has_plain_peer_url() && dual_config == peer_tls_config {
                 continue;
             }
             let (member_ref, mut after, mut records) =
                 (member.cluster_member.member_ref(), self.target.clone(), self.records.clone());
-            let url = https(&member_ref.peer_url);
+            let url = to_https(&member_ref.peer_url);
             after.members.iter_mut().filter(|m| m.name == member_ref.name).for_each(|m| m.peer_url.clone_from(&url));
             records.iter_mut().filter(|m| m.name == member_ref.name).for_each(|m| m.peer_url.clone_from(&url));
             let update = |to: &str, records: &[ClusterMemberRecord]| {
@@ -235,7 +238,12 @@ impl TlsMigration<'_> {
                 undo: update(&member_ref.peer_url, &self.records),
             };
             let title = format!("Change the peer URL of {} to HTTPS and restart it", member_ref.name);
-            let step = self.restart(member, &after).step("peers", title, etcd_changes, rewrite_config(both, peers));
+            let step = self.restart(member, &after).step(
+                "peers",
+                title,
+                etcd_changes,
+                rewrite_config(dual_config, peer_tls_config),
+            );
             self.steps.push(step);
             (self.target, self.records) = (after, records);
         }
@@ -266,7 +274,7 @@ fn rewrite_config(from: &MemberConfig, to: &MemberConfig) -> ReversibleActions {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::kinds::tls::sample::{failure_text, keys, plain, secured};
+    use crate::kinds::tls::sample::{failure_text, keys, plain, survey_with_tls};
     use crate::membership::sample;
 
     fn plan_for(survey: &TlsSurvey) -> Plan {
@@ -298,7 +306,7 @@ pub(crate) mod tests {
 
     #[test]
     fn member_that_already_serves_tls_needs_the_same_ca() {
-        let mut survey = secured();
+        let mut survey = survey_with_tls();
         let listener = [("listen-client-urls", Some("https://10.77.0.12:2379".to_owned()))];
         survey.nodes[0].config = survey.nodes[0].config.with(&listener).expect("editable");
         assert_eq!(failure_text(&plan_for(&survey)), "");

@@ -28,7 +28,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 const KIND: OperationKind = OperationKind::FinishRemoval;
 
-struct LeftoverState {
+struct LeftoverInstallation {
     /// `None` if systemd does not know the unit.
     config: Option<MemberConfig>,
     /// The data directory contains `member/`.
@@ -46,7 +46,7 @@ enum MembershipStatus {
     Rejoined,
     /// The member list could not be confirmed.
     Unknown(String),
-    Unmanaged,
+    ClusterNotManaged,
 }
 
 pub(super) async fn plan(planner: &Planner, params: FinishRemovalParams) -> Result<Plan, PlanError> {
@@ -84,7 +84,7 @@ fn build_plan(
     task: &HostTask,
     cleanup: HostCleanup,
     host: &HostSummary,
-    state: &Result<LeftoverState, CallError>,
+    state: &Result<LeftoverInstallation, CallError>,
     membership: &MembershipStatus,
 ) -> Result<Plan, PlanError> {
     let location = LaneLocation::for_host(host);
@@ -92,14 +92,14 @@ fn build_plan(
     let wal_dir = state.as_ref().ok().and_then(|state| settings::wal_dir(state.config.as_ref()?));
     let (service, data_dir) = (|| service::of(&task.layout), &task.data_dir);
     let retirement = Retirement { service: service(), data_dir, wal_dir: wal_dir.as_deref(), token: &task.token };
-    let mut retirement = if task.fences_member { retirement.with_fence() } else { retirement.actions() };
+    let mut retirement = if task.fences_member { retirement.actions_with_fence() } else { retirement.actions() };
     if let Ok(state) = state {
         retirement.actions = [unchanged_config_guards(&task.layout, state), retirement.actions].concat();
         // The unit is now disabled and has no data, so its hold (start block) would only keep a new member from
         // starting.
         retirement.actions.extend(state.held.then(|| service().release_hold()).into_iter().flatten());
     }
-    let retirement = Lane { diagnose: vec![service().log_tail()], ..Lane::new(location.clone(), retirement) };
+    let retirement = Lane { diagnose: vec![service().log_tail_command()], ..Lane::new(location.clone(), retirement) };
     let host_suffix = if task.member == host.name { String::new() } else { format!(" on {}", host.name) };
     Ok(Plan {
         // Lock only the host, so that operations on the cluster do not wait for a former member.
@@ -110,7 +110,7 @@ fn build_plan(
         ],
         checks: vec![
             host_reachable_check(host, state),
-            free_host_check(host),
+            host_unused_check(host),
             membership.check(task),
             identity_check(task, host, state),
         ],
@@ -139,21 +139,28 @@ async fn with_discovered_layout(planner: &Planner, host: &HostSummary, task: Hos
     Ok(HostTask { layout, data_dir, ..task })
 }
 
-async fn inspect_host(planner: &Planner, host: &HostSummary, task: &HostTask) -> Result<LeftoverState, CallError> {
+async fn inspect_host(
+    planner: &Planner,
+    host: &HostSummary,
+    task: &HostTask,
+) -> Result<LeftoverInstallation, CallError> {
     let connection = planner.connect(&host.id, &host.name).await?;
     let status = service::of(&task.layout).status(&connection).await?;
-    let test_data = Command::new(["test", "-e", &format!("{}/member", task.data_dir)]).root().deadline(DEADLINE);
-    let has_data = connection.run(test_data).await?.status == 0;
+    let data_exists_command =
+        Command::new(["test", "-e", &format!("{}/member", task.data_dir)]).root().deadline(DEADLINE);
+    let has_data = connection.run(data_exists_command).await?.status == 0;
     let config = match status.presence {
         SurvivorState::Absent => None,
         _ => Some(MemberConfig::read_layout(&connection, &task.layout).await?),
     };
-    Ok(LeftoverState { config, has_data, serving: status.ready, held: status.held, earlier_tokens: Vec::new() })
+    Ok(LeftoverInstallation { config, has_data, serving: status.ready, held: status.held, earlier_tokens: Vec::new() })
 }
 
 /// Checks whether the member has rejoined the cluster outside the console.
 async fn membership_status(planner: &Planner, task: &HostTask) -> Result<MembershipStatus, PlanError> {
-    let Some(record) = planner.clusters.cluster(&task.cluster).await? else { return Ok(MembershipStatus::Unmanaged) };
+    let Some(record) = planner.clusters.cluster(&task.cluster).await? else {
+        return Ok(MembershipStatus::ClusterNotManaged);
+    };
     Ok(match planner.observe(&ClusterTarget::from(&record)).await {
         Ok(observation) if observation.list.members.iter().any(|m| m.peer_urls.contains(&task.peer_url)) => {
             MembershipStatus::Rejoined
@@ -178,7 +185,7 @@ impl MembershipStatus {
                 (Verdict::Pass, format!("a user excluded {member} from {cluster} during quorum recovery"), "")
             }
             Self::Unknown(reason) => (Verdict::Fail, reason.clone(), "Bring the cluster's members back online first"),
-            Self::Unmanaged => (
+            Self::ClusterNotManaged => (
                 Verdict::Warn,
                 format!("cannot check whether {member} has rejoined, because the console no longer manages {cluster}"),
                 "Check the member list manually before you start",
@@ -188,7 +195,7 @@ impl MembershipStatus {
     }
 }
 
-fn host_reachable_check(host: &HostSummary, state: &Result<LeftoverState, CallError>) -> Check {
+fn host_reachable_check(host: &HostSummary, state: &Result<LeftoverInstallation, CallError>) -> Check {
     let (verdict, message) = match state {
         Ok(_) => (Verdict::Pass, "reachable".to_owned()),
         Err(reason) => (Verdict::Fail, reason.to_string()),
@@ -196,7 +203,7 @@ fn host_reachable_check(host: &HostSummary, state: &Result<LeftoverState, CallEr
     Check::new("contact", &host.name, verdict, message, "The console retries until the host is back online")
 }
 
-fn free_host_check(host: &HostSummary) -> Check {
+fn host_unused_check(host: &HostSummary) -> Check {
     let (verdict, message, advice) = match (&host.operation, &host.cluster) {
         (Some(operation), _) => {
             (Verdict::Fail, format!("locked by operation {operation}"), "Wait for that operation to finish")
@@ -212,7 +219,7 @@ fn free_host_check(host: &HostSummary) -> Check {
 }
 
 /// Checks that the etcd installation on the host is the removed member's.
-fn identity_check(task: &HostTask, host: &HostSummary, state: &Result<LeftoverState, CallError>) -> Check {
+fn identity_check(task: &HostTask, host: &HostSummary, state: &Result<LeftoverInstallation, CallError>) -> Check {
     let advice = "Check the host manually. Stop etcd if it is the removed member, then discard this task";
     let check = |verdict, message: String| Check::new("whose_etcd", &host.name, verdict, message, advice);
     let Ok(state) = state else { return check(Verdict::Fail, "cannot inspect the host".into()) };
@@ -257,7 +264,7 @@ fn identity_check(task: &HostTask, host: &HostSummary, state: &Result<LeftoverSt
 }
 
 /// Guards that the configuration is unchanged since the review, because a retry can happen days later.
-fn unchanged_config_guards(layout: &Layout, state: &LeftoverState) -> Vec<Action> {
+fn unchanged_config_guards(layout: &Layout, state: &LeftoverInstallation) -> Vec<Action> {
     let guard = |subject: &str, condition: Condition| {
         let otherwise = format!(
             "{subject} has changed since the review. Choose Finish manually and check which cluster this etcd belongs to"

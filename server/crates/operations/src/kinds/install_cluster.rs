@@ -129,10 +129,10 @@ pub(super) fn target(params: &InstallParams) -> ClusterTarget {
 /// The plan's informational notes: how clients connect, and minor known issues of the etcd version.
 pub(super) fn notes(params: &InstallParams) -> impl Iterator<Item = String> {
     let version = params.version;
-    let notes = version.known_issues().into_iter().filter(|mark| matches!(mark.severity, IssueSeverity::Note));
+    let notes = version.known_issues().into_iter().filter(|issue| matches!(issue.severity, IssueSeverity::Note));
     let tls = "Clients need a certificate from the cluster's CA. Issue one on the cluster's Security tab.";
     let tls = (params.scheme == Scheme::Https).then(|| tls.to_owned());
-    tls.into_iter().chain(notes.map(move |mark| format!("etcd {version}: {}", mark.text)))
+    tls.into_iter().chain(notes.map(move |issue| format!("etcd {version}: {}", issue.text)))
 }
 
 pub(super) fn warnings(params: &InstallParams, release: &ResolvedRelease) -> Vec<String> {
@@ -144,13 +144,13 @@ pub(super) fn warnings(params: &InstallParams, release: &ResolvedRelease) -> Vec
             params.client_port, params.peer_port
         ));
     }
-    for mark in params.version.known_issues() {
-        let severity = match mark.severity {
+    for issue in params.version.known_issues() {
+        let severity = match issue.severity {
             IssueSeverity::DataLoss => "risk of data loss",
             IssueSeverity::Avoid => "not recommended",
             IssueSeverity::Note => continue,
         };
-        warnings.push(format!("etcd {} ({severity}): {}", params.version, mark.text));
+        warnings.push(format!("etcd {} ({severity}): {}", params.version, issue.text));
     }
     warnings.extend(release.warnings.iter().cloned());
     if params.source == BinarySource::Package {

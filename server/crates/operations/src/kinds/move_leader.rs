@@ -18,7 +18,8 @@ pub(super) async fn plan(planner: &Planner, params: MemberParams) -> Result<Plan
 
 fn build_plan(context: &PlanningContext, mut params: MemberParams) -> Result<Plan, PlanError> {
     // With a single voter, propose the leader itself, so that the quorum check explains the problem.
-    let proposed = context.roster.leader.map(|leader| context.roster.next_leader(leader).map_or(leader, |m| m.id));
+    let proposed =
+        context.roster.leader.map(|leader| context.roster.choose_next_leader(leader).map_or(leader, |m| m.id));
     params.member = params.member.or(proposed);
     let Some(to) = params.member else { return super::base_plan(KIND, context, "Transfer leadership".into(), &params) };
     let Some(member) = context.find_member("member", to)? else {

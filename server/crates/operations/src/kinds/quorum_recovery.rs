@@ -14,7 +14,7 @@ use crate::membership;
 use crate::plan::Plan;
 use crate::provision::login;
 use crate::restoring::inspect::{HostInspection, MemberHost};
-use crate::restoring::settings::open_and_closed_configs;
+use crate::restoring::settings::open_and_loopback_only_configs;
 use crate::restoring::{
     self, InheritedAlarms, MemberRestore, RestorePlanBuilder, smallest_quota, unusable_config_check,
 };
@@ -70,7 +70,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
     }
     let source_revision = match &inputs.snapshot {
         Some(snapshot) => snapshot.revision,
-        None => report.member_data(source_host(&source)).and_then(|remains| remains.revision),
+        None => report.member_data(source_host(&source)).and_then(|surviving_data| surviving_data.revision),
     };
     let newest_revision = report.survivors.iter().filter_map(|s| s.data.as_ref()?.revision).max();
     restoring::resolve_revision_bump(planner, &mut params.bump, source_revision, Some(&record.id), newest_revision)
@@ -202,7 +202,7 @@ fn build_plan(
         match disposition {
             MemberDisposition::Included(member_host, inspection) => {
                 let config = relocation.configs.get(&member.name).unwrap_or(inspection.open_config());
-                match open_and_closed_configs(&member_host.member, config, &initial_cluster, &params.token) {
+                match open_and_loopback_only_configs(&member_host.member, config, &initial_cluster, &params.token) {
                     Ok((open, closed)) => {
                         let spec = member_host.restore_spec(inspection, &initial_cluster, &params.token, params.bump);
                         member_data.push(report.member_data(Some(&member_host.host.id)));
@@ -243,10 +243,10 @@ fn build_plan(
         (None, None) => InheritedAlarms { quota, ..InheritedAlarms::default() },
     };
     checks.extend(inherited.checks());
-    let seconds = report
+    let source_timeout_seconds = report
         .member_data(source_host(source))
         .map_or(120, |member_data| processing_timeout_seconds(member_data.bytes.0));
-    let data_source = data_source(source, inputs, &restores, seconds);
+    let data_source = data_source(source, inputs, &restores, source_timeout_seconds);
     let hosts: Vec<&MemberHost> = restores
         .iter()
         .map(|restore| restore.member_host)
@@ -264,7 +264,7 @@ fn build_plan(
             },
             members: restores,
             inherited,
-            stop_seconds: STOP_TIMEOUT_WITHOUT_QUORUM_SECONDS,
+            stop_timeout_seconds: STOP_TIMEOUT_WITHOUT_QUORUM_SECONDS,
             content: inputs.snapshot.as_ref().and_then(|snapshot| snapshot.content.as_ref()),
             token: &params.token,
             // For a survivor's data, the revision is known only after the data is opened.
@@ -305,7 +305,7 @@ fn data_source<'a>(
     source: &RecoverySource,
     inputs: &SourceInputs,
     restores: &[MemberRestore<'a>],
-    seconds: u32,
+    source_timeout_seconds: u32,
 ) -> DataSource<'a> {
     match (source, &inputs.snapshot) {
         (_, Some(snapshot)) => {
@@ -320,7 +320,7 @@ fn data_source<'a>(
                         spec,
                         installed_binary: installed,
                         release: inputs.release.clone(),
-                        timeout_seconds: seconds,
+                        timeout_seconds: source_timeout_seconds,
                     };
                     DataSource::DatabaseAndWal { host: host.clone(), temp_etcd }
                 }

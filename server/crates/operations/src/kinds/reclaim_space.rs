@@ -30,7 +30,7 @@ fn build_plan(
     disks: &FreeDiskSpace,
 ) -> Result<Plan, PlanError> {
     let mut plan = super::base_plan(KIND, context, format!("{}: reclaim space", context.record.name), params)?;
-    space::relax_checks(&mut plan, context, &[NOSPACE]);
+    space::drop_version_and_alarm_checks(&mut plan, context, &[NOSPACE]);
     plan.warnings.push(
         "All history before the current revision is deleted permanently. Current keys are not changed. Watchers that are \
          behind are canceled."

@@ -53,7 +53,7 @@ pub(super) fn plan_removal(
 ) -> Plan {
     let leaving_ids: Vec<MemberId> = leaving.iter().map(|member| member.listed.id).collect();
     plan.checks.extend(quorum_checks(context, leaving, "Bring the other members back online, or add a member first").0);
-    plan.checks.extend(leaving.iter().filter_map(|member| host_check(member)));
+    plan.checks.extend(leaving.iter().filter_map(|member| manual_cleanup_check(member)));
     plan.warnings = warnings(context, leaving, clients);
     plan.notes.push(format!("New client endpoints: {}", membership::endpoints(context, &leaving_ids, &[])));
     let removal = removal(context, leaving, token);
@@ -97,7 +97,7 @@ pub(super) fn quorum_checks(
     (checks, roster)
 }
 
-pub(super) struct Removal {
+pub(super) struct RemovalPlan {
     pub steps: Vec<Step>,
     pub hosts: Vec<quorate_domain::HostId>,
     /// The index of the first removal request, which cannot be rolled back.
@@ -106,7 +106,7 @@ pub(super) struct Removal {
 
 /// Removes each member, transferring leadership first if necessary. Then updates the inventory and retires the
 /// reachable hosts. Unreachable hosts get a cleanup task.
-pub(super) fn removal(context: &PlanningContext, leaving: &[&ClusterMember], token: &str) -> Removal {
+pub(super) fn removal(context: &PlanningContext, leaving: &[&ClusterMember], token: &str) -> RemovalPlan {
     let target = context.target();
     let mut steps = Vec::new();
     let mut point_of_no_return = None;
@@ -141,10 +141,10 @@ pub(super) fn removal(context: &PlanningContext, leaving: &[&ClusterMember], tok
     let names: Vec<String> = leaving.iter().map(|member| member.name()).collect();
     let title = format!("Remove {} from the inventory", names.join(", "));
     steps.push(Step::new("record", title, vec![Lane::new(target.location(), record_actions)]));
-    let pending = cleanups(false);
-    if !pending.is_empty() {
+    let deferred_cleanups = cleanups(false);
+    if !deferred_cleanups.is_empty() {
         let cleanup_actions = |effect: fn(HostCleanup) -> Effect| -> Vec<Action> {
-            pending.iter().cloned().map(|cleanup| Action::from(effect(cleanup))).collect()
+            deferred_cleanups.iter().cloned().map(|cleanup| Action::from(effect(cleanup))).collect()
         };
         let cleanup = ReversibleActions {
             actions: cleanup_actions(Effect::CreateHostTask),
@@ -157,7 +157,7 @@ pub(super) fn removal(context: &PlanningContext, leaving: &[&ClusterMember], tok
     if !lanes.is_empty() {
         steps.push(Step::new("lay_to_rest", "Stop and disable etcd, and move its data aside", lanes));
     }
-    Removal { steps, hosts, point_of_no_return }
+    RemovalPlan { steps, hosts, point_of_no_return }
 }
 
 /// A lane that stops and disables etcd and moves its data aside. A removed member exits by itself, but its unit would
@@ -169,7 +169,7 @@ fn retire_lane(context: &PlanningContext, member: &ClusterMember, token: &str) -
         Retirement { service: member.service(), data_dir: &record.data_dir, wal_dir: wal_dir.as_deref(), token }
             .actions();
     work.actions.push(Effect::CloseHostTask(host_cleanup(context, member, token)?).into());
-    Some(Lane { diagnose: vec![member.service().log_tail()], ..Lane::new(member.location()?, work) })
+    Some(Lane { diagnose: vec![member.service().log_tail_command()], ..Lane::new(member.location()?, work) })
 }
 
 /// The cleanup for a member's host. `None` if the host is unknown or the member cannot be retired.
@@ -189,7 +189,7 @@ fn host_cleanup(context: &PlanningContext, member: &ClusterMember, token: &str) 
     })
 }
 
-fn host_check(member: &ClusterMember) -> Option<Check> {
+fn manual_cleanup_check(member: &ClusterMember) -> Option<Check> {
     let removal_note = "The member is still removed from the cluster";
     let (reason, advice) =
         match (&member.host_access, member.record.as_ref().map(ClusterMemberRecord::check_can_retire)) {

@@ -1,7 +1,7 @@
 //! Replaces the members' certificates and the console's client certificate, without a restart. The operation needs only
 //! SSH, so it also works after the certificates have expired.
 
-use super::tls::{Node, TlsSurvey, console_step, replace_pair, write_and_verify_lane};
+use super::tls::{Node, TlsSurvey, console_step, replace_key_pair, write_and_verify_lane};
 use crate::certificates::{self, KeyPairFiles, TlsFiles, TlsSide, TrustedCaFile};
 use crate::context::Planner;
 use crate::diagnosis::{InspectedMember, Symptoms};
@@ -15,7 +15,7 @@ use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::operations::tls::{
-    DEFAULT_LIFETIME_DAYS, MAX_LIFETIME_DAYS, RenewParams, is_renewal_due, whole_days,
+    DEFAULT_LIFETIME_DAYS, MAX_LIFETIME_DAYS, RenewParams, is_renewal_due, round_to_days,
 };
 use quorate_domain::pki::{CaSlot, CertificateInfo};
 
@@ -40,13 +40,14 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
     let mut plan = survey.plan(OperationKind::RenewCertificates, "renew certificates", params)?;
     // An alarm or a member that is down must not prevent a renewal.
     plan.checks.retain(|check| check.name == "members_confirmed");
-    plan.checks
-        .extend(survey.unreadable_checks(Verdict::Warn, "The member is left out. Renew again when this is fixed"));
-    let due =
+    plan.checks.extend(
+        survey.unreadable_member_checks(Verdict::Warn, "The member is left out. Renew again when this is fixed"),
+    );
+    let is_due =
         |info: &CertificateInfo| survey.pki.current.as_ref().is_some_and(|ca| is_renewal_due(info, ca, survey.now));
-    let should_renew = |info: &CertificateInfo| !params.only_due || due(info);
+    let should_renew = |info: &CertificateInfo| !params.only_due || is_due(info);
     let (target, down) = (survey.target(), members_staying_down(survey, down_until_renewed));
-    let (mut lanes, mut refusals) = (Vec::new(), Vec::new());
+    let (mut lanes, mut failed_checks) = (Vec::new(), Vec::new());
     for node in &survey.nodes {
         plan.checks.extend(auto_tls_checks(node));
         let mut work = ReversibleActions::default();
@@ -56,10 +57,10 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
                     // An automatic renewal keeps the lifetime that a user chose.
                     let days =
                         params.lifetime_days.or(node.files.lifetime_days_to_preserve(pair).filter(|_| params.only_due));
-                    plan.warnings.extend(lifetime_change(survey, node, pair, &issuer, days));
-                    work = work.then(replace_pair(node, pair, issuer, days, &params.token));
+                    plan.warnings.extend(lifetime_change_warning(survey, node, pair, &issuer, days));
+                    work = work.then(replace_key_pair(node, pair, issuer, days, &params.token));
                 }
-                Err(check) => refusals.push(check),
+                Err(check) => failed_checks.push(check),
             }
         }
         if !work.actions.is_empty() {
@@ -73,10 +74,13 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
     }
     // If any certificate can be renewed, those that cannot be renewed only get warnings: they may come from another CA,
     // or be uploaded one at a time.
-    for refusal in refusals.iter_mut().filter(|refusal| refusal.name != UPLOAD_CHECK && !lanes.is_empty()) {
-        refusal.verdict = Verdict::Warn;
+    for failed_check in failed_checks
+        .iter_mut()
+        .filter(|failed_check| failed_check.name != UPLOADED_CERTIFICATE_CHECK && !lanes.is_empty())
+    {
+        failed_check.verdict = Verdict::Warn;
     }
-    plan.checks.extend(refusals);
+    plan.checks.extend(failed_checks);
     if !lanes.is_empty() {
         plan.steps.push(Step::new(
             "members",
@@ -98,11 +102,12 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
         plan.checks.push(Check::new("renewal", "", Verdict::Fail, message, advice));
         return Ok(plan);
     }
-    let agree = ReversibleActions { actions: vec![membership::wait_for_agreement(&target, &down)], undo: Vec::new() };
+    let agreement_wait =
+        ReversibleActions { actions: vec![membership::wait_for_agreement(&target, &down)], undo: Vec::new() };
     plan.steps.push(Step::new(
         "verify",
         "Wait until the members follow one leader",
-        vec![Lane::new(target.location(), agree)],
+        vec![Lane::new(target.location(), agreement_wait)],
     ));
     plan.notes.push("Client certificates are not renewed. Issue new ones on the Security tab".into());
     if survey.context.record.members.iter().any(|member| member.layout.is_static_pod()) {
@@ -114,7 +119,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
 const KUBEADM_CLIENTS_WARNING: &str = "kubeadm's client certificates are not renewed, and Kubernetes loses access to \
     etcd when apiserver-etcd-client expires. On each control-plane node, run `kubeadm certs renew \
     apiserver-etcd-client` and `kubeadm certs renew etcd-healthcheck-client`, then restart the API server.";
-const UPLOAD_CHECK: &str = "uploaded_certificate";
+const UPLOADED_CERTIFICATE_CHECK: &str = "uploaded_certificate";
 
 /// Instructions for a certificate that etcd generated, which the console cannot replace.
 fn auto_tls_checks(node: &Node) -> Vec<Check> {
@@ -135,7 +140,7 @@ fn auto_tls_checks(node: &Node) -> Vec<Check> {
 }
 
 /// A warning if the replacement certificate has a different lifetime than `pair`.
-fn lifetime_change(
+fn lifetime_change_warning(
     survey: &TlsSurvey,
     node: &Node,
     pair: &KeyPairFiles,
@@ -143,7 +148,7 @@ fn lifetime_change(
     days: Option<u32>,
 ) -> Option<String> {
     let requested = days.unwrap_or(DEFAULT_LIFETIME_DAYS);
-    let ca_days = survey.pki.current.as_ref().map_or(requested, |ca| whole_days(ca.not_after.since(survey.now)));
+    let ca_days = survey.pki.current.as_ref().map_or(requested, |ca| round_to_days(ca.not_after.since(survey.now)));
     let (new, reason) = match issuer {
         Issuer::Supplied { member } => (survey.pki.supplied.get(member)?.lifetime_days(), "as uploaded"),
         Issuer::Ca(_) if ca_days < requested => (ca_days, "because the CA expires then"),
@@ -171,7 +176,7 @@ fn members_staying_down(survey: &TlsSurvey, down_until_renewed: &[String]) -> Ve
 /// The source of a replacement certificate that every verifier of `pair` accepts.
 fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles) -> Result<Issuer, Check> {
     let failed = |message: String, advice: &str| Check::new("certificate", node.name(), Verdict::Fail, message, advice);
-    if let Some(file) = node.expired_trust(survey.now) {
+    if let Some(file) = node.expired_ca_file(survey.now) {
         let advice = "A renewal cannot outlast the CA. Rotate the CA instead (rotate_ca)";
         return Err(failed(format!("the CA in {} has expired", file.path), advice));
     }
@@ -189,8 +194,9 @@ fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles) -> Result<Issuer
     let uploaded = survey.pki.supplied.get(node.name());
     let issuer =
         certificates::issuer(&survey.pki, node.name(), &names, &verifiers, node.config.needs_rsa_key(), survey.now);
-    let issuer = issuer
-        .map_err(|check| if uploaded.is_some() { Check { name: UPLOAD_CHECK.into(), ..check } } else { check })?;
+    let issuer = issuer.map_err(|check| {
+        if uploaded.is_some() { Check { name: UPLOADED_CERTIFICATE_CHECK.into(), ..check } } else { check }
+    })?;
     if matches!(issuer, Issuer::Supplied { .. }) && uploaded.is_some_and(|new| new.fingerprint == pair.info.fingerprint)
     {
         let message = format!("{} already contains the uploaded certificate", pair.certificate);
@@ -212,12 +218,12 @@ fn console_trust(survey: &TlsSurvey, pair: &KeyPairFiles) -> TrustedCaFile {
 /// Renews the console's client certificate. The step needs no rollback, because the members accept both the old and the
 /// new certificate.
 fn renew_console_step(survey: &TlsSurvey, certificate: &CertificateInfo) -> Result<Step, Check> {
-    let accepted = |ca: &CertificateInfo| {
+    let is_trusted_by_members = |ca: &CertificateInfo| {
         let mut files = survey.nodes.iter().filter_map(|node| node.trust(TlsSide::Client));
         ca.is_valid_at(survey.now) && files.all(|file| quorate_pki::trusts(&file.pem, &ca.pem, survey.now))
     };
     let Some(access) =
-        survey.context.record.access.clone().filter(|_| survey.pki.current.as_ref().is_some_and(accepted))
+        survey.context.record.access.clone().filter(|_| survey.pki.current.as_ref().is_some_and(is_trusted_by_members))
     else {
         let verdict = if certificate.is_valid_at(survey.now) { Verdict::Warn } else { Verdict::Fail };
         let message = "the console has no valid CA that the members trust, so it cannot renew its own certificate";
@@ -232,7 +238,7 @@ fn renew_console_step(survey: &TlsSurvey, certificate: &CertificateInfo) -> Resu
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::kinds::tls::sample::{NOW, YEAR, failure_text, keys, secured, unreachable_after_years};
+    use crate::kinds::tls::sample::{NOW, YEAR, failure_text, keys, survey_with_tls, unreachable_after_years};
 
     fn plan_for(survey: &TlsSurvey, only_due: bool) -> Plan {
         let params = RenewParams {
@@ -245,21 +251,21 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn sample_plan() -> Plan {
-        plan_for(&secured(), false)
+        plan_for(&survey_with_tls(), false)
     }
 
     #[test]
     fn only_due_option_skips_recent_and_externally_issued_certificates() {
         assert_eq!(keys(&sample_plan()), "members console verify");
-        assert!(failure_text(&plan_for(&secured(), true)).contains("no certificate to renew"));
-        let mut survey = TlsSurvey { now: NOW.plus_millis(YEAR * 3 / 4), ..secured() };
+        assert!(failure_text(&plan_for(&survey_with_tls(), true)).contains("no certificate to renew"));
+        let mut survey = TlsSurvey { now: NOW.plus_millis(YEAR * 3 / 4), ..survey_with_tls() };
         survey.nodes[0].files.pairs[0].info.issued_by_console = false;
         assert_eq!(plan_for(&survey, true).steps[0].lanes.len(), 2);
     }
 
     #[test]
     fn plan_uses_rsa_keys_if_cipher_suites_require_them_and_explains_auto_tls() {
-        let mut survey = secured();
+        let mut survey = survey_with_tls();
         let yaml =
             "cipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]\npeer-transport-security:\n  auto-tls: true\n";
         survey.nodes[0].config = crate::config::MemberConfig::from_yaml(yaml);
@@ -277,7 +283,7 @@ pub(crate) mod tests {
     fn plan_warns_about_the_apiserver_etcd_client_certificate_on_static_pods() {
         use quorate_domain::clusters::{Layout, Manager};
         let warns = |survey: &TlsSurvey| plan_for(survey, false).warnings.concat().contains("apiserver-etcd-client");
-        let mut survey = secured();
+        let mut survey = survey_with_tls();
         assert!(!warns(&survey));
         survey.context.record.members[0].layout =
             Layout { conf: "etcd.yaml".into(), ..Layout::managed_by(Manager::StaticPod) };
@@ -286,7 +292,7 @@ pub(crate) mod tests {
 
     #[test]
     fn plan_warns_if_the_certificate_lifetime_changes() {
-        let survey = secured();
+        let survey = survey_with_tls();
         let plan = |lifetime_days| {
             let cluster = survey.context.record.id.clone();
             build_plan(&survey, &RenewParams { cluster, only_due: false, lifetime_days, token: "tok".into() }, &[])
@@ -308,7 +314,7 @@ pub(crate) mod tests {
 
     #[test]
     fn rejects_an_uploaded_certificate_without_the_member_address() {
-        let mut survey = secured();
+        let mut survey = survey_with_tls();
         let upload = survey.nodes[1].files.pairs[0].info.clone();
         survey.pki.supplied.insert("lab2".into(), upload);
         assert!(failure_text(&plan_for(&survey, false)).contains("10.77.0.12"));

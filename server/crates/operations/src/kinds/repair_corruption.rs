@@ -66,7 +66,7 @@ fn build_plan(
         false => format!("rebuild {} from the majority", names.join(", ")),
     };
     let mut plan = super::base_plan(KIND, context, format!("{}: {action}", context.record.name), &params)?;
-    space::relax_checks(&mut plan, context, &[CORRUPT, NOSPACE]);
+    space::drop_version_and_alarm_checks(&mut plan, context, &[CORRUPT, NOSPACE]);
     plan.checks.push(hash_check(context, report, &names));
     let target = context.target();
     let call = |call| Action::from(Effect::Space { cluster: target.clone(), call });
@@ -113,12 +113,13 @@ fn build_plan(
         plan.confirm = Some(context.record.name.clone());
         plan.expected_seconds = 20;
     }
-    let mut disarmed = vec![CORRUPT.to_owned()];
-    disarmed.extend((!space::has_alarm(context, NOSPACE)).then(|| NOSPACE.to_owned()));
-    let finish = [SpaceCall::CompareHashes { except: Vec::new() }, SpaceCall::Disarm { alarms: disarmed }];
+    let mut alarms_to_disarm = vec![CORRUPT.to_owned()];
+    alarms_to_disarm.extend((!space::has_alarm(context, NOSPACE)).then(|| NOSPACE.to_owned()));
+    let final_calls = [SpaceCall::CompareHashes { except: Vec::new() }, SpaceCall::Disarm { alarms: alarms_to_disarm }];
     let title = "Verify that all members have the same hash, then disarm the CORRUPT alarm";
     let down: Vec<String> = context.down_member_names().into_iter().filter(|name| !names.contains(name)).collect();
-    let actions = std::iter::once(membership::wait_for_agreement(&target, &down)).chain(finish.map(call)).collect();
+    let actions =
+        std::iter::once(membership::wait_for_agreement(&target, &down)).chain(final_calls.map(call)).collect();
     plan.point_of_no_return.get_or_insert(0);
     plan.steps.extend([step("disarm", title, actions), space::verify_step(context, &down, &params.token)]);
     Ok(plan)
@@ -173,11 +174,11 @@ fn add_rebuild_steps(
     let (name, old) = (member.name(), member.member_ref());
     let new = MemberRef { id: None, ..old.clone() };
     let key = |verb: &str| format!("{verb}_{name}");
-    let request =
+    let member_step =
         |verb: &str, title: String, call| membership::member_call_step(&key(verb), &title, target, call, None);
-    let on_host = |verb: &str, title: String, actions| {
+    let host_step = |verb: &str, title: String, actions| {
         let lane = Lane::new(location.clone(), ReversibleActions { actions, undo: Vec::new() });
-        Step::new(key(verb), title, vec![Lane { diagnose: vec![config.service().log_tail()], ..lane }])
+        Step::new(key(verb), title, vec![Lane { diagnose: vec![config.service().log_tail_command()], ..lane }])
     };
     if let Some(lane) = membership::settings_lane(member, &join_settings(context, &old, config), "configure", token)? {
         plan.steps.push(Step::new(key("configure"), format!("Configure {name} to join the cluster"), vec![lane]));
@@ -186,12 +187,12 @@ fn add_rebuild_steps(
     let (data_dir, wal_dir) = (data_dir(config), wal_dir(config));
     let retirement = Retirement { service: config.service(), data_dir: &data_dir, wal_dir: wal_dir.as_deref(), token };
     plan.steps.extend([
-        request("remove", format!("Remove {name} from the cluster"), MemberCall::Remove(old)),
-        on_host("set_aside", format!("Stop {name} and move its data aside"), retirement.actions().actions),
-        request("add", format!("Add {name} as a learner"), MemberCall::AddLearner(new.clone())),
-        on_host("start", format!("Start {name}"), config.service().enable_and_start(true).actions),
+        member_step("remove", format!("Remove {name} from the cluster"), MemberCall::Remove(old)),
+        host_step("set_aside", format!("Stop {name} and move its data aside"), retirement.actions().actions),
+        member_step("add", format!("Add {name} as a learner"), MemberCall::AddLearner(new.clone())),
+        host_step("start", format!("Start {name}"), config.service().enable_and_start(true).actions),
         membership::catch_up_step(target, &new),
-        request("promote", format!("Promote {name} to a voting member"), MemberCall::Promote(new)),
+        member_step("promote", format!("Promote {name} to a voting member"), MemberCall::Promote(new)),
     ]);
     // Defragment afterwards: a new member that replays the Raft log repeats the writes but no defragmentation, and can
     // raise NOSPACE.

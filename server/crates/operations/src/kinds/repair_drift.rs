@@ -54,8 +54,8 @@ impl CauseRepair<'_> {
     /// Only a restart publishes an edited manifest. Until then, the kubelet would start the harmful one again.
     fn needs_restart(&self) -> bool {
         let InspectedMember { record, diagnosis, .. } = self.member;
-        let edits = diagnosis.repairs().any(|repair| matches!(repair, Repair::Setting(..)));
-        record.layout.is_static_pod() && diagnosis.running && edits
+        let edits_settings = diagnosis.repairs().any(|repair| matches!(repair, Repair::Setting(..)));
+        record.layout.is_static_pod() && diagnosis.running && edits_settings
     }
 }
 
@@ -82,7 +82,7 @@ fn build_plan(
     }
     // These repairs need neither quorum nor a cluster that accepts writes.
     plan.checks.retain(|check| check.verdict != Verdict::Fail);
-    let (mut lanes, mut starting) = (Vec::new(), Vec::new());
+    let (mut lanes, mut members_to_start) = (Vec::new(), Vec::new());
     for CauseRepair { member, host, work } in repairs.iter().copied() {
         let repairable = member.diagnosis.causes.iter().filter(|cause| matches!(cause.remedy, Remedy::Repair(_)));
         let evidence = repairable.map(|cause| cause.evidence.as_str()).collect::<Vec<_>>().join("; ");
@@ -100,26 +100,27 @@ fn build_plan(
                 plan.checks.push(Check::new("cause", name, Verdict::Fail, message, "Repair this member manually"));
             }
         }
-        starting.extend((!member.diagnosis.running && member.diagnosis.starts_after_repair()).then_some(*member));
+        members_to_start
+            .extend((!member.diagnosis.running && member.diagnosis.can_start_after_repair()).then_some(*member));
     }
     if context.observation.is_err() {
         // Also start members that are stopped but not broken, because quorum may need them.
         let stopped = |member: &&InspectedMember| {
             let diagnosis = &member.diagnosis;
-            !diagnosis.running && diagnosis.starts_after_repair() && diagnosis.repairs().next().is_none()
+            !diagnosis.running && diagnosis.can_start_after_repair() && diagnosis.repairs().next().is_none()
         };
-        starting.extend(diagnosed.iter().filter(stopped));
+        members_to_start.extend(diagnosed.iter().filter(stopped));
         let hosts = diagnosed.iter().filter_map(|member| Some(&member.host.as_ref()?.summary));
         (plan.hosts, plan.logins) = hosts.map(|host| (host.id.clone(), login(host))).unzip();
     }
     plan.steps = vec![Step::new("repair", "Remove the causes on the hosts", lanes)];
-    plan.steps.extend(start_members::start_steps(&context.record, diagnosed, &starting));
+    plan.steps.extend(start_members::start_steps(&context.record, diagnosed, &members_to_start));
     let restarts: Vec<&CauseRepair> = repairs.into_iter().filter(|repair| repair.needs_restart()).collect();
     for repair in &restarts {
         add_restart_step(&mut plan, context, repair);
     }
     // No rollback once a member has started, because it would bring the faults back on a running member.
-    plan.point_of_no_return = (!starting.is_empty() || !restarts.is_empty()).then_some(1);
+    plan.point_of_no_return = (!members_to_start.is_empty() || !restarts.is_empty()).then_some(1);
     Ok(plan)
 }
 
@@ -185,7 +186,7 @@ fn lane(inspection: &DriftInspection, i: usize, member: &ClusterMember, token: &
     let service_state = inspection.services[i].as_ref()?;
     member.host_access.clone()?;
     let mut work = match &member.config {
-        Ok(config) => inspection.repaired(member, config)?.write(config, token),
+        Ok(config) => inspection.repaired_config(member, config)?.write(config, token),
         Err(_) => ReversibleActions::default(),
     };
     let mut unit = ReversibleActions::default();
@@ -285,7 +286,7 @@ pub(crate) mod tests {
     fn bootstrap_state_is_not_drift_if_another_tool_writes_it() {
         let mut inspection = inspection(|conf| conf.replace("'existing'", "'new'"));
         assert_eq!(inspection.member(2).drift.len(), 1);
-        inspection.has_other_tool = true;
+        inspection.managed_by_other_tool = true;
         assert!(inspection.member(2).drift.is_empty());
     }
 

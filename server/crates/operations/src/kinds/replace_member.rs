@@ -93,8 +93,8 @@ fn build_plan(
     plan.hosts.sort();
     plan.hosts.dedup();
     let target = joining.target(context, 1);
-    let stays = |name: &String| !leaving.iter().any(|member| member.name() == *name);
-    let down: Vec<String> = context.down_member_names().into_iter().filter(stays).collect();
+    let is_remaining = |name: &String| !leaving.iter().any(|member| member.name() == *name);
+    let down: Vec<String> = context.down_member_names().into_iter().filter(is_remaining).collect();
     plan.steps.push(match corrupt {
         true => membership::agreement_step(&target, &down),
         false => membership::verify_step(&target, &down, &context.learner_names(), &params.token),
@@ -110,7 +110,7 @@ fn build_plan(
 /// The members to remove: `dead` and, before etcd 3.5.30, every other voter that is down.
 fn members_to_remove<'s>(context: &'s PlanningContext, dead: &'s ClusterMember) -> Vec<&'s ClusterMember> {
     let blocks_addition = |member: &&ClusterMember| {
-        context.roster.add_requires_all_voters
+        context.roster.member_add_requires_all_voters
             && member.state.role == MemberRole::Voter
             && !member.state.healthy
             && member.listed.id != dead.listed.id

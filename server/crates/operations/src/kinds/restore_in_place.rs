@@ -11,7 +11,7 @@ use crate::plan::Plan;
 use crate::provision::login;
 use crate::restoring::inspect::{self, LiveStatus, MemberHost};
 use crate::restoring::{
-    self, InheritedAlarms, MemberRestore, RestorePlanBuilder, members_check, settings, smallest_quota,
+    self, InheritedAlarms, MemberRestore, RestorePlanBuilder, member_list_check, settings, smallest_quota,
     unregistered_host_check, unusable_config_check,
 };
 use crate::service::STOP_TIMEOUT_SECONDS;
@@ -50,7 +50,7 @@ fn build_plan(
     unregistered: &[String],
 ) -> Result<Plan, PlanError> {
     let mut checks = restoring::snapshot_checks(snapshot);
-    checks.push(members_check(record, live));
+    checks.push(member_list_check(record, live));
     checks.extend(restoring::kubernetes_bump_check(record, params.bump));
     checks.extend(unregistered.iter().map(|name| unregistered_host_check(name)));
     for member_host in member_hosts {
@@ -61,7 +61,7 @@ fn build_plan(
     let mut restores = Vec::new();
     for member_host in member_hosts {
         let Ok(inspection) = &member_host.inspection else { continue };
-        match settings::open_and_closed_configs(
+        match settings::open_and_loopback_only_configs(
             &member_host.member,
             inspection.open_config(),
             &initial_cluster,
@@ -90,7 +90,7 @@ fn build_plan(
     checks.extend(inherited.checks());
     let builder = RestorePlanBuilder {
         inherited,
-        stop_seconds: STOP_TIMEOUT_SECONDS,
+        stop_timeout_seconds: STOP_TIMEOUT_SECONDS,
         target: ClusterTarget::from(record),
         members: restores,
         content: snapshot.content.as_ref(),
@@ -149,7 +149,7 @@ fn host_checks(member_host: &MemberHost, snapshot: &Snapshot, bump: RevisionBump
         }
     }
     checks.push(restoring::disk_check(name, snapshot, inspection.data_free_bytes));
-    checks.push(restoring::staging_check(name, snapshot.bytes.0, inspection.staging_free_bytes));
+    checks.push(restoring::staging_space_check(name, snapshot.bytes.0, inspection.staging_free_bytes));
     checks.extend(inspection.v2_check(name));
     if inspection.owner.is_empty() {
         let message = format!("{} not found", member_host.member.data_dir);

@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 const KIND: OperationKind = OperationKind::RestoreNew;
 
 /// The releases that supply etcdutl, by the index of the host that lacks it.
-type ToolReleases = BTreeMap<usize, Release>;
+type EtcdutlReleases = BTreeMap<usize, Release>;
 
 pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Result<Plan, PlanError> {
     let snapshot = restoring::load_snapshot(planner, &params.snapshot).await?;
@@ -38,11 +38,11 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
         .await?;
     params.install = inspection.params.clone();
     let clusters = planner.clusters.all_clusters().await?;
-    let login = source_login(planner, &snapshot, &clusters).await;
-    let tools = Box::pin(select_etcdutl_releases(&mut inspection)).await;
-    let mut plan = build_plan(&params, &inspection, &tools, &snapshot, &clusters, login)?;
+    let login = source_cluster_credentials(planner, &snapshot, &clusters).await;
+    let etcdutl_releases = Box::pin(select_etcdutl_releases(&mut inspection)).await;
+    let mut plan = build_plan(&params, &inspection, &etcdutl_releases, &snapshot, &clusters, login)?;
     let hosts = inspection.hosts.iter().zip(&inspection.survey.hosts);
-    let staging = join_all(hosts.map(|(host, surveyed)| staging_check(host, surveyed, &snapshot))).await;
+    let staging = join_all(hosts.map(|(host, surveyed)| staging_space_check(host, surveyed, &snapshot))).await;
     plan.checks.extend(staging.into_iter().flatten());
     plan.checks.extend(install_cluster::backup_check(planner, &params.install).await);
     Ok(plan)
@@ -57,23 +57,23 @@ fn lacks_etcdutl(install: &InstallParams, etcd: &EtcdFacts) -> bool {
 }
 
 /// Selects a release for each host that lacks etcdutl, and adds the tool to that host's facts so that its checks pass.
-async fn select_etcdutl_releases(inspection: &mut InstallInspection) -> ToolReleases {
-    let (install, mut tools) = (&inspection.params, ToolReleases::new());
+async fn select_etcdutl_releases(inspection: &mut InstallInspection) -> EtcdutlReleases {
+    let (install, mut etcdutl_releases) = (&inspection.params, EtcdutlReleases::new());
     for (index, surveyed) in inspection.survey.hosts.iter_mut().enumerate() {
         let Ok(facts) = &mut surveyed.facts else { continue };
         let Some(arch) = facts.arch.filter(|_| lacks_etcdutl(install, &facts.etcd)) else { continue };
         let release = etcdutl::available_release(&install.download_url, install.version, arch).await;
         if let Some(release) = release {
             facts.etcd.binaries.push(("etcdutl".into(), String::new()));
-            tools.insert(index, release);
+            etcdutl_releases.insert(index, release);
         }
     }
-    tools
+    etcdutl_releases
 }
 
 /// The credentials of the snapshot's cluster, if they have a login. A snapshot contains etcd's users, so the console
 /// needs the same login for the new cluster.
-async fn source_login<'c>(
+async fn source_cluster_credentials<'c>(
     planner: &Planner,
     snapshot: &Snapshot,
     clusters: &'c [ClusterRecord],
@@ -85,9 +85,9 @@ async fn source_login<'c>(
 
 /// Checks the host's free space for the snapshot upload. Returns `None` for an unreachable host, which another check
 /// reports.
-async fn staging_check(host: &HostSummary, surveyed: &SurveyedHost, snapshot: &Snapshot) -> Option<Check> {
+async fn staging_space_check(host: &HostSummary, surveyed: &SurveyedHost, snapshot: &Snapshot) -> Option<Check> {
     let free = surveyed.connection.as_ref()?.staging_dir_free_bytes().await.ok();
-    Some(restoring::staging_check(&host.name, snapshot.bytes.0, free))
+    Some(restoring::staging_space_check(&host.name, snapshot.bytes.0, free))
 }
 
 fn prefix_error_fields(prefix: &str, error: PlanError) -> PlanError {
@@ -105,14 +105,14 @@ fn prefix_error_fields(prefix: &str, error: PlanError) -> PlanError {
 fn build_plan(
     params: &RestoreNewParams,
     inspection: &InstallInspection,
-    tools: &ToolReleases,
+    etcdutl_releases: &EtcdutlReleases,
     snapshot: &Snapshot,
-    others: &[ClusterRecord],
-    source_login: Option<&SecretId>,
+    existing_clusters: &[ClusterRecord],
+    source_cluster_credentials: Option<&SecretId>,
 ) -> Result<Plan, PlanError> {
     let (install, InstallInspection { hosts, survey, release, .. }) = (&params.install, inspection);
     let mut target = install_cluster::target(install);
-    if source_login.is_some() {
+    if source_cluster_credentials.is_some() {
         target.access = Some(certificates::credentials_id(&install.name, &install.token));
     }
     let mut checks = restoring::snapshot_checks(snapshot);
@@ -131,13 +131,20 @@ fn build_plan(
             "Install etcdutl from the same release next to etcd, or use a download URL that the console can reach";
         is_missing.then(|| Check::new("etcdutl", &host.name, Verdict::Fail, message, advice))
     }));
-    checks.push(isolation_check(&target, install, others));
+    checks.push(isolation_check(&target, install, existing_clusters));
     let mut warnings = install_cluster::warnings(install, release);
     warnings.extend(restoring::bump_warning(params.bump));
     Ok(Plan {
         cluster_name: install.name.clone(),
         hosts: hosts.iter().map(|h| h.id.clone()).collect(),
-        steps: steps(params, &Provision::new(install, hosts, survey, release), tools, &target, snapshot, source_login),
+        steps: steps(
+            params,
+            &Provision::new(install, hosts, survey, release),
+            etcdutl_releases,
+            &target,
+            snapshot,
+            source_cluster_credentials,
+        ),
         checks,
         warnings,
         notes: install_cluster::notes(install).chain(restoring::bump_note(params.bump)).collect(),
@@ -153,12 +160,12 @@ fn build_plan(
 
 /// Fails if another cluster has the same token or a peer URL in common, because etcd could then confuse the members of
 /// the two clusters.
-fn isolation_check(target: &ClusterTarget, install: &InstallParams, others: &[ClusterRecord]) -> Check {
+fn isolation_check(target: &ClusterTarget, install: &InstallParams, existing_clusters: &[ClusterRecord]) -> Check {
     let shares_token_or_peer_url = |other: &&ClusterRecord| {
         other.token == install.token
             || other.members.iter().any(|m| target.members.iter().any(|new| new.peer_url == m.peer_url))
     };
-    match others.iter().find(shares_token_or_peer_url) {
+    match existing_clusters.iter().find(shares_token_or_peer_url) {
         Some(other) => {
             let message = format!("{} already uses this token or one of these peer URLs", other.name);
             Check::new("apart", "", Verdict::Fail, message, "Choose other hosts or ports, and omit the token")
@@ -184,7 +191,7 @@ fn etcdutl_guard(source: &BinarySource, etcdutl: &str) -> ReversibleActions {
 fn steps(
     params: &RestoreNewParams,
     hosts: &Provision<'_>,
-    tools: &ToolReleases,
+    etcdutl_releases: &EtcdutlReleases,
     target: &ClusterTarget,
     snapshot: &Snapshot,
     login: Option<&SecretId>,
@@ -196,9 +203,11 @@ fn steps(
     let actions =
         ReversibleActions { actions: snapshot_work(SnapshotWork::Fetch), undo: snapshot_work(SnapshotWork::Release) };
     let mut steps = hosts.preparation_steps();
-    let stage = StagingDir::new(&format!("{}/etcd", binaries::BIN_DIR), &install.token);
+    let staging_dir = StagingDir::new(&format!("{}/etcd", binaries::BIN_DIR), &install.token);
     let upload = |member_host: &ProvisionHost<'_>| {
-        Some(etcdutl::upload_lane(&stage, tools.get(&member_host.index)?, |work| member_host.lane(work)))
+        Some(etcdutl::upload_lane(&staging_dir, etcdutl_releases.get(&member_host.index)?, |work| {
+            member_host.lane(work)
+        }))
     };
     steps.extend(etcdutl::upload_step(hosts.hosts.iter().filter_map(upload).collect()));
     steps.push(Step::new(
@@ -209,7 +218,8 @@ fn steps(
     let members: Vec<String> = target.members.iter().map(|m| format!("{}={}", m.name, m.peer_url)).collect();
     let members = members.join(",");
     let owner = format!("{0}:{0}", accounts::USER);
-    let (installed_tool, staged_tool) = (format!("{}/etcdutl", binaries::BIN_DIR), stage.etcdutl(install.version));
+    let (installed_etcdutl, staged_etcdutl) =
+        (format!("{}/etcdutl", binaries::BIN_DIR), staging_dir.etcdutl(install.version));
     let spec = |member_host: &ProvisionHost<'_>| -> (String, String) {
         let member = &target.members[member_host.index];
         (member.name.clone(), member.peer_url.clone())
@@ -220,7 +230,11 @@ fn steps(
             data_dir: &install.data_dir,
             wal_dir: None,
             owner: &owner,
-            etcdutl: if tools.contains_key(&member_host.index) { &staged_tool } else { &installed_tool },
+            etcdutl: if etcdutl_releases.contains_key(&member_host.index) {
+                &staged_etcdutl
+            } else {
+                &installed_etcdutl
+            },
             name: &name,
             peer_url: &peer_url,
             initial_cluster: &members,
@@ -228,7 +242,7 @@ fn steps(
             bump: params.bump.number().map(|number| number.0),
         })
     };
-    let guard = etcdutl_guard(&install.source, &installed_tool);
+    let guard = etcdutl_guard(&install.source, &installed_etcdutl);
     steps.push(hosts.step("prepare", "Upload and restore the snapshot", |member_host| {
         with_spec(member_host, &|spec| {
             let actions = guard.clone().then(spec.prepare(&snapshot_ref, has_checksum));
@@ -262,11 +276,11 @@ fn steps(
     };
     steps.push(Step::new("clear_alarms", "Disarm inherited alarms", vec![Lane::new(target.location(), clear)]));
     steps.push(install_cluster::verify_step(&hosts.hosts, install, target));
-    steps.extend(hosts.remove_archives());
+    steps.extend(hosts.remove_archives_step());
     steps.push(hosts.step("tidy", "Remove temporary files", |member_host| {
         with_spec(member_host, &|spec| {
             let mut actions = spec.clean_up();
-            actions.extend(tools.contains_key(&member_host.index).then(|| stage.remove()));
+            actions.extend(etcdutl_releases.contains_key(&member_host.index).then(|| staging_dir.remove()));
             member_host.lane(ReversibleActions { actions, undo: Vec::new() })
         })
     }));
@@ -287,13 +301,13 @@ pub(crate) mod tests {
     use quorate_domain::etcd::version::Arch;
     use quorate_domain::operations::install::InstallMember;
 
-    fn plan_with(others: &[ClusterRecord]) -> Plan {
-        plan_with_edited_inspection(others, |_| ToolReleases::new())
+    fn plan_with(existing_clusters: &[ClusterRecord]) -> Plan {
+        plan_with_edited_inspection(existing_clusters, |_| EtcdutlReleases::new())
     }
 
     fn plan_with_edited_inspection(
-        others: &[ClusterRecord],
-        edit: impl FnOnce(&mut InstallInspection) -> ToolReleases,
+        existing_clusters: &[ClusterRecord],
+        edit: impl FnOnce(&mut InstallInspection) -> EtcdutlReleases,
     ) -> Plan {
         let hosts: Vec<HostSummary> = (1..=3).map(host).collect();
         let members = hosts.iter().map(|h| InstallMember {
@@ -306,9 +320,9 @@ pub(crate) mod tests {
         let release = ResolvedRelease::from_archive(&install, Arch::Amd64, "ab12");
         let snapshot = restoring::tests::sample();
         let mut inspection = InstallInspection { params: install.clone(), hosts, survey, release };
-        let tools = edit(&mut inspection);
+        let etcdutl_releases = edit(&mut inspection);
         let params = RestoreNewParams { snapshot: snapshot.id.clone(), bump: RevisionBump::Disabled, install };
-        build_plan(&params, &inspection, &tools, &snapshot, others, None).expect("a plan")
+        build_plan(&params, &inspection, &etcdutl_releases, &snapshot, existing_clusters, None).expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {
@@ -347,7 +361,7 @@ pub(crate) mod tests {
         let plan = plan_with_edited_inspection(&[], |inspection| {
             let facts = inspection.survey.hosts[1].facts.as_mut().expect("facts");
             facts.etcd.binary_version = Some(inspection.params.version);
-            ToolReleases::new()
+            EtcdutlReleases::new()
         });
         let failed = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail);
         assert_eq!(failed.map(|check| (&*check.name, &*check.subject)).collect::<Vec<_>>(), [("etcdutl", "lab2")]);
@@ -356,7 +370,7 @@ pub(crate) mod tests {
     #[test]
     fn uploaded_etcdutl_is_used_and_removed_only_on_its_host() {
         let plan = plan_with_edited_inspection(&[], |inspection| {
-            ToolReleases::from([(1, inspection.release.for_arch(Arch::Amd64).expect("a release").clone())])
+            EtcdutlReleases::from([(1, inspection.release.for_arch(Arch::Amd64).expect("a release").clone())])
         });
         let uses_staging_dir = |key: &str| -> Vec<bool> {
             let lanes = &plan.steps.iter().find(|step| step.key == key).expect("step").lanes;

@@ -9,7 +9,7 @@ use crate::membership;
 use crate::plan::{Lane, Plan, Step};
 use crate::provision::login;
 use crate::restoring::inspect::{self, HostInspection, LiveStatus, MemberHost};
-use crate::restoring::{members_check, ports, unregistered_host_check};
+use crate::restoring::{member_list_check, ports, unregistered_host_check};
 use crate::service::{self, Service};
 use crate::steps::restore::{self, RestoreSpec};
 use crate::steps::{ReversibleActions, current_and_legacy_paths, restored_revision_path};
@@ -25,7 +25,7 @@ const KIND: OperationKind = OperationKind::ReturnFromRestore;
 const URL_SETTINGS: [&str; 2] = ["initial-advertise-peer-urls", "advertise-client-urls"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct SavedState {
+struct PreRestoreState {
     config: Option<MemberConfig>,
     revision: Option<u64>,
 }
@@ -45,17 +45,18 @@ pub(super) async fn plan(planner: &Planner, mut params: RevertRestoreParams) -> 
         inspect::inspect_hosts(planner, &record, &params.restore_token)
     );
     let (member_hosts, unregistered) = member_hosts?;
-    let saved =
-        join_all(member_hosts.iter().map(|member_host| read_saved_state(planner, member_host, &params.restore_token)))
-            .await;
+    let saved = join_all(
+        member_hosts.iter().map(|member_host| read_pre_restore_state(planner, member_host, &params.restore_token)),
+    )
+    .await;
     build_plan(&record, &params, &live, &member_hosts, &saved, &unregistered)
 }
 
-async fn read_saved_state(planner: &Planner, member_host: &MemberHost, restore_token: &str) -> SavedState {
+async fn read_pre_restore_state(planner: &Planner, member_host: &MemberHost, restore_token: &str) -> PreRestoreState {
     let Ok(host) = planner.connect(&member_host.host.id, &member_host.host.name).await else {
-        return SavedState::default();
+        return PreRestoreState::default();
     };
-    let Ok(inspection) = &member_host.inspection else { return SavedState::default() };
+    let Ok(inspection) = &member_host.inspection else { return PreRestoreState::default() };
     let config = inspection.config.before_operation(&host, restore_token).await.ok().flatten();
     let read = async |path: String| {
         let file = host.read_file(&path, 64, true).await.ok()??;
@@ -66,7 +67,7 @@ async fn read_saved_state(planner: &Planner, member_host: &MemberHost, restore_t
         .into_iter()
         .flatten()
         .next();
-    SavedState { config, revision }
+    PreRestoreState { config, revision }
 }
 
 struct MemberRevert<'a> {
@@ -81,10 +82,10 @@ fn build_plan(
     params: &RevertRestoreParams,
     live: &LiveStatus,
     member_hosts: &[MemberHost],
-    saved: &[SavedState],
+    saved: &[PreRestoreState],
     unregistered: &[String],
 ) -> Result<Plan, PlanError> {
-    let mut checks = vec![members_check(record, live)];
+    let mut checks = vec![member_list_check(record, live)];
     checks.extend(unregistered.iter().map(|name| unregistered_host_check(name)));
     checks.extend(member_hosts.iter().zip(saved).map(|(member_host, saved)| host_check(member_host, saved)));
     checks.extend(saved.iter().find_map(|saved| member_count_check(record, saved)));
@@ -113,7 +114,7 @@ fn build_plan(
 
 fn member_revert<'a>(
     member_host: &'a MemberHost,
-    saved: &'a SavedState,
+    saved: &'a PreRestoreState,
     params: &'a RevertRestoreParams,
 ) -> Option<MemberRevert<'a>> {
     let (inspection, config) = (member_host.inspection.as_ref().ok()?, saved.config.as_ref()?);
@@ -131,7 +132,7 @@ fn member_revert<'a>(
     Some(MemberRevert { member_host, inspection, config, spec })
 }
 
-fn host_check(member_host: &MemberHost, saved: &SavedState) -> Check {
+fn host_check(member_host: &MemberHost, saved: &PreRestoreState) -> Check {
     let name = &member_host.host.name;
     let advice = "The revert must include all members. Fix this problem first";
     match (&member_host.inspection, &saved.config) {
@@ -154,7 +155,7 @@ fn host_check(member_host: &MemberHost, saved: &SavedState) -> Check {
 /// Fails if the saved configuration lists more members than the cluster has. Such data was moved aside by a quorum
 /// recovery and could not regain quorum. A shorter list is accepted, because it may name only the members that existed
 /// when this member joined.
-fn member_count_check(record: &ClusterRecord, saved: &SavedState) -> Option<Check> {
+fn member_count_check(record: &ClusterRecord, saved: &PreRestoreState) -> Option<Check> {
     let members = saved.config.as_ref()?.get("initial-cluster")?.split(',').count();
     (members > record.members.len()).then(|| {
         let message = format!(
@@ -191,12 +192,12 @@ fn steps(
     let target = ClusterTarget::from(record);
     let step_per_member = |key: &str, title: &str, actions: &dyn Fn(&MemberRevert<'_>) -> ReversibleActions| {
         let lane = |revert: &MemberRevert<'_>| Lane {
-            diagnose: vec![revert.service().log_tail()],
+            diagnose: vec![revert.service().log_tail_command()],
             ..Lane::new(LaneLocation::for_host(&revert.member_host.host), actions(revert))
         };
         Step::new(key, title, reverts.iter().map(lane).collect())
     };
-    let console = |key: &str, title: &str, actions: ReversibleActions| {
+    let cluster_step = |key: &str, title: &str, actions: ReversibleActions| {
         Step::new(key, title, vec![Lane::new(target.location(), actions)])
     };
     let save = |member: &String| {
@@ -210,7 +211,7 @@ fn steps(
             actions: live.responding_voters.iter().map(save).collect(),
             undo: wait_for_cluster.into_iter().collect(),
         };
-        let mut step = console("save", "Take a snapshot of every reachable voting member", actions);
+        let mut step = cluster_step("save", "Take a snapshot of every reachable voting member", actions);
         step.skippable = true;
         steps.push(step);
     }
@@ -241,7 +242,7 @@ fn steps(
         reverts.first().and_then(|revert| revert.config.get("initial-cluster-token")).unwrap_or_default();
     let token = |token: &str| vec![ClusterUpdate::token(token)];
     let actions = ReversibleActions { actions: token(previous_token), undo: token(&record.token) };
-    steps.push(console("note", "Record the pre-restore cluster token", actions));
+    steps.push(cluster_step("note", "Record the pre-restore cluster token", actions));
     steps
 }
 
@@ -267,7 +268,7 @@ pub(crate) mod tests {
     use crate::membership::sample;
     use quorate_domain::json_u64::JsonU64;
 
-    fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut Vec<SavedState>)) -> Plan {
+    fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut Vec<PreRestoreState>)) -> Plan {
         let context = sample::context(3, &[]);
         let record = ClusterRecord { token: "restored".into(), ..context.record };
         let member_host = |n: u8| {
@@ -280,7 +281,7 @@ pub(crate) mod tests {
         };
         let mut member_hosts: Vec<MemberHost> = (1..=3).map(member_host).collect();
         let mut saved = vec![
-            SavedState {
+            PreRestoreState {
                 config: Some(MemberConfig::from_yaml(&CONF.replace("info", "warn"))),
                 revision: Some(1000)
             };
@@ -312,7 +313,7 @@ pub(crate) mod tests {
 
     #[test]
     fn revert_needs_matching_saved_data_and_configuration() {
-        let fails = |change: fn(&mut Vec<MemberHost>, &mut Vec<SavedState>)| !plan_with(change).can_start();
+        let fails = |change: fn(&mut Vec<MemberHost>, &mut Vec<PreRestoreState>)| !plan_with(change).can_start();
         assert!(fails(
             |member_hosts, _| member_hosts[2].inspection.as_mut().expect("found").has_moved_aside_data = false
         ));

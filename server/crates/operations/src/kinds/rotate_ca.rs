@@ -2,7 +2,7 @@
 //! their CA file and their certificate in one change, so the operation waits for the user only once. Afterwards the
 //! members get new certificates and stop trusting the old CA.
 
-use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca, replace_pair, write_and_verify_lane};
+use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca, replace_key_pair, write_and_verify_lane};
 use crate::certificates::{TlsSide, TrustedCaFile, credentials_id};
 use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, Issuer, PkiWork};
@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 
 /// The maximum number of CAs in a trust file. A file with more CAs is assumed to be the operating system's trust store,
 /// which must not be overwritten.
-const MAX_CAS: usize = 20;
+const MAX_CAS_PER_TRUST_FILE: usize = 20;
 
 pub(super) async fn plan(planner: &Planner, mut params: TlsParams) -> Result<Plan, PlanError> {
     let survey = TlsSurvey::inspect(planner, &params.cluster).await?;
@@ -28,16 +28,17 @@ pub(super) async fn plan(planner: &Planner, mut params: TlsParams) -> Result<Pla
 
 fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError> {
     let mut plan = survey.plan(OperationKind::RotateCa, "rotate the CA", params)?;
-    plan.checks
-        .extend(survey.unreadable_checks(Verdict::Fail, "Every member must trust the new CA. Fix this problem first"));
+    plan.checks.extend(
+        survey.unreadable_member_checks(Verdict::Fail, "Every member must trust the new CA. Fix this problem first"),
+    );
     plan.checks.extend(survey.ca_check(CaSlot::Next));
-    plan.checks.extend(survey.nodes.iter().filter_map(trust_check));
+    plan.checks.extend(survey.nodes.iter().filter_map(system_trust_store_check));
     let rotation = CaRotation { survey, target: survey.target(), token: &params.token };
     // With an expired CA, a restarted member cannot reconnect to the others.
-    let simultaneous =
-        survey.is_locked_out() || survey.nodes.iter().any(|node| node.expired_trust(survey.now).is_some());
+    let restart_all_at_once =
+        survey.is_locked_out() || survey.nodes.iter().any(|node| node.expired_ca_file(survey.now).is_some());
     plan.steps.extend(create_ca(survey, CaSlot::Next));
-    if simultaneous {
+    if restart_all_at_once {
         plan.steps.extend(rotation.simultaneous_steps());
         let warning = "Certificates have expired, so all members restart at the same time. Afterwards, every client needs \
                        the new CA and a new certificate from the Security tab";
@@ -49,7 +50,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
             plan.checks.push(Check::new("console_certificate", "", Verdict::Warn, message, advice));
         }
     } else {
-        plan.checks.extend(survey.rolling_checks());
+        plan.checks.extend(survey.rolling_restart_checks());
         plan.steps.extend(rotation.rolling_steps());
         let warning =
             "Every client needs a new CA file and a new certificate. The operation waits for you to distribute them";
@@ -65,16 +66,16 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
     plan.notes.extend(survey.pki.next.as_ref().map(|ca| format!("The new CA is {}", ca.subject)));
     let activation = plan.steps.iter().position(|step| step.key == "activate");
     plan.point_of_no_return = activation.and_then(|step| u32::try_from(step).ok());
-    plan.confirm = (simultaneous || survey.outage()).then(|| survey.context.record.name.clone());
+    plan.confirm = (restart_all_at_once || survey.outage()).then(|| survey.context.record.name.clone());
     plan.expected_seconds = 3 * u32::try_from(plan.steps.len()).unwrap_or(1);
     Ok(plan)
 }
 
-fn trust_check(node: &Node) -> Option<Check> {
+fn system_trust_store_check(node: &Node) -> Option<Check> {
     let peer_certificate = node.files.pairs.iter().any(|pair| pair.sides.contains(&TlsSide::Peer));
     let verifies_peers = peer_certificate && node.member.peer_url.starts_with("https:");
     let uses_system_store = verifies_peers && node.trust(TlsSide::Peer).is_none()
-        || node.files.trust.iter().any(|file| file.cas.len() > MAX_CAS);
+        || node.files.trust.iter().any(|file| file.cas.len() > MAX_CAS_PER_TRUST_FILE);
     let advice = "Set trusted-ca-file and peer-trusted-ca-file to a file that only etcd uses";
     uses_system_store
         .then(|| Check::new("trust", node.name(), Verdict::Fail, "the member uses the system's trust store", advice))
@@ -91,7 +92,10 @@ impl CaRotation<'_> {
         let mut steps = self.restart_steps("trust_both", "Trust both CAs", |file| self.trust_next_ca(file, &file.pem));
         // From here on, new client certificates come from the next CA.
         let trusted = &self.survey.pki.console_trust;
-        let (both, old) = (self.credentials(None, &[CaSlot::Next], trusted), self.credentials(None, &[], trusted));
+        let (both, old) = (
+            self.console_credentials_action(None, &[CaSlot::Next], trusted),
+            self.console_credentials_action(None, &[], trusted),
+        );
         steps.push(console_step("console", "Trust both CAs in the console", vec![both], vec![old]));
         let lanes =
             self.survey.nodes.iter().map(|node| write_and_verify_lane(node, &self.target, self.certificates(node)));
@@ -129,7 +133,7 @@ impl CaRotation<'_> {
             actions: node.config.service().restart_without_waiting(),
             undo: Vec::new(),
         });
-        let agree =
+        let agreement_wait =
             ReversibleActions { actions: vec![membership::wait_for_agreement(&self.target, &[])], undo: Vec::new() };
         vec![
             Step::new("certificates", "Replace the CA and the members' certificates", write),
@@ -138,7 +142,7 @@ impl CaRotation<'_> {
             Step::new(
                 "verify",
                 "Wait until the members follow one leader",
-                vec![Lane::new(self.target.location(), agree)],
+                vec![Lane::new(self.target.location(), agreement_wait)],
             ),
         ]
     }
@@ -147,7 +151,7 @@ impl CaRotation<'_> {
     /// startup.
     fn restart_steps(
         &self,
-        stage: &str,
+        key_prefix: &str,
         title: &str,
         change: impl Fn(&TrustedCaFile) -> ReversibleActions,
     ) -> Vec<Step> {
@@ -158,7 +162,7 @@ impl CaRotation<'_> {
             let restart =
                 Restart { node, member, before: target, after: target, outage: survey.outage(), token: self.token };
             Some(restart.step(
-                stage,
+                key_prefix,
                 format!("{title} on {} and restart it", node.name()),
                 ReversibleActions::default(),
                 work,
@@ -175,7 +179,13 @@ impl CaRotation<'_> {
 
     fn certificates(&self, node: &Node) -> ReversibleActions {
         let replacements = node.files.pairs.iter().map(|pair| {
-            replace_pair(node, pair, Issuer::Ca(CaSlot::Next), node.files.lifetime_days_to_preserve(pair), self.token)
+            replace_key_pair(
+                node,
+                pair,
+                Issuer::Ca(CaSlot::Next),
+                node.files.lifetime_days_to_preserve(pair),
+                self.token,
+            )
         });
         replacements.fold(ReversibleActions::default(), ReversibleActions::then)
     }
@@ -183,12 +193,12 @@ impl CaRotation<'_> {
     /// Switches the console to the new CA. This is the point of no return: the old CA's key and the console's old
     /// certificate are deleted.
     fn activate_ca_step(&self) -> Step {
-        let credentials = self.credentials(Some(CaSlot::Current), &[CaSlot::Current], "");
-        let actions = vec![PkiWork::ActivateNextCa.into(), credentials];
+        let console_credentials_action = self.console_credentials_action(Some(CaSlot::Current), &[CaSlot::Current], "");
+        let actions = vec![PkiWork::ActivateNextCa.into(), console_credentials_action];
         console_step("activate", "Switch the console to the new CA", actions, Vec::new())
     }
 
-    fn credentials(&self, issuer: Option<CaSlot>, trust: &[CaSlot], extra_pem: &str) -> Action {
+    fn console_credentials_action(&self, issuer: Option<CaSlot>, trust: &[CaSlot], extra_pem: &str) -> Action {
         let access = self.target.access.clone().unwrap_or_else(|| credentials_id(&self.target.name, self.token));
         PkiWork::ConsoleCredentials { access, issuer, trust: trust.to_vec(), extra_pem: extra_pem.into() }.into()
     }
@@ -206,7 +216,7 @@ fn write_trust_file(file: &TrustedCaFile, ca: CaSlot, extra_pem: &str) -> Action
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::kinds::tls::sample::{failure_text, keys, secured, unreachable_after_years};
+    use crate::kinds::tls::sample::{failure_text, keys, survey_with_tls, unreachable_after_years};
 
     fn plan_for(survey: &TlsSurvey) -> Plan {
         build_plan(survey, &TlsParams { cluster: survey.context.record.id.clone(), token: "tok".into() })
@@ -214,7 +224,7 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn sample_plan() -> Plan {
-        plan_for(&secured())
+        plan_for(&survey_with_tls())
     }
 
     #[test]

@@ -45,8 +45,8 @@ pub(super) async fn plan(planner: &Planner, params: RotateSshKeyParams) -> Resul
     }
     let (console_key_hosts, other_hosts): (Vec<_>, Vec<_>) =
         planner.hosts.all_hosts().await?.into_iter().partition(|host| uses_console_key(host, &previous_keys));
-    let due = console_key_hosts.into_iter().filter(|host| !params.finish || host.key.is_some());
-    let probes = stream::iter(due).map(|host| async {
+    let hosts_to_rotate = console_key_hosts.into_iter().filter(|host| !params.finish || host.key.is_some());
+    let probes = stream::iter(hosts_to_rotate).map(|host| async {
         let error = test_login(planner, &host).await.err().map(|error| error.to_string());
         LoginProbe { host, error }
     });
@@ -69,7 +69,7 @@ fn build_plan(
     params: &RotateSshKeyParams,
     previous_keys: &[SshKeyId],
     probes: Vec<LoginProbe>,
-    others: &[HostSummary],
+    own_key_hosts: &[HostSummary],
 ) -> Result<Plan, PlanError> {
     let reachable: Vec<&HostSummary> =
         probes.iter().filter(|probe| probe.error.is_none()).map(|probe| &probe.host).collect();
@@ -90,7 +90,7 @@ fn build_plan(
         steps,
         checks,
         warnings: warnings(params.finish),
-        notes: notes(others),
+        notes: notes(own_key_hosts),
         logins: reachable.into_iter().map(login).collect(),
         ..Plan::new(KIND, format!("{verb} the console's SSH key{host_count}"), serde_json::to_value(params)?)
     })
@@ -150,11 +150,11 @@ fn warnings(finish: bool) -> Vec<String> {
     warnings
 }
 
-fn notes(others: &[HostSummary]) -> Vec<String> {
-    if others.is_empty() {
+fn notes(own_key_hosts: &[HostSummary]) -> Vec<String> {
+    if own_key_hosts.is_empty() {
         return Vec::new();
     }
-    let names: Vec<&str> = others.iter().map(|host| host.name.as_str()).collect();
+    let names: Vec<&str> = own_key_hosts.iter().map(|host| host.name.as_str()).collect();
     vec![format!("These hosts use their own SSH keys and are not changed: {}.", names.join(", "))]
 }
 

@@ -11,7 +11,7 @@ use crate::membership::{self, PlanningContext};
 use crate::observe::Observation;
 use crate::plan::{Lane, Plan, Step};
 use crate::steps::ReversibleActions;
-use clients::Clients;
+use clients::DetectedClients;
 use quorate_domain::etcd::auth::{AuthenticationParams, CONSOLE_USER, EtcdAuth, EtcdUser, ROOT};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
@@ -22,7 +22,7 @@ const KIND: OperationKind = OperationKind::SetAuthentication;
 #[derive(Default)]
 struct AuthFacts {
     auth: EtcdAuth,
-    clients: Clients,
+    clients: DetectedClients,
     /// The user for which the console has a password.
     login: Option<String>,
     /// The console has certificates for the cluster, and therefore sends no password to its `http` URLs.
@@ -58,9 +58,9 @@ async fn read_auth_facts(planner: &Planner, context: &PlanningContext, enabling:
     if !enabling {
         return Ok(AuthFacts { auth, ..AuthFacts::default() });
     }
-    let clients = Clients::read(&client, planner.environment.patroni_namespaces()).await;
-    let plain = target.members.iter().any(|member| !member.client_url.starts_with("https:"));
-    let withholds_password = plain && client.endpoint().access.has_tls();
+    let clients = DetectedClients::read(&client, planner.environment.patroni_namespaces()).await;
+    let has_http_members = target.members.iter().any(|member| !member.client_url.starts_with("https:"));
+    let withholds_password = has_http_members && client.endpoint().access.has_tls();
     let login = client.login_user().map(str::to_owned);
     Ok(AuthFacts { auth, clients: clients?, login, withholds_password })
 }
@@ -72,18 +72,18 @@ fn build_plan(
 ) -> Result<Plan, PlanError> {
     let verb = if params.enabled { "enable" } else { "disable" };
     let mut plan = super::base_plan(KIND, context, format!("{}: {verb} authentication", context.record.name), params)?;
-    let refusal = |message: String, advice: &str| Check::new("authentication", "", Verdict::Fail, message, advice);
+    let failed_check = |message: String, advice: &str| Check::new("authentication", "", Verdict::Fail, message, advice);
     match facts {
         // The `members_confirmed` check already reports the reason.
         Err(_) if context.observation.is_err() => {}
-        Err(reason) => plan.checks.push(refusal(
+        Err(reason) => plan.checks.push(failed_check(
             format!("cannot read the users and roles: {reason}"),
             "While authentication is enabled, the console needs an etcd user with the role root",
         )),
         Ok(facts) if facts.auth.enabled == params.enabled => {
-            plan.checks.push(refusal(format!("authentication is already {verb}d"), "No change is needed"));
+            plan.checks.push(failed_check(format!("authentication is already {verb}d"), "No change is needed"));
         }
-        Ok(facts) if facts.withholds_password => plan.checks.push(refusal(
+        Ok(facts) if facts.withholds_password => plan.checks.push(failed_check(
             "the console has certificates for this cluster, so it sends no password to members that use http".into(),
             "Enable TLS on all members first",
         )),
@@ -105,7 +105,7 @@ fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFact
         call(&target, AuthCall::StoreLogin { access: access.clone(), user: user.to_owned() }),
         Effect::UpdateCluster(ClusterUpdate { access: Some(access), ..ClusterUpdate::default() }).into(),
     ];
-    let switch = ReversibleActions {
+    let toggle_auth = ReversibleActions {
         actions: [AuthCall::EnsureRoot, AuthCall::RegisterLogin, AuthCall::Enable].map(|c| call(&target, c)).into(),
         undo: vec![call(&target, AuthCall::Disable)],
     };
@@ -115,7 +115,11 @@ fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFact
             "Store the console's login",
             vec![Lane::new(LaneLocation::Console, ReversibleActions { actions: store, undo: Vec::new() })],
         ),
-        Step::new("enable", "Create the users and enable authentication", vec![Lane::new(target.location(), switch)]),
+        Step::new(
+            "enable",
+            "Create the users and enable authentication",
+            vec![Lane::new(target.location(), toggle_auth)],
+        ),
         membership::verify_step(&target, &context.down_member_names(), &context.learner_names(), token),
     ];
     plan.confirm = Some(context.record.name.clone());
@@ -162,12 +166,12 @@ fn root_user_check(auth: &EtcdAuth) -> Check {
 
 fn add_disable_steps(plan: &mut Plan, context: &PlanningContext, token: &str) {
     let target = context.target();
-    let switch = ReversibleActions {
+    let toggle_auth = ReversibleActions {
         actions: vec![call(&target, AuthCall::Disable)],
         undo: vec![call(&target, AuthCall::Enable)],
     };
     plan.steps = vec![
-        Step::new("disable", "Disable authentication", vec![Lane::new(target.location(), switch)]),
+        Step::new("disable", "Disable authentication", vec![Lane::new(target.location(), toggle_auth)]),
         membership::verify_step(&target, &context.down_member_names(), &context.learner_names(), token),
     ];
     plan.warnings.push("Every client that can connect to the cluster gets full access to all keys and users.".into());

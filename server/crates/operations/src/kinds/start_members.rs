@@ -27,15 +27,19 @@ pub(super) async fn plan(planner: &Planner, params: StartParams) -> Result<Plan,
 fn build_plan(record: &ClusterRecord, params: &StartParams, members: &[InspectedMember]) -> Result<Plan, PlanError> {
     let (mut checks, mut starting) = (Vec::new(), Vec::new());
     // A member that was not named is left out instead of failing the plan.
-    let refused = if params.members.is_empty() { Verdict::Warn } else { Verdict::Fail };
+    let blocked_verdict = if params.members.is_empty() { Verdict::Warn } else { Verdict::Fail };
     for member in members.iter().filter(|m| params.members.is_empty() || params.members.contains(&m.record.name)) {
         let (verdict, message, advice) = match (member.diagnosis.blockers().next(), &member.host) {
-            (_, None) if member.record.host.is_some() && member.record.layout.check_controllable().is_err() => {
-                (refused, member.diagnosis.problem.as_str(), "Start this member with the tool that starts its etcd")
-            }
-            (_, None) => (refused, member.diagnosis.problem.as_str(), "Fix the connection to the host"),
+            (_, None) if member.record.host.is_some() && member.record.layout.check_controllable().is_err() => (
+                blocked_verdict,
+                member.diagnosis.problem.as_str(),
+                "Start this member with the tool that starts its etcd",
+            ),
+            (_, None) => (blocked_verdict, member.diagnosis.problem.as_str(), "Fix the connection to the host"),
             _ if member.diagnosis.running => (Verdict::Pass, "etcd is already running", ""),
-            (Some(cause), _) => (refused, cause.evidence.as_str(), "Follow the finding on the cluster's overview"),
+            (Some(cause), _) => {
+                (blocked_verdict, cause.evidence.as_str(), "Follow the finding on the cluster's overview")
+            }
             (None, _) => {
                 starting.push(member);
                 (Verdict::Pass, "etcd is stopped and can start with its own data", "")
@@ -63,8 +67,8 @@ fn build_plan(record: &ClusterRecord, params: &StartParams, members: &[Inspected
 /// member has joined it.
 pub(super) fn start_steps(record: &ClusterRecord, all: &[InspectedMember], starting: &[&InspectedMember]) -> Vec<Step> {
     let is_starting = |member: &InspectedMember| starting.iter().any(|other| other.record.name == member.record.name);
-    let up = all.iter().filter(|member| member.diagnosis.is_up() || is_starting(member)).count();
-    let has_quorum = up >= quorum(record.members.len());
+    let up_after_start = all.iter().filter(|member| member.diagnosis.is_up() || is_starting(member)).count();
+    let has_quorum = up_after_start >= quorum(record.members.len());
     let target = ClusterTarget::from(record);
     let lane = |member: &&InspectedMember| {
         let service = service::of(&member.record.layout);
@@ -79,7 +83,7 @@ pub(super) fn start_steps(record: &ClusterRecord, all: &[InspectedMember], start
         let location = LaneLocation::for_host(&member.host.as_ref()?.summary);
         // No rollback: stopping the member again could only cost quorum.
         let lane = Lane::new(location, ReversibleActions { actions, undo: Vec::new() });
-        Some(Lane { diagnose: vec![service.log_tail()], ..lane })
+        Some(Lane { diagnose: vec![service.log_tail_command()], ..lane })
     };
     let lanes: Vec<Lane> = starting.iter().filter_map(lane).collect();
     if lanes.is_empty() { Vec::new() } else { vec![Step::new("start", "Start etcd", lanes)] }

@@ -5,7 +5,7 @@
 pub(super) mod sample;
 mod steps;
 
-pub(super) use steps::{Restart, console_step, create_ca, replace_pair, write_and_verify_lane};
+pub(super) use steps::{Restart, console_step, create_ca, replace_key_pair, write_and_verify_lane};
 
 use crate::certificates::{TlsFiles, TlsSide, TrustedCaFile};
 use crate::config::MemberConfig;
@@ -46,12 +46,12 @@ impl Node {
     }
 
     /// A trust file in which all CAs have expired.
-    pub fn expired_trust(&self, now: Timestamp) -> Option<&TrustedCaFile> {
+    pub fn expired_ca_file(&self, now: Timestamp) -> Option<&TrustedCaFile> {
         self.files.trust.iter().find(|file| file.cas.iter().all(|ca| has_expired(ca, now)))
     }
 
     pub fn has_expired(&self, now: Timestamp) -> bool {
-        self.files.pairs.iter().any(|pair| has_expired(&pair.info, now)) || self.expired_trust(now).is_some()
+        self.files.pairs.iter().any(|pair| has_expired(&pair.info, now)) || self.expired_ca_file(now).is_some()
     }
 }
 
@@ -80,8 +80,8 @@ impl TlsSurvey {
         for member in context.members.iter().filter(|member| member.record.is_none()) {
             unreadable.push((member.name(), "its host is not registered".to_owned()));
         }
-        let order: Vec<String> = context.leader_last(|_| true).into_iter().map(ClusterMember::name).collect();
-        records.sort_by_key(|record| order.iter().position(|name| *name == record.name));
+        let restart_order: Vec<String> = context.leader_last(|_| true).into_iter().map(ClusterMember::name).collect();
+        records.sort_by_key(|record| restart_order.iter().position(|name| *name == record.name));
         let results = join_all(records.iter().map(|record| read_node(planner, &context, record))).await;
         let mut nodes = Vec::new();
         for (record, node) in records.into_iter().zip(results) {
@@ -126,13 +126,13 @@ impl TlsSurvey {
         Ok(plan)
     }
 
-    pub fn unreadable_checks(&self, verdict: Verdict, advice: &str) -> Vec<Check> {
+    pub fn unreadable_member_checks(&self, verdict: Verdict, advice: &str) -> Vec<Check> {
         self.unreadable.iter().map(|(name, reason)| Check::new("contact", name, verdict, reason, advice)).collect()
     }
 
     /// Checks that every member is healthy and can be restarted. A member that misses a rolling TLS change could not
     /// rejoin.
-    pub fn rolling_checks(&self) -> Vec<Check> {
+    pub fn rolling_restart_checks(&self) -> Vec<Check> {
         let check = |member: &ClusterMember| {
             if member.state.healthy {
                 return membership::restart_check(&self.context, member);

@@ -64,18 +64,18 @@ pub(super) async fn plan(planner: &Planner, params: UndoChangesParams) -> Result
     if !(1..=params.to_revision.0).contains(&params.from_revision.0) {
         return Err(PlanError::field("from_revision", "Enter a revision from 1 to `to_revision`"));
     }
-    let forecast = forecast(planner, &record, &params).await;
-    build_plan(&record, &params, forecast)
+    let preview = preview(planner, &record, &params).await;
+    build_plan(&record, &params, preview)
 }
 
-async fn forecast(
+async fn preview(
     planner: &Planner,
     record: &ClusterRecord,
     params: &UndoChangesParams,
 ) -> Result<UndoPreview, CallError> {
     let client = planner.any_voter_client(&ClusterTarget::from(record), PROBE_TIMEOUT).await?;
     let changes = planner.snapshots.changed_keys(&record.id, &params.range()).await?;
-    let mut forecast = UndoPreview {
+    let mut preview = UndoPreview {
         keys: changes.keys.len() as u64,
         last_checked_revision: changes.last_checked_revision,
         ..UndoPreview::default()
@@ -85,19 +85,19 @@ async fn forecast(
         let keys: Vec<KeyRecord> = batch.iter().map(|change| change.key_record()).collect();
         let existing = read_existing(&client, &keys, REQUEST_TIMEOUT).await?;
         for change in batch {
-            forecast.add(&change.key, change.decide(existing.get(change.key.as_bytes()), params.include_leased));
+            preview.add(&change.key, change.decide(existing.get(change.key.as_bytes()), params.include_leased));
         }
         if Instant::now() >= deadline {
             break;
         }
     }
-    Ok(forecast)
+    Ok(preview)
 }
 
 fn build_plan(
     record: &ClusterRecord,
     params: &UndoChangesParams,
-    forecast: Result<UndoPreview, CallError>,
+    preview: Result<UndoPreview, CallError>,
 ) -> Result<Plan, PlanError> {
     let target = ClusterTarget::from(record);
     // The title omits the prefix, because it goes to the audit log, where key names may have to be redacted.
@@ -112,23 +112,23 @@ fn build_plan(
         plan.warnings.push(format!("This reverts the changes of EVERY application that uses {}.", record.name));
         plan.confirm = Some(record.name.clone());
     }
-    match forecast {
-        Ok(forecast) => {
-            plan.checks = forecast.checks();
+    match preview {
+        Ok(preview) => {
+            plan.checks = preview.checks();
             // Report skipped keys as warnings instead of check verdicts. Verdicts are part of the plan's digest, so a
             // key that changed after the review would invalidate the plan.
             for action in [RevertAction::SkipChanged, RevertAction::SkipLeased] {
-                if let Some((count, _)) = forecast.actions.get(&action) {
+                if let Some((count, _)) = preview.actions.get(&action) {
                     let count = format_thousands(*count);
                     plan.warnings.push(format!("Keys {}: {count}. The checks list the first keys.", action.label()));
                 }
             }
-            plan.warnings.extend(forecast.has_kubernetes_keys.then(bulk::kubernetes_warning));
-            plan.expected_seconds = bulk::estimated_seconds(forecast.keys * 3);
+            plan.warnings.extend(preview.has_kubernetes_keys.then(bulk::kubernetes_warning));
+            plan.expected_seconds = bulk::estimated_seconds(preview.keys * 3);
             plan.notes.push(format!(
                 "Keys that changed later are skipped. The recorded history ends at revision {}; a key that was created \
                  and deleted again after that revision counts as unchanged.",
-                forecast.last_checked_revision
+                preview.last_checked_revision
             ));
         }
         Err(reason) => {
@@ -156,11 +156,11 @@ pub(crate) mod tests {
         let record = sample::context(3, &[]).record;
         let params = json!({"cluster": record.id, "from_revision": "5", "to_revision": "7", "prefix": prefix});
         let params: UndoChangesParams = serde_json::from_value(params).expect("parameters");
-        let mut forecast = UndoPreview { keys: actions.len() as u64, ..UndoPreview::default() };
+        let mut preview = UndoPreview { keys: actions.len() as u64, ..UndoPreview::default() };
         for (number, action) in actions.iter().enumerate() {
-            forecast.add(&Key::raw(format!("/app/{number}").as_str()), *action);
+            preview.add(&Key::raw(format!("/app/{number}").as_str()), *action);
         }
-        build_plan(&record, &params, Ok(forecast)).expect("a plan")
+        build_plan(&record, &params, Ok(preview)).expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {

@@ -4,7 +4,7 @@
 //! The user must confirm the outage. No data is deleted, and a rollback is possible until the TLS keys are deleted. No
 //! step needs quorum. An etcd that reports that it now belongs to another cluster is left running.
 
-use crate::certificates::MANAGED_KEY;
+use crate::certificates::MANAGED_KEY_PATH;
 use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, Effect, LaneLocation, MemberTarget, NewCluster, Run};
@@ -76,13 +76,13 @@ fn build_plan(
 ) -> Result<Plan, PlanError> {
     let cluster = LaneLocation::Cluster { name: record.name.clone() };
     let stoppable = member_hosts.iter().filter(|member_host| {
-        member_host.host_access.is_ok() && foreign_cluster_members(record, member_host, member_hosts).is_none()
+        member_host.host_access.is_ok() && foreign_cluster_member_names(record, member_host, member_hosts).is_none()
     });
     let lanes: Vec<Lane> = stoppable.clone().map(|member_host| retire_lane(member_host, &params.token)).collect();
     let keys: Vec<Lane> = stoppable.filter(|_| !record.adopted).filter_map(delete_tls_key_lane).collect();
     let (notes, point_of_no_return) = match keys.is_empty() {
         true => (Vec::new(), None),
-        false => (vec![format!("The members' private TLS keys ({MANAGED_KEY}) are deleted.")], Some(1)),
+        false => (vec![format!("The members' private TLS keys ({MANAGED_KEY_PATH}) are deleted.")], Some(1)),
     };
     let host_checks = member_hosts.iter().map(|member_host| contact_check(record, member_host, member_hosts));
     let unregister = ReversibleActions {
@@ -141,7 +141,7 @@ fn count_known_members(record: &ClusterRecord, list: &MemberList) -> usize {
 
 /// If the etcd on this host now belongs to another cluster, returns that cluster's member names. An etcd that lists
 /// another known member still belongs to this cluster, possibly after an incomplete restore.
-fn foreign_cluster_members(
+fn foreign_cluster_member_names(
     record: &ClusterRecord,
     member_host: &UninstallHost,
     member_hosts: &[UninstallHost],
@@ -172,17 +172,17 @@ fn retire_lane(member_host: &UninstallHost, token: &str) -> Lane {
     let (service, wal_dir) = (service::of(&member_host.member.layout), member_host.config.as_ref().and_then(wal_dir));
     let retirement = Retirement { service, data_dir: &member_host.member.data_dir, wal_dir: wal_dir.as_deref(), token };
     let lane = Lane::new(LaneLocation::for_host(&member_host.host), retirement.reversible());
-    Lane { diagnose: vec![retirement.service.log_tail()], ..lane }
+    Lane { diagnose: vec![retirement.service.log_tail_command()], ..lane }
 }
 
 /// Deletes the private key that the console wrote, if the member uses it.
 fn delete_tls_key_lane(member_host: &UninstallHost) -> Option<Lane> {
     let config = member_host.config.as_ref()?;
-    let used = ["key-file", "peer-key-file"].iter().any(|name| config.get(name) == Some(MANAGED_KEY));
+    let used = ["key-file", "peer-key-file"].iter().any(|name| config.get(name) == Some(MANAGED_KEY_PATH));
     used.then(|| {
         Lane::new(
             LaneLocation::for_host(&member_host.host),
-            ReversibleActions::run(Run::new(["rm", "-f", MANAGED_KEY])),
+            ReversibleActions::run(Run::new(["rm", "-f", MANAGED_KEY_PATH])),
         )
     })
 }
@@ -193,7 +193,7 @@ fn unregistered_host_check(member: &String) -> Check {
 }
 
 fn contact_check(record: &ClusterRecord, member_host: &UninstallHost, member_hosts: &[UninstallHost]) -> Check {
-    if let Some(names) = foreign_cluster_members(record, member_host, member_hosts) {
+    if let Some(names) = foreign_cluster_member_names(record, member_host, member_hosts) {
         let message = format!("etcd on this host now belongs to another cluster (members: {names})");
         let advice = "This etcd keeps running. Stop it manually if it is no longer needed";
         return Check::new("contact", &member_host.host.name, Verdict::Warn, message, advice);
@@ -293,8 +293,11 @@ pub(crate) mod tests {
             let plan = build_plan(&record, &params, &[member_host], &[]).expect("a plan");
             (plan.steps[1].key == "delete_keys", plan.point_of_no_return)
         };
-        assert_eq!(deletes(false, MANAGED_KEY), (true, Some(1)));
-        assert_eq!((deletes(true, MANAGED_KEY), deletes(false, "/etc/ssl/own.key")), ((false, None), (false, None)));
+        assert_eq!(deletes(false, MANAGED_KEY_PATH), (true, Some(1)));
+        assert_eq!(
+            (deletes(true, MANAGED_KEY_PATH), deletes(false, "/etc/ssl/own.key")),
+            ((false, None), (false, None))
+        );
     }
 
     #[test]

@@ -40,11 +40,11 @@ fn complete_params(context: &PlanningContext, params: &mut UpdateUrlsParams) -> 
     let Some(member) = context.find_member("member", params.member)? else { return Ok(()) };
     let MemberRef { peer_url, client_url, .. } = member.member_ref();
     params.fill_defaults(&peer_url, &client_url);
-    let mut taken = Vec::new();
+    let mut other_member_urls = Vec::new();
     for other in context.members.iter().filter(|other| other.listed.id != params.member) {
-        taken.extend(other.listed.peer_urls.iter().chain(&other.listed.client_urls).cloned());
+        other_member_urls.extend(other.listed.peer_urls.iter().chain(&other.listed.client_urls).cloned());
     }
-    let errors = params.validate(&peer_url, &client_url, context.record.scheme, &taken);
+    let errors = params.validate(&peer_url, &client_url, context.record.scheme, &other_member_urls);
     if errors.is_empty() { Ok(()) } else { Err(PlanError::Invalid(errors)) }
 }
 
@@ -115,7 +115,7 @@ struct UrlChange<'p> {
     before: ClusterTarget,
     after: ClusterTarget,
     /// Lists the member at both addresses, so that requests reach it whether or not it has restarted.
-    both: ClusterTarget,
+    during_change: ClusterTarget,
     /// The restart stops writes, which the user must confirm.
     outage: bool,
 }
@@ -123,14 +123,14 @@ struct UrlChange<'p> {
 impl<'p> UrlChange<'p> {
     fn new(context: &PlanningContext, member: &'p ClusterMember, params: &'p UpdateUrlsParams) -> Self {
         let (member_ref, before) = (member.member_ref(), context.target());
-        let (mut after, mut both) = (before.clone(), before.clone());
+        let (mut after, mut during_change) = (before.clone(), before.clone());
         for target in after.members.iter_mut().filter(|m| m.name == member_ref.name) {
             target.peer_url.clone_from(&params.peer_url);
             target.client_url = new_client_url(member, params);
-            both.members.push(target.clone());
+            during_change.members.push(target.clone());
         }
         let outage = membership::restart_is_an_outage(context, 0) && membership::is_voter(member);
-        Self { member, params, member_ref, before, after, both, outage }
+        Self { member, params, member_ref, before, after, during_change, outage }
     }
 
     fn changes_peer_url(&self) -> bool {
@@ -167,7 +167,7 @@ impl<'p> UrlChange<'p> {
             }
         }
         if self.changes_peer_url() && !membership::is_voter(self.member) {
-            let safe = context.observation.as_ref().is_ok_and(|observation| observation.updates_learners_safely());
+            let safe = context.observation.as_ref().is_ok_and(|observation| observation.can_update_learner_peer_url());
             let (verdict, message) = match safe {
                 true => (Verdict::Pass, "the member remains a learner".to_owned()),
                 false => (Verdict::Fail, format!("the member is a learner, and {LEARNER_PROMOTION_BUG}")),
@@ -184,8 +184,8 @@ impl<'p> UrlChange<'p> {
         let location = self.member.location().ok_or("host not registered")?;
         let config = self.member.config.as_ref().map_err(Clone::clone)?;
         let file = membership::settings_actions(self.member, &self.settings(context, config)?, &self.params.token)?;
-        let mut steps = if self.changes_peer_url() { self.update_peer_steps(context) } else { Vec::new() };
-        steps.extend(file.map(|(location, file)| self.write_step(context, location, file)));
+        let mut steps = if self.changes_peer_url() { self.update_peer_url_steps(context) } else { Vec::new() };
+        steps.extend(file.map(|(location, file)| self.write_config_step(context, location, file)));
         steps.push(self.restart_step(context, location));
         let update = ClusterUpdate::members;
         let actions = ReversibleActions {
@@ -203,8 +203,9 @@ impl<'p> UrlChange<'p> {
         config: &MemberConfig,
     ) -> Result<Vec<SettingChange<'static>>, String> {
         let listen = |key: &str, from: &str, to: &str| {
-            let present = config.get(key).ok_or_else(|| format!("{key} is not set in {}", config.main_file().path))?;
-            listen_urls(present, from, to).map(Some)
+            let current_urls =
+                config.get(key).ok_or_else(|| format!("{key} is not set in {}", config.main_file().path))?;
+            listen_urls(current_urls, from, to).map(Some)
         };
         let text = |value: &str| Some(value.to_owned());
         let (member_ref, to) = (&self.member_ref, self.params);
@@ -228,7 +229,7 @@ impl<'p> UrlChange<'p> {
     }
 
     /// Transfers leadership if necessary, then updates the peer URL in etcd.
-    fn update_peer_steps(&self, context: &PlanningContext) -> Vec<Step> {
+    fn update_peer_url_steps(&self, context: &PlanningContext) -> Vec<Step> {
         let (member_ref, mut steps) = (&self.member_ref, Vec::new());
         if context.roster.leader == Some(self.member.listed.id) && context.voter_count() > 1 {
             let title = format!("Transfer leadership away from {}", member_ref.name);
@@ -237,7 +238,7 @@ impl<'p> UrlChange<'p> {
         }
         let actions = ReversibleActions {
             actions: vec![self.update_peer_url(&self.before, &self.params.peer_url)],
-            undo: vec![self.update_peer_url(&self.both, &member_ref.peer_url)],
+            undo: vec![self.update_peer_url(&self.during_change, &member_ref.peer_url)],
         };
         let title = format!("Update the peer URL of {} to {}", member_ref.name, self.params.peer_url);
         steps.push(Step::new("update_peer_url", title, vec![Lane::new(self.before.location(), actions)]));
@@ -246,11 +247,11 @@ impl<'p> UrlChange<'p> {
 
     /// Writes the configuration. The rollback also restores the old URL in etcd, and restarts the member only if it was
     /// restarted before, because a needless restart could stop writes.
-    fn write_step(&self, context: &PlanningContext, location: LaneLocation, file: ReversibleActions) -> Step {
+    fn write_config_step(&self, context: &PlanningContext, location: LaneLocation, file: ReversibleActions) -> Step {
         let (marker, not_started) = start_marker(&self.params.token, "write_urls");
         let (restart_marker, never_restarted) = start_marker(&self.params.token, "restart_urls");
         let revert_peer_url =
-            self.changes_peer_url().then(|| self.update_peer_url(&self.both, &self.member_ref.peer_url));
+            self.changes_peer_url().then(|| self.update_peer_url(&self.during_change, &self.member_ref.peer_url));
         let only_if_restarted =
             |actions: Vec<Action>| actions.into_iter().map(|action| action.unless(never_restarted.clone())).collect();
         let on_rollback = |undo| ReversibleActions { actions: Vec::new(), undo };
@@ -267,7 +268,7 @@ impl<'p> UrlChange<'p> {
                 .then(file)
         } else {
             let guarded_restart =
-                [membership::pre_restart_actions(&self.both, self.member, self.outage), restart].concat();
+                [membership::pre_restart_actions(&self.during_change, self.member, self.outage), restart].concat();
             marker
                 .then(on_rollback(only_if_restarted(guarded_restart)))
                 .then(file)
@@ -282,7 +283,7 @@ impl<'p> UrlChange<'p> {
     }
 
     fn restart_step(&self, context: &PlanningContext, location: LaneLocation) -> Step {
-        let mut actions = membership::pre_restart_actions(&self.both, self.member, self.outage);
+        let mut actions = membership::pre_restart_actions(&self.during_change, self.member, self.outage);
         actions.extend(start_marker(&self.params.token, "restart_urls").0.actions);
         actions.extend(membership::restart_actions(&self.after, &self.members_allowed_down(context), self.member));
         membership::restart_step_with(self.member, location, actions)

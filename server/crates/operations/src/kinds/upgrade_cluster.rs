@@ -11,7 +11,7 @@ use crate::context::Planner;
 use crate::error::PlanError;
 use crate::membership::{self, PlanningContext};
 use crate::plan::Plan;
-use crate::upgrade_clients::{self, V2Data};
+use crate::upgrade_clients::{self, V2CleanupPlan};
 use nodes::Node;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::OperationKind;
@@ -42,15 +42,15 @@ pub(super) async fn plan(planner: &Planner, kind: OperationKind, mut params: Upg
     };
     let from = starting_version(kind, &nodes, params.version).map_err(|reason| PlanError::field("version", reason))?;
     let releases = releases::find(&nodes, from, &mut params).await?;
-    let (path, overridden) = (releases.path.as_slice(), params.ignore_client_checks);
-    let (patroni, v2, storage) = tokio::join!(
-        upgrade_clients::patroni_checks(planner, &context, path, overridden),
-        upgrade_clients::v2_data(planner, &context, path, overridden),
+    let (path, override_client_checks) = (releases.path.as_slice(), params.ignore_client_checks);
+    let (patroni, v2, storage_problem) = tokio::join!(
+        upgrade_clients::patroni_checks(planner, &context, path, override_client_checks),
+        upgrade_clients::plan_v2_cleanup(planner, &context, path, override_client_checks),
         planner.snapshots.backup_storage_problem(),
     );
     let mut plan = build_plan(kind, &context, &nodes, (from, &releases), &v2, &params)?;
     plan.checks.extend(patroni);
-    plan.checks.extend(storage.map(|problem| {
+    plan.checks.extend(storage_problem.map(|problem| {
         let advice = "The first step takes a snapshot. Fix the storage on the Backups page";
         Check::new("backup_storage", "", Verdict::Fail, problem, advice)
     }));
@@ -87,16 +87,16 @@ fn build_plan(
     context: &PlanningContext,
     nodes: &[Node],
     (from, releases): (Version, &Releases),
-    v2: &V2Data,
+    v2: &V2CleanupPlan,
     params: &UpgradeParams,
 ) -> Result<Plan, PlanError> {
     let mut plan = empty_plan(kind, context, params)?;
     let path: Vec<String> = [from].iter().chain(&releases.path).map(Version::to_string).collect();
     plan.checks.push(Check::new("path", "", Verdict::Pass, path.join(" → "), ""));
-    let marks: Vec<&str> = params.version.known_issues().iter().map(|mark| mark.text).collect();
-    if !marks.is_empty() {
+    let issue_texts: Vec<&str> = params.version.known_issues().iter().map(|issue| issue.text).collect();
+    if !issue_texts.is_empty() {
         let (subject, advice) = (format!("etcd {}", params.version), "Prefer the newest release of a supported line");
-        plan.checks.push(Check::new("known_issues", subject, Verdict::Warn, marks.join(". "), advice));
+        plan.checks.push(Check::new("known_issues", subject, Verdict::Warn, issue_texts.join(". "), advice));
     }
     plan.checks.extend(releases.checks.iter().chain(&v2.checks).cloned());
     plan.warnings.extend(releases.warnings.iter().cloned());

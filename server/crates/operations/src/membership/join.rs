@@ -23,14 +23,14 @@ use crate::provision::{Blueprint, Provision, ProvisionHost, ResolvedRelease, Sur
 use crate::service::systemd;
 use crate::steps::ReversibleActions;
 use copy::{NewFile, UnitSource};
-use identity::Translation;
+use identity::MemberTranslation;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::{ClusterMemberRecord, client_url};
 use quorate_domain::hosts::{EtcdFacts, HostSummary};
 use quorate_domain::operations::install::{BinarySource, InstallMember, InstallParams};
 use quorate_domain::operations::plan::Check;
 use template::Template;
-use tls::Certificates;
+use tls::CertificatePlan;
 
 /// The requested members. Planning fills in the defaults.
 pub(crate) struct JoinRequest<'a> {
@@ -60,7 +60,7 @@ pub(crate) struct JoinPlan {
 
 struct NewMember {
     record: ClusterMemberRecord,
-    translation: Translation,
+    translation: MemberTranslation,
     /// The configuration for its first start.
     config: MemberConfig,
     unit: UnitSource,
@@ -68,7 +68,7 @@ struct NewMember {
     files: Vec<NewFile>,
     /// The same files after all new members have joined.
     final_files: Vec<NewFile>,
-    certificates: Certificates,
+    certificates: CertificatePlan,
     /// The TLS files of other clusters' members on its host.
     shared_tls: TlsFiles,
 }
@@ -101,15 +101,15 @@ impl JoinPlan {
     }
 
     /// Derives each new member from the template. `installed` is the existing etcd installation of each host.
-    fn derive(
+    fn derive_new_members(
         &mut self,
         context: &PlanningContext,
         template: &Template,
-        translations: Vec<Translation>,
+        translations: Vec<MemberTranslation>,
         installed: &[EtcdFacts],
     ) -> Result<Vec<Blueprint>, String> {
         let peer =
-            |translation: &Translation| (translation.to.name.clone(), translation.advertised(&template.peer_url));
+            |translation: &MemberTranslation| (translation.to.name.clone(), translation.advertised(&template.peer_url));
         let peers: Vec<(String, String)> = translations.iter().map(peer).collect();
         let final_initial_cluster = initial_cluster(context, &self.leaving_ids, &peers);
         let mut blueprints = Vec::new();
@@ -138,7 +138,7 @@ impl JoinPlan {
                 unit,
                 files,
                 final_files,
-                certificates: Certificates::default(),
+                certificates: CertificatePlan::default(),
                 shared_tls: TlsFiles::default(),
             });
             blueprints.push(blueprint);
@@ -203,7 +203,7 @@ impl JoinPlan {
             steps.push(add);
             // systemd reports a member as active only after it has caught up, so wait only for the WAL here. The
             // catch-up step then waits for up to an hour.
-            let start = vec![provision.start_until_wal_exists(member_host)];
+            let start = vec![provision.start_and_wait_for_wal_lane(member_host)];
             steps.push(Step::new(format!("start_{name}"), format!("Start etcd on {}", member_host.host.name), start));
             steps.push(super::catch_up_step(&after, &member_ref));
             if !leave_as_learner {
@@ -213,7 +213,7 @@ impl JoinPlan {
             }
         }
         steps.extend(self.update_initial_cluster_step(&provision));
-        steps.extend(provision.remove_archives());
+        steps.extend(provision.remove_archives_step());
         steps
     }
 

@@ -118,7 +118,7 @@ impl PlanningContext {
             .as_ref()
             .map_or(MemberList { cluster_id: 0, members: Vec::new() }, |observation| observation.list.clone());
         let roster = observation.as_ref().map_or_else(
-            |_| Roster { members: Vec::new(), leader: None, add_requires_all_voters: false },
+            |_| Roster { members: Vec::new(), leader: None, member_add_requires_all_voters: false },
             |observation| observation.roster.clone(),
         );
         let hosts = join_all(record.members.iter().map(|member| planner.host_of(member))).await;
@@ -139,8 +139,8 @@ impl PlanningContext {
     }
 
     /// The chosen members in restart order. The leader is last, so that leadership is transferred only once.
-    pub fn leader_last(&self, chosen: impl Fn(&ClusterMember) -> bool) -> Vec<&ClusterMember> {
-        let mut members: Vec<&ClusterMember> = self.members.iter().filter(|member| chosen(member)).collect();
+    pub fn leader_last(&self, is_selected: impl Fn(&ClusterMember) -> bool) -> Vec<&ClusterMember> {
+        let mut members: Vec<&ClusterMember> = self.members.iter().filter(|member| is_selected(member)).collect();
         members.sort_by_key(|member| (Some(member.listed.id) == self.roster.leader, member.name()));
         members
     }

@@ -26,7 +26,7 @@ pub(crate) fn skip_if_member_down(guard: &[Action], member: &ClusterMember) -> V
 
 /// A step that writes `files` and restarts the member. Its rollback, which also follows a failure, restarts it with the
 /// old files.
-pub(crate) fn write_and_restart(
+pub(crate) fn write_and_restart_step(
     context: &PlanningContext,
     member: &ClusterMember,
     files: ReversibleActions,
@@ -42,7 +42,7 @@ pub(crate) fn write_and_restart(
         undo: [files.undo, skip_if_member_down(&guard, member), restart, marker.undo].concat(),
         rolls_back: true,
         undo_unless: Some(not_started),
-        diagnose: vec![member.service().log_tail()],
+        diagnose: vec![member.service().log_tail_command()],
     };
     Ok(Step::new(format!("{key}_{}", member.name()), title, vec![lane]))
 }

@@ -16,7 +16,7 @@ pub(crate) fn context(size: u8, down: &[u8]) -> PlanningContext {
     let members: Vec<ClusterMember> = (1..=size).map(|n| member(n, !down.contains(&n))).collect();
     let leader = members.iter().find(|member| member.state.healthy).map(|member| member.listed.id);
     let states = members.iter().map(|member| member.state.clone()).collect();
-    let roster = Roster { members: states, leader, add_requires_all_voters: true };
+    let roster = Roster { members: states, leader, member_add_requires_all_voters: true };
     let list = MemberList { cluster_id: 7, members: members.iter().map(|member| member.listed.clone()).collect() };
     let observation = Observation {
         list,

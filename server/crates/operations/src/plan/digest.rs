@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 impl Plan {
     /// The plan's SHA-256 digest in hex.
     pub fn digest(&self) -> String {
-        let mut steps = self.reviewed_steps();
+        let mut steps = self.steps_without_restart_guards();
         for step in &mut steps {
             step.title.clear();
             step.confirmation =
@@ -29,13 +29,13 @@ impl Plan {
     /// The digest as release 0.1.0 calculated it. That release also hashed titles and messages, which are taken from
     /// `reviewed`.
     fn digest_of_0_1_0(&self, reviewed: &[PlanStep]) -> String {
-        let mut steps = self.reviewed_steps();
+        let mut steps = self.steps_without_restart_guards();
         for (step, reviewed) in steps.iter_mut().zip(reviewed) {
             step.title.clone_from(&reviewed.title);
             step.confirmation =
                 step.confirmation.take().map(|confirmation| reviewed.confirmation.clone().unwrap_or(confirmation));
             let stored = reviewed.effects.iter().chain(&reviewed.undo).filter_map(|effect| match effect {
-                EffectView::Record { description: what } => Some(what.split_once("; otherwise: ")?.1),
+                EffectView::Record { description: record_text } => Some(record_text.split_once("; otherwise: ")?.1),
                 _ => None,
             });
             guard_messages(step).zip(stored).for_each(|(message, stored)| stored.clone_into(message));
@@ -47,7 +47,7 @@ impl Plan {
 
     /// The steps without their `WouldRestart` guards. These guards change nothing, and plans reviewed in earlier
     /// releases lack them.
-    fn reviewed_steps(&self) -> Vec<Step> {
+    fn steps_without_restart_guards(&self) -> Vec<Step> {
         let mut steps = self.steps.clone();
         for lane in steps.iter_mut().flat_map(|step| &mut step.lanes) {
             lane.actions.retain(|action| {

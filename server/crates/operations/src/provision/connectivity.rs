@@ -39,25 +39,25 @@ const MAX_ERROR_POLLS: u32 = 20;
 /// Tests the peer port of every pair, and every client port from the console. A host without a connection is skipped,
 /// because another check reports it.
 pub(super) async fn probe(planner: &Planner, params: &InstallParams, endpoints: &[PeerEndpoint<'_>]) -> Vec<Check> {
-    let mut pairs = Vec::new();
-    let mut clients = Vec::new();
+    let mut peer_checks = Vec::new();
+    let mut client_checks = Vec::new();
     for from in endpoints {
         let others = endpoints.iter().filter(|to| to.name != from.name);
-        pairs.push(peer_port_checks(from, others.map(|to| (to, params.peer_port)).collect()));
+        peer_checks.push(peer_port_checks(from, others.map(|to| (to, params.peer_port)).collect()));
         let port = (from.address.as_str(), params.client_port);
-        clients.extend(from.connection.map(|host| probe_client_port(params.reach, from.name, host, port)));
+        client_checks.extend(from.connection.map(|host| probe_client_port(params.reach, from.name, host, port)));
     }
-    let (pairs, clients) = tokio::join!(join_all(pairs), join_all(clients));
-    for (host, check) in endpoints.iter().filter_map(|endpoint| endpoint.connection).zip(&clients) {
-        disconnect_if_refused(planner, params.reach, host, check).await;
+    let (peer_checks, client_checks) = tokio::join!(join_all(peer_checks), join_all(client_checks));
+    for (host, check) in endpoints.iter().filter_map(|endpoint| endpoint.connection).zip(&client_checks) {
+        disconnect_if_forwarding_failed(planner, params.reach, host, check).await;
     }
-    pairs.into_iter().flatten().chain(clients).collect()
+    peer_checks.into_iter().flatten().chain(client_checks).collect()
 }
 
 pub(crate) async fn peer_port_checks(from: &PeerEndpoint<'_>, to: Vec<(&PeerEndpoint<'_>, u16)>) -> Vec<Check> {
     let Some(host) = from.connection else { return Vec::new() };
     let targets: Vec<(String, u16)> = to.iter().map(|(endpoint, port)| (endpoint.address.clone(), *port)).collect();
-    // A probe that cannot run counts as no answer.
+    // A probe that cannot run counts as a filtered port.
     let results =
         ports::probe(host, &targets).await.unwrap_or_else(|_| vec![PortReachability::Filtered; targets.len()]);
     let mut checks = Vec::new();
@@ -78,19 +78,24 @@ pub(crate) async fn check_client_port(
     (address, port): (&str, u16),
 ) -> Check {
     // The console tunnels to a name that only the hosts can resolve.
-    let connection_mode = if route::resolves(address).await { connection_mode } else { ConnectionMode::Ssh };
+    let connection_mode = if route::is_resolvable(address).await { connection_mode } else { ConnectionMode::Ssh };
     let address = match connection_mode {
         ConnectionMode::Direct => address.to_owned(),
         ConnectionMode::Ssh => route::tunnel_destination(connection, address).await,
     };
     let check = probe_client_port(connection_mode, &host.name, connection, (&address, port)).await;
-    disconnect_if_refused(planner, connection_mode, connection, &check).await;
+    disconnect_if_forwarding_failed(planner, connection_mode, connection, &check).await;
     check
 }
 
 /// Drops the pooled SSH connection after a failed forwarding check. sshd applies a corrected configuration only to new
 /// connections, and the next review must see the correction.
-async fn disconnect_if_refused(planner: &Planner, connection_mode: ConnectionMode, host: &Host, check: &Check) {
+async fn disconnect_if_forwarding_failed(
+    planner: &Planner,
+    connection_mode: ConnectionMode,
+    host: &Host,
+    check: &Check,
+) {
     if connection_mode == ConnectionMode::Ssh && check.verdict != Verdict::Pass {
         planner.pool.remove(host.id()).await;
     }
@@ -136,11 +141,11 @@ async fn forwarding_error(host: &Arc<Host>, address: &str, port: u16) -> Option<
         Ok(Err(error)) => return Some(error.to_string()),
         Err(_) => return Some(format!("timed out after {} s", TUNNEL_TIMEOUT.as_secs())),
     };
-    match timeout(REFUSAL_TIMEOUT, wait_for_close(&path)).await {
+    match timeout(REFUSAL_TIMEOUT, wait_for_close_or_data(&path)).await {
         // The connection stayed open, so it reached a listener.
         Err(_) => None,
         Ok(Err(error)) => Some(format!("cannot connect to the local end of the SSH tunnel: {error}")),
-        Ok(Ok(())) => sshd_refusal(&tunnel_error(host, address, port).await),
+        Ok(Ok(())) => sshd_refusal_reason(&tunnel_error(host, address, port).await),
     }
 }
 
@@ -156,7 +161,7 @@ async fn tunnel_error(host: &Host, address: &str, port: u16) -> String {
 }
 
 /// Connects to the tunnel and waits until the remote side closes the connection or sends data.
-async fn wait_for_close(tunnel: &Path) -> io::Result<()> {
+async fn wait_for_close_or_data(tunnel: &Path) -> io::Result<()> {
     let mut stream = UnixStream::connect(tunnel).await?;
     match stream.read(&mut [0; 1]).await {
         Err(error) if error.kind() != io::ErrorKind::ConnectionReset => Err(error),
@@ -166,7 +171,7 @@ async fn wait_for_close(tunnel: &Path) -> io::Result<()> {
 
 /// Extracts sshd's reason from an error such as `channel 2: open failed: administratively prohibited: open failed`.
 /// Returns `None` if only the destination port refused the connection.
-fn sshd_refusal(message: &str) -> Option<String> {
+fn sshd_refusal_reason(message: &str) -> Option<String> {
     let from_sshd = message.contains("open failed") && !message.contains("Connection refused");
     from_sshd.then(|| {
         message
@@ -185,12 +190,15 @@ mod tests {
     #[test]
     fn refused_destination_port_is_not_an_sshd_refusal() {
         let prohibited = "lab1: 10.0.0.1:2379: channel 2: open failed: administratively prohibited: open failed";
-        assert_eq!(sshd_refusal(prohibited).as_deref(), Some("administratively prohibited"));
+        assert_eq!(sshd_refusal_reason(prohibited).as_deref(), Some("administratively prohibited"));
         let port_refused = "lab1: 10.0.0.1:2379: channel 2: open failed: connect failed: Connection refused";
-        assert_eq!(sshd_refusal(port_refused), None);
+        assert_eq!(sshd_refusal_reason(port_refused), None);
         let no_route = "lab1: 10.0.0.1:2379: channel 2: open failed: connect failed: No route to host";
-        assert_eq!(sshd_refusal(no_route).as_deref(), Some("connect failed: No route to host"));
-        assert_eq!((sshd_refusal("lab1: 10.0.0.1:2379: closed without an answer"), sshd_refusal("")), (None, None));
+        assert_eq!(sshd_refusal_reason(no_route).as_deref(), Some("connect failed: No route to host"));
+        assert_eq!(
+            (sshd_refusal_reason("lab1: 10.0.0.1:2379: closed without an answer"), sshd_refusal_reason("")),
+            (None, None)
+        );
     }
 
     #[tokio::test]

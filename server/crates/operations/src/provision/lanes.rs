@@ -98,7 +98,7 @@ impl<'a> Provision<'a> {
 
     /// Removes the archives after the members have started. On a disk mounted with discard, removing them earlier would
     /// delay the first start by seconds.
-    pub fn remove_archives(&self) -> Option<Step> {
+    pub fn remove_archives_step(&self) -> Option<Step> {
         let lane = |member_host: &ProvisionHost<'a>| {
             member_host.lane(member_host.release(self.release).map(binaries::remove_archive).unwrap_or_default())
         };
@@ -182,8 +182,8 @@ impl<'a> Provision<'a> {
     fn directories(&self, member_host: &ProvisionHost<'_>) -> ReversibleActions {
         let (blueprint, InstallLayout { user, data_dir, .. }) =
             (&member_host.surveyed.blueprint, member_host.footprint);
-        let existed = member_host.etcd().is_some_and(|e| e.user_exists);
-        let mut work = accounts::service_user(user, &blueprint.group, &blueprint.home, existed, data_dir);
+        let user_existed = member_host.etcd().is_some_and(|e| e.user_exists);
+        let mut work = accounts::ensure_service_user(user, &blueprint.group, &blueprint.home, user_existed, data_dir);
         for directory in &blueprint.directories {
             let before = member_host.surveyed.ownership.get(&directory.path);
             if before.is_none() || !directory.shared {
@@ -207,7 +207,7 @@ impl<'a> Provision<'a> {
     }
 
     /// The files of the console's standard layout: `conf` as etcd.conf, the unit and its drop-in.
-    pub fn standard_files(&self, member_host: &ProvisionHost<'_>, conf: &str) -> ReversibleActions {
+    pub fn write_standard_files(&self, member_host: &ProvisionHost<'_>, conf: &str) -> ReversibleActions {
         let etcd = member_host.etcd();
         let root = Ownership::new("root", "root", 0o644);
         let root_dir = Ownership::new("root", "root", 0o755);
@@ -232,7 +232,7 @@ impl<'a> Provision<'a> {
 
     /// Enables and starts etcd, and waits until it has created its WAL, which happens after it has contacted its peers.
     /// A misconfigured member, or one missing from its peers' member list, exits before that.
-    pub fn start_until_wal_exists(&self, member_host: &ProvisionHost<'_>) -> Lane {
+    pub fn start_and_wait_for_wal_lane(&self, member_host: &ProvisionHost<'_>) -> Lane {
         let condition = Condition::exists(&format!("{}/member/wal", member_host.footprint.data_dir));
         let wait = Effect::Wait { condition, deadline_seconds: PEER_CONTACT_TIMEOUT_SECONDS };
         self.start_lane(member_host, ReversibleActions { actions: vec![wait.into()], undo: Vec::new() })
@@ -246,16 +246,16 @@ impl<'a> Provision<'a> {
     pub fn start_restored_member_lane(&self, member_host: &ProvisionHost<'_>) -> Lane {
         let work = member_host.enable_and_start().then(wait_until_ready(member_host));
         let lane = self.guarded_lane(member_host, "start", ReversibleActions::default(), work);
-        Lane { diagnose: vec![member_host.service().log_tail()], ..lane }
+        Lane { diagnose: vec![member_host.service().log_tail_command()], ..lane }
     }
 
-    /// Waits until the unit that `start_until_wal_exists` started is active. Starts it again if it was stopped in the
+    /// Waits until the unit that `start_and_wait_for_wal_lane` started is active. Starts it again if it was stopped in the
     /// meantime.
-    pub fn wait_until_active(&self, member_host: &ProvisionHost<'_>) -> Lane {
+    pub fn wait_until_active_lane(&self, member_host: &ProvisionHost<'_>) -> Lane {
         // The step that enabled the service provides the rollback.
         let start = ReversibleActions { actions: member_host.service().start(), undo: Vec::new() };
         let work = start.then(wait_until_ready(member_host));
-        Lane { diagnose: vec![member_host.service().log_tail()], ..member_host.lane(work) }
+        Lane { diagnose: vec![member_host.service().log_tail_command()], ..member_host.lane(work) }
     }
 
     fn start_lane(&self, member_host: &ProvisionHost<'_>, wait: ReversibleActions) -> Lane {
@@ -266,7 +266,7 @@ impl<'a> Provision<'a> {
         // A retry skips the guard, because a running etcd and an existing `member/` then come from the earlier attempt.
         let guard = self.guard_unless_started(member_host, "start");
         Lane {
-            diagnose: vec![member_host.service().log_tail()],
+            diagnose: vec![member_host.service().log_tail_command()],
             ..self.guarded_lane(member_host, "start", guard, work)
         }
     }

@@ -48,12 +48,12 @@ pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> Resolved
         .hosts
         .iter()
         .filter_map(|surveyed| Some((surveyed.connection.as_deref(), surveyed.facts.as_ref().ok()?)));
-    let recipients = reachable.map(|(host, facts)| ArchiveTarget {
+    let archive_targets = reachable.map(|(host, facts)| ArchiveTarget {
         host,
         arch: facts.arch,
         needs_archive: facts.etcd.binary_version != Some(params.version),
     });
-    resolve_archives(params, recipients.collect()).await
+    resolve_archives(params, archive_targets.collect()).await
 }
 
 pub(crate) struct ArchiveTarget<'a> {
@@ -73,7 +73,7 @@ pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<ArchiveT
     archs.dedup();
     for arch in archs {
         let archive = format!("{}.tar.gz", params.version.archive_stem(arch));
-        match digest(params, &probes, arch, &archive).await {
+        match resolve_archive_digest(params, &probes, arch, &archive).await {
             Ok((sha256, trust)) => {
                 if trust == DigestTrust::Mirror {
                     resolved.warnings.push(mirror_warning(params));
@@ -89,7 +89,7 @@ pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<ArchiveT
     }
     // Without a digest, the failed check above already reports the cause.
     if !resolved.releases.is_empty() {
-        resolved.checks.extend(probes.iter().filter_map(DownloadProbe::failure));
+        resolved.checks.extend(probes.iter().filter_map(DownloadProbe::failed_check));
     }
     resolved.warnings.dedup();
     resolved
@@ -128,7 +128,7 @@ fn release_check(verdict: Verdict, message: String) -> Check {
 
 /// The archive's digest: built in for known upstream versions, otherwise fetched by the machine that will download the
 /// archive.
-async fn digest(
+async fn resolve_archive_digest(
     params: &InstallParams,
     probes: &[DownloadProbe],
     arch: Arch,
@@ -162,7 +162,7 @@ struct DownloadProbe {
 }
 
 impl DownloadProbe {
-    fn failure(&self) -> Option<Check> {
+    fn failed_check(&self) -> Option<Check> {
         let cause = self.sums.as_ref().err().filter(|_| self.needs_archive)?;
         let advice = "Upload the archive from the console (source `push`), use a mirror that the host can reach, or set \
              https_proxy in the host's /etc/environment";
@@ -172,7 +172,7 @@ impl DownloadProbe {
 
 async fn probe_hosts(params: &InstallParams, hosts: &[ArchiveTarget<'_>]) -> Vec<DownloadProbe> {
     let url = &releases::sums_url(&params.download_url, params.version);
-    let reachable = hosts.iter().filter_map(|recipient| Some((recipient.host?, recipient.needs_archive)));
+    let reachable = hosts.iter().filter_map(|target| Some((target.host?, target.needs_archive)));
     let probes = reachable.map(|(host, needs_archive)| async move {
         DownloadProbe { host: host.name().to_owned(), needs_archive, sums: download_checksums(host, url).await }
     });

@@ -20,7 +20,7 @@ use std::time::Duration;
 pub(crate) struct Survey {
     /// The surveyed hosts, in the order of the members.
     pub hosts: Vec<SurveyedHost>,
-    network: Vec<Check>,
+    network_checks: Vec<Check>,
 }
 
 pub(crate) struct SurveyedHost {
@@ -84,8 +84,8 @@ pub(crate) async fn survey_hosts(
         },
     });
     let endpoints: Vec<connectivity::PeerEndpoint<'_>> = endpoints.collect();
-    let network = connectivity::probe(planner, params, &endpoints).await;
-    Survey { hosts: surveyed, network }
+    let network_checks = connectivity::probe(planner, params, &endpoints).await;
+    Survey { hosts: surveyed, network_checks }
 }
 
 async fn survey_host(
@@ -114,7 +114,7 @@ pub(crate) async fn gather(
     let target = planner.hosts.target(&host.id).await?;
     let connection = planner.pool.host(&target).await?;
     let ports = [params.client_port, params.peer_port];
-    let gathered = facts::gather_for_footprint(&connection, footprint, &ports, planner.environment.now()).await;
+    let gathered = facts::gather_for_layout(&connection, footprint, &ports, planner.environment.now()).await;
     let mut facts = gathered?;
     // Reuse the disk benchmark from the last host check; measuring again could change the verdict between review and
     // start.
@@ -177,7 +177,7 @@ impl Survey {
             ownership: BTreeMap::new(),
             shared: false,
         };
-        Self { hosts: facts.into_iter().map(surveyed).collect(), network: Vec::new() }
+        Self { hosts: facts.into_iter().map(surveyed).collect(), network_checks: Vec::new() }
     }
 
     pub(crate) fn checks(&self, params: &InstallParams, hosts: &[HostSummary]) -> Vec<Check> {
@@ -210,7 +210,7 @@ impl Survey {
                 }),
             }
         }
-        checks.extend(self.network.iter().cloned());
+        checks.extend(self.network_checks.iter().cloned());
         checks
     }
 }

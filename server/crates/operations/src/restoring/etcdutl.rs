@@ -54,14 +54,14 @@ pub(crate) fn stage_step(members: &[MemberRestore<'_>]) -> Option<Step> {
     upload_step(members.iter().filter_map(lane).collect())
 }
 
-/// The lane that uploads `release` to `stage`. `on_host` places the actions on the host.
+/// The lane that uploads `release` to `stage`. `build_lane` places the actions on the host.
 pub(crate) fn upload_lane(
     stage: &StagingDir,
     release: &Release,
-    on_host: impl FnOnce(ReversibleActions) -> Lane,
+    build_lane: impl FnOnce(ReversibleActions) -> Lane,
 ) -> Lane {
     let remove = ReversibleActions { actions: Vec::new(), undo: vec![stage.remove()] };
-    Lane { unless: Some(stage.has(release.version)), ..on_host(remove.then(stage.archive(release, true))) }
+    Lane { unless: Some(stage.has(release.version)), ..build_lane(remove.then(stage.archive(release, true))) }
 }
 
 pub(crate) fn upload_step(lanes: Vec<Lane>) -> Option<Step> {

@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const DEADLINE: Duration = Duration::from_secs(20);
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout for connecting to a member and reading its status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -80,7 +80,7 @@ pub(crate) struct HostInspection {
     pub held: bool,
     pub config: MemberConfig,
     /// The configuration before an unfinished operation restricted the listeners to loopback.
-    pub config_before: Option<MemberConfig>,
+    pub config_before_loopback: Option<MemberConfig>,
     pub wal_dir: Option<String>,
 }
 
@@ -96,7 +96,7 @@ impl HostInspection {
 
     /// The configuration with which the member serves clients.
     pub fn open_config(&self) -> &MemberConfig {
-        self.config_before.as_ref().unwrap_or(&self.config)
+        self.config_before_loopback.as_ref().unwrap_or(&self.config)
     }
 }
 
@@ -200,14 +200,14 @@ async fn inspect_host(
     }
     let config = MemberConfig::read_layout(&connection, &member.layout).await?;
     config.cache_tools(&connection).await?;
-    let config_before = match is_closed_to_clients(member, &config) {
-        true => config_before(&connection, &config).await?,
+    let config_before_loopback = match is_closed_to_clients(member, &config) {
+        true => config_before_loopback(&connection, &config).await?,
         false => None,
     };
     let (service, command) =
         (service::of(&member.layout), Command::script(INSPECT_SCRIPT, &[&member.data_dir, token, &config.binary]));
     let (status, output) =
-        tokio::try_join!(service.status(&connection), connection.run(command.root().deadline(DEADLINE)))?;
+        tokio::try_join!(service.status(&connection), connection.run(command.root().deadline(INSPECT_TIMEOUT)))?;
     let output = output.text();
     let fields = parse(&output);
     let field = |name: &str| fields.get(name).copied().unwrap_or_default();
@@ -226,20 +226,20 @@ async fn inspect_host(
         held: status.held,
         wal_dir: settings::wal_dir(&config),
         config,
-        config_before,
+        config_before_loopback,
     })
 }
 
 /// Whether the member listens for clients only on loopback, although its recorded URL is not local.
 fn is_closed_to_clients(member: &ClusterMemberRecord, config: &MemberConfig) -> bool {
     let listeners = config.get("listen-client-urls").unwrap_or_default();
-    let local = listeners.split(',').map(str::trim).all(is_loopback_url);
+    let loopback_only = listeners.split(',').map(str::trim).all(is_loopback_url);
     let port = quorate_domain::names::split_url(&member.client_url).ok().map(|(_, port)| port);
-    let local = port.and_then(|port| config.publishes_locally(port)).unwrap_or(local);
-    !listeners.is_empty() && local && !is_loopback_url(member.client_url.trim())
+    let loopback_only = port.and_then(|port| config.publishes_on_loopback_only(port)).unwrap_or(loopback_only);
+    !listeners.is_empty() && loopback_only && !is_loopback_url(member.client_url.trim())
 }
 
-async fn config_before(host: &Host, closed: &MemberConfig) -> Result<Option<MemberConfig>, CallError> {
+async fn config_before_loopback(host: &Host, closed: &MemberConfig) -> Result<Option<MemberConfig>, CallError> {
     match closed.get("initial-cluster-token").filter(|token| check_name(token).is_ok()) {
         Some(token) => closed.before_operation(host, token).await,
         None => Ok(None),

@@ -15,7 +15,7 @@ pub(crate) fn unregistered_host_check(name: &str) -> Check {
 }
 
 /// Checks that the member list matches the inventory, because the restored cluster has exactly the inventory's members.
-pub(crate) fn members_check(record: &ClusterRecord, live: &LiveStatus) -> Check {
+pub(crate) fn member_list_check(record: &ClusterRecord, live: &LiveStatus) -> Check {
     let names: Vec<&str> = record.members.iter().map(|m| m.name.as_str()).collect();
     let (verdict, message, advice) = match &live.observation {
         Err(_) if live.revision.is_none() => (

@@ -29,7 +29,7 @@ pub(crate) fn wal_dir(config: &MemberConfig) -> Option<String> {
 /// clients.
 ///
 /// Fails if the configuration belongs to another member, would undo the restore, or cannot be changed.
-pub(crate) fn open_and_closed_configs(
+pub(crate) fn open_and_loopback_only_configs(
     member: &ClusterMemberRecord,
     config: &MemberConfig,
     initial_cluster: &str,
@@ -46,7 +46,7 @@ pub(crate) fn open_and_closed_configs(
     }
     let (_, port) = split_url(&member.client_url)?;
     let listeners = config.get("listen-client-urls").unwrap_or(DEFAULT_LISTENER);
-    let published = config.publishes_locally(port);
+    let published = config.publishes_on_loopback_only(port);
     if published.is_none()
         && !listeners.split(',').any(|url| split_url(url.trim()).is_ok_and(|(_, listen_port)| listen_port == port))
     {
@@ -60,7 +60,7 @@ pub(crate) fn open_and_closed_configs(
     changes.push(("initial-cluster-token", Some(token.to_owned())));
     let open = config.with(&changes)?;
     if let Some(is_local) = published {
-        let closed = if is_local { open.clone() } else { open.with_local_port(port)? };
+        let closed = if is_local { open.clone() } else { open.with_loopback_port(port)? };
         return Ok((open, closed));
     }
     let local = |key: &'static str| Some((key, Some(to_loopback_urls(config.get(key)?))));

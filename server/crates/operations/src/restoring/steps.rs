@@ -44,7 +44,7 @@ pub(crate) struct RestorePlanBuilder<'a> {
     pub content: Option<&'a ContentSummary>,
     pub inherited: InheritedAlarms,
     /// How long a member may take to stop before it is killed.
-    pub stop_seconds: u32,
+    pub stop_timeout_seconds: u32,
     pub token: &'a str,
     pub revision: Option<JsonU64>,
     pub responding_voters: &'a [String],
@@ -62,7 +62,7 @@ impl RestorePlanBuilder<'_> {
         steps.extend(self.stop_steps());
         steps.extend(self.swap_data_steps());
         let first_open_step = steps.len();
-        steps.extend(self.open_steps());
+        steps.extend(self.open_to_clients_steps());
         steps.push(self.finish_step(Some(snapshot)));
         steps.push(membership::verify_step(&self.target, &[], &[], self.token));
         (steps, u32::try_from(first_open_step).unwrap_or(u32::MAX))
@@ -88,14 +88,14 @@ impl RestorePlanBuilder<'_> {
                 )
             });
         let stop = self.step_per_member("stop", "Stop all members and verify that they have stopped", |restore| {
-            restore.lane(ReversibleActions { actions: restore.stop(self.stop_seconds), undo: Vec::new() })
+            restore.lane(ReversibleActions { actions: restore.stop(self.stop_timeout_seconds), undo: Vec::new() })
         });
-        let followers = (self.responding_voters.len() > 1).then(|| {
+        let stop_followers_step = (self.responding_voters.len() > 1).then(|| {
             self.step_per_member("stop_followers", "Stop the followers before the leader", |restore| {
                 restore.lane(restore::stop_follower(&self.target, &restore.member_host.member))
             })
         });
-        [hold].into_iter().chain(followers).chain([stop]).collect()
+        [hold].into_iter().chain(stop_followers_step).chain([stop]).collect()
     }
 
     pub fn swap_data_steps(&self) -> Vec<Step> {
@@ -119,7 +119,7 @@ impl RestorePlanBuilder<'_> {
             },
         ));
         steps.push(self.step_per_member("start", "Unblock etcd and start all members", |restore| {
-            let undo = [restore.service().hold(), restore.stop(self.stop_seconds)].concat();
+            let undo = [restore.service().hold(), restore.stop(self.stop_timeout_seconds)].concat();
             restore.lane(ReversibleActions {
                 actions: [restore.service().release_hold(), restore.service().start()].concat(),
                 undo,
@@ -199,7 +199,7 @@ impl RestorePlanBuilder<'_> {
     }
 
     /// Opens the members to clients in a rolling restart. The first step waits for the user's confirmation.
-    pub fn open_steps(&self) -> Vec<Step> {
+    pub fn open_to_clients_steps(&self) -> Vec<Step> {
         let open = |(i, restore): (usize, &MemberRestore<'_>)| {
             let name = &restore.member_host.member.name;
             let mut actions = restore.open_config.overwrite(&restore.loopback_only_config);
@@ -225,11 +225,17 @@ impl RestorePlanBuilder<'_> {
             let step = Step::new(format!("open_{name}"), format!("Open {name} to clients"), vec![lane]);
             if i == 0 { step.with_confirmation(self.confirmation()) } else { step }
         };
-        let mut release = self.step_per_member("control_plane", "Start the Kubernetes control plane", |restore| {
-            restore.lane(ReversibleActions { actions: restore.service().start_control_plane(), undo: Vec::new() })
-        });
-        release.lanes.retain(|lane| !lane.actions.is_empty());
-        self.members.iter().enumerate().map(open).chain((!release.lanes.is_empty()).then_some(release)).collect()
+        let mut control_plane_step =
+            self.step_per_member("control_plane", "Start the Kubernetes control plane", |restore| {
+                restore.lane(ReversibleActions { actions: restore.service().start_control_plane(), undo: Vec::new() })
+            });
+        control_plane_step.lanes.retain(|lane| !lane.actions.is_empty());
+        self.members
+            .iter()
+            .enumerate()
+            .map(open)
+            .chain((!control_plane_step.lanes.is_empty()).then_some(control_plane_step))
+            .collect()
     }
 
     fn confirmation(&self) -> Confirmation {
@@ -291,7 +297,7 @@ impl MemberRestore<'_> {
 
     pub fn lane(&self, work: ReversibleActions) -> Lane {
         Lane {
-            diagnose: vec![self.service().log_tail()],
+            diagnose: vec![self.service().log_tail_command()],
             ..Lane::new(LaneLocation::for_host(&self.member_host.host), work)
         }
     }

@@ -72,7 +72,7 @@ pub fn preamble(plan: &Plan, steps: &[Step]) -> String {
     let mut script = SHELL_FUNCTIONS.to_owned();
     if let Some((_, cluster)) = queried.iter().find(|(_, cluster)| cluster.access.is_some()) {
         let reason = format!("{} requires client certificates or a login", cluster.name);
-        script.push_str(&format!("[ -n \"$(access)\" ] || {}\n", exit_with_hint(&reason)));
+        script.push_str(&format!("[ -n \"$(access)\" ] || {}\n", exit_with_credentials_hint(&reason)));
     }
     // A cluster that the plan creates does not exist yet.
     for (login, cluster) in queried.iter().filter(|(_, cluster)| plan.cluster.is_some() && needs_credentials(cluster)) {
@@ -83,7 +83,7 @@ pub fn preamble(plan: &Plan, steps: &[Step]) -> String {
         script.push_str(&format!(
             "{list} >/dev/null || {{ {}; }} || {}\n",
             no_quorum(login, cluster),
-            exit_with_hint(&reason)
+            exit_with_credentials_hint(&reason)
         ));
     }
     script
@@ -93,7 +93,7 @@ fn needs_credentials(cluster: &ClusterTarget) -> bool {
     cluster.access.is_some() || cluster.members.iter().any(|member| member.client_url.starts_with("https://"))
 }
 
-fn exit_with_hint(reason: &str) -> String {
+fn exit_with_credentials_hint(reason: &str) -> String {
     let hint = "set ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY to files that exist on each host, and ETCDCTL_USER to \
      name:password if authentication is enabled";
     format!("{{ echo {} >&2; exit 1; }}", quote(&format!("{reason}: {hint}")))
@@ -104,7 +104,7 @@ fn queried_clusters<'p>(plan: &'p Plan, steps: &'p [Step]) -> Vec<(&'p Login, &'
     let mut pairs: Vec<(&Login, &ClusterTarget)> = Vec::new();
     for lane in steps.iter().flat_map(|step| &step.lanes) {
         let Some(login) = lane_login(plan, lane) else { continue };
-        for cluster in clusters(lane) {
+        for cluster in clusters_queried_by_lane(lane) {
             if !pairs.iter().any(|(from, known)| *from == login && known.name == cluster.name) {
                 pairs.push((login, cluster));
             }
@@ -113,7 +113,7 @@ fn queried_clusters<'p>(plan: &'p Plan, steps: &'p [Step]) -> Vec<(&'p Login, &'
     pairs
 }
 
-fn clusters(lane: &Lane) -> impl Iterator<Item = &ClusterTarget> {
+fn clusters_queried_by_lane(lane: &Lane) -> impl Iterator<Item = &ClusterTarget> {
     let unless = lane.unless.iter().chain(lane.actions.iter().filter_map(|action| action.unless.as_ref()));
     let from_effects = lane.actions.iter().filter_map(|action| match &action.effect {
         Effect::Member { cluster, .. }

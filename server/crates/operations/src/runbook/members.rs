@@ -14,13 +14,13 @@ use quorate_domain::names::split_url;
 /// Returns the endpoints for etcdctl. Members that are closed to clients listen only on loopback, so the local member
 /// is queried. That member responds only if it has quorum.
 pub(super) fn endpoints(cluster: &ClusterTarget) -> String {
-    let closed = cluster.members.iter().find(|m| m.loopback);
+    let loopback_member = cluster.members.iter().find(|m| m.loopback);
     let url = |m: &MemberTarget| {
         let (scheme, _) = m.client_url.split_once("://")?;
         let (_, port) = split_url(&m.client_url).ok()?;
         Some(format!("{scheme}://{LOOPBACK}:{port}"))
     };
-    closed.and_then(url).unwrap_or_else(|| cluster.endpoints())
+    loopback_member.and_then(url).unwrap_or_else(|| cluster.endpoints())
 }
 
 fn etcdctl(login: &Login, cluster: &ClusterTarget, args: &[&str]) -> String {
@@ -29,7 +29,11 @@ fn etcdctl(login: &Login, cluster: &ClusterTarget, args: &[&str]) -> String {
     etcdctl_command(login, &[options.as_slice(), args].concat())
 }
 
-pub fn healthy(login: &Login, cluster: &ClusterTarget, is_selected: impl Fn(&MemberTarget) -> bool) -> String {
+pub fn healthy_condition(
+    login: &Login,
+    cluster: &ClusterTarget,
+    is_selected: impl Fn(&MemberTarget) -> bool,
+) -> String {
     let selected = ClusterTarget {
         members: cluster.members.iter().filter(|m| is_selected(m)).cloned().collect(),
         ..cluster.clone()
@@ -51,7 +55,7 @@ pub fn is_leader(login: &Login, member: &MemberTarget) -> String {
 
 /// Returns a condition that succeeds if the member has the snapshot's number of live keys, at `revision` or now. Only
 /// the console can compare the keys themselves.
-pub fn key_count_matches(
+pub fn key_count_condition(
     login: &Login,
     cluster: &ClusterTarget,
     member: &str,
@@ -71,7 +75,7 @@ pub fn key_count_matches(
 ///
 /// `endpoint status` prints comma-separated fields: the endpoint, fields that differ between 3.5 and 3.6, and then is
 /// leader, is learner, term, index and applied index.
-pub fn caught_up(login: &Login, cluster: &ClusterTarget, member: &MemberRef, entries: u64) -> String {
+pub fn caught_up_condition(login: &Login, cluster: &ClusterTarget, member: &MemberRef, entries: u64) -> String {
     let status = etcdctl(login, cluster, &["endpoint", "status"]);
     let awk = "{ for (i = 2; i < NF && ($i \" \" $(i + 1)) !~ /^(true|false) (true|false)$/; i++); \
                if ($i == \"true\") lead = $(i + 3); if ($1 == url) own = $(i + 4) } \
@@ -184,7 +188,8 @@ mod tests {
             assert!(script.contains("member list") || script.contains("endpoint status"), "{script}");
             assert!(!script.contains("QUORATE_ID"), "{script}");
         }
-        for script in [caught_up(&login, &cluster, &new, 100), healthy(&login, &cluster, |_| true)] {
+        for script in [caught_up_condition(&login, &cluster, &new, 100), healthy_condition(&login, &cluster, |_| true)]
+        {
             let check = std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs");
             assert!(check.success(), "{script}");
         }
@@ -231,7 +236,7 @@ mod tests {
             ClusterTarget { name: "demo".into(), reach: ConnectionMode::Direct, access: None, members: Vec::new() };
         let url = |n: u8| format!("http://10.77.0.1{n}:2379");
         let new = MemberRef { name: "lab2".into(), id: None, peer_url: String::new(), client_url: url(2) };
-        let script = caught_up(&login, &cluster, &new, 100);
+        let script = caught_up_condition(&login, &cluster, &new, 100);
         for (middle_fields, trailing_fields) in
             [("3.5.16, 20 kB", ""), ("3.6.14, 3.6.0, 20 kB, 16 kB, 20%, 2.1 GB", ", , false")]
         {

@@ -1,8 +1,8 @@
 //! Certificate effects as OpenSSL commands. The console exports no private key, so the script keeps its CAs in the
 //! local directory `$PKI`.
 
-use super::remote_args;
-use crate::certificates::{MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY};
+use super::remote_command_from_args;
+use crate::certificates::{MANAGED_CA_PATH, MANAGED_CERTIFICATE_PATH, MANAGED_KEY_PATH};
 use crate::effect::{Effect, Issuer, PkiWork};
 use crate::plan::{Login, Plan};
 use crate::shell::quote;
@@ -44,7 +44,7 @@ pub fn preamble(plan: &Plan) -> String {
     if plan.cluster.is_none() {
         script.push_str(&format!(
             "# etcdctl on the hosts uses the members' certificates.\n\
-             ETCDCTL_CACERT={MANAGED_CA} ETCDCTL_CERT={MANAGED_CERTIFICATE} ETCDCTL_KEY={MANAGED_KEY}\n"
+             ETCDCTL_CACERT={MANAGED_CA_PATH} ETCDCTL_CERT={MANAGED_CERTIFICATE_PATH} ETCDCTL_KEY={MANAGED_KEY_PATH}\n"
         ));
     }
     script
@@ -54,7 +54,7 @@ pub fn preamble(plan: &Plan) -> String {
 pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
     let put = |owner: &str, group: &str, mode: &str, path: &str| {
         let install = ["install", "-D", "-o", owner, "-g", group, "-m", mode, "/dev/stdin", path];
-        login.map_or_else(|| "false".to_owned(), |login| remote_args(login, &install))
+        login.map_or_else(|| "false".to_owned(), |login| remote_command_from_args(login, &install))
     };
     match work {
         PkiWork::CreateCa { slot } => format!("new_ca {}", slot.as_str()),
@@ -76,7 +76,7 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
         } => {
             let (source, cleanup) = match issuer {
                 Issuer::Ca(slot) => (
-                    issue_member_certificate(*slot, common_name, names, *lifetime_days, *rsa),
+                    issue_member_certificate_script(*slot, common_name, names, *lifetime_days, *rsa),
                     "\nrm \"$pair\" \"$pair\".*",
                 ),
                 Issuer::Supplied { member } => {
@@ -85,9 +85,10 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
                 }
             };
             let put_key = match login.filter(|_| *keep_mode) {
-                Some(login) => {
-                    remote_args(login, &["sh", "-c", REPLACE_KEY_SCRIPT, "sh", key.as_str(), owner.as_str()])
-                }
+                Some(login) => remote_command_from_args(
+                    login,
+                    &["sh", "-c", REPLACE_KEY_SCRIPT, "sh", key.as_str(), owner.as_str()],
+                ),
                 None => put(owner, group, "0600", key),
             };
             let write = if key == certificate {
@@ -97,11 +98,11 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
             };
             format!("{source}\n{write}{cleanup}")
         }
-        PkiWork::WriteTrust { cas, extra_pem: also, path, owner, group } => {
+        PkiWork::WriteTrust { cas, extra_pem: extra_certificates, path, owner, group } => {
             let files: Vec<String> = cas.iter().map(|slot| format!("{}.crt", slot.as_str())).collect();
             let print_cas: String = files.iter().map(|file| format!("openssl x509 -in \"$PKI\"/{file}; ")).collect();
             let put = put(owner, group, "0644", path);
-            format!("need {}\n{{ {print_cas}printf %s {}; }} | {put}", files.join(" "), quote(also))
+            format!("need {}\n{{ {print_cas}printf %s {}; }} | {put}", files.join(" "), quote(extra_certificates))
         }
         PkiWork::ConsoleCredentials { issuer: Some(slot), .. } => format!(
             "# In Quorate: import the CA, and use console.crt and console.key as the cluster's credentials.\n\
@@ -118,7 +119,7 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
 }
 
 /// Returns the commands that issue a member certificate and key as `$pair.crt` and `$pair.key`.
-fn issue_member_certificate(
+fn issue_member_certificate_script(
     slot: CaSlot,
     common_name: &str,
     names: &[String],
@@ -185,7 +186,7 @@ mod tests {
 
         let [ca, certificate, key] = ["ca.crt", "m.crt", "m.key"].map(|name| fs::read_to_string(path(name)).unwrap());
         let info = inspect(&certificate).unwrap();
-        KeyPair::of_member(&certificate, &key, Some(&ca), info.not_before).unwrap();
+        KeyPair::validate_member(&certificate, &key, Some(&ca), info.not_before).unwrap();
         assert_eq!(info.common_name, "it's/m1");
         assert_eq!((info.not_after.since(info.not_before) + 60_000) / 86_400_000, 30);
         assert_eq!(info.names, ["db1", "10.0.0.1"]);

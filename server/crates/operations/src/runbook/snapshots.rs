@@ -2,7 +2,7 @@
 //! it against the reviewed SHA-256.
 
 use super::etcdctl::etcdctl_command;
-use super::remote_args;
+use super::remote_command_from_args;
 use crate::effect::{Effect, SnapshotWork};
 use crate::plan::{Login, Step};
 use crate::shell::quote;
@@ -22,12 +22,15 @@ pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) ->
             quote(&snapshot.sha256),
         ),
         SnapshotWork::Upload { path, .. } => {
-            format!("{} <\"$SNAPSHOT\"", remote_args(login, &["install", "-m", "0600", "/dev/stdin", path]))
+            format!(
+                "{} <\"$SNAPSHOT\"",
+                remote_command_from_args(login, &["install", "-m", "0600", "/dev/stdin", path])
+            )
         }
         SnapshotWork::CopyFromHost { from, from_name, source, path, .. } => {
             let other = logins.iter().find(|(host, _)| host == from);
-            let read = other.map(|(_, login)| remote_args(login, &["cat", source]));
-            let put = remote_args(login, &["install", "-m", "0600", "/dev/stdin", path]);
+            let read = other.map(|(_, login)| remote_command_from_args(login, &["cat", source]));
+            let put = remote_command_from_args(login, &["install", "-m", "0600", "/dev/stdin", path]);
             // Use a temporary file, because a pipe would hide a failed read.
             match read {
                 Some(read) => format!(

@@ -3,14 +3,14 @@
 
 use super::etcdctl::etcdctl_command;
 use super::{action_script, condition_script};
-use crate::effect::{ClusterTarget, MemberTarget, VersionState, downgrade_command, minor_version};
+use crate::effect::{ClusterTarget, MemberTarget, VersionState, downgrade_etcdctl_args, minor_version};
 use crate::plan::{Lane, Login, Plan};
 use crate::shell::quote;
 use quorate_domain::etcd::version::Version;
 
 /// Returns a shell condition that succeeds if `state` holds.
 pub fn state(login: &Login, cluster: &ClusterTarget, state: &VersionState) -> String {
-    let get = |member: &MemberTarget, path: &str| curl(login, &format!("{}{path}", member.client_url));
+    let get = |member: &MemberTarget, path: &str| curl_command(login, &format!("{}{path}", member.client_url));
     let get_from = |name: &str, path: &str| {
         let member = cluster.members.iter().find(|member| member.name == name);
         member.map_or_else(|| "false".into(), |member| get(member, path))
@@ -21,11 +21,11 @@ pub fn state(login: &Login, cluster: &ClusterTarget, state: &VersionState) -> St
             prints(get_from(member, "/version"), format!(r#""etcdserver":"{version}""#))
         }
         VersionState::Cluster { version, storage } => {
-            let line = minor_version(*version);
-            let storage = if *storage { format!(r#"(}}|,"storage":"{line}.0")"#) } else { String::new() };
+            let minor = minor_version(*version);
+            let storage = if *storage { format!(r#"(}}|,"storage":"{minor}.0")"#) } else { String::new() };
             let conditions = cluster.members.iter();
             let conditions =
-                conditions.map(|m| prints(get(m, "/version"), format!(r#""etcdcluster":"{line}.0"{storage}"#)));
+                conditions.map(|m| prints(get(m, "/version"), format!(r#""etcdcluster":"{minor}.0"{storage}"#)));
             conditions.collect::<Vec<_>>().join(" && ")
         }
         VersionState::Reversible { member, to } => {
@@ -46,7 +46,7 @@ pub fn state(login: &Login, cluster: &ClusterTarget, state: &VersionState) -> St
 /// Enables or cancels a downgrade. Errors are ignored and the following wait checks the result, because etcdctl fails
 /// if the change is already applied and lacks the command in 3.5.
 pub fn downgrade(login: &Login, cluster: &ClusterTarget, to: Option<Version>) -> String {
-    let (endpoints, command) = (cluster.endpoints(), downgrade_command(to));
+    let (endpoints, command) = (cluster.endpoints(), downgrade_etcdctl_args(to));
     let args: Vec<&str> = ["--endpoints", endpoints.as_str()].into_iter().chain(command.split(' ')).collect();
     format!("{} || true", etcdctl_command(login, &args))
 }
@@ -64,16 +64,17 @@ pub fn save_members(login: &Login, cluster: &ClusterTarget) -> String {
 
 /// Wraps the script of a lane so that a failure runs the lane's rollback.
 pub fn with_rollback(plan: &Plan, login: &Login, lane: &Lane, body: &str) -> String {
-    let untouched = lane.undo_unless.as_ref().map_or_else(|| "false".into(), |c| condition_script(login, c));
+    let skip_rollback_condition =
+        lane.undo_unless.as_ref().map_or_else(|| "false".into(), |c| condition_script(login, c));
     let undo: String = lane.undo.iter().map(|action| action_script(&plan.logins, login, action)).collect();
     format!(
-        "(\nroll_back() {{\nif {untouched}; then return; fi\nstep 'Roll back the failed step'\n{undo}}}\n\
+        "(\nroll_back() {{\nif {skip_rollback_condition}; then return; fi\nstep 'Roll back the failed step'\n{undo}}}\n\
          trap '[ $? = 0 ] || roll_back' EXIT\n{body})\n"
     )
 }
 
 /// Returns a curl command for `url` that uses the same certificate files as etcdctl.
-fn curl(login: &Login, url: &str) -> String {
+fn curl_command(login: &Login, url: &str) -> String {
     let sudo = if login.sudo { "sudo -n -- " } else { "" };
     let tls = "${ETCDCTL_CACERT:+--cacert '$ETCDCTL_CACERT'} \
                ${ETCDCTL_CERT:+--cert '$ETCDCTL_CERT' --key '$ETCDCTL_KEY'}";

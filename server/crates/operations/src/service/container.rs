@@ -1,7 +1,7 @@
 //! Manages etcd in a container. If a systemd unit runs the container, starts are allowed or blocked through that unit.
 //! For a Compose service, they are controlled by marker files and the container's restart policy.
 
-use super::static_pod::log_entry;
+use super::static_pod::parse_container_log_line;
 use super::systemd::Systemd;
 use super::{STOP_TIMEOUT_SECONDS, Service, ServiceManager, ServiceStatus};
 use crate::effect::{Action, Condition, Run};
@@ -43,7 +43,7 @@ impl ContainerService {
         vec![self.run(arguments).into()]
     }
 
-    fn unless_absent(&self, verb: &str) -> Vec<Action> {
+    fn actions_unless_absent(&self, verb: &str) -> Vec<Action> {
         vec![Action::from(self.run(&[verb])).unless(self.is_absent())]
     }
 
@@ -89,19 +89,22 @@ impl ServiceManager for ContainerService {
     }
 
     fn enable(&self) -> ReversibleActions {
-        ReversibleActions { actions: self.unless_absent("enable"), undo: self.unless_absent("disable") }
+        ReversibleActions { actions: self.actions_unless_absent("enable"), undo: self.actions_unless_absent("disable") }
     }
 
     fn enable_and_start(&self, was_enabled: bool) -> ReversibleActions {
-        let mut undo = if was_enabled { Vec::new() } else { self.unless_absent("disable") };
+        let mut undo = if was_enabled { Vec::new() } else { self.actions_unless_absent("disable") };
         undo.push(self.stop(STOP_TIMEOUT_SECONDS));
         ReversibleActions { actions: [self.actions(&["enable"]), self.start()].concat(), undo }
     }
 
     fn retire(&self) -> ReversibleActions {
-        let mut actions = self.unless_absent("disable");
+        let mut actions = self.actions_unless_absent("disable");
         actions.extend([self.stop(STOP_TIMEOUT_SECONDS), self.reset_failure()]);
-        ReversibleActions { actions, undo: [self.unless_absent("enable"), self.unless_absent("start")].concat() }
+        ReversibleActions {
+            actions,
+            undo: [self.actions_unless_absent("enable"), self.actions_unless_absent("start")].concat(),
+        }
     }
 
     fn retire_command(&self) -> Run {
@@ -154,12 +157,12 @@ impl ServiceManager for ContainerService {
         self.systemd().map_or_else(|| self.condition(&["absent"]), |unit| unit.is_absent())
     }
 
-    fn check_enabled(&self) -> Run {
-        self.systemd().map_or_else(|| self.run(&["enabled"]), |unit| unit.check_enabled())
+    fn is_enabled_command(&self) -> Run {
+        self.systemd().map_or_else(|| self.run(&["enabled"]), |unit| unit.is_enabled_command())
     }
 
-    fn log_tail(&self) -> Run {
-        self.systemd().map_or_else(|| self.run(&["log", "25"]), |unit| unit.log_tail())
+    fn log_tail_command(&self) -> Run {
+        self.systemd().map_or_else(|| self.run(&["log", "25"]), |unit| unit.log_tail_command())
     }
 
     async fn status(&self, host: &Host) -> Result<ServiceStatus, RemoteError> {
@@ -196,7 +199,7 @@ impl ServiceManager for ContainerService {
         };
         let text = self.query(host, &["log", &lines, after]).await?;
         // Unlike the kubelet's log files, `docker logs` prints no `stdout` or `stderr` field after the timestamp.
-        Ok(text.lines().filter_map(|line| log_entry(&line.replacen(' ', " stderr F ", 1))).collect())
+        Ok(text.lines().filter_map(|line| parse_container_log_line(&line.replacen(' ', " stderr F ", 1))).collect())
     }
 
     async fn startup_log(&self, host: &Host) -> Result<String, RemoteError> {

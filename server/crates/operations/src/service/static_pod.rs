@@ -34,15 +34,15 @@ fn kubelet() -> Service {
 }
 
 /// Parses a line of a container log, such as `2026-01-02T03:04:05.678+01:00 stderr F text`.
-pub(super) fn log_entry(line: &str) -> Option<JournalEntry> {
+pub(super) fn parse_container_log_line(line: &str) -> Option<JournalEntry> {
     let [time, _, _, message] = <[&str; 4]>::try_from(line.splitn(4, ' ').collect::<Vec<_>>()).ok()?;
     let (date, rest) = time.split_once('T')?;
     let (clock, zone) = rest.split_at(rest.find(['Z', '+', '-'])?);
-    let total = |text: &str| {
+    let sum_time_fields = |text: &str| {
         text.split(':').map(|part| part.parse().unwrap_or(0.0)).fold(0.0, |sum: f64, part: f64| sum * 60.0 + part)
     };
-    let offset = total(&zone[1..]) * if zone.starts_with('-') { -60.0 } else { 60.0 };
-    let micros = Timestamp::from_utc_date(date)?.0 * 1000 + ((total(clock) - offset) * 1e6) as i64;
+    let offset = sum_time_fields(&zone[1..]) * if zone.starts_with('-') { -60.0 } else { 60.0 };
+    let micros = Timestamp::from_utc_date(date)?.0 * 1000 + ((sum_time_fields(clock) - offset) * 1e6) as i64;
     Some(JournalEntry { cursor: time.into(), micros: micros.unsigned_abs(), priority: 6, message: message.into() })
 }
 
@@ -144,11 +144,11 @@ impl ServiceManager for StaticPod {
         condition(&["absent"])
     }
 
-    fn check_enabled(&self) -> Run {
-        kubelet().check_enabled()
+    fn is_enabled_command(&self) -> Run {
+        kubelet().is_enabled_command()
     }
 
-    fn log_tail(&self) -> Run {
+    fn log_tail_command(&self) -> Run {
         run(&["log", "25"])
     }
 
@@ -156,15 +156,15 @@ impl ServiceManager for StaticPod {
         let text = query(host, &["status"]).await?;
         let has = |name: &str| text.contains(&format!("{name}=yes"));
         let pid: u32 = text.lines().find_map(|line| line.strip_prefix("pid=")?.parse().ok()).unwrap_or(0);
-        let (live, held) = (has("live"), has("held"));
+        let (manifest_active, held) = (has("live"), has("held"));
         let presence = match pid {
             1.. => SurvivorState::Running,
-            0 if live && has("kubelet") => SurvivorState::Failed,
+            0 if manifest_active && has("kubelet") => SurvivorState::Failed,
             0 if held => SurvivorState::Held,
-            0 if live || has("kept") => SurvivorState::Stopped,
+            0 if manifest_active || has("kept") => SurvivorState::Stopped,
             0 => SurvivorState::Absent,
         };
-        let (active, ready) = (live || pid > 0, has("ready"));
+        let (active, ready) = (manifest_active || pid > 0, has("ready"));
         Ok(ServiceStatus { presence, active, ready, held, disabled: false, masked: false, pid, restarts: 0 })
     }
 
@@ -181,7 +181,7 @@ impl ServiceManager for StaticPod {
             JournalStart::After(cursor) => ("5000".to_owned(), cursor.as_str()),
         };
         let text = query(host, &["log", &lines, after]).await?;
-        Ok(text.lines().filter_map(log_entry).collect())
+        Ok(text.lines().filter_map(parse_container_log_line).collect())
     }
 
     /// A static pod's settings are command-line flags, so they can be read from the running process.
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn log_timestamps_are_parsed_with_their_utc_offset() {
-        let entry = log_entry("1970-01-01T01:30:02.5+01:30 stderr F a b").unwrap();
+        let entry = parse_container_log_line("1970-01-01T01:30:02.5+01:30 stderr F a b").unwrap();
         assert_eq!((entry.micros, entry.message.as_str()), (2_500_000, "a b"));
     }
 }

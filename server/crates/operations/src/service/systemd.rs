@@ -127,7 +127,7 @@ impl ServiceManager for Systemd {
     }
 
     fn enable(&self) -> ReversibleActions {
-        let is_enabled = Condition::Succeeds { argv: self.check_enabled().argv };
+        let is_enabled = Condition::Succeeds { argv: self.is_enabled_command().argv };
         ReversibleActions {
             actions: vec![Action::from(self.systemctl(&["enable"])).unless(is_enabled)],
             undo: vec![self.systemctl(&["disable"]).into()],
@@ -241,11 +241,11 @@ impl ServiceManager for Systemd {
         self.output_condition(&["show", "--property=LoadState"], "LoadState=not-found".into())
     }
 
-    fn check_enabled(&self) -> Run {
+    fn is_enabled_command(&self) -> Run {
         self.systemctl(&["is-enabled", "--quiet"])
     }
 
-    fn log_tail(&self) -> Run {
+    fn log_tail_command(&self) -> Run {
         Run::new(["journalctl", "--unit", &self.unit, "--lines", "25", "--no-pager", "--output", "cat"])
     }
 

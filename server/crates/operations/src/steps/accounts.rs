@@ -12,13 +12,14 @@ pub fn etcd_ownership(mode: u32) -> Ownership {
 }
 
 /// Creates the user and the group unless they exist. The rollback removes a user that did not exist at planning.
-pub fn service_user(user: &str, group: &str, home: &str, existed: bool, data_dir: &str) -> ReversibleActions {
-    let (groupadd, primary) = if group == user {
+pub fn ensure_service_user(user: &str, group: &str, home: &str, existed: bool, data_dir: &str) -> ReversibleActions {
+    let (groupadd, primary_group_arg) = if group == user {
         (ReversibleActions::default(), "--user-group".to_owned())
     } else {
         (ReversibleActions::run(Run::new(["groupadd", "--system", "--force", group])), format!("--gid={group}"))
     };
-    let mut useradd = Run::new(["useradd", "--system", &primary, "--no-create-home", "--shell", "/usr/sbin/nologin"]);
+    let mut useradd =
+        Run::new(["useradd", "--system", &primary_group_arg, "--no-create-home", "--shell", "/usr/sbin/nologin"]);
     if !home.is_empty() {
         useradd.argv.push(format!("--home-dir={home}"));
     }

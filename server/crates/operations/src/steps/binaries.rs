@@ -10,7 +10,7 @@ use quorate_domain::etcd::version::{Arch, Version};
 pub use quorate_domain::operations::install::BIN_DIR;
 
 /// The binaries of a release, `etcd` last.
-pub const NAMES: [&str; 3] = ["etcdutl", "etcdctl", "etcd"];
+pub const BINARY_NAMES: [&str; 3] = ["etcdutl", "etcdctl", "etcd"];
 
 /// Renames each `DIR/.NAME.quorate-new` to `DIR/NAME`. This is a single script, because each command costs an SSH round
 /// trip.
@@ -98,13 +98,19 @@ fn transfer_archive(release: &Release, transfer: Vec<Action>) -> ReversibleActio
     }
 }
 
-/// Unpacks the archive and installs the binaries in `dir` as root:root 0755. `present` names the binaries that exist
+/// Unpacks the archive and installs the binaries in `dir` as root:root 0755. `existing_binaries` names the binaries that exist
 /// already.
-pub fn install(release: &Release, dir: &str, present: &[String], selinux: bool, token: &str) -> ReversibleActions {
+pub fn install(
+    release: &Release,
+    dir: &str,
+    existing_binaries: &[String],
+    selinux: bool,
+    token: &str,
+) -> ReversibleActions {
     let mut actions = ReversibleActions::default();
-    for name in NAMES {
+    for name in BINARY_NAMES {
         let path = format!("{dir}/{name}");
-        actions = actions.then(if present.iter().any(|p| p == name) {
+        actions = actions.then(if existing_binaries.iter().any(|p| p == name) {
             files::back_up(&path, token)
         } else {
             ReversibleActions { actions: Vec::new(), undo: vec![Run::new(["rm", "-f", &path]).into()] }
@@ -114,7 +120,7 @@ pub fn install(release: &Release, dir: &str, present: &[String], selinux: bool, 
     if selinux {
         // A file that was moved or unpacked keeps its label, the usual cause of trouble with SELinux.
         actions = actions.then(ReversibleActions::run(Run::new(
-            ["restorecon"].into_iter().map(str::to_owned).chain(NAMES.iter().map(|n| format!("{dir}/{n}"))),
+            ["restorecon"].into_iter().map(str::to_owned).chain(BINARY_NAMES.iter().map(|n| format!("{dir}/{n}"))),
         )));
     }
     actions
@@ -135,8 +141,8 @@ fn unpack(release: &Release, dir: &str) -> ReversibleActions {
         .map(str::to_owned)
         .into_iter()
         .chain(["--transform".to_owned(), "s|.*/\\(.*\\)|.\\1.quorate-new|".to_owned()])
-        .chain(NAMES.map(|name| format!("{stem}/{name}")));
-    let files = NAMES.map(temp_path);
+        .chain(BINARY_NAMES.map(|name| format!("{stem}/{name}")));
+    let files = BINARY_NAMES.map(temp_path);
     let rename = ["/bin/sh", "-c", RENAME_SCRIPT, "sh"].map(str::to_owned).into_iter().chain(files.clone());
     let remove = ["rm", "-f"].map(str::to_owned).into_iter().chain(files);
     ReversibleActions {

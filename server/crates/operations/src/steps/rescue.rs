@@ -18,7 +18,7 @@ const SOCKET_URL: &str = "unix://throwaway:1";
 ///
 /// Symbolic links are followed, so that opening the copy cannot write to a WAL on another disk. The copy is synced
 /// before it is renamed.
-const COPY_SCRIPT: &str = r#"set -eu
+const COLD_COPY_SCRIPT: &str = r#"set -eu
 umask 077
 part=$3.part
 rm -rf -- "$part"
@@ -36,7 +36,7 @@ mv -T -- "$part" "$3"
 du -sh -- "$3"
 "#;
 
-/// Runs the script `$2` (`COPY_SCRIPT`) with the remaining arguments and a timeout of `$1` seconds. A failure is only
+/// Runs the script `$2` (`COLD_COPY_SCRIPT`) with the remaining arguments and a timeout of `$1` seconds. A failure is only
 /// reported, and the partial copy is removed.
 const BEST_EFFORT_COPY_SCRIPT: &str = r#"limit=$1 copy=$2
 shift 2
@@ -101,7 +101,7 @@ rm -rf -- data bin etcd.tar.gz
 ls -l -- saved.db
 "#;
 
-pub fn copy_path(data_dir: &str, token: &str) -> String {
+pub fn cold_copy_path(data_dir: &str, token: &str) -> String {
     format!("{data_dir}/copy-{token}")
 }
 
@@ -126,16 +126,16 @@ pub fn cold_copy(
     seconds: u32,
     required: RequiredData,
 ) -> ReversibleActions {
-    let copy = copy_path(data_dir, token);
+    let copy = cold_copy_path(data_dir, token);
     let required_file = if required == RequiredData::Database { DATABASE } else { "" };
     let args = [data_dir, wal_dir.unwrap_or(""), &copy, required_file];
     let limit = seconds.to_string();
     let (argv, seconds) = match required {
         // The script's own timeout must expire first, so that it can report the failure.
         RequiredData::Nothing => {
-            (vec!["/bin/sh", "-c", BEST_EFFORT_COPY_SCRIPT, "sh", &limit, COPY_SCRIPT], seconds.saturating_add(60))
+            (vec!["/bin/sh", "-c", BEST_EFFORT_COPY_SCRIPT, "sh", &limit, COLD_COPY_SCRIPT], seconds.saturating_add(60))
         }
-        RequiredData::All | RequiredData::Database => (vec!["/bin/sh", "-c", COPY_SCRIPT, "sh"], seconds),
+        RequiredData::All | RequiredData::Database => (vec!["/bin/sh", "-c", COLD_COPY_SCRIPT, "sh"], seconds),
     };
     let run = Run::new(argv.into_iter().chain(args));
     ReversibleActions::run_unless(run.with_timeout(seconds).as_job(), Condition::exists(&copy))
@@ -213,7 +213,7 @@ impl RecoveryEtcd<'_> {
         let path = format!("{scratch_dir}/etcd.conf");
         actions
             .push(Effect::PutFile { path, owner, group: file_group, mode: 0o600, content: conf, before: None }.into());
-        let copy = copy_path(self.spec.data_dir, self.spec.token);
+        let copy = cold_copy_path(self.spec.data_dir, self.spec.token);
         let limit = self.timeout_seconds.to_string();
         let run = [
             "/bin/sh",
@@ -291,7 +291,7 @@ pub(crate) mod tests {
 
     #[test]
     fn scripts_are_valid_shell_and_cold_copy_includes_the_wal() {
-        for script in [COPY_SCRIPT, BEST_EFFORT_COPY_SCRIPT, ATOMIC_COPY_SCRIPT, SNAPSHOT_SCRIPT] {
+        for script in [COLD_COPY_SCRIPT, BEST_EFFORT_COPY_SCRIPT, ATOMIC_COPY_SCRIPT, SNAPSHOT_SCRIPT] {
             let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");
             assert!(check.success(), "{script}");
         }

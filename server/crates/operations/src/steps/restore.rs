@@ -84,11 +84,11 @@ impl RestoreSpec<'_> {
             Action::from(Effect::Snapshot(upload)).unless(Condition::exists(&database)),
             files::verify(&database, &snapshot.sha256).with_timeout(seconds).into(),
         ];
-        self.prepare_from(transfer, seconds, has_checksum)
+        self.prepare_with_transfer(transfer, seconds, has_checksum)
     }
 
     /// Like `prepare`, for a database that `transfer` stores at [`Self::database_path`].
-    pub fn prepare_from(&self, transfer: Vec<Action>, seconds: u32, has_checksum: bool) -> ReversibleActions {
+    pub fn prepare_with_transfer(&self, transfer: Vec<Action>, seconds: u32, has_checksum: bool) -> ReversibleActions {
         let (database, prepared_dir) = (self.database_path(), self.prepared_dir());
         let mut actions = transfer;
         actions.push(self.restore(has_checksum).with_timeout(seconds).as_job().into());
@@ -187,9 +187,9 @@ impl RestoreSpec<'_> {
             Action::from(Run::new(["rmdir", "--ignore-fail-on-non-empty", path])).unless(Condition::absent(path))
         };
         let remove_database = Action::from(Run::new(["rm", "-f", &self.database_path()]));
-        let emptied =
+        let remove_empty_dirs =
             std::iter::once(self.prepared_dir()).chain(self.prepared_wal_dir()).map(|path| remove_if_empty(&path));
-        std::iter::once(remove_database).chain(emptied).collect()
+        std::iter::once(remove_database).chain(remove_empty_dirs).collect()
     }
 }
 

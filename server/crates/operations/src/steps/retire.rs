@@ -31,7 +31,7 @@ impl Retirement<'_> {
 
     /// Like [`Self::actions`], and fences the service. The fence follows the stop, which must succeed even if the disk is
     /// full.
-    pub fn with_fence(&self) -> ReversibleActions {
+    pub fn actions_with_fence(&self) -> ReversibleActions {
         let actions = [self.service.retire().actions, self.service.fence(), self.move_aside().actions].concat();
         ReversibleActions { actions, undo: Vec::new() }
     }

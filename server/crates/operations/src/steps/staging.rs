@@ -1,7 +1,7 @@
 //! Stages releases on a host for an upgrade. They are stored in a hidden directory next to etcd, so changing the
 //! version only replaces hard links. That is atomic and needs no free space, for both upgrade and rollback.
 
-use super::binaries::{self, NAMES, Release};
+use super::binaries::{self, BINARY_NAMES, Release};
 use super::{ReversibleActions, packages};
 use crate::effect::{Action, Condition, Effect, Run};
 use quorate_domain::etcd::version::Version;
@@ -73,7 +73,8 @@ impl StagingDir {
         let (partial_dir, stem) = (self.partial_dir(release.version), release.version.archive_stem(release.arch));
         let (archive, options) = (release.archive(), ["--no-same-owner", "--strip-components=1"]);
         let extract = ["tar", "--extract", "--gzip", "--file", &archive, "--directory", &partial_dir].into_iter();
-        let extract = extract.chain(options).map(str::to_owned).chain(NAMES.map(|name| format!("{stem}/{name}")));
+        let extract =
+            extract.chain(options).map(str::to_owned).chain(BINARY_NAMES.map(|name| format!("{stem}/{name}")));
         (if push { binaries::push(release) } else { binaries::download(release) })
             .then(ReversibleActions::run(Run::new(["mkdir", "-p", &partial_dir])))
             .then(ReversibleActions::run(Run::new(extract).with_timeout(120)))
@@ -136,7 +137,7 @@ mod tests {
         let (stage, new) = (StagingDir::new(&path("etcd").to_string_lossy(), "tok"), Some(Version::new(3, 6, 17)));
         run(&stage.create().actions[0]);
         fs::create_dir(stage.directory(new)).expect("created");
-        for name in NAMES {
+        for name in BINARY_NAMES {
             fs::write(format!("{}/{name}", stage.directory(new)), "new").expect("written");
         }
         for (version, expected) in [(None, "old"), (new, "new"), (new, "new"), (None, "old")] {

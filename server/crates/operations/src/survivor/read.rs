@@ -10,12 +10,12 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_remote::{Command, Host};
 use std::time::Duration;
 
-const DEADLINE: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const WAL_CHUNK_BYTES: usize = 1 << 20;
 /// The maximum number of bytes to read from one WAL segment. A real segment has 64 MB plus its last record.
 const MAX_SEGMENT_BYTES: u64 = 256 << 20;
 /// The number of segments to read, newest first. A new segment may have no entries yet.
-const MAX_SEGMENTS: usize = 3;
+const MAX_SEGMENTS_TO_READ: usize = 3;
 
 /// Lists the data directory `$1` and the WAL directory `$2`. If a path cannot be read, the error replaces its value.
 /// Mounts are checked last, because accessing a path can trigger an automount.
@@ -118,7 +118,7 @@ impl ReadAt for RemoteFile<'_> {
     async fn read_at(&self, offset: u64, len: usize) -> Result<Vec<u8>, String> {
         let (from, count) = (offset.to_string(), len.to_string());
         let command =
-            Command::script(READ_SCRIPT, &[self.path, &from, &count]).root().deadline(DEADLINE).output_limit(len);
+            Command::script(READ_SCRIPT, &[self.path, &from, &count]).root().deadline(READ_TIMEOUT).output_limit(len);
         Ok(self.host.run_ok(command).await.map_err(|error| error.to_string())?.stdout)
     }
 }
@@ -127,7 +127,7 @@ impl ReadAt for RemoteFile<'_> {
 /// intact. An error means that the data is unknown, not that there is none.
 pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>) -> Result<DataDirState, CallError> {
     let wal_dir = wal_dir_of(data_dir, wal_dir);
-    let list = Command::script(LIST_SCRIPT, &[data_dir, &wal_dir]).root().deadline(DEADLINE);
+    let list = Command::script(LIST_SCRIPT, &[data_dir, &wal_dir]).root().deadline(READ_TIMEOUT);
     let listing = DataDirListing::parse(&host.run(list).await?.text())?;
     if let Some(mount_point) = &listing.unmounted {
         return Ok(DataDirState::Unmounted { mount_point: mount_point.clone() });
@@ -137,7 +137,7 @@ pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>
     }
     let problem = listing.wal_error.unwrap_or_else(|| "WAL not found".into());
     let (mut log, mut read_error) = (unreadable_wal(problem), None);
-    for (number, name) in listing.segments.iter().rev().take(MAX_SEGMENTS).enumerate() {
+    for (number, name) in listing.segments.iter().rev().take(MAX_SEGMENTS_TO_READ).enumerate() {
         let path = format!("{wal_dir}/{name}");
         let summary = read_segment(&RemoteFile { host, path: &path }).await.unwrap_or_else(|error| {
             let problem = format!("cannot read the WAL: {error}");

@@ -105,7 +105,7 @@ async fn truncated_wal_has_fewer_entries_and_a_flipped_bit_is_reported_as_damage
 #[tokio::test]
 async fn stopped_follower_has_an_older_last_entry_and_a_corrupt_database_is_reported() {
     let mut cluster = EtcdCluster::start(3).await;
-    let leader = cluster.leader_among(&[0, 1, 2]).await;
+    let leader = cluster.wait_for_leader_among(&[0, 1, 2]).await;
     let behind = (leader + 1) % 3;
     cluster.member_mut(behind).kill();
     write_keys_via_member(&cluster, leader).await;

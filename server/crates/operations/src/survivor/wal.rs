@@ -76,7 +76,7 @@ pub struct WalSummary {
     /// etcd's cluster ID, which changes with each restore.
     pub cluster_id: Option<u64>,
     pub end: WalState,
-    /// The error; empty if there is none.
+    /// Why the WAL is damaged; empty if it is not.
     pub problem: String,
 }
 
@@ -98,14 +98,14 @@ impl SegmentParser {
     /// Consumes the next bytes. Returns `false` once the rest of the file is not needed.
     pub fn feed(&mut self, bytes: &[u8]) -> bool {
         self.buffer.extend_from_slice(bytes);
-        let mut used = 0;
+        let mut consumed = 0;
         while self.end.is_none()
-            && let Some(frame_len) = self.read_frame(used)
+            && let Some(frame_len) = self.read_frame(consumed)
         {
-            used += frame_len;
+            consumed += frame_len;
         }
-        self.buffer.drain(..used.min(self.buffer.len()));
-        self.offset += used as u64;
+        self.buffer.drain(..consumed.min(self.buffer.len()));
+        self.offset += consumed as u64;
         self.end.is_none()
     }
 

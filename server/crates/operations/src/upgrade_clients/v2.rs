@@ -1,7 +1,7 @@
 //! Checks and cleans up v2 data before an upgrade to etcd 3.6, which does not start with keys in the v2 store or with
 //! v2 requests in the WAL.
 
-use super::{DEADLINE, apply_override, v2_files};
+use super::{REQUEST_TIMEOUT, apply_override, v2_files};
 use crate::config::{MemberConfig, SettingChange};
 use crate::context::Planner;
 use crate::effect::{Action, Condition, Effect, Run};
@@ -26,25 +26,27 @@ found=$("$1" check v2store --data-dir "$copy" --wal-dir "$3" 2>&1) || printf '%s
   { printf '%s\n' "$found" >&2; exit 1; }"#;
 
 #[derive(Debug, Default)]
-pub(crate) struct V2Data {
+pub(crate) struct V2CleanupPlan {
     pub checks: Vec<Check>,
     /// Whether 3.6 discards the v2 store: it has only empty directories, or the user has accepted the loss.
-    discard: bool,
+    discard_v2_store: bool,
 }
 
-pub(crate) async fn v2_data(
+pub(crate) async fn plan_v2_cleanup(
     planner: &Planner,
     context: &PlanningContext,
     path: &[Version],
     overridden: bool,
-) -> V2Data {
-    let first = path.iter().copied().find(|next| next.minor == 6 && context.version().minor < 6);
-    let Some((first, observed)) = first.zip(context.observation.as_ref().ok()) else { return V2Data::default() };
+) -> V2CleanupPlan {
+    let first_3_6_release = path.iter().copied().find(|next| next.minor == 6 && context.version().minor < 6);
+    let Some((first_3_6_release, observed)) = first_3_6_release.zip(context.observation.as_ref().ok()) else {
+        return V2CleanupPlan::default();
+    };
     for target in observed.targets.values() {
         if let Ok(client) = planner.client(&context.target(), target).await
-            && let Some(store) = client.v2_store(DEADLINE).await
+            && let Some(store) = client.v2_store(REQUEST_TIMEOUT).await
         {
-            return evaluate_v2_store(&store, first, overridden);
+            return evaluate_v2_store(&store, first_3_6_release, overridden);
         }
     }
     // All members have the same v2 store, so the files of one member are enough.
@@ -52,21 +54,21 @@ pub(crate) async fn v2_data(
         .members
         .iter()
         .find_map(|member| Some((member, member.connection.as_ref()?, member.config.as_ref().ok()?)));
-    let Some((member, host, config)) = readable else { return V2Data::default() };
+    let Some((member, host, config)) = readable else { return V2CleanupPlan::default() };
     match v2_files::read(host, &directories(member, config)).await {
-        Ok(store) => evaluate_v2_store(&store, first, overridden),
+        Ok(store) => evaluate_v2_store(&store, first_3_6_release, overridden),
         Err(error) => {
             let message = format!("cannot search the data directory for v2 keys: {error}");
             let advice = "The operation runs etcdutl check v2store before 3.6 starts, and pauses if v2 keys exist";
-            V2Data {
+            V2CleanupPlan {
                 checks: vec![Check::new("v2_data", member.name(), Verdict::Warn, message, advice)],
-                discard: false,
+                discard_v2_store: false,
             }
         }
     }
 }
 
-fn evaluate_v2_store(store: &V2Store, first: Version, overridden: bool) -> V2Data {
+fn evaluate_v2_store(store: &V2Store, first_3_6_release: Version, overridden: bool) -> V2CleanupPlan {
     let check = |verdict, message: String, advice: &str| Check::new("v2_data", "", verdict, message, advice);
     let mut checks = vec![if store.keys.is_empty() {
         check(Verdict::Pass, "the v2 store has no keys".into(), "")
@@ -77,11 +79,12 @@ fn evaluate_v2_store(store: &V2Store, first: Version, overridden: bool) -> V2Dat
                       keys with ETCDCTL_API=2 etcdctl rm --recursive, which needs enable-v2. Snapshots do not contain them";
         apply_override(check(Verdict::Fail, message, advice), overridden)
     }];
-    if store.used && first < FIRST_WITH_SKIP_CHECK {
-        let message = format!("the v2 store was used, and etcd {first} cannot discard its remaining contents");
+    if store.used && first_3_6_release < FIRST_WITH_SKIP_CHECK {
+        let message =
+            format!("the v2 store was used, and etcd {first_3_6_release} cannot discard its remaining contents");
         checks.push(check(Verdict::Fail, message, &format!("Upgrade to etcd {FIRST_WITH_SKIP_CHECK} or later")));
     }
-    V2Data { checks, discard: store.used }
+    V2CleanupPlan { checks, discard_v2_store: store.used }
 }
 
 fn describe_keys(keys: &[String]) -> String {
@@ -89,27 +92,27 @@ fn describe_keys(keys: &[String]) -> String {
         let more = (names.len() > MAX_NAMES_SHOWN).then_some("…");
         names.into_iter().take(MAX_NAMES_SHOWN).chain(more).collect::<Vec<_>>().join(", ")
     };
-    let top =
+    let top_level_keys =
         joined(keys.iter().map(|key| key.match_indices('/').nth(1).map_or(&key[..], |(at, _)| &key[..=at])).collect());
     let patroni = joined(keys.iter().filter_map(|key| key.strip_suffix("/initialize")).collect());
     let patroni =
         if patroni.is_empty() { patroni } else { format!(", including the state of Patroni cluster {patroni}") };
-    format!("{} {}: {top}{patroni}", keys.len(), if keys.len() == 1 { "key" } else { "keys" })
+    format!("{} {}: {top_level_keys}{patroni}", keys.len(), if keys.len() == 1 { "key" } else { "keys" })
 }
 
 fn directories(member: &ClusterMember, config: &MemberConfig) -> [String; 2] {
     v2_files::directories(config, member.record.as_ref().map_or("", |record| &record.data_dir))
 }
 
-impl V2Data {
+impl V2CleanupPlan {
     /// The settings that a member needs on 3.6, after its other settings are translated.
     pub fn settings(&self) -> Vec<SettingChange<'static>> {
-        self.discard.then(|| ("v2-deprecation", Some("write-only-skip-check".into()))).into_iter().collect()
+        self.discard_v2_store.then(|| ("v2-deprecation", Some("write-only-skip-check".into()))).into_iter().collect()
     }
 
     /// Disables the v2 API of a member and updates `config`; `None` if it is disabled already. This must happen on all
     /// members before any cleanup: while the API is enabled, each `/health` request adds a v2 entry to the Raft log.
-    pub fn disable_step(
+    pub fn disable_v2_api_step(
         &self,
         context: &PlanningContext,
         member: &ClusterMember,
@@ -124,7 +127,7 @@ impl V2Data {
         let files = after.write(config, &token);
         *config = after;
         let name = ("disable_v2", format!("Disable the v2 API on {}", member.name()));
-        membership::write_and_restart(context, member, files, name, &token).map(Some)
+        membership::write_and_restart_step(context, member, files, name, &token).map(Some)
     }
 
     /// Verifies a member that runs 3.5.32 or later with `config`. If its WAL has v2 requests, a restart with
@@ -139,14 +142,14 @@ impl V2Data {
     ) -> Result<Step, String> {
         let name = member.name();
         let [data, wal] = directories(member, config);
-        let accepted = if self.discard { "detected custom content in v2store" } else { "none" };
-        let check = ["/bin/sh", "-c", CHECK_SCRIPT, "sh", etcdutl, &data, &wal, accepted];
+        let tolerated_error = if self.discard_v2_store { "detected custom content in v2store" } else { "none" };
+        let check = ["/bin/sh", "-c", CHECK_SCRIPT, "sh", etcdutl, &data, &wal, tolerated_error];
         let token = format!("{token}-v2");
         let marker = format!("{}/in-progress", undo_dir(&token));
         let files = config.with(&[("snapshot-count", Some("1".into()))])?.write(config, &token);
         let (guard, restart) = membership::guarded_restart(context, member);
         let run = |argv: &[&str]| vec![Action::from(Run::new(argv.iter().copied()))];
-        let restore =
+        let restore_config =
             [files.undo, membership::skip_if_member_down(&guard, member), restart.clone(), run(&["rm", "-f", &marker])]
                 .concat();
         let verify = Effect::Guard {
@@ -161,11 +164,12 @@ impl V2Data {
         let lane = Lane {
             location: member.location().ok_or("host not reachable")?,
             unless: Some(Condition::succeeds(unless_in_progress.into_iter().chain(check))),
-            actions: [guard, create_marker, files.actions, restart, restore.clone(), vec![verify.into()]].concat(),
-            undo: restore,
+            actions: [guard, create_marker, files.actions, restart, restore_config.clone(), vec![verify.into()]]
+                .concat(),
+            undo: restore_config,
             rolls_back: true,
             undo_unless: Some(Condition::absent(&marker)),
-            diagnose: vec![Run::new(check), config.service().log_tail()],
+            diagnose: vec![Run::new(check), config.service().log_tail_command()],
         };
         let title = format!("Check {name} for v2 data, and remove deleted v2 keys from its WAL");
         Ok(Step::new(format!("check_v2_{name}"), title, vec![lane]))
@@ -180,8 +184,8 @@ mod tests {
     fn live_v2_keys_fail_the_check_and_are_listed() {
         let keys = ["/flag", "/service/pg/initialize", "/service/pg/leader"].map(String::from).into();
         let (live, current) = (V2Store { keys, used: true }, Version::new(3, 6, 17));
-        let verdicts = |store: &V2Store, first, overridden| -> Vec<Verdict> {
-            evaluate_v2_store(store, first, overridden).checks.iter().map(|check| check.verdict).collect()
+        let verdicts = |store: &V2Store, first_3_6_release, overridden| -> Vec<Verdict> {
+            evaluate_v2_store(store, first_3_6_release, overridden).checks.iter().map(|check| check.verdict).collect()
         };
         assert_eq!(verdicts(&live, current, false), [Verdict::Fail]);
         assert_eq!(verdicts(&live, current, true), [Verdict::Warn]);

@@ -40,7 +40,7 @@ impl FakeInventory {
     }
 
     pub fn allow_content_checks(&self, allowed: bool) {
-        self.blocked.send_replace(!allowed);
+        self.content_checks_blocked.send_replace(!allowed);
     }
 
     pub fn tasks(&self) -> Vec<HostTask> {
@@ -102,7 +102,7 @@ impl LabFixture {
             ..FakeInventory::default()
         });
         let mut fixture = Self { lab, inventory, store, key, console: None, launch_count: 0, dir };
-        fixture.launch().await;
+        fixture.launch_console().await;
         let operation = fixture.start("install_cluster", fixture.install_params("demo", 0..members)).await;
         fixture.wait_for_state(&operation, OperationState::Done).await;
         fixture
@@ -115,7 +115,7 @@ impl LabFixture {
     }
 
     /// Starts a console on the existing inventory and store.
-    pub async fn launch(&mut self) {
+    pub async fn launch_console(&mut self) {
         let runtime = Runtime::new().expect("a runtime");
         let (store, inventory, key) = (self.store.clone(), self.inventory.clone(), self.key.clone());
         self.launch_count += 1;

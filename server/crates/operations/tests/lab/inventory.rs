@@ -39,7 +39,7 @@ pub struct FakeInventory {
     pub tasks: Mutex<Vec<HostTask>>,
     pub planner: Mutex<Option<Planner>>,
     /// Content checks wait while this is true.
-    pub blocked: watch::Sender<bool>,
+    pub content_checks_blocked: watch::Sender<bool>,
     pub mirror: String,
     pub dir: PathBuf,
     pub random_counter: AtomicU8,
@@ -61,7 +61,7 @@ impl HostStore for FakeInventory {
     async fn all_hosts(&self) -> Result<Vec<HostSummary>, StoreError> {
         Ok(self.hosts.iter().map(|(summary, _)| summary.clone()).collect())
     }
-    async fn has_modified_host(&self, _host: &HostId) -> Result<bool, StoreError> {
+    async fn console_has_modified_host(&self, _host: &HostId) -> Result<bool, StoreError> {
         Ok(true)
     }
     fn report_host_key_change(&self, _host: &HostId) {}
@@ -158,8 +158,8 @@ impl SnapshotStore for FakeInventory {
         member: &str,
         revision: Option<JsonU64>,
     ) -> Result<ContentSummary, CallError> {
-        let mut gate = self.blocked.subscribe();
-        gate.wait_for(|blocked| !blocked).await.expect("the sender exists");
+        let mut gate = self.content_checks_blocked.subscribe();
+        gate.wait_for(|content_checks_blocked| !content_checks_blocked).await.expect("the sender exists");
         let planner = locked(&self.planner).clone().ok_or("no planner")?;
         let target = cluster.members.iter().find(|m| m.name == member).ok_or("no member")?;
         content(&planner.client(cluster, target).await?, revision).await
@@ -181,21 +181,21 @@ impl HostTaskStore for FakeInventory {
         &self,
         operation: &OperationId,
         cluster: &ClusterId,
-        part: &HostCleanup,
+        cleanup: &HostCleanup,
     ) -> Result<(), CallError> {
-        let part = part.clone();
+        let cleanup = cleanup.clone();
         let task = HostTask {
             id: HostTaskId::from_random(self.random()),
-            host: part.host,
-            host_name: part.host_name,
+            host: cleanup.host,
+            host_name: cleanup.host_name,
             cluster: cluster.clone(),
-            cluster_name: part.cluster_name,
-            member: part.member,
-            peer_url: part.peer_url,
-            data_dir: part.data_dir,
-            layout: part.layout,
-            cluster_token: part.cluster_token,
-            token: part.token,
+            cluster_name: cleanup.cluster_name,
+            member: cleanup.member,
+            peer_url: cleanup.peer_url,
+            data_dir: cleanup.data_dir,
+            layout: cleanup.layout,
+            cluster_token: cleanup.cluster_token,
+            token: cleanup.token,
             created_by_operation: operation.clone(),
             fences_member: true,
             attempt: None,
@@ -208,8 +208,8 @@ impl HostTaskStore for FakeInventory {
         }
         Ok(())
     }
-    async fn close_host_task(&self, part: &HostCleanup) -> Result<(), CallError> {
-        locked(&self.tasks).retain(|task| task.host != part.host || task.token != part.token);
+    async fn complete_host_task(&self, cleanup: &HostCleanup) -> Result<(), CallError> {
+        locked(&self.tasks).retain(|task| task.host != cleanup.host || task.token != cleanup.token);
         Ok(())
     }
 }
@@ -255,7 +255,7 @@ impl Environment for FakeInventory {
     fn download_url(&self) -> String {
         self.mirror.clone()
     }
-    fn release_cache(&self) -> PathBuf {
+    fn release_cache_dir(&self) -> PathBuf {
         self.dir.join("releases")
     }
 }

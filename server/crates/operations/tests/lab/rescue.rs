@@ -87,8 +87,8 @@ async fn rescue_from_one_of_three_keeps_all_keys_and_fences_returning_members() 
         fixture.lab.exec(host, "systemctl start --no-block etcd; systemctl stop etcd").await;
     }
     assert_recovered(&fixture, 1, &content_before).await;
-    let peers = fixture.lab.exec(&first, "etcdctl endpoint status -w fields | grep -c ClusterID").await;
-    assert_eq!(peers, "1\n");
+    let cluster_id_lines = fixture.lab.exec(&first, "etcdctl endpoint status -w fields | grep -c ClusterID").await;
+    assert_eq!(cluster_id_lines, "1\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

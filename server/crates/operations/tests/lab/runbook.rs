@@ -41,7 +41,7 @@ fn no_quorum_plan(fixture: &LabFixture) -> Plan {
     }
 }
 
-async fn run(fixture: &LabFixture, plan: &Plan) -> (bool, String) {
+async fn run_runbook(fixture: &LabFixture, plan: &Plan) -> (bool, String) {
     let options = format!("-F {}/ssh_config", fixture.lab.dir().display());
     let script = runbook::render(plan);
     let mut bash = Command::new("bash");
@@ -54,14 +54,14 @@ async fn run(fixture: &LabFixture, plan: &Plan) -> (bool, String) {
 async fn runbook_guard_distinguishes_quorum_no_quorum_and_no_response() {
     let fixture = LabFixture::new(3, 3).await;
     let (plan, hosts) = (no_quorum_plan(&fixture), fixture.lab.hosts());
-    let (succeeded, stderr) = run(&fixture, &plan).await;
+    let (succeeded, stderr) = run_runbook(&fixture, &plan).await;
     assert!(!succeeded && stderr.contains("its members came back"), "{stderr}");
     fixture.lab.exec(&hosts[0], "mv /usr/bin/etcdctl /usr/bin/etcdctl.away").await;
-    let (succeeded, stderr) = run(&fixture, &plan).await;
+    let (succeeded, stderr) = run_runbook(&fixture, &plan).await;
     assert!(!succeeded && stderr.contains("gets no response") && !stderr.contains("came back"), "{stderr}");
     fixture.lab.exec(&hosts[0], "mv /usr/bin/etcdctl.away /usr/bin/etcdctl").await;
     for host in &hosts[1..] {
         fixture.lab.exec(host, "systemctl stop etcd").await;
     }
-    until(OPERATION_TIMEOUT, "the remaining member has no leader", async || run(&fixture, &plan).await.0).await;
+    until(OPERATION_TIMEOUT, "the remaining member has no leader", async || run_runbook(&fixture, &plan).await.0).await;
 }

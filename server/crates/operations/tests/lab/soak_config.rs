@@ -23,7 +23,7 @@ rm -rf $PACKAGED $LOCAL $DROP_INS /etc/kv /var/lib/kv /var/lib/quorate-host/undo
 put() { mkdir -p "${1%/*}"; cat >"$1"; }
 "#;
 
-const CASES: [(&str, &str); 4] = [
+const UNIT_FILE_CASES: [(&str, &str); 4] = [
     (
         "environment files",
         r#"put $PACKAGED <<'END'
@@ -93,15 +93,17 @@ mkdir /etc/kv"#,
 const FINGERPRINT_SCRIPT: &str = "find /etc/kv /etc/systemd/system/kv@* /usr/lib/systemd/system/kv@* \
     -printf '%p %y %u:%g %m\\n' -type f -exec sha256sum {} \\; 2>/dev/null | sort";
 
-async fn sh(host: &Host, script: &str) -> String {
+async fn run_root_script(host: &Host, script: &str) -> String {
     let output = host.run(Command::new(["/bin/sh", "-c", script]).root()).await.expect("runs");
     assert!(output.success(), "{script}: {}", output.error_text());
     output.text().into_owned()
 }
 
 async fn restart_and_read_settings(host: &Host) -> BTreeMap<String, String> {
-    sh(host, "systemctl reset-failed kv@main; systemctl restart kv@main || { journalctl -u kv@main -n 20 -o cat >&2; exit 1; }").await;
-    let read = async |file: &str| sh(host, &format!("cat /proc/$(systemctl show -P MainPID kv@main)/{file}")).await;
+    run_root_script(host, "systemctl reset-failed kv@main; systemctl restart kv@main || { journalctl -u kv@main -n 20 -o cat >&2; exit 1; }").await;
+    let read = async |file: &str| {
+        run_root_script(host, &format!("cat /proc/$(systemctl show -P MainPID kv@main)/{file}")).await
+    };
     let mut settings = BTreeMap::new();
     for (name, value) in read("environ").await.split('\0').filter_map(|v| v.strip_prefix("ETCD_")?.split_once('=')) {
         settings.insert(name.to_lowercase().replace('_', "-"), value.to_owned());
@@ -123,7 +125,7 @@ async fn parsed_config_matches_the_running_process_and_rollback_restores_the_fil
         .run_on_console_runtime(async move |engine, _| {
             let (planner, id) = (engine.planner().clone(), HostId::from_random([number; 10]));
             let host = planner.connect(&id, &name).await.expect("a connection");
-            let task = StepContext {
+            let step_context = StepContext {
                 operation: OperationId::from_random([250; 10]),
                 cluster: None,
                 step: 0,
@@ -137,9 +139,9 @@ async fn parsed_config_matches_the_running_process_and_rollback_restores_the_fil
                 ("election-timeout", Some("1001".into())),
                 ("initial-cluster-token", Some("100% a; b".into())),
             ];
-            for (case, script) in CASES {
-                sh(&host, &format!("{SCRIPT_PRELUDE}{script}\nsystemctl daemon-reload")).await;
-                let original = sh(&host, FINGERPRINT_SCRIPT).await;
+            for (case, script) in UNIT_FILE_CASES {
+                run_root_script(&host, &format!("{SCRIPT_PRELUDE}{script}\nsystemctl daemon-reload")).await;
+                let original = run_root_script(&host, FINGERPRINT_SCRIPT).await;
                 let before = MemberConfig::read(&host, UNIT).await.expect(case);
                 assert_eq!(*before.settings(), restart_and_read_settings(&host).await, "{case}");
                 assert_eq!(
@@ -153,7 +155,7 @@ async fn parsed_config_matches_the_running_process_and_rollback_restores_the_fil
                 assert!(!format!("{lane:?}").contains("s3cret"), "{lane:?}");
                 // The second run is a step that resumes after a crash.
                 for _ in 0..2 {
-                    planner.run(&task, &lane.location, LaneWork::forward(&lane)).await.expect(case);
+                    planner.run(&step_context, &lane.location, LaneWork::forward(&lane)).await.expect(case);
                 }
                 let written = MemberConfig::read(&host, UNIT).await.expect(case);
                 assert_eq!(written.files(), after.files(), "{case}");
@@ -161,8 +163,8 @@ async fn parsed_config_matches_the_running_process_and_rollback_restores_the_fil
                 let saved = written.before_operation(&host, "tok").await.expect(case).expect(case);
                 assert_eq!(saved.files(), before.files(), "{case}");
 
-                planner.run(&task, &lane.location, LaneWork::rollback(&lane)).await.expect(case);
-                assert_eq!(sh(&host, FINGERPRINT_SCRIPT).await, original, "{case}");
+                planner.run(&step_context, &lane.location, LaneWork::rollback(&lane)).await.expect(case);
+                assert_eq!(run_root_script(&host, FINGERPRINT_SCRIPT).await, original, "{case}");
                 assert_eq!(*before.settings(), restart_and_read_settings(&host).await, "{case}");
             }
         })

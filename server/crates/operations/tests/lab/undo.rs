@@ -30,7 +30,7 @@ async fn rollback_waits_for_a_running_job_and_reverts_its_changes() {
             let lane = Lane::new(LaneLocation::Host { id, name }, actions);
             let waiting = Arc::new(Notify::new());
             let notifier = waiting.clone();
-            let task = StepContext {
+            let step_context = StepContext {
                 operation: OperationId::from_random([250; 10]),
                 cluster: None,
                 step: 0,
@@ -41,20 +41,20 @@ async fn rollback_waits_for_a_running_job_and_reverts_its_changes() {
                 }),
                 cancelled: Arc::new(|| ready(false).boxed()),
             };
-            let unit = format!("quorate-{}-0-0", task.operation);
+            let unit = format!("quorate-{}-0-0", step_context.operation);
             let job_running = until(OPERATION_TIMEOUT, "the job runs", async || {
                 host.job_state(&unit).await.is_ok_and(|state| state == JobState::Running)
             });
             tokio::select! {
-                result = planner.run(&task, &lane.location, LaneWork::forward(&lane)) => panic!("the step ended before the job was released: {result:?}"),
+                result = planner.run(&step_context, &lane.location, LaneWork::forward(&lane)) => panic!("the step ended before the job was released: {result:?}"),
                 () = job_running => {}
             }
             tokio::select! {
-                result = planner.run(&task, &lane.location, LaneWork::rollback(&lane)) => panic!("rollback did not wait for the job: {result:?}"),
+                result = planner.run(&step_context, &lane.location, LaneWork::rollback(&lane)) => panic!("rollback did not wait for the job: {result:?}"),
                 () = waiting.notified() => {}
             }
             host.run_ok(Command::new(["touch", "/srv/go-on"]).root()).await.expect("the job is released");
-            planner.run(&task, &lane.location, LaneWork::rollback(&lane)).await.expect("rollback succeeds");
+            planner.run(&step_context, &lane.location, LaneWork::rollback(&lane)).await.expect("rollback succeeds");
             let marker_check = host.run(Command::new(["test", "-e", "/srv/late"]).root()).await.expect("the command runs");
             assert_eq!(marker_check.status, 1, "rollback removed the job's file");
             assert_eq!(host.job_state(&unit).await.expect("the job state"), JobState::Absent);

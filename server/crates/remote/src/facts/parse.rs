@@ -51,14 +51,14 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
     ports_in_use.sort_by_key(|used| (used.port, used.process.is_none()));
     ports_in_use.dedup_by_key(|used| used.port);
     // A size line has the free space followed by the total size.
-    let unreadable = |key| format!("{key} is {:?}, which is not a number", first(key).unwrap_or_default());
-    let size_of = |key, part| {
+    let invalid_number_error = |key| format!("{key} is {:?}, which is not a number", first(key).unwrap_or_default());
+    let parse_size = |key, part| {
         first(key)
             .and_then(|text| parse_blocks_times_size(text.split_whitespace().nth(part)?))
             .map(JsonU64)
-            .ok_or_else(|| unreadable(key))
+            .ok_or_else(|| invalid_number_error(key))
     };
-    let count = |key| first(key).and_then(|text| text.parse::<u64>().ok()).ok_or_else(|| unreadable(key));
+    let count = |key| first(key).and_then(|text| text.parse::<u64>().ok()).ok_or_else(|| invalid_number_error(key));
     let unit_load = first("unit_LoadState").filter(|state| *state != "not-found");
     Ok(HostFacts {
         taken_at: clock_sample.started_at,
@@ -68,15 +68,15 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
         machine,
         kernel: first("kernel").unwrap_or_default().to_owned(),
         systemd: first("systemd").and_then(|line| line.split_whitespace().nth(1)?.parse().ok()),
-        cpus: count("cpus")?.try_into().map_err(|_| unreadable("cpus"))?,
+        cpus: count("cpus")?.try_into().map_err(|_| invalid_number_error("cpus"))?,
         memory: JsonU64(count("memory_kib")?.saturating_mul(1024)),
         selinux: first("selinux").unwrap_or("absent").to_owned(),
         selinux_config: first("selinux_config").unwrap_or_default().to_owned(),
         clock_offset_millis: clock_sample.offset_millis(),
         root: has("root"),
-        data_free: size_of("data_free", 0)?,
-        data_size: size_of("data_free", 1)?,
-        bin_free: size_of("bin_free", 0)?,
+        data_free: parse_size("data_free", 0)?,
+        data_size: parse_size("data_free", 1)?,
+        bin_free: parse_size("bin_free", 0)?,
         curl: has("curl"),
         tar: has("tar"),
         etcd: EtcdFacts {
@@ -87,7 +87,7 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
             unit_enabled: first("unit_UnitFileState").is_some_and(|state| state.starts_with("enabled")),
             unit_load: unit_load.map(str::to_owned),
             unit_path: first("unit_FragmentPath").map(normalize_lib_path),
-            unit_drop_ins: drop_ins(first("unit_DropInPaths").unwrap_or_default(), values("unit_drop_in")),
+            unit_drop_ins: merge_drop_ins(first("unit_DropInPaths").unwrap_or_default(), values("unit_drop_in")),
             running: has("running"),
             user_exists: has("user"),
             data_dir_exists: has("data_dir"),
@@ -128,7 +128,7 @@ fn normalize_lib_path(path: &str) -> String {
 
 /// Merges the space-separated drop-ins that systemd reported with those found on disk. Drop-ins for all services
 /// (`service.d`) are excluded.
-fn drop_ins<'a>(reported: &'a str, on_disk: impl Iterator<Item = &'a str>) -> Vec<String> {
+fn merge_drop_ins<'a>(reported: &'a str, on_disk: impl Iterator<Item = &'a str>) -> Vec<String> {
     let is_unit_specific = |path: &&str| path.contains(".service.d/");
     let mut paths: Vec<String> =
         reported.split_whitespace().chain(on_disk).filter(is_unit_specific).map(normalize_lib_path).collect();
@@ -249,9 +249,9 @@ end=1
         assert_eq!(etcd.unit_active.as_deref(), Some("active"));
         assert_eq!(etcd.unit_load.as_deref(), Some("loaded"));
         assert_eq!(etcd.unit_path.as_deref(), Some("/usr/lib/systemd/system/etcd.service"));
-        let drop_ins =
+        let merge_drop_ins =
             ["/etc/systemd/system/etcd.service.d/quorate.conf", "/run/systemd/system/etcd.service.d/x y.conf"];
-        assert_eq!(etcd.unit_drop_ins, drop_ins);
+        assert_eq!(etcd.unit_drop_ins, merge_drop_ins);
         assert!(etcd.unit_enabled && etcd.running && etcd.data_dir_has_member && !etcd.data_dir_is_mount);
         assert_eq!(etcd.conf.as_deref(), Some("name: a\n"));
         assert_eq!(etcd.drop_in, None);

@@ -3,7 +3,9 @@
 
 use super::{Host, OutputSink};
 use crate::classify;
-use crate::command::{Command, Input, MAX_STDERR_BYTES, Output, START_MARKER, portable, with_terminal, wrap};
+use crate::command::{
+    Command, Input, MAX_STDERR_BYTES, Output, START_MARKER, encode_for_login_shell, with_terminal, wrap,
+};
 use crate::connection::SharedConnection;
 use crate::error::RemoteError;
 use openssh::{Child, ChildStdin, Session, Stdio};
@@ -29,7 +31,7 @@ impl Host {
                 let _ = pipe.write_all(bytes).await;
             }
         };
-        tokio::join!(feed, self.finish(command, elevation, connection, child, sink)).1
+        tokio::join!(feed, self.wait_for_output(command, elevation, connection, child, sink)).1
     }
 
     /// Runs `command` as the login user with all of `from` as its input. Returns its output and the number of bytes
@@ -43,11 +45,13 @@ impl Host {
         let argv = wrap(&command.argv, Elevation::Root, command.deadline, &Input::Channel);
         let _permit = self.session().await?;
         let (connection, mut child) = self.spawn(&argv, Elevation::Root, true, &command.name()).await?;
-        let stdin =
-            child.stdin().take().ok_or_else(|| self.connection_lost(&command.name(), "the session has no input"))?;
+        let stdin = child
+            .stdin()
+            .take()
+            .ok_or_else(|| self.connection_lost_error(&command.name(), "the session has no input"))?;
         let mut no_sink = None;
-        let finished = self.finish(command, Elevation::Root, connection, child, &mut no_sink);
-        let (sent, output) = tokio::join!(send(from, stdin, on_progress), finished);
+        let finished = self.wait_for_output(command, Elevation::Root, connection, child, &mut no_sink);
+        let (sent, output) = tokio::join!(stream_to_stdin(from, stdin, on_progress), finished);
         Ok((output?, sent.map_err(RemoteError::local("cannot read the file to upload"))?))
     }
 
@@ -61,7 +65,7 @@ impl Host {
         action: &str,
     ) -> Result<(SharedConnection, Child<SharedConnection>), RemoteError> {
         let terminal = elevation != Elevation::Root && self.sudo_needs_terminal.load(Ordering::Relaxed);
-        let argv = portable(if terminal { with_terminal(argv) } else { argv.to_vec() });
+        let argv = encode_for_login_shell(if terminal { with_terminal(argv) } else { argv.to_vec() });
         let mut retried = false;
         loop {
             let connection = self.connection().await?;
@@ -74,7 +78,7 @@ impl Host {
                 Err(error) => {
                     self.discard(&connection).await;
                     if retried {
-                        return Err(self.connection_lost(action, error));
+                        return Err(self.connection_lost_error(action, error));
                     }
                     retried = true;
                 }
@@ -82,7 +86,7 @@ impl Host {
         }
     }
 
-    async fn finish(
+    async fn wait_for_output(
         &self,
         command: &Command,
         elevation: Elevation,
@@ -92,8 +96,10 @@ impl Host {
     ) -> Result<Output, RemoteError> {
         let action = command.name();
         let (stdout, stderr, mut no_sink) = (child.stdout().take(), child.stderr().take(), None);
-        let (stdout, stderr) =
-            tokio::join!(collect(stdout, command.output_limit, sink), collect(stderr, MAX_STDERR_BYTES, &mut no_sink));
+        let (stdout, stderr) = tokio::join!(
+            collect_output(stdout, command.output_limit, sink),
+            collect_output(stderr, MAX_STDERR_BYTES, &mut no_sink)
+        );
         let status = match child.wait().await {
             Ok(status) => status.code().unwrap_or(-1),
             // openssh reports status 127 as an error of its own.
@@ -101,25 +107,25 @@ impl Host {
             Err(openssh::Error::RemoteProcessTerminated) if connection.0.is_alive().await => -1,
             Err(error) => {
                 self.discard(&connection).await;
-                return Err(self.connection_lost(&action, error));
+                return Err(self.connection_lost_error(&action, error));
             }
         };
         let (stdout, stderr) = (
-            stdout.map_err(|e| self.connection_lost(&action, e))?,
-            stderr.map_err(|e| self.connection_lost(&action, e))?,
+            stdout.map_err(|e| self.connection_lost_error(&action, e))?,
+            stderr.map_err(|e| self.connection_lost_error(&action, e))?,
         );
         let (started, truncated) = (stdout.started, stdout.truncated || stderr.truncated);
         let output = Output { status, truncated, stdout: stdout.bytes, stderr: stderr.bytes };
         match (started, status) {
             (true, _) => Ok(output),
-            (false, -1) => Err(self.connection_lost(&action, "the session ended before the command started")),
-            (false, _) => Err(classify::start_failure(&self.target, elevation, &output)),
+            (false, -1) => Err(self.connection_lost_error(&action, "the session ended before the command started")),
+            (false, _) => Err(classify::command_start_failure(&self.target, elevation, &output)),
         }
     }
 }
 
 /// Copies `from` until it ends or the command stops reading, which its exit status then explains.
-async fn send(
+async fn stream_to_stdin(
     mut from: impl AsyncRead + Unpin,
     mut to: ChildStdin,
     on_progress: &mut (dyn FnMut(u64) + Send),
@@ -144,11 +150,11 @@ struct CollectedOutput {
     truncated: bool,
 }
 
-/// Reads to the end: into `sink`, or up to `cap` bytes into memory. The rest is read too, so that the remote process
+/// Reads to the end: into `sink`, or up to `max_bytes` bytes into memory. The rest is read too, so that the remote process
 /// never blocks on a full pipe.
-async fn collect(
+async fn collect_output(
     from: Option<impl AsyncRead + Unpin>,
-    cap: usize,
+    max_bytes: usize,
     sink: &mut Option<OutputSink<'_>>,
 ) -> io::Result<CollectedOutput> {
     let mut collected = CollectedOutput::default();
@@ -172,7 +178,7 @@ async fn collect(
         match sink {
             Some(sink) => sink(chunk),
             None => {
-                let accepted = cap.saturating_sub(collected.bytes.len()).min(n);
+                let accepted = max_bytes.saturating_sub(collected.bytes.len()).min(n);
                 collected.bytes.extend_from_slice(&chunk[..accepted]);
                 collected.truncated |= accepted < n;
             }
@@ -191,7 +197,7 @@ mod tests {
         let output = [b"\0\xff\r\n", marker.as_slice()].concat();
         for banner in [b"".to_vec(), b"Welcome\n".to_vec(), b"no newline".to_vec(), vec![0xff; (50 << 12) - 5]] {
             let stream = [banner, marker.clone(), output.clone()].concat();
-            let collected = collect(Some(stream.as_slice()), 100, &mut None).await.expect("read");
+            let collected = collect_output(Some(stream.as_slice()), 100, &mut None).await.expect("read");
             assert_eq!(collected, CollectedOutput { bytes: output.clone(), started: true, truncated: false });
         }
     }
@@ -200,7 +206,7 @@ mod tests {
     async fn output_without_the_marker_is_kept_for_the_error_and_is_not_streamed() {
         let mut sink = |bytes: &[u8]| assert!(bytes.is_empty(), "{bytes:?}");
         let sink: OutputSink<'_> = &mut sink;
-        let collected = collect(Some(&b"No login\n"[..]), 0, &mut Some(sink)).await.expect("read");
+        let collected = collect_output(Some(&b"No login\n"[..]), 0, &mut Some(sink)).await.expect("read");
         assert_eq!(collected, CollectedOutput { bytes: b"No login\n".to_vec(), ..CollectedOutput::default() });
     }
 }

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tokio::{fs, process};
 
 const CONCURRENT_PROBES: usize = 6;
-const SEARCH_DEADLINE: Duration = Duration::from_secs(10);
+const VERSION_SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
@@ -52,7 +52,7 @@ pub async fn newest_available_version(base: &str, candidates: &[Version], arch: 
         }
         None
     };
-    timeout(SEARCH_DEADLINE, search).await.ok().flatten()
+    timeout(VERSION_SEARCH_TIMEOUT, search).await.ok().flatten()
 }
 
 async fn fetch_listed_digest(base: &str, version: Version, arch: Arch) -> Result<String, RemoteError> {
@@ -95,28 +95,30 @@ pub async fn fetch_release(
         return Ok(Release { path, sha256: expected, trust });
     }
     let url = archive_url(base, version, arch);
-    let part = path.with_extension("part");
-    let actual = download_to(&url, curl_command(&url, "900"), &part, on_progress).await?;
+    let partial_path = path.with_extension("part");
+    let actual = download_to(&url, curl_command(&url, "900"), &partial_path, on_progress).await?;
     if actual != expected {
-        let _ = fs::remove_file(&part).await;
+        let _ = fs::remove_file(&partial_path).await;
         let advice = match trust {
             DigestTrust::Shipped => "The archive was modified in transit or replaced upstream: do not use it",
             DigestTrust::Mirror => "The mirror's archive does not match its SHA256SUMS: repair the mirror",
         };
         return Err(RemoteError::Checksum { url, expected, found: actual, advice });
     }
-    fs::rename(&part, &path).await.map_err(RemoteError::local(format!("cannot rename {}", part.display())))?;
+    fs::rename(&partial_path, &path)
+        .await
+        .map_err(RemoteError::local(format!("cannot rename {}", partial_path.display())))?;
     Ok(Release { path, sha256: expected, trust })
 }
 
 async fn download_to(
     url: &str,
     mut curl: process::Command,
-    part: &Path,
+    partial_path: &Path,
     on_progress: &mut (dyn FnMut(DownloadProgress) + Send),
 ) -> Result<String, RemoteError> {
-    let unwritable = || RemoteError::local(format!("cannot write {}", part.display()));
-    let mut file = fs::File::create(part).await.map_err(unwritable())?;
+    let write_error = || RemoteError::local(format!("cannot write {}", partial_path.display()));
+    let mut file = fs::File::create(partial_path).await.map_err(write_error())?;
     // The header block comes before the body on the same stream, so the length is known at once.
     // A proxy's response to CONNECT also has status 200, and must not be mistaken for the server's.
     curl.args(["--include", "--suppress-connect-headers"]);
@@ -136,28 +138,28 @@ async fn download_to(
         if let Err(error) = file.write_all(&body).await {
             // Reap curl here. Its own error would only be the closed pipe.
             let _ = curl.kill().await;
-            return Err(unwritable()(error));
+            return Err(write_error()(error));
         }
-        on_progress(DownloadProgress { done, total: headers.length });
+        on_progress(DownloadProgress { done, total: headers.content_length });
     }
     finish_curl(url, curl).await?;
-    if let Some(total) = headers.length.filter(|total| *total != done) {
+    if let Some(total) = headers.content_length.filter(|total| *total != done) {
         return Err(download_error(
             url,
             &format!("the download was interrupted after {done} of {total} bytes; try again"),
         ));
     }
-    file.flush().await.map_err(unwritable())?;
-    file.sync_all().await.map_err(unwritable())?;
+    file.flush().await.map_err(write_error())?;
+    file.sync_all().await.map_err(write_error())?;
     Ok(hex::encode(hash.finalize()))
 }
 
 /// Skips the header blocks before a body. Each redirect adds one block.
 #[derive(Default)]
 struct HeaderSkipper {
-    text: Vec<u8>,
+    buffered_bytes: Vec<u8>,
     in_body: bool,
-    length: Option<u64>,
+    content_length: Option<u64>,
 }
 
 impl HeaderSkipper {
@@ -166,30 +168,30 @@ impl HeaderSkipper {
         if self.in_body {
             return bytes.to_vec();
         }
-        self.text.extend_from_slice(bytes);
-        while let Some(end) = self.text.windows(4).position(|w| w == b"\r\n\r\n") {
-            let rest = self.text.split_off(end + 4);
-            let block = String::from_utf8_lossy(&self.text).into_owned();
-            self.text = rest;
+        self.buffered_bytes.extend_from_slice(bytes);
+        while let Some(end) = self.buffered_bytes.windows(4).position(|w| w == b"\r\n\r\n") {
+            let rest = self.buffered_bytes.split_off(end + 4);
+            let block = String::from_utf8_lossy(&self.buffered_bytes).into_owned();
+            self.buffered_bytes = rest;
             let status = block.split_whitespace().nth(1).and_then(|code| code.parse::<u16>().ok()).unwrap_or(0);
             if (200..300).contains(&status) {
                 self.in_body = true;
-                self.length = block.lines().find_map(|line| {
+                self.content_length = block.lines().find_map(|line| {
                     let (name, value) = line.split_once(':')?;
                     name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse().ok()).flatten()
                 });
-                return std::mem::take(&mut self.text);
+                return std::mem::take(&mut self.buffered_bytes);
             }
         }
         Vec::new()
     }
 }
 
-fn curl_command(url: &str, seconds: &str) -> process::Command {
+fn curl_command(url: &str, timeout_seconds: &str) -> process::Command {
     let mut curl = process::Command::new("curl");
     curl.args(["--fail", "--silent", "--show-error", "--location", "--proto", "=http,https"])
         .args(["--proto-redir", "=http,https", "--connect-timeout", "10", "--speed-time", "30", "--speed-limit", "1"])
-        .args(["--max-time", seconds, "--url", url])
+        .args(["--max-time", timeout_seconds, "--url", url])
         .env("LC_ALL", "C")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -275,13 +277,13 @@ mod tests {
                 }
             };
             let dir = tempfile::tempdir().expect("a directory");
-            let (url, part) = (format!("{proxy}/etcd.tar.gz"), dir.path().join("part"));
+            let (url, partial_path) = (format!("{proxy}/etcd.tar.gz"), dir.path().join("part"));
             let mut curl = curl_command(&url, "30");
             curl.args(["--proxytunnel", "--proxy", &proxy, "--noproxy", ""]);
             let mut ignore = |_| {};
-            let (digest, ()) = tokio::join!(download_to(&url, curl, &part, &mut ignore), serve);
+            let (digest, ()) = tokio::join!(download_to(&url, curl, &partial_path, &mut ignore), serve);
             assert_eq!(digest.expect("downloaded"), hex::encode(Sha256::digest("archive")), "{reason}");
-            assert_eq!(std::fs::read_to_string(&part).expect("the file"), "archive");
+            assert_eq!(std::fs::read_to_string(&partial_path).expect("the file"), "archive");
         }
     }
 
@@ -296,7 +298,7 @@ mod tests {
             body.extend(headers.strip(&stream[first..last]));
             body.extend(headers.strip(&stream[last..]));
             prop_assert_eq!(body, b"a\r\n\r\nb".to_vec());
-            prop_assert_eq!(headers.length, Some(5));
+            prop_assert_eq!(headers.content_length, Some(5));
         }
     }
 }

@@ -13,7 +13,7 @@ fn target_trusting_ca(ca: &HostCa, target: Target) -> Target {
 #[tokio::test]
 async fn certificate_is_accepted_for_any_host_key_and_through_a_jump_host() {
     let fixture = LabFixture::new(2).await;
-    let (ca, host) = (HostCa::new(), fixture.leased(1));
+    let (ca, host) = (HostCa::new(), fixture.lab_host(1));
     let target = target_trusting_ca(&ca, fixture.target(1, "ops"));
     let uncertified = fixture.verify_host_key(&target).await.expect_err("the host has no certificate");
     assert!(matches!(uncertified, RemoteError::HostKeyChanged { .. }), "{uncertified}");
@@ -26,9 +26,9 @@ async fn certificate_is_accepted_for_any_host_key_and_through_a_jump_host() {
     }
     fixture.allow_ssh_only_from(1, 0).await;
     fixture.console.pool.remove(&target.id).await;
-    let behind = target_trusting_ca(&ca, fixture.target_via(1, "ops", &fixture.target(0, "ops")));
-    fixture.verify_host_key(&behind).await.expect("verification through the jump host");
-    let ssh_host = fixture.console.host(&behind).await;
+    let target_behind_jump = target_trusting_ca(&ca, fixture.target_via(1, "ops", &fixture.target(0, "ops")));
+    fixture.verify_host_key(&target_behind_jump).await.expect("verification through the jump host");
+    let ssh_host = fixture.console.host(&target_behind_jump).await;
     assert_eq!(stdout_of(&ssh_host, Command::new(["hostname"])).await, host.name);
 }
 
@@ -43,7 +43,7 @@ async fn rejection_error(fixture: &LabFixture, target: &Target) -> RemoteError {
 #[tokio::test]
 async fn invalid_certificate_is_rejected_with_a_reason() {
     let fixture = LabFixture::new(1).await;
-    let (ca, lab, host): (_, &Lab, _) = (HostCa::new(), &fixture.lab, fixture.leased(0));
+    let (ca, lab, host): (_, &Lab, _) = (HostCa::new(), &fixture.lab, fixture.lab_host(0));
     let target = target_trusting_ca(&ca, fixture.target(0, "ops"));
     for (names, validity, expected) in [
         (host.address.as_str(), "-2h:-1h", "has expired"),

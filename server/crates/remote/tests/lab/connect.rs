@@ -25,7 +25,7 @@ async fn root_commands_run_as_root_for_root_and_sudo_logins() {
 #[tokio::test]
 async fn distinguishes_sudo_failures() {
     let fixture = LabFixture::new(1).await;
-    let refusal = async |target: Target| {
+    let sudo_error = async |target: Target| {
         let host = fixture.console.host(&target).await;
         assert_eq!(stdout_of(&host, Command::new(["echo", "in"])).await, "in");
         let error = host.run(Command::new(["id"]).root()).await.expect_err("no root");
@@ -37,14 +37,14 @@ async fn distinguishes_sudo_failures() {
         sudo_password: password.map(SecretString::from),
         ..fixture.target(0, user)
     };
-    let wrong = refusal(password("opspw", Some("not-it"))).await;
+    let wrong = sudo_error(password("opspw", Some("not-it"))).await;
     assert!(matches!(&wrong, RemoteError::SudoPasswordWrong { .. }), "{wrong}");
     assert!(!format!("{wrong} {wrong:?}").contains("not-it"));
-    let missing = refusal(password("opspw", None)).await;
+    let missing = sudo_error(password("opspw", None)).await;
     assert!(matches!(missing, RemoteError::SudoPasswordMissing { .. }), "{missing}");
-    let prompted = refusal(Target { elevation: Elevation::Sudo, ..fixture.target(0, "opspw") }).await;
+    let prompted = sudo_error(Target { elevation: Elevation::Sudo, ..fixture.target(0, "opspw") }).await;
     assert!(matches!(prompted, RemoteError::SudoPasswordMissing { .. }), "{prompted}");
-    let guest = refusal(password("guest", Some("lab-guest"))).await;
+    let guest = sudo_error(password("guest", Some("lab-guest"))).await;
     assert!(matches!(guest, RemoteError::SudoRefused { .. }), "{guest}");
     assert!(!guest.is_unreachable() && !guest.is_transient());
 }
@@ -74,14 +74,14 @@ async fn runtime_files_are_private() {
 #[tokio::test]
 async fn unreachable_host_reports_the_cause() {
     let fixture = LabFixture::new(1).await;
-    let failure = async |target: Target| fixture.console.login_error(&target).await;
-    let closed = failure(Target { port: 23, ..fixture.target(0, "root") }).await;
+    let connect_error = async |target: Target| fixture.console.login_error(&target).await;
+    let closed = connect_error(Target { port: 23, ..fixture.target(0, "root") }).await;
     assert!(matches!(closed, RemoteError::ConnectionRefused { .. }), "{closed}");
-    let unroutable = failure(Target { address: "10.77.0.99".into(), ..fixture.target(0, "ops") }).await;
+    let unroutable = connect_error(Target { address: "10.77.0.99".into(), ..fixture.target(0, "ops") }).await;
     assert!(matches!(unroutable, RemoteError::NoRoute { .. }), "{unroutable}");
-    let name = failure(Target { address: "no-such-host.invalid".into(), ..fixture.target(0, "guest") }).await;
+    let name = connect_error(Target { address: "no-such-host.invalid".into(), ..fixture.target(0, "guest") }).await;
     assert!(matches!(name, RemoteError::UnknownName { .. }), "{name}");
-    let untrusted = failure(Target { pinned: vec![], ..fixture.target(0, "opspw") }).await;
+    let untrusted = connect_error(Target { pinned: vec![], ..fixture.target(0, "opspw") }).await;
     assert!(matches!(untrusted, RemoteError::HostKeyUnknown { .. }), "{untrusted}");
 }
 
@@ -108,7 +108,7 @@ async fn reinstalled_host_is_rejected_until_its_new_key_is_trusted() {
     let pool = &fixture.console.pool;
     pool.host(&old).await.expect("trusted");
     pool.remove(&old.id).await;
-    fixture.lab.wipe(fixture.leased(0)).await;
+    fixture.lab.wipe(fixture.lab_host(0)).await;
     fixture.lab.authorize(&fixture.key.public_key_line()).await;
     let rejected = pool.host(&old).await.err().expect("the host key is rejected");
     let RemoteError::HostKeyChanged { offered, .. } = &rejected else { panic!("{rejected}") };
@@ -120,7 +120,7 @@ async fn reinstalled_host_is_rejected_until_its_new_key_is_trusted() {
     assert!(matches!(other, RemoteError::HostKeyChanged { .. }), "{other}");
     let trusted = Target { pinned: offered.iter().map(|key| key.public_key.clone()).collect(), ..old };
     let host = pool.host(&trusted).await.expect("trusted again");
-    assert_eq!(stdout_of(&host, Command::new(["hostname"])).await, fixture.leased(0).name);
+    assert_eq!(stdout_of(&host, Command::new(["hostname"])).await, fixture.lab_host(0).name);
 }
 
 #[tokio::test]
@@ -135,20 +135,20 @@ async fn soak_power_loss_fails_the_command_and_the_host_reconnects() {
         host.run(Command::new(["pgrep", "sleep"])).await.is_ok_and(|o| o.success())
     })
     .await;
-    fixture.lab.kill(fixture.leased(0)).await;
+    fixture.lab.kill(fixture.lab_host(0)).await;
     let broken = running.await.expect("join").expect_err("broken");
     assert!(matches!(broken, RemoteError::ConnectionLost { .. }), "{broken}");
     assert!(broken.is_transient());
     let off = host.run(Command::new(["true"])).await.expect_err("off");
     assert!(off.is_unreachable(), "{off}");
-    fixture.lab.start(fixture.leased(0)).await;
-    assert_eq!(stdout_of(&host, Command::new(["hostname"])).await, fixture.leased(0).name);
+    fixture.lab.start(fixture.lab_host(0)).await;
+    assert_eq!(stdout_of(&host, Command::new(["hostname"])).await, fixture.lab_host(0).name);
 }
 
 #[tokio::test]
 async fn frozen_host_fails_at_the_deadline() {
     let (fixture, host) = connected("ops").await;
-    fixture.lab.pause(fixture.leased(0)).await;
+    fixture.lab.pause(fixture.lab_host(0)).await;
     let started = Instant::now();
     let timed_out = host.run(Command::new(["true"]).root().deadline(SECOND)).await.expect_err("frozen");
     assert!(matches!(timed_out, RemoteError::Deadline { .. }), "{timed_out}");
@@ -156,8 +156,8 @@ async fn frozen_host_fails_at_the_deadline() {
     let fresh = TestConsole::new(&fixture.key).await;
     let unreachable = fresh.login_error(&fixture.target(0, "ops")).await;
     assert!(unreachable.is_unreachable(), "{unreachable}");
-    fixture.lab.resume(fixture.leased(0)).await;
-    assert_eq!(stdout_of(&host, Command::new(["hostname"])).await, fixture.leased(0).name);
+    fixture.lab.resume(fixture.lab_host(0)).await;
+    assert_eq!(stdout_of(&host, Command::new(["hostname"])).await, fixture.lab_host(0).name);
 }
 
 #[tokio::test]

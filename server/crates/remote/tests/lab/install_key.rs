@@ -19,8 +19,9 @@ async fn password_installs_the_key_for_later_logins() {
     let wrong = install(&guest, "not-it").await.expect_err("wrong");
     assert!(matches!(&wrong, RemoteError::PasswordRefused { user, .. } if user == "guest"), "{wrong}");
     // journald stores messages asynchronously.
-    let count = "journalctl --sync; journalctl -q -t sshd | grep -c 'Failed password for guest' || true";
-    let attempts = fixture.exec(0, count).await;
+    let count_failures_script =
+        "journalctl --sync; journalctl -q -t sshd | grep -c 'Failed password for guest' || true";
+    let attempts = fixture.exec(0, count_failures_script).await;
     assert_eq!(attempts.trim(), "1", "a wrong password is tried once");
     let untrusted = install(&Target { pinned: vec![], ..guest.clone() }, "lab-guest").await.expect_err("not trusted");
     assert!(matches!(untrusted, RemoteError::HostKeyUnknown { .. }), "{untrusted}");
@@ -39,9 +40,9 @@ async fn password_installs_the_key_for_later_logins() {
     // Key installation also works through a jump host and with tcsh as the login shell.
     fixture.exec(1, "usermod -s /bin/tcsh ops").await;
     fixture.allow_ssh_only_from(1, 0).await;
-    let behind = fixture.target_via(1, "ops", &guest);
-    assert_eq!(install(&behind, "lab-ops").await.expect("the key is installed"), KeyInstallResult::Added);
-    assert_eq!(user_name(&*console.host(&behind).await).await, "ops");
+    let target_behind_jump = fixture.target_via(1, "ops", &guest);
+    assert_eq!(install(&target_behind_jump, "lab-ops").await.expect("the key is installed"), KeyInstallResult::Added);
+    assert_eq!(user_name(&*console.host(&target_behind_jump).await).await, "ops");
 
     // An sshd without password authentication gives a specific error.
     let keys_only = install(&Target { user: "root".into(), ..guest.clone() }, "lab-root").await.expect_err("keys only");

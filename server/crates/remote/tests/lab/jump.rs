@@ -53,26 +53,26 @@ async fn host_behind_two_jump_hosts_is_reached_only_through_both() {
 
 /// Kills all SSH connections of a host, as a network restart would.
 async fn kill_ssh_connections(fixture: &LabFixture, host: &Host) {
-    let leased = fixture.lab.hosts().iter().find(|leased| leased.name == host.name()).expect("leased");
-    fixture.lab.exec(leased, "pkill -KILL -f '^sshd: [a-z]+( |@|$)' || true").await;
+    let lab_host = fixture.lab.hosts().iter().find(|lab_host| lab_host.name == host.name()).expect("leased");
+    fixture.lab.exec(lab_host, "pkill -KILL -f '^sshd: [a-z]+( |@|$)' || true").await;
 }
 
 #[tokio::test]
 async fn errors_identify_whether_the_jump_host_or_the_destination_failed() {
     let fixture = LabFixture::new(2).await;
-    let failure = async |target: Target| fixture.console.login_error(&target).await;
+    let connect_error = async |target: Target| fixture.console.login_error(&target).await;
     let jump = fixture.target(0, "guest");
-    let (jump_name, target_name) = (fixture.leased(0).name.clone(), fixture.leased(1).name.clone());
+    let (jump_name, target_name) = (fixture.lab_host(0).name.clone(), fixture.lab_host(1).name.clone());
 
     // The jump host fails: a changed host key, an unreachable address, an unauthorized login.
     let wrong_pin = Target { pinned: fixture.target(1, "ops").pinned, ..jump.clone() };
-    let changed = failure(fixture.target_via(1, "ops", &wrong_pin)).await;
+    let changed = connect_error(fixture.target_via(1, "ops", &wrong_pin)).await;
     let RemoteError::Jump { host, jump: failed_jump, cause } = &changed else { panic!("{changed}") };
     assert_eq!((host, failed_jump), (&target_name, &jump_name));
     assert!(matches!(&**cause, RemoteError::HostKeyChanged { host, .. } if *host == jump_name), "{cause}");
     assert!(changed.is_host_key_changed() && changed.is_unreachable() && !changed.is_transient());
     let unreachable =
-        failure(fixture.target_via(1, "ops", &Target { address: "10.77.0.99".into(), ..jump.clone() })).await;
+        connect_error(fixture.target_via(1, "ops", &Target { address: "10.77.0.99".into(), ..jump.clone() })).await;
     assert!(
         matches!(&unreachable, RemoteError::Jump { cause, .. } if cause.is_unreachable()) && unreachable.is_transient(),
         "{unreachable}"
@@ -85,28 +85,32 @@ async fn errors_identify_whether_the_jump_host_or_the_destination_failed() {
     );
 
     // The target host fails, and the jump host reports the error.
-    let behind = || fixture.target_via(1, "ops", &jump);
-    let closed = failure(Target { port: 23, ..behind() }).await;
+    let target_behind_jump = || fixture.target_via(1, "ops", &jump);
+    let closed = connect_error(Target { port: 23, ..target_behind_jump() }).await;
     assert!(matches!(&closed, RemoteError::ConnectionRefused { host, .. } if *host == target_name), "{closed}");
     assert!(closed.to_string().contains(&format!(":23 (through {jump_name})")), "{closed}");
-    let unroutable = failure(Target { address: "10.77.0.99".into(), ..behind() }).await;
+    let unroutable = connect_error(Target { address: "10.77.0.99".into(), ..target_behind_jump() }).await;
     assert!(matches!(unroutable, RemoteError::NoRoute { .. }), "{unroutable}");
-    let name = failure(Target { address: "no-such-host.invalid".into(), ..behind() }).await;
+    let name = connect_error(Target { address: "no-such-host.invalid".into(), ..target_behind_jump() }).await;
     assert!(matches!(&name, RemoteError::UnknownName { resolved_on, .. } if *resolved_on == jump_name), "{name}");
-    let scan_error =
-        fixture.console.pool.scan_host_keys(&Target { port: 23, ..behind() }, 10 * SECOND).await.expect_err("closed");
+    let scan_error = fixture
+        .console
+        .pool
+        .scan_host_keys(&Target { port: 23, ..target_behind_jump() }, 10 * SECOND)
+        .await
+        .expect_err("closed");
     assert!(matches!(scan_error, RemoteError::ConnectionRefused { .. }), "{scan_error}");
-    let other = failure(Target { pinned: jump.pinned.clone(), ..behind() }).await;
+    let other = connect_error(Target { pinned: jump.pinned.clone(), ..target_behind_jump() }).await;
     let RemoteError::HostKeyChanged { host, offered } = &other else { panic!("{other}") };
     assert_eq!(*host, target_name);
     fixture.assert_host_keys(1, offered);
 
     // A jump host that does not allow forwarding.
     let config = "/etc/ssh/sshd_config.d/00-closed.conf";
-    let close = format!("echo 'AllowTcpForwarding no' >{config} && systemctl reload ssh");
-    fixture.exec(0, &close).await;
+    let disable_forwarding_script = format!("echo 'AllowTcpForwarding no' >{config} && systemctl reload ssh");
+    fixture.exec(0, &disable_forwarding_script).await;
     fixture.console.pool.remove(&jump.id).await;
-    let message = wait_for_error(&fixture, behind(), "AllowTcpForwarding").await;
+    let message = wait_for_error(&fixture, target_behind_jump(), "AllowTcpForwarding").await;
     assert!(message.contains(&format!("{jump_name}: cannot open a tunnel to {}:22", fixture.address(1))), "{message}");
 }
 
@@ -131,8 +135,8 @@ async fn hosts_share_one_jump_connection_and_close_with_it() {
     for (host, login) in hosts.iter().zip(logins) {
         assert_eq!(stdout_of(host, Command::new(["id", "-un"])).await, login);
     }
-    let count = "pgrep -fc '^sshd: guest .priv.' || true";
-    let connections = fixture.exec(0, count).await;
+    let count_connections_script = "pgrep -fc '^sshd: guest .priv.' || true";
+    let connections = fixture.exec(0, count_connections_script).await;
     assert_eq!(connections.trim(), "1", "all hosts share one jump connection");
 
     let tunnel = hosts[1].tunnel("127.0.0.1", 22).await.expect("tunnel");

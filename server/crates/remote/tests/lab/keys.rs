@@ -50,10 +50,10 @@ async fn each_host_is_offered_only_its_configured_key() {
     // The jump host and the target use different keys.
     let key = import(&console.pool, &dir.path().join("guest"), "hush hush").await;
     let jump = Target { login: Login::Key(key), ..fixture.target(0, "guest") };
-    let inner = import(&console.pool, &dir.path().join("ops"), "hush hush").await;
-    fixture.lab.authorize_on(fixture.leased(1), &inner.public_key_line()).await;
-    let behind = Target { login: Login::Key(inner), ..fixture.target_via(1, "ops", &jump) };
-    assert_eq!(user_name(&*console.host(&behind).await).await, "ops");
+    let destination_key = import(&console.pool, &dir.path().join("ops"), "hush hush").await;
+    fixture.lab.authorize_on(fixture.lab_host(1), &destination_key.public_key_line()).await;
+    let target_behind_jump = Target { login: Login::Key(destination_key), ..fixture.target_via(1, "ops", &jump) };
+    assert_eq!(user_name(&*console.host(&target_behind_jump).await).await, "ops");
 }
 
 #[tokio::test]
@@ -74,10 +74,10 @@ async fn logs_in_with_an_agent_and_reports_a_missing_agent() {
     let console = TestConsole::new(&ConsoleKey::generate("not on this host").expect("key")).await;
     let target = Target { login: Login::Agent(socket.clone()), ..fixture.target(0, "ops") };
     fixture.exec(0, &format!("printf '%s\n' '{public}' >/home/ops/.ssh/authorized_keys")).await;
-    let empty = console.login_error(&target).await;
+    let empty_agent_error = console.login_error(&target).await;
     assert!(
-        matches!(&empty, RemoteError::AuthRefused { credential, .. } if credential.starts_with("any key of the agent")),
-        "{empty}"
+        matches!(&empty_agent_error, RemoteError::AuthRefused { credential, .. } if credential.starts_with("any key of the agent")),
+        "{empty_agent_error}"
     );
     let add = process::Command::new("ssh-add").arg("-q").arg(&file).env("SSH_AUTH_SOCK", &socket).status();
     assert!(add.expect("ssh-add").success());

@@ -20,7 +20,11 @@ async fn gathers_the_facts_of_a_fresh_host() {
     for user in ["root", "ops", "opspw", "guest"] {
         let host = fixture.host(0, user).await;
         let facts = facts::gather(&host, "/var/lib/etcd", &[22, 2379, 2380], now()).await.expect("facts");
-        assert_eq!((facts.hostname.as_str(), facts.root), (fixture.leased(0).name.as_str(), user != "guest"), "{user}");
+        assert_eq!(
+            (facts.hostname.as_str(), facts.root),
+            (fixture.lab_host(0).name.as_str(), user != "guest"),
+            "{user}"
+        );
         assert_eq!((facts.arch, facts.systemd), (Arch::from_uname(&facts.machine), Some(252)));
         assert!(facts.os.contains("Debian") && facts.cpus > 0 && facts.memory.0 > 1 << 28);
         assert_eq!((facts.selinux.as_str(), facts.selinux_config.as_str()), ("absent", ""));
@@ -44,9 +48,9 @@ async fn gathers_the_facts_of_a_fresh_host() {
 async fn gathers_arch_selinux_and_clock_facts_from_fake_programs() {
     let (fixture, host) = connected("ops").await;
     let uname = "case $1 in -m) echo riscv64 ;; *) exec /usr/bin/uname \"$@\" ;; esac";
-    fixture.lab.fake_program(fixture.leased(0), "uname", uname).await;
-    fixture.lab.fake_program(fixture.leased(0), "getenforce", "echo Enforcing").await;
-    fixture.lab.fake_program(fixture.leased(0), "date", "exec /usr/bin/date -d '90 seconds' \"$@\"").await;
+    fixture.lab.fake_program(fixture.lab_host(0), "uname", uname).await;
+    fixture.lab.fake_program(fixture.lab_host(0), "getenforce", "echo Enforcing").await;
+    fixture.lab.fake_program(fixture.lab_host(0), "date", "exec /usr/bin/date -d '90 seconds' \"$@\"").await;
     stdout_of(&host, sh("mkdir -p /etc/selinux /etc/etcd /var/lib/etcd/member; echo SELINUX=enforcing >/etc/selinux/config; echo 'name: x' >/etc/etcd/etcd.conf")).await;
     let facts = facts::gather(&host, "/var/lib/etcd", &[2379], now()).await;
     let facts = facts.expect("facts");
@@ -85,9 +89,9 @@ async fn port_probe_distinguishes_open_refused_filtered_and_unroutable_ports() {
     targets.extend(unroutable);
     use PortReachability::{Filtered, NoRoute, Open, Refused};
     assert_eq!(ports::probe(&host, &targets).await.expect("probe"), [Open, Refused, Open, NoRoute, NoRoute]);
-    fixture.lab.partition(fixture.leased(2), &[fixture.leased(0)]).await;
+    fixture.lab.partition(fixture.lab_host(2), &[fixture.lab_host(0)]).await;
     let partitioned = ports::probe(&host, &targets).await;
-    fixture.lab.heal(fixture.leased(2)).await;
+    fixture.lab.heal(fixture.lab_host(2)).await;
     assert_eq!(partitioned.expect("probe"), [Open, Refused, Filtered, NoRoute, NoRoute]);
     assert_eq!(ports::probe(&host, &[]).await.expect("probe"), []);
 }

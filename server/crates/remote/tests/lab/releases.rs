@@ -46,7 +46,7 @@ async fn reports_a_missing_release_and_an_unreachable_mirror() {
 }
 
 /// Serves `sums` and `archive`, with `length` as the archive's `Content-Length`.
-async fn serve(sums: String, archive: &'static [u8], length: usize) -> String {
+async fn start_fake_mirror(sums: String, archive: &'static [u8], length: usize) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("listener");
     let base = format!("http://{}", listener.local_addr().expect("address"));
     tokio::spawn(async move {
@@ -68,12 +68,19 @@ async fn serve(sums: String, archive: &'static [u8], length: usize) -> String {
 async fn rejects_a_truncated_download_and_a_wrong_archive() {
     let sums = format!("{}  etcd-v3.5.16-linux-amd64.tar.gz\n", "0".repeat(64));
     let dir = tempfile::tempdir().expect("dir");
-    let truncated =
-        fetch(&serve(sums.clone(), b"half", 8).await, VERSION, dir.path()).await.0.expect_err("truncated").to_string();
+    let truncated = fetch(&start_fake_mirror(sums.clone(), b"half", 8).await, VERSION, dir.path())
+        .await
+        .0
+        .expect_err("truncated")
+        .to_string();
     assert!(truncated.contains("was interrupted"), "{truncated}");
-    let wrong = fetch(&serve(sums.clone(), b"wrong", 5).await, VERSION, dir.path()).await.0.expect_err("wrong");
+    let wrong =
+        fetch(&start_fake_mirror(sums.clone(), b"wrong", 5).await, VERSION, dir.path()).await.0.expect_err("wrong");
     assert!(matches!(&wrong, RemoteError::Checksum { expected, .. } if expected.starts_with("000")), "{wrong}");
-    let other = fetch(&serve("nothing\n".into(), b"", 0).await, VERSION, dir.path()).await.0.expect_err("no checksum");
+    let other = fetch(&start_fake_mirror("nothing\n".into(), b"", 0).await, VERSION, dir.path())
+        .await
+        .0
+        .expect_err("no checksum");
     assert!(other.to_string().contains("is not listed"), "{other}");
     let archives =
         fs::read_dir(dir.path()).expect("dir").flatten().filter(|e| e.path().extension().is_some_and(|x| x == "gz"));

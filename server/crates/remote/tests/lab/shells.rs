@@ -8,15 +8,15 @@ use quorate_remote::{Command, FileDestination, PutFile, RemoteError, facts};
 async fn arguments_arrive_literally_with_tcsh() {
     let fixture = LabFixture::new(1).await;
     fixture.exec(0, "usermod -s /bin/tcsh ops && usermod -s /bin/tcsh opspw").await;
-    let special = ["", "a\nb", "\\n", "it's \"$(id)\" `id`", "!!", "a!b\\!", "$HOME ~ {a,b} *", "ü🦀"];
+    let special_args = ["", "a\nb", "\\n", "it's \"$(id)\" `id`", "!!", "a!b\\!", "$HOME ~ {a,b} *", "ü🦀"];
     for login in ["ops", "opspw"] {
         let host = fixture.host(0, login).await;
         let shell = stdout_of(&host, Command::new(["sh", "-c", "ps -o comm= -p $PPID"])).await;
         assert!(!shell.is_empty());
         for root in [false, true, true] {
             let printed =
-                host.run_ok(Command::new(["printf", "%s|"]).args(special).root_if(root)).await.expect("printf");
-            assert_eq!(printed.text(), special.map(|arg| format!("{arg}|")).concat(), "{login} {root}");
+                host.run_ok(Command::new(["printf", "%s|"]).args(special_args).root_if(root)).await.expect("printf");
+            assert_eq!(printed.text(), special_args.map(|arg| format!("{arg}|")).concat(), "{login} {root}");
         }
         let put = PutFile { path: "/root/odd's file", owner: "root", group: "root", mode: 0o600, content: b"here\n" };
         host.put_file(&put).await.expect("put");
@@ -25,17 +25,17 @@ async fn arguments_arrive_literally_with_tcsh() {
             put.content
         );
         let facts = facts::gather(&host, "/var/lib/etcd", &[2379], Timestamp(0)).await.expect("facts");
-        assert_eq!((facts.root, facts.hostname.as_str()), (true, fixture.leased(0).name.as_str()));
+        assert_eq!((facts.root, facts.hostname.as_str()), (true, fixture.lab_host(0).name.as_str()));
     }
 }
 
 #[tokio::test]
 async fn banners_and_requiretty_leave_data_and_status_intact() {
     let fixture = LabFixture::new(1).await;
-    let (lab, leased) = (&fixture.lab, fixture.leased(0));
-    lab.exec(leased, include_str!("../../../../../end2end/lab/company-host.sh")).await;
+    let (lab, lab_host) = (&fixture.lab, fixture.lab_host(0));
+    lab.exec(lab_host, include_str!("../../../../../end2end/lab/company-host.sh")).await;
     lab.authorize(&fixture.key.describe().ecdsa_public_key).await;
-    lab.fake_program(leased, "local-tool", "umask").await;
+    lab.fake_program(lab_host, "local-tool", "umask").await;
     let data = random_bytes(11, 1 << 20);
     let local = fixture.console.dir.path().join("data");
     std::fs::write(&local, &data).expect("a file");
@@ -54,19 +54,19 @@ async fn banners_and_requiretty_leave_data_and_status_intact() {
         let to = FileDestination { path: "/root/data", owner: "root", group: "root", mode: 0o600 };
         host.push_file(&local, &to, deadline, &mut |_| {}).await.expect("push");
         let sent = format!("/var/tmp/{login}");
-        host.send_file(&local, &sent, deadline).await.expect("send");
+        host.upload_as_login_user(&local, &sent, deadline).await.expect("send");
         let (mut streamed, read) = (Vec::new(), Command::new(["cat", to.path, &sent]).root());
         host.run_streaming(read, &mut |bytes| streamed.extend_from_slice(bytes)).await.expect("cat");
         assert!(streamed == data.repeat(2), "{login}: {} bytes", streamed.len());
         assert_eq!(read_banner(&host.tunnel("127.0.0.1", 22).await.expect("tunnel")).await, "SSH-2.0");
     }
 
-    lab.exec(leased, "rm /usr/bin/script").await;
+    lab.exec(lab_host, "rm /usr/bin/script").await;
     let host = fixture.host(0, "ops").await;
     let no_script = host.run_streaming(Command::new(["id"]).root(), &mut |_| {}).await.expect_err("no terminal");
     assert!(matches!(no_script, RemoteError::SudoRequiresTty { .. }), "{no_script}");
 
-    lab.exec(leased, "usermod -s /usr/sbin/nologin guest").await;
+    lab.exec(lab_host, "usermod -s /usr/sbin/nologin guest").await;
     let guest = fixture.host(0, "guest").await;
     let no_shell = facts::gather(&guest, "/var/lib/etcd", &[2379], Timestamp(0)).await.expect_err("no shell");
     assert!(matches!(&no_shell, RemoteError::NoShell { output, .. } if output.contains("not available")), "{no_shell}");

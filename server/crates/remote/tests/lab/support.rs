@@ -55,17 +55,17 @@ impl LabFixture {
         Self { lab, key, console }
     }
 
-    pub fn leased(&self, i: usize) -> &LabHost {
+    pub fn lab_host(&self, i: usize) -> &LabHost {
         &self.lab.hosts()[i]
     }
 
     pub fn address(&self, i: usize) -> String {
-        self.leased(i).address.clone()
+        self.lab_host(i).address.clone()
     }
 
     /// Returns the `i`th reserved host as a target for `user`, with the elevation that user needs and pinned host keys.
     pub fn target(&self, i: usize, user: &str) -> Target {
-        let host = self.leased(i);
+        let host = self.lab_host(i);
         let (elevation, password) = match user {
             logins::ROOT => (Elevation::Root, None),
             logins::SUDO_WITH_PASSWORD => (Elevation::SudoPassword, Some(logins::SUDO_PASSWORD)),
@@ -100,12 +100,12 @@ impl LabFixture {
              nft add rule inet wall in iifname != lo tcp dport 22 ip saddr != {} reject with tcp reset",
             self.address(from)
         );
-        self.lab.exec(self.leased(i), &rules).await;
+        self.lab.exec(self.lab_host(i), &rules).await;
     }
 
     /// Runs a shell line on host `i`, bypassing the pool.
     pub async fn exec(&self, i: usize, line: &str) -> String {
-        self.lab.exec(self.leased(i), line).await
+        self.lab.exec(self.lab_host(i), line).await
     }
 
     pub async fn verify_host_key(&self, target: &Target) -> Result<(), RemoteError> {
@@ -116,7 +116,7 @@ impl LabFixture {
     #[track_caller]
     pub fn assert_host_keys(&self, i: usize, offered: &[HostKey]) {
         let mut offered: Vec<String> = offered.iter().map(|key| key.public_key.clone()).collect();
-        let mut expected = self.lab.host_keys(self.leased(i));
+        let mut expected = self.lab.host_keys(self.lab_host(i));
         offered.sort();
         expected.sort();
         assert_eq!(offered, expected);

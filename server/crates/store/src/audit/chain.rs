@@ -235,16 +235,22 @@ mod tests {
 
     #[test]
     fn reports_missing_entries_at_any_position() {
-        let without = |from: usize, to: usize| {
+        let verify_without_rows = |from: usize, to: usize| {
             let mut rows = chained_rows(6);
             rows.drain(from..to);
             let verdict = verify(&rows, 6, None);
             (verdict.finding, verdict.first, verdict.last, verdict.text)
         };
-        assert_eq!(without(0, 2), (AuditFinding::Missing, Some(1), Some(2), "Entries 1 to 2 are missing".into()));
-        assert_eq!(without(2, 3), (AuditFinding::Missing, Some(3), Some(3), "Entry 3 is missing".into()));
-        assert_eq!(without(4, 6), (AuditFinding::Missing, Some(5), Some(6), "Entries 5 to 6 are missing".into()));
-        assert_eq!(without(0, 6).0, AuditFinding::Missing);
+        assert_eq!(
+            verify_without_rows(0, 2),
+            (AuditFinding::Missing, Some(1), Some(2), "Entries 1 to 2 are missing".into())
+        );
+        assert_eq!(verify_without_rows(2, 3), (AuditFinding::Missing, Some(3), Some(3), "Entry 3 is missing".into()));
+        assert_eq!(
+            verify_without_rows(4, 6),
+            (AuditFinding::Missing, Some(5), Some(6), "Entries 5 to 6 are missing".into())
+        );
+        assert_eq!(verify_without_rows(0, 6).0, AuditFinding::Missing);
     }
 
     #[test]

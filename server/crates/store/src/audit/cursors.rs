@@ -2,7 +2,7 @@
 //! least once.
 
 use crate::database::cells::RowExt;
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, Tx};
 use quorate_domain::Timestamp;
 

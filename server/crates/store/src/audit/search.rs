@@ -2,7 +2,7 @@
 
 use super::event_from_row;
 use crate::database::cells;
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store};
 use quorate_domain::audit::{AuditEvent, AuditFilter};
 

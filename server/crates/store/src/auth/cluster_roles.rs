@@ -2,7 +2,7 @@
 //! outlive their cluster. `quorate_domain::access` defines their permissions.
 
 use crate::database::cells::RowExt;
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, Tx};
 use quorate_domain::{ClusterId, RoleAssignment, UserId};
 use sqlx::sqlite::SqliteRow;

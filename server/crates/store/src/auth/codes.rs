@@ -2,7 +2,7 @@
 //! concurrent attempts succeeds.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Tx};
 use quorate_domain::{Timestamp, UserId};
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ pub enum CodePurpose {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CodeRow {
+pub struct OneTimeCodeRow {
     pub hash: String,
     pub purpose: CodePurpose,
     /// The invited user. `None` for a setup code.
@@ -26,7 +26,7 @@ pub struct CodeRow {
 }
 
 impl Tx {
-    pub async fn insert_code(&mut self, code: &CodeRow) -> Result<()> {
+    pub async fn insert_code(&mut self, code: &OneTimeCodeRow) -> Result<()> {
         let query = sqlx::query("INSERT INTO codes (hash, purpose, user, expires_at) VALUES (?, ?, ?, ?)")
             .bind(code.hash.as_str())
             .bind(cells::variant_name("purpose", &code.purpose)?)
@@ -38,7 +38,12 @@ impl Tx {
 
     /// Consumes a code. Returns `None` if it is unknown, used, expired or for another purpose. The code counts as used
     /// once the transaction commits.
-    pub async fn redeem_code(&mut self, hash: &str, purpose: CodePurpose, now: Timestamp) -> Result<Option<CodeRow>> {
+    pub async fn redeem_code(
+        &mut self,
+        hash: &str,
+        purpose: CodePurpose,
+        now: Timestamp,
+    ) -> Result<Option<OneTimeCodeRow>> {
         let query = sqlx::query(
             "DELETE FROM codes WHERE hash = ? AND purpose = ? AND expires_at > ? RETURNING hash, user, expires_at",
         )
@@ -46,7 +51,7 @@ impl Tx {
         .bind(cells::variant_name("purpose", &purpose)?)
         .bind(now.0);
         let Some(row) = self.optional(query, "redeeming a one-time code").await? else { return Ok(None) };
-        Ok(Some(CodeRow {
+        Ok(Some(OneTimeCodeRow {
             hash: row.cell("hash")?,
             purpose,
             user: row.parsed_opt("user")?,
@@ -54,7 +59,7 @@ impl Tx {
         }))
     }
 
-    pub async fn delete_codes_for_setup(&mut self) -> Result<u64> {
+    pub async fn delete_setup_codes(&mut self) -> Result<u64> {
         let query = sqlx::query("DELETE FROM codes WHERE purpose = ?")
             .bind(cells::variant_name("purpose", &CodePurpose::Setup)?);
         self.execute(query, "deleting one-time codes").await

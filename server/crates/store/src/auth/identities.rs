@@ -2,7 +2,7 @@
 //! deleted with the user.
 
 use crate::database::cells::RowExt;
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, Tx};
 use quorate_domain::{Timestamp, UserId};
 use sqlx::sqlite::SqliteRow;

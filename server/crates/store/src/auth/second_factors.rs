@@ -2,7 +2,7 @@
 //! stored as hashes. A single statement consumes a code, so that only one of two concurrent attempts succeeds.
 
 use crate::database::cells::RowExt;
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;
 use crate::{Result, Store, Tx};
@@ -29,7 +29,7 @@ fn encryption_context(user: &UserId) -> EncryptionContext<'_> {
     EncryptionContext { table: "second_factors", row: user.as_str(), purpose: PURPOSE }
 }
 
-fn select(user: &UserId) -> Query {
+fn select_by_user(user: &UserId) -> Query {
     let query = sqlx::query(
         "SELECT key_id, sealed, confirmed_at,
              (SELECT count(*) FROM recovery_codes r WHERE r.user = second_factors.user) AS codes
@@ -49,7 +49,7 @@ fn second_factor_from_row(row: &SqliteRow, key: SecretString) -> Result<SecondFa
 impl Store {
     /// A user's second factor, even if it is unconfirmed.
     pub async fn second_factor(&self, user: &UserId) -> Result<Option<SecondFactorRow>> {
-        match self.reader().optional(select(user), READ_ACTION).await? {
+        match self.reader().optional(select_by_user(user), READ_ACTION).await? {
             Some(row) => Ok(Some(second_factor_from_row(
                 &row,
                 self.decrypt(encryption_context(user), &encrypted_from_row(&row)?)?,
@@ -71,7 +71,7 @@ impl Store {
 
 impl Tx {
     pub async fn second_factor(&mut self, user: &UserId) -> Result<Option<SecondFactorRow>> {
-        match self.optional(select(user), READ_ACTION).await? {
+        match self.optional(select_by_user(user), READ_ACTION).await? {
             Some(row) => Ok(Some(second_factor_from_row(
                 &row,
                 self.decrypt(encryption_context(user), &encrypted_from_row(&row)?)?,

@@ -2,7 +2,7 @@
 //! and event streams use a separate public ID, which grants no access. Expiry is stored as a number, never as text.
 
 use crate::database::cells::RowExt;
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, Tx};
 use quorate_domain::{SessionId, Timestamp, UserId};
 use sha2::{Digest, Sha256};
@@ -25,7 +25,7 @@ pub struct SessionRow {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SessionEntry {
+pub struct SessionListEntry {
     pub id: SessionId,
     pub user: UserId,
     pub created_at: Timestamp,
@@ -34,8 +34,8 @@ pub struct SessionEntry {
     pub browser: String,
 }
 
-fn entry_from_row(row: &SqliteRow) -> Result<SessionEntry> {
-    Ok(SessionEntry {
+fn entry_from_row(row: &SqliteRow) -> Result<SessionListEntry> {
+    Ok(SessionListEntry {
         id: row.parsed("listed")?,
         user: row.parsed("user")?,
         created_at: row.timestamp("created_at")?,
@@ -77,7 +77,7 @@ impl Store {
     }
 
     /// The unexpired sessions of one user or of all users, most recently used first.
-    pub async fn sessions(&self, user: Option<&UserId>, now: Timestamp) -> Result<Vec<SessionEntry>> {
+    pub async fn sessions(&self, user: Option<&UserId>, now: Timestamp) -> Result<Vec<SessionListEntry>> {
         let query = sqlx::query(
             "SELECT listed, user, created_at, seen_at, source, browser FROM sessions
              WHERE user IS NOT NULL AND (?1 IS NULL OR user = ?1) AND expires_at > ?2 ORDER BY seen_at DESC, listed",

@@ -1,7 +1,7 @@
 //! API tokens. Only their hashes are stored. A token is deleted with its owner.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::{ClusterId, Role, Timestamp, TokenId, TokenScope, UserId};
 use sqlx::sqlite::SqliteRow;
@@ -79,7 +79,7 @@ impl Store {
         rows.iter().map(token_from_row).collect()
     }
 
-    pub async fn count_tokens(&self, now: Timestamp) -> Result<BTreeMap<UserId, u32>> {
+    pub async fn count_active_tokens_by_owner(&self, now: Timestamp) -> Result<BTreeMap<UserId, u32>> {
         let query = sqlx::query(
             "SELECT owner, COUNT(*) AS count FROM tokens
              WHERE revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?) GROUP BY owner",
@@ -132,14 +132,14 @@ impl Tx {
     pub async fn revoke_token(&mut self, id: &TokenId, now: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE tokens SET revoked_at = coalesce(revoked_at, ?) WHERE id = ?");
         let query = query.bind(now.0).bind(id.as_str());
-        self.execute_one(query, "revoking a token", || StoreError::not_found("token", id)).await
+        self.execute_expecting_change(query, "revoking a token", || StoreError::not_found("token", id)).await
     }
 
     /// Records a successful use and its source, and clears the last rejection.
     pub async fn mark_token_used(&mut self, id: &TokenId, source: &str, now: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE tokens SET last_used = ?, last_source = ?, refused = '' WHERE id = ?");
         let query = query.bind(now.0).bind(source).bind(id.as_str());
-        self.execute_one(query, "recording token use", || StoreError::not_found("token", id)).await
+        self.execute_expecting_change(query, "recording token use", || StoreError::not_found("token", id)).await
     }
 
     /// Records why a token was rejected. Returns whether the reason differs from the recorded one.

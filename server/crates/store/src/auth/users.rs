@@ -2,7 +2,7 @@
 //! statement, which ends the user's sessions.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::auth::users::{UserKind, UserState};
 use quorate_domain::{Role, Timestamp, UserId};
@@ -55,11 +55,11 @@ fn user_from_row(row: &SqliteRow) -> Result<UserRow> {
     })
 }
 
-async fn fetch_all(db: &mut impl Db) -> Result<Vec<UserRow>> {
+async fn fetch_all(db: &mut impl RowReader) -> Result<Vec<UserRow>> {
     db.all(select!("ORDER BY name"), READ_ACTION).await?.iter().map(user_from_row).collect()
 }
 
-async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<UserRow>> {
+async fn fetch_optional(db: &mut impl RowReader, query: Query) -> Result<Option<UserRow>> {
     db.optional(query, READ_ACTION).await?.as_ref().map(user_from_row).transpose()
 }
 
@@ -156,12 +156,12 @@ impl Tx {
     /// Records a successful login, without changing the epoch.
     pub async fn set_last_login(&mut self, id: &UserId, at: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE users SET last_login = ? WHERE id = ?").bind(at.0).bind(id.as_str());
-        self.execute_one(query, "recording a login", || StoreError::not_found("user", id)).await
+        self.execute_expecting_change(query, "recording a login", || StoreError::not_found("user", id)).await
     }
 
     /// Deletes a user with all sessions, codes and tokens.
     pub async fn delete_user(&mut self, id: &UserId) -> Result<()> {
         let query = sqlx::query("DELETE FROM users WHERE id = ?").bind(id.as_str());
-        self.execute_one(query, "deleting a user", || StoreError::not_found("user", id)).await
+        self.execute_expecting_change(query, "deleting a user", || StoreError::not_found("user", id)).await
     }
 }

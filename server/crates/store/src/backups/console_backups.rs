@@ -3,7 +3,7 @@
 
 use crate::database::backup::{BackupStamp, STAMP_SETTING};
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::backups::console_backup::{ConsoleBackup, ConsoleSchedule};
 use quorate_domain::backups::snapshots::SnapshotState;
@@ -39,7 +39,7 @@ fn backup_from_row(row: &SqliteRow) -> Result<ConsoleBackup> {
     })
 }
 
-async fn fetch_all(db: &mut impl Db, query: Query) -> Result<Vec<ConsoleBackup>> {
+async fn fetch_all(db: &mut impl RowReader, query: Query) -> Result<Vec<ConsoleBackup>> {
     db.all(query, READ_ACTION).await?.iter().map(backup_from_row).collect()
 }
 
@@ -114,8 +114,10 @@ impl Tx {
                 .bind(backup.sha256.as_str())
                 .bind(backup.problem.as_str())
                 .bind(backup.id.as_str());
-        self.execute_one(query, "completing a console backup", || StoreError::not_found("console backup", &backup.id))
-            .await?;
+        self.execute_expecting_change(query, "completing a console backup", || {
+            StoreError::not_found("console backup", &backup.id)
+        })
+        .await?;
         let query = sqlx::query(
             "DELETE FROM console_backups WHERE id IN (SELECT id FROM (
                  SELECT id, ROW_NUMBER() OVER (PARTITION BY state ORDER BY at DESC, rowid DESC) AS nth
@@ -127,8 +129,10 @@ impl Tx {
 
     pub async fn delete_console_backup(&mut self, id: &ConsoleBackupId) -> Result<()> {
         let query = sqlx::query("DELETE FROM console_backups WHERE id = ?").bind(id.as_str());
-        self.execute_one(query, "deleting a console backup record", || StoreError::not_found("console backup", id))
-            .await
+        self.execute_expecting_change(query, "deleting a console backup record", || {
+            StoreError::not_found("console backup", id)
+        })
+        .await
     }
 
     pub async fn set_console_schedule(&mut self, new: &ConsoleSchedule) -> Result<()> {
@@ -157,7 +161,10 @@ impl Tx {
             .bind(due.0)
             .bind(last_at.0)
             .bind(next_at.map(|at| at.0));
-        self.execute_one(query, "starting a console backup", || StoreError::not_found("scheduled run at", due.0)).await
+        self.execute_expecting_change(query, "starting a console backup", || {
+            StoreError::not_found("scheduled run at", due.0)
+        })
+        .await
     }
 
     pub async fn delete_backup_stamp(&mut self) -> Result<bool> {

@@ -1,7 +1,7 @@
 //! The settings and state of continuous backups, and the catalog of their log segments.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, Tx};
 use quorate_domain::backups::continuous::{MinuteActivity, RecordedRevisionRange, RecorderState, SegmentInfo};
 use quorate_domain::ids::TimelineId;
@@ -25,7 +25,7 @@ fn to_i64(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
-fn number(row: &SqliteRow, column: &'static str) -> Result<u64> {
+fn u64_cell(row: &SqliteRow, column: &'static str) -> Result<u64> {
     Ok(row.cell::<i64>(column)?.unsigned_abs())
 }
 
@@ -42,14 +42,14 @@ fn continuous_backup_from_row(row: &SqliteRow) -> Result<ContinuousBackupRow> {
 fn segment_from_row(row: &SqliteRow) -> Result<SegmentInfo> {
     Ok(SegmentInfo {
         timeline: row.parsed("timeline")?,
-        first: number(row, "first_revision")?,
-        last: number(row, "last_revision")?,
+        first: u64_cell(row, "first_revision")?,
+        last: u64_cell(row, "last_revision")?,
         first_at: row.timestamp("first_at")?,
         last_at: row.timestamp("last_at")?,
-        puts: number(row, "puts")?,
-        deletes: number(row, "deletes")?,
+        puts: u64_cell(row, "puts")?,
+        deletes: u64_cell(row, "deletes")?,
         encrypted: row.cell("encrypted")?,
-        bytes: number(row, "bytes")?,
+        bytes: u64_cell(row, "bytes")?,
     })
 }
 
@@ -59,7 +59,7 @@ fn bind_primary_key(query: Query, cluster: &ClusterId, segment: &SegmentInfo) ->
     query.bind(to_i64(segment.last)).bind(to_i64(segment.first)).bind(segment.first_at.0)
 }
 
-async fn fetch(db: &mut impl Db, cluster: &ClusterId) -> Result<Option<ContinuousBackupRow>> {
+async fn fetch(db: &mut impl RowReader, cluster: &ClusterId) -> Result<Option<ContinuousBackupRow>> {
     let query = sqlx::query("SELECT * FROM continuous_backups WHERE cluster = ?").bind(cluster.as_str());
     db.optional(query, READ_ACTION).await?.as_ref().map(continuous_backup_from_row).transpose()
 }
@@ -123,7 +123,7 @@ impl Store {
     }
 
     /// The timelines that have segments. The query seeks from one timeline to the next instead of reading all rows.
-    pub async fn log_timelines(&self, cluster: &ClusterId) -> Result<Vec<TimelineId>> {
+    pub async fn log_segment_timelines(&self, cluster: &ClusterId) -> Result<Vec<TimelineId>> {
         let query = sqlx::query(
             "WITH RECURSIVE found (id) AS (
                  SELECT MIN(timeline) FROM log_segments WHERE cluster = ?1
@@ -142,7 +142,7 @@ impl Store {
              WHERE cluster = ? AND timeline = ? AND last_revision > ?",
         );
         let query = query.bind(cluster.as_str()).bind(timeline.as_str()).bind(to_i64(after));
-        self.reader().optional(query, READ_ACTION).await?.map_or(Ok(0), |row| number(&row, "bytes"))
+        self.reader().optional(query, READ_ACTION).await?.map_or(Ok(0), |row| u64_cell(&row, "bytes"))
     }
 
     /// Merges the intact segments that overlap or adjoin.
@@ -159,16 +159,16 @@ impl Store {
              SELECT timeline, MIN(first_revision) AS low, MAX(last_revision) AS high, MAX(last_at) AS at
              FROM numbered GROUP BY timeline, run",
         );
-        let run = |row: &SqliteRow| -> Result<RecordedRevisionRange> {
-            let (first, last) = (number(row, "low")?, number(row, "high")?);
+        let range_from_row = |row: &SqliteRow| -> Result<RecordedRevisionRange> {
+            let (first, last) = (u64_cell(row, "low")?, u64_cell(row, "high")?);
             Ok(RecordedRevisionRange { timeline: row.parsed("timeline")?, first, last, last_at: row.timestamp("at")? })
         };
-        self.reader().all(query.bind(cluster.as_str()), READ_ACTION).await?.iter().map(run).collect()
+        self.reader().all(query.bind(cluster.as_str()), READ_ACTION).await?.iter().map(range_from_row).collect()
     }
 
     /// The most recent minutes between `from` and `to` that have changes: at most `limit`, oldest first. No segment
     /// spans two minutes.
-    pub async fn log_activity(
+    pub async fn log_activity_by_minute(
         &self,
         cluster: &ClusterId,
         from: Timestamp,
@@ -186,10 +186,10 @@ impl Store {
             Ok(MinuteActivity {
                 at: row.timestamp("minute")?,
                 timeline: row.parsed("timeline")?,
-                from_revision: JsonU64(number(row, "low")?),
-                to_revision: JsonU64(number(row, "high")?),
-                puts: JsonU64(number(row, "puts")?),
-                deletes: JsonU64(number(row, "deletes")?),
+                from_revision: JsonU64(u64_cell(row, "low")?),
+                to_revision: JsonU64(u64_cell(row, "high")?),
+                puts: JsonU64(u64_cell(row, "puts")?),
+                deletes: JsonU64(u64_cell(row, "deletes")?),
             })
         };
         self.reader().all(query, READ_ACTION).await?.iter().rev().map(activity).collect()
@@ -238,13 +238,18 @@ impl Tx {
         Ok(())
     }
 
-    /// Excludes a segment from restores. `wrong` means that it is readable but contradicts a base snapshot.
-    pub async fn exclude_log_segment(&mut self, cluster: &ClusterId, segment: &SegmentInfo, wrong: bool) -> Result<()> {
+    /// Excludes a segment from restores. `contradicts_base` means that it is readable but contradicts a base snapshot.
+    pub async fn exclude_log_segment(
+        &mut self,
+        cluster: &ClusterId,
+        segment: &SegmentInfo,
+        contradicts_base: bool,
+    ) -> Result<()> {
         let query = sqlx::query(
             "UPDATE log_segments SET state = ?6
              WHERE cluster = ?1 AND timeline = ?2 AND last_revision = ?3 AND first_revision = ?4 AND first_at = ?5",
         );
-        let state = if wrong { "wrong" } else { "unreadable" };
+        let state = if contradicts_base { "wrong" } else { "unreadable" };
         self.execute(bind_primary_key(query, cluster, segment).bind(state), WRITE_ACTION).await?;
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! registered.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::backups::snapshots::Drill;
 use quorate_domain::ids::DrillId;
@@ -45,12 +45,12 @@ fn drill_from_row(row: &SqliteRow) -> Result<Drill> {
     })
 }
 
-async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<Drill>> {
+async fn fetch_optional(db: &mut impl RowReader, query: Query) -> Result<Option<Drill>> {
     db.optional(query, READ_ACTION).await?.as_ref().map(drill_from_row).transpose()
 }
 
 /// The latest finished, uncancelled drill of each registered cluster.
-pub(crate) async fn newest_per_cluster(db: &mut impl Db, successful_only: bool) -> Result<Vec<Drill>> {
+pub(crate) async fn newest_per_cluster(db: &mut impl RowReader, successful_only: bool) -> Result<Vec<Drill>> {
     let query = select!(
         "WHERE rowid IN (SELECT (
              SELECT d.rowid FROM drills d
@@ -145,7 +145,7 @@ impl Tx {
         .bind(drill.needs_cleanup)
         .bind(drill.cancelled)
         .bind(drill.id.as_str());
-        self.execute_one(query, "completing a restore drill", || {
+        self.execute_expecting_change(query, "completing a restore drill", || {
             StoreError::not_found("running restore drill", &drill.id)
         })
         .await
@@ -153,12 +153,15 @@ impl Tx {
 
     pub async fn mark_drill_restarted(&mut self, id: &DrillId) -> Result<()> {
         let query = sqlx::query("UPDATE drills SET restarted = 1 WHERE id = ?").bind(id.as_str());
-        self.execute_one(query, "restarting a restore drill", || StoreError::not_found("restore drill", id)).await
+        self.execute_expecting_change(query, "restarting a restore drill", || {
+            StoreError::not_found("restore drill", id)
+        })
+        .await
     }
 
     pub async fn mark_drill_cleaned_up(&mut self, id: &DrillId) -> Result<()> {
         let query = sqlx::query("UPDATE drills SET left_there = 0 WHERE id = ?").bind(id.as_str());
-        self.execute_one(query, "recording the leftover files of a restore drill", || {
+        self.execute_expecting_change(query, "recording the leftover files of a restore drill", || {
             StoreError::not_found("restore drill", id)
         })
         .await

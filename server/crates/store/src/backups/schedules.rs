@@ -2,7 +2,7 @@
 //! noticed after any downtime.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::backups::snapshots::Schedule;
 use quorate_domain::ids::ScheduleId;
@@ -36,7 +36,7 @@ fn schedule_from_row(row: &SqliteRow) -> Result<Schedule> {
     })
 }
 
-async fn fetch_all(db: &mut impl Db, query: Query) -> Result<Vec<Schedule>> {
+async fn fetch_all(db: &mut impl RowReader, query: Query) -> Result<Vec<Schedule>> {
     db.all(query, READ_ACTION).await?.iter().map(schedule_from_row).collect()
 }
 
@@ -117,6 +117,6 @@ impl Tx {
 
     async fn execute_on_schedule(&mut self, query: Query, id: &ScheduleId) -> Result<()> {
         let query = query.bind(id.as_str());
-        self.execute_one(query, "changing a schedule", || StoreError::not_found("schedule", id)).await
+        self.execute_expecting_change(query, "changing a schedule", || StoreError::not_found("schedule", id)).await
     }
 }

@@ -1,11 +1,11 @@
 //! Snapshot records. The files are in backup storage.
 //!
-//! A cluster has at most one snapshot in progress (`claim_of_snapshot`), which moves once from `taking` to `good` or
-//! `failed`. Protected and in-progress snapshots cannot be deleted. The column `of_cluster` keeps the cluster ID after
-//! the cluster is removed.
+//! A cluster has at most one snapshot in progress (the unique index `claim_of_snapshot`), which moves once from
+//! `taking` to `good` or `failed`. Protected and in-progress snapshots cannot be deleted. The column `of_cluster` keeps
+//! the cluster ID after the cluster is removed.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotCursor, SnapshotState};
 use quorate_domain::ids::{OperationId, ScheduleId, SnapshotId, VaultId};
@@ -41,7 +41,7 @@ macro_rules! select {
 }
 
 fn snapshot_from_row(row: &SqliteRow) -> Result<Snapshot> {
-    let unsigned = |number: i64| JsonU64(u64::try_from(number).unwrap_or_default());
+    let to_json_u64 = |number: i64| JsonU64(u64::try_from(number).unwrap_or_default());
     let state: String = row.cell("state")?;
     let content: Option<String> = row.cell("content")?;
     let alarms: Option<String> = row.cell("alarms")?;
@@ -59,9 +59,9 @@ fn snapshot_from_row(row: &SqliteRow) -> Result<Snapshot> {
         member: row.cell("member")?,
         etcd_cluster: row.cell("etcd_cluster")?,
         version: row.parsed_opt("version")?,
-        revision: row.cell::<Option<i64>>("revision")?.map(unsigned),
-        bytes: unsigned(row.cell("bytes")?),
-        expected: unsigned(row.cell("expected")?),
+        revision: row.cell::<Option<i64>>("revision")?.map(to_json_u64),
+        bytes: to_json_u64(row.cell("bytes")?),
+        expected: to_json_u64(row.cell("expected")?),
         sha256: row.cell("sha256")?,
         etcd_checksum_valid: row.cell("sealed_by_etcd")?,
         alarms: alarms.map(|text| cells::from_json("alarms", &text)).transpose()?,
@@ -83,17 +83,17 @@ fn to_i64(value: JsonU64) -> i64 {
     i64::try_from(value.0).unwrap_or(i64::MAX)
 }
 
-async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<Snapshot>> {
+async fn fetch_optional(db: &mut impl RowReader, query: Query) -> Result<Option<Snapshot>> {
     db.optional(query, READ_ACTION).await?.as_ref().map(snapshot_from_row).transpose()
 }
 
-async fn fetch_all(db: &mut impl Db, query: Query) -> Result<Vec<Snapshot>> {
+async fn fetch_all(db: &mut impl RowReader, query: Query) -> Result<Vec<Snapshot>> {
     db.all(query, READ_ACTION).await?.iter().map(snapshot_from_row).collect()
 }
 
 /// The newest snapshot of each registered cluster, excluding uploads. `good_only` considers only good snapshots that
 /// etcd did not reject.
-pub(crate) async fn newest_per_cluster(db: &mut impl Db, good_only: bool) -> Result<Vec<Snapshot>> {
+pub(crate) async fn newest_per_cluster(db: &mut impl RowReader, good_only: bool) -> Result<Vec<Snapshot>> {
     let query = select!(
         "WHERE rowid IN (SELECT (
              SELECT s.rowid FROM snapshots s
@@ -164,7 +164,7 @@ impl Store {
     }
 
     /// The snapshots of a schedule whose deletion started but did not finish, oldest first.
-    pub async fn unfinished_deletions(&self, schedule: &ScheduleId) -> Result<Vec<Snapshot>> {
+    pub async fn partly_deleted_snapshots(&self, schedule: &ScheduleId) -> Result<Vec<Snapshot>> {
         let query = select!("WHERE deleting AND json_extract(origin, '$.schedule') = ? ORDER BY at, rowid");
         fetch_all(&mut self.reader(), query.bind(schedule.as_str())).await
     }
@@ -244,7 +244,7 @@ impl Tx {
         .bind(to_i64(snapshot.bytes))
         .bind(to_i64(snapshot.expected))
         .bind(snapshot.id.as_str());
-        self.update_snapshot(query, &snapshot.id).await
+        self.execute_on_snapshot(query, &snapshot.id).await
     }
 
     /// Marks a completed snapshot as good and stores its metadata. Fails with `NotFound` if it is no longer in
@@ -265,22 +265,22 @@ impl Tx {
         .bind(snapshot.encrypted)
         .bind(snapshot.problem.clone())
         .bind(snapshot.id.as_str());
-        self.update_snapshot(query, &snapshot.id).await
+        self.execute_on_snapshot(query, &snapshot.id).await
     }
 
     /// Marks a snapshot as failed, because it was not completed or its file is damaged.
-    pub async fn fail_snapshot(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
+    pub async fn mark_snapshot_failed(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
         let query = sqlx::query("UPDATE snapshots SET state = 'failed', deleting = 0, problem = ? WHERE id = ?")
             .bind(problem.to_owned())
             .bind(id.as_str());
-        self.update_snapshot(query, id).await
+        self.execute_on_snapshot(query, id).await
     }
 
     /// Marks a snapshot as failed because its file is about to be deleted.
     pub async fn start_deleting_snapshot(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
-        self.fail_snapshot(id, problem).await?;
+        self.mark_snapshot_failed(id, problem).await?;
         let query = sqlx::query("UPDATE snapshots SET deleting = 1 WHERE id = ?").bind(id.as_str());
-        self.update_snapshot(query, id).await
+        self.execute_on_snapshot(query, id).await
     }
 
     pub async fn is_deleting_snapshot(&mut self, id: &SnapshotId) -> Result<bool> {
@@ -305,7 +305,7 @@ impl Tx {
         .bind(alarms_json(snapshot))
         .bind(snapshot.omits_v2_data)
         .bind(snapshot.id.as_str());
-        self.update_snapshot(query, &snapshot.id).await
+        self.execute_on_snapshot(query, &snapshot.id).await
     }
 
     /// Stores the verified content and revision of a good snapshot, or the reason why verification failed. Fails with
@@ -325,7 +325,7 @@ impl Tx {
         .bind(content_json(content)?)
         .bind(problem.to_owned())
         .bind(id.as_str());
-        self.update_snapshot(query, id).await
+        self.execute_on_snapshot(query, id).await
     }
 
     /// Records that etcd could not restore or start a good snapshot. It does not count as a backup until it is
@@ -334,22 +334,22 @@ impl Tx {
         let query = sqlx::query("UPDATE snapshots SET refused = 1, problem = ? WHERE id = ? AND state = 'good'")
             .bind(problem.to_owned())
             .bind(id.as_str());
-        self.update_snapshot(query, id).await
+        self.execute_on_snapshot(query, id).await
     }
 
     /// Assigns a snapshot to a cluster. An upload has no cluster while it is in progress, so that it does not block
     /// other snapshots of that cluster.
-    pub async fn assign_snapshot(&mut self, id: &SnapshotId, cluster: &ClusterId) -> Result<()> {
+    pub async fn assign_snapshot_to_cluster(&mut self, id: &SnapshotId, cluster: &ClusterId) -> Result<()> {
         let query = sqlx::query("UPDATE snapshots SET cluster = ?1, of_cluster = ?1 WHERE id = ?2")
             .bind(cluster.as_str())
             .bind(id.as_str());
-        self.update_snapshot(query, id).await
+        self.execute_on_snapshot(query, id).await
     }
 
     /// Sets whether a snapshot is exempt from retention.
     pub async fn protect_snapshot(&mut self, id: &SnapshotId, protected: bool) -> Result<()> {
         let query = sqlx::query("UPDATE snapshots SET protected = ? WHERE id = ?").bind(protected).bind(id.as_str());
-        self.update_snapshot(query, id).await
+        self.execute_on_snapshot(query, id).await
     }
 
     /// Deletes a snapshot record. Fails with `Conflict` if it is protected or in progress.
@@ -360,11 +360,11 @@ impl Tx {
             return Err(StoreError::Conflict { field: "", message: format!("snapshot {} {reason}", row.name) });
         }
         let query = sqlx::query("DELETE FROM snapshots WHERE id = ?").bind(id.as_str());
-        self.update_snapshot(query, id).await
+        self.execute_on_snapshot(query, id).await
     }
 
-    async fn update_snapshot(&mut self, query: Query, id: &SnapshotId) -> Result<()> {
-        self.execute_one(query, "changing a snapshot", || StoreError::not_found("snapshot", id)).await
+    async fn execute_on_snapshot(&mut self, query: Query, id: &SnapshotId) -> Result<()> {
+        self.execute_expecting_change(query, "changing a snapshot", || StoreError::not_found("snapshot", id)).await
     }
 }
 

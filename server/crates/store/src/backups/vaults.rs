@@ -2,7 +2,7 @@
 //! deleted while it has snapshots or schedules.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::SecretId;
 use quorate_domain::backups::snapshots::Vault;
@@ -62,7 +62,7 @@ fn budget(vault: &Vault) -> Option<i64> {
     vault.budget.map(|budget| i64::try_from(budget.0).unwrap_or(i64::MAX))
 }
 
-async fn fetch_by_id(db: &mut impl Db, id: &VaultId) -> Result<Option<VaultRow>> {
+async fn fetch_by_id(db: &mut impl RowReader, id: &VaultId) -> Result<Option<VaultRow>> {
     db.optional(select!("WHERE v.id = ?").bind(id.as_str()), READ_ACTION)
         .await?
         .as_ref()
@@ -129,16 +129,20 @@ impl Tx {
         .bind(new.identity.as_ref().map(SecretId::as_str))
         .bind(new.vault.problem.clone())
         .bind(new.vault.id.as_str());
-        self.execute_one(query, "updating backup storage", || StoreError::not_found("backup storage", &new.vault.id))
-            .await
+        self.execute_expecting_change(query, "updating backup storage", || {
+            StoreError::not_found("backup storage", &new.vault.id)
+        })
+        .await
     }
 
     /// Records why a backup storage location is unusable. An empty text clears the problem.
     pub async fn set_vault_problem(&mut self, id: &VaultId, problem: &str) -> Result<()> {
         let query =
             sqlx::query("UPDATE vaults SET problem = ? WHERE id = ?").bind(problem.to_owned()).bind(id.as_str());
-        self.execute_one(query, "recording a backup storage error", || StoreError::not_found("backup storage", id))
-            .await
+        self.execute_expecting_change(query, "recording a backup storage error", || {
+            StoreError::not_found("backup storage", id)
+        })
+        .await
     }
 
     /// Deletes a backup storage location with its secrets and its records of failed snapshots and console backups. The

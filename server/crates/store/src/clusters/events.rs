@@ -2,7 +2,7 @@
 //! their cluster, or after 90 days (`prune`).
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::clusters::{ClusterEvent, ClusterEventKind};
 use quorate_domain::{ClusterId, Timestamp};

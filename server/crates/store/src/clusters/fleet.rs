@@ -3,7 +3,7 @@
 
 use crate::backups::{drills, snapshots};
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::backups::snapshots::{Drill, Schedule, Snapshot};
 use quorate_domain::clusters::fleet::{ClusterNotes, Maintenance, SavedFilter};
@@ -18,14 +18,14 @@ const UPDATE_FILTERS_ACTION: &str = "changing saved filters";
 /// The rows that determine the backup status of all clusters. Each list except `schedules` has at most one row per
 /// cluster.
 #[derive(Clone, Debug, Default)]
-pub struct BackupRows {
+pub struct BackupStatusRows {
     pub schedules: Vec<Schedule>,
     /// The newest good snapshot, excluding uploads.
-    pub good_snapshots: Vec<Snapshot>,
+    pub newest_good_snapshots: Vec<Snapshot>,
     /// The newest snapshot in any state, excluding uploads.
     pub newest_snapshots: Vec<Snapshot>,
     /// The newest successful drill.
-    pub successful_drills: Vec<Drill>,
+    pub newest_successful_drills: Vec<Drill>,
     /// The newest finished drill.
     pub drills: Vec<Drill>,
 }
@@ -53,12 +53,12 @@ macro_rules! select {
     };
 }
 
-async fn notes_of(db: &mut impl Db, id: &ClusterId) -> Result<ClusterNotes> {
+async fn cluster_notes(db: &mut impl RowReader, id: &ClusterId) -> Result<ClusterNotes> {
     let row = db.optional(select!("WHERE cluster = ?").bind(id.as_str()), READ_ACTION).await?;
     Ok(row.as_ref().map(notes_from_row).transpose()?.unwrap_or_default())
 }
 
-async fn fetch_filters(db: &mut impl Db, user: &UserId) -> Result<Vec<SavedFilter>> {
+async fn fetch_filters(db: &mut impl RowReader, user: &UserId) -> Result<Vec<SavedFilter>> {
     let query = sqlx::query("SELECT name, query FROM saved_filters WHERE user = ? ORDER BY name").bind(user.as_str());
     let read = |row: &SqliteRow| Ok(SavedFilter { name: row.cell("name")?, query: row.cell("query")? });
     db.all(query, "reading saved filters").await?.iter().map(read).collect()
@@ -66,11 +66,11 @@ async fn fetch_filters(db: &mut impl Db, user: &UserId) -> Result<Vec<SavedFilte
 
 impl Store {
     /// A cluster's notes. Empty if it has none or does not exist.
-    pub async fn notes_of(&self, id: &ClusterId) -> Result<ClusterNotes> {
-        notes_of(&mut self.reader(), id).await
+    pub async fn cluster_notes(&self, id: &ClusterId) -> Result<ClusterNotes> {
+        cluster_notes(&mut self.reader(), id).await
     }
 
-    pub async fn all_notes(&self) -> Result<BTreeMap<ClusterId, ClusterNotes>> {
+    pub async fn all_cluster_notes(&self) -> Result<BTreeMap<ClusterId, ClusterNotes>> {
         let rows = self.reader().all(select!(""), READ_ACTION).await?;
         rows.iter().map(|row| Ok((row.parsed("cluster")?, notes_from_row(row)?))).collect()
     }
@@ -87,20 +87,20 @@ impl Store {
         rows.iter().map(|row| Ok((row.parsed("id")?, row.cell("name")?))).collect()
     }
 
-    pub async fn backup_rows(&self) -> Result<BackupRows> {
-        Ok(BackupRows {
+    pub async fn backup_status_rows(&self) -> Result<BackupStatusRows> {
+        Ok(BackupStatusRows {
             schedules: self.schedules().await?,
-            good_snapshots: snapshots::newest_per_cluster(&mut self.reader(), true).await?,
+            newest_good_snapshots: snapshots::newest_per_cluster(&mut self.reader(), true).await?,
             newest_snapshots: snapshots::newest_per_cluster(&mut self.reader(), false).await?,
-            successful_drills: drills::newest_per_cluster(&mut self.reader(), true).await?,
+            newest_successful_drills: drills::newest_per_cluster(&mut self.reader(), true).await?,
             drills: drills::newest_per_cluster(&mut self.reader(), false).await?,
         })
     }
 }
 
 impl Tx {
-    pub async fn notes_of(&mut self, id: &ClusterId) -> Result<ClusterNotes> {
-        notes_of(self, id).await
+    pub async fn cluster_notes(&mut self, id: &ClusterId) -> Result<ClusterNotes> {
+        cluster_notes(self, id).await
     }
 
     pub async fn set_labels(&mut self, id: &ClusterId, labels: &[String]) -> Result<()> {
@@ -140,7 +140,7 @@ impl Tx {
         Ok(())
     }
 
-    pub(crate) async fn delete_notes_of(&mut self, id: &ClusterId) -> Result<()> {
+    pub(crate) async fn delete_cluster_notes(&mut self, id: &ClusterId) -> Result<()> {
         self.execute(sqlx::query("DELETE FROM cluster_notes WHERE cluster = ?").bind(id.as_str()), UPDATE_ACTION)
             .await?;
         Ok(())
@@ -168,6 +168,6 @@ impl Tx {
     pub async fn delete_filter(&mut self, user: &UserId, name: &str) -> Result<()> {
         let query = sqlx::query("DELETE FROM saved_filters WHERE user = ? AND name = ?");
         let query = query.bind(user.as_str()).bind(name.to_owned());
-        self.execute_one(query, UPDATE_FILTERS_ACTION, || StoreError::not_found("filter", name)).await
+        self.execute_expecting_change(query, UPDATE_FILTERS_ACTION, || StoreError::not_found("filter", name)).await
     }
 }

@@ -2,25 +2,25 @@
 //! revision bump of a restore. Samples are deleted with their cluster, or when they expire (`prune`).
 
 use crate::database::cells::RowExt;
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, Tx};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ClusterId, Timestamp};
 
-pub const SAMPLE_RETENTION_DAYS: i64 = 90;
+pub const REVISION_SAMPLE_RETENTION_DAYS: i64 = 90;
 /// After this many days, only the last revision sample of each hour is kept.
-pub const DENSE_SAMPLE_RETENTION_DAYS: i64 = 2;
+pub const REVISION_DOWNSAMPLE_AFTER_DAYS: i64 = 2;
 
 impl Store {
     /// All revision samples of a cluster, oldest first.
     pub async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>> {
         let query = sqlx::query("SELECT at, revision FROM revision_marks WHERE cluster = ? ORDER BY at");
         let rows = self.reader().all(query.bind(cluster.as_str()), "reading revision timestamps").await?;
-        let mark = |row: &sqlx::sqlite::SqliteRow| {
+        let sample_from_row = |row: &sqlx::sqlite::SqliteRow| {
             let revision: i64 = row.cell("revision")?;
             Ok((row.timestamp("at")?, JsonU64(u64::try_from(revision).unwrap_or_default())))
         };
-        rows.iter().map(mark).collect()
+        rows.iter().map(sample_from_row).collect()
     }
 }
 

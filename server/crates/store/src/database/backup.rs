@@ -19,7 +19,7 @@ use tokio::task::spawn_blocking;
 
 const TEMP_FILE_PREFIX: &str = "console-copy-";
 /// The space that must stay free after a backup, so that the database can still grow.
-const RESERVED_BYTES: u64 = 64 << 20;
+const MIN_FREE_BYTES: u64 = 64 << 20;
 const FIRST_SCHEMA_WITH_BACKUPS_TABLE: i64 = 7;
 /// The name of the setting that identifies a database file as a backup. A live database never has this setting.
 pub(crate) const STAMP_SETTING: &str = "copy_of";
@@ -47,7 +47,7 @@ pub(crate) mod checksum_line {
     }
 }
 
-/// A temporary backup file in the data directory, deleted on drop. After a crash, [`remove_stale_files`] deletes it.
+/// A temporary backup file in the data directory, deleted on drop. After a crash, [`remove_stale_backup_files`] deletes it.
 #[derive(Debug)]
 pub struct DatabaseBackup {
     path: PathBuf,
@@ -111,7 +111,7 @@ impl Store {
 }
 
 /// Deletes the temporary backup files that crashed processes left in the data directory.
-pub(crate) fn remove_stale_files(data_dir: &Path) {
+pub(crate) fn remove_stale_backup_files(data_dir: &Path) {
     let Ok(entries) = fs::read_dir(data_dir) else { return };
     for entry in entries.flatten().filter(|entry| entry.file_name().to_string_lossy().starts_with(TEMP_FILE_PREFIX)) {
         let in_use =
@@ -125,12 +125,12 @@ pub(crate) fn remove_stale_files(data_dir: &Path) {
 /// Creates an empty, locked backup file, if there is enough free space.
 fn create_partial_backup(database: &Path) -> Result<PartialBackup> {
     let dir = database.parent().unwrap_or(Path::new("/"));
-    remove_stale_files(dir);
-    let wal = fs::metadata(database.with_extension("db-wal")).map_or(0, |meta| meta.len());
-    let bytes = fs::metadata(database).map_err(StoreError::io("reading", database))?.len() + wal;
+    remove_stale_backup_files(dir);
+    let wal_bytes = fs::metadata(database.with_extension("db-wal")).map_or(0, |meta| meta.len());
+    let bytes = fs::metadata(database).map_err(StoreError::io("reading", database))?.len() + wal_bytes;
     let disk =
         nix::sys::statvfs::statvfs(dir).map_err(|errno| StoreError::io("checking free space in", dir)(errno.into()))?;
-    if disk.fragment_size().saturating_mul(disk.blocks_available()) < bytes.saturating_add(RESERVED_BYTES) {
+    if disk.fragment_size().saturating_mul(disk.blocks_available()) < bytes.saturating_add(MIN_FREE_BYTES) {
         return Err(StoreError::DiskFull);
     }
     let mut random = [0_u8; 8];
@@ -238,7 +238,7 @@ pub(crate) fn extract_backup(mut source: impl Read, target: &Path, allow_unverif
         let Some(bytes) = chunk.get(..read) else { break };
         file_hash.update(bytes);
         pending.extend_from_slice(bytes);
-        if written == 0 && pending.len() >= MAGIC_BYTES {
+        if written == 0 && pending.len() >= MAGIC_LENGTH {
             check_file_type(&pending)?;
         }
         // Hold back the last bytes, which may be the checksum line.
@@ -270,7 +270,7 @@ pub(crate) fn extract_backup(mut source: impl Read, target: &Path, allow_unverif
     Ok((written, hex::encode(file_hash.finalize())))
 }
 
-const MAGIC_BYTES: usize = 21;
+const MAGIC_LENGTH: usize = 21;
 
 fn check_file_type(head: &[u8]) -> Result<()> {
     if head.starts_with(b"SQLite format 3\0") {

@@ -45,7 +45,7 @@ pub(crate) trait RowExt {
     /// Reads a unit enum variant from its serialized name.
     fn variant<T: DeserializeOwned>(&self, column: &'static str) -> Result<T> {
         let text: String = self.cell(column)?;
-        serde_json::from_value(serde_json::Value::String(text)).map_err(|error| corrupt(column, error))
+        serde_json::from_value(serde_json::Value::String(text)).map_err(|error| corrupt_cell_error(column, error))
     }
 }
 
@@ -57,32 +57,32 @@ where
     where
         T: Decode<'r, Sqlite> + Type<Sqlite>,
     {
-        self.try_get(column).map_err(|error| corrupt(column, error))
+        self.try_get(column).map_err(|error| corrupt_cell_error(column, error))
     }
 }
 
-fn corrupt(column: &str, error: impl Display) -> StoreError {
+fn corrupt_cell_error(column: &str, error: impl Display) -> StoreError {
     StoreError::Corrupt { detail: format!("{column}: {error}") }
 }
 
 fn parse<T: FromStr<Err: Display>>(column: &str, text: &str) -> Result<T> {
-    text.parse().map_err(|error| corrupt(column, error))
+    text.parse().map_err(|error| corrupt_cell_error(column, error))
 }
 
 pub(crate) fn from_json<T: DeserializeOwned>(column: &str, text: &str) -> Result<T> {
-    serde_json::from_str(text).map_err(|error| corrupt(column, error))
+    serde_json::from_str(text).map_err(|error| corrupt_cell_error(column, error))
 }
 
 pub(crate) fn variant_name<T: Serialize>(column: &str, value: &T) -> Result<String> {
     match serde_json::to_value(value) {
         Ok(serde_json::Value::String(name)) => Ok(name),
-        Ok(other) => Err(corrupt(column, format!("{other} is not a string"))),
-        Err(error) => Err(corrupt(column, error)),
+        Ok(other) => Err(corrupt_cell_error(column, format!("{other} is not a string"))),
+        Err(error) => Err(corrupt_cell_error(column, error)),
     }
 }
 
 pub(crate) fn json<T: Serialize>(column: &str, value: &T) -> Result<String> {
-    serde_json::to_string(value).map_err(|error| corrupt(column, error))
+    serde_json::to_string(value).map_err(|error| corrupt_cell_error(column, error))
 }
 
 /// Binds two parameters: a list of cluster IDs, and whether these are the visible or the hidden clusters. The statement

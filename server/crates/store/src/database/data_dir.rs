@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 pub const DATABASE_FILE: &str = "quorate.db";
 pub const KEY_FILE: &str = "master.key";
-const SERVE_LOCK: &str = "serve.lock";
-const OPEN_LOCK: &str = "open.lock";
+const SERVE_LOCK_FILE: &str = "serve.lock";
+const OPEN_LOCK_FILE: &str = "open.lock";
 
 /// The lock that `serve` holds while it runs. It is released on drop, or when the process exits for any reason.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ impl DataDirLock {
     /// Acquires the lock, creating the directory if needed. Fails with `DataDirInUse` if another process holds it.
     pub fn acquire(data_dir: &Path) -> Result<Self> {
         prepare(data_dir)?;
-        let path = data_dir.join(SERVE_LOCK);
+        let path = data_dir.join(SERVE_LOCK_FILE);
         let mut file = open_private_file(&path)?;
         match file.try_lock() {
             Ok(()) => {}
@@ -31,12 +31,12 @@ impl DataDirLock {
             }
             Err(TryLockError::Error(source)) => return Err(StoreError::io("locking", &path)(source)),
         }
-        write_holder(&mut file).map_err(StoreError::io("writing", &path))?;
+        write_holder_pid(&mut file).map_err(StoreError::io("writing", &path))?;
         Ok(Self { _file: file })
     }
 }
 
-fn write_holder(file: &mut File) -> io::Result<()> {
+fn write_holder_pid(file: &mut File) -> io::Result<()> {
     file.set_len(0)?;
     file.seek(SeekFrom::Start(0))?;
     writeln!(file, "{}", std::process::id())
@@ -72,14 +72,14 @@ pub(crate) fn prepare(data_dir: &Path) -> Result<()> {
 /// Serializes migrations between processes, which would otherwise both create the tables of a new database. Blocks, so
 /// call it on a blocking thread.
 pub(crate) fn lock_for_open(data_dir: &Path) -> Result<File> {
-    let path = data_dir.join(OPEN_LOCK);
+    let path = data_dir.join(OPEN_LOCK_FILE);
     let file = open_private_file(&path)?;
     file.lock().map_err(StoreError::io("locking", &path))?;
     Ok(file)
 }
 
 /// Creates the database file with mode 0600 if it does not exist. SQLite gives the WAL the same mode.
-pub(crate) fn prepare_database(data_dir: &Path) -> Result<PathBuf> {
+pub(crate) fn ensure_database_file(data_dir: &Path) -> Result<PathBuf> {
     let path = data_dir.join(DATABASE_FILE);
     if !path.exists() {
         open_private_file(&path)?;

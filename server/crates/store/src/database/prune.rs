@@ -5,9 +5,9 @@
 //! do not wait long.
 
 use crate::database::tx::Query;
-use crate::keys::files::DELETE_EXPIRED_FILE;
+use crate::keys::files::DELETE_EXPIRED_KEY_FILE_SQL;
 use crate::keys::undo::UNDO_QUOTA_BYTES;
-use crate::{DENSE_SAMPLE_RETENTION_DAYS, Result, SAMPLE_RETENTION_DAYS, Store, StoreError};
+use crate::{REVISION_DOWNSAMPLE_AFTER_DAYS, REVISION_SAMPLE_RETENTION_DAYS, Result, Store, StoreError};
 use quorate_domain::Timestamp;
 use sqlx::{Executor, Row};
 
@@ -102,16 +102,16 @@ impl Store {
             .await?;
         let key_undos = key_undos + over_quota;
         // Deleted one at a time, because a file can be 256 MiB.
-        let key_files = self.delete_in_batches(now.0, || sqlx::query(DELETE_EXPIRED_FILE)).await?;
+        let key_files = self.delete_in_batches(now.0, || sqlx::query(DELETE_EXPIRED_KEY_FILE_SQL)).await?;
         let expired_samples = self
-            .delete_in_batches(days_ago(SAMPLE_RETENTION_DAYS), || {
+            .delete_in_batches(days_ago(REVISION_SAMPLE_RETENTION_DAYS), || {
                 sqlx::query(
                     "DELETE FROM revision_marks WHERE rowid IN (SELECT rowid FROM revision_marks WHERE at < ? LIMIT ?)",
                 )
             })
             .await?;
         let downsampled_samples = self
-            .delete_in_batches(days_ago(DENSE_SAMPLE_RETENTION_DAYS), || {
+            .delete_in_batches(days_ago(REVISION_DOWNSAMPLE_AFTER_DAYS), || {
                 sqlx::query(
                     "DELETE FROM revision_marks WHERE rowid IN (SELECT m.rowid FROM revision_marks m WHERE m.at < ?
                          AND EXISTS (SELECT 1 FROM revision_marks l WHERE l.cluster = m.cluster AND l.at > m.at

@@ -70,10 +70,10 @@ impl StagedBackup {
                 },
                 other => other,
             })?;
-            let tables = "SELECT COUNT(*) FROM sqlite_schema
+            let count_tables_sql = "SELECT COUNT(*) FROM sqlite_schema
                  WHERE name IN ('master_key_check', 'settings', 'audit', '_sqlx_migrations')";
             let to_error = |error| StoreError::driver("reading the backup", error);
-            let row = sqlx::query(tables).fetch_one(&backup).await.map_err(to_error)?;
+            let row = sqlx::query(count_tables_sql).fetch_one(&backup).await.map_err(to_error)?;
             if row.try_get::<i64, _>(0).map_err(to_error)? != 4 {
                 return Err(StoreError::InvalidBackup { message: "The file is not a Quorate database".into() });
             }
@@ -92,7 +92,7 @@ impl StagedBackup {
     pub fn install(self, key: Option<&MasterKey>, replace: bool, now: Timestamp) -> Result<ReplacedDir> {
         let data_dir = self.data_dir.clone();
         // Prevents other processes from opening the old database or creating a new one.
-        let _open = data_dir::lock_for_open(&data_dir)?;
+        let _open_lock = data_dir::lock_for_open(&data_dir)?;
         check_conflicts(&data_dir, key, replace)?;
         let staged = self.database();
         if DATABASE_SUFFIXES.iter().skip(1).any(|suffix| data_dir::with_suffix(&staged, suffix).exists()) {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub(crate) type Query = sqlx::query::Query<'static, Sqlite, SqliteArguments>;
 
 /// A source of rows: a reader connection, or a transaction, which sees its own changes.
-pub(crate) trait Db {
+pub(crate) trait RowReader {
     fn all(&mut self, query: Query, action: &'static str) -> impl Future<Output = Result<Vec<SqliteRow>>> + Send;
     fn optional(
         &mut self,
@@ -68,14 +68,14 @@ impl Tx {
     }
 
     /// Runs a statement that must change a row, and returns `missing()` if it changed none.
-    pub(crate) async fn execute_one(
+    pub(crate) async fn execute_expecting_change(
         &mut self,
         query: Query,
         action: &'static str,
-        missing: impl FnOnce() -> StoreError,
+        not_found_error: impl FnOnce() -> StoreError,
     ) -> Result<()> {
         match self.execute(query, action).await? {
-            0 => Err(missing()),
+            0 => Err(not_found_error()),
             _ => Ok(()),
         }
     }
@@ -121,7 +121,7 @@ impl Tx {
     }
 }
 
-impl Db for Tx {
+impl RowReader for Tx {
     async fn all(&mut self, query: Query, action: &'static str) -> Result<Vec<SqliteRow>> {
         self.before_statement()?;
         let result = query.fetch_all(&mut *self.conn).await;

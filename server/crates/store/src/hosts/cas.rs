@@ -2,7 +2,7 @@
 //! while a host is trusted through it.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::hosts::ssh_key::SshPublicKey;
 use quorate_domain::hosts::{HostKey, Trust};
@@ -22,7 +22,7 @@ pub struct HostCaRow {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
-pub struct PastedKeys {
+pub struct PastedHostKeys {
     /// The expected host keys. Empty once the host is trusted.
     pub keys: Vec<HostKey>,
     /// Keys that must never be trusted.
@@ -50,14 +50,14 @@ fn ca_from_row(row: &SqliteRow) -> Result<HostCaRow> {
     })
 }
 
-async fn fetch_all(db: &mut impl Db) -> Result<Vec<HostCaRow>> {
+async fn fetch_all(db: &mut impl RowReader) -> Result<Vec<HostCaRow>> {
     db.all(select!("ORDER BY name"), READ_ACTION).await?.iter().map(ca_from_row).collect()
 }
 
-async fn fetch_pasted_keys(db: &mut impl Db, host: &HostId) -> Result<PastedKeys> {
+async fn fetch_pasted_keys(db: &mut impl RowReader, host: &HostId) -> Result<PastedHostKeys> {
     let query = sqlx::query("SELECT pasted_keys FROM hosts WHERE id = ? AND pasted_keys IS NOT NULL");
     let row = db.optional(query.bind(host.as_str()), "reading the known_hosts keys of a host").await?;
-    row.map_or_else(|| Ok(PastedKeys::default()), |row| row.json("pasted_keys"))
+    row.map_or_else(|| Ok(PastedHostKeys::default()), |row| row.json("pasted_keys"))
 }
 
 impl Store {
@@ -71,7 +71,7 @@ impl Store {
     }
 
     /// A host's pasted keys. Empty if the host does not exist.
-    pub async fn pasted_keys(&self, host: &HostId) -> Result<PastedKeys> {
+    pub async fn pasted_keys(&self, host: &HostId) -> Result<PastedHostKeys> {
         fetch_pasted_keys(&mut self.reader(), host).await
     }
 }
@@ -106,17 +106,20 @@ impl Tx {
             });
         }
         let query = sqlx::query("DELETE FROM host_cas WHERE id = ?").bind(id.as_str());
-        self.execute_one(query, "removing a host CA", || StoreError::not_found("host CA", id)).await
+        self.execute_expecting_change(query, "removing a host CA", || StoreError::not_found("host CA", id)).await
     }
 
-    pub async fn pasted_keys(&mut self, host: &HostId) -> Result<PastedKeys> {
+    pub async fn pasted_keys(&mut self, host: &HostId) -> Result<PastedHostKeys> {
         fetch_pasted_keys(self, host).await
     }
 
-    pub async fn set_pasted_keys(&mut self, host: &HostId, keys: &PastedKeys) -> Result<()> {
+    pub async fn set_pasted_keys(&mut self, host: &HostId, keys: &PastedHostKeys) -> Result<()> {
         let has_keys = !keys.keys.is_empty() || !keys.revoked.is_empty();
         let text = has_keys.then(|| cells::json("pasted_keys", keys)).transpose()?;
         let query = sqlx::query("UPDATE hosts SET pasted_keys = ? WHERE id = ?").bind(text).bind(host.as_str());
-        self.execute_one(query, "saving the known_hosts keys of a host", || StoreError::not_found("host", host)).await
+        self.execute_expecting_change(query, "saving the known_hosts keys of a host", || {
+            StoreError::not_found("host", host)
+        })
+        .await
     }
 }

@@ -4,7 +4,7 @@
 //! after 90 days (`prune`). Events about etcd are visible only to users who can see that cluster.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, Tx};
 use quorate_domain::hosts::history::{HistoryCursor, HostEvent, HostEventKind};
 use quorate_domain::{ClusterVisibility, HostId, Timestamp};

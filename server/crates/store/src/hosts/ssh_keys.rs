@@ -2,7 +2,7 @@
 //! host uses it. An agent's keys are not stored; they are queried when needed.
 
 use crate::database::cells::RowExt;
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::hosts::ssh_key::SshPublicKey;
 use quorate_domain::{HostId, SecretId, SshKeyId, Timestamp};
@@ -16,7 +16,7 @@ pub struct SshKeyRow {
     pub kind: SshKeyKind,
     pub created_at: Timestamp,
     /// When this key was retired as the console's own SSH key. `None` if it was never the console's key.
-    pub own_until: Option<Timestamp>,
+    pub console_key_retired_at: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,11 +48,11 @@ fn key_from_row(row: &SqliteRow) -> Result<SshKeyRow> {
         name: row.cell("name")?,
         kind,
         created_at: row.timestamp("created_at")?,
-        own_until: row.timestamp_opt("own_until")?,
+        console_key_retired_at: row.timestamp_opt("own_until")?,
     })
 }
 
-fn purpose(key: &SshKeyId) -> String {
+fn secret_purpose(key: &SshKeyId) -> String {
     format!("ssh key {key}")
 }
 
@@ -70,28 +70,32 @@ impl Store {
     pub async fn private_ssh_key(&self, id: &SshKeyId) -> Result<Option<SecretString>> {
         let query = sqlx::query("SELECT secret FROM ssh_keys WHERE id = ? AND secret IS NOT NULL").bind(id.as_str());
         match self.reader().optional(query, READ_ACTION).await? {
-            Some(row) => self.secret(&row.parsed("secret")?, &purpose(id)).await,
+            Some(row) => self.secret(&row.parsed("secret")?, &secret_purpose(id)).await,
             None => Ok(None),
         }
     }
 }
 
 impl Tx {
-    /// Adds a key. `private` is the private key of an imported key. Fails with `Conflict` on `name`.
-    pub async fn insert_ssh_key(&mut self, row: &SshKeyRow, private: Option<(SecretId, &SecretString)>) -> Result<()> {
+    /// Adds a key. `private_key` is the private key of an imported key. Fails with `Conflict` on `name`.
+    pub async fn insert_ssh_key(
+        &mut self,
+        row: &SshKeyRow,
+        private_key: Option<(SecretId, &SecretString)>,
+    ) -> Result<()> {
         self.savepoint().await?;
-        let result = self.insert_ssh_key_inner(row, private).await;
+        let result = self.insert_ssh_key_inner(row, private_key).await;
         self.end_savepoint(result).await
     }
 
     async fn insert_ssh_key_inner(
         &mut self,
         row: &SshKeyRow,
-        private: Option<(SecretId, &SecretString)>,
+        private_key: Option<(SecretId, &SecretString)>,
     ) -> Result<()> {
-        let secret = match private {
+        let secret = match private_key {
             Some((id, value)) => {
-                self.put_secret(&id, &purpose(&row.id), value, row.created_at).await?;
+                self.put_secret(&id, &secret_purpose(&row.id), value, row.created_at).await?;
                 Some(id)
             }
             None => None,
@@ -113,7 +117,7 @@ impl Tx {
         .bind(secret.as_ref().map(SecretId::as_str))
         .bind(socket.map(String::as_str))
         .bind(row.created_at.0)
-        .bind(row.own_until.map(|until| until.0));
+        .bind(row.console_key_retired_at.map(|until| until.0));
         self.execute(query, "adding an SSH key").await?;
         Ok(())
     }
@@ -122,7 +126,7 @@ impl Tx {
     pub async fn set_host_ssh_key(&mut self, host: &HostId, key: Option<&SshKeyId>) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET login_key = ? WHERE id = ?");
         let query = query.bind(key.map(SshKeyId::as_str)).bind(host.as_str());
-        self.execute_one(query, "changing a host", || StoreError::not_found("host", host)).await
+        self.execute_expecting_change(query, "changing a host", || StoreError::not_found("host", host)).await
     }
 
     /// Deletes a key and its encrypted private key. Fails with a `Conflict` that names the hosts that still use it.
@@ -142,7 +146,8 @@ impl Tx {
             let secret: Option<SecretId> =
                 self.optional(query, READ_ACTION).await?.map(|row| row.parsed("secret")).transpose()?;
             let query = sqlx::query("DELETE FROM ssh_keys WHERE id = ?").bind(id.as_str());
-            self.execute_one(query, "removing an SSH key", || StoreError::not_found("SSH key", id)).await?;
+            self.execute_expecting_change(query, "removing an SSH key", || StoreError::not_found("SSH key", id))
+                .await?;
             if let Some(secret) = secret {
                 self.delete_secret(&secret).await?;
             }

@@ -2,7 +2,7 @@
 //! in the transaction that puts a new member in the removed member's place.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::hosts::task::HostTask;
@@ -48,7 +48,7 @@ fn task_from_row(row: &SqliteRow) -> Result<HostTask> {
     })
 }
 
-async fn fetch_by_id(db: &mut impl Db, id: &HostTaskId) -> Result<Option<HostTask>> {
+async fn fetch_by_id(db: &mut impl RowReader, id: &HostTaskId) -> Result<Option<HostTask>> {
     db.optional(select!("WHERE t.id = ?").bind(id.as_str()), READ_ACTION).await?.as_ref().map(task_from_row).transpose()
 }
 
@@ -64,7 +64,7 @@ impl Store {
     }
 
     /// The tasks of a host, oldest first.
-    pub async fn host_tasks_of(&self, host: &HostId) -> Result<Vec<HostTask>> {
+    pub async fn host_tasks_of_host(&self, host: &HostId) -> Result<Vec<HostTask>> {
         let query = select!("WHERE t.host = ? ORDER BY t.created_at, t.id").bind(host.as_str());
         self.reader().all(query, READ_ACTION).await?.iter().map(task_from_row).collect()
     }
@@ -134,7 +134,7 @@ impl Tx {
         Ok(())
     }
 
-    pub async fn close_host_task(&mut self, host: &HostId, data_dir: &str, token: &str) -> Result<()> {
+    pub async fn complete_host_task(&mut self, host: &HostId, data_dir: &str, token: &str) -> Result<()> {
         let query = sqlx::query("DELETE FROM host_tasks WHERE host = ? AND data_dir = ? AND token = ?")
             .bind(host.as_str())
             .bind(data_dir)
@@ -146,13 +146,13 @@ impl Tx {
     /// Discards a task without running it.
     pub async fn delete_host_task(&mut self, id: &HostTaskId) -> Result<()> {
         let query = sqlx::query("DELETE FROM host_tasks WHERE id = ?").bind(id.as_str());
-        self.execute_one(query, "deleting a host task", || StoreError::not_found("task", id)).await
+        self.execute_expecting_change(query, "deleting a host task", || StoreError::not_found("task", id)).await
     }
 
     /// Records why a task cannot run. An empty text clears the problem.
     pub async fn set_host_task_problem(&mut self, id: &HostTaskId, problem: &str) -> Result<()> {
         let query = sqlx::query("UPDATE host_tasks SET problem = ? WHERE id = ?").bind(problem).bind(id.as_str());
-        self.execute_one(query, "recording a host task error", || StoreError::not_found("task", id)).await
+        self.execute_expecting_change(query, "recording a host task error", || StoreError::not_found("task", id)).await
     }
 
     /// Deletes the tasks that `member` of `cluster` makes obsolete. Other tasks on its host are kept.

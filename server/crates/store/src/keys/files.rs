@@ -5,7 +5,7 @@
 //! unfinished operation needs it (`prune`).
 
 use crate::database::cells::{RowExt, json};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;
 use crate::{Result, Store, StoreError, Tx};
@@ -25,7 +25,7 @@ pub struct StoredKeyFile {
     pub prefix: Key,
 }
 
-pub const UPLOADED_REASON: &str = "uploaded";
+pub const UPLOADED_ORIGIN: &str = "uploaded";
 
 const READ_ACTION: &str = "reading key files";
 
@@ -39,7 +39,7 @@ macro_rules! needed_by_operation {
 
 /// The SQL statement that deletes one expired key export. Files of unfinished operations are kept, because an operation
 /// can stay paused for weeks and needs them to roll back.
-pub(crate) const DELETE_EXPIRED_FILE: &str = concat!(
+pub(crate) const DELETE_EXPIRED_KEY_FILE_SQL: &str = concat!(
     "DELETE FROM key_files WHERE rowid IN (SELECT rowid FROM key_files WHERE until <= ? AND NOT ",
     needed_by_operation!(),
     " LIMIT min(?, 1))"
@@ -147,7 +147,7 @@ impl Tx {
             " AS free FROM key_files
              WHERE cluster = ? AND parts IS NOT NULL AND until > ? AND actor <> ? ORDER BY at, rowid"
         ));
-        let query = query.bind(UPLOADED_REASON).bind(cluster.as_str()).bind(now.0).bind(actor.to_owned());
+        let query = query.bind(UPLOADED_ORIGIN).bind(cluster.as_str()).bind(now.0).bind(actor.to_owned());
         let rows = self.all(query, READ_ACTION).await?;
         let mut files: Vec<(String, u64, bool)> = Vec::with_capacity(rows.len());
         for row in &rows {
@@ -216,7 +216,8 @@ impl Tx {
         .bind(until.0)
         .bind(id.as_str())
         .bind(parts);
-        self.execute_one(query, "completing a key file", || StoreError::not_found("complete key file", id)).await
+        self.execute_expecting_change(query, "completing a key file", || StoreError::not_found("complete key file", id))
+            .await
     }
 
     pub async fn set_key_file_report(&mut self, id: &KeyFileId, report: &ParseReport) -> Result<()> {

@@ -2,7 +2,7 @@
 //! with the user, or with the cluster that they name. `quorate_domain::access` evaluates them.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, Tx};
 use quorate_domain::keys::{Key, KeyRule, KeySettings};
 use quorate_domain::{ClusterId, UserId};
@@ -21,7 +21,7 @@ fn rule_from_row(row: &SqliteRow) -> Result<KeyRule> {
     })
 }
 
-async fn fetch_rules(db: &mut impl Db, user: &UserId) -> Result<Vec<KeyRule>> {
+async fn fetch_rules(db: &mut impl RowReader, user: &UserId) -> Result<Vec<KeyRule>> {
     let query = sqlx::query(
         "SELECT cluster, prefix, can_read, can_write, can_delete FROM key_rules WHERE user = ? ORDER BY position",
     );

@@ -5,7 +5,7 @@
 //! exceeds its quota.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;
 use crate::{Result, Store, StoreError, Tx};
@@ -42,7 +42,7 @@ const LARGE_VALUE_BYTES: usize = 64 << 10;
 
 const READ_ACTION: &str = "reading undo records";
 
-macro_rules! columns {
+macro_rules! select_sql {
     ($tail:literal) => {
         concat!("SELECT id, cluster, at, until, actor, key, deleted, revision, meta", $tail)
     };
@@ -70,7 +70,7 @@ fn undo_from_row(row: &SqliteRow) -> Result<KeyUndo> {
 impl Store {
     /// A cluster's unexpired undo records, newest first.
     pub async fn key_undos(&self, cluster: &ClusterId, now: Timestamp, limit: u32) -> Result<Vec<KeyUndo>> {
-        let query = sqlx::query(columns!(
+        let query = sqlx::query(select_sql!(
             " FROM key_undo WHERE cluster = ? AND until > ? ORDER BY at DESC, rowid DESC LIMIT ?"
         ));
         let query = query.bind(cluster.as_str()).bind(now.0).bind(limit);
@@ -79,7 +79,7 @@ impl Store {
 
     /// An undo record with its decrypted value, or `None` if it does not exist or has expired.
     pub async fn key_undo(&self, id: &KeyUndoId, now: Timestamp) -> Result<Option<UndoRecord>> {
-        let query = sqlx::query(columns!(", key_id, sealed FROM key_undo WHERE id = ? AND until > ?"));
+        let query = sqlx::query(select_sql!(", key_id, sealed FROM key_undo WHERE id = ? AND until > ?"));
         let row = self.reader().optional(query.bind(id.as_str()).bind(now.0), READ_ACTION).await?;
         let Some(row) = row else { return Ok(None) };
         let text = self.decrypt(encryption_context(id), &encrypted_from_row(&row)?)?;
@@ -133,7 +133,10 @@ impl Tx {
     pub async fn set_key_undo_revision(&mut self, id: &KeyUndoId, revision: JsonU64) -> Result<()> {
         let query =
             sqlx::query("UPDATE key_undo SET revision = ? WHERE id = ?").bind(to_i64(revision)).bind(id.as_str());
-        self.execute_one(query, "recording the revision of a change", || StoreError::not_found("change", id)).await
+        self.execute_expecting_change(query, "recording the revision of a change", || {
+            StoreError::not_found("change", id)
+        })
+        .await
     }
 
     /// Deletes an undo record, if it exists, after the change failed or was undone.

@@ -1,7 +1,7 @@
 //! Alerts, and each cluster's settings for findings.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings};
 use quorate_domain::{ClusterId, ClusterVisibility, Timestamp};

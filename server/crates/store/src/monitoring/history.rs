@@ -3,11 +3,11 @@
 
 use crate::database::cells::{self, RowExt};
 use crate::database::data_dir;
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::store::{base_options, single_connection_pool};
 use crate::{Result, Store, StoreError};
 use quorate_domain::monitoring::history::{
-    HOUR_RETENTION_SECONDS, MINUTE_RETENTION_SECONDS, Metric, MetricMark, MetricWindow, Sample,
+    HOURLY_SAMPLE_RETENTION_SECONDS, MINUTE_SAMPLE_RETENTION_SECONDS, Metric, MetricMark, MetricWindow, Sample,
 };
 use quorate_domain::{ClusterId, Timestamp};
 use sqlx::sqlite::{SqliteJournalMode, SqliteRow};
@@ -16,7 +16,7 @@ use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-pub const HISTORY_FILE: &str = "metrics.db";
+pub const METRICS_DATABASE_FILE: &str = "metrics.db";
 
 const MINUTE_SECONDS: i64 = 60;
 const HOUR_SECONDS: i64 = 3600;
@@ -51,7 +51,7 @@ pub struct MetricStore(SqlitePool);
 impl MetricStore {
     pub async fn open(data_dir: &Path) -> Result<Self> {
         data_dir::prepare(data_dir)?;
-        let path = data_dir.join(HISTORY_FILE);
+        let path = data_dir.join(METRICS_DATABASE_FILE);
         // SQLite would create a file that everybody can read.
         OpenOptions::new()
             .append(true)
@@ -77,9 +77,9 @@ impl MetricStore {
              FROM json_each(?3)",
         );
         self.write(insert.bind(cluster.as_str()).bind(MINUTE_SECONDS).bind(cells::json("samples", &rows)?)).await?;
-        let hours = downsample!("INSERT OR REPLACE INTO samples SELECT ?1, ?4,");
+        let update_hourly_samples = downsample!("INSERT OR REPLACE INTO samples SELECT ?1, ?4,");
         self.write(
-            hours
+            update_hourly_samples
                 .bind(cluster.as_str())
                 .bind(MINUTE_SECONDS)
                 .bind(first / HOUR_SECONDS * HOUR_SECONDS)
@@ -110,7 +110,7 @@ impl MetricStore {
             let Some(next) = next.map_err(|error| StoreError::driver(READ_ACTION, error))? else { return Ok(()) };
             cluster = next;
             for (step, retention) in
-                [(MINUTE_SECONDS, MINUTE_RETENTION_SECONDS), (HOUR_SECONDS, HOUR_RETENTION_SECONDS)]
+                [(MINUTE_SECONDS, MINUTE_SAMPLE_RETENTION_SECONDS), (HOUR_SECONDS, HOURLY_SAMPLE_RETENTION_SECONDS)]
             {
                 let delete = sqlx::query("DELETE FROM samples WHERE cluster = ? AND step = ? AND at < ?");
                 self.write(delete.bind(cluster.as_str()).bind(step).bind(now.0 / 1000 - retention)).await?;
@@ -172,7 +172,7 @@ mod tests {
     async fn samples_are_downsampled_survive_a_restart_and_expire() {
         let (dir, cluster) = (tempfile::tempdir().expect("a directory"), ClusterId::from_random([1; 10]));
         let store = MetricStore::open(dir.path()).await.expect("open");
-        let distinct =
+        let sample_with_distinct_values =
             Sample { values: std::array::from_fn(|index| Some(index as f64 + 0.5)), ..sample_at_minute(120, None) };
         store
             .save(
@@ -181,7 +181,10 @@ mod tests {
             )
             .await
             .expect("save");
-        store.save(&cluster, &[sample_at_minute(62, Some(2.0)), distinct.clone()]).await.expect("save");
+        store
+            .save(&cluster, &[sample_at_minute(62, Some(2.0)), sample_with_distinct_values.clone()])
+            .await
+            .expect("save");
         store.close().await;
 
         let store = MetricStore::open(dir.path()).await.expect("open again");
@@ -189,11 +192,11 @@ mod tests {
         let read = async |range: MetricRange| store.samples(&cluster, range.window(now)).await.expect("read");
         assert_eq!(
             read(MetricRange::Hour).await,
-            [sample_at_minute(61, None), sample_at_minute(62, Some(2.0)), distinct.clone()]
+            [sample_at_minute(61, None), sample_at_minute(62, Some(2.0)), sample_with_distinct_values.clone()]
         );
         let mut summary = sample_at_minute(60, Some(4.0));
         summary.values[Metric::RequestsPerSecond as usize] = Some(3.0);
-        let summaries = [summary, distinct];
+        let summaries = [summary, sample_with_distinct_values];
         assert_eq!(read(MetricRange::Day).await, summaries);
         assert_eq!(
             store.samples(&ClusterId::from_random([2; 10]), MetricRange::Day.window(now)).await.expect("read"),

@@ -4,7 +4,7 @@
 //! Lists omit the plans, which are large. Open requests are deleted with their cluster; decided requests are kept.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, Tx};
 use quorate_domain::operations::approval::{ApprovalRequest, ApprovalState};
 use quorate_domain::{ApprovalId, ClusterId, ClusterVisibility, OperationId, Timestamp, TokenId};

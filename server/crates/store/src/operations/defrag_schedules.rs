@@ -1,7 +1,7 @@
 //! Defragmentation schedules. A schedule is deleted with its cluster.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, Tx};
 use quorate_domain::operations::defrag_schedule::{DefragRun, DefragSchedule, DefragSettings};
 use quorate_domain::{ClusterId, Timestamp};

@@ -3,15 +3,15 @@
 
 use super::{OperationRow, READ_ACTION, operation_from_row, select, state_from_row};
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store};
 use quorate_domain::operations::{LogEntry, OperationSummary};
 use quorate_domain::{ClusterId, ClusterVisibility, HostId, OperationId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
-macro_rules! summaries {
+macro_rules! select_summaries {
     ($tail:literal) => {
-        summaries!("", $tail)
+        select_summaries!("", $tail)
     };
     ($more:literal, $tail:literal) => {
         sqlx::query(concat!(
@@ -72,7 +72,7 @@ impl Store {
         cluster: Option<&ClusterId>,
         visibility: &ClusterVisibility,
     ) -> Result<Vec<OperationSummary>> {
-        let query = summaries!(
+        let query = select_summaries!(
             "WHERE seq < ?1 AND (?2 IS NULL OR cluster = ?2)
                  AND (cluster IS NULL OR (cluster IN (SELECT value FROM json_each(?4))) = ?5)
              ORDER BY seq DESC LIMIT ?3"
@@ -83,8 +83,8 @@ impl Store {
     }
 
     /// The summaries of all unfinished operations, oldest first.
-    pub async fn unfinished_summaries(&self) -> Result<Vec<OperationSummary>> {
-        let query = summaries!("WHERE state NOT IN ('done', 'unwound', 'handed_over') ORDER BY seq");
+    pub async fn unfinished_operation_summaries(&self) -> Result<Vec<OperationSummary>> {
+        let query = select_summaries!("WHERE state NOT IN ('done', 'unwound', 'handed_over') ORDER BY seq");
         self.reader().all(query, READ_ACTION).await?.iter().map(summary_from_row).collect()
     }
 
@@ -110,7 +110,7 @@ impl Store {
 
     /// The plans that may have removed members from a cluster, newest first: all quorum recoveries, and the removals
     /// that ended after `after`.
-    pub async fn removal_plans(&self, cluster: &ClusterId, after: Timestamp) -> Result<Vec<String>> {
+    pub async fn member_removal_plans(&self, cluster: &ClusterId, after: Timestamp) -> Result<Vec<String>> {
         let query = sqlx::query(
             "SELECT plan_json FROM operations WHERE cluster = ? AND (kind = 'rescue_cluster'
                  OR (kind IN ('remove_member', 'replace_member', 'shrink_cluster') AND updated_at > ?))
@@ -121,14 +121,14 @@ impl Store {
     }
 
     pub async fn operation_summary(&self, id: &OperationId) -> Result<Option<OperationSummary>> {
-        let row = self.reader().optional(summaries!("WHERE id = ?").bind(id.as_str()), READ_ACTION).await?;
+        let row = self.reader().optional(select_summaries!("WHERE id = ?").bind(id.as_str()), READ_ACTION).await?;
         row.as_ref().map(summary_from_row).transpose()
     }
 
     /// Reads the summary and the log in one statement. The available actions are derived from the log, and must match
     /// the displayed state.
     pub async fn operation_with_log(&self, id: &OperationId) -> Result<Option<(OperationSummary, Vec<LogEntry>)>> {
-        let query = summaries!(
+        let query = select_summaries!(
             "(SELECT json_group_array(json_object('seq', l.seq, 'at', l.at, 'step', l.step, 'kind', l.kind,
                       'detail', l.detail) ORDER BY l.seq)
                   FROM operation_log l WHERE l.operation = operations.id) AS log, ",
@@ -163,7 +163,7 @@ impl Store {
     }
 
     /// Whether any operation has ever locked `host`.
-    pub async fn was_ever_locked(&self, host: &HostId) -> Result<bool> {
+    pub async fn host_was_ever_locked(&self, host: &HostId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM operation_hosts WHERE host = ? LIMIT 1").bind(host.as_str());
         Ok(self.reader().optional(query, READ_ACTION).await?.is_some())
     }

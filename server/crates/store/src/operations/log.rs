@@ -4,7 +4,7 @@
 
 use super::READ_ACTION;
 use crate::database::cells::RowExt;
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::operations::{LogEntry, LogKind, OperationState, Progress, StepState};
 use quorate_domain::{OperationId, Timestamp};
@@ -25,7 +25,7 @@ fn entry_from_row(row: &SqliteRow) -> Result<LogEntry> {
     })
 }
 
-async fn fetch_entries(db: &mut impl Db, id: &OperationId) -> Result<Vec<LogEntry>> {
+async fn fetch_entries(db: &mut impl RowReader, id: &OperationId) -> Result<Vec<LogEntry>> {
     let query = sqlx::query("SELECT seq, at, step, kind, detail FROM operation_log WHERE operation = ? ORDER BY seq");
     db.all(query.bind(id.as_str()), "reading an operation log").await?.iter().map(entry_from_row).collect()
 }
@@ -43,7 +43,7 @@ impl Tx {
     }
 
     /// Appends an entry and updates the operation's cached state. A final entry releases the locks. Fails with
-    /// `IllegalOrder` if the entry is not valid in the current state.
+    /// `InvalidLogTransition` if the entry is not valid in the current state.
     pub async fn append_log(
         &mut self,
         id: &OperationId,
@@ -59,7 +59,7 @@ impl Tx {
             .map_err(|error| StoreError::Corrupt { detail: format!("log of {id}: {error}") })?;
         progress
             .apply(step as usize, kind)
-            .map_err(|error| StoreError::IllegalOrder { operation: id.clone(), reason: error })?;
+            .map_err(|error| StoreError::InvalidLogTransition { operation: id.clone(), reason: error })?;
         let seq = log.last().map_or(1, |last| last.seq + 1);
         let detail = detail[..detail.floor_char_boundary(MAX_DETAIL_BYTES)].to_owned();
         let entry = LogEntry { seq, at, step, kind, detail };

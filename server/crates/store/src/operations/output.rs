@@ -2,7 +2,7 @@
 //! per step, with a notice. Sequence numbers increase within an operation and are not reused after pruning.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::Db;
+use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::operations::{OutputLine, StepProgress};
 use quorate_domain::{OperationId, Timestamp};
@@ -15,7 +15,7 @@ const LINE_TRUNCATED_SUFFIX: &str = " … (line truncated)";
 const OUTPUT_TRUNCATED_NOTICE: &str = "output truncated at 1 MiB; the rest of this step's output was discarded";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewOutput {
+pub struct NewOutputLine {
     pub step: u32,
     /// The host name. May be empty.
     pub host: String,
@@ -57,7 +57,7 @@ impl Store {
     }
 
     /// Stores lines in a transaction of their own. Returns the stored lines, truncated and numbered.
-    pub async fn append_output(&self, id: &OperationId, lines: &[NewOutput]) -> Result<Vec<OutputLine>> {
+    pub async fn append_output(&self, id: &OperationId, lines: &[NewOutputLine]) -> Result<Vec<OutputLine>> {
         if lines.is_empty() {
             return Ok(Vec::new());
         }
@@ -67,7 +67,7 @@ impl Store {
         let first = tx.reserve_output_seqs(id, accepted.len()).await?;
         let numbered: Vec<OutputLine> = (first..)
             .zip(accepted)
-            .map(|(seq, NewOutput { step, host, text, progress, at })| OutputLine {
+            .map(|(seq, NewOutputLine { step, host, text, progress, at })| OutputLine {
                 seq,
                 at,
                 step,
@@ -87,7 +87,7 @@ impl Store {
     }
 }
 
-fn apply_limits(lines: &[NewOutput], sizes: &mut BTreeMap<u32, OutputSize>) -> Vec<NewOutput> {
+fn apply_limits(lines: &[NewOutputLine], sizes: &mut BTreeMap<u32, OutputSize>) -> Vec<NewOutputLine> {
     let mut accepted = Vec::with_capacity(lines.len());
     for line in lines {
         let size = sizes.entry(line.step).or_default();
@@ -167,8 +167,8 @@ impl Tx {
 mod tests {
     use super::*;
 
-    fn output_line(step: u32, text: String) -> NewOutput {
-        NewOutput { step, host: "lab1".into(), text, progress: None, at: Timestamp(1) }
+    fn output_line(step: u32, text: String) -> NewOutputLine {
+        NewOutputLine { step, host: "lab1".into(), text, progress: None, at: Timestamp(1) }
     }
 
     #[test]
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn output_limit_applies_per_step_with_one_notice() {
         let mut sizes = BTreeMap::new();
-        let lines: Vec<NewOutput> = (0..300).map(|_| output_line(1, "x".repeat(MAX_LINE_BYTES))).collect();
+        let lines: Vec<NewOutputLine> = (0..300).map(|_| output_line(1, "x".repeat(MAX_LINE_BYTES))).collect();
         let accepted = apply_limits(&lines, &mut sizes);
         assert_eq!(accepted.len(), MAX_STEP_OUTPUT_BYTES / MAX_LINE_BYTES + 1);
         assert_eq!(accepted.last().map(|line| line.text.as_str()), Some(OUTPUT_TRUNCATED_NOTICE));

@@ -79,14 +79,14 @@ impl MasterKey {
     }
 
     /// Generates a key and writes it to `path`, replacing any existing file. The new file is readable only by the owner
-    /// of `owner_file`.
-    pub(crate) fn generate(path: &Path, owner_file: &Path) -> Result<Self> {
+    /// of `ownership_source`.
+    pub(crate) fn generate(path: &Path, ownership_source: &Path) -> Result<Self> {
         let write_error = || StoreError::io("writing the new master key", path);
         let bytes = random_key();
         let text = encode_key(&bytes);
         let _ = fs::remove_file(path);
         write_private_file(path, text.as_bytes()).map_err(write_error())?;
-        let owner = fs::metadata(owner_file).map_err(StoreError::io("reading", owner_file))?;
+        let owner = fs::metadata(ownership_source).map_err(StoreError::io("reading", ownership_source))?;
         std::os::unix::fs::chown(path, Some(owner.uid()), Some(owner.gid())).map_err(write_error())?;
         data_dir::sync(path.parent().unwrap_or(Path::new("/")))?;
         Ok(Self { bytes, path: path.to_owned() })

@@ -10,12 +10,12 @@
 use crate::auth::second_factors;
 use crate::database::cells::RowExt;
 use crate::database::data_dir::{self, DATABASE_FILE, KEY_FILE};
-use crate::database::tx::{Db, Query};
+use crate::database::tx::{Query, RowReader};
 use crate::keys::{files, undo};
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::{Cipher, EncryptionContext};
 use crate::store::KEY_CHECK_CONTEXT;
-use crate::{DataDirLock, MasterKey, NewAudit, Result, Store, StoreError, Tx, pki, settings};
+use crate::{DataDirLock, MasterKey, NewAuditEntry, Result, Store, StoreError, Tx, pki, settings};
 use quorate_domain::Timestamp;
 use quorate_domain::audit::AuditOutcome;
 use sqlx::Executor;
@@ -54,7 +54,7 @@ pub async fn rotate_master_key(
     if !data_dir.join(DATABASE_FILE).exists() {
         return Err(StoreError::NothingToRotate { path: data_dir.to_owned(), missing: "database" });
     }
-    let _serve = DataDirLock::acquire(data_dir)?;
+    let _serve_lock = DataDirLock::acquire(data_dir)?;
     let path = key_file.map_or_else(|| data_dir.join(KEY_FILE), Path::to_owned);
     let current_key = MasterKey::read_if_exists(&path)?;
     let current_key =
@@ -78,7 +78,7 @@ async fn reencrypt(store: &Store, path: &Path, actor: &str, now: Timestamp) -> R
     store.writer().execute("PRAGMA secure_delete = ON").await.map_err(to_error)?;
     let mut tx = store.begin().await?;
     let values = tx.reencrypt_all(&cipher).await?;
-    let entry = NewAudit {
+    let entry = NewAuditEntry {
         at: now,
         actor: actor.to_owned(),
         source: String::new(),
@@ -95,9 +95,9 @@ async fn reencrypt(store: &Store, path: &Path, actor: &str, now: Timestamp) -> R
 
 /// Renames the new key to the key's path. The old key is hard-linked first, so that the path always exists.
 pub(crate) fn install_new_key(key: &Path) -> Result<()> {
-    let (new, backup) = (new_key_path(key), old_key_path(key));
-    remove_if_exists(&backup)?;
-    fs::hard_link(key, &backup).map_err(StoreError::io("saving the previous master key as", &backup))?;
+    let (new, old) = (new_key_path(key), old_key_path(key));
+    remove_if_exists(&old)?;
+    fs::hard_link(key, &old).map_err(StoreError::io("saving the previous master key as", &old))?;
     fs::rename(&new, key).map_err(StoreError::io("installing", key))?;
     data_dir::sync(key.parent().unwrap_or(Path::new("/")))
 }
@@ -119,17 +119,17 @@ fn remove_if_exists(path: &Path) -> Result<()> {
 
 struct EncryptedTable {
     name: &'static str,
-    read: fn() -> Query,
-    write: fn() -> Query,
+    select_batch: fn() -> Query,
+    update_row: fn() -> Query,
     /// Returns the row ID and the purpose that a value is bound to.
     context: fn(&SqliteRow) -> Result<(String, String)>,
 }
 
 macro_rules! table {
-    ($name:literal, $columns:literal, $place:expr) => {
+    ($name:literal, $columns:literal, $context_of_row:expr) => {
         EncryptedTable {
             name: $name,
-            read: || {
+            select_batch: || {
                 sqlx::query(concat!(
                     "SELECT rowid AS at, key_id, sealed, ",
                     $columns,
@@ -138,8 +138,8 @@ macro_rules! table {
                     " WHERE rowid > ? ORDER BY rowid LIMIT 16"
                 ))
             },
-            write: || sqlx::query(concat!("UPDATE ", $name, " SET key_id = ?, sealed = ? WHERE rowid = ?")),
-            context: $place,
+            update_row: || sqlx::query(concat!("UPDATE ", $name, " SET key_id = ?, sealed = ? WHERE rowid = ?")),
+            context: $context_of_row,
         }
     };
 }
@@ -163,18 +163,19 @@ const ACTION: &str = "re-encrypting with the new master key";
 impl Tx {
     /// Re-encrypts all values with `new_cipher`. Returns their number.
     async fn reencrypt_all(&mut self, new_cipher: &Cipher) -> Result<u64> {
-        self.ensure_all_tables_known().await?;
+        self.reject_unknown_encrypted_tables().await?;
         let mut values = 0;
         for table in &ENCRYPTED_TABLES {
-            let mut last = i64::MIN;
+            let mut last_rowid = i64::MIN;
             loop {
-                let rows = self.all((table.read)().bind(last), ACTION).await?;
+                let rows = self.all((table.select_batch)().bind(last_rowid), ACTION).await?;
                 for row in &rows {
                     let (name, purpose) = (table.context)(row)?;
                     let context = EncryptionContext { table: table.name, row: &name, purpose: &purpose };
                     let value = new_cipher.encrypt(context, &self.decrypt(context, &encrypted_from_row(row)?)?)?;
-                    last = row.cell("at")?;
-                    self.execute((table.write)().bind(value.key_id).bind(value.bytes).bind(last), ACTION).await?;
+                    last_rowid = row.cell("at")?;
+                    self.execute((table.update_row)().bind(value.key_id).bind(value.bytes).bind(last_rowid), ACTION)
+                        .await?;
                     values += 1;
                 }
                 if rows.is_empty() {
@@ -186,7 +187,7 @@ impl Tx {
         Ok(values - 1)
     }
 
-    async fn ensure_all_tables_known(&mut self) -> Result<()> {
+    async fn reject_unknown_encrypted_tables(&mut self) -> Result<()> {
         let query = sqlx::query(
             "SELECT m.name AS name FROM sqlite_schema AS m JOIN pragma_table_info(m.name) AS c
              WHERE m.type = 'table' AND c.name = 'sealed'",

@@ -24,7 +24,7 @@ fn decision(state: ApprovalState, at: i64) -> ApprovalDecision<'static> {
     ApprovalDecision { state, decided_by: "bea", reason: "fine", at: Timestamp(at), operation: None }
 }
 
-async fn fixture_with(rows: &[ApprovalRow]) -> Fixture {
+async fn fixture_with_approvals(rows: &[ApprovalRow]) -> Fixture {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
     for name in ["demo", "other"] {
@@ -40,7 +40,7 @@ async fn fixture_with(rows: &[ApprovalRow]) -> Fixture {
 
 #[tokio::test]
 async fn approval_is_decided_once_and_only_on_commit() {
-    let f = fixture_with(&[approval_row(1, "demo")]).await;
+    let f = fixture_with_approvals(&[approval_row(1, "demo")]).await;
     let (id, operation) = (approval_row(1, "demo").request.id, operation_id("op"));
     let approved = ApprovalDecision { operation: Some(&operation), ..decision(ApprovalState::Approved, 50) };
     let mut tx = f.store.begin().await.unwrap();
@@ -65,7 +65,7 @@ async fn approval_is_decided_once_and_only_on_commit() {
 
 #[tokio::test]
 async fn expired_request_cannot_be_approved() {
-    let f = fixture_with(&[approval_row(1, "demo")]).await;
+    let f = fixture_with_approvals(&[approval_row(1, "demo")]).await;
     let id = approval_row(1, "demo").request.id;
     let mut tx = f.store.begin().await.unwrap();
     assert!(!tx.decide_approval(&id, decision(ApprovalState::Approved, 100)).await.unwrap());
@@ -75,7 +75,7 @@ async fn expired_request_cannot_be_approved() {
 
 #[tokio::test]
 async fn open_requests_are_counted_listed_first_and_deleted_with_the_cluster() {
-    let f = fixture_with(&[approval_row(1, "demo"), approval_row(2, "demo"), approval_row(3, "other")]).await;
+    let f = fixture_with_approvals(&[approval_row(1, "demo"), approval_row(2, "demo"), approval_row(3, "other")]).await;
     let id = |n| ApprovalId::from_random([n; 10]);
     let mut tx = f.store.begin().await.unwrap();
     assert!(tx.decide_approval(&id(2), decision(ApprovalState::Rejected, 20)).await.unwrap());
@@ -96,7 +96,7 @@ async fn open_requests_are_counted_listed_first_and_deleted_with_the_cluster() {
         "hidden clusters are omitted"
     );
     assert_eq!(ids(Some(&cluster_id("demo")), ClusterVisibility::default()).await, [id(1), id(2)]);
-    assert_eq!(f.store.notes_of(&cluster_id("demo")).await.unwrap().requests, 1);
+    assert_eq!(f.store.cluster_notes(&cluster_id("demo")).await.unwrap().requests, 1);
     assert_eq!(f.store.clusters_with_two_person_rule().await.unwrap().len(), 2);
     let mut tx = f.store.begin().await.unwrap();
     tx.delete_cluster(&cluster_id("demo")).await.unwrap();
@@ -104,7 +104,7 @@ async fn open_requests_are_counted_listed_first_and_deleted_with_the_cluster() {
     tx.commit().await.unwrap();
     assert_eq!(ids(None, ClusterVisibility::default()).await, [id(2)], "decided requests are kept");
     assert!(
-        f.store.notes_of(&cluster_id("other")).await.unwrap().two_person_rule,
+        f.store.cluster_notes(&cluster_id("other")).await.unwrap().two_person_rule,
         "the cluster may be registered again with this ID"
     );
 }

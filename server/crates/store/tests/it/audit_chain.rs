@@ -1,9 +1,9 @@
 //! The audit log's hash chain, tested against direct modification of the database file.
 
-use crate::support::{Fixture, audit, database_at_schema, migrated, open};
+use crate::support::{Fixture, audit, database_at_schema, migrated_store, open};
 use quorate_domain::Timestamp;
 use quorate_domain::audit::{AuditFilter, AuditFinding, AuditOutcome};
-use quorate_store::{AuditCursor, AuditRedaction, NewAudit, Store};
+use quorate_store::{AuditCursor, AuditRedaction, NewAuditEntry, Store};
 use sqlx::{Connection, SqliteConnection};
 
 async fn fixture_with_entries(rows: i64) -> Fixture {
@@ -144,7 +144,7 @@ async fn hashes_of_old_entries_are_backfilled_once_and_logged() {
 #[tokio::test]
 async fn first_audit_write_after_an_upgrade_backfills_hashes() {
     let (_dir, store) =
-        migrated(6, "INSERT INTO audit VALUES (4, 1000, 'anna', '', 'user.add', 'otto', 'ok', '')").await;
+        migrated_store(6, "INSERT INTO audit VALUES (4, 1000, 'anna', '', 'user.add', 'otto', 'ok', '')").await;
     let mut tx = store.begin().await.unwrap();
     assert_eq!(tx.insert_audit(&audit("anna", "noun.verb")).await.unwrap(), 6);
     tx.commit().await.unwrap();
@@ -156,8 +156,8 @@ async fn first_audit_write_after_an_upgrade_backfills_hashes() {
     );
 }
 
-fn audit_entry(actor: &str, action: &str, object: &str, outcome: AuditOutcome, at: i64) -> NewAudit {
-    NewAudit {
+fn audit_entry(actor: &str, action: &str, object: &str, outcome: AuditOutcome, at: i64) -> NewAuditEntry {
+    NewAuditEntry {
         at: Timestamp(at),
         actor: actor.into(),
         source: "10.0.0.1".into(),
@@ -182,7 +182,7 @@ async fn audit_search_applies_all_filters_and_redaction() {
     }
     tx.commit().await.unwrap();
     let no_filter = AuditFilter::default();
-    let seqs = async |filter: &AuditFilter, redaction: Option<&AuditRedaction>| -> Vec<i64> {
+    let matching_seqs = async |filter: &AuditFilter, redaction: Option<&AuditRedaction>| -> Vec<i64> {
         let descending = f.store.search_audit(filter, redaction, None, 10).await.unwrap();
         let ascending = f.store.audit_entries_after(filter, redaction, (0, i64::MAX), 10).await.unwrap();
         assert!(descending.iter().rev().eq(ascending.iter()), "both orders return the same entries");
@@ -190,24 +190,33 @@ async fn audit_search_applies_all_filters_and_redaction() {
     };
     let actor = |actor: &str| AuditFilter { actor: actor.into(), ..no_filter.clone() };
     let text = |text: &str| AuditFilter { text: text.into(), ..no_filter.clone() };
-    assert_eq!(seqs(&no_filter, None).await, [1, 2, 3, 4]);
-    assert_eq!(seqs(&actor(" ANNA"), None).await, [1, 2]);
-    assert_eq!(seqs(&AuditFilter { action: "host.".into(), ..no_filter.clone() }, None).await, [1, 2]);
-    assert_eq!(seqs(&AuditFilter { object: "LAB".into(), actor: "ci".into(), ..no_filter.clone() }, None).await, [2]);
-    assert_eq!(seqs(&AuditFilter { outcome: Some(AuditOutcome::Failed), ..no_filter.clone() }, None).await, [3]);
+    assert_eq!(matching_seqs(&no_filter, None).await, [1, 2, 3, 4]);
+    assert_eq!(matching_seqs(&actor(" ANNA"), None).await, [1, 2]);
+    assert_eq!(matching_seqs(&AuditFilter { action: "host.".into(), ..no_filter.clone() }, None).await, [1, 2]);
+    assert_eq!(
+        matching_seqs(&AuditFilter { object: "LAB".into(), actor: "ci".into(), ..no_filter.clone() }, None).await,
+        [2]
+    );
+    assert_eq!(
+        matching_seqs(&AuditFilter { outcome: Some(AuditOutcome::Failed), ..no_filter.clone() }, None).await,
+        [3]
+    );
     let window = AuditFilter { from: Some(Timestamp(20)), until: Some(Timestamp(40)), ..no_filter.clone() };
-    assert_eq!(seqs(&window, None).await, [2, 3]);
-    assert_eq!(seqs(&text("otto put"), None).await, [3, 4]);
-    assert_eq!(seqs(&text("50% LAB1"), None).await, [1, 2, 3, 4]);
-    assert_eq!(seqs(&text("_ \""), None).await, [0; 0], "there are no wildcards");
+    assert_eq!(matching_seqs(&window, None).await, [2, 3]);
+    assert_eq!(matching_seqs(&text("otto put"), None).await, [3, 4]);
+    assert_eq!(matching_seqs(&text("50% LAB1"), None).await, [1, 2, 3, 4]);
+    assert_eq!(matching_seqs(&text("_ \""), None).await, [0; 0], "there are no wildcards");
     let page = f.store.search_audit(&actor("otto"), None, Some(4), 10).await.unwrap();
     assert_eq!(page.iter().map(|row| row.seq).collect::<Vec<_>>(), [3]);
 
     // A search does not match redacted content.
     let redaction = AuditRedaction { only_user: None, actions: vec!["key.*".into()], detail: "hidden".into() };
-    assert_eq!(seqs(&AuditFilter { object: "/secret".into(), ..no_filter.clone() }, Some(&redaction)).await, [0; 0]);
-    assert_eq!(seqs(&text("secret"), Some(&redaction)).await, [0; 0]);
-    assert_eq!(seqs(&text("50% otto"), Some(&redaction)).await, [4]);
+    assert_eq!(
+        matching_seqs(&AuditFilter { object: "/secret".into(), ..no_filter.clone() }, Some(&redaction)).await,
+        [0; 0]
+    );
+    assert_eq!(matching_seqs(&text("secret"), Some(&redaction)).await, [0; 0]);
+    assert_eq!(matching_seqs(&text("50% otto"), Some(&redaction)).await, [4]);
     let entries = f.store.search_audit(&no_filter, Some(&redaction), None, 10).await.unwrap();
     assert_eq!((entries[1].object.as_str(), entries[1].detail.as_str()), ("", "hidden"));
     assert_eq!(entries[0].object, "/b", "other actions are not redacted");

@@ -4,7 +4,7 @@ use crate::support::{Fixture, assert_conflict, cluster, cluster_id, host, operat
 use quorate_domain::clusters::ClusterEventKind;
 use quorate_domain::hosts::{Contact, Elevation, HostKey, HostSummary, Trust};
 use quorate_domain::{SecretId, Timestamp};
-use quorate_store::{HostAddress, NewClusterEvent, SshKeyKind, SshKeyRow, StoreError};
+use quorate_store::{HostConnectionSettings, NewClusterEvent, SshKeyKind, SshKeyRow, StoreError};
 use secrecy::{ExposeSecret, SecretString};
 
 #[tokio::test]
@@ -19,7 +19,7 @@ async fn host_round_trips() {
     };
     let trust = Trust::Trusted { keys: vec![key], ca: None };
     let contact = Contact::Failed { at: Timestamp(4), reason: "no route".into() };
-    let settings = HostAddress {
+    let settings = HostConnectionSettings {
         name: "db1".into(),
         address: "fd00::1".into(),
         port: 2222,
@@ -75,7 +75,7 @@ async fn ssh_key_is_deleted_with_its_secret_only_when_unused() {
     assert_eq!(f.store.ssh_key(&key.id).await.unwrap().as_ref(), Some(&key));
     assert_eq!(f.store.private_ssh_key(&key.id).await.unwrap().unwrap().expose_secret(), "a private key");
     assert!(f.store.private_ssh_key(&agent.id).await.unwrap().is_none());
-    let former_key = SshKeyRow { own_until: Some(Timestamp(9)), ..ssh_key("before") };
+    let former_key = SshKeyRow { console_key_retired_at: Some(Timestamp(9)), ..ssh_key("before") };
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_ssh_key(&former_key, Some((SecretId::from_random([2; 10]), &private))).await.unwrap();
     tx.set_host_ssh_key(&keyed_host.id, Some(&former_key.id)).await.unwrap();
@@ -106,7 +106,7 @@ async fn names_and_targets_of_hosts_are_unique() {
     let mut same_target = host("lab3");
     same_target.address = "lab1.example.net".into();
     assert_conflict(tx.insert_host(&same_target).await, "target");
-    let settings = HostAddress {
+    let settings = HostConnectionSettings {
         name: "lab1".into(),
         address: "x".into(),
         port: 22,
@@ -125,9 +125,9 @@ async fn sudo_password_is_replaced_and_deleted_with_its_host() {
     for (n, password) in [(1, "first"), (2, "second")] {
         let mut tx = f.store.begin().await.unwrap();
         let secret = SecretString::from(password);
-        tx.set_host_password(&id, Some((SecretId::from_random([n; 10]), &secret)), Timestamp(1)).await.unwrap();
+        tx.set_host_sudo_password(&id, Some((SecretId::from_random([n; 10]), &secret)), Timestamp(1)).await.unwrap();
         tx.commit().await.unwrap();
-        assert_eq!(f.store.host_password(&id).await.unwrap().unwrap().expose_secret(), password);
+        assert_eq!(f.store.host_sudo_password(&id).await.unwrap().unwrap().expose_secret(), password);
         assert!(f.store.host(&id).await.unwrap().unwrap().has_password);
     }
     let mut raw = f.raw().await;
@@ -135,7 +135,7 @@ async fn sudo_password_is_replaced_and_deleted_with_its_host() {
     assert_eq!(secret_count().fetch_one(&mut raw).await.unwrap(), 1, "the first password is deleted");
     f.commit(async |tx| tx.delete_host(&id).await).await;
     assert_eq!(secret_count().fetch_one(&mut raw).await.unwrap(), 0);
-    assert!(f.store.host_password(&id).await.unwrap().is_none());
+    assert!(f.store.host_sudo_password(&id).await.unwrap().is_none());
 }
 
 #[tokio::test]

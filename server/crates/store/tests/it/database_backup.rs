@@ -7,8 +7,8 @@ use quorate_domain::backups::snapshots::SnapshotState;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ConsoleBackupId, SecretId, Timestamp, VaultId};
 use quorate_store::{
-    BackupStamp, CodePurpose, CodeRow, DATABASE_FILE, KEY_FILE, MasterKey, NewAudit, SessionRow, StagedBackup, Store,
-    StoreError, VaultRow,
+    BackupStamp, CodePurpose, DATABASE_FILE, KEY_FILE, MasterKey, NewAuditEntry, OneTimeCodeRow, SessionRow,
+    StagedBackup, Store, StoreError, VaultRow,
 };
 use secrecy::{ExposeSecret, SecretString};
 use sqlx::Connection;
@@ -40,7 +40,7 @@ async fn fixture_with_backup() -> (Fixture, TempDir, PathBuf) {
     };
     tx.insert_session(&session).await.unwrap();
     let (purpose, expires_at) = (CodePurpose::Invite, Timestamp(i64::MAX));
-    tx.insert_code(&CodeRow { hash: "code".into(), purpose, user: None, expires_at }).await.unwrap();
+    tx.insert_code(&OneTimeCodeRow { hash: "code".into(), purpose, user: None, expires_at }).await.unwrap();
     tx.put_secret(&secret_id(), "sudo", &SecretString::from("hunter2"), Timestamp(1)).await.unwrap();
     tx.commit().await.unwrap();
     let backup = f.store.create_backup(&stamp()).await.unwrap();
@@ -206,8 +206,12 @@ async fn restore_moves_an_existing_database_aside() {
 #[tokio::test]
 async fn plain_database_needs_opt_in_and_is_dated_by_its_last_audit_entry() {
     let f = Fixture::new().await;
-    let login =
-        NewAudit { at: Timestamp(4711), source: String::new(), object: "anna".into(), ..audit("anna", "login.ok") };
+    let login = NewAuditEntry {
+        at: Timestamp(4711),
+        source: String::new(),
+        object: "anna".into(),
+        ..audit("anna", "login.ok")
+    };
     f.commit(async |tx| tx.insert_audit(&login).await).await;
     f.store.close().await;
     let (target_dir, file) = (tempfile::tempdir().unwrap(), f.dir.path().join(DATABASE_FILE));

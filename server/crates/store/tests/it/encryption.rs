@@ -70,7 +70,7 @@ async fn data_files_contain_no_plaintext_secret() {
     let f = Fixture::new().await;
     let [host] = f.hosts(["host-name-that-is-in-clear"]).await;
     let mut tx = f.store.begin().await.unwrap();
-    tx.set_host_password(&host, Some((secret_id(1), &SecretString::from(PASSWORD))), Timestamp(1)).await.unwrap();
+    tx.set_host_sudo_password(&host, Some((secret_id(1), &SecretString::from(PASSWORD))), Timestamp(1)).await.unwrap();
     tx.set_encrypted_setting("console.ssh_key", &SecretString::from(PEM)).await.unwrap();
     tx.insert_session(&session(COOKIE)).await.unwrap();
     tx.commit().await.unwrap();

@@ -1,6 +1,6 @@
 //! Cluster notes, saved filters, and the batch queries of the fleet page.
 
-use crate::snapshots::{drill, fixture_with_vault, good_snapshot, new_snapshot};
+use crate::snapshots::{drill, fixture_with_vault, good_snapshot, in_progress_snapshot};
 use crate::support::{Fixture, assert_not_found, cluster, cluster_id, user};
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState};
@@ -20,26 +20,30 @@ fn maintenance() -> Maintenance {
 async fn notes_are_kept_until_the_cluster_is_deleted() {
     let f = Fixture::new().await;
     let id = cluster_id("demo");
-    assert_eq!(f.store.notes_of(&id).await.unwrap(), ClusterNotes::default());
+    assert_eq!(f.store.cluster_notes(&id).await.unwrap(), ClusterNotes::default());
     let labels = ["env=prod".to_owned(), "team=db".to_owned()];
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
     tx.set_maintenance(&id, Some(&maintenance())).await.unwrap();
     tx.set_labels(&id, &labels).await.unwrap();
     let notes = ClusterNotes { labels: labels.to_vec(), maintenance: Some(maintenance()), ..ClusterNotes::default() };
-    assert_eq!(tx.notes_of(&id).await.unwrap(), notes);
+    assert_eq!(tx.cluster_notes(&id).await.unwrap(), notes);
     tx.commit().await.unwrap();
-    assert_eq!(f.store.notes_of(&id).await.unwrap(), notes);
+    assert_eq!(f.store.cluster_notes(&id).await.unwrap(), notes);
 
     f.commit(async |tx| tx.unregister_cluster(&id).await).await;
-    assert_eq!(f.store.notes_of(&id).await.unwrap(), notes, "the cluster may be registered again with this ID");
+    assert_eq!(f.store.cluster_notes(&id).await.unwrap(), notes, "the cluster may be registered again with this ID");
 
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
     tx.set_maintenance(&id, None).await.unwrap();
-    assert_eq!(tx.notes_of(&id).await.unwrap(), ClusterNotes { maintenance: None, ..notes });
+    assert_eq!(tx.cluster_notes(&id).await.unwrap(), ClusterNotes { maintenance: None, ..notes });
     tx.delete_cluster(&id).await.unwrap();
-    assert_eq!(tx.notes_of(&id).await.unwrap(), ClusterNotes::default(), "notes are deleted in the same transaction");
+    assert_eq!(
+        tx.cluster_notes(&id).await.unwrap(),
+        ClusterNotes::default(),
+        "notes are deleted in the same transaction"
+    );
     tx.commit().await.unwrap();
 }
 
@@ -81,7 +85,7 @@ async fn batch_backup_status_matches_the_per_cluster_queries() {
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("other", &[])).await.unwrap();
     tx.insert_cluster(&cluster("bare", &[])).await.unwrap();
-    let failed = Snapshot { state: SnapshotState::Failed, ..new_snapshot(3) };
+    let failed = Snapshot { state: SnapshotState::Failed, ..in_progress_snapshot(3) };
     let upload = Snapshot { origin: SnapshotOrigin::Upload, ..good_snapshot(9) };
     let orphan = Snapshot { cluster: None, name: "gone.db".into(), ..good_snapshot(8) };
     for row in [
@@ -91,7 +95,7 @@ async fn batch_backup_status_matches_the_per_cluster_queries() {
         upload,
         orphan,
         in_other_cluster(4, good_snapshot(4)),
-        in_other_cluster(5, new_snapshot(5)),
+        in_other_cluster(5, in_progress_snapshot(5)),
     ] {
         tx.insert_snapshot(&row).await.unwrap();
     }
@@ -103,19 +107,24 @@ async fn batch_backup_status_matches_the_per_cluster_queries() {
     tx.insert_drill(&drill(4, &demo)).await.unwrap();
     tx.commit().await.unwrap();
 
-    let rows = f.store.backup_rows().await.unwrap();
+    let rows = f.store.backup_status_rows().await.unwrap();
     assert_eq!(
-        (rows.good_snapshots.len(), rows.newest_snapshots.len(), rows.successful_drills.len(), rows.drills.len()),
+        (
+            rows.newest_good_snapshots.len(),
+            rows.newest_snapshots.len(),
+            rows.newest_successful_drills.len(),
+            rows.drills.len()
+        ),
         (2, 2, 2, 2)
     );
     for id in [&demo, &other, &cluster_id("bare")] {
         let snapshot =
-            |rows_of_kind: &[Snapshot]| rows_of_kind.iter().find(|row| row.cluster.as_ref() == Some(id)).cloned();
-        let drill = |rows_of_kind: &[Drill]| rows_of_kind.iter().find(|row| row.cluster.as_ref() == Some(id)).cloned();
+            |candidates: &[Snapshot]| candidates.iter().find(|row| row.cluster.as_ref() == Some(id)).cloned();
+        let drill = |candidates: &[Drill]| candidates.iter().find(|row| row.cluster.as_ref() == Some(id)).cloned();
         let good = f.store.newest_snapshot(id, Some(SnapshotState::Good)).await.unwrap();
-        assert_eq!(snapshot(&rows.good_snapshots), good);
+        assert_eq!(snapshot(&rows.newest_good_snapshots), good);
         assert_eq!(snapshot(&rows.newest_snapshots), f.store.newest_snapshot(id, None).await.unwrap());
-        assert_eq!(drill(&rows.successful_drills), f.store.newest_drill(id, true).await.unwrap());
+        assert_eq!(drill(&rows.newest_successful_drills), f.store.newest_drill(id, true).await.unwrap());
         assert_eq!(drill(&rows.drills), f.store.newest_drill(id, false).await.unwrap());
     }
 }

@@ -53,14 +53,14 @@ async fn history_merges_events_and_operations_and_pages_without_gaps() {
     assert_eq!((all_events[1].operation.clone(), all_events[2].operation.clone()), (Some(operation_id("one")), None));
     assert_eq!((all_events[1].kind, all_events[2].kind), (HostEventKind::Operation, HostEventKind::Labelled));
 
-    let (mut before, mut read) = (HistoryCursor::END, Vec::new());
+    let (mut before, mut paged_events) = (HistoryCursor::END, Vec::new());
     loop {
         let next = history_page(&f, &a, before, 3, &ClusterVisibility::default()).await;
         let Some(last) = next.last() else { break };
         before = last.mark.parse().unwrap();
-        read.extend(next);
+        paged_events.extend(next);
     }
-    assert_eq!(read, all_events);
+    assert_eq!(paged_events, all_events);
 }
 
 #[tokio::test]
@@ -71,17 +71,20 @@ async fn cluster_related_events_respect_cluster_visibility() {
     add_event(&f, &a, 10, HostEventKind::Machine, "kernel").await;
     add_event(&f, &a, 20, HostEventKind::Etcd, "etcd of demo").await;
     f.insert_operation(&operation("one", "demo", std::slice::from_ref(&a))).await;
-    let visible = async |visibility: ClusterVisibility| {
+    let visible_event_texts = async |visibility: ClusterVisibility| {
         texts(&history_page(&f, &a, HistoryCursor::END, 9, &visibility).await).join(", ")
     };
-    assert_eq!(visible(ClusterVisibility::default()).await, "Install demo, etcd of demo, kernel");
-    assert_eq!(visible(ClusterVisibility::AllExcept(vec![cluster_id("demo")])).await, "kernel");
-    assert_eq!(visible(ClusterVisibility::Only(vec![cluster_id("other")])).await, "kernel");
-    assert_eq!(visible(ClusterVisibility::Only(vec![cluster_id("demo")])).await, "Install demo, etcd of demo, kernel");
+    assert_eq!(visible_event_texts(ClusterVisibility::default()).await, "Install demo, etcd of demo, kernel");
+    assert_eq!(visible_event_texts(ClusterVisibility::AllExcept(vec![cluster_id("demo")])).await, "kernel");
+    assert_eq!(visible_event_texts(ClusterVisibility::Only(vec![cluster_id("other")])).await, "kernel");
+    assert_eq!(
+        visible_event_texts(ClusterVisibility::Only(vec![cluster_id("demo")])).await,
+        "Install demo, etcd of demo, kernel"
+    );
     // The host has no member now, so an etcd event belongs to the cluster of its last operation.
     f.commit(async |tx| tx.set_cluster_members(&cluster_id("demo"), &[]).await).await;
     add_event(&f, &a, 200, HostEventKind::Etcd, "etcd is gone").await;
-    assert_eq!(visible(ClusterVisibility::AllExcept(vec![cluster_id("demo")])).await, "kernel");
+    assert_eq!(visible_event_texts(ClusterVisibility::AllExcept(vec![cluster_id("demo")])).await, "kernel");
 }
 
 #[tokio::test]

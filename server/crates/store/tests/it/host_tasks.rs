@@ -31,8 +31,8 @@ async fn host_task_round_trips_and_inserting_it_again_changes_nothing() {
     f.commit(async |tx| tx.insert_host_task(&again).await).await;
     assert_eq!(f.store.host_tasks().await.unwrap(), std::slice::from_ref(&pending));
     assert_eq!(f.store.host_task(&pending.id).await.unwrap(), Some(pending.clone()));
-    assert_eq!(f.store.host_tasks_of(&pending.host).await.unwrap(), std::slice::from_ref(&pending));
-    assert_eq!(f.store.host_tasks_of(&host_id("lab2")).await.unwrap(), []);
+    assert_eq!(f.store.host_tasks_of_host(&pending.host).await.unwrap(), std::slice::from_ref(&pending));
+    assert_eq!(f.store.host_tasks_of_host(&host_id("lab2")).await.unwrap(), []);
     assert_eq!(f.store.host_tasks_of_cluster(&pending.cluster).await.unwrap(), std::slice::from_ref(&pending));
     assert_eq!(f.store.host_tasks_of_cluster(&cluster_id("other")).await.unwrap(), []);
 
@@ -51,11 +51,11 @@ async fn task_stores_its_problem_and_closes_only_with_the_matching_token() {
     f.commit(async |tx| tx.insert_host_task(&pending).await).await;
     let mut tx = f.store.begin().await.unwrap();
     tx.set_host_task_problem(&pending.id, "it is another's").await.unwrap();
-    tx.close_host_task(&pending.host, &pending.data_dir, "another").await.unwrap();
+    tx.complete_host_task(&pending.host, &pending.data_dir, "another").await.unwrap();
     let expected = HostTask { problem: "it is another's".into(), ..pending.clone() };
     assert_eq!(tx.host_task(&pending.id).await.unwrap(), Some(expected));
     for _ in 0..2 {
-        tx.close_host_task(&pending.host, &pending.data_dir, "tok").await.unwrap();
+        tx.complete_host_task(&pending.host, &pending.data_dir, "tok").await.unwrap();
     }
     assert_eq!(tx.host_task(&pending.id).await.unwrap(), None);
     assert_not_found(tx.delete_host_task(&pending.id).await);
@@ -72,7 +72,7 @@ async fn task_created_by_quorum_recovery_fences_the_member() {
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_operation(&NewOperation { kind: "rescue_cluster".into(), ..operation("op", "Demo", &[]) }).await.unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(f.store.host_tasks_of(&host).await.unwrap(), [HostTask { fences_member: true, ..pending }]);
+    assert_eq!(f.store.host_tasks_of_host(&host).await.unwrap(), [HostTask { fences_member: true, ..pending }]);
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use crate::support::{Fixture, assert_not_found, host_id};
 use quorate_domain::hosts::ssh_key::SshPublicKey;
 use quorate_domain::hosts::{HostKey, Trust};
 use quorate_domain::{HostCaId, Timestamp};
-use quorate_store::{HostCaRow, PastedKeys, StoreError};
+use quorate_store::{HostCaRow, PastedHostKeys, StoreError};
 
 fn key(name: &str) -> HostKey {
     HostKey { algorithm: "ssh-ed25519".into(), fingerprint: format!("SHA256:{name}"), public_key: name.into() }
@@ -48,9 +48,9 @@ async fn host_ca_cannot_be_deleted_while_a_host_is_trusted_through_it() {
 async fn pasted_keys_are_stored_with_their_host() {
     let fixture = Fixture::new().await;
     let [host] = fixture.hosts(["lab1"]).await;
-    let keys = PastedKeys { keys: vec![key("a")], revoked: vec![key("b")], pasted_by: "anna".into() };
+    let keys = PastedHostKeys { keys: vec![key("a")], revoked: vec![key("b")], pasted_by: "anna".into() };
     let mut tx = fixture.store.begin().await.unwrap();
-    assert_eq!(tx.pasted_keys(&host).await.unwrap(), PastedKeys::default());
+    assert_eq!(tx.pasted_keys(&host).await.unwrap(), PastedHostKeys::default());
     tx.set_pasted_keys(&host, &keys).await.unwrap();
     assert_eq!(tx.pasted_keys(&host).await.unwrap(), keys);
     assert_not_found(tx.set_pasted_keys(&host_id("none"), &keys).await);

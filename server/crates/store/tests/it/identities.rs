@@ -1,6 +1,6 @@
 //! Single sign-on identities: one user per subject, and one identity per user.
 
-use crate::support::{Fixture, assert_not_found, migrated, open, user};
+use crate::support::{Fixture, assert_not_found, migrated_store, open, user};
 use quorate_domain::Timestamp;
 use quorate_store::{IdentityRow, StoreError};
 
@@ -53,7 +53,7 @@ const LEGACY_ROWS: &str = r#"
 
 #[tokio::test]
 async fn migration_to_single_sign_on_leaves_users_unchanged() {
-    let (dir, store) = migrated(12, LEGACY_ROWS).await;
+    let (dir, store) = migrated_store(12, LEGACY_ROWS).await;
     let anna = &store.users().await.unwrap()[0];
     assert_eq!((anna.name.as_str(), anna.password_hash.as_deref(), anna.auth_epoch), ("anna", Some("$argon2id$"), 3));
     assert_eq!(store.identity_by_user(&anna.id).await.unwrap(), None);

@@ -48,14 +48,14 @@ async fn log_rejects_invalid_entries_in_every_state() {
     let mut expected = Progress::new(2);
     for (i, (step, kind)) in sequence.into_iter().enumerate() {
         let mut tx = f.store.begin().await.unwrap();
-        for try_step in 0..3 {
-            for try_kind in KINDS {
-                if expected.clone().apply(try_step, try_kind).is_ok() {
+        for candidate_step in 0..3 {
+            for candidate_kind in KINDS {
+                if expected.clone().apply(candidate_step, candidate_kind).is_ok() {
                     continue;
                 }
-                let step = u32::try_from(try_step).unwrap();
-                let error = tx.append_log(&id, step, try_kind, "", Timestamp(1)).await.unwrap_err();
-                assert!(matches!(error, StoreError::IllegalOrder { .. }), "{error:?}");
+                let step = u32::try_from(candidate_step).unwrap();
+                let error = tx.append_log(&id, step, candidate_kind, "", Timestamp(1)).await.unwrap_err();
+                assert!(matches!(error, StoreError::InvalidLogTransition { .. }), "{error:?}");
             }
         }
         let (entry, progress) = tx.append_log(&id, step, kind, "why", Timestamp(200)).await.unwrap();
@@ -91,19 +91,20 @@ async fn operation_row_reflects_the_progress_in_the_log() {
     assert!(summary.reason.len() <= 8192);
     let log = f.store.log(&id).await.unwrap();
     assert_eq!(f.store.operation_with_log(&id).await.unwrap().unwrap(), (summary.clone(), log));
-    let visible = async |filter: ClusterVisibility| f.store.operation_summaries(5, None, None, &filter).await.unwrap();
+    let visible_summaries =
+        async |filter: ClusterVisibility| f.store.operation_summaries(5, None, None, &filter).await.unwrap();
     let demo = vec![summary.cluster.clone().unwrap()];
-    assert_eq!(visible(ClusterVisibility::AllExcept(demo.clone())).await, []);
-    assert_eq!(visible(ClusterVisibility::Only(vec![])).await, []);
-    assert_eq!(visible(ClusterVisibility::Only(demo)).await, std::slice::from_ref(&summary));
-    assert_eq!(visible(ClusterVisibility::default()).await, [summary]);
+    assert_eq!(visible_summaries(ClusterVisibility::AllExcept(demo.clone())).await, []);
+    assert_eq!(visible_summaries(ClusterVisibility::Only(vec![])).await, []);
+    assert_eq!(visible_summaries(ClusterVisibility::Only(demo)).await, std::slice::from_ref(&summary));
+    assert_eq!(visible_summaries(ClusterVisibility::default()).await, [summary]);
 
     let mut tx = f.store.begin().await.unwrap();
     tx.append_log(&id, 1, K::Skipped, "anna", Timestamp(500)).await.unwrap();
     tx.set_soak_result(&id, true).await.unwrap();
     tx.commit().await.unwrap();
     let row = f.store.operation(&id).await.unwrap().unwrap();
-    assert_eq!((row.state, row.soaked, row.reason.as_str()), (OperationState::Done, Some(true), ""));
+    assert_eq!((row.state, row.recheck_passed, row.reason.as_str()), (OperationState::Done, Some(true), ""));
     assert_eq!(f.store.operation_summary(&id).await.unwrap().unwrap().current, "");
 }
 

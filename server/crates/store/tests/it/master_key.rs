@@ -10,7 +10,7 @@ fn mode(path: PathBuf) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
-fn key_error(dir: &Path, credential: Option<&Path>) -> StoreError {
+fn key_load_error(dir: &Path, credential: Option<&Path>) -> StoreError {
     match MasterKey::load_or_create(dir, credential) {
         Err(error) => error,
         Ok(_) => panic!("a key was accepted"),
@@ -42,7 +42,7 @@ async fn a_database_without_its_key_is_an_error_and_nothing_is_written() {
     let key = f.dir.path().join(KEY_FILE);
     fs::remove_file(&key).unwrap();
     let before = database_bytes(f.dir.path());
-    let error = key_error(f.dir.path(), None);
+    let error = key_load_error(f.dir.path(), None);
     assert!(matches!(error, StoreError::KeyMissing { .. }), "{error:?}");
     assert!(error.to_string().contains("master.key") && error.to_string().contains("nothing was changed"), "{error}");
     assert!(!key.exists());
@@ -68,13 +68,13 @@ async fn master_key_from_a_credential_file_is_used_instead_of_the_key_file() {
     let dir = tempfile::tempdir().unwrap();
     let credential = dir.path().join("credential");
     let data = dir.path().join("data");
-    let missing = key_error(&data, Some(&credential));
+    let missing = key_load_error(&data, Some(&credential));
     assert!(matches!(missing, StoreError::Io { .. }), "{missing:?}");
     fs::write(&credential, format!(" {}\n", "0F".repeat(32))).unwrap();
     let key = MasterKey::load_or_create(&data, Some(&credential)).unwrap();
     Store::open(&data, key).await.unwrap().ready().await.unwrap();
     assert!(!data.join(KEY_FILE).exists());
-    assert!(matches!(key_error(&data, None), StoreError::KeyMissing { .. }));
+    assert!(matches!(key_load_error(&data, None), StoreError::KeyMissing { .. }));
 }
 
 #[test]
@@ -84,12 +84,12 @@ fn rejects_an_invalid_or_exposed_key_file() {
     for bad in ["", "short", &"g".repeat(64), &"0".repeat(66), &"0".repeat(100_000)] {
         fs::write(&path, bad).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
-        assert!(matches!(key_error(dir.path(), None), StoreError::KeyInvalid { .. }), "{} bytes", bad.len());
+        assert!(matches!(key_load_error(dir.path(), None), StoreError::KeyInvalid { .. }), "{} bytes", bad.len());
         assert_eq!(fs::read_to_string(&path).unwrap(), bad, "the file is not overwritten");
     }
     fs::write(&path, "0".repeat(64)).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
-    let error = key_error(dir.path(), None);
+    let error = key_load_error(dir.path(), None);
     assert!(error.to_string().contains("chmod 600"), "{error}");
 }
 

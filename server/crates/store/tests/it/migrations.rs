@@ -1,6 +1,6 @@
 //! Opening databases that other releases wrote.
 
-use crate::support::{database_at_schema, migrated, open, raw};
+use crate::support::{database_at_schema, migrated_store, open, raw};
 use quorate_domain::auth::users::UserKind;
 use quorate_domain::backups::snapshots::Drill;
 use quorate_domain::hosts::Contact;
@@ -33,7 +33,7 @@ const FIRST_RELEASE_ROWS: &str = r#"
 
 #[tokio::test]
 async fn migrates_a_database_of_the_first_release() {
-    let (dir, store) = migrated(1, FIRST_RELEASE_ROWS).await;
+    let (dir, store) = migrated_store(1, FIRST_RELEASE_ROWS).await;
     assert_eq!(store.users().await.unwrap()[0].name, "anna");
     let host = &store.hosts().await.unwrap()[0];
     assert!(matches!(host.contact, Contact::Ok { .. }));
@@ -66,14 +66,14 @@ const ROWS_BEFORE_KEY_BROWSER: &str = r#"
 
 #[tokio::test]
 async fn migrates_a_database_from_before_the_key_browser() {
-    let (_dir, store) = migrated(3, ROWS_BEFORE_KEY_BROWSER).await;
+    let (_dir, store) = migrated_store(3, ROWS_BEFORE_KEY_BROWSER).await;
     let (anna, cluster) = (&store.users().await.unwrap()[0], &store.clusters().await.unwrap()[0]);
     assert_eq!((anna.name.as_str(), cluster.members.len(), cluster.adopted), ("anna", 1, true));
     assert_eq!(cluster.access.as_ref().map(|id| id.as_str()), Some("s-aaaa"));
     assert_eq!(store.audit_page(None, 10).await.unwrap().len(), 1);
     assert_eq!(store.key_rules(&anna.id).await.unwrap(), [], "an upgrade adds no key rules");
     assert_eq!(store.key_settings(&cluster.id).await.unwrap(), None);
-    assert_eq!(store.notes_of(&cluster.id).await.unwrap(), Default::default());
+    assert_eq!(store.cluster_notes(&cluster.id).await.unwrap(), Default::default());
     assert_eq!(store.saved_filters(&anna.id).await.unwrap(), []);
 }
 
@@ -126,7 +126,7 @@ const ROWS_BEFORE_AUDIT_CHAIN: &str = r#"
 
 #[tokio::test]
 async fn migration_keeps_all_data_and_chains_the_audit_log() {
-    let (_dir, store) = migrated(6, ROWS_BEFORE_AUDIT_CHAIN).await;
+    let (_dir, store) = migrated_store(6, ROWS_BEFORE_AUDIT_CHAIN).await;
     assert_eq!(store.users().await.unwrap()[0].name, "anna");
     assert_eq!(store.tokens().await.unwrap()[0].name, "ci");
     assert_eq!(store.clusters().await.unwrap()[0].name, "demo");
@@ -150,7 +150,7 @@ const ROWS_BEFORE_CLUSTER_ROLES: &str = r#"
 
 #[tokio::test]
 async fn cluster_roles_migration_keeps_permissions_and_sessions() {
-    let (_dir, store) = migrated(6, ROWS_BEFORE_CLUSTER_ROLES).await;
+    let (_dir, store) = migrated_store(6, ROWS_BEFORE_CLUSTER_ROLES).await;
     let anna = &store.users().await.unwrap()[0];
     assert_eq!(store.cluster_roles(&anna.id).await.unwrap(), []);
     assert!(store.second_factor(&anna.id).await.unwrap().is_none() && store.tokens().await.unwrap().len() == 1);
@@ -173,7 +173,7 @@ const ROWS_BEFORE_TOKEN_USERS: &str = r#"
 
 #[tokio::test]
 async fn migration_keeps_sessions_and_sets_the_responsible_user_of_each_token() {
-    let (_dir, store) = migrated(17, ROWS_BEFORE_TOKEN_USERS).await;
+    let (_dir, store) = migrated_store(17, ROWS_BEFORE_TOKEN_USERS).await;
     let sessions = store.sessions(None, Timestamp(2)).await.unwrap();
     assert_eq!(sessions.len(), 1);
     let session_data = store.session_data_by_public_id(&sessions[0].id, Timestamp(2)).await.unwrap().unwrap();
@@ -201,9 +201,9 @@ const ROWS_BEFORE_APPROVALS: &str = r#"
 
 #[tokio::test]
 async fn migration_leaves_the_two_person_rule_disabled() {
-    let (_dir, store) = migrated(12, ROWS_BEFORE_APPROVALS).await;
+    let (_dir, store) = migrated_store(12, ROWS_BEFORE_APPROVALS).await;
     let cluster = &store.clusters().await.unwrap()[0];
-    let notes = store.notes_of(&cluster.id).await.unwrap();
+    let notes = store.cluster_notes(&cluster.id).await.unwrap();
     assert_eq!((notes.labels, notes.two_person_rule, notes.requests), (vec!["env=prod".to_owned()], false, 0));
     let operation = &store.operation_summaries(9, None, None, &ClusterVisibility::default()).await.unwrap()[0];
     assert_eq!((operation.actor.as_str(), operation.approved_by.as_str()), ("anna", ""));
@@ -229,7 +229,7 @@ const ROWS_BEFORE_DRILL_HOSTS: &str = r#"
 
 #[tokio::test]
 async fn migration_treats_old_drills_as_local() {
-    let (_dir, store) = migrated(12, ROWS_BEFORE_DRILL_HOSTS).await;
+    let (_dir, store) = migrated_store(12, ROWS_BEFORE_DRILL_HOSTS).await;
     let drills = store.drills(None, &ClusterVisibility::default(), 9).await.unwrap();
     let is_local =
         |drill: &Drill| drill.host.is_none() && drill.host_name.is_empty() && !drill.needs_cleanup && !drill.cancelled;
@@ -250,7 +250,7 @@ const ROWS_BEFORE_TOKEN_EXPIRY: &str = r#"
 
 #[tokio::test]
 async fn migrated_tokens_have_no_expiry_or_cluster_limit() {
-    let (_dir, store) = migrated(12, ROWS_BEFORE_TOKEN_EXPIRY).await;
+    let (_dir, store) = migrated_store(12, ROWS_BEFORE_TOKEN_EXPIRY).await;
     let anna = &store.users().await.unwrap()[0];
     assert!(anna.kind == UserKind::Person && anna.may_log_in());
     let [ci, old] = &store.tokens().await.unwrap()[..] else { panic!("two tokens") };
@@ -274,7 +274,7 @@ const ROWS_BEFORE_HOST_LABELS: &str = r#"
 
 #[tokio::test]
 async fn migrated_hosts_have_no_labels_and_show_past_operations() {
-    let (_dir, store) = migrated(17, ROWS_BEFORE_HOST_LABELS).await;
+    let (_dir, store) = migrated_store(17, ROWS_BEFORE_HOST_LABELS).await;
     let host = &store.hosts().await.unwrap()[0];
     assert_eq!(host.labels, Vec::<String>::new());
     let history = store.host_history(&host.id, HistoryCursor::END, 9, &ClusterVisibility::default()).await.unwrap();
@@ -299,7 +299,7 @@ const ROWS_BEFORE_SNAPSHOT_OWNERS: &str = r#"
 
 #[tokio::test]
 async fn migration_recovers_the_cluster_of_orphaned_snapshots() {
-    let (_dir, store) = migrated(23, ROWS_BEFORE_SNAPSHOT_OWNERS).await;
+    let (_dir, store) = migrated_store(23, ROWS_BEFORE_SNAPSHOT_OWNERS).await;
     let owner_of = async |id: &str| {
         let row = store.snapshot(&id.parse().unwrap()).await.unwrap().unwrap();
         row.owning_cluster().map(ToString::to_string)

@@ -3,10 +3,10 @@
 use crate::support::{Fixture, assert_not_found, operation, operation_id};
 use quorate_domain::Timestamp;
 use quorate_domain::operations::OutputLine;
-use quorate_store::{MAX_LINE_BYTES, MAX_STEP_OUTPUT_BYTES, NewOutput};
+use quorate_store::{MAX_LINE_BYTES, MAX_STEP_OUTPUT_BYTES, NewOutputLine};
 
-fn line(step: u32, text: impl Into<String>) -> NewOutput {
-    NewOutput { step, host: "lab1".into(), text: text.into(), progress: None, at: Timestamp(9) }
+fn line(step: u32, text: impl Into<String>) -> NewOutputLine {
+    NewOutputLine { step, host: "lab1".into(), text: text.into(), progress: None, at: Timestamp(9) }
 }
 
 #[tokio::test]
@@ -14,7 +14,7 @@ async fn step_output_is_truncated_at_one_mebibyte_with_one_notice() {
     let f = Fixture::new().await;
     f.insert_operation(&operation("op", "demo", &[])).await;
     let id = operation_id("op");
-    let batch: Vec<NewOutput> = (0..100).map(|_| line(0, "x".repeat(3 * MAX_LINE_BYTES))).collect();
+    let batch: Vec<NewOutputLine> = (0..100).map(|_| line(0, "x".repeat(3 * MAX_LINE_BYTES))).collect();
     let mut stored = Vec::new();
     for _ in 0..4 {
         stored.extend(f.store.append_output(&id, &batch).await.unwrap());

@@ -6,15 +6,15 @@ use quorate_domain::Timestamp;
 use quorate_domain::clusters::ClusterEventKind;
 use quorate_domain::operations::LogKind;
 use quorate_store::{
-    CodePurpose, CodeRow, DATABASE_FILE, EVENT_RETENTION_DAYS, NewClusterEvent, NewOutput, OUTPUT_RETENTION_DAYS,
-    PruneCounts, SessionRow,
+    CodePurpose, DATABASE_FILE, EVENT_RETENTION_DAYS, NewClusterEvent, NewOutputLine, OUTPUT_RETENTION_DAYS,
+    OneTimeCodeRow, PruneCounts, SessionRow,
 };
 
 const DAY_MILLIS: i64 = 24 * 60 * 60 * 1000;
 const NOW: i64 = 1000 * DAY_MILLIS;
 
-fn output(at: i64, text: &str) -> NewOutput {
-    NewOutput { step: 0, host: String::new(), text: text.into(), progress: None, at: Timestamp(at) }
+fn output(at: i64, text: &str) -> NewOutputLine {
+    NewOutputLine { step: 0, host: String::new(), text: text.into(), progress: None, at: Timestamp(at) }
 }
 
 async fn insert_old_and_recent_rows(f: &Fixture) {
@@ -31,7 +31,7 @@ async fn insert_old_and_recent_rows(f: &Fixture) {
         let at = Timestamp(end);
         let session = SessionRow { expires_at: at, ..support::session(id) };
         tx.insert_session(&session).await.unwrap();
-        let code = CodeRow { hash: id.into(), purpose: CodePurpose::Setup, user: None, expires_at: at };
+        let code = OneTimeCodeRow { hash: id.into(), purpose: CodePurpose::Setup, user: None, expires_at: at };
         tx.insert_code(&code).await.unwrap();
     }
     tx.commit().await.unwrap();

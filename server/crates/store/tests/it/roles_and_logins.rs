@@ -72,7 +72,7 @@ async fn successor_cluster_inherits_roles_and_key_rules() {
 #[tokio::test]
 async fn role_inherited_by_cluster_name_never_exceeds_the_console_role() {
     let f = Fixture::new().await;
-    let [old, named, restored] = ["old", "named", "restored"].map(cluster_id);
+    let [old, same_name_cluster, restored] = ["old", "named", "restored"].map(cluster_id);
     let rule = KeyRule { cluster: Some(old.clone()), prefix: Key::raw("/a"), read: true, write: true, delete: true };
     let mut tx = f.store.begin().await.unwrap();
     for (name, cluster_role) in [
@@ -86,7 +86,7 @@ async fn role_inherited_by_cluster_name_never_exceeds_the_console_role() {
         tx.set_cluster_roles(&user(name).id, &[role(old.clone(), cluster_role)]).await.unwrap();
     }
     tx.set_key_rules(&user("viv").id, std::slice::from_ref(&rule)).await.unwrap();
-    tx.inherit_roles(&named, &old, RoleInheritance::RestrictionsOnly).await.unwrap();
+    tx.inherit_roles(&same_name_cluster, &old, RoleInheritance::RestrictionsOnly).await.unwrap();
     tx.inherit_roles(&restored, &old, RoleInheritance::All).await.unwrap();
     tx.commit().await.unwrap();
     let all_roles = f.store.all_cluster_roles().await.unwrap();
@@ -97,13 +97,13 @@ async fn role_inherited_by_cluster_name_never_exceeds_the_console_role() {
             .map(|role_in| role_in.role.as_str())
     };
     let names = ["bob", "otto", "eve", "viv"];
-    assert_eq!(names.map(|name| role_in(name, &named)), [None, Some("viewer"), Some("none"), None]);
+    assert_eq!(names.map(|name| role_in(name, &same_name_cluster)), [None, Some("viewer"), Some("none"), None]);
     assert_eq!(names.map(|name| role_in(name, &restored)), ["admin", "viewer", "none", "operator"].map(Some));
     let rules = f.store.key_rules(&user("viv").id).await.unwrap();
-    let writes = |cluster: &ClusterId| {
+    let can_write_in = |cluster: &ClusterId| {
         rules.iter().find(|role_in| role_in.cluster.as_ref() == Some(cluster)).map(|role_in| role_in.write)
     };
-    assert_eq!((writes(&named), writes(&restored)), (Some(false), Some(true)));
+    assert_eq!((can_write_in(&same_name_cluster), can_write_in(&restored)), (Some(false), Some(true)));
 }
 
 #[tokio::test]

@@ -24,7 +24,7 @@ fn vault(name: &str, n: u8) -> VaultRow {
     VaultRow { vault, secret: None, identity: None }
 }
 
-pub fn new_snapshot(n: u8) -> Snapshot {
+pub fn in_progress_snapshot(n: u8) -> Snapshot {
     Snapshot {
         id: SnapshotId::from_random([n; 10]),
         vault: vault("disk", 1).vault.id,
@@ -44,14 +44,14 @@ pub fn good_snapshot(n: u8) -> Snapshot {
         sha256: "ab".repeat(32),
         etcd_checksum_valid: Some(true),
         state: SnapshotState::Good,
-        ..new_snapshot(n)
+        ..in_progress_snapshot(n)
     }
 }
 
 pub fn drill(n: u8) -> Drill {
     Drill {
         id: DrillId::from_random([n; 10]),
-        snapshot: new_snapshot(1).id,
+        snapshot: in_progress_snapshot(1).id,
         snapshot_name: "1.db".into(),
         cluster: Some(cluster_id("demo")),
         at: Timestamp(i64::from(n)),
@@ -98,8 +98,8 @@ pub async fn fixture_with_vault() -> Fixture {
 async fn cluster_allows_one_snapshot_in_progress_and_a_snapshot_finishes_once() {
     let f = fixture_with_vault().await;
     let mut tx = f.store.begin().await.unwrap();
-    tx.insert_snapshot(&new_snapshot(1)).await.unwrap();
-    let second = tx.insert_snapshot(&new_snapshot(2)).await;
+    tx.insert_snapshot(&in_progress_snapshot(1)).await.unwrap();
+    let second = tx.insert_snapshot(&in_progress_snapshot(2)).await;
     assert!(
         matches!(&second, Err(StoreError::Conflict { field: "", message }) if message.contains("already in progress")),
         "{second:?}"
@@ -110,7 +110,7 @@ async fn cluster_allows_one_snapshot_in_progress_and_a_snapshot_finishes_once() 
         bytes: JsonU64(400),
         expected: JsonU64(5000),
         etcd_cluster: "cafe".into(),
-        ..new_snapshot(1)
+        ..in_progress_snapshot(1)
     };
     tx.update_snapshot_progress(&in_progress).await.unwrap();
     tx.commit().await.unwrap();
@@ -127,15 +127,15 @@ async fn cluster_allows_one_snapshot_in_progress_and_a_snapshot_finishes_once() 
     tx.finish_snapshot(&finished).await.unwrap();
     assert_not_found(tx.update_snapshot_progress(&in_progress).await);
     assert_not_found(tx.finish_snapshot(&finished).await);
-    tx.insert_snapshot(&new_snapshot(2)).await.unwrap();
-    tx.fail_snapshot(&new_snapshot(2).id, "the disk is full").await.unwrap();
-    tx.insert_snapshot(&new_snapshot(3)).await.unwrap();
+    tx.insert_snapshot(&in_progress_snapshot(2)).await.unwrap();
+    tx.mark_snapshot_failed(&in_progress_snapshot(2).id, "the disk is full").await.unwrap();
+    tx.insert_snapshot(&in_progress_snapshot(3)).await.unwrap();
     tx.commit().await.unwrap();
     let demo = cluster_id("demo");
     let newest = |state| f.store.newest_snapshot(&demo, state);
     assert_eq!(newest(Some(SnapshotState::Good)).await.unwrap().unwrap().revision, Some(JsonU64(77)));
     assert_eq!(newest(Some(SnapshotState::Failed)).await.unwrap().unwrap().problem, "the disk is full");
-    assert_eq!(newest(None).await.unwrap().unwrap().id, new_snapshot(3).id);
+    assert_eq!(newest(None).await.unwrap().unwrap().id, in_progress_snapshot(3).id);
     let row = f.store.vault(&in_progress.vault).await.unwrap().unwrap().vault;
     assert_eq!((row.used, row.snapshots), (JsonU64(1032 + 1000), 2), "failed snapshots use no space");
 }
@@ -147,16 +147,16 @@ async fn snapshot_list_filters_and_pages_past_deleted_rows() {
     for n in 1..=5 {
         // Two snapshots have the same time, so their IDs break the tie.
         let at = Timestamp(i64::from(n.min(4)));
-        tx.insert_snapshot(&Snapshot { at, state: SnapshotState::Good, ..new_snapshot(n) }).await.unwrap();
+        tx.insert_snapshot(&Snapshot { at, state: SnapshotState::Good, ..in_progress_snapshot(n) }).await.unwrap();
     }
     tx.commit().await.unwrap();
     let visible = |visible| SnapshotFilter { visibility: visible, ..SnapshotFilter::default() };
-    let hidden = |name: &str| visible(ClusterVisibility::AllExcept(vec![cluster_id(name)]));
-    let only = |name: &str| visible(ClusterVisibility::Only(vec![cluster_id(name)]));
-    assert_eq!(f.store.snapshots(&hidden("demo"), 10).await.unwrap(), []);
-    assert_eq!(f.store.snapshots(&hidden("other"), 10).await.unwrap().len(), 5);
-    assert_eq!(f.store.snapshots(&only("other"), 10).await.unwrap(), []);
-    assert_eq!(f.store.snapshots(&only("demo"), 10).await.unwrap().len(), 5);
+    let filter_hiding = |name: &str| visible(ClusterVisibility::AllExcept(vec![cluster_id(name)]));
+    let filter_showing_only = |name: &str| visible(ClusterVisibility::Only(vec![cluster_id(name)]));
+    assert_eq!(f.store.snapshots(&filter_hiding("demo"), 10).await.unwrap(), []);
+    assert_eq!(f.store.snapshots(&filter_hiding("other"), 10).await.unwrap().len(), 5);
+    assert_eq!(f.store.snapshots(&filter_showing_only("other"), 10).await.unwrap(), []);
+    assert_eq!(f.store.snapshots(&filter_showing_only("demo"), 10).await.unwrap().len(), 5);
     let mut filter = SnapshotFilter { cluster: Some(cluster_id("demo")), ..SnapshotFilter::default() };
     let mut visible = Vec::new();
     loop {
@@ -171,7 +171,7 @@ async fn snapshot_list_filters_and_pages_past_deleted_rows() {
             None => break,
         }
     }
-    let names: Vec<String> = [5, 4, 3, 2, 1].map(|n| new_snapshot(n).name).to_vec();
+    let names: Vec<String> = [5, 4, 3, 2, 1].map(|n| in_progress_snapshot(n).name).to_vec();
     assert_eq!(visible, names);
     let failed_only = SnapshotFilter { state: Some(SnapshotState::Failed), ..SnapshotFilter::default() };
     assert_eq!(f.store.snapshots(&failed_only, 10).await.unwrap(), []);
@@ -181,9 +181,9 @@ async fn snapshot_list_filters_and_pages_past_deleted_rows() {
 async fn failed_snapshot_marked_good_again_is_listed_as_unverified() {
     let f = fixture_with_vault().await;
     let mut tx = f.store.begin().await.unwrap();
-    tx.insert_snapshot(&new_snapshot(1)).await.unwrap();
+    tx.insert_snapshot(&in_progress_snapshot(1)).await.unwrap();
     assert_not_found(tx.mark_snapshot_good_again(&good_snapshot(1)).await);
-    tx.fail_snapshot(&new_snapshot(1).id, "the console was stopped").await.unwrap();
+    tx.mark_snapshot_failed(&in_progress_snapshot(1).id, "the console was stopped").await.unwrap();
     let intact = Snapshot { revision: Some(JsonU64(7)), ..good_snapshot(1) };
     tx.mark_snapshot_good_again(&intact).await.unwrap();
     assert_not_found(tx.mark_snapshot_good_again(&intact).await);
@@ -191,21 +191,25 @@ async fn failed_snapshot_marked_good_again_is_listed_as_unverified() {
     assert_eq!(f.store.snapshot(&intact.id).await.unwrap(), Some(intact.clone()));
     assert_eq!(f.store.unverified_snapshots().await.unwrap(), std::slice::from_ref(&intact));
     let demo = cluster_id("demo");
-    let status = async || {
+    let unverified_count_and_has_good = async || {
         let newest = f.store.newest_snapshot(&demo, Some(SnapshotState::Good)).await.unwrap();
         (f.store.unverified_snapshots().await.unwrap().len(), newest.is_some())
     };
     f.commit(async |tx| tx.set_snapshot_content(&intact.id, None, None, "no programs").await).await;
-    assert_eq!(status().await, (1, true), "a failed verification attempt does not fail the snapshot");
+    assert_eq!(
+        unverified_count_and_has_good().await,
+        (1, true),
+        "a failed verification attempt does not fail the snapshot"
+    );
     f.commit(async |tx| tx.mark_snapshot_rejected_by_etcd(&intact.id, "etcd does not restore it").await).await;
-    assert_eq!(status().await, (0, false));
+    assert_eq!(unverified_count_and_has_good().await, (0, false));
     assert_eq!(f.store.newest_snapshot(&demo, None).await.unwrap().unwrap().problem, "etcd does not restore it");
     let mut tx = f.store.begin().await.unwrap();
     tx.set_snapshot_content(&intact.id, None, Some(&ContentSummary { keys: JsonU64(1), digest: "00".into() }), "")
         .await
         .unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(status().await, (0, true));
+    assert_eq!(unverified_count_and_has_good().await, (0, true));
 }
 
 #[tokio::test]
@@ -241,9 +245,9 @@ async fn encrypted_snapshots_and_drills_need_the_storage_age_identity() {
 #[tokio::test]
 async fn protected_or_in_progress_snapshot_cannot_be_deleted() {
     let f = fixture_with_vault().await;
-    let id = new_snapshot(1).id;
+    let id = in_progress_snapshot(1).id;
     let mut tx = f.store.begin().await.unwrap();
-    tx.insert_snapshot(&new_snapshot(1)).await.unwrap();
+    tx.insert_snapshot(&in_progress_snapshot(1)).await.unwrap();
     assert!(matches!(tx.delete_snapshot(&id).await, Err(StoreError::Conflict { .. })), "the snapshot is in progress");
     tx.finish_snapshot(&good_snapshot(1)).await.unwrap();
     tx.protect_snapshot(&id, true).await.unwrap();
@@ -270,7 +274,7 @@ async fn snapshot_is_found_by_operation_and_outlives_its_cluster() {
     tx.insert_snapshot(&Snapshot { state: SnapshotState::Failed, ..snapshot_of_member(2, "m1") }).await.unwrap();
     tx.commit().await.unwrap();
     let operation = operation_id("restore");
-    assert_eq!(f.store.snapshot_by_operation(&operation, "m0").await.unwrap().unwrap().id, new_snapshot(1).id);
+    assert_eq!(f.store.snapshot_by_operation(&operation, "m0").await.unwrap().unwrap().id, in_progress_snapshot(1).id);
     assert!(f.store.snapshot_by_operation(&operation, "m1").await.unwrap().is_none(), "failed snapshots are ignored");
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_schedule(&schedule()).await.unwrap();
@@ -278,7 +282,7 @@ async fn snapshot_is_found_by_operation_and_outlives_its_cluster() {
     tx.insert_drill(&drill(1)).await.unwrap();
     tx.delete_cluster(&cluster_id("demo")).await.unwrap();
     tx.commit().await.unwrap();
-    let orphan = f.store.snapshot(&new_snapshot(1).id).await.unwrap().unwrap();
+    let orphan = f.store.snapshot(&in_progress_snapshot(1).id).await.unwrap().unwrap();
     assert_eq!(
         (&orphan.cluster, orphan.cluster_name.as_str(), orphan.owning_cluster()),
         (&None, "demo", Some(&cluster_id("demo")))
@@ -315,7 +319,7 @@ async fn backup_storage_is_deleted_with_its_secrets_only_when_unused() {
     tx.delete_schedule(&schedule().id).await.unwrap();
     tx.insert_snapshot(&good_snapshot(1)).await.unwrap();
     assert!(matches!(tx.delete_vault(&id).await, Err(StoreError::Conflict { .. })), "the vault contains a snapshot");
-    tx.fail_snapshot(&new_snapshot(1).id, "broken").await.unwrap();
+    tx.mark_snapshot_failed(&in_progress_snapshot(1).id, "broken").await.unwrap();
     tx.delete_vault(&id).await.unwrap();
     assert!(tx.secret(&secret, VAULT_SECRET_PURPOSE).await.unwrap().is_none());
     tx.commit().await.unwrap();
@@ -353,14 +357,14 @@ async fn lists_the_good_and_deleting_snapshots_of_a_schedule() {
     tx.insert_snapshot(&broken).await.unwrap();
     tx.commit().await.unwrap();
     let snapshots = f.store.good_snapshots_by_schedule(&schedule().id).await.unwrap();
-    assert_eq!(snapshots.iter().map(|row| &row.id).collect::<Vec<_>>(), [&new_snapshot(1).id]);
-    assert_eq!(f.store.unfinished_deletions(&schedule().id).await.unwrap(), []);
+    assert_eq!(snapshots.iter().map(|row| &row.id).collect::<Vec<_>>(), [&in_progress_snapshot(1).id]);
+    assert_eq!(f.store.partly_deleted_snapshots(&schedule().id).await.unwrap(), []);
     let mut tx = f.store.begin().await.unwrap();
-    tx.start_deleting_snapshot(&new_snapshot(3).id, "any message").await.unwrap();
-    assert!(tx.is_deleting_snapshot(&new_snapshot(3).id).await.unwrap());
+    tx.start_deleting_snapshot(&in_progress_snapshot(3).id, "any message").await.unwrap();
+    assert!(tx.is_deleting_snapshot(&in_progress_snapshot(3).id).await.unwrap());
     tx.commit().await.unwrap();
-    let deleting = f.store.unfinished_deletions(&schedule().id).await.unwrap();
-    assert_eq!(deleting.iter().map(|row| &row.id).collect::<Vec<_>>(), [&new_snapshot(3).id]);
+    let deleting = f.store.partly_deleted_snapshots(&schedule().id).await.unwrap();
+    assert_eq!(deleting.iter().map(|row| &row.id).collect::<Vec<_>>(), [&in_progress_snapshot(3).id]);
 }
 
 #[tokio::test]
@@ -437,9 +441,9 @@ async fn old_revision_samples_are_downsampled_to_hourly_and_pruned_after_90_days
     tx.commit().await.unwrap();
     let mut tx = f.store.begin().await.unwrap();
     let failed = SnapshotState::Failed;
-    tx.insert_snapshot(&Snapshot { state: failed, ..new_snapshot(1) }).await.unwrap();
+    tx.insert_snapshot(&Snapshot { state: failed, ..in_progress_snapshot(1) }).await.unwrap();
     tx.insert_snapshot(&Snapshot { state: failed, ..good_snapshot(2) }).await.unwrap();
-    tx.insert_snapshot(&Snapshot { state: failed, at: Timestamp(now), ..new_snapshot(3) }).await.unwrap();
+    tx.insert_snapshot(&Snapshot { state: failed, at: Timestamp(now), ..in_progress_snapshot(3) }).await.unwrap();
     tx.commit().await.unwrap();
     let pruned = f.store.prune(Timestamp(now)).await.unwrap();
     assert_eq!(

@@ -10,8 +10,8 @@ use quorate_domain::keys::KeyFile;
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{ClusterId, HostId, KeyFileId, OperationId, Role, SessionId, SshKeyId, Timestamp, UserId};
 use quorate_store::{
-    DATABASE_FILE, MIGRATOR, MasterKey, NewAudit, NewOperation, SessionRow, SshKeyKind, SshKeyRow, Store, StoreError,
-    Tx, UserRow,
+    DATABASE_FILE, MIGRATOR, MasterKey, NewAuditEntry, NewOperation, SessionRow, SshKeyKind, SshKeyRow, Store,
+    StoreError, Tx, UserRow,
 };
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{Connection, SqliteConnection};
@@ -68,7 +68,7 @@ pub async fn database_at_schema(schema: i64) -> (TempDir, MasterKey, SqliteConne
 }
 
 /// Inserts the rows `sql` into a database at `schema`, and opens it with the current release.
-pub async fn migrated(schema: i64, sql: &'static str) -> (TempDir, Store) {
+pub async fn migrated_store(schema: i64, sql: &'static str) -> (TempDir, Store) {
     let (dir, key, mut conn) = database_at_schema(schema).await;
     sqlx::raw_sql(sql).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
@@ -152,7 +152,7 @@ pub fn ssh_key(name: &str) -> SshKeyRow {
         name: name.into(),
         kind: SshKeyKind::Imported(public_key),
         created_at: Timestamp(1),
-        own_until: None,
+        console_key_retired_at: None,
     }
 }
 
@@ -210,8 +210,8 @@ pub fn user(name: &str) -> UserRow {
     }
 }
 
-pub fn audit(actor: &str, action: &str) -> NewAudit {
-    NewAudit {
+pub fn audit(actor: &str, action: &str) -> NewAuditEntry {
+    NewAuditEntry {
         at: Timestamp(3),
         actor: actor.into(),
         source: "127.0.0.1".into(),

@@ -5,7 +5,7 @@ use crate::support::{Fixture, assert_conflict, assert_not_found, audit, cluster_
 use quorate_domain::audit::AuditFilter;
 use quorate_domain::auth::users::UserState;
 use quorate_domain::{Role, Timestamp, TokenId};
-use quorate_store::{AuditRedaction, CodePurpose, CodeRow, NewAudit, SessionRow, TokenRow};
+use quorate_store::{AuditRedaction, CodePurpose, NewAuditEntry, OneTimeCodeRow, SessionRow, TokenRow};
 
 #[tokio::test]
 async fn user_names_are_unique_ignoring_case() {
@@ -40,7 +40,7 @@ async fn password_role_and_state_changes_increment_the_epoch() {
 async fn a_code_is_redeemed_once_even_when_raced_by_two_processes() {
     let f = Fixture::new().await;
     let second_store = open(f.dir.path()).await;
-    let code = CodeRow { hash: "h".into(), purpose: CodePurpose::Setup, user: None, expires_at: Timestamp(100) };
+    let code = OneTimeCodeRow { hash: "h".into(), purpose: CodePurpose::Setup, user: None, expires_at: Timestamp(100) };
     f.commit(async |tx| tx.insert_code(&code).await).await;
     let attempts: Vec<_> = (0..10)
         .map(|i| {
@@ -64,7 +64,7 @@ async fn a_code_is_redeemed_once_even_when_raced_by_two_processes() {
 async fn code_is_valid_only_for_its_purpose_and_until_it_expires() {
     let f = Fixture::new().await;
     let anna = user("anna");
-    let code = CodeRow {
+    let code = OneTimeCodeRow {
         hash: "h".into(),
         purpose: CodePurpose::Invite,
         user: Some(anna.id.clone()),
@@ -75,7 +75,7 @@ async fn code_is_valid_only_for_its_purpose_and_until_it_expires() {
     tx.insert_code(&code).await.unwrap();
     assert_eq!(tx.redeem_code("h", CodePurpose::Setup, Timestamp(1)).await.unwrap(), None);
     assert_eq!(tx.redeem_code("h", CodePurpose::Invite, Timestamp(100)).await.unwrap(), None);
-    assert_eq!(tx.delete_codes_for_setup().await.unwrap(), 0);
+    assert_eq!(tx.delete_setup_codes().await.unwrap(), 0);
     assert_eq!(tx.redeem_code("h", CodePurpose::Invite, Timestamp(99)).await.unwrap(), Some(code.clone()));
     tx.insert_code(&code).await.unwrap();
     assert_eq!(tx.delete_user_codes(&anna.id).await.unwrap(), 1);
@@ -144,8 +144,8 @@ async fn token_is_found_by_hash_and_deleted_with_its_owner() {
     tx.revoke_token(&token.id, Timestamp(40)).await.unwrap();
     tx.commit().await.unwrap();
     let row = f.store.token_by_hash("hash").await.unwrap().unwrap();
-    let used = (Some(Timestamp(20)), "10.0.0.1".to_owned(), Some(Timestamp(30)));
-    assert_eq!((row.last_used, row.last_source.clone(), row.revoked_at), used);
+    let expected_usage = (Some(Timestamp(20)), "10.0.0.1".to_owned(), Some(Timestamp(30)));
+    assert_eq!((row.last_used, row.last_source.clone(), row.revoked_at), expected_usage);
     assert_eq!((&row.clusters, row.expires_at, row.created_by.as_str()), (&token.clusters, token.expires_at, "otto"));
     assert_eq!(f.store.tokens().await.unwrap(), [row]);
 
@@ -194,7 +194,7 @@ async fn users_own_audit_entries_include_actions_of_their_tokens() {
     let anna = user("anna");
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&anna).await.unwrap();
-    tx.insert_audit(&NewAudit { at: anna.created_at, ..audit("anna", "noun.later") }).await.unwrap();
+    tx.insert_audit(&NewAuditEntry { at: anna.created_at, ..audit("anna", "noun.later") }).await.unwrap();
     tx.commit().await.unwrap();
     let rows = f.store.search_audit(&no_filter, Some(&redaction), None, 10).await.unwrap();
     assert_eq!(rows.iter().map(|e| e.action.as_str()).collect::<Vec<_>>(), ["noun.later"]);

@@ -42,10 +42,10 @@ impl PeerProxy {
         self.isolated.send_modify(|isolated| _ = isolated.remove(peer_url));
     }
 
-    /// Opens `port` in front of `upstream` and returns the peer URL to advertise.
-    pub async fn listen(&self, port: SocketAddr, upstream: SocketAddr) -> String {
-        let listener = TcpListener::bind(port).await.expect("a loopback port");
-        let url = format!("http://{port}");
+    /// Opens `listen_address` in front of `upstream` and returns the peer URL to advertise.
+    pub async fn listen(&self, listen_address: SocketAddr, upstream: SocketAddr) -> String {
+        let listener = TcpListener::bind(listen_address).await.expect("a loopback port");
+        let url = format!("http://{listen_address}");
         let (isolated, peer_urls, to) = (self.isolated.clone(), self.peer_urls.clone(), url.clone());
         let serve = async move {
             let mut connections = JoinSet::new();

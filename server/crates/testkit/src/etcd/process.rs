@@ -24,7 +24,7 @@ pub struct EtcdProcess {
     /// The client listen address, if a relay listens on the client URL.
     backend_address: Option<SocketAddr>,
     binary: PathBuf,
-    bootstrap: Vec<String>,
+    startup_flags: Vec<String>,
     dir: TempDir,
     child: Option<Child>,
 }
@@ -33,20 +33,20 @@ impl EtcdProcess {
     pub(super) fn start(
         binary: &Path,
         config: MemberConfig,
-        initial: &str,
+        initial_cluster: &str,
         token: &str,
-        state: &str,
+        initial_cluster_state: &str,
         extra_flags: &[String],
     ) -> Self {
-        let mut bootstrap = vec![
-            format!("--initial-cluster={initial}"),
+        let mut startup_flags = vec![
+            format!("--initial-cluster={initial_cluster}"),
             format!("--initial-cluster-token={token}"),
-            format!("--initial-cluster-state={state}"),
+            format!("--initial-cluster-state={initial_cluster_state}"),
         ];
-        bootstrap.extend_from_slice(extra_flags);
+        startup_flags.extend_from_slice(extra_flags);
         let dir = TempDir::with_prefix("quorate-etcd-").expect("a data directory");
         let mut process =
-            Self { config, backend_address: None, binary: binary.to_owned(), bootstrap, dir, child: None };
+            Self { config, backend_address: None, binary: binary.to_owned(), startup_flags, dir, child: None };
         process.run();
         process
     }
@@ -123,7 +123,7 @@ impl EtcdProcess {
             .arg(format!("--advertise-client-urls={}", self.config.client_url))
             .arg(format!("--listen-peer-urls={}", self.config.listen_peer_url))
             .arg(format!("--initial-advertise-peer-urls={}", self.config.peer_url))
-            .args(&self.bootstrap)
+            .args(&self.startup_flags)
             // A shorter election timeout would let a loaded machine change the leader during a test.
             .args(["--heartbeat-interval=50", "--election-timeout=1000", "--unsafe-no-fsync", "--log-level=warn"])
             .env_clear()

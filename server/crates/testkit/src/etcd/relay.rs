@@ -72,24 +72,24 @@ impl State {
 async fn forward(mut client: TcpStream, member: SocketAddr, state: Arc<State>) {
     let Ok(mut member) = TcpStream::connect(member).await else { return };
     let (mut request, mut response) = (vec![0; 32 << 10], vec![0; 32 << 10]);
-    let (mut tail, mut dropping) = (Vec::new(), false);
+    let (mut tail, mut dropping_responses) = (Vec::new(), false);
     loop {
         tokio::select! {
             read = client.read(&mut request) => {
                 let Ok(n @ 1..) = read else { return };
                 // Check before forwarding, because the member may respond immediately.
-                dropping = dropping || state.matches_trigger(&mut tail, &request[..n]);
+                dropping_responses = dropping_responses || state.matches_trigger(&mut tail, &request[..n]);
                 if member.write_all(&request[..n]).await.is_err() {
                     return;
                 }
             }
             read = member.read(&mut response) => {
                 let Ok(n @ 1..) = read else { return };
-                if !dropping && client.write_all(&response[..n]).await.is_err() {
+                if !dropping_responses && client.write_all(&response[..n]).await.is_err() {
                     return;
                 }
             }
-            () = state.cut.notified(), if dropping => return,
+            () = state.cut.notified(), if dropping_responses => return,
         }
     }
 }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 pub struct SecuredEtcd {
     process: EtcdProcess,
     pki: Pki,
-    files: TempDir,
+    certificate_dir: TempDir,
     _proxy: PeerProxy,
 }
 
@@ -23,10 +23,10 @@ impl SecuredEtcd {
     pub async fn start() -> Self {
         let (ip, proxy) = (unique_loopback_address(), PeerProxy::new());
         let pki = Pki::new("quorate test authority");
-        let files = TempDir::with_prefix("quorate-pki-").expect("a directory");
+        let certificate_dir = TempDir::with_prefix("quorate-pki-").expect("a directory");
         let pair = pki.member(&[&ip.to_string()]);
         let write_file = |name: &str, text: &str| {
-            let path = files.path().join(name);
+            let path = certificate_dir.path().join(name);
             std::fs::write(&path, text).expect("write a certificate");
             path
         };
@@ -39,9 +39,10 @@ impl SecuredEtcd {
         ];
         let mut config = member_config(0, ip, &proxy).await;
         config.client_url = config.client_url.replacen("http:", "https:", 1);
-        let initial = format!("{}={}", config.name, config.peer_url);
-        let process = EtcdProcess::start(&etcd_binary(VERSION), config, &initial, &format!("test-{ip}"), "new", &tls);
-        let etcd = Self { process, pki, files, _proxy: proxy };
+        let initial_cluster = format!("{}={}", config.name, config.peer_url);
+        let process =
+            EtcdProcess::start(&etcd_binary(VERSION), config, &initial_cluster, &format!("test-{ip}"), "new", &tls);
+        let etcd = Self { process, pki, certificate_dir, _proxy: proxy };
         let client = etcd.client(&etcd.credentials());
         until(SETTLE_TIMEOUT, "etcd has a leader", async || {
             client.status(CALL_TIMEOUT).await.is_ok_and(|s| s.status.leader.is_some())
@@ -57,7 +58,7 @@ impl SecuredEtcd {
     /// Serves this certificate to new connections; etcd reads the files at each handshake.
     pub fn serve(&self, pair: &PemPair) {
         for (name, text) in [("member.crt", &pair.certificate), ("member.key", &pair.key)] {
-            std::fs::write(self.files.path().join(name), text).expect("write a certificate");
+            std::fs::write(self.certificate_dir.path().join(name), text).expect("write a certificate");
         }
     }
 

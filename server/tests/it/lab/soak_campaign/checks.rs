@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-const PREFIX: &str = "campaign/";
+const KEY_PREFIX: &str = "campaign/";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The tolerated delay between the start of a fault and the console stopping a member. The console may have checked
 /// quorum just before the fault.
@@ -27,12 +27,12 @@ fn client(host: &LabHost) -> MemberClient {
 }
 
 /// A client that keeps writing new keys and remembers those that etcd acknowledged.
-pub(super) struct Writer {
+pub(super) struct BackgroundWriter {
     acknowledged: Arc<Mutex<Vec<String>>>,
     task: JoinHandle<()>,
 }
 
-impl Writer {
+impl BackgroundWriter {
     pub(super) fn start(hosts: &[LabHost]) -> Self {
         let clients: Vec<MemberClient> = hosts.iter().map(client).collect();
         let acknowledged = Arc::new(Mutex::new(Vec::new()));
@@ -40,7 +40,7 @@ impl Writer {
         let task = tokio::spawn(async move {
             let mut current = 0;
             for number in 0_u64.. {
-                let key = format!("{PREFIX}{number}");
+                let key = format!("{KEY_PREFIX}{number}");
                 match clients[current].canary_put(key.as_bytes(), b"1", Duration::from_secs(1)).await {
                     Ok(()) => keys.lock().expect("the keys").push(key),
                     Err(_) => current = (current + 1) % clients.len(),
@@ -51,23 +51,24 @@ impl Writer {
         Self { acknowledged, task }
     }
 
-    fn count(&self) -> usize {
+    fn acknowledged_count(&self) -> usize {
         self.acknowledged.lock().expect("the keys").len()
     }
 
     /// Waits until etcd acknowledges a write that starts after this call.
     pub(super) async fn wait_for_next_write(&self, description: &str) {
-        let before = self.count();
-        until(TIMEOUT, description, async || self.count() > before + 1).await;
+        let before = self.acknowledged_count();
+        until(TIMEOUT, description, async || self.acknowledged_count() > before + 1).await;
     }
 
     /// Asserts that exactly `hosts` vote, and that each runs `version` and has every acknowledged write. Returns the
     /// number of writes.
-    pub(super) async fn assert_members(&self, hosts: &[LabHost], version: &str) -> usize {
+    pub(super) async fn assert_members_have_all_writes(&self, hosts: &[LabHost], version: &str) -> usize {
         self.wait_for_next_write("a write after the operation").await;
         let acknowledged = self.acknowledged.lock().expect("the keys").clone();
         let expected: BTreeSet<_> = hosts.iter().map(|host| (host.name.clone(), false)).collect();
-        let range = Range { end: RangeEnd::of_prefix(PREFIX.as_bytes()), keys_only: true, ..Range::single(PREFIX) };
+        let range =
+            Range { end: RangeEnd::of_prefix(KEY_PREFIX.as_bytes()), keys_only: true, ..Range::single(KEY_PREFIX) };
         for host in hosts {
             let client = client(host);
             let read =
@@ -86,7 +87,7 @@ impl Writer {
     }
 }
 
-impl Drop for Writer {
+impl Drop for BackgroundWriter {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -108,7 +109,7 @@ impl Outage {
 }
 
 /// The periods from each requested stop of etcd to its next start.
-async fn requested_stops(lab: &Lab, host: &LabHost, since: f64) -> Vec<Outage> {
+async fn outages_from_requested_stops(lab: &Lab, host: &LabHost, since: f64) -> Vec<Outage> {
     let script = format!("journalctl --quiet --output=short-unix --since=@{since:.3} _PID=1 UNIT=etcd.service");
     let (mut outages, mut stopped) = (Vec::new(), None);
     for line in lab.exec(host, &script).await.lines() {
@@ -131,7 +132,7 @@ async fn requested_stops(lab: &Lab, host: &LabHost, since: f64) -> Vec<Outage> {
 pub(super) async fn assert_one_member_down_at_a_time(lab: &Lab, voters: &[LabHost], since: f64, fault: Option<Outage>) {
     let mut requested = Vec::new();
     for host in voters {
-        requested.extend(requested_stops(lab, host, since).await);
+        requested.extend(outages_from_requested_stops(lab, host, since).await);
     }
     for stop in &requested {
         let mut others = requested.iter().chain(&fault).filter(|other| other.host != stop.host);

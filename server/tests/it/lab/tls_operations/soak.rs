@@ -13,17 +13,17 @@ use quorate_testkit::until::{until, until_some};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
 
-const KINDS: [&str; 3] = ["enable_tls", "renew_certificates", "rotate_ca"];
+const TLS_OPERATION_KINDS: [&str; 3] = ["enable_tls", "renew_certificates", "rotate_ca"];
 /// The TLS directory of the layout `env-tls`.
 const TLS_DIR: &str = "/etc/etcd/tls";
 
 async fn run_all_tls_operations(layout: &str, members: usize) {
     let cluster = LabCluster::adopted(layout, members, members).await;
-    if cluster.env.client_file("ca.pem").await.is_none() {
-        cluster.env.app.finish_with(&cluster.start_until_waiting("enable_tls").await, "proceed").await;
+    if cluster.env.read_client_file("ca.pem").await.is_none() {
+        cluster.env.app.finish_with_action(&cluster.start_until_waiting("enable_tls").await, "proceed").await;
     }
     // Rotate the CA before renewing, because the console does not have the CA key of an adopted TLS cluster.
-    cluster.env.app.finish_with(&cluster.start_until_waiting("rotate_ca").await, "proceed").await;
+    cluster.env.app.finish_with_action(&cluster.start_until_waiting("rotate_ca").await, "proceed").await;
     cluster.run("renew_certificates", cluster.params()).await;
     for host in cluster.env.lab.hosts() {
         cluster.env.lab.kill(host).await;
@@ -72,7 +72,7 @@ async fn a_rollback_restores_the_files_and_the_consoles_access() {
 async fn tls_operations_survive_sigkill_in_every_step_and_leak_no_key() {
     let mut cluster = LabCluster::adopted("rpm", 3, 3).await;
     let mut outputs = Vec::new();
-    for kind in KINDS {
+    for kind in TLS_OPERATION_KINDS {
         outputs.push(cluster.plan(kind, cluster.params()).await.to_string());
         let operation = cluster.env.app.start_operation(kind, cluster.params()).await;
         sigkill_in_every_step(&mut cluster.env, &operation).await;
@@ -94,7 +94,7 @@ async fn tls_operations_survive_sigkill_in_every_step_and_leak_no_key() {
 async fn tls_operations_survive_a_host_power_loss() {
     let cluster = LabCluster::adopted("rpm", 3, 3).await;
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);
-    for (kind, step_prefix) in KINDS.into_iter().zip(["peers_node", "members", "trust_both_node"]) {
+    for (kind, step_prefix) in TLS_OPERATION_KINDS.into_iter().zip(["peers_node", "members", "trust_both_node"]) {
         let plan = cluster.plan(kind, cluster.params()).await;
         let steps = plan["steps"].as_array().expect("steps");
         let step = steps.iter().position(|step| text(&step["key"]).starts_with(step_prefix)).expect("step");
@@ -111,10 +111,10 @@ async fn tls_operations_survive_a_host_power_loss() {
             cluster.env.app.apply_action(&operation, "retry").await;
         }
         if kind != "renew_certificates" {
-            cluster.env.app.wait_state(&operation, "waiting").await;
+            cluster.env.app.wait_and_assert_state(&operation, "waiting").await;
             cluster.env.app.apply_action(&operation, "proceed").await;
         }
-        cluster.env.app.wait_state(&operation, "done").await;
+        cluster.env.app.wait_and_assert_state(&operation, "done").await;
         cluster.assert_tls_only().await;
     }
 }
@@ -123,7 +123,7 @@ async fn tls_operations_survive_a_host_power_loss() {
 async fn expired_certificates_are_renewed_and_an_expired_ca_is_rotated() {
     let (cluster, ca) = LabCluster::with_backdating_ca().await;
     cluster.install_certificates(&ca, days_ago(400)).await;
-    cluster.restart_and_lose_contact().await;
+    cluster.restart_members_and_lose_contact().await;
     let finding = cluster.wait_for_finding(|finding| finding["cause"] == "certificate_expired").await;
     assert_eq!(finding["fix"], "renew_certificates", "{finding}");
     cluster.run("renew_certificates", finding["fix_params"].clone()).await;
@@ -131,7 +131,7 @@ async fn expired_certificates_are_renewed_and_an_expired_ca_is_rotated() {
 
     let expired = Authority::generate("expired", days_ago(4000)).expect("CA");
     cluster.install_certificates(&expired, days_ago(4000)).await;
-    cluster.restart_and_lose_contact().await;
+    cluster.restart_members_and_lose_contact().await;
     let failing_plan = cluster.plan("renew_certificates", cluster.params()).await;
     let points_to_rotation = |check: &Value| check["verdict"] == "fail" && text(&check["advice"]).contains("rotate_ca");
     assert!(failing_plan["checks"].items().any(points_to_rotation), "{}", failing_plan["checks"]);
@@ -144,7 +144,7 @@ async fn expired_certificates_are_renewed_and_an_expired_ca_is_rotated() {
 async fn soak_cluster_with_expired_certificates_is_adopted_and_repaired() {
     let (cluster, ca) = LabCluster::with_backdating_ca().await;
     cluster.install_certificates(&ca, days_ago(400)).await;
-    cluster.restart_and_lose_contact().await;
+    cluster.restart_members_and_lose_contact().await;
     cluster.env.app.try_delete(&format!("/clusters/{}", cluster.id)).await.assert_success();
 
     let params = json!({"name": "expired", "host": cluster.env.host_ids[0], "credentials_from_host": true});
@@ -165,7 +165,7 @@ async fn expiring_certificates_renew_automatically_unless_disabled_or_recently_r
     cluster.set_auto_renew(true).await;
     let renewals = cluster.restart_and_list_renewals().await;
     assert_eq!(renewals.len(), 1);
-    cluster.env.app.wait_state(&text(&renewals[0]["id"]), "done").await;
+    cluster.env.app.wait_and_assert_state(&text(&renewals[0]["id"]), "done").await;
     let renewed = quorate_pki::inspect(&cluster.exec(0, &format!("cat {TLS_DIR}/own.pem")).await).expect("certificate");
     assert!(renewed.not_before > days_ago(2), "{renewed:?}");
     assert!(cluster.env.app.get("/audit").await.to_string().contains("renew certificates"));
@@ -182,7 +182,7 @@ impl LabCluster {
     async fn assert_tls_only(&self) {
         let members = self.env.lab.hosts().len();
         self.wait_healthy(members).await;
-        self.issue_client("new").await;
+        self.install_client_certificate("new").await;
         until(TIMEOUT, "every member accepts TLS clients", async || {
             self.count_accepting_members(Some("new")).await == members
         })
@@ -197,20 +197,20 @@ impl LabCluster {
         let body =
             json!({"certificate": ca.pair().certificate, "key": ca.pair().key.expose_secret(), "rotation": true});
         cluster.put("/ca", body).await.assert_success();
-        cluster.env.app.finish_with(&cluster.start_until_waiting("rotate_ca").await, "proceed").await;
+        cluster.env.app.finish_with_action(&cluster.start_until_waiting("rotate_ca").await, "proceed").await;
         (cluster, ca)
     }
 
     async fn install_certificates(&self, ca: &Authority, issued: Timestamp) {
         for (index, host) in self.env.lab.hosts().iter().enumerate() {
             let pair = ca.issue_member(&host.name, std::slice::from_ref(&host.address), issued).expect("issued");
-            self.put_file(index, &format!("{TLS_DIR}/ca.pem"), &ca.pair().certificate).await;
-            self.put_file(index, &format!("{TLS_DIR}/own.pem"), &pair.certificate).await;
-            self.put_file(index, &format!("{TLS_DIR}/own.key"), pair.key.expose_secret()).await;
+            self.write_host_file(index, &format!("{TLS_DIR}/ca.pem"), &ca.pair().certificate).await;
+            self.write_host_file(index, &format!("{TLS_DIR}/own.pem"), &pair.certificate).await;
+            self.write_host_file(index, &format!("{TLS_DIR}/own.key"), pair.key.expose_secret()).await;
         }
     }
 
-    async fn restart_and_lose_contact(&self) {
+    async fn restart_members_and_lose_contact(&self) {
         for host in self.env.lab.hosts() {
             self.env.lab.exec(host, "systemctl stop etcd && systemctl start --no-block etcd").await;
         }

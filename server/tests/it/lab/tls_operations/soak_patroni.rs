@@ -1,7 +1,7 @@
 //! A real Patroni must keep its primary during all TLS operations.
 
 use crate::lab::cluster::LabCluster;
-use crate::lab::patroni::{LOGIN, Patroni};
+use crate::lab::patroni::{PATRONI_ETCD_LOGIN, Patroni};
 use quorate_testkit::json::ReplyExt;
 use serde_json::json;
 
@@ -14,7 +14,10 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
     let mut patroni = Patroni::start(Patroni::pypi_bin_dir(&cluster.env.lab), &endpoints("http"), None).await;
     let role = json!({"permissions": [{"key": "/service/", "access": "readwrite"}]});
     cluster.put("/etcd-roles/patroni", role).await.assert_success();
-    cluster.put("/etcd-users/patroni", json!({"password": LOGIN.1, "roles": ["patroni"]})).await.assert_success();
+    cluster
+        .put("/etcd-users/patroni", json!({"password": PATRONI_ETCD_LOGIN.1, "roles": ["patroni"]}))
+        .await
+        .assert_success();
 
     let warnings = async |kind| cluster.plan(kind, cluster.params()).await["warnings"].to_string();
     assert!(!warnings("rolling_restart").await.contains("patronictl"));
@@ -23,8 +26,8 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
 
     let operation = cluster.start_until_waiting("enable_tls").await;
     patroni.assert_primary_uninterrupted().await;
-    patroni.switch_endpoints(&endpoints("https"), &cluster.client_certificate("patroni").await).await;
-    cluster.env.app.finish_with(&operation, "proceed").await;
+    patroni.switch_endpoints(&endpoints("https"), &cluster.issue_client_certificate("patroni").await).await;
+    cluster.env.app.finish_with_action(&operation, "proceed").await;
     patroni.assert_primary_uninterrupted().await;
 
     assert!(warnings("rolling_restart").await.contains("`patronictl pause pg`"));
@@ -36,8 +39,8 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
 
     let operation = cluster.start_until_waiting("rotate_ca").await;
     patroni.assert_primary_uninterrupted().await;
-    patroni.switch_endpoints(&endpoints("https"), &cluster.client_certificate("patroni").await).await;
-    cluster.env.app.finish_with(&operation, "proceed").await;
+    patroni.switch_endpoints(&endpoints("https"), &cluster.issue_client_certificate("patroni").await).await;
+    cluster.env.app.finish_with_action(&operation, "proceed").await;
     patroni.patronictl("resume");
     patroni.assert_primary_uninterrupted().await;
 }

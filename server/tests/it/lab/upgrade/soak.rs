@@ -12,17 +12,17 @@ use tokio::process::Command;
 const PACKAGE_STATE_SCRIPT: &str =
     "dpkg-query --show --showformat '${Version} ${db:Status-Abbrev}\n' etcd-server etcd-client";
 
-/// Upgrades from 3.5.16 to 3.7 and downgrades again. `setting` is a script that enables the initial corruption check.
-async fn upgrade_and_downgrade(layout: &str, setting: &str) -> LabCluster {
+/// Upgrades from 3.5.16 to 3.7 and downgrades again. `enable_corrupt_check_script` is a script that enables the initial corruption check.
+async fn upgrade_and_downgrade(layout: &str, enable_corrupt_check_script: &str) -> LabCluster {
     let cluster = LabCluster::adopt_with_test_data(layout, 3).await;
-    cluster.exec_on_all_hosts(&format!("{setting}; systemctl daemon-reload")).await;
+    cluster.exec_on_all_hosts(&format!("{enable_corrupt_check_script}; systemctl daemon-reload")).await;
     let plan = cluster.plan("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
     assert_eq!(plan["params"]["via"], json!([ETCD_3_5, ETCD_3_6]), "{}", plan["checks"]);
     cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
     cluster.assert_version(ETCD_3_7).await;
     let metrics = cluster.fetch_from(0, "/metrics").await;
-    let gate = metrics.lines().find(|line| line.contains("InitialCorruptCheck"));
-    assert!(gate.is_some_and(|line| line.ends_with(" 1")), "{gate:?}");
+    let feature_gate_line = metrics.lines().find(|line| line.contains("InitialCorruptCheck"));
+    assert!(feature_gate_line.is_some_and(|line| line.ends_with(" 1")), "{feature_gate_line:?}");
     cluster.run("downgrade_cluster", cluster.upgrade_params("3.5.16")).await;
     cluster.assert_version("3.5.16").await;
     cluster
@@ -74,7 +74,7 @@ async fn soak_upgrades_from_3_4_to_3_5_with_packages_and_to_3_7_with_archives() 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_upgrade_of_a_cluster_with_promoted_learners_survives_console_crashes() {
     let mut cluster = LabCluster::with_members(1).await;
-    let mut add = cluster.add_params(1);
+    let mut add = cluster.add_member_params(1);
     add["members"] = json!([{"host": cluster.env.host_ids[1]}, {"host": cluster.env.host_ids[2]}]);
     cluster.run("add_member", add).await;
     let params = cluster.upgrade_params(ETCD_3_7);
@@ -95,7 +95,7 @@ async fn soak_partial_upgrade_and_partial_downgrade_are_rolled_back() {
     cluster.exec_on_all_hosts("echo 'experimental-initial-corrupt-check: true' >>/etc/etcd/etcd.conf.yaml").await;
     let before = cluster.exec_on_all_hosts(FILE_CHECKSUMS_SCRIPT).await;
     cluster.fail_start_on_version(2, ETCD_3_6).await;
-    let operation = cluster.run_until_failure("upgrade_cluster", ETCD_3_7).await;
+    let operation = cluster.run_until_step_rolled_back("upgrade_cluster", ETCD_3_7).await;
     cluster.env.app.roll_back(&operation).await;
     cluster.assert_version("3.5.16").await;
     assert_eq!(cluster.exec_on_all_hosts(FILE_CHECKSUMS_SCRIPT).await, before);
@@ -104,7 +104,7 @@ async fn soak_partial_upgrade_and_partial_downgrade_are_rolled_back() {
     cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_6)).await;
     let before = cluster.exec_on_all_hosts(FILE_CHECKSUMS_SCRIPT).await;
     cluster.fail_start_on_version(cluster.leader_index().await, ETCD_3_5).await;
-    let operation = cluster.run_until_failure("downgrade_cluster", ETCD_3_5).await;
+    let operation = cluster.run_until_step_rolled_back("downgrade_cluster", ETCD_3_5).await;
     cluster.env.app.roll_back(&operation).await;
     cluster.assert_version(ETCD_3_6).await;
     assert_eq!(cluster.exec_on_all_hosts(FILE_CHECKSUMS_SCRIPT).await, before);
@@ -114,7 +114,7 @@ async fn soak_partial_upgrade_and_partial_downgrade_are_rolled_back() {
 async fn soak_failed_upgrade_of_a_single_member_is_rolled_back() {
     let cluster = LabCluster::adopt_with_test_data(&format!("rpm+v{ETCD_3_6}"), 1).await;
     cluster.fail_start_on_version(0, ETCD_3_7).await;
-    let operation = cluster.run_until_failure("upgrade_cluster", ETCD_3_7).await;
+    let operation = cluster.run_until_step_rolled_back("upgrade_cluster", ETCD_3_7).await;
     cluster.env.app.roll_back(&operation).await;
     cluster.assert_version(ETCD_3_6).await;
 }

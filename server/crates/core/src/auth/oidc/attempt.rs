@@ -103,8 +103,8 @@ impl Auth {
     ) -> Result<OidcRedirect, CoreError> {
         let settings = self.enabled_oidc_settings().await?;
         let reject = async |problem: Problem| {
-            let user_name = reauthenticating.map_or(UNKNOWN_USER, |actor| actor.name.as_str());
-            self.record_oidc_failure(user_name, source, reauthenticating.is_some(), &problem).await?;
+            let audit_user_name = reauthenticating.map_or(UNKNOWN_USER, |actor| actor.name.as_str());
+            self.record_oidc_failure(audit_user_name, source, reauthenticating.is_some(), &problem).await?;
             Err(CoreError::from(problem))
         };
         // Rate-limit logins, because each one sends requests to the provider.
@@ -144,11 +144,11 @@ impl Auth {
     ) -> Result<OidcOutcome, CoreError> {
         let _slot = if actor.is_none() { Some(self.login.provider_limiter.acquire(source).await?) } else { None };
         let is_reauthentication = attempt.as_ref().is_some_and(OidcAttempt::is_reauthentication);
-        let mut user_name =
+        let mut audit_user_name =
             actor.filter(|_| is_reauthentication).map_or_else(|| UNKNOWN_USER.to_owned(), |actor| actor.name.clone());
-        match self.handle_callback(attempt, callback, actor, source, &mut user_name).await {
+        match self.handle_callback(attempt, callback, actor, source, &mut audit_user_name).await {
             Err(CoreError::Problem(problem)) => {
-                self.record_oidc_failure(&user_name, source, is_reauthentication, &problem).await?;
+                self.record_oidc_failure(&audit_user_name, source, is_reauthentication, &problem).await?;
                 Err(problem.into())
             }
             result => result,
@@ -161,7 +161,7 @@ impl Auth {
         callback: OidcCallback,
         actor: Option<&Actor>,
         source: &str,
-        user_name: &mut String,
+        audit_user_name: &mut String,
     ) -> Result<OidcOutcome, CoreError> {
         let settings = self.enabled_oidc_settings().await?;
         let now = self.clock.now();
@@ -174,11 +174,11 @@ impl Auth {
             .filter(is_valid)
             .filter(|attempt| self.login.used_oidc_attempts.mark_used(attempt, now))
             .ok_or_else(unknown_attempt_error)?;
-        let verified = self.verify_callback(&settings, &attempt, &callback, now).await?;
-        let login_time_unavailable = verified.login_time_unavailable;
+        let verified_identity = self.verify_callback(&settings, &attempt, &callback, now).await?;
+        let login_time_unavailable = verified_identity.login_time_unavailable;
         match (&attempt.reauthenticating_user, actor) {
             (None, _) => {
-                let row = self.find_or_create_user(&settings, verified, source, user_name).await?;
+                let row = self.find_or_create_user(&settings, verified_identity, source, audit_user_name).await?;
                 if login_time_unavailable {
                     self.login.enrollment_windows.open(&row.id, now);
                 }
@@ -189,17 +189,19 @@ impl Auth {
                 Ok(OidcOutcome::Login(outcome))
             }
             (Some(user), Some(actor)) if *user == actor.user => {
-                let linked = self.store.identity_by_user(user).await?;
-                let is_same_identity =
-                    |linked: &IdentityRow| (&linked.issuer, &linked.subject) == (&verified.issuer, &verified.subject);
-                if !linked.as_ref().is_some_and(is_same_identity) {
+                let linked_identity = self.store.identity_by_user(user).await?;
+                let is_same_identity = |linked_identity: &IdentityRow| {
+                    (&linked_identity.issuer, &linked_identity.subject)
+                        == (&verified_identity.issuer, &verified_identity.subject)
+                };
+                if !linked_identity.as_ref().is_some_and(is_same_identity) {
                     let title = "A different user logged in at the provider";
                     let detail = format!("Log in to the provider as {}.", actor.name);
                     return Err(Problem::new(ProblemKind::Forbidden, title).with_detail(detail).into());
                 }
                 if login_time_unavailable {
                     self.login.enrollment_windows.open(user, now);
-                    return Err(enrollment::second_factor_required(actor).into());
+                    return Err(enrollment::second_factor_required_error(actor).into());
                 }
                 self.audit
                     .record(AuditDraft::by(actor, "session.reauthenticate", &actor.name).detail("by single sign-on"))
@@ -242,15 +244,15 @@ impl Auth {
 
     async fn record_oidc_failure(
         &self,
-        user_name: &str,
+        audit_user_name: &str,
         source: &str,
         is_reauthentication: bool,
         problem: &Problem,
     ) -> Result<(), CoreError> {
         let action = if is_reauthentication { "session.reauthenticate" } else { "session.login" };
-        let draft = AuditDraft::by_name(user_name, source, action, user_name).outcome(AuditOutcome::Failed);
+        let draft = AuditDraft::by_name(audit_user_name, source, action, audit_user_name).outcome(AuditOutcome::Failed);
         let draft = draft.detail(&format!("by single sign-on: {}", problem.title));
-        if user_name == UNKNOWN_USER {
+        if audit_user_name == UNKNOWN_USER {
             self.audit.record_unauthenticated(draft).await
         } else {
             self.audit.record(draft).await

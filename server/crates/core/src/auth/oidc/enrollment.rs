@@ -28,7 +28,7 @@ impl EnrollmentWindows {
 }
 
 /// The error for a re-authentication at a provider that does not report `auth_time`.
-pub(super) fn second_factor_required(actor: &Actor) -> Problem {
+pub(super) fn second_factor_required_error(actor: &Actor) -> Problem {
     let advice = match (actor.has_password, actor.has_second_factor) {
         (true, _) => "Close this tab and enter your password instead.",
         (false, true) => "Close this tab and enter a two-factor authentication code instead.",

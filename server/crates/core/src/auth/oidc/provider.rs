@@ -229,14 +229,14 @@ impl Provider {
             });
         let nonce = Nonce::new(expected.nonce.to_owned());
         let claims = token.claims(&verifier, &nonce).map_err(|error| OidcError::claims(&error))?;
-        let mut verified =
+        let mut verified_identity =
             VerifiedIdentity::from_claims(self.metadata.issuer().as_str(), claims, settings, expected.now)?;
-        verified.login_time_unavailable = omits_auth_time && claims.auth_time().is_none();
-        if verified.groups.is_none() || verified.names.is_empty() {
+        verified_identity.login_time_unavailable = omits_auth_time && claims.auth_time().is_none();
+        if verified_identity.groups.is_none() || verified_identity.names.is_empty() {
             let subject = claims.subject().clone();
-            verified.merge_claims(self.user_info(&tokens, subject).await?, settings);
+            verified_identity.merge_claims(self.user_info(&tokens, subject).await?, settings);
         }
-        Ok(verified)
+        Ok(verified_identity)
     }
 
     /// Fetches additional claims from the user info endpoint. Returns `None` if the provider has no such endpoint.

@@ -19,13 +19,13 @@ impl Auth {
     pub(super) async fn find_or_create_user(
         &self,
         settings: &OidcSettings,
-        verified: VerifiedIdentity,
+        verified_identity: VerifiedIdentity,
         source: &str,
         user_name: &mut String,
     ) -> Result<UserRow, CoreError> {
-        let role = settings.role_for(verified.groups.as_deref().unwrap_or_default());
+        let role = settings.role_for(verified_identity.groups.as_deref().unwrap_or_default());
         let mut tx = self.store.begin().await?;
-        let existing = match tx.identity(&verified.issuer, &verified.subject).await? {
+        let existing = match tx.identity(&verified_identity.issuer, &verified_identity.subject).await? {
             Some(identity) => tx.user(&identity.user).await?,
             None => None,
         };
@@ -35,13 +35,15 @@ impl Auth {
                 self.update_returning_user(&mut tx, row, role, source).await?
             }
             None => {
-                let Some(role) = role else { return Err(no_mapped_group_error(settings, &verified)) };
-                Ok(self.create_sso_user(&mut tx, &verified, role, source).await?)
+                let Some(role) = role else { return Err(no_mapped_group_error(settings, &verified_identity)) };
+                Ok(self.create_sso_user(&mut tx, &verified_identity, role, source).await?)
             }
         };
         tx.commit().await?;
         row.map_err(
-            |is_disabled| if is_disabled { disabled_error() } else { no_mapped_group_error(settings, &verified) },
+            |is_disabled| {
+                if is_disabled { disabled_error() } else { no_mapped_group_error(settings, &verified_identity) }
+            },
         )
     }
 
@@ -87,12 +89,12 @@ impl Auth {
     async fn create_sso_user(
         &self,
         tx: &mut Tx,
-        verified: &VerifiedIdentity,
+        verified_identity: &VerifiedIdentity,
         role: Role,
         source: &str,
     ) -> Result<UserRow, CoreError> {
-        let subject = Some(&verified.subject).filter(|subject| check_user_name(subject).is_ok());
-        let name = verified.names.first().or(subject).ok_or_else(|| {
+        let subject = Some(&verified_identity.subject).filter(|subject| check_user_name(subject).is_ok());
+        let name = verified_identity.names.first().or(subject).ok_or_else(|| {
             Problem::new(ProblemKind::Forbidden, "The provider did not return a valid user name")
                 .with_detail("Ask an admin to choose a different name claim in the single sign-on settings.")
         })?;
@@ -103,9 +105,9 @@ impl Auth {
         }
         let (row, now) = (self.new_user(name, role, UserState::Active, None), self.clock.now());
         tx.insert_user(&row).await?;
-        let VerifiedIdentity { issuer, subject, .. } = verified.clone();
+        let VerifiedIdentity { issuer, subject, .. } = verified_identity.clone();
         tx.insert_identity(&IdentityRow { issuer, subject, user: row.id.clone(), at: now }).await?;
-        let detail = format!("as {role}, by single sign-on with {}", verified.issuer);
+        let detail = format!("as {role}, by single sign-on with {}", verified_identity.issuer);
         AuditDraft::by_name(name, source, "user.add", name).detail(&detail).write(tx, now).await?;
         Ok(row)
     }
@@ -118,9 +120,9 @@ fn disabled_error() -> CoreError {
 }
 
 /// The error for a user without a mapped group. The detail describes the groups claim, to help with diagnosis.
-fn no_mapped_group_error(settings: &OidcSettings, verified: &VerifiedIdentity) -> CoreError {
+fn no_mapped_group_error(settings: &OidcSettings, verified_identity: &VerifiedIdentity) -> CoreError {
     let title = "None of your groups has access to this console";
-    let detail = match &verified.groups {
+    let detail = match &verified_identity.groups {
         None => format!("The provider did not return the groups claim {}.", settings.groups_claim),
         Some(groups) if groups.is_empty() => "The provider returned an empty list of groups.".to_owned(),
         Some(groups) => format!("Groups returned by the provider: {}. None is mapped to a role.", groups.len()),

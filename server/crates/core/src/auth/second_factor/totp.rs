@@ -39,15 +39,15 @@ pub(super) fn matching_step(key: &SecretString, code: &str, now: Timestamp) -> R
 
 /// Returns the key for an authenticator app, as text and as a QR code.
 pub(super) fn enrolment(key: &SecretString, name: &str) -> Result<TotpEnrolment, CoreError> {
-    let plain = key.expose_secret();
+    let base32_key = key.expose_secret();
     // User names contain only letters, digits and `._-@`, so only `@` needs escaping.
     let account = name.replace('@', "%40");
-    let uri = format!("otpauth://totp/{ISSUER}:{account}?secret={plain}&issuer={ISSUER}");
+    let uri = format!("otpauth://totp/{ISSUER}:{account}?secret={base32_key}&issuer={ISSUER}");
     let result = QrCode::with_error_correction_level(uri.as_bytes(), EcLevel::M);
     let code = result.map_err(|error| CoreError::caused("cannot generate the QR code", error))?;
-    let (picture, width) =
+    let (svg_path_data, width) =
         (svg_path(&code), u32::try_from(code.width() + 2 * QR_QUIET_ZONE_MODULES).unwrap_or_default());
-    Ok(TotpEnrolment { key: format_in_groups(plain), uri, qr_path: picture, width })
+    Ok(TotpEnrolment { key: format_in_groups(base32_key), uri, qr_path: svg_path_data, width })
 }
 
 fn svg_path(code: &QrCode) -> String {

@@ -88,7 +88,7 @@ impl Auth {
         let users = self.store.users().await?;
         let name = |id: &UserId| users.iter().find(|user| user.id == *id).map(|user| user.name.clone());
         let rows = self.store.sessions(user, self.clock.now()).await?;
-        let summary = |row: quorate_store::SessionEntry| {
+        let summary = |row: quorate_store::SessionListEntry| {
             Some(SessionSummary {
                 name: name(&row.user)?,
                 is_current: Some(&row.id) == current,

@@ -116,7 +116,7 @@ mod tests {
 
         let (invited, _) = service_account_with_password(&console, UserState::Invited).await;
         let mut tx = console.store.begin().await.expect("begins");
-        let code = console.auth.new_invite(&mut tx, &invited).await.expect("a code");
+        let code = console.auth.issue_invite_code(&mut tx, &invited).await.expect("a code");
         tx.commit().await.expect("commits");
         let redeemed = console.auth.redeem_invite(&SecretString::from(code.code), password(), "").await;
         assert!(redeemed.is_err(), "the invitation is rejected");

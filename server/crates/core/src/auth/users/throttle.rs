@@ -122,7 +122,7 @@ impl Throttle {
 
     /// Resets the counters after a successful attempt. The per-name counter for all networks is only decremented,
     /// because it includes failures from other clients.
-    pub(crate) fn succeeded(&self, attempt: Attempt<'_>) {
+    pub(crate) fn record_success(&self, attempt: Attempt<'_>) {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, _) in attempt.keys() {
             if let CounterKey::Name(_) = key {
@@ -191,10 +191,10 @@ fn increment_counter(
             table.remove(&eviction_key);
         }
     }
-    let fresh = AttemptCounter { attempts: 0, since: now, blocked_until: Timestamp(0), expires_at: now };
-    let entry = table.entry(key).or_insert(fresh);
+    let new_counter = AttemptCounter { attempts: 0, since: now, blocked_until: Timestamp(0), expires_at: now };
+    let entry = table.entry(key).or_insert(new_counter);
     if entry.expires_at <= now {
-        *entry = fresh;
+        *entry = new_counter;
     }
     entry.attempts = entry.attempts.saturating_add(1);
     let ttl_start = if rule.ttl_from == TtlStart::LastAttempt { now } else { entry.since };
@@ -275,7 +275,7 @@ mod tests {
                 }
             }
             assert_eq!(throttle.count(unauthenticated("anna", "10.0.0.2"), now), Ok(()), "after {} ms", now.0);
-            throttle.succeeded(unauthenticated("anna", "10.0.0.2"));
+            throttle.record_success(unauthenticated("anna", "10.0.0.2"));
             now = now.plus_millis(HOUR_MILLIS);
         }
     }
@@ -317,8 +317,9 @@ mod tests {
         };
         assert!(is_throttled(&|n| format!("2001:db8:1:2::{n:x}")));
         assert!(!is_throttled(&|n| format!("2001:db8:2:{n:x}::1")));
-        let otto = |n| throttle.count(unauthenticated("otto", &format!("::ffff:10.0.0.{n}")), Timestamp(5));
-        assert!((0..50).all(|n| otto(n).is_ok()), "IPv4-mapped addresses are counted separately");
+        let count_mapped_ipv4_attempt =
+            |n| throttle.count(unauthenticated("otto", &format!("::ffff:10.0.0.{n}")), Timestamp(5));
+        assert!((0..50).all(|n| count_mapped_ipv4_attempt(n).is_ok()), "IPv4-mapped addresses are counted separately");
     }
 
     #[test]
@@ -331,7 +332,7 @@ mod tests {
         assert!(throttle.reset_before(anna, Timestamp(7)) && !throttle.reset_before(anna, Timestamp(7)));
         assert_eq!(throttled_count(8), 1, "the count restarts");
         assert!(!throttle.reset_before(anna, Timestamp(7)), "later attempts still count");
-        throttle.succeeded(anna);
+        throttle.record_success(anna);
         assert_eq!(throttle.count(anna, Timestamp(8)), Ok(()));
     }
 
@@ -345,7 +346,7 @@ mod tests {
                 now = now.plus_millis(i64::try_from(seconds).expect("small") * 1000);
             }
         }
-        throttle.succeeded(unauthenticated("anna", "a"));
+        throttle.record_success(unauthenticated("anna", "a"));
         assert_eq!(throttle.count(unauthenticated("anna", "a"), now), Ok(()));
     }
 

@@ -2,12 +2,12 @@
 //! a cluster that was restored by hand can keep its ID and reuse revision numbers.
 
 use super::segments::LogWriter;
-use super::{Session, SharedRecorderState, blocking};
+use super::{RecorderSession, SharedRecorderState, run_blocking};
 use crate::backups::Backups;
 use crate::backups::snapshots::{candidates, locked};
 use crate::error::CoreError;
 use crate::live::{EndpointResolver, MemberAddress};
-use quorate_domain::backups::continuous::{Base, LogGap, RecorderPosition};
+use quorate_domain::backups::continuous::{BaseSnapshot, LogGap, RecorderPosition};
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
@@ -34,7 +34,7 @@ const MAX_RECONNECT_DELAY_SECONDS: u64 = 4;
 /// The upper limit of the backoff between attempts to take a base snapshot. The backoff is reset after a connection has
 /// recorded for this long.
 const MAX_BASE_SNAPSHOT_RETRY_DELAY_SECONDS: u64 = 600;
-const SYNC_REQUEST_QUEUE_CAPACITY: usize = 64;
+const FLUSH_REQUEST_QUEUE_CAPACITY: usize = 64;
 
 struct Recorder {
     service: Backups,
@@ -43,13 +43,13 @@ struct Recorder {
     vault: VaultId,
     log: LogWriter,
     /// Whether this connection has confirmed that the cluster's history matches the log.
-    confirmed: bool,
+    history_confirmed: bool,
     /// Whether the cluster's history differs from the log, so that a new timeline is needed.
-    diverged: bool,
+    history_diverged: bool,
     /// Whether to ask etcd to split large watch responses. Set if the last watch failed before its first revision.
-    fragment: bool,
+    fragment_responses: bool,
     /// Counts of failed connections and of base snapshots since recording last worked. They determine the retry delay.
-    failures: u32,
+    connection_failures: u32,
     bases: u32,
 }
 
@@ -85,10 +85,10 @@ impl Backups {
             cluster: row.cluster.clone(),
             vault: row.vault.clone(),
             log: LogWriter::new(self.clone(), row.cluster.clone(), row.vault.clone()),
-            confirmed: false,
-            diverged: false,
-            fragment: false,
-            failures: 0,
+            history_confirmed: false,
+            history_diverged: false,
+            fragment_responses: false,
+            connection_failures: 0,
             bases: 0,
         };
         loop {
@@ -98,15 +98,15 @@ impl Backups {
             self.report_recorder_problem(&row.cluster, error);
             let seconds = match recorder.bases > bases {
                 true => 2_u64.saturating_pow(bases).min(MAX_BASE_SNAPSHOT_RETRY_DELAY_SECONDS),
-                false => 2_u64.saturating_pow(recorder.failures).min(MAX_RECONNECT_DELAY_SECONDS),
+                false => 2_u64.saturating_pow(recorder.connection_failures).min(MAX_RECONNECT_DELAY_SECONDS),
             };
-            recorder.failures = recorder.failures.saturating_add(1);
+            recorder.connection_failures = recorder.connection_failures.saturating_add(1);
             sleep(Duration::from_secs(seconds)).await;
         }
     }
 
     /// Opens a dedicated connection, to a follower if possible.
-    pub(super) async fn connect_recorder(&self, cluster: &ClusterId) -> Result<MemberClient, CoreError> {
+    pub(super) async fn connect_to_best_member(&self, cluster: &ClusterId) -> Result<MemberClient, CoreError> {
         let (record, view) = (self.clusters.load_cluster_record(cluster).await?, self.clusters.latest_view(cluster)?);
         let members = candidates(&view).map_err(recording_error)?;
         let member = members.first().ok_or_else(|| recording_error("no member is eligible"))?;
@@ -122,25 +122,27 @@ impl Recorder {
     /// Records through one connection until it fails.
     async fn record(&mut self) -> Result<Infallible, CoreError> {
         self.log.flush().await?;
-        let client = self.service.connect_recorder(&self.cluster).await?;
-        self.confirmed = false;
-        if !self.resume(&client).await? {
+        let client = self.service.connect_to_best_member(&self.cluster).await?;
+        self.history_confirmed = false;
+        if !self.try_resume_timeline(&client).await? {
             self.start_timeline(&client).await?;
         }
-        self.confirmed = false;
-        let mut watch =
-            client.watch_revisions(self.revision(), self.fragment, CALL_TIMEOUT).await.map_err(recording_error)?;
-        let (sync, mut requests) = mpsc::channel::<oneshot::Sender<()>>(SYNC_REQUEST_QUEUE_CAPACITY);
-        locked(&self.shared.status).session = Some(Session { client: client.clone(), sync });
-        let (connected, mut request) = (Instant::now(), None::<oneshot::Sender<()>>);
+        self.history_confirmed = false;
+        let mut watch = client
+            .watch_revisions(self.revision(), self.fragment_responses, CALL_TIMEOUT)
+            .await
+            .map_err(recording_error)?;
+        let (sync, mut requests) = mpsc::channel::<oneshot::Sender<()>>(FLUSH_REQUEST_QUEUE_CAPACITY);
+        locked(&self.shared.status).session = Some(RecorderSession { client: client.clone(), sync });
+        let (connected_at, mut request) = (Instant::now(), None::<oneshot::Sender<()>>);
         loop {
             let due = Instant::now() + FLUSH_INTERVAL;
-            self.checkpoint(&mut watch, &client).await?;
+            self.catch_up_and_flush(&mut watch, &client).await?;
             if let Some(request) = request.take() {
                 let _ = request.send(());
             }
-            self.failures = 0;
-            if connected.elapsed().as_secs() > MAX_BASE_SNAPSHOT_RETRY_DELAY_SECONDS {
+            self.connection_failures = 0;
+            if connected_at.elapsed().as_secs() > MAX_BASE_SNAPSHOT_RETRY_DELAY_SECONDS {
                 self.bases = 0;
             }
             while request.is_none() && Instant::now() < due {
@@ -177,17 +179,17 @@ impl Recorder {
 
     /// Whether the connection must still deliver the last recorded revision.
     fn awaits_last_recorded_revision(&self) -> bool {
-        !self.confirmed && self.log.position.as_ref().is_some_and(|position| !position.digest.is_empty())
+        !self.history_confirmed && self.log.position.as_ref().is_some_and(|position| !position.digest.is_empty())
     }
 
     /// Receives and stores all revisions that the cluster has now.
-    async fn checkpoint(&mut self, watch: &mut RevisionWatch, client: &MemberClient) -> Result<(), CoreError> {
+    async fn catch_up_and_flush(&mut self, watch: &mut RevisionWatch, client: &MemberClient) -> Result<(), CoreError> {
         let at = self.service.now();
         let (target, _) = current_revision(client).await?;
         let mut due = Instant::now() + FLUSH_INTERVAL;
         while self.revision() < target || self.awaits_last_recorded_revision() {
             let Ok(received) = timeout_at(Instant::now() + STALL_TIMEOUT, watch.next()).await else {
-                self.diverged = self.awaits_last_recorded_revision();
+                self.history_diverged = self.awaits_last_recorded_revision();
                 return Err(recording_error(format!("the watch stalled at revision {}", self.revision())));
             };
             self.receive(received, client).await?;
@@ -210,40 +212,40 @@ impl Recorder {
     ) -> Result<(), CoreError> {
         if received.is_err() {
             // A response that exceeds the size limit fails every watch that starts before it.
-            self.fragment = !self.confirmed;
+            self.fragment_responses = !self.history_confirmed;
         }
         for revision in received.map_err(recording_error)? {
-            self.accept(to_revision(revision), client).await?;
+            self.append_revision(to_revision(revision), client).await?;
         }
         Ok(())
     }
 
-    async fn accept(&mut self, revision: Revision, client: &MemberClient) -> Result<(), CoreError> {
+    async fn append_revision(&mut self, revision: Revision, client: &MemberClient) -> Result<(), CoreError> {
         let last = self.revision();
         if revision.number == last + 1 && !self.awaits_last_recorded_revision() {
-            self.confirmed = true;
+            self.history_confirmed = true;
             return self.log.push(revision, client).await;
         }
         if let Some(position) = &mut self.log.position
             && revision.number == last
-            && !self.confirmed
+            && !self.history_confirmed
             && (position.digest.is_empty() || position.digest == revision.digest())
         {
             let is_first = position.digest.is_empty();
-            (position.digest, self.confirmed) = (revision.digest(), true);
+            (position.digest, self.history_confirmed) = (revision.digest(), true);
             // Store a timeline's first digest at once, because the console may be unable to decrypt the base snapshot.
             return if is_first { self.log.flush().await } else { Ok(()) };
         }
-        self.diverged = true;
+        self.history_diverged = true;
         Err(recording_error(format!("its history differs from the log at revision {last}; starting a new timeline")))
     }
 
     /// Returns whether the current timeline can continue.
-    async fn resume(&mut self, client: &MemberClient) -> Result<bool, CoreError> {
+    async fn try_resume_timeline(&mut self, client: &MemberClient) -> Result<bool, CoreError> {
         let (current, etcd_cluster) = current_revision(client).await?;
         let Some(position) = self.log.position.clone() else { return Ok(false) };
         let Some(backlog) = current.checked_sub(position.revision) else { return Ok(false) };
-        if self.diverged || position.etcd_cluster != etcd_cluster {
+        if self.history_diverged || position.etcd_cluster != etcd_cluster {
             return Ok(false);
         }
         if client.is_compacted_to(JsonU64(position.revision + 1), CALL_TIMEOUT).await.map_err(recording_error)? {
@@ -283,12 +285,12 @@ impl Recorder {
         let base = self.take_base(&position.timeline, client).await?;
         let (mut history, from) = (self.service.open_snapshot_history(&base.id).await?, position.revision);
         let (sender, mut revisions) = mpsc::channel::<Revision>(16);
-        let replay = tokio::spawn(blocking(move || {
+        let replay = tokio::spawn(run_blocking(move || {
             history
                 .replay(from, |revision| sender.blocking_send(revision).map_err(|_| io::ErrorKind::BrokenPipe.into()))
         }));
         while let Some(revision) = revisions.recv().await {
-            self.accept(revision, client).await?;
+            self.append_revision(revision, client).await?;
         }
         replay.await.map_err(recording_error)?.map_err(recording_error)?;
         self.log.flush().await
@@ -297,7 +299,7 @@ impl Recorder {
     async fn start_timeline(&mut self, client: &MemberClient) -> Result<(), CoreError> {
         // Set the flag first. If the snapshot fails, the retry must still start a new timeline, even if the cluster's
         // revision has by then exceeded the last recorded revision.
-        self.diverged = true;
+        self.history_diverged = true;
         let previous = self.log.position.as_ref().map(|previous| previous.revision);
         let compacted = match previous {
             Some(last) => client.is_compacted_to(JsonU64(last + 1), CALL_TIMEOUT).await.map_err(recording_error)?,
@@ -305,18 +307,18 @@ impl Recorder {
         };
         let timeline = TimelineId::from_random(self.service.random());
         let snapshot = self.take_base(&timeline, client).await?;
-        let (revision, at) = (Base::of(&snapshot).map_or(1, |base| base.revision), snapshot.at);
+        let (revision, at) = (BaseSnapshot::of(&snapshot).map_or(1, |base| base.revision), snapshot.at);
         let position =
             RecorderPosition { timeline, etcd_cluster: snapshot.etcd_cluster, revision, digest: Vec::new(), at };
         let gap =
             previous.filter(|after| after + 1 < revision).map(|after| LogGap { after, before: revision, found_at: at });
         let (tx, stored) = (self.service.store.begin().await?, position.clone());
         let commit = self.service.commit_recorder_state(tx, &self.cluster, move |state| {
-            state.move_to(Some(stored), compacted);
+            state.set_position(Some(stored), compacted);
             state.gap = gap.or(state.gap.take());
         });
         commit.await?;
-        (self.log.position, self.diverged) = (Some(position), false);
+        (self.log.position, self.history_diverged) = (Some(position), false);
         self.log.flush().await
     }
 

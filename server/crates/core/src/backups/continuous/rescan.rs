@@ -5,10 +5,10 @@ use super::recorder::current_revision;
 use super::segments::read_segment;
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
-use crate::backups::storage::vault_problem;
+use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use quorate_backup_storage::{Vault as Storage, VaultEntry, VaultError, names};
-use quorate_domain::backups::continuous::{Base, RecorderPosition, SegmentInfo};
+use quorate_domain::backups::continuous::{BaseSnapshot, RecorderPosition, SegmentInfo};
 use quorate_domain::backups::snapshots::{Manifest, Snapshot};
 use quorate_domain::{ClusterId, Timestamp};
 use quorate_revision_log::Segment;
@@ -20,7 +20,7 @@ use tokio::sync::OnceCell;
 /// The files of a backup storage location, sorted by name. Recorders that start together share one listing.
 pub(super) type SharedStorageListing = Arc<OnceCell<Vec<VaultEntry>>>;
 
-fn contains(files: &[VaultEntry], name: &str) -> bool {
+fn contains_file(files: &[VaultEntry], name: &str) -> bool {
     files.binary_search_by(|file| file.name.as_str().cmp(name)).is_ok()
 }
 
@@ -32,30 +32,31 @@ impl Backups {
     ) -> Result<(), CoreError> {
         let vault = self.vault_row(&row.vault).await?;
         let storage = self.open_storage(&vault).await?;
-        self.require_vault(&vault.vault, &storage).await?;
-        let known = self.store.base_snapshots(&row.cluster).await?;
-        let files = listing.get_or_try_init(|| storage.list()).await.map_err(vault_problem)?;
-        for base in &known {
-            if base.is_good() && base.vault == row.vault && !contains(files, &base.name) {
+        self.require_available_vault(&vault.vault, &storage).await?;
+        let known_bases = self.store.base_snapshots(&row.cluster).await?;
+        let files = listing.get_or_try_init(|| storage.list()).await.map_err(storage_error_to_problem)?;
+        for base in &known_bases {
+            if base.is_good() && base.vault == row.vault && !contains_file(files, &base.name) {
                 let mut tx = self.store.begin().await?;
-                tx.fail_snapshot(&base.id, &VaultError::NotFound { name: base.name.clone() }.to_string()).await?;
+                tx.mark_snapshot_failed(&base.id, &VaultError::NotFound { name: base.name.clone() }.to_string())
+                    .await?;
                 tx.commit().await?;
             }
         }
-        self.register_missing_base_snapshots(row, &storage, files, known.is_empty()).await?;
+        self.register_missing_base_snapshots(row, &storage, files, known_bases.is_empty()).await?;
         self.reconcile_segment_catalog(row, files).await?;
         self.recover_position(row, storage).await?;
         self.request_base_if_log_end_not_restorable(&row.cluster).await
     }
 
     /// Adds the cluster's base snapshots that the database lacks. A cluster that was adopted again has a new ID, and is
-    /// recognized by its name and etcd's cluster ID. That needs a connection, so it is tried only if `is_new`.
+    /// recognized by its name and etcd's cluster ID. That needs a connection, so it is tried only if `has_no_known_bases`.
     async fn register_missing_base_snapshots(
         &self,
         row: &ContinuousBackupRow,
         storage: &Storage,
         files: &[VaultEntry],
-        is_new: bool,
+        has_no_known_bases: bool,
     ) -> Result<(), CoreError> {
         let record = self.clusters.load_cluster_record(&row.cluster).await?;
         let sample_name = names::snapshot(Timestamp(0), &record.name, false);
@@ -72,21 +73,21 @@ impl Backups {
                 None => match storage.get_json::<Manifest>(&names::manifest(&file.name)).await {
                     Ok(Some(manifest)) => manifest.snapshot,
                     Ok(None) | Err(VaultError::Corrupt { .. }) => continue,
-                    Err(error) => return Err(vault_problem(error)),
+                    Err(error) => return Err(storage_error_to_problem(error)),
                 },
             };
-            if Base::of(&snapshot).is_none() || !snapshot.is_good() || snapshot.name != file.name {
+            if BaseSnapshot::of(&snapshot).is_none() || !snapshot.is_good() || snapshot.name != file.name {
                 continue;
             }
             if snapshot.cluster.as_ref() != Some(&row.cluster) {
-                if !is_new
+                if !has_no_known_bases
                     || snapshot.cluster_name != record.name
                     || self.is_registered(snapshot.cluster.as_ref()).await?
                 {
                     continue;
                 }
                 if etcd_cluster.is_none() {
-                    let client = self.connect_recorder(&row.cluster).await?;
+                    let client = self.connect_to_best_member(&row.cluster).await?;
                     etcd_cluster = Some(current_revision(&client).await?.1);
                 }
                 if etcd_cluster.as_ref() != Some(&snapshot.etcd_cluster) {
@@ -100,7 +101,7 @@ impl Backups {
                 }
                 tx.insert_snapshot(&Snapshot { vault: row.vault.clone(), cluster: None, ..snapshot.clone() }).await?;
             }
-            tx.assign_snapshot(&snapshot.id, &row.cluster).await?;
+            tx.assign_snapshot_to_cluster(&snapshot.id, &row.cluster).await?;
             let draft = AuditDraft::by_console("snapshot.take_up", &snapshot.name).detail("found in backup storage");
             draft.write(&mut tx, self.now()).await?;
             tx.commit().await?;
@@ -119,7 +120,7 @@ impl Backups {
         row: &ContinuousBackupRow,
         files: &[VaultEntry],
     ) -> Result<(), CoreError> {
-        let mut timelines = self.store.log_timelines(&row.cluster).await?;
+        let mut timelines = self.store.log_segment_timelines(&row.cluster).await?;
         timelines.extend(self.bases(&row.cluster).await?.into_iter().map(|base| base.timeline));
         timelines.sort();
         timelines.dedup();
@@ -158,21 +159,21 @@ impl Backups {
     async fn recover_position(&self, row: &ContinuousBackupRow, storage: Storage) -> Result<(), CoreError> {
         let snapshots = self.store.base_snapshots(&row.cluster).await?;
         let newest = snapshots.into_iter().rfind(Snapshot::is_good).filter(|snapshot| snapshot.vault == row.vault);
-        let Some((base, snapshot)) = newest.as_ref().and_then(Base::of).zip(newest) else { return Ok(()) };
+        let Some((base, snapshot)) = newest.as_ref().and_then(BaseSnapshot::of).zip(newest) else { return Ok(()) };
         let last = self.store.log_segments_up_to(&row.cluster, &base.timeline, u64::MAX).await?.pop();
         let end = last.as_ref().map_or(0, |(_, segment)| segment.last);
         let stored = self.recorder_status(&row.cluster).state.position;
         if stored.is_some_and(|stored| stored.timeline == base.timeline && stored.revision >= end) {
             return Ok(());
         }
-        let Base { timeline, revision, at, .. } = base;
+        let BaseSnapshot { timeline, revision, at, .. } = base;
         let start =
             RecorderPosition { timeline, etcd_cluster: snapshot.etcd_cluster, revision, digest: Vec::new(), at };
         let position = match last {
             None => start,
             Some((_, info)) => {
                 let segment = match read_segment(storage, info.name()).await {
-                    Err(error) if error.is_transient() => return Err(vault_problem(error)),
+                    Err(error) if error.is_transient() => return Err(storage_error_to_problem(error)),
                     read => read.ok().and_then(|file| Segment::from_file(&file).ok()),
                 };
                 // Without a digest, the timeline continues only if the cluster has no newer revision.
@@ -181,6 +182,6 @@ impl Backups {
             }
         };
         let tx = self.store.begin().await?;
-        self.commit_recorder_state(tx, &row.cluster, |state| state.move_to(Some(position), false)).await
+        self.commit_recorder_state(tx, &row.cluster, |state| state.set_position(Some(position), false)).await
     }
 }

@@ -1,6 +1,6 @@
 //! Builds a snapshot of any revision, and lists the changes of a range of revisions.
 
-use super::blocking;
+use super::run_blocking;
 use super::source::{HistorySource, history_error};
 use crate::Actor;
 use crate::audit::AuditDraft;
@@ -58,23 +58,23 @@ impl Backups {
         actor: &Actor,
     ) -> Result<Snapshot, CoreError> {
         self.clusters.load_cluster_record(cluster).await?;
-        let (source, revision) = self.point_in_time_source(cluster, request).await?;
+        let (source, revision) = self.find_point_in_time_source(cluster, request).await?;
         let vault = self.vault_row(request.vault.as_ref().unwrap_or(&source.base.vault)).await?;
         let mut history = self.open_history(cluster, &source, None, revision).await?;
         let file = self.scratch_file()?;
-        let built = blocking(move || history.build(revision, &file).map(|()| file)).await;
+        let built = run_blocking(move || history.build(revision, &file).map(|()| file)).await;
         let file = built.map_err(|error| history_error(&source.base, &error))?;
         let detail = format!("revision {revision}, from {}", source.base.name);
         let draft = move |name: &str| AuditDraft::by(actor, BUILD_ACTION, name).detail(&detail);
         self.store_built_snapshot(vault, &source.base, file, actor.label(), draft).await
     }
 
-    async fn point_in_time_source(
+    async fn find_point_in_time_source(
         &self,
         cluster: &ClusterId,
         request: &PointInTimeRequest,
     ) -> Result<(HistorySource, u64), CoreError> {
-        self.sync_recorder(cluster).await;
+        self.wait_for_recorder_flush(cluster).await;
         let (revision, timeline) = match (request.revision, request.time) {
             (Some(revision), None) if revision.0 > 0 => (revision.0, request.timeline.clone()),
             (None, Some(_)) if request.snapshot.is_some() => {
@@ -99,20 +99,21 @@ impl Backups {
     ) -> Result<ChangeSummary, CoreError> {
         // Revision 1 has no changes, and no log starts before it.
         let (cluster, from, to) = (permit.cluster()?, range.from_revision.0.max(2), range.to_revision.0);
-        let source = self.range_source(cluster, range).await?;
+        let source = self.find_range_source(cluster, range).await?;
         let mut history = self.open_history(cluster, &source, Some(from - 1), to).await?;
         let prefix = range.prefix.clone().unwrap_or_default();
-        let summary = blocking(move || history.summary(from, to, &prefix.0)).await;
+        let summary = run_blocking(move || history.summary(from, to, &prefix.0)).await;
         summary.map_err(|error| history_error(&source.base, &error))
     }
 
     /// Returns each key that the range changed, with its rows before and after, and whether it changed later. The
     /// result has unmasked values, so the caller must check that the user may read snapshots.
     pub async fn changed_keys(&self, cluster: &ClusterId, range: &ChangeRange) -> Result<ChangedKeys, CoreError> {
-        let (source, prefix) = (self.range_source(cluster, range).await?, range.prefix.clone().unwrap_or_default());
+        let (source, prefix) =
+            (self.find_range_source(cluster, range).await?, range.prefix.clone().unwrap_or_default());
         let mut history = self.open_history(cluster, &source, None, source.last).await?;
         let (from, to) = (range.from_revision.0, range.to_revision.0);
-        let changed = blocking(move || history.changed_keys(from, to, |key| prefix.is_prefix_of(key))).await;
+        let changed = run_blocking(move || history.changed_keys(from, to, |key| prefix.is_prefix_of(key))).await;
         changed.map_err(|error| history_error(&source.base, &error))
     }
 
@@ -123,19 +124,20 @@ impl Backups {
         range: &ChangeRange,
         key: Key,
     ) -> Result<Option<ChangedKey>, CoreError> {
-        let (source, from, to) = (self.range_source(cluster, range).await?, range.from_revision.0, range.to_revision.0);
+        let (source, from, to) =
+            (self.find_range_source(cluster, range).await?, range.from_revision.0, range.to_revision.0);
         let mut history = self.open_history(cluster, &source, None, to).await?;
-        let changed = blocking(move || history.changed_keys(from, to, |other| other == key.as_bytes())).await;
+        let changed = run_blocking(move || history.changed_keys(from, to, |other| other == key.as_bytes())).await;
         Ok(changed.map_err(|error| history_error(&source.base, &error))?.keys.pop())
     }
 
-    async fn range_source(&self, cluster: &ClusterId, range: &ChangeRange) -> Result<HistorySource, CoreError> {
+    async fn find_range_source(&self, cluster: &ClusterId, range: &ChangeRange) -> Result<HistorySource, CoreError> {
         self.clusters.load_cluster_record(cluster).await?;
         let (from, to) = (range.from_revision.0, range.to_revision.0);
         if !(1..=to).contains(&from) {
             return Err(Problem::field("from_revision", "Enter a revision from 1 to `to_revision`").into());
         }
-        self.sync_recorder(cluster).await;
+        self.wait_for_recorder_flush(cluster).await;
         // Revision 1 is the empty database.
         self.find_source(cluster, ((from - 1).max(1), to), range.timeline.as_ref(), range.snapshot.as_ref()).await
     }

@@ -2,7 +2,7 @@
 
 use crate::backups::Backups;
 use crate::backups::snapshots::{check_budget, locked};
-use crate::backups::storage::vault_problem;
+use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use bytes::Bytes;
 use futures::{TryStreamExt, stream};
@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 const MAX_SEGMENT_BYTES: usize = 8 << 20;
 const STORAGE_TIMEOUT: Duration = Duration::from_secs(120);
-const LEASE_TIMEOUT: Duration = Duration::from_secs(2);
+const LEASE_TTL_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of concurrent TTL requests. Further leases get the default TTL, so that recording keeps up.
 const MAX_CONCURRENT_LEASE_TTL_REQUESTS: usize = 256;
 
@@ -33,12 +33,12 @@ pub(super) struct LogWriter {
     storage: Option<(Vault, Storage)>,
     /// The last received revision.
     pub position: Option<RecorderPosition>,
-    saved: Option<RecorderPosition>,
-    pending: Segment,
+    saved_position: Option<RecorderPosition>,
+    pending_segment: Segment,
     pending_bytes: usize,
-    lease_requests: JoinSet<(i64, i64)>,
+    lease_ttl_requests: JoinSet<(i64, i64)>,
     /// A finished segment that is not in the catalog yet. A failed upload is repeated with the same name and content.
-    sealed: Option<(SegmentInfo, Bytes)>,
+    finished_segment: Option<(SegmentInfo, Bytes)>,
 }
 
 impl LogWriter {
@@ -49,12 +49,12 @@ impl LogWriter {
             cluster,
             vault,
             storage: None,
-            saved: position.clone(),
+            saved_position: position.clone(),
             position,
-            pending: Segment::default(),
+            pending_segment: Segment::default(),
             pending_bytes: 0,
-            lease_requests: JoinSet::new(),
-            sealed: None,
+            lease_ttl_requests: JoinSet::new(),
+            finished_segment: None,
         }
     }
 
@@ -64,44 +64,51 @@ impl LogWriter {
         let at = self.service.now().max(self.position.as_ref().map_or(Timestamp(0), |position| position.at));
         // The catalog counts changes per minute, so a segment ends with its minute.
         let new_minute =
-            self.pending.revisions.first().is_some_and(|first| first.received_at / 60_000 != at.0 / 60_000);
+            self.pending_segment.revisions.first().is_some_and(|first| first.received_at / 60_000 != at.0 / 60_000);
         if new_minute || self.pending_bytes >= MAX_SEGMENT_BYTES {
             self.flush().await?;
         }
         let Some(position) = &mut self.position else { return Err(CoreError::internal("the log has no timeline")) };
         let previous_digest = mem::replace(&mut position.digest, revision.digest());
         (position.revision, position.at, revision.received_at) = (revision.number, at, at.0);
-        if self.pending.revisions.is_empty() {
-            (self.pending.timeline, self.pending.previous_digest) = (position.timeline.to_string(), previous_digest);
+        if self.pending_segment.revisions.is_empty() {
+            (self.pending_segment.timeline, self.pending_segment.previous_digest) =
+                (position.timeline.to_string(), previous_digest);
         }
-        while let Some(reply) = self.lease_requests.try_join_next() {
-            self.pending.lease_ttls.extend(reply.ok());
+        while let Some(reply) = self.lease_ttl_requests.try_join_next() {
+            self.pending_segment.lease_ttls.extend(reply.ok());
         }
         for event in &revision.events {
             self.pending_bytes += event.key_value.len();
             // A watch does not report lease grants, so the TTL must be queried while the lease exists.
             if let Some(lease) = event.lease()
-                && self.lease_requests.len() < MAX_CONCURRENT_LEASE_TTL_REQUESTS
-                && !self.pending.lease_ttls.contains_key(&lease)
+                && self.lease_ttl_requests.len() < MAX_CONCURRENT_LEASE_TTL_REQUESTS
+                && !self.pending_segment.lease_ttls.contains_key(&lease)
             {
-                self.pending.lease_ttls.insert(lease, 0);
+                self.pending_segment.lease_ttls.insert(lease, 0);
                 let client = client.clone();
-                self.lease_requests.spawn(async move {
-                    (lease, client.lease(lease, false, LEASE_TIMEOUT).await.map_or(0, |reply| reply.granted.max(0)))
+                self.lease_ttl_requests.spawn(async move {
+                    (
+                        lease,
+                        client
+                            .lease(lease, false, LEASE_TTL_REQUEST_TIMEOUT)
+                            .await
+                            .map_or(0, |reply| reply.granted.max(0)),
+                    )
                 });
             }
         }
-        self.pending.revisions.push(revision);
+        self.pending_segment.revisions.push(revision);
         Ok(())
     }
 
     /// Stores all received revisions and the position. Writes nothing if neither has changed.
     pub async fn flush(&mut self) -> Result<(), CoreError> {
-        if self.position == self.saved {
+        if self.position == self.saved_position {
             return Ok(());
         }
         self.finish_pending_segment().await;
-        let stored = match self.sealed.clone() {
+        let stored = match self.finished_segment.clone() {
             Some((info, file)) => Some(self.upload(info, file).await?),
             None => None,
         };
@@ -111,15 +118,15 @@ impl LogWriter {
         }
         let position = self.position.clone();
         self.service.commit_recorder_state(tx, &self.cluster, |state| state.position = position).await?;
-        (self.saved, self.sealed) = (self.position.clone(), None);
+        (self.saved_position, self.finished_segment) = (self.position.clone(), None);
         Ok(())
     }
 
     async fn finish_pending_segment(&mut self) {
-        while let Some(reply) = self.lease_requests.join_next().await {
-            self.pending.lease_ttls.extend(reply.ok());
+        while let Some(reply) = self.lease_ttl_requests.join_next().await {
+            self.pending_segment.lease_ttls.extend(reply.ok());
         }
-        let segment = mem::take(&mut self.pending);
+        let segment = mem::take(&mut self.pending_segment);
         self.pending_bytes = 0;
         let (Some(first), Some(last), Some(position)) =
             (segment.revisions.first(), segment.revisions.last(), &self.position)
@@ -141,7 +148,7 @@ impl LogWriter {
             encrypted: false,
             bytes: 0,
         };
-        self.sealed = Some((info, Bytes::from(segment.to_file())));
+        self.finished_segment = Some((info, Bytes::from(segment.to_file())));
     }
 
     async fn upload(&mut self, mut info: SegmentInfo, file: Bytes) -> Result<SegmentInfo, CoreError> {
@@ -176,13 +183,13 @@ pub(super) async fn read_segment(storage: Storage, name: String) -> Result<Vec<u
 impl Backups {
     /// Returns the size of the stored file.
     async fn write_segment(&self, vault: &Vault, storage: &Storage, name: &str, file: Bytes) -> Result<u64, CoreError> {
-        self.require_vault(vault, storage).await?;
+        self.require_available_vault(vault, storage).await?;
         let expected = Some(file.len() as u64);
         match storage.put(name, ContentKind::Other, expected, stream::iter([Ok::<_, Infallible>(file)])).await {
             Ok(written) => Ok(written.stored_bytes),
             // An earlier attempt succeeded, but its result was lost.
-            Err(VaultError::AlreadyExists { .. }) => storage.size(name).await.map_err(vault_problem),
-            Err(error) => Err(vault_problem(error)),
+            Err(VaultError::AlreadyExists { .. }) => storage.size(name).await.map_err(storage_error_to_problem),
+            Err(error) => Err(storage_error_to_problem(error)),
         }
     }
 
@@ -191,12 +198,12 @@ impl Backups {
         &self,
         cluster: &ClusterId,
         segments: &[SegmentInfo],
-        wrong: bool,
+        is_inconsistent: bool,
         problem: String,
     ) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         for segment in segments {
-            tx.exclude_log_segment(cluster, segment, wrong).await?;
+            tx.exclude_log_segment(cluster, segment, is_inconsistent).await?;
         }
         self.commit_recorder_state(tx, cluster, |state| state.verification_problem = problem).await?;
         self.request_base_if_log_end_not_restorable(cluster).await

@@ -1,14 +1,14 @@
 //! Finds the base snapshot and the segments for a range of revisions, and fetches them.
 
-use super::blocking;
 use super::recorder::current_revision;
+use super::run_blocking;
 use super::segments::read_segment;
 use crate::backups::Backups;
-use crate::backups::storage::vault_problem;
+use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use futures::{StreamExt, stream};
 use quorate_backup_storage::{Vault as Storage, VaultError};
-use quorate_domain::backups::continuous::{Base, RestoreWindow, SegmentInfo, snapshot_with_revision};
+use quorate_domain::backups::continuous::{BaseSnapshot, RestoreWindow, SegmentInfo, snapshot_index_for_revision};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, SnapshotState};
 use quorate_domain::ids::TimelineId;
 use quorate_domain::{ClusterId, Problem, ProblemKind, SnapshotId, Timestamp};
@@ -76,17 +76,18 @@ impl Backups {
             let base = base.ok_or_else(|| CoreError::not_found("snapshot", id))?;
             return Ok(HistorySource { last: revision_of(&base), base, timeline: None });
         }
-        Box::pin(self.verify_range(cluster, (from, to), timeline)).await?;
+        Box::pin(self.verify_log_range(cluster, (from, to), timeline)).await?;
         let mut windows = self.restore_windows(cluster).await?;
         windows.retain(|window| timeline.is_none_or(|timeline| window.timeline == *timeline));
         let recorder = self.recorder_status(cluster).state;
         let is_after_newest_start = windows.last().is_some_and(|newest| newest.from_revision.0 < to);
-        let is_ambiguous =
-            |found: &TimelineId| timeline.is_none() && is_after_newest_start && recorder.is_ambiguous(found, &windows);
+        let has_ambiguous_revisions = |found: &TimelineId| {
+            timeline.is_none() && is_after_newest_start && recorder.has_ambiguous_revisions(found, &windows)
+        };
         if let Some(window) =
             windows.iter().rfind(|window| window.from_revision.0 <= from && to <= window.to_revision.0)
         {
-            if is_ambiguous(&window.timeline) && self.cluster_has_reached_revision(cluster, to).await {
+            if has_ambiguous_revisions(&window.timeline) && self.cluster_has_reached_revision(cluster, to).await {
                 return Err(ambiguous_revision_error(to, "timeline", window.timeline.as_str()));
             }
             let mut bases = self.bases(cluster).await?;
@@ -101,21 +102,23 @@ impl Backups {
         let mut snapshots = self.store.snapshots(&filter, MAX_SNAPSHOTS_SEARCHED).await?;
         // A snapshot that the console built from the log is compacted, so it has no earlier revisions.
         snapshots.retain(|row| row.unusable_reason().is_none() && row.origin != SnapshotOrigin::PointInTime);
-        snapshots
-            .retain(|row| timeline.is_none() || Base::of(row).is_some_and(|base| Some(&base.timeline) == timeline));
+        snapshots.retain(|row| {
+            timeline.is_none() || BaseSnapshot::of(row).is_some_and(|base| Some(&base.timeline) == timeline)
+        });
         // An uploaded snapshot may be from another cluster, so it is used only if no other snapshot has the revision.
         if snapshots.iter().any(|row| row.origin.is_from_member() && revision_of(row) >= to) {
             snapshots.retain(|row| row.origin.is_from_member());
         }
         let revisions: Vec<u64> = snapshots.iter().map(revision_of).collect();
-        let Some(index) = snapshot_with_revision(&revisions, to) else {
+        let Some(index) = snapshot_index_for_revision(&revisions, to) else {
             let range = if from == to { format!("revision {to}") } else { format!("revisions {from} to {to}") };
             return Err(not_restorable_error(format!("No window and no snapshot contains {range}"), &windows));
         };
         let (base, last) = (snapshots.swap_remove(index), revisions[index]);
         // A newer snapshot with a lower revision also shows a restore.
         let was_restored = timeline.is_none() && revisions[..index].iter().any(|newer| *newer < to);
-        let may_be_reused = was_restored || Base::of(&base).is_some_and(|found| is_ambiguous(&found.timeline));
+        let may_be_reused =
+            was_restored || BaseSnapshot::of(&base).is_some_and(|found| has_ambiguous_revisions(&found.timeline));
         if may_be_reused && self.cluster_has_reached_revision(cluster, to).await {
             return Err(ambiguous_revision_error(to, "snapshot", base.id.as_str()));
         }
@@ -124,7 +127,7 @@ impl Backups {
 
     /// Whether the cluster responds and has a revision with this number.
     async fn cluster_has_reached_revision(&self, cluster: &ClusterId, revision: u64) -> bool {
-        let Ok(client) = Box::pin(self.connect_recorder(cluster)).await else { return false };
+        let Ok(client) = Box::pin(self.connect_to_best_member(cluster)).await else { return false };
         current_revision(&client).await.is_ok_and(|(current, _)| current >= revision)
     }
 
@@ -146,14 +149,14 @@ impl Backups {
             Some(info) if info.last_at <= time || info.last <= first => info.last,
             Some(info) => {
                 let source = self.find_source(cluster, (first, first), Some(&window.timeline), None).await?;
-                let storage = self.log_storage(&source).await?;
+                let storage = self.open_log_storage(&source).await?;
                 let file = self.check_segment_read(cluster, &info, read_segment(storage, info.name()).await).await?;
                 match Segment::from_file(&file) {
                     Ok(segment) => {
                         let earlier = segment.revisions.iter().rfind(|revision| revision.received_at <= time.0);
                         earlier.map_or(first, |revision| revision.number)
                     }
-                    Err(error) => return Err(self.reject_segment(cluster, &info, error.to_string()).await),
+                    Err(error) => return Err(self.exclude_bad_segment(cluster, &info, error.to_string()).await),
                 }
             }
         };
@@ -176,7 +179,7 @@ impl Backups {
             None => self.open_snapshot_history(&source.base.id).await?,
         };
         let segments = self.store.log_segments(cluster, timeline, history.last_revision(), to).await?;
-        let storage = self.log_storage(source).await?;
+        let storage = self.open_log_storage(source).await?;
         let reads: Vec<_> = segments.iter().map(|info| read_segment(storage.clone(), info.name())).collect();
         let mut reads = stream::iter(reads).buffered(CONCURRENT_READS).boxed();
         for info in &segments {
@@ -186,10 +189,10 @@ impl Backups {
             }
             let Some(read) = reads.next().await else { break };
             let (file, timeline) = (self.check_segment_read(cluster, info, read).await?, timeline.to_string());
-            history = match blocking(move || history.append(&timeline, &file).map(|()| history)).await {
-                Ok(longer) => longer,
+            history = match run_blocking(move || history.append(&timeline, &file).map(|()| history)).await {
+                Ok(extended_history) => extended_history,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    return Err(self.reject_segment(cluster, info, error.to_string()).await);
+                    return Err(self.exclude_bad_segment(cluster, info, error.to_string()).await);
                 }
                 Err(error) => return Err(scratch_error(error)),
             };
@@ -203,7 +206,7 @@ impl Backups {
         let base = File::open(&path);
         fs::remove_file(&path).map_err(scratch_error)?;
         let spool = self.scratch_file()?;
-        blocking(move || History::open(base?, spool)).await.map_err(|error| history_error(&snapshot, &error))
+        run_blocking(move || History::open(base?, spool)).await.map_err(|error| history_error(&snapshot, &error))
     }
 
     /// Creates a file without a name, so that its space is freed when it is closed.
@@ -219,10 +222,10 @@ impl Backups {
     }
 
     /// Opens the backup storage of the source's log. An unmounted disk must not make segments count as missing.
-    async fn log_storage(&self, source: &HistorySource) -> Result<Storage, CoreError> {
+    async fn open_log_storage(&self, source: &HistorySource) -> Result<Storage, CoreError> {
         let row = self.vault_row(&source.base.vault).await?;
         let storage = self.open_storage(&row).await?;
-        self.require_vault(&row.vault, &storage).await?;
+        self.require_available_vault(&row.vault, &storage).await?;
         Ok(storage)
     }
 
@@ -236,12 +239,12 @@ impl Backups {
             Ok(file) => return Ok(file),
             Err(VaultError::NotFound { .. }) => "the file is missing from backup storage".to_owned(),
             Err(VaultError::Corrupt { reason, .. }) => reason,
-            Err(error) => return Err(vault_problem(error)),
+            Err(error) => return Err(storage_error_to_problem(error)),
         };
-        Err(self.reject_segment(cluster, info, reason).await)
+        Err(self.exclude_bad_segment(cluster, info, reason).await)
     }
 
-    async fn reject_segment(&self, cluster: &ClusterId, info: &SegmentInfo, reason: String) -> CoreError {
+    async fn exclude_bad_segment(&self, cluster: &ClusterId, info: &SegmentInfo, reason: String) -> CoreError {
         let title =
             format!("Cannot use the log segment {} (revisions {} to {}): {reason}", info.name(), info.first, info.last);
         if let Err(error) = self.exclude_segments(cluster, std::slice::from_ref(info), false, format!("{title}.")).await

@@ -1,14 +1,14 @@
 //! Takes base snapshots, verifies the log against them, and applies retention.
 
-use super::blocking;
 use super::recorder::CALL_TIMEOUT;
+use super::run_blocking;
 use super::source::{HistorySource, history_error};
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
 use crate::backups::snapshots::{check_budget, locked};
-use crate::backups::storage::vault_problem;
+use crate::backups::storage::storage_error_to_problem;
 use crate::error::{CoreError, chain};
-use quorate_domain::backups::continuous::{Base, expired_base_count};
+use quorate_domain::backups::continuous::{BaseSnapshot, expired_base_count};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::ids::TimelineId;
@@ -49,12 +49,12 @@ impl Backups {
         let _running = shared.upkeep.lock().await;
         let Some(row) = self.store.continuous_backup(cluster).await? else { return Ok(false) };
         // One failing step must not prevent the others: retention can free the space that a snapshot needs.
-        let renewed = self.take_base_snapshot_if_due(&row).await;
+        let base_result = self.take_base_snapshot_if_due(&row).await;
         let verified = self.verify_log(cluster).await;
         let bases = self.bases(cluster).await?;
         let cutoff = self.now().plus_millis(-i64::from(row.retention_hours) * HOUR_MILLIS);
         self.delete_bases(cluster, &bases, expired_base_count(&bases, cutoff)).await?;
-        renewed.and(verified).map(|()| true)
+        base_result.and(verified).map(|()| true)
     }
 
     async fn take_base_snapshot_if_due(&self, row: &ContinuousBackupRow) -> Result<(), CoreError> {
@@ -62,7 +62,7 @@ impl Backups {
         let (Some(session), Some(position)) = (status.session, status.state.position) else { return Ok(()) };
         let snapshots = self.store.base_snapshots(&row.cluster).await?;
         let newest = snapshots.iter().rev().find_map(|snapshot| {
-            let base = Base::of(snapshot).filter(|base| base.usable && base.timeline == position.timeline)?;
+            let base = BaseSnapshot::of(snapshot).filter(|base| base.usable && base.timeline == position.timeline)?;
             Some((snapshot, base))
         });
         if let Some((snapshot, base)) = newest.filter(|_| !status.needs_base) {
@@ -79,7 +79,7 @@ impl Backups {
             }
         }
         let snapshot = self.take_base(&row.cluster, &row.vault, &position.timeline, &session.client).await?;
-        self.sync_recorder(&row.cluster).await;
+        self.wait_for_recorder_flush(&row.cluster).await;
         if snapshot.is_good() { Ok(()) } else { Err(CoreError::conflict(snapshot.problem)) }
     }
 
@@ -115,7 +115,7 @@ impl Backups {
     /// recorder also takes base snapshots, and a rebuilt catalog has no record of earlier verification results.
     async fn verify_log(&self, cluster: &ClusterId) -> Result<(), CoreError> {
         let (mut result, mut intact) = (Ok(()), true);
-        for (previous, base) in self.unverified_bases(cluster).await? {
+        for (previous, base) in self.unverified_base_pairs(cluster).await? {
             match self.verify_log_between_bases(cluster, &previous, &base).await {
                 Ok(None) => {}
                 Ok(Some(matches)) => {
@@ -138,13 +138,13 @@ impl Backups {
 
     /// Runs the pending verification of the log between two revisions now, so that a request cannot use a wrong segment
     /// before the next upkeep pass excludes it.
-    pub(super) async fn verify_range(
+    pub(super) async fn verify_log_range(
         &self,
         cluster: &ClusterId,
         (from, to): (u64, u64),
         timeline: Option<&TimelineId>,
     ) -> Result<(), CoreError> {
-        for (previous, base) in self.unverified_bases(cluster).await? {
+        for (previous, base) in self.unverified_base_pairs(cluster).await? {
             let is_selected = timeline.is_none_or(|timeline| *timeline == base.timeline);
             // A damaged file after the range must not prevent a restore.
             if is_selected
@@ -159,7 +159,7 @@ impl Backups {
     }
 
     /// Returns each base snapshot that has not been compared with the log, preceded by the base snapshot before it.
-    async fn unverified_bases(&self, cluster: &ClusterId) -> Result<Vec<(Base, Base)>, CoreError> {
+    async fn unverified_base_pairs(&self, cluster: &ClusterId) -> Result<Vec<(BaseSnapshot, BaseSnapshot)>, CoreError> {
         let mut bases = self.bases(cluster).await?;
         bases.retain(|base| base.usable);
         let compared = self.recorder_status(cluster).state.compared_base;
@@ -172,8 +172,8 @@ impl Backups {
     async fn verify_log_between_bases(
         &self,
         cluster: &ClusterId,
-        previous: &Base,
-        next: &Base,
+        previous: &BaseSnapshot,
+        next: &BaseSnapshot,
     ) -> Result<Option<bool>, CoreError> {
         let (timeline, revision) = (&next.timeline, next.revision);
         if previous.timeline != *timeline || previous.revision >= revision {
@@ -183,8 +183,8 @@ impl Backups {
         if base.locked {
             return Ok(None);
         }
-        let runs = self.store.recorded_revision_ranges(cluster).await?;
-        let is_complete = runs
+        let recorded_ranges = self.store.recorded_revision_ranges(cluster).await?;
+        let is_complete = recorded_ranges
             .iter()
             .any(|run| run.timeline == *timeline && run.first <= previous.revision + 1 && run.last >= revision);
         if !is_complete {
@@ -194,7 +194,7 @@ impl Backups {
         let source = HistorySource { base, timeline: Some(timeline.clone()), last: revision };
         let mut recorded = self.open_history(cluster, &source, None, revision).await?;
         let mut actual = self.open_snapshot_history(&next.id).await?;
-        let matches = blocking(move || Ok(recorded.fingerprint(revision)? == actual.fingerprint(revision)?));
+        let matches = run_blocking(move || Ok(recorded.fingerprint(revision)? == actual.fingerprint(revision)?));
         let matches = matches.await.map_err(|error| history_error(&source.base, &error))?;
         if !matches {
             let problem = format!(
@@ -233,7 +233,7 @@ impl Backups {
     }
 
     /// Deletes the first `count` of `bases`, and the segments that no remaining base snapshot needs.
-    async fn delete_bases(&self, cluster: &ClusterId, bases: &[Base], count: usize) -> Result<(), CoreError> {
+    async fn delete_bases(&self, cluster: &ClusterId, bases: &[BaseSnapshot], count: usize) -> Result<(), CoreError> {
         let shared = self.shared(cluster);
         let _deleting = shared.files.write().await;
         for base in &bases[..count] {
@@ -247,7 +247,7 @@ impl Backups {
         }
         // Read the timelines before the base snapshots. A base snapshot is stored before its timeline's segments, so
         // `remaining` then includes the base snapshot of a timeline that has just started.
-        let timelines = self.store.log_timelines(cluster).await?;
+        let timelines = self.store.log_segment_timelines(cluster).await?;
         let mut remaining = self.bases(cluster).await?;
         remaining.retain(|base| bases[..count].iter().all(|expired| expired.id != base.id));
         for timeline in timelines {
@@ -263,9 +263,9 @@ impl Backups {
         let Some((vault, _)) = segments.first() else { return Ok(()) };
         let row = self.vault_row(vault).await?;
         let storage = self.open_storage(&row).await?;
-        self.require_vault(&row.vault, &storage).await?;
+        self.require_available_vault(&row.vault, &storage).await?;
         for (_, segment) in &segments {
-            storage.delete(&segment.name()).await.map_err(vault_problem)?;
+            storage.delete(&segment.name()).await.map_err(storage_error_to_problem)?;
             let mut tx = self.store.begin().await?;
             tx.delete_log_segment(cluster, segment).await?;
             tx.commit().await?;

@@ -3,7 +3,7 @@
 
 use super::RestoredContent;
 use crate::backups::Backups;
-use crate::backups::temporary_etcd::{TempEtcdFailure, temp_etcd_error};
+use crate::backups::temporary_etcd::{TempEtcdFailure, temp_etcd_call_error};
 use crate::error::{CoreError, chain};
 use crate::jobs::Jobs;
 use crate::permit::{ActionMarker, Permit};
@@ -57,7 +57,7 @@ impl Backups {
 
     /// Returns the ID and name of a drill host, if the actor may use it for this cluster. If the host runs no member of
     /// the cluster, the actor needs the permission console-wide. `field` is the form field for errors.
-    pub(crate) async fn drill_host_for<A: ActionMarker>(
+    pub(crate) async fn authorize_drill_host<A: ActionMarker>(
         &self,
         permit: &Permit<A>,
         cluster: Option<&ClusterId>,
@@ -67,9 +67,9 @@ impl Backups {
         let Some(row) = self.store.host(host).await? else {
             return Err(Problem::field(field, "Host not found").into());
         };
-        let hosts_member = cluster.is_some_and(|cluster| row.clusters.contains(cluster));
+        let host_runs_member = cluster.is_some_and(|cluster| row.clusters.contains(cluster));
         let actor = permit.actor();
-        if !hosts_member && !actor.rights.allows(A::ACTION, &Scope::Global) {
+        if !host_runs_member && !actor.rights.allows(A::ACTION, &Scope::Global) {
             let min_role = A::ACTION.min_role();
             let reason = format!(
                 "{} hosts no member of this cluster: a drill on it requires the global {min_role} role",
@@ -99,7 +99,7 @@ impl Backups {
             format!("{} is unreachable: {}", row.name, quorate_remote::strip_host_prefix(&row.name, reason.to_string()))
         })?;
         let scratch_dir = HostScratchDir::new(connection, drill.as_str());
-        let arch = scratch_dir.inspect(bytes).await.map_err(temp_etcd_error)?;
+        let arch = scratch_dir.inspect(bytes).await.map_err(temp_etcd_call_error)?;
         Ok(DrillHost { scratch_dir, arch })
     }
 
@@ -158,14 +158,21 @@ impl Backups {
         limit: Duration,
     ) -> Result<RestoredContent, TempEtcdFailure> {
         let started = Instant::now();
-        let programs = self.host_binaries_for(snapshot, target.arch).await?;
+        let release_archive = self.fetch_release_for_host(snapshot, target.arch).await?;
         let local_dir = ScratchDir::new(&self.temp_etcd_dir())?;
         local_dir.check_space(snapshot.bytes.0)?;
         let database = local_dir.database();
         self.fetch_snapshot(&snapshot.id, &database).await?;
-        let (access, has_etcd_checksum) =
+        let (credentials, has_etcd_checksum) =
             (self.snapshot_credentials(snapshot).await?, snapshot.etcd_checksum_valid == Some(true));
-        let etcd = HostTempEtcd::restore(&target.scratch_dir, &database, &programs, has_etcd_checksum, &access, limit);
+        let etcd = HostTempEtcd::restore(
+            &target.scratch_dir,
+            &database,
+            &release_archive,
+            has_etcd_checksum,
+            &credentials,
+            limit,
+        );
         let etcd = etcd.await?;
         let recovery_time = started.elapsed();
         // The host has its own copy now.
@@ -179,8 +186,8 @@ impl Backups {
     }
 
     /// Downloads the etcd release that wrote the snapshot, or the newest available release if the version is unknown.
-    async fn host_binaries_for(&self, snapshot: &Snapshot, arch: Arch) -> Result<ReleaseArchive, CallError> {
-        let (base, cache) = (&self.config.etcd_download_url, self.config.release_cache());
+    async fn fetch_release_for_host(&self, snapshot: &Snapshot, arch: Arch) -> Result<ReleaseArchive, CallError> {
+        let (base, cache) = (&self.config.etcd_download_url, self.config.release_cache_dir());
         let version = self.release_for(snapshot.version, arch).await;
         match releases::fetch_release(base, version, arch, &cache, &mut |_| {}).await {
             Ok(release) => Ok(ReleaseArchive { version, release }),
@@ -212,7 +219,7 @@ impl Backups {
         }
         let connection = self.hosts.connected(host).await?;
         for id in leftovers {
-            HostScratchDir::new(connection.clone(), id.as_str()).clean_up().await.map_err(temp_etcd_error)?;
+            HostScratchDir::new(connection.clone(), id.as_str()).clean_up().await.map_err(temp_etcd_call_error)?;
             self.mark_drill_cleaned_up(&id).await.map_err(to_message)?;
             tracing::info!(%host, drill = %id, "removed the files of a restore drill from a host");
         }

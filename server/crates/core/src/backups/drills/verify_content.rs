@@ -3,7 +3,7 @@
 
 use crate::backups::Backups;
 use crate::backups::snapshots::locked;
-use crate::backups::storage::vault_problem;
+use crate::backups::storage::storage_error_to_problem;
 use crate::backups::temporary_etcd::TempEtcdFailure;
 use crate::error::{CoreError, chain};
 use quorate_backup_storage::names;
@@ -49,9 +49,9 @@ impl Backups {
 
     /// Queues all snapshots with unverified content, newest first. These include checks that a console stop
     /// interrupted, snapshots that can now be decrypted, and failed checks whose retry delay has passed.
-    pub(crate) async fn check_unverified_snapshots(&self) -> Result<(), CoreError> {
+    pub(crate) async fn queue_due_content_checks(&self) -> Result<(), CoreError> {
         let mut unverified = self.store.unverified_snapshots().await?;
-        self.skip_login_failures(&mut unverified).await?;
+        self.exclude_login_failures(&mut unverified).await?;
         let due: Vec<SnapshotId> = {
             let (now, mut retries) = (Instant::now(), locked(&self.temp_etcds.retries));
             retries.retain(|id, _| unverified.iter().any(|row| row.id == *id));
@@ -64,12 +64,12 @@ impl Backups {
 
     /// Removes from `unverified` the snapshots whose etcd login failed, unless their cluster has different credentials
     /// now.
-    async fn skip_login_failures(&self, unverified: &mut Vec<Snapshot>) -> Result<(), CoreError> {
-        let waiting: LoginFailures = self.store.setting(LOGIN_FAILURES_SETTING).await?.unwrap_or_default();
-        for (id, tried) in waiting {
+    async fn exclude_login_failures(&self, unverified: &mut Vec<Snapshot>) -> Result<(), CoreError> {
+        let login_failures: LoginFailures = self.store.setting(LOGIN_FAILURES_SETTING).await?.unwrap_or_default();
+        for (id, rejected_credentials) in login_failures {
             let Some(index) = unverified.iter().position(|row| row.id == id) else { continue };
             let current = self.snapshot_credentials_id(&unverified[index]).await?;
-            if current.is_none() || current == tried {
+            if current.is_none() || current == rejected_credentials {
                 unverified.remove(index);
             }
         }
@@ -78,13 +78,17 @@ impl Backups {
 
     /// Stores, across restarts, that the snapshot rejected these credentials. Also removes entries that are no longer
     /// needed.
-    async fn store_login_failure(&self, id: &SnapshotId, tried: Option<SecretId>) -> Result<(), CoreError> {
+    async fn store_login_failure(
+        &self,
+        id: &SnapshotId,
+        rejected_credentials: Option<SecretId>,
+    ) -> Result<(), CoreError> {
         let unverified = self.store.unverified_snapshots().await?;
         let mut tx = self.store.begin().await?;
-        let mut waiting: LoginFailures = tx.setting(LOGIN_FAILURES_SETTING).await?.unwrap_or_default();
-        waiting.retain(|snapshot_id, _| unverified.iter().any(|row| row.id == *snapshot_id));
-        waiting.insert(id.clone(), tried);
-        tx.set_setting(LOGIN_FAILURES_SETTING, &waiting).await?;
+        let mut login_failures: LoginFailures = tx.setting(LOGIN_FAILURES_SETTING).await?.unwrap_or_default();
+        login_failures.retain(|snapshot_id, _| unverified.iter().any(|row| row.id == *snapshot_id));
+        login_failures.insert(id.clone(), rejected_credentials);
+        tx.set_setting(LOGIN_FAILURES_SETTING, &login_failures).await?;
         tx.commit().await?;
         Ok(())
     }
@@ -102,7 +106,7 @@ impl Backups {
         {
             return Ok(());
         }
-        let access = self.snapshot_credentials_id(&snapshot).await?;
+        let credentials_id = self.snapshot_credentials_id(&snapshot).await?;
         let result = self.restore_and_read(&snapshot).await;
         if result.is_err() {
             let mut retries = locked(&self.temp_etcds.retries);
@@ -110,7 +114,7 @@ impl Backups {
             retries.insert(id.clone(), (attempts, Instant::now() + retry_delay(attempts)));
         }
         if result.as_ref().is_err_and(|failure| failure.login_failed) {
-            self.store_login_failure(id, access).await?;
+            self.store_login_failure(id, credentials_id).await?;
         }
         self.record_content(&snapshot, result.as_ref().map(|result| &result.content_at)).await?;
         // Apply retention again, because it keeps an older snapshot until this snapshot is verified.
@@ -150,15 +154,15 @@ impl Backups {
         let snapshot = self.publish_snapshot(&snapshot.id).await?;
         let storage = self.open_storage(&self.vault_row(&snapshot.vault).await?).await?;
         let name = names::manifest(&snapshot.name);
-        let existing: Option<Manifest> = storage.get_json(&name).await.map_err(vault_problem)?;
+        let existing: Option<Manifest> = storage.get_json(&name).await.map_err(storage_error_to_problem)?;
         // A missing manifest can mean that the backup storage is not mounted. Writing a new manifest would make the
         // empty location look like the backup storage.
         let Some(Manifest { configurations, .. }) = existing else { return Ok(()) };
         let manifest = Manifest { snapshot, configurations };
-        storage.put_json(&name, &manifest).await.map_err(vault_problem)?;
+        storage.put_json(&name, &manifest).await.map_err(storage_error_to_problem)?;
         if self.store.snapshot(&manifest.snapshot.id).await?.is_none() {
             // The snapshot was deleted concurrently, so delete the manifest that was just rewritten.
-            storage.delete(&name).await.map_err(vault_problem)?;
+            storage.delete(&name).await.map_err(storage_error_to_problem)?;
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Backups {
-    pub(crate) async fn member_files(&self, record: &ClusterRecord) -> Vec<MemberFiles> {
+    pub(crate) async fn collect_member_config_files(&self, record: &ClusterRecord) -> Vec<MemberFiles> {
         join_all(record.members.iter().map(|member| async move {
             let read = timeout(READ_TIMEOUT, self.read_config_files(member)).await;
             let (files, problem) = match read.unwrap_or_else(|_| Err("the connection to the host timed out".into())) {

@@ -4,7 +4,7 @@
 use super::{SnapshotReadGuard, locked};
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
-use crate::backups::storage::vault_problem;
+use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use bytes::Bytes;
@@ -35,7 +35,7 @@ pub struct Download {
     bytes: u64,
     label: String,
     draft: AuditDraft,
-    reading: Arc<SnapshotReadGuard>,
+    read_guard: Arc<SnapshotReadGuard>,
 }
 
 impl Download {
@@ -59,7 +59,7 @@ impl Download {
         self,
         requested: DownloadRange,
     ) -> Result<BoxStream<'static, Result<Bytes, VaultError>>, CoreError> {
-        let Self { service, storage, snapshot, label, draft, reading, .. } = self;
+        let Self { service, storage, snapshot, label, draft, read_guard, .. } = self;
         let is_first_part = !matches!(&requested, DownloadRange::Part(range) if range.start > 0);
         service.audit_download(label, &snapshot.id, is_first_part, draft).await?;
         let range = match requested {
@@ -70,7 +70,7 @@ impl Download {
             Ok(read) => Ok(read
                 .stream
                 .map(move |chunk| {
-                    let _open = &reading;
+                    let _keep_guard = &read_guard;
                     chunk
                 })
                 .boxed()),
@@ -85,10 +85,10 @@ impl Backups {
         permit: &Permit<act::ReadSnapshots>,
         id: &SnapshotId,
     ) -> Result<Download, CoreError> {
-        self.snapshot_for(permit, id).await?;
+        self.load_permitted_snapshot(permit, id).await?;
         // Register as a reader before checking the record. A deletion also registers first, so a concurrent read and
         // deletion always detect the conflict.
-        let reading = self.lock_for_reading(id)?;
+        let read_guard = self.lock_for_reading(id)?;
         let (snapshot, storage) = self.open_good_snapshot(id).await?;
         let bytes = match storage.size(&snapshot.name).await {
             Ok(bytes) => bytes,
@@ -102,7 +102,7 @@ impl Backups {
         let actor = permit.actor();
         let label = format!("{} {}", actor.label(), actor.source);
         let draft = AuditDraft::by(actor, "snapshot.download", &snapshot.name);
-        Ok(Download { service: self.clone(), storage, snapshot, bytes, label, draft, reading })
+        Ok(Download { service: self.clone(), storage, snapshot, bytes, label, draft, read_guard })
     }
 
     /// Fetches a good snapshot to a local file, decrypts it and verifies its checksum. An existing file is reused, so
@@ -114,7 +114,7 @@ impl Backups {
             return Ok(());
         }
         let to_message = |error: CoreError| Problem::from(error).title;
-        let _reading = self.lock_for_reading(id).map_err(to_message)?;
+        let _read_guard = self.lock_for_reading(id).map_err(to_message)?;
         let (snapshot, storage) = self.open_good_snapshot(id).await.map_err(to_message)?;
         match storage.fetch(&snapshot.name, &snapshot.sha256, to).await {
             Ok(_) => Ok(()),
@@ -129,11 +129,11 @@ impl Backups {
         permit: &Permit<act::ReadSnapshots>,
         id: &SnapshotId,
     ) -> Result<SnapshotBundle, CoreError> {
-        self.snapshot_for(permit, id).await?;
+        self.load_permitted_snapshot(permit, id).await?;
         let (snapshot, storage) = self.open_good_snapshot(id).await?;
         self.audit.record(AuditDraft::by(permit.actor(), "snapshot.bundle", &snapshot.name)).await?;
         let manifest: Option<Manifest> =
-            storage.get_json(&names::manifest(&snapshot.name)).await.map_err(vault_problem)?;
+            storage.get_json(&names::manifest(&snapshot.name)).await.map_err(storage_error_to_problem)?;
         let name = manifest.as_ref().and_then(|manifest| manifest.configurations.clone());
         let read = match &name {
             Some(name) => storage.get_json(name).await,

@@ -4,14 +4,16 @@ use crate::backups::Backups;
 use crate::error::CoreError;
 use quorate_domain::ClusterId;
 use quorate_domain::backups::snapshots::{BackupHealth, Drill, Schedule, Snapshot};
-use quorate_store::BackupRows;
+use quorate_store::BackupStatusRows;
 use std::collections::HashMap;
 
 impl Backups {
     pub(crate) async fn all_backup_healths(&self) -> Result<Vec<(ClusterId, BackupHealth)>, CoreError> {
-        let rows = self.store.backup_rows().await?;
-        let (good, newest) = (snapshots_by_cluster(&rows.good_snapshots), snapshots_by_cluster(&rows.newest_snapshots));
-        let (good_drills, drills) = (drills_by_cluster(&rows.successful_drills), drills_by_cluster(&rows.drills));
+        let rows = self.store.backup_status_rows().await?;
+        let (good, newest) =
+            (snapshots_by_cluster(&rows.newest_good_snapshots), snapshots_by_cluster(&rows.newest_snapshots));
+        let (good_drills, drills) =
+            (drills_by_cluster(&rows.newest_successful_drills), drills_by_cluster(&rows.drills));
         let schedules = schedules_by_cluster(&rows);
         let now = self.clock.now();
         let health_of = |id: ClusterId| {
@@ -33,7 +35,7 @@ fn drills_by_cluster(rows: &[Drill]) -> HashMap<&ClusterId, &Drill> {
     rows.iter().filter_map(|row| Some((row.cluster.as_ref()?, row))).collect()
 }
 
-fn schedules_by_cluster(rows: &BackupRows) -> HashMap<&ClusterId, Vec<Schedule>> {
+fn schedules_by_cluster(rows: &BackupStatusRows) -> HashMap<&ClusterId, Vec<Schedule>> {
     let mut by_cluster: HashMap<&ClusterId, Vec<Schedule>> = HashMap::new();
     for row in &rows.schedules {
         by_cluster.entry(&row.cluster).or_default().push(row.clone());

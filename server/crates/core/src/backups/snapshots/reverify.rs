@@ -4,7 +4,7 @@
 use super::{budget, locked};
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
-use crate::backups::storage::vault_problem;
+use crate::backups::storage::storage_error_to_problem;
 use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
 use quorate_backup_storage::{Vault as Storage, VaultError, names};
@@ -31,7 +31,7 @@ impl Backups {
         permit: &Permit<act::ManageSnapshots>,
         id: &SnapshotId,
     ) -> Result<Snapshot, CoreError> {
-        let row = self.snapshot_for(permit, id).await?;
+        let row = self.load_permitted_snapshot(permit, id).await?;
         if row.state != SnapshotState::Failed {
             return Err(CoreError::conflict(format!(
                 "{} has not failed; only failed snapshots can be verified again",
@@ -53,9 +53,9 @@ impl Backups {
             return Err(CoreError::conflict(format!("{} is already being verified", row.name)));
         }
         let guard = VerificationGuard(self.clone(), id.clone());
-        let reading = self.lock_for_reading(id)?;
+        let read_guard = self.lock_for_reading(id)?;
         let mut tx = self.store.begin().await?;
-        tx.fail_snapshot(id, VERIFYING_MESSAGE).await?;
+        tx.mark_snapshot_failed(id, VERIFYING_MESSAGE).await?;
         AuditDraft::by(permit.actor(), "snapshot.check", &row.name).write(&mut tx, self.clock.now()).await?;
         // Read and publish the record before the task starts, so that the task's result cannot be published first.
         let in_progress = tx.snapshot(id).await?.ok_or_else(|| CoreError::not_found("snapshot", id))?;
@@ -63,7 +63,7 @@ impl Backups {
         self.publish(LiveMessage::Snapshot { snapshot: Box::new(in_progress.clone()) });
         let (service, stop) = (self.clone(), self.stop.clone());
         tokio::spawn(stop.run_until_cancelled_owned(async move {
-            let _reading = reading;
+            let _read_guard = read_guard;
             if let Err(error) = service.run_verification(&row, &storage, guard).await {
                 tracing::warn!(
                     snapshot = row.name,
@@ -94,10 +94,10 @@ impl Backups {
                 if let (SnapshotOrigin::Upload | SnapshotOrigin::PointInTime, Some(cluster)) =
                     (&good.origin, &good.cluster)
                 {
-                    super::ignore_not_found(tx.assign_snapshot(&good.id, cluster).await)?;
+                    super::ignore_not_found(tx.assign_snapshot_to_cluster(&good.id, cluster).await)?;
                 }
             }
-            Err(error) => tx.fail_snapshot(&row.id, &error.to_string()).await?,
+            Err(error) => tx.mark_snapshot_failed(&row.id, &error.to_string()).await?,
         }
         // Release the guard before the commit, so that a caller who sees the result can start another check.
         drop(guard);
@@ -113,11 +113,12 @@ impl Backups {
     }
 
     async fn rewrite_manifest(&self, snapshot: &Snapshot, storage: &Storage) -> Result<(), CoreError> {
-        let existing =
-            budget::read_manifest_if_owned(storage, &snapshot.id, &snapshot.name).await.map_err(vault_problem)?;
+        let existing = budget::read_manifest_if_owned(storage, &snapshot.id, &snapshot.name)
+            .await
+            .map_err(storage_error_to_problem)?;
         let configurations = existing.and_then(|manifest| manifest.configurations);
         let manifest = Manifest { snapshot: snapshot.clone(), configurations };
-        storage.put_json(&names::manifest(&snapshot.name), &manifest).await.map_err(vault_problem)
+        storage.put_json(&names::manifest(&snapshot.name), &manifest).await.map_err(storage_error_to_problem)
     }
 }
 
@@ -130,8 +131,8 @@ async fn verify_file(row: &Snapshot, storage: &Storage) -> Result<Snapshot, Vaul
                 .to_owned();
         return Err(VaultError::Corrupt { name: row.name.clone(), reason: detail });
     };
-    let written = storage.verify(&row.name, &expected.sha256).await?;
-    let bytes = JsonU64(written.bytes);
-    let alarms = written.alarms.or_else(|| expected.alarms.clone());
+    let file_summary = storage.verify(&row.name, &expected.sha256).await?;
+    let bytes = JsonU64(file_summary.bytes);
+    let alarms = file_summary.alarms.or_else(|| expected.alarms.clone());
     Ok(Snapshot { id: row.id.clone(), state: SnapshotState::Good, bytes, expected: bytes, alarms, ..expected })
 }

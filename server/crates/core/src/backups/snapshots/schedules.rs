@@ -120,7 +120,7 @@ impl Backups {
     /// The daily schedule that an install can request, with its audit entry. The caller stores both with the cluster.
     pub(crate) async fn daily_schedule(&self, cluster: &ClusterRecord) -> Result<(Schedule, AuditDraft), CoreError> {
         let settings = NewSchedule {
-            vault: self.healthy_vault().await?.vault.id,
+            vault: self.preferred_vault().await?.vault.id,
             cron: "0 2 * * *".into(),
             time_zone: "UTC".into(),
             jitter_seconds: 0,
@@ -168,9 +168,11 @@ impl Backups {
         if self.store.vault(&settings.vault).await?.is_none() {
             return Err(Problem::field("vault", "Backup storage not found").into());
         }
-        let chosen = settings.drill_host.as_ref();
-        if let Some(host) = chosen.filter(|_| before.is_none_or(|before| before.drill_host.as_ref() != chosen)) {
-            self.drill_host_for(permit, Some(permit.cluster()?), host, "drill_host").await?;
+        let drill_host_id = settings.drill_host.as_ref();
+        if let Some(host) =
+            drill_host_id.filter(|_| before.is_none_or(|before| before.drill_host.as_ref() != drill_host_id))
+        {
+            self.authorize_drill_host(permit, Some(permit.cluster()?), host, "drill_host").await?;
         }
         Ok(())
     }
@@ -205,19 +207,19 @@ impl Backups {
             Err(SnapshotStartError::Unavailable(_)) if self.should_wait_for_member(&run, now)? => return Ok(()),
             Err(SnapshotStartError::Unavailable(error) | SnapshotStartError::Failed(error)) => error,
             Ok(_) | Err(SnapshotStartError::Busy(_)) => {
-                locked(&self.snapshots.waiting_runs).remove(&run.schedule);
+                locked(&self.snapshots.runs_awaiting_member).remove(&run.schedule);
                 return Ok(());
             }
         };
         self.record_failed_run(schedule, &run, now, Problem::from(error).title).await?;
-        locked(&self.snapshots.waiting_runs).remove(&run.schedule);
+        locked(&self.snapshots.runs_awaiting_member).remove(&run.schedule);
         Ok(())
     }
 
     /// Returns whether a run without an available member should be retried. The wait counts from the first attempt,
     /// because a missed run may be days old.
     fn should_wait_for_member(&self, run: &ScheduledRun, now: Timestamp) -> Result<bool, CoreError> {
-        let mut waiting = locked(&self.snapshots.waiting_runs);
+        let mut waiting = locked(&self.snapshots.runs_awaiting_member);
         let (due, since) = waiting.entry(run.schedule.clone()).or_insert((run.due, now));
         if *due != run.due {
             // The due time differs, so the schedule was changed. Restart the wait for the new run.
@@ -237,8 +239,8 @@ impl Backups {
         let record = self.clusters.load_cluster_record(&schedule.cluster).await?;
         let vault = self.vault_row(&schedule.settings.vault).await?.vault;
         let origin = SnapshotOrigin::Schedule { schedule: schedule.id.clone() };
-        let blank = self.new_snapshot_record(&vault, record.name, now, (CONSOLE_ACTOR.into(), origin)).await?;
-        let snapshot = Snapshot { cluster: Some(record.id), state: SnapshotState::Failed, problem, ..blank };
+        let new_record = self.new_snapshot_record(&vault, record.name, now, (CONSOLE_ACTOR.into(), origin)).await?;
+        let snapshot = Snapshot { cluster: Some(record.id), state: SnapshotState::Failed, problem, ..new_record };
         let mut tx = self.store.begin().await?;
         tx.start_scheduled_run(&run.schedule, run.due, now, run.next).await?;
         tx.insert_snapshot(&snapshot).await?;
@@ -251,7 +253,7 @@ impl Backups {
     /// deletions are also resumed, because their files no longer count toward the budget and would go unnoticed.
     pub(super) async fn apply_retention(&self, id: &ScheduleId) -> Result<(), CoreError> {
         if let Some(schedule) = self.store.schedule(id).await? {
-            let interrupted = self.store.unfinished_deletions(id).await?;
+            let interrupted = self.store.partly_deleted_snapshots(id).await?;
             self.delete_expired_snapshots(&self.expired_snapshots(&schedule, false).await?).await;
             self.delete_expired_snapshots(&interrupted).await;
         }

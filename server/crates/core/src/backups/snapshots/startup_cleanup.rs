@@ -5,7 +5,7 @@
 use super::{budget, locked};
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
-use crate::backups::storage::vault_problem;
+use crate::backups::storage::storage_error_to_problem;
 use crate::error::{CoreError, chain};
 use futures::future::join_all;
 use quorate_backup_storage::{Vault as Storage, VaultError};
@@ -17,7 +17,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const DISK_TIMEOUT: Duration = Duration::from_secs(5);
+const LOCAL_CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERRUPTED_MESSAGE: &str = "The console stopped while taking the snapshot";
 
 /// Suspends writes to a backup storage location until dropped.
@@ -40,12 +40,12 @@ impl Backups {
     /// background, and local disks are awaited up to a timeout.
     pub(crate) async fn clean_up_snapshots(&self) -> Result<(), CoreError> {
         self.clear_scratch_dir().await?;
-        let (interrupted, mut disks) = (self.store.snapshots_in_progress().await?, Vec::new());
+        let (interrupted, mut local_cleanups) = (self.store.snapshots_in_progress().await?, Vec::new());
         for vault in self.store.vaults().await? {
             let in_vault: Vec<Snapshot> =
                 interrupted.iter().filter(|row| row.vault == vault.vault.id).cloned().collect();
             if matches!(vault.vault.location, VaultLocation::Local { .. }) {
-                disks.push(self.clean_up_local_vault(vault, in_vault));
+                local_cleanups.push(self.clean_up_local_vault(vault, in_vault));
             } else if !in_vault.is_empty() {
                 let (service, stop) = (self.clone(), self.stop.clone());
                 tokio::spawn(
@@ -53,7 +53,7 @@ impl Backups {
                 );
             }
         }
-        join_all(disks).await;
+        join_all(local_cleanups).await;
         Ok(())
     }
 
@@ -66,7 +66,7 @@ impl Backups {
             let _guard = guard;
             service.clean_up_vault(&vault, &rows).await;
         });
-        if timeout(DISK_TIMEOUT, task).await.is_err() {
+        if timeout(LOCAL_CLEANUP_TIMEOUT, task).await.is_err() {
             tracing::warn!(vault = name, "backup storage is not responding; writes are suspended until it responds");
             for row in interrupted {
                 self.fail_interrupted_snapshot(&row, "the backup storage did not respond at the next start").await;
@@ -116,10 +116,10 @@ impl Backups {
 
     /// Marks the snapshot as good if all its files are present. Otherwise deletes them and marks it as failed.
     async fn recover_or_delete_snapshot(&self, row: &Snapshot, storage: &Storage) -> Result<(), CoreError> {
-        if let Some(manifest) = read_manifest_if_complete(storage, row).await.map_err(vault_problem)? {
+        if let Some(manifest) = read_manifest_if_complete(storage, row).await.map_err(storage_error_to_problem)? {
             return self.recover_snapshot(manifest.snapshot).await;
         }
-        budget::delete_snapshot_files_if_owned(storage, &row.id, &row.name).await.map_err(vault_problem)?;
+        budget::delete_snapshot_files_if_owned(storage, &row.id, &row.name).await.map_err(storage_error_to_problem)?;
         self.fail_interrupted_snapshot(row, "").await;
         Ok(())
     }
@@ -134,7 +134,7 @@ impl Backups {
             Some(SnapshotState::Good) | None => return Ok(()),
         }
         if let (SnapshotOrigin::Upload | SnapshotOrigin::PointInTime, Some(cluster)) = (&good.origin, &good.cluster) {
-            super::ignore_not_found(tx.assign_snapshot(&good.id, cluster).await)?;
+            super::ignore_not_found(tx.assign_snapshot_to_cluster(&good.id, cluster).await)?;
         }
         let draft = AuditDraft::by_console("snapshot.take_up", &good.name);
         draft.detail("the snapshot was complete when the console stopped").write(&mut tx, self.clock.now()).await?;
@@ -154,7 +154,7 @@ impl Backups {
         let mark_failed = async {
             let mut tx = self.store.begin().await?;
             if tx.snapshot(&row.id).await?.is_some_and(|row| row.state == SnapshotState::Taking) {
-                tx.fail_snapshot(&row.id, &message).await?;
+                tx.mark_snapshot_failed(&row.id, &message).await?;
             }
             tx.commit().await?;
             self.snapshots.notify_snapshot_ended();

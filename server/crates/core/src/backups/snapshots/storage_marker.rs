@@ -4,7 +4,7 @@
 
 use super::{budget, locked};
 use crate::backups::Backups;
-use crate::backups::storage::{describe_location, vault_problem};
+use crate::backups::storage::{describe_location, storage_error_to_problem};
 use crate::error::CoreError;
 use quorate_backup_storage::{Vault as Storage, VaultError};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState, Vault, VaultLocation};
@@ -14,7 +14,7 @@ use quorate_store::{SnapshotFilter, Tx};
 /// The number of recent good snapshots whose manifests are checked if the marker file is missing.
 const MAX_MANIFESTS_CHECKED: u32 = 20;
 
-fn marker_setting(vault: &VaultId) -> String {
+fn marker_setting_key(vault: &VaultId) -> String {
     format!("vault_marked:{vault}")
 }
 
@@ -38,8 +38,8 @@ impl Backups {
     /// Returns whether the location contains this backup storage, based on its marker file or the manifests of its
     /// snapshots.
     pub(super) async fn is_vault_present(&self, vault: &Vault, storage: &Storage) -> Result<bool, CoreError> {
-        let was_marked = self.store.setting::<bool>(&marker_setting(&vault.id)).await?.is_some();
-        if storage.has_marker(&vault.id).await.map_err(vault_problem)? {
+        let was_marked = self.store.setting::<bool>(&marker_setting_key(&vault.id)).await?.is_some();
+        if storage.has_marker(&vault.id).await.map_err(storage_error_to_problem)? {
             if !was_marked {
                 self.store_marker_setting(&vault.id).await?;
             }
@@ -51,7 +51,10 @@ impl Backups {
         let mut is_present = rows.is_empty() && !was_marked;
         for row in rows {
             is_present = is_present
-                || budget::read_manifest_if_owned(storage, &row.id, &row.name).await.map_err(vault_problem)?.is_some();
+                || budget::read_manifest_if_owned(storage, &row.id, &row.name)
+                    .await
+                    .map_err(storage_error_to_problem)?
+                    .is_some();
         }
         if is_present {
             self.write_storage_marker(vault, storage).await?;
@@ -61,18 +64,18 @@ impl Backups {
 
     /// Writes the marker file to a location that is known to be this backup storage.
     pub(crate) async fn write_storage_marker(&self, vault: &Vault, storage: &Storage) -> Result<(), CoreError> {
-        storage.write_marker(&vault.id).await.map_err(vault_problem)?;
+        storage.write_marker(&vault.id).await.map_err(storage_error_to_problem)?;
         self.store_marker_setting(&vault.id).await
     }
 
     pub(crate) async fn delete_marker_setting(tx: &mut Tx, vault: &VaultId) -> Result<(), CoreError> {
-        tx.delete_setting(&marker_setting(vault)).await?;
+        tx.delete_setting(&marker_setting_key(vault)).await?;
         Ok(())
     }
 
     async fn store_marker_setting(&self, vault: &VaultId) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        tx.set_setting(&marker_setting(vault), &true).await?;
+        tx.set_setting(&marker_setting_key(vault), &true).await?;
         tx.commit().await?;
         Ok(())
     }
@@ -85,7 +88,7 @@ impl Backups {
 
     /// Fails if the backup storage is suspended, missing or unreachable. If it is missing or unreachable, the error is
     /// also stored as the backup storage's problem. Also used by the CLI, which runs no startup cleanup.
-    pub(crate) async fn require_vault(&self, vault: &Vault, storage: &Storage) -> Result<(), CoreError> {
+    pub(crate) async fn require_available_vault(&self, vault: &Vault, storage: &Storage) -> Result<(), CoreError> {
         if locked(&self.snapshots.suspended_vaults).contains(&vault.id) {
             return Err(self.vault_suspended_error(vault));
         }
@@ -99,7 +102,7 @@ impl Backups {
         Err(problem.into())
     }
 
-    /// Like `require_vault`, for one snapshot. Finding that snapshot's manifest is sufficient.
+    /// Like `require_available_vault`, for one snapshot. Finding that snapshot's manifest is sufficient.
     pub(super) async fn require_snapshot_storage(
         &self,
         row: &Snapshot,
@@ -114,7 +117,7 @@ impl Backups {
         {
             return Ok(());
         }
-        self.require_vault(vault, storage).await
+        self.require_available_vault(vault, storage).await
     }
 
     pub(super) fn vault_suspended_error(&self, vault: &Vault) -> CoreError {
@@ -139,7 +142,7 @@ impl Backups {
                 let vault = self.vault_row(&snapshot.vault).await?.vault;
                 self.require_snapshot_storage(snapshot, &vault, storage).await?;
                 let mut tx = self.store.begin().await?;
-                tx.fail_snapshot(&snapshot.id, &error.to_string()).await?;
+                tx.mark_snapshot_failed(&snapshot.id, &error.to_string()).await?;
                 tx.commit().await?;
                 self.publish_snapshot(&snapshot.id).await
             };
@@ -147,6 +150,6 @@ impl Backups {
                 return error;
             }
         }
-        vault_problem(error)
+        storage_error_to_problem(error)
     }
 }

@@ -107,7 +107,7 @@ impl Backups {
     }
 
     pub async fn cancel_snapshot(&self, permit: &Permit<act::TakeSnapshots>, id: &SnapshotId) -> Result<(), CoreError> {
-        let row = self.snapshot_for(permit, id).await?;
+        let row = self.load_permitted_snapshot(permit, id).await?;
         let token = locked(&self.snapshots.running).get(id).cloned();
         let token = token.filter(|_| row.state == SnapshotState::Taking);
         let token = token.ok_or_else(|| CoreError::conflict(format!("{} is no longer in progress", row.name)))?;
@@ -135,7 +135,7 @@ impl Backups {
                 Some(_) => {}
                 None => {
                     let origin = SnapshotOrigin::Operation { operation: operation_id.clone() };
-                    let vault = self.healthy_vault().await.map_err(to_message)?;
+                    let vault = self.preferred_vault().await.map_err(to_message)?;
                     let (cluster, actor, member) = (cluster.clone(), operation_id.to_string(), Some(member.to_owned()));
                     let request = SnapshotRequest { cluster, vault, origin, actor, member, run: None };
                     let draft =
@@ -197,9 +197,9 @@ impl Backups {
         budget::check_budget(&request.vault.vault, expected.0)?;
         let storage = self.open_storage(&request.vault).await?;
         let (at, started_by) = (self.clock.now(), (request.actor.clone(), request.origin.clone()));
-        let blank = self.new_snapshot_record(&request.vault.vault, record.name.clone(), at, started_by).await?;
+        let new_record = self.new_snapshot_record(&request.vault.vault, record.name.clone(), at, started_by).await?;
         let member = request.member.clone().unwrap_or_default();
-        let snapshot = Snapshot { cluster: Some(record.id.clone()), member, expected, ..blank };
+        let snapshot = Snapshot { cluster: Some(record.id.clone()), member, expected, ..new_record };
         let mut tx = self.store.begin().await?;
         if let Err(error) = tx.insert_snapshot(&snapshot).await {
             let busy = matches!(&error, StoreError::Conflict { field: "", .. });
@@ -226,8 +226,9 @@ impl Backups {
         let mut tx = self.store.begin().await?;
         let unfinished = tx.unfinished_operation_on(&request.cluster).await?;
         tx.rollback().await?;
-        let blocks = |kind: &str| OperationKind::parse(kind).is_some_and(|kind| kind.traits().blocks_snapshots);
-        let Some(operation) = unfinished.filter(|row| blocks(&row.kind)) else {
+        let is_blocking_kind =
+            |kind: &str| OperationKind::parse(kind).is_some_and(|kind| kind.properties().blocks_snapshots);
+        let Some(operation) = unfinished.filter(|row| is_blocking_kind(&row.kind)) else {
             return Ok(());
         };
         match &request.origin {
@@ -287,7 +288,7 @@ impl Backups {
     /// Stores the result of a snapshot, and retries until the console stops. While the record is in progress, it blocks
     /// further snapshots of the cluster.
     async fn store_snapshot_result(&self, id: &SnapshotId, result: Result<&Snapshot, &str>) -> Result<(), CoreError> {
-        self.retry_write(|| async move {
+        self.retry_database_write(|| async move {
             match result {
                 Ok(good) => self.record_snapshot_success(good).await,
                 Err(message) => self.record_snapshot_failure(id, message).await,
@@ -297,7 +298,7 @@ impl Backups {
     }
 
     /// Retries a database write on transient errors, until the console stops.
-    pub(super) async fn retry_write<F>(&self, change: impl Fn() -> F) -> Result<(), CoreError>
+    pub(super) async fn retry_database_write<F>(&self, change: impl Fn() -> F) -> Result<(), CoreError>
     where
         F: Future<Output = Result<(), CoreError>>,
     {
@@ -321,7 +322,7 @@ impl Backups {
         let source: SnapshotSource = self.open_snapshot_source(&record, &members, cancel).await?;
         source.copy_metadata_to(&mut snapshot);
         self.report_progress(&snapshot).await.map_err(to_failure)?;
-        let vault_check = cancel.run_until_cancelled(self.require_vault(&vault.vault, &storage)).await;
+        let vault_check = cancel.run_until_cancelled(self.require_available_vault(&vault.vault, &storage)).await;
         vault_check.ok_or(SnapshotFailure::Cancelled)?.map_err(to_failure)?;
         // The reloaded usage already includes this snapshot's expected size.
         let vault = self.vault_row(&vault.vault.id).await.map_err(to_failure)?;
@@ -335,7 +336,10 @@ impl Backups {
         // If the member reports no version, use the major and minor version stored in its database.
         snapshot.version = snapshot.version.or(written.storage_version);
         snapshot.state = SnapshotState::Good;
-        let files = cancel.run_until_cancelled(self.member_files(&record)).await.ok_or(SnapshotFailure::Cancelled)?;
+        let files = cancel
+            .run_until_cancelled(self.collect_member_config_files(&record))
+            .await
+            .ok_or(SnapshotFailure::Cancelled)?;
         let has_files = files.iter().any(|member| !member.files.is_empty());
         let configurations = has_files.then(|| names::configurations(&snapshot.name));
         let vault_failure = |error: quorate_backup_storage::VaultError| SnapshotFailure::Failed(error.to_string());
@@ -368,7 +372,7 @@ impl Backups {
 
     async fn record_snapshot_failure(&self, id: &SnapshotId, message: &str) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        tx.fail_snapshot(id, message).await?;
+        tx.mark_snapshot_failed(id, message).await?;
         tx.commit().await?;
         self.publish_result(id).await;
         Ok(())

@@ -4,7 +4,7 @@
 use super::{budget, locked};
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
-use crate::backups::storage::vault_problem;
+use crate::backups::storage::storage_error_to_problem;
 use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
 use bytes::Bytes;
@@ -86,13 +86,13 @@ impl Backups {
         };
         budget::check_budget(&row.vault, request.bytes.unwrap_or_default())?;
         let storage = self.open_storage(&row).await?;
-        self.require_vault(&row.vault, &storage).await?;
+        self.require_available_vault(&row.vault, &storage).await?;
         let started_by = (permit.actor().label(), SnapshotOrigin::Upload);
         // Leave `cluster` unset during the upload, because a slow connection must not block scheduled snapshots.
         // `roles_of` already applies the cluster's roles to the snapshot.
-        let blank = self.new_snapshot_record(&row.vault, cluster_name, self.clock.now(), started_by).await?;
+        let new_record = self.new_snapshot_record(&row.vault, cluster_name, self.clock.now(), started_by).await?;
         let expected = JsonU64(request.bytes.unwrap_or_default());
-        let snapshot = Snapshot { roles_of: request.cluster.clone(), expected, ..blank };
+        let snapshot = Snapshot { roles_of: request.cluster.clone(), expected, ..new_record };
         let draft = AuditDraft::by(permit.actor(), "snapshot.upload", &snapshot.name).detail(&row.vault.name);
         self.register_upload(row.vault, storage, snapshot, draft).await
     }
@@ -110,9 +110,9 @@ impl Backups {
         let bytes = size.map_err(|error| CoreError::caused("cannot read a built snapshot", error))?.len();
         budget::check_budget(&row.vault, bytes)?;
         let storage = self.open_storage(&row).await?;
-        self.require_vault(&row.vault, &storage).await?;
+        self.require_available_vault(&row.vault, &storage).await?;
         let started_by = (actor, SnapshotOrigin::PointInTime);
-        let blank =
+        let new_record =
             self.new_snapshot_record(&row.vault, base.cluster_name.clone(), self.clock.now(), started_by).await?;
         let snapshot = Snapshot {
             roles_of: base.cluster.clone(),
@@ -120,7 +120,7 @@ impl Backups {
             version: base.version,
             omits_v2_data: base.omits_v2_data,
             expected: JsonU64(bytes),
-            ..blank
+            ..new_record
         };
         let draft = draft(&snapshot.name);
         let job = self.register_upload(row.vault, storage, snapshot, draft).await?;
@@ -161,7 +161,7 @@ impl Backups {
                         "cannot delete the files of a failed upload"
                     );
                 }
-                self.retry_write(|| self.delete_upload_record(&id)).await?;
+                self.retry_database_write(|| self.delete_upload_record(&id)).await?;
                 self.publish(LiveMessage::SnapshotGone { snapshot: id });
                 Err(error)
             }
@@ -170,7 +170,7 @@ impl Backups {
 
     async fn delete_upload_record(&self, id: &SnapshotId) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        tx.fail_snapshot(id, "The upload was interrupted").await?;
+        tx.mark_snapshot_failed(id, "The upload was interrupted").await?;
         tx.delete_snapshot(id).await?;
         tx.commit().await?;
         Ok(())
@@ -183,7 +183,8 @@ impl Backups {
         let bytes = size.or(bytes);
         snapshot.expected = JsonU64(bytes.unwrap_or_default());
         budget::check_budget(&vault, snapshot.expected.0)?;
-        let writer = storage.writer(&snapshot.name, ContentKind::Database, bytes).await.map_err(vault_problem)?;
+        let writer =
+            storage.writer(&snapshot.name, ContentKind::Database, bytes).await.map_err(storage_error_to_problem)?;
         let written = self.write_body(writer, &vault, &mut snapshot, chunks, &cancel).await?;
         snapshot.bytes = JsonU64(written.bytes);
         snapshot.expected = snapshot.bytes;
@@ -195,16 +196,16 @@ impl Backups {
         snapshot.state = SnapshotState::Good;
         snapshot.cluster.clone_from(&cluster);
         let manifest = Manifest { snapshot: snapshot.clone(), configurations: None };
-        storage.put_json(&names::manifest(&snapshot.name), &manifest).await.map_err(vault_problem)?;
-        self.retry_write(|| self.end_upload(&snapshot, draft.clone())).await?;
+        storage.put_json(&names::manifest(&snapshot.name), &manifest).await.map_err(storage_error_to_problem)?;
+        self.retry_database_write(|| self.record_upload_success(&snapshot, draft.clone())).await?;
         self.publish_snapshot(&snapshot.id).await
     }
 
-    async fn end_upload(&self, snapshot: &Snapshot, draft: AuditDraft) -> Result<(), CoreError> {
+    async fn record_upload_success(&self, snapshot: &Snapshot, draft: AuditDraft) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.finish_snapshot(snapshot).await?;
         if let Some(cluster) = &snapshot.cluster {
-            tx.assign_snapshot(&snapshot.id, cluster).await?;
+            tx.assign_snapshot_to_cluster(&snapshot.id, cluster).await?;
         }
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
@@ -231,7 +232,7 @@ impl Backups {
                     }
                     match cancel.run_until_cancelled(writer.write(chunk)).await {
                         None => break self.upload_cancelled_error(),
-                        Some(Err(error)) => break vault_problem(error),
+                        Some(Err(error)) => break storage_error_to_problem(error),
                         Some(Ok(())) => {}
                     }
                     snapshot.bytes = JsonU64(writer.bytes());
@@ -257,7 +258,7 @@ impl Backups {
 /// Wraps `body` so that it returns an error if it stalls, fails or does not have the announced length.
 fn checked_body<E: Send + 'static>(
     body: impl Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
-    announced: Option<u64>,
+    declared_length: Option<u64>,
 ) -> Body {
     stream::try_unfold((body, 0), move |(mut body, received)| async move {
         match timeout(CHUNK_TIMEOUT, body.next()).await {
@@ -265,7 +266,7 @@ fn checked_body<E: Send + 'static>(
                 let received = received + chunk.len() as u64;
                 Ok(Some((chunk, (body, received))))
             }
-            Ok(None) if announced.is_none_or(|announced| announced == received) => Ok(None),
+            Ok(None) if declared_length.is_none_or(|declared_length| declared_length == received) => Ok(None),
             _ => Err(io::Error::other("the upload was interrupted; upload the file again")),
         }
     })
@@ -281,6 +282,6 @@ fn upload_error(error: VaultError) -> CoreError {
         VaultError::Corrupt { reason: detail, .. } => {
             Problem::field("file", format!("Invalid etcd snapshot: {detail}")).into()
         }
-        error => vault_problem(error),
+        error => storage_error_to_problem(error),
     }
 }

@@ -32,7 +32,7 @@ impl Backups {
                     format!("from {} to {}", describe_location(&row.vault.location), describe_location(&new_location));
                 (row.vault.location, row.vault.problem) = (new_location, String::new());
                 moved.push((row.clone(), detail));
-            } else if relative_to(&row.vault, &former).is_some() {
+            } else if path_within_directories(&row.vault, &former).is_some() {
                 tracing::warn!(vault = row.vault.name, "backup storage remains in a previous data directory");
             }
         }
@@ -61,7 +61,9 @@ impl Backups {
     /// Returns the storage's location in the current data directory. Returns `None` if the storage is not affected, or
     /// if its files were left at the old path and are still usable there.
     async fn relocated_location(&self, vault: &Vault, former: &[PathBuf]) -> Result<Option<VaultLocation>, CoreError> {
-        let Some((old, relative)) = directory(vault).zip(relative_to(vault, former)) else { return Ok(None) };
+        let Some((old, relative)) = directory(vault).zip(path_within_directories(vault, former)) else {
+            return Ok(None);
+        };
         let new = VaultLocation::Local { directory: self.config.data_dir.join(relative).display().to_string() };
         if self.store.vaults().await?.iter().any(|row| row.vault.location == new) {
             return Ok(None);
@@ -77,7 +79,7 @@ impl Backups {
     async fn former_data_directories(&self) -> Result<Vec<PathBuf>, CoreError> {
         let mut directories: Vec<PathBuf> = match self.store.setting(DATA_DIRECTORIES_SETTING).await? {
             Some(recorded) => recorded,
-            None => self.unrecorded_data_directory().await?.into_iter().collect(),
+            None => self.infer_previous_data_directory().await?.into_iter().collect(),
         };
         directories.retain(|directory| *directory != self.config.data_dir);
         Ok(directories)
@@ -85,7 +87,7 @@ impl Backups {
 
     /// Infers the previous data directory, which release 0.1.0 did not record. It is the parent of the default storage,
     /// unless a user changed the storage's path.
-    async fn unrecorded_data_directory(&self) -> Result<Option<PathBuf>, CoreError> {
+    async fn infer_previous_data_directory(&self) -> Result<Option<PathBuf>, CoreError> {
         let store = &self.store;
         let Some(VaultRow { vault, .. }) = store.vaults().await?.into_iter().next() else { return Ok(None) };
         let Some(path) = directory(&vault).filter(|path| path.ends_with(DEFAULT_DIRECTORY)) else { return Ok(None) };
@@ -112,7 +114,7 @@ fn directory(vault: &Vault) -> Option<&Path> {
 }
 
 /// The storage's path relative to the innermost of `directories` that contains it.
-fn relative_to<'a>(vault: &'a Vault, directories: &[PathBuf]) -> Option<&'a Path> {
+fn path_within_directories<'a>(vault: &'a Vault, directories: &[PathBuf]) -> Option<&'a Path> {
     let path = directory(vault)?;
     directories.iter().filter_map(|parent| path.strip_prefix(parent).ok()).min_by_key(|rest| rest.as_os_str().len())
 }

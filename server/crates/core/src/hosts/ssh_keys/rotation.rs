@@ -63,17 +63,17 @@ impl Hosts {
 
     /// Gives the connection pool the current key and all previous keys, because a host may still have any of them.
     pub(crate) async fn load_keys_into_pool(&self) -> Result<(), CoreError> {
-        let own = self.load_console_keys().await?;
-        let previous: Vec<ConsoleKey> = own.previous.into_iter().map(|(_, key)| key).collect();
-        self.pool()?.set_own_key(&own.current, &previous);
+        let console_keys = self.load_console_keys().await?;
+        let previous: Vec<ConsoleKey> = console_keys.previous.into_iter().map(|(_, key)| key).collect();
+        self.pool()?.set_own_key(&console_keys.current, &previous);
         Ok(())
     }
 
     /// Lists the console's previous keys that are still stored, newest first.
     pub(crate) async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyRow>, CoreError> {
         let mut rows = self.store.ssh_keys().await?;
-        rows.retain(|row| row.own_until.is_some());
-        rows.sort_by_key(|row| std::cmp::Reverse(row.own_until));
+        rows.retain(|row| row.console_key_retired_at.is_some());
+        rows.sort_by_key(|row| std::cmp::Reverse(row.console_key_retired_at));
         Ok(rows)
     }
 
@@ -128,8 +128,12 @@ impl Hosts {
             SshKeyWork::Renew => self.generate_new_key(operation).await?,
             SshKeyWork::Revert => self.restore_previous_key(operation).await?,
             SshKeyWork::DeleteUnused => return self.delete_previous_keys(operation).await,
-            SshKeyWork::Authorize(which) => self.change_key_on_host(operation, require_host()?, which, true).await?,
-            SshKeyWork::Revoke(which) => self.change_key_on_host(operation, require_host()?, which, false).await?,
+            SshKeyWork::Authorize(key_slot) => {
+                self.change_key_on_host(operation, require_host()?, key_slot, true).await?
+            }
+            SshKeyWork::Revoke(key_slot) => {
+                self.change_key_on_host(operation, require_host()?, key_slot, false).await?
+            }
         };
         Ok(vec![message])
     }
@@ -224,7 +228,7 @@ impl Hosts {
             name: format!("The console's key until {} ({short_fingerprint})", &now.to_utc_text()[..10]),
             kind: SshKeyKind::Imported(public_key),
             created_at: now,
-            own_until: Some(now),
+            console_key_retired_at: Some(now),
         };
         tx.insert_ssh_key(&row, Some((SecretId::from_random(self.random()), pem))).await?;
         Ok(row.id)
@@ -262,17 +266,17 @@ impl Hosts {
         &self,
         operation: &OperationId,
         id: &HostId,
-        which: SshKeySlot,
+        key_slot: SshKeySlot,
         authorize: bool,
     ) -> Result<String, CoreError> {
         let _slot = HOST_CONCURRENCY_LIMIT.acquire().await;
-        let own = self.load_console_keys().await?;
+        let console_keys = self.load_console_keys().await?;
         let Some(host) = self.store.host(id).await? else {
             return Ok("skipped: the host is no longer registered".into());
         };
-        let recorded = host.key.as_ref().map(|key| own.previous.iter().find(|(key_id, _)| key_id == key));
+        let recorded = host.key.as_ref().map(|key| console_keys.previous.iter().find(|(key_id, _)| key_id == key));
         // Use the previous key that the host has, or else the newest previous key.
-        let (previous_key, previous_id) = match (recorded, own.previous.first()) {
+        let (previous_key, previous_id) = match (recorded, console_keys.previous.first()) {
             (Some(None), _) => return Ok("skipped: the host now uses a different SSH key".into()),
             (Some(Some((id, key))), _) | (None, Some((id, key))) => (Some(key), Some(id)),
             (None, None) => (None, None),
@@ -283,17 +287,17 @@ impl Hosts {
             Err(reason) => return Ok(format!("left unchanged: {reason}")),
         };
         let keys = login::RotationKeys {
-            current: &own.current,
+            current: &console_keys.current,
             previous: previous_key,
-            all_previous: own.previous.iter().map(|(_, key)| key.clone()).collect(),
+            all_previous: console_keys.previous.iter().map(|(_, key)| key.clone()).collect(),
         };
-        if let Err(error) = login::change(self.pool()?, &target, &keys, which, authorize).await {
+        if let Err(error) = login::change_authorized_key(self.pool()?, &target, &keys, key_slot, authorize).await {
             if error.is_host_key_changed() {
                 self.inspect_in_background(id);
             }
             return Ok(format!("left unchanged: {}", error.message_without_host(&host.name)));
         }
-        match (authorize, which) {
+        match (authorize, key_slot) {
             (true, SshKeySlot::Current) => Ok("login with the new key works".into()),
             (false, SshKeySlot::Current) => Ok("the new key was removed, and login with the previous key works".into()),
             (true, SshKeySlot::Previous) => {

@@ -2,7 +2,7 @@
 
 use crate::error::CoreError;
 use crate::keys::Keys;
-use crate::keys::client::key_problem;
+use crate::keys::client::etcd_error_to_problem;
 use quorate_domain::ClusterId;
 use quorate_domain::ids::LeaseId;
 use quorate_domain::json_u64::JsonU64;
@@ -27,7 +27,7 @@ impl KeyReadError {
 impl From<KeyReadError> for CoreError {
     fn from(read_error: KeyReadError) -> Self {
         match read_error {
-            KeyReadError::Etcd(error) => key_problem(error),
+            KeyReadError::Etcd(error) => etcd_error_to_problem(error),
             KeyReadError::Console(error) => error,
         }
     }

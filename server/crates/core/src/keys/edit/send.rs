@@ -8,7 +8,7 @@ use crate::actor::Actor;
 use crate::audit::AuditDraft;
 use crate::error::{CoreError, chain};
 use crate::keys::Keys;
-use crate::keys::client::{ELECTION_WAIT, key_problem};
+use crate::keys::client::{ELECTION_WAIT, etcd_error_to_problem};
 use quorate_domain::audit::AuditOutcome;
 use quorate_domain::ids::KeyUndoId;
 use quorate_domain::keys::{EditOutcome, EditResult, Key, KeyUndo};
@@ -69,7 +69,7 @@ impl Keys {
     }
 
     async fn audit_and_send_edit(&self, edit: &Edit) -> Result<EditResult, CoreError> {
-        let object = self.audit.audit_key_object(&edit.cluster, &edit.key).await?;
+        let object = self.audit.format_key_object(&edit.cluster, &edit.key).await?;
         let undo = self.store_undo_and_audit_intent(edit, &object).await?;
         let audit_draft = |outcome, detail: &str| edit.audit_draft(&object, outcome, detail);
         match self.send(edit).await {
@@ -81,7 +81,7 @@ impl Keys {
                     note += " The change was applied, but the console could not record the result: the audit log shows \
                      only its start, and the change cannot be undone in the console.";
                 }
-                self.await_index(&edit.cluster, to_api_revision(revision)).await;
+                self.wait_for_index_revision(&edit.cluster, to_api_revision(revision)).await;
                 let note = note.trim().to_owned();
                 Ok(EditResult {
                     outcome: EditOutcome::Done,
@@ -140,7 +140,7 @@ impl Keys {
     ) -> Result<EditResult, CoreError> {
         let (current, current_revision) = self.read_key(cluster, key.as_bytes(), 0).await?;
         let current_view = match current {
-            Some(pair) => Some(Box::new(self.value_view(actor, cluster, key, pair, current_revision).await?)),
+            Some(pair) => Some(Box::new(self.conflict_value_view(actor, cluster, key, pair, current_revision).await?)),
             None => None,
         };
         Ok(EditResult {
@@ -154,7 +154,7 @@ impl Keys {
 
     /// Stores the undo record and writes the first audit record. Runs before anything is sent.
     async fn store_undo_and_audit_intent(&self, edit: &Edit, object: &str) -> Result<Option<KeyUndoId>, CoreError> {
-        let hours = self.key_settings_of(&edit.cluster).await?.undo_hours;
+        let hours = self.load_key_settings(&edit.cluster).await?.undo_hours;
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
         let overwritten = edit.before.as_ref().filter(|_| edit.store_undo && hours > 0);
@@ -340,10 +340,10 @@ fn is_applied(change: &GuardedTxn, key: &[u8], expected_revision: i64, current: 
 fn rejection_problem(action: &str, error: EtcdError) -> CoreError {
     let field = match action {
         "key.put" if error.is_lease_not_found() => "lease_id",
-        "key.put" if error.is_too_large() => "value",
-        _ => return key_problem(error),
+        "key.put" if error.is_request_too_large() => "value",
+        _ => return etcd_error_to_problem(error),
     };
-    let title = Problem::from(key_problem(error)).title;
+    let title = Problem::from(etcd_error_to_problem(error)).title;
     Problem::field(field, title).into()
 }
 

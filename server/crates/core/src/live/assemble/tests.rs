@@ -5,7 +5,7 @@ use crate::live::events::events_between;
 use proptest::prelude::*;
 use quorate_domain::clusters::{ClusterEventKind, HealthLevel};
 
-pub(in crate::live) const CLUSTER: u64 = 0xc0ffee;
+pub(in crate::live) const ETCD_CLUSTER_ID: u64 = 0xc0ffee;
 
 /// A recorded cluster of `size` members m1, m2, …
 pub(in crate::live) fn record(size: u8) -> ClusterRecord {
@@ -43,14 +43,14 @@ impl ViewFixture {
             record.members.iter().map(|m| KnownMember::from_record(m, &record.token)).collect();
         // Short IDs let a test refer to a leader by its number.
         members.iter_mut().zip(1..).for_each(|(k, n)| k.id = MemberId(n));
-        let (units, cluster_id) = (BTreeMap::new(), Some(CLUSTER));
+        let (units, cluster_id) = (BTreeMap::new(), Some(ETCD_CLUSTER_ID));
         Self { record, members, cluster_id, units, now: 1_000_000, leaderless_since: None, lead: None, view: None }
     }
 
     pub fn reply(&self, member: MemberId, state: RaftState) -> StatusReply {
         StatusReply {
             member_id: member,
-            cluster_id: CLUSTER,
+            cluster_id: ETCD_CLUSTER_ID,
             is_learner: false,
             quota: None,
             status: MemberStatus {

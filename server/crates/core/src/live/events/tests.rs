@@ -98,7 +98,7 @@ fn first_member_list_produces_no_membership_event() {
     let mut fixture = healthy_fixture();
     fixture.cluster_id = None;
     fixture.step(10, &[follows(5, 1), follows(5, 1), follows(5, 1)]);
-    fixture.cluster_id = Some(crate::live::assemble::tests::CLUSTER);
+    fixture.cluster_id = Some(crate::live::assemble::tests::ETCD_CLUSTER_ID);
     fixture.members.remove(2);
     assert!(events_after(&mut fixture, |s| _ = s.step(10, &[follows(5, 1), follows(5, 1)])).is_empty());
 }

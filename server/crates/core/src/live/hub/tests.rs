@@ -82,21 +82,21 @@ async fn resends_the_full_state_after_lag_without_older_views() {
 }
 
 #[tokio::test]
-async fn counts_watchers_and_a_cancelled_stream_stays_closed() {
+async fn counts_subscribers_and_a_cancelled_stream_stays_closed() {
     let fixture = HubFixture::new();
     let end = CancellationToken::new();
-    let watchers = fixture.hub.watchers();
+    let subscriber_count = fixture.hub.subscriber_count();
     let mut tab = fixture.subscribe(&end);
     let other = fixture.subscribe(&end);
-    assert_eq!(*watchers.borrow(), 2);
+    assert_eq!(*subscriber_count.borrow(), 2);
     drop(other);
-    assert_eq!(*watchers.borrow(), 1);
+    assert_eq!(*subscriber_count.borrow(), 1);
     end.cancel();
     assert!(tab.next().await.is_none());
     fixture.publish(1);
     assert!(tab.next().await.is_none());
     drop(tab);
-    assert_eq!(*watchers.borrow(), 0);
+    assert_eq!(*subscriber_count.borrow(), 0);
 }
 
 struct StoredOutput(Vec<OutputLine>);

@@ -17,12 +17,12 @@ impl Poller {
         let now = Instant::now();
         let first = || (now + first_scrape_delay(&self.record.id, self.hub.cluster_count()), SECOND_SCRAPE_DELAY);
         let (due, interval) = *self.next_scrape.get_or_insert_with(first);
-        let Some(late) = now.checked_duration_since(due) else { return };
+        let Some(lateness) = now.checked_duration_since(due) else { return };
         // Timestamp each sample with its scheduled time. Using the actual poll time would sometimes skip a minute and
         // leave a gap in the charts.
-        let late = if late < interval { late } else { Duration::ZERO };
-        let at = self.clock.now().plus_millis(-(late.as_millis() as i64));
-        self.next_scrape = Some((now - late + interval, SCRAPE_INTERVAL));
+        let lateness = if lateness < interval { lateness } else { Duration::ZERO };
+        let at = self.clock.now().plus_millis(-(lateness.as_millis() as i64));
+        self.next_scrape = Some((now - lateness + interval, SCRAPE_INTERVAL));
         let Some(view) = &self.previous else { return };
         for member in view.members.iter().filter(|member| member.reachability == Reachability::Answering) {
             let slot = self.slots.iter().find(|slot| slot.member.config.id == member.id);

@@ -2,16 +2,16 @@
 
 use super::super::poll_schedule::{FAST_INTERVAL, MAX_INTERVAL, poll_interval};
 use super::*;
-use crate::live::assemble::tests::{CLUSTER, REFUSED, RaftState, ViewFixture, follows, no_leader};
+use crate::live::assemble::tests::{ETCD_CLUSTER_ID, REFUSED, RaftState, ViewFixture, follows, no_leader};
 use quorate_domain::json_u64::JsonU64;
 
 #[test]
-fn poll_interval_depends_on_watchers_and_health() {
+fn poll_interval_depends_on_subscribers_and_health() {
     let mut fixture = ViewFixture::new(3);
     let healthy = fixture.step(0, &[follows(5, 1), follows(5, 1), follows(5, 1)]);
     assert_eq!(
         (poll_interval(&healthy, true, false, 0), poll_interval(&healthy, false, false, 0)),
-        (WATCHED_INTERVAL, IDLE_INTERVAL)
+        (SUBSCRIBED_INTERVAL, IDLE_INTERVAL)
     );
     assert_eq!(poll_interval(&healthy, false, true, 0), FAST_INTERVAL, "a response is late");
     let one_unreachable = fixture.step(0, &[follows(5, 1), follows(5, 1), REFUSED]);
@@ -28,14 +28,14 @@ fn poll_interval_depends_on_watchers_and_health() {
     );
     assert_eq!(
         poll_interval(&all_unreachable, true, false, 50),
-        WATCHED_INTERVAL,
+        SUBSCRIBED_INTERVAL,
         "fast polling stops after a long outage"
     );
     let long_unreachable =
         ClusterView { taken_at: one_unreachable.taken_at.plus_millis(60_000), ..one_unreachable.clone() };
     assert_eq!(
         (poll_interval(&long_unreachable, true, false, 0), poll_interval(&long_unreachable, false, false, 0)),
-        (WATCHED_INTERVAL, WATCHED_INTERVAL)
+        (SUBSCRIBED_INTERVAL, SUBSCRIBED_INTERVAL)
     );
     assert_eq!(
         (poll_interval(&all_unreachable, false, false, 3), poll_interval(&all_unreachable, false, false, 5000)),
@@ -56,9 +56,12 @@ fn new_cluster_id_is_accepted_from_a_majority_of_voters() {
         };
         fixture.members.iter().zip(ids).map(polled).collect()
     };
-    assert!(cluster_id_changed(&members(&[Some(7), Some(7), None]), Some(CLUSTER)));
-    assert!(!cluster_id_changed(&members(&[Some(7), Some(8), None]), Some(CLUSTER)));
-    assert!(!cluster_id_changed(&members(&[Some(7), Some(CLUSTER), Some(CLUSTER)]), Some(CLUSTER)));
+    assert!(cluster_id_changed(&members(&[Some(7), Some(7), None]), Some(ETCD_CLUSTER_ID)));
+    assert!(!cluster_id_changed(&members(&[Some(7), Some(8), None]), Some(ETCD_CLUSTER_ID)));
+    assert!(!cluster_id_changed(
+        &members(&[Some(7), Some(ETCD_CLUSTER_ID), Some(ETCD_CLUSTER_ID)]),
+        Some(ETCD_CLUSTER_ID)
+    ));
     assert!(!cluster_id_changed(&members(&[Some(7), Some(7), None]), None), "no cluster ID is known yet");
 }
 

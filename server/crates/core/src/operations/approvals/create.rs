@@ -71,7 +71,7 @@ impl Operations {
         let (reason, now) = (validated.map_err(|message| Problem::field("reason", message))?, self.clock.now());
         let NewApprovalRequest { cluster, cluster_name, kind, class, title, digest, params, view } = new_request;
         let mut tx = self.store.begin().await?;
-        if !tx.notes_of(cluster).await?.two_person_rule {
+        if !tx.cluster_notes(cluster).await?.two_person_rule {
             return Err(CoreError::conflict(format!(
                 "The two-person rule is no longer enabled for {cluster_name}; plan the operation again"
             )));

@@ -199,7 +199,7 @@ mod tests {
             let name = |label: &str| format!("{label}-{revoked:?}").to_lowercase();
             let anna = console.auth.add_user(&name("anna"), Role::Admin, password()).await.expect("a user");
             let bea = console.auth.add_user(&name("bea"), Role::Admin, password()).await.expect("a user");
-            let created = console.auth.create_token_for(Some(&name("bea")), CreateToken::new("ci", Role::Admin)).await;
+            let created = console.auth.create_cli_token(Some(&name("bea")), CreateToken::new("ci", Role::Admin)).await;
             let (token, secret) = created.expect("a token");
             let actor = console.auth.actor_for_token(secret.expose_secret(), "").await.expect("read").expect("known");
             let request = request(&anna);

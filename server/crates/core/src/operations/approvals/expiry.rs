@@ -34,7 +34,7 @@ impl Operations {
         for view in self.live()?.views() {
             let published = (view.notes.two_person_rule, view.notes.requests as usize);
             if published != (with_rule.contains(&view.id), open_count(&view.id)) {
-                self.clusters.publish_notes(&view.id, self.store.notes_of(&view.id).await?);
+                self.clusters.publish_notes(&view.id, self.store.cluster_notes(&view.id).await?);
             }
         }
         Ok(())

@@ -34,7 +34,7 @@ impl Operations {
         let title = format!("{}: two-person rule", record.name);
         self.auth.check_dangerous_action(actor, &title).await?;
         let reason = normalize_reason(&request.reason).map_err(|message| Problem::field("reason", message))?;
-        let enabled = self.store.notes_of(id).await?.two_person_rule;
+        let enabled = self.store.cluster_notes(id).await?.two_person_rule;
         if enabled == request.on {
             return Ok(TwoPersonRuleStatus { on: enabled, request: None });
         }
@@ -75,7 +75,7 @@ impl Operations {
         let record = self.clusters.load_cluster_record(id).await?;
         let reason = normalize_reason(reason).map_err(|message| Problem::field("reason", message))?;
         let mut tx = self.store.begin().await?;
-        if !tx.notes_of(id).await?.two_person_rule {
+        if !tx.cluster_notes(id).await?.two_person_rule {
             return Err(CoreError::conflict(format!("The two-person rule is not enabled for {}", record.name)));
         }
         let draft = AuditDraft::by(&Actor::cli(), "two_person_rule.override", &record.name).detail(&reason);
@@ -131,7 +131,7 @@ impl Operations {
 
     async fn publish_rule_change(&self, id: &ClusterId, event: LiveMessage, decided: &[ApprovalId]) {
         self.publish(event);
-        match self.store.notes_of(id).await {
+        match self.store.cluster_notes(id).await {
             Ok(notes) => self.clusters.publish_notes(id, notes),
             Err(error) => {
                 tracing::warn!(cluster = %id, error = chain(&error), "cannot read the two-person rule status of a cluster")

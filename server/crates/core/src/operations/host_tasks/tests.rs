@@ -31,16 +31,16 @@ fn task_state_depends_on_running_operations_host_reuse_and_earlier_attempts() {
     assert_eq!(task_state(&task(), &reused, false), TaskState::Obsolete);
     let tried = HostTask { attempt: operation.clone(), ..task() };
     assert_eq!(task_state(&tried, &host(), false), TaskState::StoppedByUser);
-    let working = HostSummary { operation, ..host() };
+    let host_with_operation = HostSummary { operation, ..host() };
     assert_eq!(
-        task_state(&tried, &working, false),
+        task_state(&tried, &host_with_operation, false),
         TaskState::HostLocked,
         "a paused removal is not retried automatically"
     );
     let fence = HostTask { fences_member: true, ..tried };
-    assert_eq!(task_state(&fence, &working, false), TaskState::Fencing);
+    assert_eq!(task_state(&fence, &host_with_operation, false), TaskState::Fencing);
     assert_eq!(
-        task_state(&HostTask { attempt: None, ..fence.clone() }, &working, false),
+        task_state(&HostTask { attempt: None, ..fence.clone() }, &host_with_operation, false),
         TaskState::HostLocked,
         "another operation claims the host"
     );
@@ -54,9 +54,9 @@ fn tasks_from_a_restored_database_wait_for_a_user() {
     let locked = HostSummary { operation: operation.clone(), cluster: Some(task().cluster), ..host() };
     assert_eq!(task_state(&task(), &locked, true), TaskState::HostLocked, "a user started an operation");
     let fence = HostTask { fences_member: true, attempt: operation.clone(), ..task() };
-    let working = HostSummary { operation, ..host() };
+    let host_with_operation = HostSummary { operation, ..host() };
     assert_eq!(
-        task_state(&fence, &working, true),
+        task_state(&fence, &host_with_operation, true),
         TaskState::HostLocked,
         "fencing is not retried automatically after a restore"
     );
@@ -104,7 +104,7 @@ async fn fencing_operation_is_retried_only_when_paused() {
     tx.append_log(&row.id, 0, LogKind::Failed, "a full disk", Timestamp(2)).await.expect("log entry appended");
     tx.commit().await.expect("commits");
     let paused = console.operations.paused_fence_operation(&fence).await.expect("read").expect("paused");
-    assert_eq!(console.operations.retry_fence(&paused).await.expect("retried"), TaskOutcome::Retried);
+    assert_eq!(console.operations.retry_fence_operation(&paused).await.expect("retried"), TaskOutcome::Retried);
     until(Duration::from_secs(20), "the operation completes", async || {
         store.operation(&row.id).await.expect("read").expect("operation exists").state == OperationState::Done
     })
@@ -112,7 +112,7 @@ async fn fencing_operation_is_retried_only_when_paused() {
     let rows = store.audit_page(None, 20).await.expect("rows");
     assert!(rows.iter().any(|row| row.action == "operation.retry" && row.actor == CONSOLE_ACTOR), "{rows:?}");
     assert_eq!(
-        console.operations.retry_fence(&paused).await.expect("no error"),
+        console.operations.retry_fence_operation(&paused).await.expect("no error"),
         TaskOutcome::Idle,
         "the operation has already finished"
     );

@@ -1,6 +1,6 @@
 //! Builds and recordings that something else interrupts.
 
-use super::{apply, recording, restore, state_at};
+use super::{apply_txn, continuous_backup_fixture, keyspace_at, restore};
 use crate::support::{DAY, Fixture, HOUR, MINUTE};
 use futures::FutureExt;
 use quorate_core::Actor;
@@ -21,7 +21,7 @@ async fn abandon_build(fixture: &Fixture, revision: u64) {
 
 #[tokio::test]
 async fn soak_snapshot_build_continues_after_its_request_is_dropped() {
-    let fixture = recording().await;
+    let fixture = continuous_backup_fixture().await;
     fixture.pitr_put_and_wait("/a", "3").await;
     abandon_build(&fixture, 3).await;
     let built = until_some(SETTLE_TIMEOUT, "the snapshot is stored", async || {
@@ -40,7 +40,7 @@ async fn soak_snapshot_build_continues_after_its_request_is_dropped() {
 
 #[tokio::test]
 async fn soak_retention_during_a_build_gives_an_exact_snapshot_or_none() {
-    let fixture = recording().await;
+    let fixture = continuous_backup_fixture().await;
     let expected = fixture.pitr_put_and_wait("/a", "3").await;
     fixture.pitr_put_and_wait("/a", "4").await;
     fixture.clock.advance(DAY);
@@ -52,7 +52,7 @@ async fn soak_retention_during_a_build_gives_an_exact_snapshot_or_none() {
     match built {
         Ok(built) => {
             restore(&mut target, VERSION, &fixture.vault_dir().join(&built.name), &[]).await;
-            assert_eq!(state_at(&target.client(0), 0).await, expected);
+            assert_eq!(keyspace_at(&target.client(0), 0).await, expected);
         }
         Err(_) => assert!(fixture.rows().await.iter().all(|row| row.origin != SnapshotOrigin::PointInTime)),
     }
@@ -63,7 +63,7 @@ async fn soak_retention_during_a_build_gives_an_exact_snapshot_or_none() {
 
 #[tokio::test]
 async fn soak_revision_timestamps_never_decrease_when_the_clock_jumps() {
-    let fixture = recording().await;
+    let fixture = continuous_backup_fixture().await;
     let start = fixture.console.now();
     for (step, value) in [(HOUR, "3"), (-30 * MINUTE, "4"), (2 * HOUR, "5")] {
         fixture.clock.advance(step);
@@ -80,7 +80,7 @@ async fn soak_revision_timestamps_never_decrease_when_the_clock_jumps() {
 
 #[tokio::test]
 async fn soak_etcd_role_change_triggers_a_new_base_snapshot() {
-    let fixture = recording().await;
+    let fixture = continuous_backup_fixture().await;
     fixture.pitr_put_and_wait("/a", "3").await;
     let bases = async || {
         fixture.pitr_run_maintenance().await;
@@ -96,18 +96,18 @@ async fn soak_etcd_role_change_triggers_a_new_base_snapshot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_recorder_fails_over_from_an_isolated_member() {
     let fixture = Fixture::with_data(3, 0).await;
-    let leader = fixture.etcd.leader_among(&[0, 1, 2]).await;
+    let leader = fixture.etcd.wait_for_leader_among(&[0, 1, 2]).await;
     fixture.pitr_put("/a", "2").await;
     fixture.pitr_enable(None).await;
     fixture.pitr_put_and_wait("/a", "3").await;
     // The recorder watches one of the two followers.
     for (follower, revision) in [((leader + 1) % 3, 4), ((leader + 2) % 3, 5)] {
         fixture.etcd.isolate(follower).await;
-        let writer = fixture.etcd.leader_among(&[(follower + 1) % 3, (follower + 2) % 3]).await;
-        apply(&fixture.etcd.client(writer), vec![TxnOp::put("/a", "later", None)]).await;
+        let writer = fixture.etcd.wait_for_leader_among(&[(follower + 1) % 3, (follower + 2) % 3]).await;
+        apply_txn(&fixture.etcd.client(writer), vec![TxnOp::put("/a", "later", None)]).await;
         fixture.pitr_wait_for_revision(revision).await;
         fixture.etcd.heal(follower);
-        fixture.etcd.leader_among(&[0, 1, 2]).await;
+        fixture.etcd.wait_for_leader_among(&[0, 1, 2]).await;
         fixture.wait_until_healthy(3).await;
     }
     assert_eq!(fixture.pitr_windows().await, [(2, 5)]);

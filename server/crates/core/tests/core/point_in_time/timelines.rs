@@ -1,6 +1,6 @@
 //! The start and the end of a timeline.
 
-use super::{recording, restore};
+use super::{continuous_backup_fixture, restore};
 use crate::support::{Fixture, HOUR, assert_field_error};
 use quorate_domain::backups::continuous::{ContinuousBackupSettings, PointInTimeRequest};
 use quorate_domain::json_u64::JsonU64;
@@ -19,7 +19,7 @@ async fn simulate_crash_before_first_segment(fixture: &Fixture) {
 
 #[tokio::test]
 async fn soak_timeline_continues_after_a_crash_before_its_first_segment() {
-    let mut fixture = recording().await;
+    let mut fixture = continuous_backup_fixture().await;
     simulate_crash_before_first_segment(&fixture).await;
     fixture.pitr_put("/a", "3").await;
     fixture.pitr_start_console().await;
@@ -47,7 +47,7 @@ async fn soak_restore_during_a_crash_before_the_first_segment_starts_a_new_timel
 
 #[tokio::test]
 async fn soak_idle_period_stays_restorable_after_recording_stops_and_the_timeline_ends() {
-    let mut fixture = recording().await;
+    let mut fixture = continuous_backup_fixture().await;
     fixture.pitr_put_and_wait("/a", "3").await;
     fixture.clock.advance(HOUR);
     let time = fixture.console.now();

@@ -80,10 +80,10 @@ impl Fixture {
     }
 
     pub async fn history(&self, key: &str, before: Option<u64>, limit: u32) -> HistoryPage {
-        self.history_of(key, HistoryQuery { before: before.map(JsonU64), limit, ..history_query(key) }).await
+        self.history_with_query(key, HistoryQuery { before: before.map(JsonU64), limit, ..history_query(key) }).await
     }
 
-    pub async fn history_of(&self, key: &str, query: HistoryQuery) -> HistoryPage {
+    pub async fn history_with_query(&self, key: &str, query: HistoryQuery) -> HistoryPage {
         self.console.keys.key_history(&self.key_permit(key).await, &query).await.unwrap()
     }
 

@@ -57,7 +57,7 @@ pub fn hourly(vault: VaultId, keep_last: u32) -> NewSchedule {
     }
 }
 
-pub fn with_nightly_drills(vault: VaultId) -> NewSchedule {
+pub fn nightly_drill_schedule(vault: VaultId) -> NewSchedule {
     NewSchedule { retention: Retention::default(), drill_cron: "0 4 * * *".into(), ..hourly(vault, 0) }
 }
 
@@ -139,7 +139,7 @@ impl Fixture {
 
     /// Waits for the background content check, which reads the snapshot and then rewrites its manifest through a
     /// `.part` file.
-    pub async fn wait_until_verified(&self, row: Snapshot) -> Snapshot {
+    pub async fn wait_for_manifest_rewrite(&self, row: Snapshot) -> Snapshot {
         let path = self.vault_dir().join(format!("{}.manifest.json", row.name));
         wait_for_verified_manifest(&path).await;
         row
@@ -183,7 +183,7 @@ impl Fixture {
     }
 
     /// Sets the size limit of the first backup storage.
-    pub async fn set_budget(&self, budget: u64) {
+    pub async fn set_vault_size_limit(&self, budget: u64) {
         let Vault { id, name, location, .. } = self.vault().await;
         let new_vault = NewVault { name, location, budget: Some(JsonU64(budget)), recipient: None };
         self.edit_vault(&id, new_vault, Default::default()).await.unwrap();
@@ -275,9 +275,14 @@ impl Fixture {
         self.upload_in_chunks(request, bytes, bytes.len()).await.unwrap()
     }
 
-    pub async fn upload_in_chunks(&self, request: NewUpload, bytes: &[u8], size: usize) -> Result<Snapshot, Problem> {
+    pub async fn upload_in_chunks(
+        &self,
+        request: NewUpload,
+        bytes: &[u8],
+        chunk_size: usize,
+    ) -> Result<Snapshot, Problem> {
         let chunks: Vec<_> =
-            bytes.chunks(size).map(|chunk| std::io::Result::Ok(Bytes::copy_from_slice(chunk))).collect();
+            bytes.chunks(chunk_size).map(|chunk| std::io::Result::Ok(Bytes::copy_from_slice(chunk))).collect();
         Ok(self.console.backups.upload_snapshot(&self.permit().await, request, futures::stream::iter(chunks)).await?)
     }
 

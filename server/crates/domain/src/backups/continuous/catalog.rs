@@ -53,7 +53,7 @@ pub struct RecordedRevisionRange {
 
 /// The fields of a base snapshot that the catalog uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Base {
+pub struct BaseSnapshot {
     pub id: SnapshotId,
     pub timeline: TimelineId,
     pub revision: u64,
@@ -62,7 +62,7 @@ pub struct Base {
     pub usable: bool,
 }
 
-impl Base {
+impl BaseSnapshot {
     pub fn of(snapshot: &Snapshot) -> Option<Self> {
         let SnapshotOrigin::Continuous { timeline } = &snapshot.origin else { return None };
         Some(Self {
@@ -77,12 +77,17 @@ impl Base {
 }
 
 /// Returns the restorable windows. `bases` and the result are ordered oldest first.
-pub fn windows(bases: &[Base], runs: &[RecordedRevisionRange]) -> Vec<RestoreWindow> {
+pub fn windows(bases: &[BaseSnapshot], recorded_ranges: &[RecordedRevisionRange]) -> Vec<RestoreWindow> {
     let mut windows: Vec<RestoreWindow> = Vec::new();
     for base in bases.iter().filter(|base| base.usable) {
-        let continues = |run: &&RecordedRevisionRange| run.timeline == base.timeline && run.first <= base.revision + 1;
-        let run = runs.iter().filter(continues).find(|run| run.last > base.revision);
-        let (to, to_time) = run.map_or((base.revision, base.at), |run| (run.last, run.last_at.max(base.at)));
+        let continues_base = |recorded_range: &&RecordedRevisionRange| {
+            recorded_range.timeline == base.timeline && recorded_range.first <= base.revision + 1
+        };
+        let recorded_range =
+            recorded_ranges.iter().filter(continues_base).find(|recorded_range| recorded_range.last > base.revision);
+        let (to, to_time) = recorded_range.map_or((base.revision, base.at), |recorded_range| {
+            (recorded_range.last, recorded_range.last_at.max(base.at))
+        });
         match windows.last_mut() {
             Some(last) if last.timeline == base.timeline && last.to_revision.0 >= base.revision => {
                 (last.to_revision, last.to_time) = (last.to_revision.max(JsonU64(to)), last.to_time.max(to_time));
@@ -100,7 +105,7 @@ pub fn windows(bases: &[Base], runs: &[RecordedRevisionRange]) -> Vec<RestoreWin
 }
 
 /// Returns the number of leading `bases` (oldest first) that are not needed to restore any time from `cutoff` on.
-pub fn expired_base_count(bases: &[Base], cutoff: Timestamp) -> usize {
+pub fn expired_base_count(bases: &[BaseSnapshot], cutoff: Timestamp) -> usize {
     bases.iter().rposition(|base| base.usable && base.at <= cutoff).unwrap_or(0)
 }
 
@@ -108,7 +113,7 @@ pub fn expired_base_count(bases: &[Base], cutoff: Timestamp) -> usize {
 /// each snapshot of a cluster, newest snapshot first. The oldest snapshot at or after `revision` is preferred, because
 /// it is the least compacted. If an older snapshot has a higher revision than a newer one, the cluster was restored
 /// between them. Snapshots from before a restore are used only if no later snapshot is suitable.
-pub fn snapshot_with_revision(revisions: &[u64], revision: u64) -> Option<usize> {
+pub fn snapshot_index_for_revision(revisions: &[u64], revision: u64) -> Option<usize> {
     let newest = revisions.iter().position(|candidate| *candidate >= revision)?;
     let older = revisions[newest..].windows(2).take_while(|pair| (revision..=pair[0]).contains(&pair[1]));
     Some(newest + older.count())
@@ -122,8 +127,14 @@ mod tests {
         TimelineId::from_random([n; 10])
     }
 
-    fn base(n: u8, revision: u64, at: i64) -> Base {
-        Base { id: SnapshotId::from_random([0; 10]), timeline: timeline(n), revision, at: Timestamp(at), usable: true }
+    fn base(n: u8, revision: u64, at: i64) -> BaseSnapshot {
+        BaseSnapshot {
+            id: SnapshotId::from_random([0; 10]),
+            timeline: timeline(n),
+            revision,
+            at: Timestamp(at),
+            usable: true,
+        }
     }
 
     #[test]
@@ -137,23 +148,24 @@ mod tests {
 
     #[test]
     fn window_ends_at_a_missing_segment_and_at_a_new_timeline() {
-        let run = |n, first, last| RecordedRevisionRange { timeline: timeline(n), first, last, last_at: Timestamp(0) };
-        let failed = Base { usable: false, ..base(1, 55, 3) };
+        let recorded_range =
+            |n, first, last| RecordedRevisionRange { timeline: timeline(n), first, last, last_at: Timestamp(0) };
+        let failed = BaseSnapshot { usable: false, ..base(1, 55, 3) };
         let bases = [base(1, 10, 1), base(1, 30, 2), failed, base(1, 60, 4), base(2, 20, 5)];
-        let found = windows(&bases, &[run(1, 11, 40), run(1, 50, 70)]);
+        let found = windows(&bases, &[recorded_range(1, 11, 40), recorded_range(1, 50, 70)]);
         let ranges: Vec<_> = found.iter().map(|window| (window.from_revision.0, window.to_revision.0)).collect();
         assert_eq!(ranges, [(10, 40), (60, 70), (20, 20)]);
     }
 
     #[test]
     fn retention_keeps_the_last_usable_base_before_the_cutoff() {
-        let bases = [base(1, 1, 10), base(1, 2, 20), Base { usable: false, ..base(1, 3, 30) }, base(1, 4, 40)];
+        let bases = [base(1, 1, 10), base(1, 2, 20), BaseSnapshot { usable: false, ..base(1, 3, 30) }, base(1, 4, 40)];
         assert_eq!([5, 19, 20, 39, 99].map(|cutoff| expired_base_count(&bases, Timestamp(cutoff))), [0, 0, 1, 1, 3]);
     }
 
     #[test]
     fn snapshot_lookup_by_revision_prefers_the_newest_timeline() {
-        let found = [5, 25, 35, 95].map(|revision| snapshot_with_revision(&[30, 20, 90, 40], revision));
+        let found = [5, 25, 35, 95].map(|revision| snapshot_index_for_revision(&[30, 20, 90, 40], revision));
         assert_eq!(found, [Some(1), Some(0), Some(3), None]);
     }
 }

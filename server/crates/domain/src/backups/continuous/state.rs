@@ -62,7 +62,7 @@ pub struct RecorderState {
 
 impl RecorderState {
     /// Sets the position, and ends the current timeline if `next` is not on it. See [`TimelineEnd::compacted`].
-    pub fn move_to(&mut self, next: Option<RecorderPosition>, compacted: bool) {
+    pub fn set_position(&mut self, next: Option<RecorderPosition>, compacted: bool) {
         if let Some(RecorderPosition { timeline, revision, at, .. }) = self.position.take() {
             self.ended.push(TimelineEnd { timeline, revision, at, compacted });
         }
@@ -90,7 +90,7 @@ impl RecorderState {
     }
 
     /// Whether a later timeline may use the revision numbers of `timeline` for other changes.
-    pub fn is_ambiguous(&self, timeline: &TimelineId, windows: &[RestoreWindow]) -> bool {
+    pub fn has_ambiguous_revisions(&self, timeline: &TimelineId, windows: &[RestoreWindow]) -> bool {
         if self.position.as_ref().is_some_and(|position| position.timeline == *timeline) {
             return false;
         }
@@ -151,11 +151,12 @@ mod tests {
     #[test]
     fn timeline_is_ambiguous_unless_all_later_timelines_started_after_a_compaction() {
         let windows = [1, 2, 3, 4].map(|n| window(n, 5));
-        let ambiguous = |state: &RecorderState| [1, 2, 3, 4].map(|n| state.is_ambiguous(&timeline(n), &windows));
+        let ambiguous =
+            |state: &RecorderState| [1, 2, 3, 4].map(|n| state.has_ambiguous_revisions(&timeline(n), &windows));
         let mut state = RecorderState::default();
         assert_eq!(ambiguous(&state), [true, true, true, false]);
         for (n, compacted) in [(1, false), (2, true), (3, false), (4, true), (4, false)] {
-            state.move_to(Some(position(n, 0)), compacted);
+            state.set_position(Some(position(n, 0)), compacted);
         }
         assert_eq!(ambiguous(&state), [true, true, false, false]);
     }
@@ -164,7 +165,7 @@ mod tests {
     fn only_a_window_that_reaches_the_end_of_its_timeline_is_extended() {
         let mut state = RecorderState::default();
         for (n, at) in [(1, 10), (2, 20), (3, 30)] {
-            state.move_to(Some(position(n, at)), false);
+            state.set_position(Some(position(n, at)), false);
         }
         let mut windows = [window(1, 5), window(2, 4), window(3, 5)];
         state.extend_windows(&mut windows, Some(Timestamp(35)));
@@ -175,13 +176,13 @@ mod tests {
     fn lag_finding_escalates_to_critical_and_gap_finding_expires() {
         let gap = Some(LogGap { after: 5, before: 9, found_at: Timestamp(0) });
         let state = RecorderState { gap, ..RecorderState::default() };
-        let found = |seconds: i64| -> Vec<(FindingCode, Severity)> {
+        let findings_at = |seconds: i64| -> Vec<(FindingCode, Severity)> {
             let findings = state.findings(Timestamp(0), "", Timestamp(seconds * 1000));
             findings.iter().map(|finding| (finding.code, finding.severity)).collect()
         };
         let gap = (FindingCode::ContinuousBackupGap, Severity::Warning);
-        assert_eq!(found(60), [gap]);
-        assert_eq!(found(61), [(FindingCode::ContinuousBackupLag, Severity::Warning), gap]);
-        assert_eq!(found(86_400), [(FindingCode::ContinuousBackupLag, Severity::Critical)]);
+        assert_eq!(findings_at(60), [gap]);
+        assert_eq!(findings_at(61), [(FindingCode::ContinuousBackupLag, Severity::Warning), gap]);
+        assert_eq!(findings_at(86_400), [(FindingCode::ContinuousBackupLag, Severity::Critical)]);
     }
 }

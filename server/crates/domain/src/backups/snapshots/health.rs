@@ -32,7 +32,7 @@ pub struct BackupHealth {
 }
 
 /// How late a snapshot can be before it is overdue.
-const GRACE_MILLIS: u64 = 3_600_000;
+const SNAPSHOT_GRACE_MILLIS: u64 = 3_600_000;
 /// The duration after which a snapshot counts as stalled, for example on an unresponsive disk. A stalled snapshot
 /// blocks all other snapshots.
 const STALLED_AFTER_MILLIS: u64 = 6 * 3_600_000;
@@ -45,7 +45,7 @@ impl BackupHealth {
     pub fn new(
         schedules: &[Schedule],
         good: Option<&Snapshot>,
-        newest: Option<&Snapshot>,
+        latest_attempt: Option<&Snapshot>,
         successful_drill: Option<&Drill>,
         drill: Option<&Drill>,
         now: Timestamp,
@@ -53,7 +53,7 @@ impl BackupHealth {
         let enabled = || schedules.iter().filter(|schedule| schedule.settings.enabled);
         let is_stalled = |snapshot: &Snapshot| now.since(snapshot.at) > STALLED_AFTER_MILLIS;
         let in_progress =
-            newest.is_some_and(|snapshot| snapshot.state == SnapshotState::Taking && !is_stalled(snapshot));
+            latest_attempt.is_some_and(|snapshot| snapshot.state == SnapshotState::Taking && !is_stalled(snapshot));
         let last_good = good.map(|snapshot| snapshot.at);
         // A run is due at `last_at` if it started and failed, and at `next_at` if it never started. Jitter can delay
         // the start.
@@ -61,11 +61,12 @@ impl BackupHealth {
             let jitter = u64::from(schedule.settings.jitter_seconds) * 1000;
             [(schedule.last_at, 0), (schedule.next_at, jitter)]
         });
-        let late = due.filter_map(|(due, jitter)| due.filter(|due| now.since(*due) > GRACE_MILLIS + jitter));
+        let late = due.filter_map(|(due, jitter)| due.filter(|due| now.since(*due) > SNAPSHOT_GRACE_MILLIS + jitter));
         let missed = late.filter(|due| last_good.is_none_or(|good| good < *due));
         let last_drill = successful_drill.and_then(|drill| drill.ended_at);
-        let with_drills = || enabled().filter(|schedule| !schedule.settings.drill_cron.trim().is_empty());
-        let drills_off = with_drills().next().is_some() && with_drills().all(|schedule| schedule.drills_disabled);
+        let schedules_with_drills = || enabled().filter(|schedule| !schedule.settings.drill_cron.trim().is_empty());
+        let drills_off = schedules_with_drills().next().is_some()
+            && schedules_with_drills().all(|schedule| schedule.drills_disabled);
         let late = enabled().filter(|schedule| !schedule.drills_disabled).filter_map(|schedule| schedule.next_drill_at);
         let has_failed = |snapshot: &&Snapshot| snapshot.state == SnapshotState::Failed || snapshot.rejected_by_etcd;
         // While drills are disabled, ignore a drill that could not read its snapshot.
@@ -73,7 +74,7 @@ impl BackupHealth {
         Self {
             last_good,
             overdue_since: if in_progress { None } else { missed.min() },
-            problem: newest.filter(has_failed).map(|snapshot| snapshot.problem.clone()).unwrap_or_default(),
+            problem: latest_attempt.filter(has_failed).map(|snapshot| snapshot.problem.clone()).unwrap_or_default(),
             last_drill,
             drill_problem: drill.filter(is_relevant).map(|drill| drill.problem.clone()).unwrap_or_default(),
             drill_overdue_since: late.filter(|due| now.since(*due) > DRILL_GRACE_MILLIS).min(),
@@ -135,8 +136,13 @@ mod tests {
         }
     }
 
-    fn health(schedules: &[Schedule], good: Option<&Snapshot>, newest: Option<&Snapshot>, now: i64) -> BackupHealth {
-        BackupHealth::new(schedules, good, newest, None, None, Timestamp(now))
+    fn health(
+        schedules: &[Schedule],
+        good: Option<&Snapshot>,
+        latest_attempt: Option<&Snapshot>,
+        now: i64,
+    ) -> BackupHealth {
+        BackupHealth::new(schedules, good, latest_attempt, None, None, Timestamp(now))
     }
 
     fn drill(problem: &str, content: Option<ContentSummary>) -> Drill {

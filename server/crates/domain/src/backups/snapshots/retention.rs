@@ -45,7 +45,7 @@ const DAY_MILLIS: i64 = 86_400_000;
 const WEEK_OFFSET_MILLIS: i64 = 3 * DAY_MILLIS;
 
 /// Maps a timestamp to the number of its period.
-type Period = fn(Timestamp) -> i64;
+type PeriodNumberFn = fn(Timestamp) -> i64;
 
 impl Retention {
     /// Returns the snapshots to delete at `now`. `snapshots` are the intact snapshots, in any order.
@@ -53,7 +53,7 @@ impl Retention {
         let mut newest_first: Vec<&RetentionCandidate> = snapshots.iter().collect();
         newest_first.sort_by_key(|snapshot| std::cmp::Reverse((snapshot.at, snapshot.id.clone())));
         let mut keep = vec![false; newest_first.len()];
-        let rules: [(u32, Period); 5] = [
+        let rules: [(u32, PeriodNumberFn); 5] = [
             (self.last, |at| at.0),
             (self.hourly, |at| at.0.div_euclid(3_600_000)),
             (self.daily, |at| at.0.div_euclid(DAY_MILLIS)),
@@ -105,7 +105,7 @@ mod tests {
 
     const KEEP_NONE: Retention = Retention { last: 0, hourly: 0, daily: 0, weekly: 0, monthly: 0, max_age_days: None };
 
-    fn retained(policy: Retention, snapshots: &[RetentionCandidate], now: i64) -> Vec<usize> {
+    fn retained_indexes(policy: Retention, snapshots: &[RetentionCandidate], now: i64) -> Vec<usize> {
         let expired = policy.expired(snapshots, Timestamp(now));
         (0..snapshots.len()).filter(|i| !expired.contains(&snapshots[*i].id)).collect()
     }
@@ -117,13 +117,13 @@ mod tests {
         let snapshots: Vec<RetentionCandidate> =
             (0..16).map(|i| candidate(i, MONDAY_MILLIS + i64::from(i) * 6 * HOUR)).collect();
         let now = MONDAY_MILLIS + 4 * DAY_MILLIS;
-        assert_eq!(retained(Retention { last: 3, ..KEEP_NONE }, &snapshots, now), [13, 14, 15]);
-        assert_eq!(retained(Retention { daily: 2, ..KEEP_NONE }, &snapshots, now), [11, 15]);
-        assert_eq!(retained(Retention { daily: 2, last: 2, ..KEEP_NONE }, &snapshots, now), [11, 14, 15]);
-        assert_eq!(retained(Retention { weekly: 5, ..KEEP_NONE }, &snapshots, now), [15]);
-        assert_eq!(retained(KEEP_NONE, &snapshots, now), [15], "the newest snapshot is always kept");
-        let aged = Retention { last: 16, max_age_days: Some(1), ..KEEP_NONE };
-        assert_eq!(retained(aged, &snapshots, now), [12, 13, 14, 15]);
+        assert_eq!(retained_indexes(Retention { last: 3, ..KEEP_NONE }, &snapshots, now), [13, 14, 15]);
+        assert_eq!(retained_indexes(Retention { daily: 2, ..KEEP_NONE }, &snapshots, now), [11, 15]);
+        assert_eq!(retained_indexes(Retention { daily: 2, last: 2, ..KEEP_NONE }, &snapshots, now), [11, 14, 15]);
+        assert_eq!(retained_indexes(Retention { weekly: 5, ..KEEP_NONE }, &snapshots, now), [15]);
+        assert_eq!(retained_indexes(KEEP_NONE, &snapshots, now), [15], "the newest snapshot is always kept");
+        let max_age_policy = Retention { last: 16, max_age_days: Some(1), ..KEEP_NONE };
+        assert_eq!(retained_indexes(max_age_policy, &snapshots, now), [12, 13, 14, 15]);
     }
 
     #[test]
@@ -131,9 +131,12 @@ mod tests {
         let sunday = candidate(1, MONDAY_MILLIS - HOUR);
         let monday = candidate(2, MONDAY_MILLIS);
         let weekly = Retention { weekly: 2, ..KEEP_NONE };
-        assert_eq!(retained(weekly, &[sunday.clone(), monday.clone()], MONDAY_MILLIS), [0, 1]);
+        assert_eq!(retained_indexes(weekly, &[sunday.clone(), monday.clone()], MONDAY_MILLIS), [0, 1]);
         let october = candidate(3, MONDAY_MILLIS - 30 * DAY_MILLIS);
-        assert_eq!(retained(Retention { monthly: 2, ..KEEP_NONE }, &[sunday, monday, october], MONDAY_MILLIS), [1, 2]);
+        assert_eq!(
+            retained_indexes(Retention { monthly: 2, ..KEEP_NONE }, &[sunday, monday, october], MONDAY_MILLIS),
+            [1, 2]
+        );
     }
 
     proptest! {

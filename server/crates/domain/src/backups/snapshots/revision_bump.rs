@@ -15,29 +15,29 @@ const FALLBACK_BUMP: u64 = 1_000_000_000;
 /// `samples` are the observed revisions, oldest first. The bump is the revisions observed since the snapshot, plus the
 /// highest observed write rate for the time after the newest sample, plus 20%.
 ///
-/// `live` is the current revision, if a member reports one. A lagging member reports a lower revision than the samples,
-/// which looks like a restored cluster. The bump is therefore calculated with and without `live`, and the larger result
+/// `current_revision` is the current revision, if a member reports one. A lagging member reports a lower revision than the samples,
+/// which looks like a restored cluster. The bump is therefore calculated with and without `current_revision`, and the larger result
 /// is used.
 pub fn calculate_bump(
     samples: &[(Timestamp, JsonU64)],
-    live: Option<JsonU64>,
+    current_revision: Option<JsonU64>,
     revision: JsonU64,
     now: Timestamp,
 ) -> JsonU64 {
-    let Some(live) = live else { return bump_from_samples(samples, revision, now) };
-    let with_live = [samples, &[(now, live)]].concat();
+    let Some(current_revision) = current_revision else { return bump_from_samples(samples, revision, now) };
+    let samples_with_current = [samples, &[(now, current_revision)]].concat();
     // Revisions are sampled once a minute, so a snapshot can be newer than the last sample and still belong to the same
     // revision history.
-    let without_live =
+    let bump_without_current =
         samples.last().filter(|(_, newest)| *newest >= revision).map(|_| bump_from_samples(samples, revision, now));
-    bump_from_samples(&with_live, revision, now).max(without_live.unwrap_or_default())
+    bump_from_samples(&samples_with_current, revision, now).max(bump_without_current.unwrap_or_default())
 }
 
 fn bump_from_samples(samples: &[(Timestamp, JsonU64)], revision: JsonU64, now: Timestamp) -> JsonU64 {
     let samples = samples_since_last_restore(samples);
     let Some((at, newest)) = samples.last() else { return JsonU64(FALLBACK_BUMP) };
     let Some(observed) = newest.0.checked_sub(revision.0) else { return JsonU64(FALLBACK_BUMP) };
-    let unobserved = u128::from(now.since(*at)) * peak_write_rate(samples) / 60_000;
+    let unobserved = u128::from(now.since(*at)) * peak_revisions_per_minute(samples) / 60_000;
     let written = u128::from(observed) + unobserved;
     let with_margin = u64::try_from(written + written / 5).unwrap_or(u64::MAX);
     JsonU64(with_margin.clamp(MIN_BUMP, i64::MAX.unsigned_abs() / 2))
@@ -51,7 +51,7 @@ pub fn samples_since_last_restore(samples: &[(Timestamp, JsonU64)]) -> &[(Timest
 }
 
 /// Returns the highest write rate between two consecutive revision samples, in revisions per minute.
-fn peak_write_rate(samples: &[(Timestamp, JsonU64)]) -> u128 {
+fn peak_revisions_per_minute(samples: &[(Timestamp, JsonU64)]) -> u128 {
     let rate = |pair: &[(Timestamp, JsonU64)]| {
         let millis = u128::from(pair[1].0.since(pair[0].0).max(1));
         (u128::from(pair[1].1.0.saturating_sub(pair[0].1.0)) * 60_000).div_ceil(millis)
@@ -100,13 +100,13 @@ mod tests {
     #[test]
     fn lagging_member_does_not_reduce_the_bump() {
         let history = samples(&[(0, 1_000_000), (1, 10_000_000)]);
-        let bump = |live| calculate_bump(&history, live, JsonU64(1_000_000), Timestamp(MINUTE));
+        let bump = |current_revision| calculate_bump(&history, current_revision, JsonU64(1_000_000), Timestamp(MINUTE));
         assert_eq!(bump(Some(JsonU64(2_000_000))), JsonU64(9_000_000 * 6 / 5));
         assert_eq!(bump(Some(JsonU64(20_000_000))), JsonU64(19_000_000 * 6 / 5));
         assert_eq!(calculate_bump(&[], Some(JsonU64(60)), JsonU64(50), Timestamp(0)), JsonU64(MIN_BUMP));
-        let (snapshot_revision, live) = (JsonU64(10_000_500), Some(JsonU64(10_000_600)));
+        let (snapshot_revision, current_revision) = (JsonU64(10_000_500), Some(JsonU64(10_000_600)));
         assert!(
-            calculate_bump(&history, live, snapshot_revision, Timestamp(MINUTE)) < JsonU64(FALLBACK_BUMP),
+            calculate_bump(&history, current_revision, snapshot_revision, Timestamp(MINUTE)) < JsonU64(FALLBACK_BUMP),
             "the snapshot is newer than the last revision sample"
         );
     }

@@ -102,12 +102,12 @@ impl SurvivingData {
 
     /// The highest index known to be committed. etcd records the commit index lazily, so the database can be ahead of
     /// it.
-    pub fn committed(&self) -> Option<JsonU64> {
+    pub fn known_commit_index(&self) -> Option<JsonU64> {
         self.commit.max(self.consistent_index)
     }
 
     /// Returns an upper bound for the revision after replaying the WAL. Each entry creates at most one revision.
-    pub fn estimated_revision(&self) -> Option<JsonU64> {
+    pub fn revision_upper_bound(&self) -> Option<JsonU64> {
         let last_index = self.commit.or(self.last.map(|last| last.index));
         let unapplied = match (last_index, self.consistent_index) {
             (Some(last_index), Some(applied)) => last_index.0.saturating_sub(applied.0),

@@ -80,8 +80,8 @@ impl VaultLocation {
                 Self::S3 { endpoint, bucket, prefix, .. },
                 Self::S3 { endpoint: other_endpoint, bucket: other_bucket, prefix: other_prefix, .. },
             ) => {
-                let same = bucket == other_bucket && endpoint_host(endpoint) == endpoint_host(other_endpoint);
-                (same && is_nested(prefix, other_prefix)).then_some("prefix")
+                let same_bucket = bucket == other_bucket && endpoint_host(endpoint) == endpoint_host(other_endpoint);
+                (same_bucket && is_nested(prefix, other_prefix)).then_some("prefix")
             }
             _ => None,
         }

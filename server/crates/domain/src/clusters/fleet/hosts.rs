@@ -28,7 +28,7 @@ impl HostSelection {
             hosts.retain(|host| ids.contains(&host.id));
         }
         let filter = Filter::parse(self.filter.as_deref().unwrap_or_default());
-        hosts.retain(|host| host_matches(&filter, host, &host_problems(host, &host.checks())));
+        hosts.retain(|host| host_matches(&filter, host, &host_problem_names(host, &host.checks())));
         hosts
     }
 }
@@ -51,7 +51,7 @@ pub struct BulkCheckProgress {
 
 /// Returns the reasons why a host is not ready, as names for `check=` filter terms: a host key problem, a failed
 /// connection, or else the `checks` that did not pass.
-pub fn host_problems(host: &HostSummary, checks: &[Check]) -> Vec<String> {
+pub fn host_problem_names(host: &HostSummary, checks: &[Check]) -> Vec<String> {
     let single = |name: &str| vec![name.to_owned()];
     match (&host.trust, &host.contact) {
         (Trust::Changed { .. }, _) => single("key_changed"),
@@ -118,7 +118,7 @@ mod tests {
     }
 
     fn matches(host: &HostSummary, query: &str) -> bool {
-        host_matches(&Filter::parse(query), host, &host_problems(host, &host.checks()))
+        host_matches(&Filter::parse(query), host, &host_problem_names(host, &host.checks()))
     }
 
     #[test]
@@ -140,7 +140,7 @@ mod tests {
     fn host_key_problems_take_precedence_over_checks() {
         let key =
             crate::hosts::HostKey { algorithm: String::new(), fingerprint: "a".into(), public_key: String::new() };
-        let problems = |trust| host_problems(&HostSummary { trust, ..host() }, &[]);
+        let problems = |trust| host_problem_names(&HostSummary { trust, ..host() }, &[]);
         assert_eq!(
             problems(Trust::Waiting { offered: vec![] }),
             Vec::<String>::new(),

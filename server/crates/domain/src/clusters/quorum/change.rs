@@ -25,7 +25,7 @@ pub struct Roster {
     /// The leader that the healthy voters follow.
     pub leader: Option<MemberId>,
     /// Whether etcd adds a member only while all voters are connected (before 3.5.30; see CHANGELOG-3.5).
-    pub add_requires_all_voters: bool,
+    pub member_add_requires_all_voters: bool,
 }
 
 /// A step that changes the membership or briefly stops a member.
@@ -77,12 +77,12 @@ impl QuorumVerdict {
 
     /// Whether the change is allowed but removes the cluster's remaining fault tolerance.
     pub fn loses_fault_tolerance(&self) -> bool {
-        self.refused.is_none() && self.now.can_lose() > 0 && self.after.can_lose() == 0
+        self.refused.is_none() && self.now.tolerated_failures() > 0 && self.after.tolerated_failures() == 0
     }
 }
 
 fn describe_tolerance(tolerance: Tolerance) -> String {
-    match (tolerance.has_quorum(), tolerance.can_lose()) {
+    match (tolerance.has_quorum(), tolerance.tolerated_failures()) {
         (false, _) => "no quorum".into(),
         (true, 0) => "no fault tolerance".into(),
         (true, n) => format!("can lose {n}"),
@@ -118,7 +118,7 @@ impl Roster {
     /// Returns the voter counts after `change`, or the reason why the change is invalid.
     fn tolerance_after(&self, change: &MembershipChange, now: Tolerance) -> Result<Tolerance, String> {
         match change {
-            MembershipChange::AddLearner => self.add_learner(now),
+            MembershipChange::AddLearner => self.tolerance_after_adding_learner(now),
             MembershipChange::Promote(id) => {
                 let member = self.require_member(*id)?;
                 if member.role != MemberRole::Learner {
@@ -165,12 +165,12 @@ impl Roster {
 
     /// etcd allows one learner at a time (`--max-learners`). Before 3.5.30, it rejects a new learner while a voter is
     /// down.
-    fn add_learner(&self, now: Tolerance) -> Result<Tolerance, String> {
+    fn tolerance_after_adding_learner(&self, now: Tolerance) -> Result<Tolerance, String> {
         if let Some(learner) = self.members.iter().find(|m| m.role == MemberRole::Learner) {
             return Err(format!("{} is still a learner: promote or remove it first", display_name(learner)));
         }
         let down: Vec<String> = self.voters().filter(|m| !m.healthy).map(display_name).collect();
-        if self.add_requires_all_voters && !down.is_empty() {
+        if self.member_add_requires_all_voters && !down.is_empty() {
             return Err(format!(
                 "Unreachable: {}. etcd before 3.5.30 cannot add a member while a voter is down; replace the \
                  failed member instead",
@@ -202,9 +202,9 @@ impl Roster {
     /// Returns the roster after member `id` is removed. If it was the leader, another voter becomes the leader.
     #[must_use]
     pub fn without(&self, id: MemberId) -> Self {
-        let leader = if self.leader == Some(id) { self.next_leader(id).map(|m| m.id) } else { self.leader };
+        let leader = if self.leader == Some(id) { self.choose_next_leader(id).map(|m| m.id) } else { self.leader };
         let members = self.members.iter().filter(|m| m.id != id).cloned().collect();
-        Self { members, leader, add_requires_all_voters: self.add_requires_all_voters }
+        Self { members, leader, member_add_requires_all_voters: self.member_add_requires_all_voters }
     }
 
     /// Returns the voters to remove, in order, so that `voters` remain. Unhealthy voters come first, because removing
@@ -218,7 +218,7 @@ impl Roster {
 
     /// Returns a healthy voter other than `leaving` to become the leader. It picks the first by name, so that plans are
     /// stable.
-    pub fn next_leader(&self, leaving: MemberId) -> Option<&MemberState> {
+    pub fn choose_next_leader(&self, leaving: MemberId) -> Option<&MemberState> {
         self.voters().filter(|m| m.healthy && m.id != leaving).min_by(|a, b| a.name.cmp(&b.name))
     }
 }
@@ -252,15 +252,15 @@ mod tests {
             })
             .collect();
         let leader = members.iter().find(|m| m.role == MemberRole::Voter && m.healthy).map(|m| m.id);
-        Roster { members, leader, add_requires_all_voters: false }
+        Roster { members, leader, member_add_requires_all_voters: false }
     }
 
     fn all_changes(roster: &Roster) -> Vec<MembershipChange> {
-        let each = |make: fn(MemberId) -> MembershipChange| roster.members.iter().map(move |m| make(m.id));
-        each(MembershipChange::Promote)
-            .chain(each(MembershipChange::Remove))
-            .chain(each(MembershipChange::Restart))
-            .chain(each(MembershipChange::MoveLeader))
+        let for_each_member = |make: fn(MemberId) -> MembershipChange| roster.members.iter().map(move |m| make(m.id));
+        for_each_member(MembershipChange::Promote)
+            .chain(for_each_member(MembershipChange::Remove))
+            .chain(for_each_member(MembershipChange::Restart))
+            .chain(for_each_member(MembershipChange::MoveLeader))
             .chain([MembershipChange::AddLearner, MembershipChange::Remove(MemberId(99))])
             .collect()
     }
@@ -409,7 +409,7 @@ mod tests {
         );
         let mut down = roster(&[HEALTHY_VOTER, HEALTHY_VOTER, DOWN_VOTER]);
         assert_eq!(down.evaluate(&MembershipChange::AddLearner).refused, None);
-        down.add_requires_all_voters = true;
+        down.member_add_requires_all_voters = true;
         assert!(
             down.evaluate(&MembershipChange::AddLearner)
                 .refused
@@ -463,7 +463,7 @@ mod tests {
     #[test]
     fn leadership_transfers_only_to_another_healthy_voter() {
         let cluster = roster(&[HEALTHY_VOTER, DOWN_VOTER, HEALTHY_VOTER, LEARNER]);
-        assert_eq!(cluster.next_leader(MemberId(1)).map(|m| m.id), Some(MemberId(3)));
+        assert_eq!(cluster.choose_next_leader(MemberId(1)).map(|m| m.id), Some(MemberId(3)));
         assert_eq!(cluster.evaluate(&MembershipChange::MoveLeader(MemberId(3))).refused, None);
         for bad in [1, 2, 4] {
             assert!(cluster.evaluate(&MembershipChange::MoveLeader(MemberId(bad))).refused.is_some(), "{bad}");

@@ -48,8 +48,8 @@ impl Value {
 
     /// The value as etcd reads it from YAML, where a duration is a number of nanoseconds.
     pub fn in_yaml(self, value: &str) -> String {
-        let nanoseconds = nanoseconds(value).filter(|_| self == Self::Duration);
-        nanoseconds.map_or_else(|| value.to_owned(), |nanoseconds| format!("{nanoseconds:.0}"))
+        let duration_nanos = duration_nanos(value).filter(|_| self == Self::Duration);
+        duration_nanos.map_or_else(|| value.to_owned(), |duration_nanos| format!("{duration_nanos:.0}"))
     }
 
     pub(super) fn check(self, value: &str, version: Version) -> Result<(), String> {
@@ -60,8 +60,8 @@ impl Value {
         let valid = match self {
             Self::Bool => is_bool(value),
             Self::Number(min, max) => number.is_some_and(|number| (min..=max).contains(&number)),
-            Self::Duration => nanoseconds(value).is_some(),
-            Self::Retention => number.is_some() || nanoseconds(value).is_some(),
+            Self::Duration => duration_nanos(value).is_some(),
+            Self::Retention => number.is_some() || duration_nanos(value).is_some(),
             Self::Choice(choices) => choices.contains(&value),
             Self::Gates => value.split(',').all(|item| item.split_once('=').is_some_and(is_gate)),
             Self::Text => value.trim() == value && !value.contains(char::is_control),
@@ -82,7 +82,7 @@ pub(super) fn parse_gates(value: &str) -> BTreeMap<String, bool> {
     entries.map(|(name, on)| (name.trim().to_owned(), is_true(on.trim()))).collect()
 }
 
-fn nanoseconds(duration: &str) -> Option<f64> {
+fn duration_nanos(duration: &str) -> Option<f64> {
     if duration == "0" {
         return Some(0.0);
     }

@@ -6,10 +6,10 @@ use crate::names::{SshTarget, check_name, split_port, url_host};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The maximum number of hosts after range expansion. Like `MAX_DEPTH` for group nesting, it keeps parsing fast enough
-/// to run on every keystroke.
+/// The maximum number of hosts after range expansion. Like `MAX_GROUP_DEPTH`, it keeps parsing fast enough to run on
+/// every keystroke.
 const MAX_HOSTS: usize = 1000;
-const MAX_DEPTH: usize = 16;
+const MAX_GROUP_DEPTH: usize = 16;
 
 const HOST_VARIABLE: &str = "ansible_host";
 const PORT_VARIABLE: &str = "ansible_port";
@@ -92,8 +92,8 @@ impl Inventory {
     fn read_hosts(&mut self, line: usize, text: &str, group: &str) -> Result<(), String> {
         let words = split_words(text)?;
         let Some((pattern, assignments)) = words.split_first() else { return Ok(()) };
-        let assigned = assignments.iter().map(|word| parse_variable(word)).collect::<Result<Variables, _>>()?;
-        self.add_hosts(line, pattern, &assigned, group)
+        let host_variables = assignments.iter().map(|word| parse_variable(word)).collect::<Result<Variables, _>>()?;
+        self.add_hosts(line, pattern, &host_variables, group)
     }
 
     pub(super) fn add_variables(&mut self, group: &str, variables: Variables) {
@@ -108,7 +108,7 @@ impl Inventory {
         &mut self,
         line: usize,
         pattern: &str,
-        assigned: &Variables,
+        host_variables: &Variables,
         group: &str,
     ) -> Result<(), String> {
         for target in expand_ranges(pattern)? {
@@ -118,7 +118,7 @@ impl Inventory {
             let mut variables = Variables::new();
             variables.extend(user.map(|user| (USER_VARIABLE.to_owned(), user.to_owned())));
             variables.extend(port.map(|port| (PORT_VARIABLE.to_owned(), port.to_string())));
-            variables.extend(assigned.clone());
+            variables.extend(host_variables.clone());
             // A host can be listed in several groups.
             if let Some(host) = self.hosts.iter_mut().find(|host| host.alias == alias) {
                 let differs = |name| host.variables.get(name).zip(variables.get(name)).is_some_and(|(a, b)| a != b);
@@ -188,7 +188,7 @@ impl Inventory {
             names.dedup();
             (!names.is_empty()).then_some(names)
         };
-        std::iter::successors(Some(vec![group]), parents).take(MAX_DEPTH).collect()
+        std::iter::successors(Some(vec![group]), parents).take(MAX_GROUP_DEPTH).collect()
     }
 }
 
@@ -210,11 +210,11 @@ fn parse_group_header(line: &str) -> Option<(&str, Section)> {
 /// Parses `name=value`.
 fn parse_variable(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("Expected an inventory variable such as ansible_user=ops")?;
-    Ok((variable_name(name), value.to_owned()))
+    Ok((canonical_variable_name(name), value.to_owned()))
 }
 
 /// Replaces the old names of connection variables.
-pub(super) fn variable_name(name: &str) -> String {
+pub(super) fn canonical_variable_name(name: &str) -> String {
     let name = match name.trim() {
         "ansible_ssh_host" => HOST_VARIABLE,
         "ansible_ssh_port" => PORT_VARIABLE,

@@ -14,8 +14,11 @@ struct HostBlock {
 
 impl HostBlock {
     fn applies_to(&self, alias: &str) -> bool {
-        let excludes = |pattern: &String| pattern.strip_prefix('!').is_some_and(|pattern| is_match(pattern, alias));
-        self.patterns.iter().any(|pattern| is_match(pattern, alias)) && !self.patterns.iter().any(excludes)
+        let excludes = |pattern: &String| {
+            pattern.strip_prefix('!').is_some_and(|pattern| matches_wildcard_pattern(pattern, alias))
+        };
+        self.patterns.iter().any(|pattern| matches_wildcard_pattern(pattern, alias))
+            && !self.patterns.iter().any(excludes)
     }
 }
 
@@ -58,7 +61,7 @@ pub(super) fn read(text: &str, list: &mut HostList) {
                 list.skip(block.line, &format!("{alias} is a pattern. It only selects options for the listed hosts"));
             } else if !seen.contains(&alias) {
                 seen.push(alias);
-                resolve(block.line, alias, &blocks, list);
+                add_host_for_alias(block.line, alias, &blocks, list);
             }
         }
     }
@@ -85,7 +88,7 @@ fn read_line(number: usize, line: &str, blocks: &mut Vec<HostBlock>, list: &mut 
     Ok(())
 }
 
-fn resolve(line: usize, alias: &str, blocks: &[HostBlock], list: &mut HostList) {
+fn add_host_for_alias(line: usize, alias: &str, blocks: &[HostBlock], list: &mut HostList) {
     let options: Vec<&(String, String)> =
         blocks.iter().filter(|block| block.applies_to(alias)).flat_map(|block| &block.options).collect();
     let option = |name: &str| options.iter().find(|(keyword, _)| keyword == name).map(|(_, value)| value.as_str());
@@ -99,7 +102,7 @@ fn resolve(line: usize, alias: &str, blocks: &[HostBlock], list: &mut HostList) 
 }
 
 /// Matches `text` against a pattern with the wildcards `*` and `?`, without backtracking.
-fn is_match(pattern: &str, text: &str) -> bool {
+fn matches_wildcard_pattern(pattern: &str, text: &str) -> bool {
     // `matched[n]` is true if the pattern so far matches the first `n` bytes.
     let mut matched: Vec<bool> = (0..=text.len()).map(|length| length == 0).collect();
     for symbol in pattern.bytes() {

@@ -54,11 +54,11 @@ impl Columns {
         let columns =
             Self { address, name, user: column(USER_TITLES), port: column(PORT_TITLES), labels: column(LABEL_TITLES) };
         // A row such as `server, db2` is not a header: `server` is a host name there, not a column title.
-        let has_host = cells.iter().any(|cell| cell.contains(|c: char| c.is_ascii_digit() || c == '.'));
-        (columns.used().len() > 1 || !has_host).then_some(columns)
+        let looks_like_data_row = cells.iter().any(|cell| cell.contains(|c: char| c.is_ascii_digit() || c == '.'));
+        (columns.used_indexes().len() > 1 || !looks_like_data_row).then_some(columns)
     }
 
-    fn used(&self) -> Vec<usize> {
+    fn used_indexes(&self) -> Vec<usize> {
         [Some(self.address), self.name, self.user, self.port, self.labels].into_iter().flatten().collect()
     }
 
@@ -82,7 +82,7 @@ pub(super) struct Table {
     header: usize,
     columns: Columns,
     /// The line of a row with an unclosed quote.
-    unclosed: Option<usize>,
+    unclosed_quote_line: Option<usize>,
 }
 
 impl Table {
@@ -90,12 +90,12 @@ impl Table {
     pub(super) fn find(text: &str) -> Option<Self> {
         let tables = [',', ';', '\t', '|'].into_iter().filter_map(|delimiter| Self::with_delimiter(text, delimiter));
         tables
-            .min_by_key(|table| Reverse((table.columns.used().len(), table.rows[table.header].cells.len())))
-            .or_else(|| Self::with_delimiter(text, ' ').filter(|table| table.columns.used().len() > 1))
+            .min_by_key(|table| Reverse((table.columns.used_indexes().len(), table.rows[table.header].cells.len())))
+            .or_else(|| Self::with_delimiter(text, ' ').filter(|table| table.columns.used_indexes().len() > 1))
     }
 
     fn with_delimiter(text: &str, delimiter: char) -> Option<Self> {
-        let (rows, unclosed) = split_rows(text, delimiter);
+        let (rows, unclosed_quote_line) = split_rows(text, delimiter);
         // A single word is a header only at the top. Elsewhere it is a title or a host.
         let has_titles = |index: usize, row: &Row| {
             row.cells.iter().filter(|cell| !cell.is_empty()).count() > 1 || (index == 0 && row.cells.len() == 1)
@@ -106,8 +106,8 @@ impl Table {
             .enumerate()
             .filter(|(index, row)| has_titles(*index, row))
             .filter_map(|(index, row)| Some((index, Columns::find(&row.cells)?)))
-            .min_by_key(|(_, columns)| Reverse(columns.used().len()))?;
-        Some(Self { delimiter, rows, header, columns, unclosed })
+            .min_by_key(|(_, columns)| Reverse(columns.used_indexes().len()))?;
+        Some(Self { delimiter, rows, header, columns, unclosed_quote_line })
     }
 
     pub(super) fn read(&self, list: &mut HostList) {
@@ -134,14 +134,14 @@ impl Table {
                 list.add(*line, self.columns.host(cells));
             }
         }
-        list.errors.extend(self.unclosed.map(|line| (line, "A quote is not closed".to_owned())));
+        list.errors.extend(self.unclosed_quote_line.map(|line| (line, "A quote is not closed".to_owned())));
     }
 
     fn describe_header(&self) -> String {
-        let used = self.columns.used();
+        let used_indexes = self.columns.used_indexes();
         let titles = self.rows[self.header].cells.iter().enumerate();
         let ignored: Vec<&str> = titles
-            .filter(|(index, title)| !used.contains(index) && !title.is_empty())
+            .filter(|(index, title)| !used_indexes.contains(index) && !title.is_empty())
             .map(|(_, title)| title.as_str())
             .collect();
         if ignored.is_empty() {

@@ -1,7 +1,7 @@
 //! Ansible's YAML inventory format, and the JSON output of `ansible-inventory --list`.
 
 use super::HostList;
-use super::inventory::{Inventory, Variables, variable_name};
+use super::inventory::{Inventory, Variables, canonical_variable_name};
 use granit_parser::{ErrorKind, Event, Parser};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -18,8 +18,8 @@ struct Node {
     /// The items of a list, or the alternating keys and values of a map.
     children: Vec<Rc<Node>>,
     is_map: bool,
-    size: usize,
-    height: usize,
+    expanded_bytes: usize,
+    nesting_depth: usize,
 }
 
 impl Node {
@@ -49,7 +49,8 @@ fn entries(node: Option<&Node>) -> Vec<(&Node, Option<&Node>)> {
 }
 
 fn variables(node: Option<&Node>) -> Variables {
-    let variable = |(name, value): (&Node, Option<&Node>)| Some((variable_name(&name.text), value?.text.clone()));
+    let variable =
+        |(name, value): (&Node, Option<&Node>)| Some((canonical_variable_name(&name.text), value?.text.clone()));
     entries(node).into_iter().filter_map(variable).collect()
 }
 
@@ -114,7 +115,7 @@ fn read_section(group: &str, key: &Node, value: Option<&Node>, inventory: &mut I
 fn parse(text: &str) -> Result<Vec<Rc<Node>>, (usize, String)> {
     let mut anchors: BTreeMap<usize, Rc<Node>> = BTreeMap::new();
     // The open collections with their anchors. The first one receives the documents.
-    let mut open: Vec<(usize, Node)> = vec![(0, Node::default())];
+    let mut open_collections: Vec<(usize, Node)> = vec![(0, Node::default())];
     for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(|error| {
             let reason = match error.kind() {
@@ -128,16 +129,16 @@ fn parse(text: &str) -> Result<Vec<Rc<Node>>, (usize, String)> {
         let (anchor, node) = match event {
             Event::SequenceStart { anchor_id, .. } | Event::MappingStart { anchor_id, .. } => {
                 let is_map = matches!(event, Event::MappingStart { .. });
-                open.push((anchor_id, Node { line, is_map, ..Node::default() }));
+                open_collections.push((anchor_id, Node { line, is_map, ..Node::default() }));
                 continue;
             }
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
-                let Some((anchor, node)) = open.pop() else { continue };
+                let Some((anchor, node)) = open_collections.pop() else { continue };
                 (anchor, Rc::new(node))
             }
             Event::Scalar { value, anchor_id, .. } => {
                 let text = if matches!(&*value, "~" | "null") { String::new() } else { value.into_owned() };
-                (anchor_id, Rc::new(Node { line, size: text.len(), text, ..Node::default() }))
+                (anchor_id, Rc::new(Node { line, expanded_bytes: text.len(), text, ..Node::default() }))
             }
             Event::Alias { anchor_id, .. } => {
                 let target = anchors.get(&anchor_id).cloned();
@@ -148,15 +149,15 @@ fn parse(text: &str) -> Result<Vec<Rc<Node>>, (usize, String)> {
         if anchor != 0 {
             anchors.insert(anchor, Rc::clone(&node));
         }
-        if let Some((_, parent)) = open.last_mut() {
-            parent.size += node.size + 1;
-            parent.height = parent.height.max(node.height + 1);
-            if parent.size > MAX_EXPANDED_BYTES || parent.height > MAX_NESTING_DEPTH {
+        if let Some((_, parent)) = open_collections.last_mut() {
+            parent.expanded_bytes += node.expanded_bytes + 1;
+            parent.nesting_depth = parent.nesting_depth.max(node.nesting_depth + 1);
+            if parent.expanded_bytes > MAX_EXPANDED_BYTES || parent.nesting_depth > MAX_NESTING_DEPTH {
                 let message = "The inventory is too large or too deeply nested. Paste only the hosts that run etcd";
                 return Err((line, message.to_owned()));
             }
             parent.children.push(node);
         }
     }
-    Ok(open.pop().map(|(_, root)| root.children).unwrap_or_default())
+    Ok(open_collections.pop().map(|(_, root)| root.children).unwrap_or_default())
 }

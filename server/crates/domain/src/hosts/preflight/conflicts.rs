@@ -7,9 +7,9 @@ use crate::hosts::{EtcdFacts, HostFacts};
 use crate::operations::install::InstallLayout;
 use crate::operations::plan::{Check, Verdict};
 
-/// Checks the host `name` for conflicts with a new etcd that uses the paths in `footprint` and listens on `ports`.
-pub(super) fn checks(name: &str, facts: &HostFacts, footprint: &InstallLayout, ports: [u16; 2]) -> Vec<Check> {
-    let (etcd, data_dir) = (&facts.etcd, &footprint.data_dir);
+/// Checks the host `name` for conflicts with a new etcd that uses the paths in `layout` and listens on `ports`.
+pub(super) fn checks(name: &str, facts: &HostFacts, layout: &InstallLayout, ports: [u16; 2]) -> Vec<Check> {
+    let (etcd, data_dir) = (&facts.etcd, &layout.data_dir);
     let mut checks = vec![
         check(
             "etcd_running",
@@ -19,7 +19,7 @@ pub(super) fn checks(name: &str, facts: &HostFacts, footprint: &InstallLayout, p
             "The console does not replace a running etcd. Select another host, or stop etcd manually if it is \
              not needed",
         ),
-        unit_check(name, etcd, footprint),
+        unit_check(name, etcd, layout),
         check(
             "data_dir",
             name,
@@ -58,25 +58,26 @@ pub(super) fn checks(name: &str, facts: &HostFacts, footprint: &InstallLayout, p
         "bin_free",
         name,
         pass_or(facts.bin_free.0 >= MIN_BIN_FREE_BYTES, Verdict::Fail),
-        format!("{} free for {}", format_mib(facts.bin_free.0), footprint.bin_dir),
+        format!("{} free for {}", format_mib(facts.bin_free.0), layout.bin_dir),
         "Extracting the binaries requires 200 MiB",
     ));
     checks
 }
 
 /// Checks that systemd would load only the unit and drop-ins that the plan writes.
-fn unit_check(name: &str, etcd: &EtcdFacts, footprint: &InstallLayout) -> Check {
+fn unit_check(name: &str, etcd: &EtcdFacts, layout: &InstallLayout) -> Check {
     let failed = |message: String, advice: &str| check("unit", name, Verdict::Fail, message, advice);
-    let unit = &footprint.unit;
-    let planned = |path: &str| footprint.unit_files.iter().any(|file| file == path);
+    let unit = &layout.unit;
+    let is_planned_unit_file = |path: &str| layout.unit_files.iter().any(|file| file == path);
     // A vendor unit is replaced or overridden. The console's own unit from an earlier install is replaced.
     let is_replaceable = |path: &str| {
-        planned(path)
+        is_planned_unit_file(path)
             || path.starts_with("/usr/lib/systemd/system/")
             || (path == LOCAL_UNIT_PATH && etcd.local_unit.as_deref() == Some(UNIT))
     };
     let drop_ins = etcd.unit_drop_ins.iter().map(String::as_str).filter(|path| !path.ends_with(FENCE_DROP_IN));
-    let foreign: Vec<&str> = drop_ins.filter(|path| *path != DROP_IN_PATH && !planned(path)).collect();
+    let foreign_drop_ins: Vec<&str> =
+        drop_ins.filter(|path| *path != DROP_IN_PATH && !is_planned_unit_file(path)).collect();
     match (etcd.unit_load.as_deref(), etcd.unit_path.as_deref()) {
         (Some("masked"), _) => failed(
             format!("{unit} is masked"),
@@ -88,8 +89,8 @@ fn unit_check(name: &str, etcd: &EtcdFacts, footprint: &InstallLayout) -> Check 
             format!("systemd loads {unit} from {path}"),
             "This file would override the unit that the console installs. Remove it, then run systemctl daemon-reload",
         ),
-        _ if !foreign.is_empty() => failed(
-            format!("overridden by {}", foreign.join(", ")),
+        _ if !foreign_drop_ins.is_empty() => failed(
+            format!("overridden by {}", foreign_drop_ins.join(", ")),
             "Drop-in files change how etcd runs without the console's knowledge. Remove them, then run \
              systemctl daemon-reload",
         ),

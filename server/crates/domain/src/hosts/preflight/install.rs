@@ -5,22 +5,22 @@ use crate::hosts::{DiskLatency, HostFacts, HostSummary};
 use crate::operations::install::{InstallLayout, InstallParams};
 use crate::operations::plan::{Check, Verdict};
 
-/// Returns the checks of one host for an installation. `address` and `footprint` are those of the new member.
+/// Returns the checks of one host for an installation. `address` and `layout` are those of the new member.
 pub fn install_checks(
     host: &HostSummary,
     facts: &HostFacts,
     params: &InstallParams,
     address: &str,
-    footprint: &InstallLayout,
+    layout: &InstallLayout,
 ) -> Vec<Check> {
     let name = host.name.as_str();
     let mut checks = machine_checks(host, facts);
-    checks.extend(facts.disk.as_ref().map(|disk| latency_check(name, disk, &footprint.data_dir)));
-    let claimed = host.operation.is_some() || host.cluster.is_some();
+    checks.extend(facts.disk.as_ref().map(|disk| latency_check(name, disk, &layout.data_dir)));
+    let is_in_use = host.operation.is_some() || host.cluster.is_some();
     checks.push(check(
         "free_host",
         name,
-        pass_or(!claimed, Verdict::Fail),
+        pass_or(!is_in_use, Verdict::Fail),
         match (&host.operation, &host.cluster) {
             (Some(operation), _) => format!("locked by operation {operation}"),
             (None, Some(_)) if host.clusters.len() > 1 => {
@@ -32,7 +32,7 @@ pub fn install_checks(
         },
         "Select another host, or wait for the other operation to finish",
     ));
-    checks.extend(conflicts::checks(name, facts, footprint, [params.client_port, params.peer_port]));
+    checks.extend(conflicts::checks(name, facts, layout, [params.client_port, params.peer_port]));
     checks.push(check(
         "address",
         name,
@@ -44,7 +44,7 @@ pub fn install_checks(
         },
         "The member listens on this address; use an address that is assigned to the host",
     ));
-    checks.push(source::source_check(name, facts, params, &footprint.bin_dir));
+    checks.push(source::source_check(name, facts, params, &layout.bin_dir));
     checks
 }
 

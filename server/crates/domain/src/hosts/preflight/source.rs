@@ -44,13 +44,13 @@ fn check_installed(facts: &HostFacts, required_version: Version, bin_dir: &str) 
     (super::pass_or(is_ok, Verdict::Fail), message, advice)
 }
 
-fn check_archive(facts: &HostFacts, push: bool, bin_dir: &str) -> CheckParts {
-    let (action, advice) = if push {
+fn check_archive(facts: &HostFacts, console_uploads: bool, bin_dir: &str) -> CheckParts {
+    let (action, advice) = if console_uploads {
         ("will be uploaded by the console", "Install tar and gzip")
     } else {
         ("will be downloaded", "Install the missing tool, or let the console upload the binaries")
     };
-    let tools = [("curl", push || facts.curl), ("tar or gzip", facts.tar)];
+    let tools = [("curl", console_uploads || facts.curl), ("tar or gzip", facts.tar)];
     let missing = tools.into_iter().find(|(_, present)| !present);
     match (missing, facts.etcd.binary_version) {
         (Some((tool, _)), _) => (Verdict::Fail, format!("{tool} is missing"), advice.into()),

@@ -14,7 +14,7 @@ pub struct MemberInspection {
     pub masked: bool,
     /// The file that keeps etcd from starting, if it exists.
     pub hold: Option<String>,
-    pub running: Option<Process>,
+    pub running: Option<EtcdProcess>,
     pub next: Result<NextStartConfig, ConfigError>,
     /// The host's addresses. Empty if they are unknown, or if the host may listen on any address.
     pub addresses: Vec<IpAddr>,
@@ -39,7 +39,7 @@ pub enum ConfigError {
 
 /// A running etcd process that has opened its database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Process {
+pub struct EtcdProcess {
     pub version: Option<Version>,
     /// The settings that the process started with. A YAML file may have changed since the start, so with a YAML file
     /// only the settings that etcd logged are known.

@@ -1,7 +1,7 @@
 //! Turns the inspection of one member into causes.
 
 use super::inspection::{
-    ConfigError, Data, DataFileStatus, Disk, FileReadError, MemberInspection, NextStartConfig, Process,
+    ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,
 };
 use super::{Cause, CauseKind as Kind, Remedy, Repair, log};
 use crate::Timestamp;
@@ -82,12 +82,12 @@ pub fn causes(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Ve
             causes.extend(certificate_cause(next, expected));
             causes.extend(listener_causes(host, next, expected));
             if causes.iter().all(|cause| !cause.prevents_start()) {
-                causes.extend(host.running.as_ref().and_then(|running| pending_changes(running, next)));
+                causes.extend(host.running.as_ref().and_then(|running| pending_change_cause(running, next)));
             }
         }
     }
     if !expected.healthy && causes.iter().all(|cause| !cause.prevents_start()) {
-        causes.insert(0, unexplained_failure(host));
+        causes.insert(0, unexplained_failure_cause(host));
     }
     causes.sort_by_key(|cause| Reverse(cause.severity));
     causes
@@ -128,7 +128,7 @@ fn setting_causes(next: &NextStartConfig) -> Vec<Cause> {
 /// kubeadm lists only the node itself in `initial-cluster` on the first node, and on every node after an upgrade.
 fn single_member_bootstrap_cause(
     next: &NextStartConfig,
-    running: Option<&Process>,
+    running: Option<&EtcdProcess>,
     expected: &ExpectedMemberState<'_>,
 ) -> Option<Cause> {
     let bootstraps_alone = |settings: &Settings| {
@@ -148,7 +148,7 @@ fn single_member_bootstrap_cause(
     })
 }
 
-fn binary(next: &NextStartConfig, running: Option<&Process>, expected: &ExpectedMemberState<'_>) -> Option<Cause> {
+fn binary(next: &NextStartConfig, running: Option<&EtcdProcess>, expected: &ExpectedMemberState<'_>) -> Option<Cause> {
     let (path, cluster) = (&next.binary, expected.version);
     let (major, minor) = cluster.major_minor();
     let evidence = match next.version {
@@ -319,8 +319,8 @@ fn is_wildcard(address: &str) -> bool {
 
 fn bind_failure_cause(host: &MemberInspection, url: &str) -> Option<Cause> {
     let (address, port) = split_url(url).ok()?;
-    let is_foreign = |ip: IpAddr| !ip.is_loopback() && !ip.is_unspecified() && !host.addresses.contains(&ip);
-    if !host.addresses.is_empty() && address.parse().is_ok_and(is_foreign) {
+    let is_unassigned = |ip: IpAddr| !ip.is_loopback() && !ip.is_unspecified() && !host.addresses.contains(&ip);
+    if !host.addresses.is_empty() && address.parse().is_ok_and(is_unassigned) {
         let others = host.addresses.iter().filter(|ip| !ip.is_loopback() && ip.is_ipv4() != address.contains(':'));
         let others = others.map(IpAddr::to_string).collect::<Vec<_>>().join(", ");
         let evidence = format!("etcd listens on {address}, but the host's addresses are now: {others}");
@@ -333,8 +333,8 @@ fn bind_failure_cause(host: &MemberInspection, url: &str) -> Option<Cause> {
 }
 
 /// Reports differences between the running member and its next start, because any such change can break a restart.
-fn pending_changes(running: &Process, next: &NextStartConfig) -> Option<Cause> {
-    let items = |value: Option<&String>| -> BTreeSet<String> {
+fn pending_change_cause(running: &EtcdProcess, next: &NextStartConfig) -> Option<Cause> {
+    let list_items = |value: Option<&String>| -> BTreeSet<String> {
         value.iter().flat_map(|list| list.split(',')).map(|item| item.trim().trim_end_matches('/').to_owned()).collect()
     };
     let differs = |name: &&String| {
@@ -343,7 +343,10 @@ fn pending_changes(running: &Process, next: &NextStartConfig) -> Option<Cause> {
         let ignored = name.starts_with("initial-") || name.starts_with("discovery") || *name == "force-new-cluster";
         // etcd logs its default for a setting that is missing or 0.
         let is_comparable = running.all_settings_known || (before.is_some() && after.is_some_and(|value| value != "0"));
-        is_comparable && !ignored && after.is_none_or(|value| !value.contains("$(")) && items(before) != items(after)
+        is_comparable
+            && !ignored
+            && after.is_none_or(|value| !value.contains("$("))
+            && list_items(before) != list_items(after)
     };
     let names: BTreeSet<&String> = running.settings.keys().chain(next.settings.keys()).filter(differs).collect();
     let affects_identity =
@@ -363,7 +366,7 @@ fn pending_changes(running: &Process, next: &NextStartConfig) -> Option<Cause> {
 }
 
 /// Explains a member that is down although no rule found a fault on its host.
-fn unexplained_failure(host: &MemberInspection) -> Cause {
+fn unexplained_failure_cause(host: &MemberInspection) -> Cause {
     let warning = |cause: Cause| cause.with_severity(Severity::Warning);
     if host.running.is_some() && !host.unreachable_peers.is_empty() {
         let evidence = format!("etcd is running, but cannot connect to {}", host.unreachable_peers.join(", "));

@@ -16,7 +16,7 @@ fn healthy_host() -> MemberInspection {
         disabled: false,
         masked: false,
         hold: None,
-        running: Some(Process {
+        running: Some(EtcdProcess {
             version,
             settings: settings.clone(),
             all_settings_known: true,

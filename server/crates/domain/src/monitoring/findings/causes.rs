@@ -27,17 +27,17 @@ fn restart_hazard_finding(member: &MemberView, diagnosis: &MemberDiagnosis) -> O
         diagnosis.causes.iter().filter(|cause| diagnosis.running && cause.kind != CauseKind::CertificateExpired);
     let causes: Vec<&Cause> = causes.collect();
     let (worst, name) = (*causes.first()?, &diagnosis.member);
-    let (code, lead) = match worst.kind {
+    let (code, opening_clause) = match worst.kind {
         CauseKind::PendingChange => (Code::PendingChange, format!("{name} differs from its files")),
         _ => (Code::UnsafeRestart, format!("{name} is working, but a restart or reboot is not safe")),
     };
-    let finding = Finding::new(code, worst.severity, format_causes(&lead, &causes)).with_subject(name);
+    let finding = Finding::new(code, worst.severity, format_causes(&opening_clause, &causes)).with_subject(name);
     Some(with_member_fix(finding, member, diagnosis))
 }
 
 /// Returns the finding for a member that is down, with the diagnosed causes as evidence. `effect` describes the effect
 /// on quorum.
-pub(super) fn member_down(member: &MemberView, diagnosis: &MemberDiagnosis, effect: &str) -> Option<Finding> {
+pub(super) fn member_down_finding(member: &MemberView, diagnosis: &MemberDiagnosis, effect: &str) -> Option<Finding> {
     let evidence = format!("{} {effect}", describe_causes(diagnosis)?);
     let code = if diagnosis.running && !diagnosis.is_up() { Code::SplitCluster } else { Code::MemberDown };
     let critical = code == Code::SplitCluster || has_harmful_setting(diagnosis);
@@ -68,7 +68,7 @@ fn with_member_fix(finding: Finding, member: &MemberView, diagnosis: &MemberDiag
         let replacement = json!({"host": diagnosis.host, "name": diagnosis.member, "address": address});
         finding.with_fix_params(Kind::ReplaceMember, json!({"member": member.id, "replacement": replacement}))
     } else if let Some(kind) = certificate_fix(&diagnosis.causes.iter().collect::<Vec<_>>()) {
-        finding.fixed_by(kind)
+        finding.with_cluster_fix(kind)
     } else if diagnosis.repairs().next().is_some() {
         finding.with_fix_params(Kind::RepairDrift, repair)
     } else if needs(Remedy::Start) {
@@ -105,8 +105,8 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
     let cause = causes.first().map(|cause| cause.kind);
     let finding = Finding { evidence: evidence.join(" "), cause, ..summary.clone() };
 
-    let is_quorum = |counts: &dyn Fn(&MemberDiagnosis) -> bool| {
-        voters.iter().filter(|voter| counts(voter)).count() >= view.tolerance.quorum
+    let has_quorum_of = |predicate: &dyn Fn(&MemberDiagnosis) -> bool| {
+        voters.iter().filter(|voter| predicate(voter)).count() >= view.tolerance.quorum
     };
     let has_data = |voter: &MemberDiagnosis| {
         voter.problem.is_empty()
@@ -117,30 +117,31 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
     };
     let startable = |voter: &MemberDiagnosis| voter.problem.is_empty() && voter.blockers().next().is_none();
     // A CA rotation also issues a new client certificate for the console.
-    let rotation_replaces =
+    let is_fixed_by_ca_rotation =
         |cause: &Cause| cause.kind == CauseKind::CertificateExpired && certificate_fix(&causes) == Some(Kind::RotateCa);
-    if diagnosis.console.as_ref().is_some_and(|cause| cause.remedy == Remedy::Manual && !rotation_replaces(cause)) {
+    if diagnosis.console.as_ref().is_some_and(|cause| cause.remedy == Remedy::Manual && !is_fixed_by_ca_rotation(cause))
+    {
         finding
-    } else if !is_quorum(&|voter| has_data(voter) && !voter.has(CauseKind::Address)) {
+    } else if !has_quorum_of(&|voter| has_data(voter) && !voter.has(CauseKind::Address)) {
         // Without quorum, only a recovery can change the members' URLs.
-        recovery(finding, view, &voters)
-    } else if let Some(kind) = certificate_fix(&causes).filter(|_| !is_quorum(&startable) || all_up) {
-        finding.fixed_by(kind)
-    } else if is_quorum(&MemberDiagnosis::is_up) {
+        with_quorum_recovery_fix(finding, view, &voters)
+    } else if let Some(kind) = certificate_fix(&causes).filter(|_| !has_quorum_of(&startable) || all_up) {
+        finding.with_cluster_fix(kind)
+    } else if has_quorum_of(&MemberDiagnosis::is_up) {
         finding
-    } else if is_quorum(&|voter| voter.is_up() || startable(voter)) {
+    } else if has_quorum_of(&|voter| voter.is_up() || startable(voter)) {
         let stopped = voters.iter().filter(|voter| !voter.running && startable(voter)).map(|voter| &voter.member);
         finding.with_fix_params(Kind::StartMembers, json!({"members": stopped.collect::<Vec<_>>()}))
-    } else if is_quorum(&|voter| {
-        voter.is_up() || voter.starts_after_repair() || voter.repairs().any(|repair| *repair == Repair::Unmask)
+    } else if has_quorum_of(&|voter| {
+        voter.is_up() || voter.can_start_after_repair() || voter.repairs().any(|repair| *repair == Repair::Unmask)
     }) {
-        finding.fixed_by(Kind::RepairDrift)
+        finding.with_cluster_fix(Kind::RepairDrift)
     } else {
         finding
     }
 }
 
-fn recovery(mut finding: Finding, view: &ClusterView, voters: &[&MemberDiagnosis]) -> Finding {
+fn with_quorum_recovery_fix(mut finding: Finding, view: &ClusterView, voters: &[&MemberDiagnosis]) -> Finding {
     // The console cannot stop a member that it cannot inspect, so only a silent host can be taken for powered off.
     let responds = |name: &String| view.members.iter().any(|member| member.name == *name && !member.poll_failed());
     if voters.iter().any(|voter| !voter.problem.is_empty() && (!voter.host_unreachable || responds(&voter.member))) {
@@ -157,12 +158,12 @@ fn recovery(mut finding: Finding, view: &ClusterView, voters: &[&MemberDiagnosis
 /// The causes of a member that is down, in full sentences.
 fn describe_causes(diagnosis: &MemberDiagnosis) -> Option<String> {
     let cannot_start = !diagnosis.running && diagnosis.causes.first()?.prevents_start();
-    let lead = format!("{} {}", diagnosis.member, if cannot_start { "cannot start" } else { "is down" });
-    (!diagnosis.causes.is_empty()).then(|| format_causes(&lead, &diagnosis.causes.iter().collect::<Vec<_>>()))
+    let opening_clause = format!("{} {}", diagnosis.member, if cannot_start { "cannot start" } else { "is down" });
+    (!diagnosis.causes.is_empty()).then(|| format_causes(&opening_clause, &diagnosis.causes.iter().collect::<Vec<_>>()))
 }
 
-fn format_causes(lead: &str, causes: &[&Cause]) -> String {
+fn format_causes(opening_clause: &str, causes: &[&Cause]) -> String {
     let evidence: Vec<&str> = causes.iter().map(|cause| cause.evidence.trim_end_matches('.')).collect();
     let advice = causes.iter().filter(|cause| !cause.advice.is_empty()).map(|cause| format!(" {}.", cause.advice));
-    format!("{lead}: {}.{}", evidence.join("; "), advice.collect::<String>())
+    format!("{opening_clause}: {}.{}", evidence.join("; "), advice.collect::<String>())
 }

@@ -5,7 +5,7 @@ use crate::backups::console_backup::ConsoleBackupHealth;
 use crate::notifications::Channel;
 
 /// Every user sees this finding, so it omits the error, which can contain email addresses and server names.
-pub fn failing_channel(channel: &Channel) -> Option<Finding> {
+pub fn failing_channel_finding(channel: &Channel) -> Option<Finding> {
     let evidence = format!(
         "Deliveries have failed since {}. An admin can read the error and test the channel under Settings → Notifications.",
         channel.failing_since?.to_utc_text()
@@ -13,7 +13,7 @@ pub fn failing_channel(channel: &Channel) -> Option<Finding> {
     Some(Finding::new(Code::ChannelFailing, Severity::Warning, evidence).with_subject(channel.name.as_str()))
 }
 
-pub fn failed_console_backup(health: &ConsoleBackupHealth) -> Option<Finding> {
+pub fn failed_console_backup_finding(health: &ConsoleBackupHealth) -> Option<Finding> {
     if health.problem.is_empty() {
         return None;
     }
@@ -44,19 +44,19 @@ mod tests {
             failing_since: None,
             last_error: String::new(),
         };
-        assert_eq!(failing_channel(&channel), None);
+        assert_eq!(failing_channel_finding(&channel), None);
         channel.failing_since = Some(Timestamp(0));
         channel.last_error = "The SMTP server rejected anna@example.net".into();
-        let finding = failing_channel(&channel).expect("finding");
+        let finding = failing_channel_finding(&channel).expect("finding");
         assert_eq!(finding.title(), "Notification channel failing: ops");
         assert!(!finding.evidence.contains("anna"), "{}", finding.evidence);
     }
 
     #[test]
     fn a_failed_console_backup_is_reported_with_its_error() {
-        assert_eq!(failed_console_backup(&ConsoleBackupHealth::default()), None);
+        assert_eq!(failed_console_backup_finding(&ConsoleBackupHealth::default()), None);
         let health = ConsoleBackupHealth { problem: "Disk full.".into(), ..ConsoleBackupHealth::default() };
-        let finding = failed_console_backup(&health).expect("finding");
+        let finding = failed_console_backup_finding(&health).expect("finding");
         assert_eq!(finding.evidence, "The latest console backup failed: Disk full. No good backup exists.");
     }
 }

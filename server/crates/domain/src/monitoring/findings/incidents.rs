@@ -57,14 +57,14 @@ fn needs_warm_up(code: Code) -> bool {
 /// Whether two findings belong to the same incident. For example, an outage can alternate between "unreachable" and "no
 /// quorum".
 fn same_incident(a: &Finding, b: &Finding) -> bool {
-    let family = |code| match code {
+    let canonical_code = |code| match code {
         Code::Unreachable => Code::NoQuorum,
         Code::SplitCluster => Code::MemberDown,
         Code::BackupOverdue => Code::BackupFailed,
         Code::DrillOverdue => Code::DrillFailed,
         code => code,
     };
-    family(a.code) == family(b.code) && a.subject == b.subject
+    canonical_code(a.code) == canonical_code(b.code) && a.subject == b.subject
 }
 
 struct Incident {
@@ -115,7 +115,7 @@ impl Incidents {
             }
             match status {
                 Some(status) => changes.extend(incident.observe(status, labels, now)),
-                None if incident.is_resolved(now) => {
+                None if incident.record_absence_and_check_resolved(now) => {
                     let Some(alert) = &incident.alert else { return false };
                     changes.push(Alert { resolved_at: Some(now), ..alert.clone() });
                 }
@@ -128,8 +128,8 @@ impl Incidents {
 
     /// Records a stored alert: a result of [`Self::advance`], or an alert that was firing when the console stopped.
     pub fn record(&mut self, alert: Alert) {
-        let known = self.0.iter().position(|incident| same_incident(&incident.finding, &alert.finding));
-        let since = known.and_then(|index| self.0.swap_remove(index).since);
+        let existing_index = self.0.iter().position(|incident| same_incident(&incident.finding, &alert.finding));
+        let since = existing_index.and_then(|index| self.0.swap_remove(index).since);
         if alert.resolved_at.is_none() {
             self.0.push(Incident { finding: alert.finding.clone(), since, absent_since: None, alert: Some(alert) });
         }
@@ -158,7 +158,7 @@ impl Incident {
         }
     }
 
-    fn is_resolved(&mut self, now: Timestamp) -> bool {
+    fn record_absence_and_check_resolved(&mut self, now: Timestamp) -> bool {
         let code = self.finding.code;
         let seconds = if self.since.is_none() && needs_warm_up(code) { WARM_UP_SECONDS } else { alert_delays(code).1 };
         now.since(*self.absent_since.get_or_insert(now)) >= seconds * 1000

@@ -62,7 +62,10 @@ fn quota_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
         if let Some(seconds) = seconds_left {
             evidence += &format!(" At its current growth, it is full in about {}.", format_time_left(seconds));
         }
-        Some((percent, Finding::new(Code::QuotaUsage, severity, evidence).fixed_by(OperationKind::ReclaimSpace)))
+        Some((
+            percent,
+            Finding::new(Code::QuotaUsage, severity, evidence).with_cluster_fix(OperationKind::ReclaimSpace),
+        ))
     });
     candidates.max_by_key(|(percent, _)| *percent).map(|(_, finding)| finding)
 }
@@ -76,17 +79,19 @@ fn format_time_left(seconds: u64) -> String {
 }
 
 fn fragmentation_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
-    let free = |status: &MemberStatus| status.db_size.0.saturating_sub(status.db_size_in_use.0);
-    let (member, status, _) = members(observed).into_iter().max_by_key(|(_, status, _)| free(status))?;
+    let reclaimable_bytes = |status: &MemberStatus| status.db_size.0.saturating_sub(status.db_size_in_use.0);
+    let (member, status, _) = members(observed).into_iter().max_by_key(|(_, status, _)| reclaimable_bytes(status))?;
     let percent = u32::from(fragmentation(status.db_size.0, status.db_size_in_use.0));
-    (free(status) >= MIN_RECLAIMABLE_BYTES && percent >= observed.thresholds.fragmentation_percent).then(|| {
-        let evidence = format!(
-            "{percent}% of the {} database on {} is free pages.",
-            format_bytes(status.db_size.0),
-            member_name(member)
-        );
-        Finding::new(Code::Fragmentation, Severity::Advice, evidence).fixed_by(OperationKind::Defragment)
-    })
+    (reclaimable_bytes(status) >= MIN_RECLAIMABLE_BYTES && percent >= observed.thresholds.fragmentation_percent).then(
+        || {
+            let evidence = format!(
+                "{percent}% of the {} database on {} is free pages.",
+                format_bytes(status.db_size.0),
+                member_name(member)
+            );
+            Finding::new(Code::Fragmentation, Severity::Advice, evidence).with_cluster_fix(OperationKind::Defragment)
+        },
+    )
 }
 
 fn elections_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {

@@ -47,12 +47,12 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     let ClusterObservation { view, operation, now, .. } = *observed;
     let outage = outage_finding(view, observed.diagnosis);
     let mut unevaluated_codes = Vec::new();
-    if outage.is_some() || !view.is_polled() {
+    if outage.is_some() || !view.has_poll_result() {
         // Suspend the other alerts, so that an outage fires only one alert. Unreachable members also report nothing
         // that could resolve an older alert.
         let outage_codes = [Code::NoQuorum, Code::Unreachable, Code::Unfenced];
         unevaluated_codes
-            .extend(Code::ALL.iter().copied().filter(|code| !view.is_polled() || !outage_codes.contains(code)));
+            .extend(Code::ALL.iter().copied().filter(|code| !view.has_poll_result() || !outage_codes.contains(code)));
     }
     if observed.backups.is_none() {
         unevaluated_codes.extend([Code::BackupFailed, Code::BackupOverdue, Code::DrillFailed, Code::DrillOverdue]);
@@ -67,27 +67,28 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     let mut findings = match outage {
         Some(outage) => vec![outage],
         None => {
-            let down = view.members.iter().filter_map(|member| member_down(view, member, observed.diagnosis));
+            let down = view.members.iter().filter_map(|member| member_down_finding(view, member, observed.diagnosis));
             down.chain(causes::findings(observed)).collect()
         }
     };
     findings.extend(alarm_finding(view, CORRUPT));
     findings.extend(alarm_finding(view, NOSPACE));
     findings.extend(view.unfenced.iter().map(|host| unfenced(host, observed)));
-    findings.extend(operation.and_then(|operation| paused_operation(operation, now)));
+    findings.extend(operation.and_then(|operation| paused_operation_finding(operation, now)));
     findings.extend(resources::findings(observed));
     findings.extend(upkeep::findings(observed));
 
-    let mut hidden = operation.map(|operation| expected_findings(operation, view)).unwrap_or_default();
-    if view.is_polled() && hidden.contains(&Code::NoQuorum) {
+    let mut suppressed_codes =
+        operation.map(|operation| codes_expected_during_operation(operation, view)).unwrap_or_default();
+    if view.has_poll_result() && suppressed_codes.contains(&Code::NoQuorum) {
         // A planned outage fires no alert, so an overdue confirmation must still fire its own alert.
         unevaluated_codes.retain(|code| *code != Code::OperationPaused);
     }
     if findings.iter().any(|finding| finding.code == Code::NoSpace) {
-        hidden.extend([Code::QuotaUsage, Code::Fragmentation]);
+        suppressed_codes.extend([Code::QuotaUsage, Code::Fragmentation]);
     }
-    findings.retain(|finding| !hidden.contains(&finding.code));
-    unevaluated_codes.extend(hidden);
+    findings.retain(|finding| !suppressed_codes.contains(&finding.code));
+    unevaluated_codes.extend(suppressed_codes);
     // The parameters of `finish_removal` name only the task.
     let cluster_findings = findings.iter_mut().filter(|finding| finding.code != Code::Unfenced);
     for params in cluster_findings.filter_map(|finding| finding.fix_params.as_mut()) {
@@ -97,10 +98,10 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
 }
 
 /// The findings that an operation can cause while it proceeds as planned.
-fn expected_findings(operation: &OperationSummary, view: &ClusterView) -> Vec<Code> {
+fn codes_expected_during_operation(operation: &OperationSummary, view: &ClusterView) -> Vec<Code> {
     use OperationKind as K;
     let Some(kind) = K::parse(&operation.kind) else { return Vec::new() };
-    if operation.state == OperationState::Stuck || kind.traits().changes_keys {
+    if operation.state == OperationState::Stuck || kind.properties().changes_keys {
         return Vec::new();
     }
     let mut codes = vec![
@@ -112,7 +113,8 @@ fn expected_findings(operation: &OperationSummary, view: &ClusterView) -> Vec<Co
         Code::MetricsUnavailable,
     ];
     codes.extend([Code::SplitCluster, Code::UnsafeRestart, Code::PendingChange, Code::LoginFailed]);
-    let stops_all_members = kind.traits().blocks_snapshots || matches!(kind, K::InstallCluster | K::UninstallCluster);
+    let stops_all_members =
+        kind.properties().blocks_snapshots || matches!(kind, K::InstallCluster | K::UninstallCluster);
     // With one or two voters, every restart stops writes.
     if stops_all_members || view.tolerance.voters <= 2 {
         codes.extend([Code::NoQuorum, Code::Unreachable]);
@@ -143,27 +145,27 @@ pub(super) fn member_name(member: &MemberView) -> String {
     if member.name.is_empty() { member.id.to_string() } else { member.name.clone() }
 }
 
-fn member_down(view: &ClusterView, member: &MemberView, diagnosis: Option<&Diagnosis>) -> Option<Finding> {
+fn member_down_finding(view: &ClusterView, member: &MemberView, diagnosis: Option<&Diagnosis>) -> Option<Finding> {
     let isolated = || view.leader.is_some() && member.status.is_some() && !member.is_healthy();
     let cause = match member.connection_error() {
         Some(error) => format!("The member is unreachable ({error})."),
         None if isolated() => "The member responds but has no leader. Check its peer network.".to_owned(),
         None => return None,
     };
-    let effect = match (member.role, view.tolerance.can_lose()) {
+    let effect = match (member.role, view.tolerance.tolerated_failures()) {
         (MemberRole::Learner, _) => "A learner does not affect quorum.".to_owned(),
         (MemberRole::Voter, 0) => "One more failure stops writes.".to_owned(),
         (MemberRole::Voter, spare) => format!("The cluster can lose {}.", pluralize(spare as u64, "more member")),
     };
-    let (name, pending) = (member_name(member), diagnosis.is_none() && member.host.is_some());
+    let (name, awaits_diagnosis) = (member_name(member), diagnosis.is_none() && member.host.is_some());
     let diagnosis = diagnosis.and_then(|diagnosis| diagnosis.member(&name));
-    if let Some(finding) = diagnosis.and_then(|diagnosis| causes::member_down(member, diagnosis, &effect)) {
+    if let Some(finding) = diagnosis.and_then(|diagnosis| causes::member_down_finding(member, diagnosis, &effect)) {
         return Some(finding);
     }
     let host = diagnosis.filter(|diagnosis| diagnosis.host_unreachable).map_or("", |_| " Its host is unreachable too.");
     let finding =
         Finding::new(Code::MemberDown, Severity::Warning, format!("{cause}{host} {effect}")).with_subject(name);
-    Some(if pending {
+    Some(if awaits_diagnosis {
         finding
     } else if member.role == MemberRole::Learner || member.name.is_empty() {
         finding.with_fix_params(OperationKind::RemoveMember, json!({"member": member.id}))
@@ -191,7 +193,10 @@ fn alarm_finding(view: &ClusterView, alarm: &str) -> Option<Finding> {
     } else {
         (Code::Corrupt, "The members' data differs, and etcd rejects requests.", OperationKind::RepairCorruption)
     };
-    Some(Finding::new(code, Severity::Critical, format!("{effect} Raised for {}.", members.join(", "))).fixed_by(fix))
+    Some(
+        Finding::new(code, Severity::Critical, format!("{effect} Raised for {}.", members.join(", ")))
+            .with_cluster_fix(fix),
+    )
 }
 
 fn unfenced(host: &str, observed: &ClusterObservation<'_>) -> Finding {
@@ -208,7 +213,7 @@ fn unfenced(host: &str, observed: &ClusterObservation<'_>) -> Finding {
 }
 
 /// A finding for an operation that needs a user's decision. Its subject is the operation's ID.
-pub fn paused_operation(operation: &OperationSummary, now: Timestamp) -> Option<Finding> {
+pub fn paused_operation_finding(operation: &OperationSummary, now: Timestamp) -> Option<Finding> {
     let OperationSummary { id, title, current, reason, .. } = operation;
     let (severity, evidence) = match operation.state {
         OperationState::Stuck => (Severity::Warning, format!("“{title}” stopped at “{current}”: {reason}")),

@@ -18,7 +18,7 @@ const GIB: u64 = 1 << 30;
 const DAY: i64 = 86_400_000;
 
 /// A healthy three-member cluster and its alerts.
-struct Cluster {
+struct SimulatedCluster {
     view: ClusterView,
     recent: RecentMetrics,
     backups: BackupHealth,
@@ -31,7 +31,7 @@ struct Cluster {
     now: Timestamp,
 }
 
-impl Cluster {
+impl SimulatedCluster {
     fn new() -> Self {
         let mut cluster = Self {
             view: fixtures::cluster_view(),
@@ -77,7 +77,7 @@ impl Cluster {
         self.view.members[1].status.as_mut().expect("a status")
     }
 
-    fn set_size(&mut self, size: u64, in_use: u64) {
+    fn set_db_size_gib(&mut self, size: u64, in_use: u64) {
         let status = self.status();
         (status.db_size, status.db_size_in_use) = (JsonU64(size * GIB), JsonU64(in_use * GIB));
     }
@@ -107,7 +107,7 @@ impl Cluster {
     }
 
     /// Advances the clock, and returns the notifications: `+code` for a fired alert and `-code` for a resolved alert.
-    fn wait(&mut self, seconds: u32) -> Vec<String> {
+    fn advance_and_collect_alerts(&mut self, seconds: u32) -> Vec<String> {
         let mut sent = Vec::new();
         for _ in 0..seconds {
             self.now = self.now.plus_millis(1000);
@@ -139,7 +139,7 @@ impl Cluster {
     }
 }
 
-fn sample() -> RecentMemberMetrics {
+fn empty_member_metrics() -> RecentMemberMetrics {
     RecentMemberMetrics {
         id: MemberId(2),
         fsync_micros: None,
@@ -160,92 +160,92 @@ fn code_names_match_the_api() {
 
 #[test]
 fn outage_alternating_between_no_quorum_and_unreachable_fires_one_alert() {
-    let mut cluster = Cluster::new();
+    let mut cluster = SimulatedCluster::new();
     assert_eq!(cluster.evaluate(), Evaluation::default());
     let mut sent = Vec::new();
     for (up, seconds) in [(2, 4), (1, 60), (0, 60), (1, 10), (2, 10), (3, 600)] {
         cluster.set_responding(up);
         cluster.backups.problem = if up == 0 { "no leader".into() } else { String::new() };
-        sent.extend(cluster.wait(seconds));
+        sent.extend(cluster.advance_and_collect_alerts(seconds));
     }
     assert_eq!(sent, ["+no_quorum", "-no_quorum"]);
 }
 
 #[test]
 fn an_election_gives_no_alert_but_a_crash_loop_does() {
-    let mut cluster = Cluster::new();
+    let mut cluster = SimulatedCluster::new();
     let mut sent = Vec::new();
     for (up, seconds) in [(1, 3), (3, 60)].into_iter().chain([(2, 6), (3, 2)].repeat(10)) {
         cluster.set_responding(up);
-        sent.extend(cluster.wait(seconds));
+        sent.extend(cluster.advance_and_collect_alerts(seconds));
     }
     assert_eq!(sent, ["+member_down"]);
 }
 
 #[test]
 fn operation_suppresses_alerts_for_planned_restarts_but_not_for_unplanned_outages() {
-    let mut cluster = Cluster::new();
+    let mut cluster = SimulatedCluster::new();
     cluster.set_operation("rolling_restart", OperationState::Running);
     cluster.set_responding(2);
-    assert!(cluster.wait(600).is_empty());
+    assert!(cluster.advance_and_collect_alerts(600).is_empty());
     cluster.set_operation("rolling_restart", OperationState::Stuck);
-    assert_eq!(cluster.wait(60), ["+member_down", "+operation_paused"]);
+    assert_eq!(cluster.advance_and_collect_alerts(60), ["+member_down", "+operation_paused"]);
 
-    let mut cluster = Cluster::new();
+    let mut cluster = SimulatedCluster::new();
     cluster.set_responding(1);
     cluster.set_operation("restore_in_place", OperationState::Running);
-    assert!(cluster.wait(600).is_empty());
+    assert!(cluster.advance_and_collect_alerts(600).is_empty());
     cluster.set_operation("rolling_restart", OperationState::Running);
-    assert_eq!(cluster.wait(10), ["+no_quorum"]);
+    assert_eq!(cluster.advance_and_collect_alerts(10), ["+no_quorum"]);
 }
 
 #[test]
 fn overdue_confirmation_fires_an_alert_during_a_planned_outage() {
-    let mut cluster = Cluster::new();
+    let mut cluster = SimulatedCluster::new();
     cluster.set_responding(0);
     cluster.set_operation("restore_in_place", OperationState::Waiting);
-    assert!(cluster.wait(890).is_empty());
-    assert_eq!(cluster.wait(60), ["+operation_paused"]);
+    assert!(cluster.advance_and_collect_alerts(890).is_empty());
+    assert_eq!(cluster.advance_and_collect_alerts(60), ["+operation_paused"]);
 }
 
 #[test]
 fn a_maintenance_window_delays_alerts_but_not_resolutions() {
-    let mut cluster = Cluster::new();
+    let mut cluster = SimulatedCluster::new();
     cluster.silenced = true;
     cluster.set_responding(1);
-    assert!(cluster.wait(600).is_empty());
+    assert!(cluster.advance_and_collect_alerts(600).is_empty());
     cluster.silenced = false;
-    assert_eq!(cluster.wait(10), ["+no_quorum"]);
+    assert_eq!(cluster.advance_and_collect_alerts(10), ["+no_quorum"]);
     cluster.silenced = true;
-    assert!(cluster.wait(600).is_empty());
+    assert!(cluster.advance_and_collect_alerts(600).is_empty());
     cluster.set_responding(3);
-    assert_eq!(cluster.wait(10), ["-no_quorum"]);
+    assert_eq!(cluster.advance_and_collect_alerts(10), ["-no_quorum"]);
 }
 
 #[test]
 fn missing_data_after_a_console_restart_does_not_resolve_alerts_early() {
-    let mut cluster = Cluster::new();
+    let mut cluster = SimulatedCluster::new();
     let disks = vec![Disk { member: "m1".into(), size: 100 * GIB, free: GIB }];
     cluster.inspection = Some(Inspection { disks, ..Inspection::default() });
-    cluster.recent.members = vec![RecentMemberMetrics { growth: Some(GIB as f64 / 60.0), ..sample() }];
-    assert_eq!(cluster.wait(60), ["+quota_usage", "+low_disk"]);
+    cluster.recent.members = vec![RecentMemberMetrics { growth: Some(GIB as f64 / 60.0), ..empty_member_metrics() }];
+    assert_eq!(cluster.advance_and_collect_alerts(60), ["+quota_usage", "+low_disk"]);
     cluster.restart_console();
-    assert!(cluster.wait(800).is_empty());
-    assert_eq!(cluster.wait(200), ["-quota_usage"]);
+    assert!(cluster.advance_and_collect_alerts(800).is_empty());
+    assert_eq!(cluster.advance_and_collect_alerts(200), ["-quota_usage"]);
 }
 
 #[test]
 fn quota_alert_escalates_once_and_is_replaced_by_nospace() {
-    let mut cluster = Cluster::new();
-    cluster.set_size(76, 76);
-    cluster.recent.members = vec![RecentMemberMetrics { growth: Some(GIB as f64 / 3600.0), ..sample() }];
+    let mut cluster = SimulatedCluster::new();
+    cluster.set_db_size_gib(76, 76);
+    cluster.recent.members = vec![RecentMemberMetrics { growth: Some(GIB as f64 / 3600.0), ..empty_member_metrics() }];
     let evidence =
         "The database on m2 uses 76% of its 100 GiB quota. At its current growth, it is full in about 24 hours.";
     assert_eq!(cluster.only_finding().evidence, evidence);
     let mut sent = Vec::new();
     for size in [76, 86, 76, 86] {
-        cluster.set_size(size, size);
-        sent.extend(cluster.wait(100));
+        cluster.set_db_size_gib(size, size);
+        sent.extend(cluster.advance_and_collect_alerts(100));
     }
     assert_eq!(sent, ["+quota_usage", "+quota_usage"]);
     cluster.status().errors = vec!["memberID:2 alarm:NOSPACE ".into(), "memberID:3 alarm:NOSPACE ".into()];
@@ -257,8 +257,8 @@ fn quota_alert_escalates_once_and_is_replaced_by_nospace() {
 #[test]
 fn finding_rules_report_the_expected_code_and_severity() {
     use Severity::*;
-    let check = |code, severity, change: fn(&mut Cluster)| {
-        let mut cluster = Cluster::new();
+    let check = |code, severity, change: fn(&mut SimulatedCluster)| {
+        let mut cluster = SimulatedCluster::new();
         change(&mut cluster);
         let finding = cluster.only_finding();
         assert_eq!((finding.code, finding.severity), (code, severity), "{finding:?}");
@@ -267,19 +267,21 @@ fn finding_rules_report_the_expected_code_and_severity() {
     check(Code::MemberDown, Warning, |c| c.status().leader = None);
     check(Code::Corrupt, Critical, |c| c.status().errors = vec!["memberID:0 alarm:CORRUPT".into()]);
     check(Code::Unfenced, Critical, |c| c.view.unfenced = vec!["db3".into()]);
-    check(Code::Fragmentation, Advice, |c| c.set_size(10, 4));
+    check(Code::Fragmentation, Advice, |c| c.set_db_size_gib(10, 4));
     check(Code::FrequentElections, Warning, |c| c.recent.elections = 4);
     check(Code::SlowFsync, Critical, |c| {
-        c.recent.members.push(RecentMemberMetrics { fsync_micros: Some(1_100_000), ..sample() })
+        c.recent.members.push(RecentMemberMetrics { fsync_micros: Some(1_100_000), ..empty_member_metrics() })
     });
     check(Code::SlowCommit, Warning, |c| {
-        c.recent.members.push(RecentMemberMetrics { commit_micros: Some(300_000), ..sample() })
+        c.recent.members.push(RecentMemberMetrics { commit_micros: Some(300_000), ..empty_member_metrics() })
     });
     check(Code::SlowPeers, Warning, |c| {
-        c.recent.members.push(RecentMemberMetrics { peer_rtt_micros: Some(200_000), ..sample() })
+        c.recent.members.push(RecentMemberMetrics { peer_rtt_micros: Some(200_000), ..empty_member_metrics() })
     });
     check(Code::MetricsUnavailable, Warning, |c| {
-        c.recent.members.push(RecentMemberMetrics { scrape_error: Some("connection refused".into()), ..sample() })
+        c.recent
+            .members
+            .push(RecentMemberMetrics { scrape_error: Some("connection refused".into()), ..empty_member_metrics() })
     });
     check(Code::BackupFailed, Warning, |c| c.backups.problem = "disk full".into());
     check(Code::BackupOverdue, Critical, |c| c.backups.overdue_since = Some(Timestamp(0)));
@@ -302,7 +304,7 @@ fn finding_rules_report_the_expected_code_and_severity() {
             layout: Default::default(),
         };
         let record = ClusterRecord { members: vec![member], ..fixtures::cluster_record() };
-        c.inspection.get_or_insert_default().check_restorable(&record);
+        c.inspection.get_or_insert_default().update_restorability(&record);
     });
 }
 
@@ -311,7 +313,7 @@ fn expiry_finding_offers_a_renewal_only_with_the_ca_key() {
     let fix = |lacks_ca_key| {
         let certificates = vec![("m1 peer port".to_owned(), CertificateUse::Peer, Timestamp(DAY))];
         let inspection = Inspection { certificates, lacks_ca_key, ..Inspection::default() };
-        expiring_certificates(&inspection, 30, Timestamp(0)).expect("a finding").fix
+        certificate_expiry_finding(&inspection, 30, Timestamp(0)).expect("a finding").fix
     };
     assert_eq!((fix(false), fix(true)), (Some("renew_certificates".into()), None));
 }
@@ -324,7 +326,7 @@ fn expiry_finding_reports_the_certificate_that_expires_first() {
         certificate_expiring("CA", CertificateUse::Ca, 40),
     ];
     let inspection = Inspection { certificates, ..Inspection::default() };
-    let finding_on_day = |day: i64| expiring_certificates(&inspection, 30, Timestamp(day * DAY));
+    let finding_on_day = |day: i64| certificate_expiry_finding(&inspection, 30, Timestamp(day * DAY));
     assert_eq!(finding_on_day(9), None);
     assert_eq!(
         finding_on_day(10).map(|finding| (finding.severity, finding.fix)),
@@ -337,12 +339,12 @@ fn expiry_finding_reports_the_certificate_that_expires_first() {
 
 #[test]
 fn settings_change_thresholds_and_dismiss_only_dismissible_codes() {
-    let mut cluster = Cluster::new();
+    let mut cluster = SimulatedCluster::new();
     cluster.recent.elections = 4;
     cluster.status().version = "3.5.2".into();
     cluster.settings.thresholds.elections_per_hour = 5;
     cluster.settings.dismissed = vec![Code::VersionIssues];
-    assert!(cluster.wait(1000).is_empty() && cluster.settings.validate().is_empty());
+    assert!(cluster.advance_and_collect_alerts(1000).is_empty() && cluster.settings.validate().is_empty());
     assert_eq!(cluster.settings.summary(), "elections_per_hour=5, version_issues dismissed");
     cluster.settings.thresholds.fsync_millis = 0;
     cluster.settings.dismissed.push(Code::NoQuorum);
@@ -365,7 +367,7 @@ fn outage_offers_the_least_destructive_fix_that_restores_quorum() {
         (cause(CauseKind::Address, Remedy::Manual), cause(CauseKind::Address, Remedy::Manual), Some("rescue_cluster")),
         (stopped(), cause(CauseKind::Address, Remedy::Manual), Some("start_members")),
     ] {
-        let mut cluster = Cluster::new();
+        let mut cluster = SimulatedCluster::new();
         cluster.set_responding(1);
         let member = |name: &str, running, causes| MemberDiagnosis {
             member: name.into(),
@@ -384,8 +386,8 @@ fn outage_offers_the_least_destructive_fix_that_restores_quorum() {
 
 #[test]
 fn fence_and_patch_upgrade_fixes_have_complete_operation_parameters() {
-    let params = |change: fn(&mut Cluster)| {
-        let mut cluster = Cluster::new();
+    let params = |change: fn(&mut SimulatedCluster)| {
+        let mut cluster = SimulatedCluster::new();
         change(&mut cluster);
         let finding = cluster.only_finding();
         let kind = crate::operations::OperationKind::parse(finding.fix.as_deref().expect("a fix")).expect("a kind");
@@ -400,7 +402,7 @@ fn fence_and_patch_upgrade_fixes_have_complete_operation_parameters() {
 
 #[test]
 fn version_finding_reports_the_most_serious_issue() {
-    let mut cluster = Cluster::new();
+    let mut cluster = SimulatedCluster::new();
     cluster.status().version = "3.5.16".into();
     let evidence = cluster.only_finding().evidence;
     assert!(evidence.contains("can corrupt its data"), "{evidence}");

@@ -40,7 +40,7 @@ pub struct Inspection {
     pub drift: Vec<(String, Vec<String>)>,
     /// Whether `repair_drift` can repair any of the drift.
     pub repairable: bool,
-    /// The result of [`Self::check_restorable`].
+    /// The result of [`Self::update_restorability`].
     pub not_restorable: Option<Finding>,
     /// The zones whose loss would cost quorum.
     pub critical_zones: Vec<String>,
@@ -60,7 +60,7 @@ pub struct FormerEndpoint {
 
 impl Inspection {
     /// Records whether the console could restore a snapshot into this cluster.
-    pub fn check_restorable(&mut self, record: &ClusterRecord) {
+    pub fn update_restorability(&mut self, record: &ClusterRecord) {
         // Restoring needs no CA.
         let restore = capability(record, &ClusterPki::default(), OperationKind::RestoreInPlace);
         self.not_restorable = (!restore.possible).then(|| {
@@ -104,7 +104,7 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     let mut findings = observed.backups.map(backups).unwrap_or_default();
     if let Some(inspection) = observed.inspection {
         findings.extend(low_disk_finding(observed, &inspection.disks));
-        findings.extend(expiring_certificates(inspection, observed.thresholds.certificate_days, observed.now));
+        findings.extend(certificate_expiry_finding(inspection, observed.thresholds.certificate_days, observed.now));
         findings.extend(inspection.not_restorable.clone());
         findings.extend(drift_finding(inspection));
         findings.extend(inspection.former_endpoints.iter().filter_map(unknown_cluster_finding));
@@ -123,19 +123,23 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
 /// failure is reported.
 fn backups(health: &BackupHealth) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let last = || match health.last_good {
+    let describe_last_good_snapshot = || match health.last_good {
         Some(at) => format!("The last good snapshot is from {}.", at.to_utc_text()),
         None => "No good snapshot exists.".to_owned(),
     };
     if !health.problem.is_empty() {
         let severity = if health.overdue_since.is_some() { Severity::Critical } else { Severity::Warning };
-        let evidence = format!("The latest snapshot failed: {}. {}", health.problem.trim_end_matches('.'), last());
+        let evidence = format!(
+            "The latest snapshot failed: {}. {}",
+            health.problem.trim_end_matches('.'),
+            describe_last_good_snapshot()
+        );
         findings.push(Finding::new(Code::BackupFailed, severity, evidence));
     } else if let Some(due) = health.overdue_since {
-        let evidence = format!("A snapshot was due at {}. {}", due.to_utc_text(), last());
+        let evidence = format!("A snapshot was due at {}. {}", due.to_utc_text(), describe_last_good_snapshot());
         findings.push(Finding::new(Code::BackupOverdue, Severity::Critical, evidence));
     } else if !health.scheduled {
-        findings.push(Finding::new(Code::NoBackup, Severity::Advice, last()));
+        findings.push(Finding::new(Code::NoBackup, Severity::Advice, describe_last_good_snapshot()));
     }
     if !health.drill_problem.is_empty() {
         let evidence = format!("The latest restore drill failed: {}", health.drill_problem);
@@ -149,10 +153,10 @@ fn backups(health: &BackupHealth) -> Vec<Finding> {
 
 fn low_disk_finding(observed: &ClusterObservation<'_>, disks: &[Disk]) -> Option<Finding> {
     let sizes = observed.view.members.iter().filter_map(|member| member.status.as_ref());
-    let database = sizes.map(|status| status.db_size.0).max().unwrap_or(0);
+    let largest_db_bytes = sizes.map(|status| status.db_size.0).max().unwrap_or(0);
     let low = |disk: &&Disk| {
         disk.free < disk.size / 100 * u64::from(observed.thresholds.disk_free_percent)
-            && disk.free < AMPLE_FREE_BYTES.max(database.saturating_mul(2))
+            && disk.free < AMPLE_FREE_BYTES.max(largest_db_bytes.saturating_mul(2))
     };
     let Disk { member, size, free } = disks.iter().filter(low).min_by_key(|disk| disk.free)?;
     let severity = if *free < CRITICAL_FREE_BYTES { Severity::Critical } else { Severity::Warning };
@@ -161,26 +165,27 @@ fn low_disk_finding(observed: &ClusterObservation<'_>, disks: &[Disk]) -> Option
 }
 
 /// Reports the certificate that expires first, if it has expired or expires within `days`.
-pub fn expiring_certificates(inspection: &Inspection, days: u32, now: Timestamp) -> Option<Finding> {
-    let within = |days: i64| now.plus_millis(days * DAY_MILLIS);
-    let due = || inspection.certificates.iter().filter(|(.., end)| *end <= within(days.into()));
+pub fn certificate_expiry_finding(inspection: &Inspection, days: u32, now: Timestamp) -> Option<Finding> {
+    let days_from_now = |days: i64| now.plus_millis(days * DAY_MILLIS);
+    let due = || inspection.certificates.iter().filter(|(.., end)| *end <= days_from_now(days.into()));
     let (label, usage, end) = due().min_by_key(|(.., end)| *end)?;
     let verb = if *end < now { "expired" } else { "expires" };
     let mut evidence = format!("A certificate {verb} on {}: {label}.", &end.to_utc_text()[..10]);
     if let others @ 1.. = due().count() - 1 {
         evidence += &format!(" Also due: {}.", pluralize(others as u64, "other certificate"));
     }
-    let severity = if *end <= within(CERTIFICATE_CRITICAL_DAYS) { Severity::Critical } else { Severity::Warning };
+    let severity =
+        if *end <= days_from_now(CERTIFICATE_CRITICAL_DAYS) { Severity::Critical } else { Severity::Warning };
     let finding = Finding::new(Code::CertificateExpiry, severity, evidence);
     Some(match usage {
-        CertificateUse::Ca => finding.fixed_by(OperationKind::RotateCa),
+        CertificateUse::Ca => finding.with_cluster_fix(OperationKind::RotateCa),
         CertificateUse::NextCa => finding,
         _ if inspection.lacks_ca_key => {
             let advice = "Renew with the tool that issued it, or import the CA and its key on the Security tab.";
             Finding { evidence: format!("{} {advice}", finding.evidence), ..finding }
         }
         CertificateUse::Client | CertificateUse::Peer | CertificateUse::Console => {
-            finding.fixed_by(OperationKind::RenewCertificates)
+            finding.with_cluster_fix(OperationKind::RenewCertificates)
         }
     })
 }
@@ -204,7 +209,7 @@ fn drift_finding(inspection: &Inspection) -> Option<Finding> {
     (!members.is_empty()).then(|| {
         let evidence = format!("The configuration differs from the expected one on {}.", members.join(", "));
         let finding = Finding::new(Code::Drift, Severity::Advice, evidence);
-        if inspection.repairable { finding.fixed_by(OperationKind::RepairDrift) } else { finding }
+        if inspection.repairable { finding.with_cluster_fix(OperationKind::RepairDrift) } else { finding }
     })
 }
 

@@ -8,9 +8,10 @@ use std::net::IpAddr;
 
 type Settings = BTreeMap<String, String>;
 
-const PEER_LISTENERS: &str = "listen-peer-urls";
-const CLIENT_LISTENERS: &str = "listen-client-urls";
-const LISTENERS: [&str; 4] = [PEER_LISTENERS, CLIENT_LISTENERS, "listen-client-http-urls", "listen-metrics-urls"];
+const PEER_LISTEN_SETTING: &str = "listen-peer-urls";
+const CLIENT_LISTEN_SETTING: &str = "listen-client-urls";
+const LISTEN_SETTINGS: [&str; 4] =
+    [PEER_LISTEN_SETTING, CLIENT_LISTEN_SETTING, "listen-client-http-urls", "listen-metrics-urls"];
 
 /// The URLs of a member after a quorum recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,22 +57,23 @@ impl HostNetwork {
     /// Whether the host had the address `ip` and lost it. An address behind NAT was never on the host, so etcd does not
     /// listen on it.
     fn has_lost_address(&self, ip: IpAddr, peer_url: &str, settings: &Settings) -> bool {
-        let is_bound = LISTENERS.into_iter().any(|key| listeners(settings, key).any(|url| ip_of(url) == Some(ip)));
+        let is_bound =
+            LISTEN_SETTINGS.into_iter().any(|key| urls_in_setting(settings, key).any(|url| ip_of(url) == Some(ip)));
         // A wildcard listener is no evidence, but a host that the console reaches at a local address needs no NAT.
-        let listens_on_wildcard =
-            listeners(settings, PEER_LISTENERS).any(|url| split_url(url).is_ok_and(|(host, _)| is_wildcard(&host)));
+        let listens_on_wildcard = urls_in_setting(settings, PEER_LISTEN_SETTING)
+            .any(|url| split_url(url).is_ok_and(|(host, _)| is_wildcard(&host)));
         let is_direct = self.ssh.is_some_and(|ssh| self.addresses.contains(&ssh));
         self.lacks_address(ip) && (is_bound || (listens_on_wildcard && is_direct && ip_of(peer_url) == Some(ip)))
     }
 
     /// Whether the member cannot rejoin after a restart, because its peers cannot connect to it.
     pub fn is_member_isolated(&self, peer_url: &str, settings: &Settings) -> bool {
-        let urls = listeners(settings, PEER_LISTENERS).chain([peer_url]);
+        let urls = urls_in_setting(settings, PEER_LISTEN_SETTING).chain([peer_url]);
         urls.filter_map(ip_of).any(|ip| self.has_lost_address(ip, peer_url, settings))
     }
 
     /// The address that replaces `lost`, preferably in the same subnet. Among several, only the SSH address is chosen.
-    fn successor(&self, lost: IpAddr) -> Result<IpAddr, String> {
+    fn replacement_address(&self, lost: IpAddr) -> Result<IpAddr, String> {
         let is_usable = |ip: &IpAddr| match ip {
             IpAddr::V4(ip) => lost.is_ipv4() && !ip.is_loopback() && !ip.is_link_local(),
             IpAddr::V6(ip) => lost.is_ipv6() && !ip.is_loopback() && !ip.is_unicast_link_local(),
@@ -82,18 +84,20 @@ impl HostNetwork {
         }
         match candidates.as_slice() {
             [only] => Ok(*only),
-            several => self.ssh.filter(|ssh| several.contains(ssh)).ok_or_else(|| self.describe_missing(lost)),
+            several => {
+                self.ssh.filter(|ssh| several.contains(ssh)).ok_or_else(|| self.describe_unassigned_address(lost))
+            }
         }
     }
 
-    fn describe_missing(&self, ip: IpAddr) -> String {
+    fn describe_unassigned_address(&self, ip: IpAddr) -> String {
         let present: Vec<String> =
             self.addresses.iter().filter(|ip| !ip.is_loopback()).map(IpAddr::to_string).collect();
         format!("{ip} is not assigned to the host, which has: {}", present.join(", "))
     }
 
     /// Completes the `requested` URLs. An omitted URL is the `old` one, with a new address if the host lost its address.
-    pub fn propose(
+    pub fn propose_urls(
         &self,
         old: &MemberUrls,
         requested: Option<&MemberUrls>,
@@ -104,7 +108,7 @@ impl HostNetwork {
                 return Ok(requested.clone());
             }
             match ip_of(url).filter(|ip| self.has_lost_address(*ip, &old.peer_url, settings)) {
-                Some(lost) => with_address(url, self.successor(lost)?),
+                Some(lost) => with_address(url, self.replacement_address(lost)?),
                 None => Ok(url.to_owned()),
             }
         };
@@ -124,18 +128,20 @@ impl HostNetwork {
         settings: &Settings,
     ) -> Result<Vec<(&'static str, Option<String>)>, String> {
         let mut changes = Vec::new();
-        for key in LISTENERS {
-            let current = listeners(settings, key).collect::<Vec<_>>().join(",");
+        for key in LISTEN_SETTINGS {
+            let current = urls_in_setting(settings, key).collect::<Vec<_>>().join(",");
             let moved = match key {
-                PEER_LISTENERS if old.peer_url != new.peer_url => listen_urls(&current, &old.peer_url, &new.peer_url)?,
-                CLIENT_LISTENERS if old.client_url != new.client_url => {
+                PEER_LISTEN_SETTING if old.peer_url != new.peer_url => {
+                    listen_urls(&current, &old.peer_url, &new.peer_url)?
+                }
+                CLIENT_LISTEN_SETTING if old.client_url != new.client_url => {
                     listen_urls(&current, &old.client_url, &new.client_url)?
                 }
                 _ => current.clone(),
             };
             let mut urls: Vec<String> = Vec::new();
             for url in moved.split(',') {
-                let url = self.local_listener(url, old, new)?;
+                let url = self.relocate_listen_url(url, old, new)?;
                 if !urls.contains(&url) {
                     urls.push(url);
                 }
@@ -155,28 +161,28 @@ impl HostNetwork {
                 && *url != new.client_url.as_str()
                 && !ip_of(url).is_some_and(|ip| self.has_lost_address(ip, &old.peer_url, settings))
         };
-        let others = listeners(settings, "advertise-client-urls").filter(is_kept);
+        let others = urls_in_setting(settings, "advertise-client-urls").filter(is_kept);
         let advertised: Vec<&str> = std::iter::once(new.client_url.as_str()).chain(others).collect();
         changes.push(("advertise-client-urls", Some(advertised.join(","))));
         Ok(changes)
     }
 
     /// Moves a listen URL to a local address if the host lacks its address.
-    fn local_listener(&self, url: &str, old: &MemberUrls, new: &MemberUrls) -> Result<String, String> {
+    fn relocate_listen_url(&self, url: &str, old: &MemberUrls, new: &MemberUrls) -> Result<String, String> {
         let Some(lost) = ip_of(url).filter(|ip| self.lacks_address(*ip)) else { return Ok(url.to_owned()) };
         let moves = [(&old.peer_url, &new.peer_url), (&old.client_url, &new.client_url)];
         if moves.iter().any(|(_, to)| ip_of(to) == Some(lost)) {
-            return Err(self.describe_missing(lost));
+            return Err(self.describe_unassigned_address(lost));
         }
         let chosen = moves.iter().filter(|(from, _)| ip_of(from) == Some(lost)).find_map(|(_, to)| ip_of(to));
         match chosen.filter(|ip| !self.lacks_address(*ip)) {
             Some(ip) => with_address(url, ip),
-            None => with_address(url, self.successor(lost)?),
+            None => with_address(url, self.replacement_address(lost)?),
         }
     }
 }
 
-fn listeners<'a>(settings: &'a Settings, key: &str) -> impl Iterator<Item = &'a str> {
+fn urls_in_setting<'a>(settings: &'a Settings, key: &str) -> impl Iterator<Item = &'a str> {
     settings.get(key).into_iter().flat_map(|urls| urls.split(',')).map(str::trim)
 }
 
@@ -215,8 +221,8 @@ mod tests {
 
     fn listening_on(host: &str) -> Settings {
         Settings::from([
-            (PEER_LISTENERS.to_owned(), format!("http://{host}:2380")),
-            (CLIENT_LISTENERS.to_owned(), format!("http://{host}:2379,http://localhost:2379")),
+            (PEER_LISTEN_SETTING.to_owned(), format!("http://{host}:2380")),
+            (CLIENT_LISTEN_SETTING.to_owned(), format!("http://{host}:2379,http://localhost:2379")),
             ("listen-metrics-urls".to_owned(), format!("http://{host}:2381")),
         ])
     }
@@ -236,7 +242,11 @@ mod tests {
             ("10.9.0.1", "10.9.0.1", "10.9.0.1", Some("10.0.0.1")),
         ] {
             let (network, old, settings) = (network(addresses, ssh), urls("10.0.0.1"), listening_on(listen));
-            assert_eq!(network.propose(&old, None, &settings).ok(), expected.map(urls), "{addresses} {ssh} {listen}");
+            assert_eq!(
+                network.propose_urls(&old, None, &settings).ok(),
+                expected.map(urls),
+                "{addresses} {ssh} {listen}"
+            );
             assert_eq!(network.is_member_isolated(&old.peer_url, &settings), expected != Some("10.0.0.1"));
         }
     }
@@ -245,7 +255,7 @@ mod tests {
     fn every_listener_moves_to_the_requested_address() {
         let (network, old) = (network("10.0.0.2 10.0.0.3", "10.0.0.2"), urls("10.0.0.1"));
         let settings = listening_on("10.0.0.1");
-        let new = network.propose(&old, Some(&urls("10.0.0.3")), &settings).expect("URLs");
+        let new = network.propose_urls(&old, Some(&urls("10.0.0.3")), &settings).expect("URLs");
         let changes = network.changed_settings(&old, &new, &settings).expect("settings");
         let values: Vec<String> = changes.into_iter().filter_map(|(_, value)| value).collect();
         assert_eq!(values.len(), 5);
@@ -258,8 +268,8 @@ mod tests {
     #[test]
     fn member_with_a_host_name_keeps_its_urls_and_gets_new_listeners() {
         let (network, old, settings) = (network("10.0.0.2", "db1"), urls("db1"), listening_on("10.0.0.1"));
-        assert_eq!(network.propose(&old, None, &settings), Ok(old.clone()));
+        assert_eq!(network.propose_urls(&old, None, &settings), Ok(old.clone()));
         let changes = network.changed_settings(&old, &old, &settings).expect("settings");
-        assert_eq!(changes[0], (PEER_LISTENERS, Some("http://10.0.0.2:2380".to_owned())));
+        assert_eq!(changes[0], (PEER_LISTEN_SETTING, Some("http://10.0.0.2:2380".to_owned())));
     }
 }

@@ -39,14 +39,19 @@ impl UpdateUrlsParams {
         }
     }
 
-    /// Validates the changed URLs without contacting a host. `peer_url` and `client_url` are the member's current URLs,
-    /// and `taken` are those of the other members. Each URL keeps its own scheme, because a cluster can use TLS for
-    /// peers but not for clients.
-    pub fn validate(&self, peer_url: &str, client_url: &str, scheme: Scheme, taken: &[String]) -> Vec<FieldError> {
+    /// Validates the changed URLs without contacting a host. `peer_url` and `client_url` are the member's current URLs.
+    /// Each URL keeps its own scheme, because a cluster can use TLS for peers but not for clients.
+    pub fn validate(
+        &self,
+        peer_url: &str,
+        client_url: &str,
+        scheme: Scheme,
+        other_member_urls: &[String],
+    ) -> Vec<FieldError> {
         let port = |url: &str| split_url(url).ok().map(|(_, port)| port);
         let validate_url = |url: &str, current: &str, other: &str| {
             check_url(url, current.split_once("://").map_or(scheme.as_str(), |(current_scheme, _)| current_scheme))?;
-            if taken.iter().any(|t| t == url) {
+            if other_member_urls.iter().any(|t| t == url) {
                 return Err("Another member has this URL".to_owned());
             }
             if port(url) == port(other) {
@@ -149,8 +154,8 @@ mod tests {
             token: String::new(),
         };
         params.fill_defaults(PEER, CLIENT);
-        let taken = ["http://10.0.0.2:2380".to_owned(), "http://10.0.0.2:2379".to_owned()];
-        let errors = params.validate(PEER, CLIENT, Scheme::Http, &taken);
+        let other_member_urls = ["http://10.0.0.2:2380".to_owned(), "http://10.0.0.2:2379".to_owned()];
+        let errors = params.validate(PEER, CLIENT, Scheme::Http, &other_member_urls);
         errors.into_iter().map(|e| (e.field, e.message)).collect()
     }
 

@@ -17,8 +17,8 @@ fn padding_is_removed_only_outside_quotes() {
 #[test]
 fn each_reason_for_skipping_rows_is_reported() {
     let file = "key,value\n/app/host,db1\n# note\n\u{feff}key,value\n/app/port,5432\n# end\n";
-    assert_reads(file, AUTO, Csv, APP, &[Ignored, Ignored]);
-    assert_reads("# note\n/app/host,db1\n/app/port,5432\n", AUTO, Csv, APP, &[Ignored]);
+    assert_reads(file, AUTO, Csv, APP_PAIRS, &[Ignored, Ignored]);
+    assert_reads("# note\n/app/host,db1\n/app/port,5432\n", AUTO, Csv, APP_PAIRS, &[Ignored]);
     assert_reads("key,value\n#general,1\n", AUTO, Csv, &[("#general", "1")], &[Ambiguous]);
 }
 

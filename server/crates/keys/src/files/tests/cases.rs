@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-fn directory() -> PathBuf {
+fn cases_dir() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/cases")
 }
 
-fn case(name: &str) -> Vec<u8> {
-    fs::read(directory().join(name)).unwrap()
+fn read_case_file(name: &str) -> Vec<u8> {
+    fs::read(cases_dir().join(name)).unwrap()
 }
 
 /// Returns `file` and its variants with CRLF, byte order marks, UTF-16 and gzip.
-fn encodings(file: &[u8]) -> Vec<Vec<u8>> {
+fn encoding_variants(file: &[u8]) -> Vec<Vec<u8>> {
     let mut all = vec![file.to_vec()];
     if let Ok(text) = std::str::from_utf8(file) {
         let crlf = text.replace("\r\n", "\n").replace('\n', "\r\n");
@@ -30,14 +30,14 @@ fn encodings(file: &[u8]) -> Vec<Vec<u8>> {
 #[test]
 fn sample_files_parse_in_every_encoding_with_or_without_a_file_name() {
     let mut checked = 0;
-    for entry in fs::read_dir(directory()).unwrap() {
+    for entry in fs::read_dir(cases_dir()).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
         let expected = format!("{}.expected.json", name.split('.').next().unwrap());
-        if name == expected || !directory().join(&expected).exists() {
+        if name == expected || !cases_dir().join(&expected).exists() {
             continue;
         }
-        let expected: BTreeMap<String, String> = serde_json::from_slice(&case(&expected)).unwrap();
-        for (number, file) in encodings(&case(&name)).iter().enumerate() {
+        let expected: BTreeMap<String, String> = serde_json::from_slice(&read_case_file(&expected)).unwrap();
+        for (number, file) in encoding_variants(&read_case_file(&name)).iter().enumerate() {
             for hint in [name.as_str(), ""] {
                 let (records, report) =
                     parse(file, hint, AUTO).unwrap_or_else(|error| panic!("{name} {number}: {error}"));
@@ -68,8 +68,8 @@ fn hand_edited_and_converted_files_give_the_expected_keys() {
         ("v2.json", None),
     ] {
         let expected: BTreeMap<String, String> =
-            serde_json::from_slice(&case(&format!("import/{name}.expected.json"))).unwrap();
-        for (number, file) in encodings(&case(&format!("import/{name}"))).iter().enumerate() {
+            serde_json::from_slice(&read_case_file(&format!("import/{name}.expected.json"))).unwrap();
+        for (number, file) in encoding_variants(&read_case_file(&format!("import/{name}"))).iter().enumerate() {
             let (records, report) = parse(file, name, AUTO).unwrap_or_else(|error| panic!("{name} {number}: {error}"));
             let pair = |record: KeyRecord| (record.key.to_string(), String::from_utf8(record.value).unwrap());
             let actual: BTreeMap<_, _> = records.into_iter().map(pair).collect();
@@ -82,34 +82,41 @@ fn hand_edited_and_converted_files_give_the_expected_keys() {
 #[test]
 fn ambiguous_and_unsupported_files_are_refused_with_the_cause() {
     for name in ["etcdctl-multiline.txt", "etcdctl-echo.txt"] {
-        assert_refused(case(name), "ambiguous if a value contains a line break. Use etcdctl get -w json");
+        assert_refused(read_case_file(name), "ambiguous if a value contains a line break. Use etcdctl get -w json");
     }
-    assert_refused(case("etcdctl-fields.txt"), "etcdctl get -w fields");
-    assert_refused(case("fenced.yaml"), "Markdown code fence");
+    assert_refused(read_case_file("etcdctl-fields.txt"), "etcdctl get -w fields");
+    assert_refused(read_case_file("fenced.yaml"), "Markdown code fence");
 }
 
 #[test]
 fn files_without_values_cause_a_warning() {
     let (pairs, warning) = ([("/app/host", ""), ("/app/port", "")], [ParseWarningKind::NoValues]);
-    assert_reads(case("etcdctl-keys-only.txt"), AUTO, ImportFormat::EtcdctlSimple, &pairs, &warning);
-    assert_reads(case("etcdctl-keys-only-json.json"), AUTO, ImportFormat::Etcdctl, &pairs, &warning);
+    assert_reads(read_case_file("etcdctl-keys-only.txt"), AUTO, ImportFormat::EtcdctlSimple, &pairs, &warning);
+    assert_reads(read_case_file("etcdctl-keys-only-json.json"), AUTO, ImportFormat::Etcdctl, &pairs, &warning);
 }
 
 #[test]
 fn hex_encoded_file_is_decoded_and_its_encoding_is_reported() {
     for name in ["etcdctl-hex.txt", "workbench.txt"] {
-        assert_reads(case(name), AUTO, ImportFormat::EtcdctlSimple, APP, &[]);
-        assert_eq!(parse(&case(name), name, AUTO).unwrap().1.decode, Some(ImportDecoding::Hex));
+        assert_reads(read_case_file(name), AUTO, ImportFormat::EtcdctlSimple, APP_PAIRS, &[]);
+        assert_eq!(parse(&read_case_file(name), name, AUTO).unwrap().1.decode, Some(ImportDecoding::Hex));
     }
 }
 
 #[test]
 fn base64_causes_a_warning_and_can_be_decoded() {
-    let (file, encoded) = (case("jq-key-value.ndjson"), [("L2FwcC9ob3N0", "ZGIx"), ("L2FwcC9wb3J0", "NTQzMg==")]);
+    let (file, encoded) =
+        (read_case_file("jq-key-value.ndjson"), [("L2FwcC9ob3N0", "ZGIx"), ("L2FwcC9wb3J0", "NTQzMg==")]);
     assert_reads(&file, AUTO, ImportFormat::Ndjson, &encoded, &[ParseWarningKind::Base64]);
-    assert_reads(&file, ImportOptions { decode: Some(ImportDecoding::Base64), ..AUTO }, ImportFormat::Ndjson, APP, &[]);
+    assert_reads(
+        &file,
+        ImportOptions { decode: Some(ImportDecoding::Base64), ..AUTO },
+        ImportFormat::Ndjson,
+        APP_PAIRS,
+        &[],
+    );
     let values = ImportOptions { decode: Some(ImportDecoding::Base64Values), ..AUTO };
-    assert_reads("/app/host: ZGIx\n/app/port: NTQzMg==\n", values, ImportFormat::Yaml, APP, &[]);
+    assert_reads("/app/host: ZGIx\n/app/port: NTQzMg==\n", values, ImportFormat::Yaml, APP_PAIRS, &[]);
 }
 
 #[test]
@@ -118,7 +125,13 @@ fn backslashes_cause_a_warning_and_can_be_read_literally() {
         ("backslash-n.ndjson", "/paths/C:\temp\new", r"/paths/C:\temp\new"),
         ("backslash-x.ndjson", "/builds/wind", r"/builds/win\x64"),
     ] {
-        assert_reads(case(name), AUTO, ImportFormat::Ndjson, &[(unescaped, "1")], &[ParseWarningKind::Backslash]);
-        assert_reads(case(name), LITERAL, ImportFormat::Ndjson, &[(literal, "1")], &[]);
+        assert_reads(
+            read_case_file(name),
+            AUTO,
+            ImportFormat::Ndjson,
+            &[(unescaped, "1")],
+            &[ParseWarningKind::Backslash],
+        );
+        assert_reads(read_case_file(name), LITERAL_BACKSLASHES, ImportFormat::Ndjson, &[(literal, "1")], &[]);
     }
 }

@@ -52,7 +52,7 @@ fn nested_maps_become_paths() {
     let pairs = [("/name", "x"), ("/db/hosts/0", "a"), ("/db/hosts/1", "b"), ("/db/tags", "[]")];
     assert_reads(r#"{"name":"x","db":{"hosts":["a","b"],"tags":[]}}"#, AUTO, JsonMap, &pairs, &[Flattened]);
     assert_reads("name: x\ndb:\n  hosts: [a, b]\n  tags: []\n", AUTO, Yaml, &pairs, &[Flattened]);
-    assert_reads("/app/:\n  host: db1\n  /port: 5432\n", AUTO, Yaml, APP, &[Flattened]);
+    assert_reads("/app/:\n  host: db1\n  /port: 5432\n", AUTO, Yaml, APP_PAIRS, &[Flattened]);
     assert_reads(
         r#"{"header":{"title":"x"},"count":1}"#,
         AUTO,
@@ -98,11 +98,11 @@ fn csv_and_tsv_exports_from_spreadsheets_are_parsed() {
         "/app/host,db1\n/app/port,5432\n",
         "Schlüssel;Wert\n/app/host;db1\n/app/port;5432\n",
     ] {
-        assert_reads(file, AUTO, Csv, APP, &[]);
+        assert_reads(file, AUTO, Csv, APP_PAIRS, &[]);
     }
-    assert_reads("key\tvalue\n/app/host\tdb1\n/app/port\t5432\n", AUTO, Tsv, APP, &[]);
-    assert_reads("Export: May,\n\nkey,value\n/app/host,db1\n/app/port,5432\n", AUTO, Csv, APP, &[Ignored]);
-    assert_reads("note,key,value\nx,/app/host,db1\n,/app/port,5432\n", AUTO, Csv, APP, &[Ignored]);
+    assert_reads("key\tvalue\n/app/host\tdb1\n/app/port\t5432\n", AUTO, Tsv, APP_PAIRS, &[]);
+    assert_reads("Export: May,\n\nkey,value\n/app/host,db1\n/app/port,5432\n", AUTO, Csv, APP_PAIRS, &[Ignored]);
+    assert_reads("note,key,value\nx,/app/host,db1\n,/app/port,5432\n", AUTO, Csv, APP_PAIRS, &[Ignored]);
     assert_reads("key,value\nC:\\new,\"a,\"\"b\"\"\nc\"\n", AUTO, Csv, &[("C:\\new", "a,\"b\"\nc")], &[]);
     assert_reads("db.host,db1\n", AUTO, Csv, &[("db.host", "db1")], &[Ambiguous]);
     assert_reads(b"key,value\n/city,K\xf6ln\n", AUTO, Csv, &[("/city", "Köln")], &[Charset]);
@@ -122,9 +122,9 @@ fn env_files_support_quotes_and_comments_but_not_variable_expansion() {
     let file = "# note\nexport A=1 # note\nB = 'x # \\n'\nC=\"a\\n\\\"b\\\"\nc\"\nD=$HOME#1\nE=\nF=a=b\n";
     let pairs = [("A", "1"), ("B", "x # \\n"), ("C", "a\n\"b\"\nc"), ("D", "$HOME#1"), ("E", ""), ("F", "a=b")];
     assert_reads(file, AUTO, Env, &pairs, &[]);
-    assert_reads("/app/host=db1\n/app/port=5432\n", AUTO, Env, APP, &[]);
+    assert_reads("/app/host=db1\n/app/port=5432\n", AUTO, Env, APP_PAIRS, &[]);
     assert_reads(r#"DIR="C:\temp""#, AUTO, Env, &[("DIR", "C:\temp")], &[Backslash]);
-    assert_reads(r#"DIR="C:\temp""#, LITERAL, Env, &[("DIR", r"C:\temp")], &[]);
+    assert_reads(r#"DIR="C:\temp""#, LITERAL_BACKSLASHES, Env, &[("DIR", r"C:\temp")], &[]);
     assert_refused("A=1\nsecret\n", "Line 2: expected NAME=value");
     assert_refused("A=1\nB=\"secret\n", "Line 2: the value has no closing quote");
 }
@@ -134,7 +134,7 @@ fn properties_follow_the_rules_of_java() {
     let file = "! note\na.b = 1\nc: x\\\n   y\nd\\ e\\:f 2\ng=\\u00e9\\ud83d\\udd11\\\\\n";
     assert_reads(file, AUTO, Properties, &[("a.b", "1"), ("c", "xy"), ("d e:f", "2"), ("g", "é🔑\\")], &[]);
     assert_reads(r"a.dir=C:\data", AUTO, Properties, &[("a.dir", "C:data")], &[Backslash]);
-    assert_reads(r"a.dir=C:\data\", LITERAL, Properties, &[("a.dir", r"C:\data\")], &[]);
+    assert_reads(r"a.dir=C:\data\", LITERAL_BACKSLASHES, Properties, &[("a.dir", r"C:\data\")], &[]);
     assert_reads("a.b=\"1\"", AUTO, Properties, &[("a.b", "\"1\"")], &[Ambiguous]);
     assert_refused("a.b=1\nsecret\n", "Line 2: expected name=value");
     assert_eq!(parse(b"a: 1", "app.properties", AUTO).unwrap().1.format, Properties);
@@ -148,7 +148,7 @@ fn plain_etcdctl_output_is_not_mistaken_for_the_format_of_its_values() {
     assert_reads("/a b,c\n1\n", AUTO, EtcdctlSimple, &[("/a b,c", "1")], &[]);
     assert_reads("/a\n/b\n/c\n/d\n", AUTO, EtcdctlSimple, &[("/a", "/b"), ("/c", "/d")], &[Ambiguous]);
     assert_reads("/a\nx\r\n", AUTO, EtcdctlSimple, &[("/a", "x\r")], &[Ambiguous]);
-    assert_reads("/app/host\ndb1\n/app/port\r\n5432\r\n \n", AUTO, EtcdctlSimple, APP, &[]);
+    assert_reads("/app/host\ndb1\n/app/port\r\n5432\r\n \n", AUTO, EtcdctlSimple, APP_PAIRS, &[]);
     assert_reads("foo\nbar\n", AUTO, EtcdctlSimple, &[("foo", "bar")], &[Ambiguous]);
     assert_refused("/a\n1\n/secret\n", "Line 3: the last key has no value line");
 }

@@ -40,8 +40,11 @@ fn deep_nesting_and_repeated_prefixes_are_refused() {
 
 #[test]
 fn a_gzip_bomb_is_refused() {
-    let member = gzip(&vec![b' '; 1 << 20]);
-    assert_refused([gzip(b"[{\"key\":\"/a\",\"value\":\"1\"}"), member.repeat(2000)].concat(), "200 times its size");
+    let gzip_member = gzip(&vec![b' '; 1 << 20]);
+    assert_refused(
+        [gzip(b"[{\"key\":\"/a\",\"value\":\"1\"}"), gzip_member.repeat(2000)].concat(),
+        "200 times its size",
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Cancellation at the end of a step, within a step, and with a crash.
 
-use super::{Fault, Fixture, can_roll_back, fault_plans};
+use super::{Fault, Fixture, can_roll_back, fault_injection_plans};
 use crate::effect::{Action, ClusterTarget, Condition, Effect};
 use crate::error::OperationError;
 use crate::executor::{Executor, LaneWork, StepContext};
@@ -45,7 +45,7 @@ impl Fixture {
 
 #[tokio::test]
 async fn cancel_pauses_at_the_end_of_the_current_step() {
-    for plan in fault_plans() {
+    for plan in fault_injection_plans() {
         for step in 0..plan.steps.len() - 1 {
             let fixture = Fixture::new(plan.clone()).await;
             fixture.cancel_during(Fault::Pause(step)).await;
@@ -58,7 +58,7 @@ async fn cancel_pauses_at_the_end_of_the_current_step() {
 
 #[tokio::test]
 async fn step_cancelled_midway_can_be_retried_or_rolled_back() {
-    for plan in fault_plans() {
+    for plan in fault_injection_plans() {
         for step in 0..plan.steps.len() {
             let fixture = Fixture::new(plan.clone()).await;
             fixture.cancel_during(Fault::PauseThenCheckCancel(step)).await;
@@ -80,7 +80,7 @@ async fn step_cancelled_midway_can_be_retried_or_rolled_back() {
 
 #[tokio::test]
 async fn crash_during_a_cancel_pauses_the_operation_after_restart() {
-    for plan in fault_plans() {
+    for plan in fault_injection_plans() {
         for step in 0..plan.steps.len() {
             let fixture = Fixture::new(plan.clone()).await;
             fixture.cancel_during(Fault::CrashOnCancel(step)).await;
@@ -111,7 +111,7 @@ async fn cancel_interrupts_a_long_wait() {
         let actions = [Action::from(Effect::Wait { condition, deadline_seconds })];
         fixture
             .planner
-            .run(&task, &empty_cluster.location(), LaneWork { unless: None, actions: &actions, undoes: &[] })
+            .run(&task, &empty_cluster.location(), LaneWork { unless: None, actions: &actions, actions_to_undo: &[] })
             .await
     };
     assert!(matches!(wait(3600).await, Err(OperationError::Cancelled)));

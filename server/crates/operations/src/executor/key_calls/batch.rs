@@ -20,10 +20,10 @@ pub(super) enum BatchAction<'a> {
     Put(PutOptions),
     /// Rolls back a put. Holds the previous record of each key, in batch order.
     RollBack(&'a [Option<KeyRecord>]),
-    /// Changes only keys that have the expected content and, with `by_revision`, the expected `mod_revision`.
+    /// Changes only keys that have the expected content and, with `match_revision`, the expected `mod_revision`.
     Transition {
         kind: Transition<'a>,
-        by_revision: bool,
+        match_revision: bool,
     },
 }
 
@@ -36,7 +36,7 @@ pub(super) enum Transition<'a> {
 
 #[derive(Default)]
 pub(super) struct BatchPlan {
-    pub(super) change: GuardedTxn,
+    pub(super) txn: GuardedTxn,
     pub(super) unchanged: u64,
     pub(super) skipped: u64,
 }
@@ -48,8 +48,8 @@ impl BatchAction<'_> {
         match self {
             Self::Put(options) => plan_put(client, batch, &existing, options).await,
             Self::RollBack(previous) => Ok(plan_rollback(batch, previous, &existing)),
-            Self::Transition { kind, by_revision } => {
-                plan_transition(client, batch, &existing, kind, *by_revision).await
+            Self::Transition { kind, match_revision } => {
+                plan_transition(client, batch, &existing, kind, *match_revision).await
             }
         }
     }
@@ -61,16 +61,16 @@ async fn plan_put(
     existing: &BTreeMap<Vec<u8>, Pair>,
     options: &PutOptions,
 ) -> Result<BatchPlan, EtcdError> {
-    let (mut planned, mut live_leases) = (BatchPlan::default(), BTreeMap::new());
+    let (mut batch_plan, mut live_leases) = (BatchPlan::default(), BTreeMap::new());
     for record in batch {
         let pair = existing.get(record.key.as_bytes());
         let lease = match (decide(options.mode, record, pair, options.revision), pair) {
             (ImportAction::Same, _) => {
-                planned.unchanged += 1;
+                batch_plan.unchanged += 1;
                 continue;
             }
             (ImportAction::Skip, _) => {
-                planned.skipped += 1;
+                batch_plan.skipped += 1;
                 continue;
             }
             (_, Some(pair)) if pair.lease != 0 => PutLease::Keep,
@@ -79,17 +79,17 @@ async fn plan_put(
                 // The key would have expired. Without its lease it would be permanent, such as a lock that is never
                 // released.
                 None => {
-                    planned.skipped += 1;
+                    batch_plan.skipped += 1;
                     continue;
                 }
             },
             _ => PutLease::None,
         };
         let (key, value) = (record.key.0.clone(), record.value.clone());
-        planned.change.guards.push((key.clone(), pair.map_or(0, |pair| pair.mod_revision)));
-        planned.change.writes.push(Write::Put { key, value, lease });
+        batch_plan.txn.guards.push((key.clone(), pair.map_or(0, |pair| pair.mod_revision)));
+        batch_plan.txn.writes.push(Write::Put { key, value, lease });
     }
-    Ok(planned)
+    Ok(batch_plan)
 }
 
 async fn plan_transition(
@@ -97,9 +97,9 @@ async fn plan_transition(
     batch: &[KeyRecord],
     existing: &BTreeMap<Vec<u8>, Pair>,
     kind: &Transition<'_>,
-    by_revision: bool,
+    match_revision: bool,
 ) -> Result<BatchPlan, EtcdError> {
-    let (mut planned, mut live_leases) = (BatchPlan::default(), BTreeMap::new());
+    let (mut batch_plan, mut live_leases) = (BatchPlan::default(), BTreeMap::new());
     for (index, record) in batch.iter().enumerate() {
         let (expected, target) = match kind {
             Transition::Put(expected) => (expected[index].as_ref(), Some(record)),
@@ -107,10 +107,11 @@ async fn plan_transition(
         };
         let (key, current) = (record.key.0.clone(), existing.get(record.key.as_bytes()));
         if has_content(current, target) {
-            planned.unchanged += 1;
+            batch_plan.unchanged += 1;
             continue;
         }
-        let is_expected = if by_revision { is_unmodified(current, expected) } else { has_content(current, expected) };
+        let is_expected =
+            if match_revision { is_unmodified(current, expected) } else { has_content(current, expected) };
         let write = match target {
             _ if !is_expected => None,
             None => Some(Write::Delete { key: key.clone() }),
@@ -121,28 +122,28 @@ async fn plan_transition(
         };
         match write {
             Some(write) => {
-                planned.change.guards.push((key, current.map_or(0, |pair| pair.mod_revision)));
-                planned.change.writes.push(write);
+                batch_plan.txn.guards.push((key, current.map_or(0, |pair| pair.mod_revision)));
+                batch_plan.txn.writes.push(write);
             }
-            None => planned.skipped += 1,
+            None => batch_plan.skipped += 1,
         }
     }
-    Ok(planned)
+    Ok(batch_plan)
 }
 
 fn plan_rollback(batch: &[KeyRecord], previous: &[Option<KeyRecord>], existing: &BTreeMap<Vec<u8>, Pair>) -> BatchPlan {
-    let mut planned = BatchPlan::default();
+    let mut batch_plan = BatchPlan::default();
     for (record, previous) in batch.iter().zip(previous) {
         match key_rollback(record, previous.as_ref(), existing.get(record.key.as_bytes())) {
-            KeyRollback::Unchanged => planned.unchanged += 1,
-            KeyRollback::Skipped => planned.skipped += 1,
+            KeyRollback::Unchanged => batch_plan.unchanged += 1,
+            KeyRollback::Skipped => batch_plan.skipped += 1,
             KeyRollback::Write(write, mod_revision) => {
-                planned.change.guards.push((record.key.0.clone(), mod_revision));
-                planned.change.writes.push(write);
+                batch_plan.txn.guards.push((record.key.0.clone(), mod_revision));
+                batch_plan.txn.writes.push(write);
             }
         }
     }
-    planned
+    batch_plan
 }
 
 enum KeyRollback {
@@ -230,9 +231,9 @@ mod tests {
         };
         let batch = [leased("/a", None), leased("/lock/1", Some(revoked)), leased("/lock/2", Some(live))];
         let action = BatchAction::Put(PutOptions { mode: ImportMode::Skip, revision: None, restore_leases: true });
-        let planned = action.plan(&client, &batch).await.expect("a plan");
+        let batch_plan = action.plan(&client, &batch).await.expect("a plan");
         let put = |key: &str, lease| Write::Put { key: key.into(), value: b"x".to_vec(), lease };
-        assert_eq!(planned.change.writes, [put("/a", PutLease::None), put("/lock/2", PutLease::Id(live))]);
-        assert_eq!((planned.unchanged, planned.skipped), (0, 1));
+        assert_eq!(batch_plan.txn.writes, [put("/a", PutLease::None), put("/lock/2", PutLease::Id(live))]);
+        assert_eq!((batch_plan.unchanged, batch_plan.skipped), (0, 1));
     }
 }

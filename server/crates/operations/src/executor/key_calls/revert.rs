@@ -75,7 +75,7 @@ impl BulkRun<'_> {
         &mut self,
         from: &KeyFileRef,
         to: &KeyFileRef,
-        by_revision: bool,
+        match_revision: bool,
     ) -> Result<(), OperationError> {
         let (mut sources, mut targets) = (self.open_file(from).await?, self.open_file(to).await?);
         while let Some(batch) = sources.next_batch().await? {
@@ -88,7 +88,7 @@ impl BulkRun<'_> {
             }
             if !deleted.is_empty() {
                 self.tally.total += deleted.len() as u64;
-                let action = BatchAction::Transition { kind: Transition::Delete, by_revision };
+                let action = BatchAction::Transition { kind: Transition::Delete, match_revision };
                 self.apply_batch(&deleted, &action).await?;
                 self.report_progress("reverted");
             }
@@ -102,7 +102,7 @@ impl BulkRun<'_> {
             for record in &batch {
                 expected.push(sources.seek(&record.key).await?);
             }
-            let action = BatchAction::Transition { kind: Transition::Put(&expected), by_revision };
+            let action = BatchAction::Transition { kind: Transition::Put(&expected), match_revision };
             self.apply_batch(&batch, &action).await?;
             self.report_progress("reverted");
         }

@@ -22,42 +22,42 @@ impl BulkRun<'_> {
         loop {
             attempt += 1;
             let client = self.connect().await?;
-            let planned = match action.plan(&client, batch).await {
-                Ok(planned) => planned,
+            let batch_plan = match action.plan(&client, batch).await {
+                Ok(batch_plan) => batch_plan,
                 Err(error) => {
                     self.back_off(&error, attempt).await?;
                     continue;
                 }
             };
-            let write_count = planned.change.writes.len() as u64;
+            let write_count = batch_plan.txn.writes.len() as u64;
             let committed = write_count == 0
-                || self.try_change(&planned.change, attempt).await?.is_some_and(|changed| changed.succeeded);
+                || self.try_commit_txn(&batch_plan.txn, attempt).await?.is_some_and(|outcome| outcome.succeeded);
             if committed {
                 self.tally.applied += write_count;
-                self.tally.unchanged += planned.unchanged;
-                self.tally.skipped += planned.skipped;
+                self.tally.unchanged += batch_plan.unchanged;
+                self.tally.skipped += batch_plan.skipped;
                 return Ok(());
             }
         }
     }
 
     /// Sends a transaction. Returns `None` if the outcome is unknown and the keys must be checked again.
-    pub(super) async fn try_change(
+    pub(super) async fn try_commit_txn(
         &mut self,
-        change: &GuardedTxn,
+        txn: &GuardedTxn,
         attempt: u32,
     ) -> Result<Option<TxnOutcome>, CallError> {
         let client = self.connect().await?;
-        match client.guarded_txn(change, REQUEST_TIMEOUT).await {
-            Ok(changed) if !changed.succeeded && attempt >= MAX_ATTEMPTS => {
+        match client.guarded_txn(txn, REQUEST_TIMEOUT).await {
+            Ok(outcome) if !outcome.succeeded && attempt >= MAX_ATTEMPTS => {
                 Err("too many conflicts with concurrent writes. Retry when the keys change less often".into())
             }
-            Ok(changed) => {
-                if changed.succeeded {
-                    let first = self.tally.revisions.map_or(changed.revision, |(first, _)| first);
-                    self.tally.revisions = Some((first, changed.revision));
+            Ok(outcome) => {
+                if outcome.succeeded {
+                    let first = self.tally.revisions.map_or(outcome.revision, |(first, _)| first);
+                    self.tally.revisions = Some((first, outcome.revision));
                 }
-                Ok(Some(changed))
+                Ok(Some(outcome))
             }
             Err(error) => self.back_off(&error, attempt).await.map(|()| None),
         }
@@ -130,7 +130,7 @@ fn explain_etcd_error(error: &EtcdError) -> String {
     if error.is_denied() {
         return "permission denied: the console's etcd user lacks access to some of these keys".into();
     }
-    if error.is_too_large() {
+    if error.is_request_too_large() {
         return "request is too large for etcd. Raise --max-request-bytes, then retry".into();
     }
     error.to_string()

@@ -43,19 +43,19 @@ pub(super) struct TlsImports {
 }
 
 /// Returns the imports that `params` request, and a planner that connects with the imported credentials.
-pub(super) async fn prepare(
+pub(super) async fn plan_tls_imports(
     planner: &Planner,
     locator: &mut Locator<'_>,
     seed: &Result<SeedMember, CallError>,
     params: &AdoptParams,
 ) -> Result<(TlsImports, Planner), PlanError> {
     let (mut imports, mut planner) = (TlsImports::default(), planner.clone());
-    let entered = match &params.access {
+    let entered_access = match &params.access {
         Some(id) => planner.secrets.credentials(id).await.map_err(|error| PlanError::field("endpoint", error))?,
         None => Access::default(),
     };
     // Certificates that the user entered take precedence.
-    let lacks_tls = !entered.has_tls() && !params.endpoint.starts_with("http:");
+    let lacks_tls = !entered_access.has_tls() && !params.endpoint.starts_with("http:");
     let seed = match seed {
         Ok(seed) => seed,
         Err(error) if params.import_ca_key || (params.credentials_from_host && lacks_tls) => {
@@ -81,10 +81,10 @@ pub(super) async fn prepare(
         let actions = ReversibleActions { actions: vec![work.into()], undo: Vec::new() };
         imports.steps.push(step("credentials", "Store the TLS credentials from the host", &seed.host, actions));
         imports.access = Some(id);
-        planner.secrets = Arc::new(InMemoryCredentials(access.with_login_of(&entered)));
+        planner.secrets = Arc::new(InMemoryCredentials(access.with_login_of(&entered_access)));
     }
     if params.import_ca_key {
-        let (work, ca) = Box::pin(ca_key(&planner, seed)).await.map_err(|error| {
+        let (work, ca) = Box::pin(find_ca_key(&planner, seed)).await.map_err(|error| {
             let message = format!(
                 "Cannot import the CA key from {name}: {error}. Adopt the cluster without it, then import or rotate \
                  the CA on the Security tab"
@@ -112,7 +112,7 @@ async fn credentials(
     let files = match seed.server.config.as_ref().filter(|config| config.uses_auto_tls("")) {
         Some(config) => {
             let pinned = Box::pin(auto_tls_certificates(planner, locator, config)).await;
-            CredentialFiles { ca: auto_tls_path(&seed.server), client: None, pinned }
+            CredentialFiles { ca: auto_tls_certificate_path(&seed.server), client: None, pinned }
         }
         None => find_tls_files(&host, seed, planner.environment.now()).await?,
     };
@@ -120,7 +120,7 @@ async fn credentials(
     Ok((files, access))
 }
 
-fn auto_tls_path(server: &EtcdServer) -> String {
+fn auto_tls_certificate_path(server: &EtcdServer) -> String {
     format!("{}/fixtures/client/cert.pem", server.data_dir)
 }
 
@@ -136,14 +136,14 @@ async fn auto_tls_certificates(planner: &Planner, locator: &mut Locator<'_>, con
         let Some(location) = location else { continue };
         let Ok(Some(server)) = &location.process else { continue };
         let Ok(host) = planner.connect(&location.host.id, &location.host.name).await else { continue };
-        let certificate = read_certificates(&host, &auto_tls_path(server)).await;
+        let certificate = read_certificates(&host, &auto_tls_certificate_path(server)).await;
         pem.push_str(&certificate.unwrap_or_default());
     }
     pem
 }
 
 /// Looks for the key beside the CA certificate, under the names that OpenSSL, kubeadm and cfssl use.
-async fn ca_key(planner: &Planner, seed: &SeedMember) -> Result<(PkiWork, CertificateInfo), CallError> {
+async fn find_ca_key(planner: &Planner, seed: &SeedMember) -> Result<(PkiWork, CertificateInfo), CallError> {
     let (host, now) = (planner.connect(&seed.host.id, &seed.host.name).await?, planner.environment.now());
     let certificate = find_tls_files(&host, seed, now).await?.ca;
     let stem = certificate.trim_end_matches(".pem").trim_end_matches(".crt").to_owned();
@@ -200,10 +200,10 @@ fn choose_tls_files(
     };
     let server = file("cert-file").map_or("", |(_, pem)| pem.as_str());
     let (ca, ca_pem) = CA_SETTINGS.into_iter().filter_map(file).min_by_key(|(_, pem)| rank(pem, server))?;
-    let accepted = file("trusted-ca-file").map_or(ca_pem, |(_, pem)| pem);
+    let server_trusted_cas = file("trusted-ca-file").map_or(ca_pem, |(_, pem)| pem);
     let pairs = KEY_PAIR_SETTINGS.into_iter().filter_map(|(certificate, key)| {
         let (path, pem) = file(certificate).filter(|(_, pem)| allows_client_auth(pem))?;
-        Some((rank(accepted, pem), (path.clone(), setting_path(config, key)?)))
+        Some((rank(server_trusted_cas, pem), (path.clone(), setting_path(config, key)?)))
     });
     Some(CredentialFiles {
         ca: ca.clone(),

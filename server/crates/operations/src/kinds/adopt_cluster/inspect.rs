@@ -27,7 +27,7 @@ pub(super) struct ClusterInspection {
     pub imports: TlsImports,
     pub members: Vec<InspectedMember>,
     /// Whether a majority confirmed the member list, or why not.
-    pub confirmed: Result<(), CallError>,
+    pub quorum_confirmation: Result<(), CallError>,
     /// The cluster's name in the inventory, if it is already managed.
     pub managed_as: Option<String>,
     /// Why the etcd user lacks the permissions that operations need.
@@ -86,9 +86,9 @@ pub(super) async fn inspect_cluster(
     let clusters = planner.clusters.all_clusters().await?;
     // Never send one cluster's credentials to another endpoint.
     if params.access.is_some()
-        && let Some(holder) = clusters.iter().find(|c| c.access == params.access)
+        && let Some(credentials_owner) = clusters.iter().find(|c| c.access == params.access)
     {
-        let message = format!("These credentials belong to cluster {}. Enter them again", holder.name);
+        let message = format!("These credentials belong to cluster {}. Enter them again", credentials_owner.name);
         return Err(PlanError::field("access", message));
     }
     let mut locator = Locator::new(planner, &hosts, params.host.clone());
@@ -96,7 +96,7 @@ pub(super) async fn inspect_cluster(
     if params.endpoint.is_empty() {
         params.endpoint.clone_from(&seed.as_ref().map_err(|error| PlanError::field("host", error))?.url);
     }
-    let (imports, planner) = Box::pin(credentials::prepare(planner, &mut locator, &seed, params)).await?;
+    let (imports, planner) = Box::pin(credentials::plan_tls_imports(planner, &mut locator, &seed, params)).await?;
     let planner = &planner;
     // `params.access` is restored below, because the imported credentials are not stored yet when the plan is created
     // again.
@@ -159,7 +159,7 @@ pub(super) async fn inspect_cluster(
         offline,
         imports,
         members: join_all(members).await.into_iter().collect::<Result<_, PlanError>>()?,
-        confirmed: observation.map(drop),
+        quorum_confirmation: observation.map(drop),
         managed_as: managed_as(&clusters, &list),
         fell_back_to_ssh,
     })
@@ -181,40 +181,41 @@ async fn membership(
     seed: Option<&SeedMember>,
     params: &mut AdoptParams,
 ) -> Result<Membership, PlanError> {
-    let error = match Box::pin(live_membership(planner, locator, params)).await {
-        Ok((url, live)) => {
+    let error = match Box::pin(query_membership(planner, locator, params)).await {
+        Ok((url, queried_membership)) => {
             params.endpoint = url;
-            return Ok(live);
+            return Ok(queried_membership);
         }
         Err(error) => error,
     };
     // A rejected login or a wrong scheme does not mean that the member is down.
     let rejected = matches!(&error, CallError::Etcd(error) if error.is_auth_error());
     let wrong_scheme = |seed: &SeedMember| params.endpoint.starts_with("http:") && seed.url.starts_with("https:");
-    let Some(seed) = seed.filter(|seed| !rejected && !wrong_scheme(seed) && seed.serves(&params.endpoint)) else {
+    let Some(seed) = seed.filter(|seed| !rejected && !wrong_scheme(seed) && seed.matches_endpoints(&params.endpoint))
+    else {
         return Err(PlanError::field("endpoint", error));
     };
     params.endpoint.clone_from(&seed.url);
-    let unreadable = |reason: CallError| {
+    let unreadable_host_error = |reason: CallError| {
         let name = &seed.host.name;
         PlanError::field("host", format!("Cannot query etcd on {name} ({error}), and {reason}. Choose another host"))
     };
-    let (members, source) = Box::pin(offline::members(planner, locator, seed)).await.map_err(unreadable)?;
+    let (members, source) = Box::pin(offline::members(planner, locator, seed)).await.map_err(unreadable_host_error)?;
     let mut others: Vec<String> =
         members.iter().filter_map(|member| client_url(&member.client_urls, &member.peer_urls, None)).collect();
     others.retain(|url| *url != seed.url);
     let others = AdoptParams { endpoint: others.join(","), ..params.clone() };
     if !others.endpoint.is_empty()
-        && let Ok((_, live)) = Box::pin(live_membership(planner, locator, &others)).await
+        && let Ok((_, queried_membership)) = Box::pin(query_membership(planner, locator, &others)).await
     {
-        return Ok(live);
+        return Ok(queried_membership);
     }
-    let version = Box::pin(offline::version(planner, seed)).await.map_err(unreadable)?;
+    let version = Box::pin(offline::version(planner, seed)).await.map_err(unreadable_host_error)?;
     Ok(Membership { client: None, version, members, offline: Some((source, error)) })
 }
 
 /// Reads the member list from a running member. Also returns the URL that responded.
-async fn live_membership(
+async fn query_membership(
     planner: &Planner,
     locator: &mut Locator<'_>,
     params: &AdoptParams,
@@ -248,14 +249,15 @@ async fn inspect_host(
 ) -> Result<InspectedMember, PlanError> {
     let Some(MemberLocation { host, process }) = location else { return Ok(member) };
     if let Ok(Some(server)) = &process {
-        member.other_cluster = seed::owner(clusters, &host, server).map(|cluster| cluster.name.clone());
+        member.other_cluster = seed::owning_cluster(clusters, &host, server).map(|cluster| cluster.name.clone());
     }
     if let Ok(process) = &process
         && let Ok(connection) = planner.connect(&host.id, &host.name).await
     {
-        let modified_by_console = planner.hosts.has_modified_host(&host.id).await?;
-        member.other_tools =
-            discover::other_managers(&connection, process.as_ref(), modified_by_console).await.unwrap_or_default();
+        let modified_by_console = planner.hosts.console_has_modified_host(&host.id).await?;
+        member.other_tools = discover::other_management_tools(&connection, process.as_ref(), modified_by_console)
+            .await
+            .unwrap_or_default();
     }
     Ok(InspectedMember { host: Some(host), process, ..member })
 }

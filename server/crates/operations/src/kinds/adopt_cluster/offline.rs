@@ -29,9 +29,10 @@ pub(super) async fn members(
         (Ok(stored), _) if !stored.is_empty() => {
             (stored.into_iter().map(to_listed_member).collect::<Vec<_>>(), database)
         }
-        (_, Some((peers, config))) => {
-            (initial_members(peers, &seed.server.token), format!("initial-cluster in {}", config.main_file().path))
-        }
+        (_, Some((peers, config))) => (
+            parse_initial_cluster(peers, &seed.server.token),
+            format!("initial-cluster in {}", config.main_file().path),
+        ),
         (Ok(_), None) => return Err(format!("{database} lists no members, and initial-cluster is not set").into()),
         (Err(error), None) => return Err(CallError::context(format!("cannot read {database}"), error)),
     };
@@ -76,7 +77,7 @@ fn to_listed_member(stored: StoredMember) -> ListedMember {
 }
 
 /// Parses `initial-cluster`, which repeats a member's name for each of its peer URLs.
-fn initial_members(peers: &str, token: &str) -> Vec<ListedMember> {
+fn parse_initial_cluster(peers: &str, token: &str) -> Vec<ListedMember> {
     let mut urls = BTreeMap::<&str, Vec<String>>::new();
     for (name, url) in peers.split(',').filter_map(|peer| peer.trim().split_once('=')) {
         urls.entry(name).or_default().push(url.to_owned());
@@ -103,7 +104,7 @@ mod tests {
 
     #[test]
     fn members_are_derived_from_initial_cluster_if_there_is_no_database() {
-        let members = initial_members("b=http://db2:2380, a=http://db1:2380,a=http://10.0.0.1:2380", "token");
+        let members = parse_initial_cluster("b=http://db2:2380, a=http://db1:2380,a=http://10.0.0.1:2380", "token");
         let summary: Vec<_> = members.iter().map(|member| (member.name.as_str(), member.peer_urls.len())).collect();
         assert_eq!(summary, [("a", 2), ("b", 1)]);
         assert_eq!(assumed_client_url(&members[1], "https://db1:2479").as_deref(), Some("https://db2:2479"));

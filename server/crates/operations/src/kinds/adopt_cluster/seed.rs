@@ -17,19 +17,20 @@ pub(super) struct SeedMember {
 
 impl SeedMember {
     /// Whether one of the comma-separated `endpoints` is this member.
-    pub fn serves(&self, endpoints: &str) -> bool {
-        serves(&self.server, endpoints)
+    pub fn matches_endpoints(&self, endpoints: &str) -> bool {
+        matches_endpoints(&self.server, endpoints)
     }
 }
 
 /// The managed cluster whose member uses the unit or the data directory of `server` on `host`.
-pub(super) fn owner<'c>(
+pub(super) fn owning_cluster<'c>(
     clusters: &'c [ClusterRecord],
     host: &HostSummary,
     server: &EtcdServer,
 ) -> Option<&'c ClusterRecord> {
-    let occupies = |member: &ClusterMemberRecord| member.occupies(&host.id, &server.layout, &server.data_dir);
-    clusters.iter().find(|cluster| cluster.members.iter().any(occupies))
+    let uses_unit_or_data_dir =
+        |member: &ClusterMemberRecord| member.uses_unit_or_data_dir(&host.id, &server.layout, &server.data_dir);
+    clusters.iter().find(|cluster| cluster.members.iter().any(uses_unit_or_data_dir))
 }
 
 pub(super) async fn find(
@@ -42,8 +43,11 @@ pub(super) async fn find(
     let host = hosts.iter().find(|host| params.host.as_ref() == Some(&host.id)).ok_or("Host not found")?;
     let endpoint = params.endpoint.as_str();
     let mut servers = locator.servers_running_on(host).await?;
-    let is_new = |server: &EtcdServer| owner(clusters, host, server).is_none();
-    if !servers.iter().any(|server| (endpoint.is_empty() && is_new(server)) || serves(server, endpoint)) {
+    let is_unmanaged = |server: &EtcdServer| owning_cluster(clusters, host, server).is_none();
+    if !servers
+        .iter()
+        .any(|server| (endpoint.is_empty() && is_unmanaged(server)) || matches_endpoints(server, endpoint))
+    {
         let connection = planner.connect(&host.id, &host.name).await?;
         for installed in discover::installed_servers(&connection).await? {
             if !is_unit_alias(&installed)
@@ -56,10 +60,10 @@ pub(super) async fn find(
             }
         }
     }
-    if let Some(index) = servers.iter().position(|server| serves(server, endpoint)) {
+    if let Some(index) = servers.iter().position(|server| matches_endpoints(server, endpoint)) {
         servers = vec![servers.swap_remove(index)];
-    } else if endpoint.is_empty() && servers.iter().any(is_new) {
-        servers.retain(is_new);
+    } else if endpoint.is_empty() && servers.iter().any(is_unmanaged) {
+        servers.retain(is_unmanaged);
     }
     let name = &host.name;
     match servers.as_slice() {
@@ -76,7 +80,7 @@ fn server_client_url(server: &EtcdServer) -> String {
     client_url(&server.client_urls, &server.peer_urls, None).unwrap_or_default()
 }
 
-fn serves(server: &EtcdServer, endpoints: &str) -> bool {
+fn matches_endpoints(server: &EtcdServer, endpoints: &str) -> bool {
     let Ok(address) = split_url(&server_client_url(server)) else { return false };
     let urls = client_urls(endpoints, Scheme::Http).unwrap_or_default();
     urls.iter().any(|url| split_url(url).is_ok_and(|other| other == address))
@@ -96,7 +100,7 @@ mod tests {
     #[test]
     fn an_endpoint_selects_a_server_by_address_and_port() {
         let server = EtcdServer { client_urls: vec!["https://db1:2379".into()], ..EtcdServer::default() };
-        assert!(serves(&server, "db2,db1") && serves(&server, "https://db1:2379"));
-        assert!(!serves(&server, "db1:2382") && !serves(&server, ""));
+        assert!(matches_endpoints(&server, "db2,db1") && matches_endpoints(&server, "https://db1:2379"));
+        assert!(!matches_endpoints(&server, "db1:2382") && !matches_endpoints(&server, ""));
     }
 }

@@ -41,7 +41,7 @@ fn inspection() -> ClusterInspection {
         offline: None,
         imports: TlsImports::default(),
         members: (1..=3).map(member).collect(),
-        confirmed: Ok(()),
+        quorum_confirmation: Ok(()),
         managed_as: None,
         permission_error: None,
         has_v2_keys: false,
@@ -91,7 +91,7 @@ fn uninspected_members_get_warnings_and_stay_unmanaged() {
     inspection.members[1].process = Err("no route to the host".into());
     inspection.members[1].status_error = Some("no answer within 5 s".into());
     inspection.members[2].process = Ok(None);
-    inspection.confirmed = Err("No member confirms".into());
+    inspection.quorum_confirmation = Err("No member confirms".into());
     let plan = plan(&inspection);
     assert!(plan.can_start(), "{:?}", plan.checks);
     let warned = [("members_confirmed", ""), ("host", "m1"), ("answers", "m2"), ("layout", "m2"), ("layout", "m3")];

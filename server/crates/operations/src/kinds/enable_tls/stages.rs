@@ -1,13 +1,13 @@
 //! The intermediate and final configurations of a member during the migration from HTTP to HTTPS.
 
-use crate::certificates::{TlsSide, managed_settings};
+use crate::certificates::{TlsSide, managed_tls_settings};
 use crate::config::{MemberConfig, SettingChange};
 
 const CLIENT_LISTENERS: [&str; 2] = ["listen-client-urls", "listen-client-http-urls"];
 
 /// A member's configuration after each of the three passes. If a pass changes nothing, its configuration equals that of
 /// the previous pass.
-pub(super) struct Stages {
+pub(super) struct MigrationStages {
     /// Has TLS files and listens for both HTTP and HTTPS. It still advertises HTTP, because Patroni and other clients
     /// that discover members switch to the advertised URLs, with or without a certificate.
     pub dual_protocol: MemberConfig,
@@ -17,7 +17,7 @@ pub(super) struct Stages {
     pub https_only: MemberConfig,
 }
 
-impl Stages {
+impl MigrationStages {
     /// `advertised` are the client URLs in the member list. `peer_url` and `initial_cluster` are the final values.
     pub fn new(
         config: &MemberConfig,
@@ -26,39 +26,43 @@ impl Stages {
         initial_cluster: &str,
     ) -> Result<Self, String> {
         let side_of = |name: &str| if name.starts_with("peer-") { TlsSide::Peer } else { TlsSide::Client };
-        let mut dual_changes: Vec<SettingChange> = managed_settings();
+        let mut dual_changes: Vec<SettingChange> = managed_tls_settings();
         dual_changes.retain(|(name, _)| !uses_tls(config, side_of(name)));
         let mut https_only_changes: Vec<SettingChange> = Vec::new();
         for name in CLIENT_LISTENERS {
-            let present = urls(config, name);
-            if present.iter().any(|url| is_plain(url)) {
-                let secure: Vec<String> = present.iter().map(|url| https(url)).collect();
-                dual_changes.push((name, join_urls(present.iter().chain(&secure))));
-                https_only_changes.push((name, join_urls(&secure)));
+            let configured_urls = urls(config, name);
+            if configured_urls.iter().any(|url| is_plain_http(url)) {
+                let https_urls: Vec<String> = configured_urls.iter().map(|url| to_https(url)).collect();
+                dual_changes.push((name, join_urls(configured_urls.iter().chain(&https_urls))));
+                https_only_changes.push((name, join_urls(&https_urls)));
             }
         }
-        if advertised.iter().any(|url| is_plain(url)) {
+        if advertised.iter().any(|url| is_plain_http(url)) {
             // etcd requires this setting once a listener is set.
             if config.get("advertise-client-urls").is_none() {
                 dual_changes.push(("advertise-client-urls", join_urls(advertised)));
             }
             https_only_changes.push((
                 "advertise-client-urls",
-                join_urls(&advertised.iter().map(|url| https(url)).collect::<Vec<_>>()),
+                join_urls(&advertised.iter().map(|url| to_https(url)).collect::<Vec<_>>()),
             ));
         }
         let mut peer_changes: Vec<SettingChange> = Vec::new();
         let listeners = urls(config, "listen-peer-urls");
-        if listeners.iter().any(|url| is_plain(url)) {
+        if listeners.iter().any(|url| is_plain_http(url)) {
             peer_changes
-                .push(("listen-peer-urls", join_urls(&listeners.iter().map(|url| https(url)).collect::<Vec<_>>())));
+                .push(("listen-peer-urls", join_urls(&listeners.iter().map(|url| to_https(url)).collect::<Vec<_>>())));
             peer_changes.push(("initial-advertise-peer-urls", Some(peer_url.to_owned())));
             peer_changes
                 .extend(config.get("initial-cluster").map(|_| ("initial-cluster", Some(initial_cluster.to_owned()))));
         }
-        let both = config.with(&dual_changes)?;
-        let peers = both.with(&peer_changes)?;
-        Ok(Self { https_only: peers.with(&https_only_changes)?, dual_protocol: both, peer_tls: peers })
+        let dual_config = config.with(&dual_changes)?;
+        let peer_tls_config = dual_config.with(&peer_changes)?;
+        Ok(Self {
+            https_only: peer_tls_config.with(&https_only_changes)?,
+            dual_protocol: dual_config,
+            peer_tls: peer_tls_config,
+        })
     }
 }
 
@@ -78,12 +82,12 @@ pub(super) fn urls(config: &MemberConfig, name: &str) -> Vec<String> {
     urls.filter(|url| !url.is_empty()).map(str::to_owned).collect()
 }
 
-pub(super) fn is_plain(url: &str) -> bool {
+pub(super) fn is_plain_http(url: &str) -> bool {
     url.starts_with("http://")
 }
 
 /// The same address and port with TLS. Unix sockets are left as they are.
-pub(super) fn https(url: &str) -> String {
+pub(super) fn to_https(url: &str) -> String {
     url.strip_prefix("http://").map_or_else(|| url.to_owned(), |rest| format!("https://{rest}"))
 }
 
@@ -102,8 +106,9 @@ fn join_urls<'a>(urls: impl IntoIterator<Item = &'a String>) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn stages(config: &MemberConfig, advertised: &str) -> Stages {
-        Stages::new(config, &[advertised.to_owned()], "https://db1:2380", "a=https://db1:2380").expect("editable")
+    fn stages(config: &MemberConfig, advertised: &str) -> MigrationStages {
+        MigrationStages::new(config, &[advertised.to_owned()], "https://db1:2380", "a=https://db1:2380")
+            .expect("editable")
     }
 
     #[test]
@@ -112,14 +117,15 @@ mod tests {
             "ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379,unix://s:0\nETCD_ADVERTISE_CLIENT_URLS=http://db1:2379\n\
              ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380\n",
         );
-        let Stages { dual_protocol: both, peer_tls: peers, https_only: closed } = stages(&config, "http://db1:2379");
-        assert_eq!(both.get("listen-client-urls"), Some("http://0.0.0.0:2379,unix://s:0,https://0.0.0.0:2379"));
-        assert_eq!(both.get("listen-peer-urls"), Some("http://0.0.0.0:2380"));
-        assert_eq!(peers.get("listen-peer-urls"), Some("https://0.0.0.0:2380"));
-        assert_eq!(peers.get("advertise-client-urls"), Some("http://db1:2379"));
-        assert_eq!(closed.get("listen-client-urls"), Some("https://0.0.0.0:2379,unix://s:0"));
-        assert_eq!(closed.get("advertise-client-urls"), Some("https://db1:2379"));
-        assert_eq!(closed.get("initial-cluster"), None);
+        let MigrationStages { dual_protocol: dual_config, peer_tls: peer_tls_config, https_only: https_only_config } =
+            stages(&config, "http://db1:2379");
+        assert_eq!(dual_config.get("listen-client-urls"), Some("http://0.0.0.0:2379,unix://s:0,https://0.0.0.0:2379"));
+        assert_eq!(dual_config.get("listen-peer-urls"), Some("http://0.0.0.0:2380"));
+        assert_eq!(peer_tls_config.get("listen-peer-urls"), Some("https://0.0.0.0:2380"));
+        assert_eq!(peer_tls_config.get("advertise-client-urls"), Some("http://db1:2379"));
+        assert_eq!(https_only_config.get("listen-client-urls"), Some("https://0.0.0.0:2379,unix://s:0"));
+        assert_eq!(https_only_config.get("advertise-client-urls"), Some("https://db1:2379"));
+        assert_eq!(https_only_config.get("initial-cluster"), None);
     }
 
     #[test]
@@ -127,9 +133,10 @@ mod tests {
         let config = MemberConfig::from_environment(
             "ETCD_LISTEN_CLIENT_URLS=https://10.0.0.1:2379\nETCD_CERT_FILE=/pki/a.crt\n",
         );
-        let Stages { dual_protocol: both, peer_tls: peers, https_only: closed } = stages(&config, "https://db1:2379");
-        assert_eq!((both.get("cert-file"), both.get("client-cert-auth")), (Some("/pki/a.crt"), None));
-        assert_eq!(peers.get("listen-peer-urls"), Some("https://localhost:2380"));
-        assert!(both.get("peer-cert-file").is_some() && peers == closed);
+        let MigrationStages { dual_protocol: dual_config, peer_tls: peer_tls_config, https_only: https_only_config } =
+            stages(&config, "https://db1:2379");
+        assert_eq!((dual_config.get("cert-file"), dual_config.get("client-cert-auth")), (Some("/pki/a.crt"), None));
+        assert_eq!(peer_tls_config.get("listen-peer-urls"), Some("https://localhost:2380"));
+        assert!(dual_config.get("peer-cert-file").is_some() && peer_tls_config == https_only_config);
     }
 }

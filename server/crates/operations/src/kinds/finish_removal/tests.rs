@@ -18,12 +18,12 @@ fn task() -> HostTask {
     }
 }
 
-fn leftover_state(conf: Option<&str>, has_data: bool) -> Result<LeftoverState, CallError> {
+fn leftover_state(conf: Option<&str>, has_data: bool) -> Result<LeftoverInstallation, CallError> {
     let (config, earlier_tokens) = (conf.map(MemberConfig::from_yaml), Vec::new());
-    Ok(LeftoverState { config, has_data, serving: false, held: false, earlier_tokens })
+    Ok(LeftoverInstallation { config, has_data, serving: false, held: false, earlier_tokens })
 }
 
-fn plan_for(state: &Result<LeftoverState, CallError>, membership: &MembershipStatus) -> Plan {
+fn plan_for(state: &Result<LeftoverInstallation, CallError>, membership: &MembershipStatus) -> Plan {
     let params = FinishRemovalParams { task: task().id };
     plan_for_task(&params, &task(), state, membership)
 }
@@ -31,7 +31,7 @@ fn plan_for(state: &Result<LeftoverState, CallError>, membership: &MembershipSta
 fn plan_for_task(
     params: &FinishRemovalParams,
     task: &HostTask,
-    state: &Result<LeftoverState, CallError>,
+    state: &Result<LeftoverInstallation, CallError>,
     membership: &MembershipStatus,
 ) -> Plan {
     super::build_plan(params, task, HostCleanup::from(task), &host(3), state, membership).expect("a plan")
@@ -42,7 +42,7 @@ pub(crate) fn sample_plan() -> Plan {
 }
 
 #[test]
-fn stops_the_removed_member_keeps_data_and_claims_no_cluster() {
+fn stops_the_removed_member_keeps_data_and_locks_no_cluster() {
     let plan = sample_plan();
     assert!(plan.checks.iter().all(|c| c.verdict == Verdict::Pass), "{:?}", plan.checks);
     assert_eq!((plan.cluster, plan.cluster_name.as_str(), plan.confirm), (None, "", None));
@@ -85,7 +85,7 @@ fn fencing_stops_a_serving_etcd_only_if_it_is_the_excluded_member() {
     let fence = HostTask { fences_member: true, cluster_token: "old".into(), ..task() };
     let params = FinishRemovalParams { task: task().id };
     let plan = |conf: &str, membership: &MembershipStatus| {
-        let state = leftover_state(Some(conf), true).map(|state| LeftoverState { serving: true, ..state });
+        let state = leftover_state(Some(conf), true).map(|state| LeftoverInstallation { serving: true, ..state });
         plan_for_task(&params, &fence, &state, membership)
     };
     let own_conf = format!("{CONF}initial-cluster-token: 'old'\n");
@@ -103,7 +103,7 @@ fn fencing_accepts_only_the_clusters_earlier_tokens() {
     let params = FinishRemovalParams { task: task().id };
     let plan = |token: &str| {
         let state = leftover_state(Some(&format!("{CONF}initial-cluster-token: '{token}'\n")), true);
-        let state = state.map(|state| LeftoverState { earlier_tokens: vec!["first".into()], ..state });
+        let state = state.map(|state| LeftoverInstallation { earlier_tokens: vec!["first".into()], ..state });
         plan_for_task(&params, &fence, &state, &MembershipStatus::NotMember)
     };
     assert!(plan("second").can_start() && plan("first").can_start(), "of an earlier rescue of this cluster");
@@ -114,7 +114,7 @@ fn fencing_accepts_only_the_clusters_earlier_tokens() {
 fn removes_the_start_block_from_the_removed_members_unit() {
     let plan = |held| {
         plan_for(
-            &leftover_state(Some(CONF), true).map(|state| LeftoverState { held, ..state }),
+            &leftover_state(Some(CONF), true).map(|state| LeftoverInstallation { held, ..state }),
             &MembershipStatus::NotMember,
         )
     };
@@ -138,6 +138,6 @@ fn rejoined_member_is_left_running() {
     let state = || leftover_state(Some(CONF), true);
     assert!(!plan_for(&state(), &MembershipStatus::Rejoined).can_start());
     assert!(!plan_for(&state(), &MembershipStatus::Unknown("no quorum".into())).can_start());
-    let unmanaged = plan_for(&state(), &MembershipStatus::Unmanaged);
+    let unmanaged = plan_for(&state(), &MembershipStatus::ClusterNotManaged);
     assert!(unmanaged.can_start() && unmanaged.checks.iter().any(|c| c.verdict == Verdict::Warn));
 }

@@ -24,7 +24,7 @@ pub(super) fn build(params: &InstallParams, hosts: &Provision<'_>, target: &Clus
         member_host.lane(set_cluster_state_existing(member_host, params, target))
     }));
     steps.push(verify_step(&hosts.hosts, params, target));
-    steps.extend(hosts.remove_archives());
+    steps.extend(hosts.remove_archives_step());
     steps.push(register_step(params, target));
     steps
 }
@@ -65,14 +65,21 @@ pub(in crate::kinds) fn write_files(
         Scheme::Https => "Write etcd.conf, the certificates, the systemd unit and its drop-in",
     };
     hosts.step("write_files", title, |member_host| {
-        let mut files = hosts.standard_files(member_host, &render_conf(member_host, params, target, state));
+        let mut files = hosts.write_standard_files(member_host, &render_conf(member_host, params, target, state));
         if tls {
             let member = &params.members[member_host.index];
             let mut names = vec![member.address.clone(), "127.0.0.1".into(), "localhost".into()];
             // Clients often connect by the name under which the host is registered.
             names.extend(Some(member_host.host.address.clone()).filter(|address| !names.contains(address)));
             let user = accounts::USER;
-            files = files.then(certificates::managed_files(&member.name, &names, user, user, false, &params.token));
+            files = files.then(certificates::managed_tls_file_actions(
+                &member.name,
+                &names,
+                user,
+                user,
+                false,
+                &params.token,
+            ));
         }
         hosts.write_files(member_host, files)
     })
@@ -88,13 +95,17 @@ fn start(hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
     let Some(first) = hosts.hosts.iter().min_by_key(peer_url).filter(|_| hosts.hosts.len() > 1) else {
         return vec![hosts.step("start", "Enable and start etcd", |member_host| hosts.start(member_host))];
     };
-    let others = |member_host: &ProvisionHost<'_>| {
-        if member_host.index == first.index { hosts.wait_until_active(member_host) } else { hosts.start(member_host) }
+    let remaining_host_lane = |member_host: &ProvisionHost<'_>| {
+        if member_host.index == first.index {
+            hosts.wait_until_active_lane(member_host)
+        } else {
+            hosts.start(member_host)
+        }
     };
     let title = format!("Enable and start etcd on {}", first.host.name);
     vec![
-        Step::new("start_first", title, vec![hosts.start_until_wal_exists(first)]),
-        hosts.step("start", "Enable and start etcd on the remaining hosts", others),
+        Step::new("start_first", title, vec![hosts.start_and_wait_for_wal_lane(first)]),
+        hosts.step("start", "Enable and start etcd on the remaining hosts", remaining_host_lane),
     ]
 }
 
@@ -113,20 +124,20 @@ fn render_conf(
     state: InitialState,
 ) -> String {
     let member = &target.members[member_host.index];
-    let compaction = params.auto_compaction_hours;
+    let compaction_hours = params.auto_compaction_hours;
     let mut settings = vec![
         ("quota-backend-bytes".to_owned(), Setting::Number(params.quota.0)),
         ("heartbeat-interval".to_owned(), Setting::Number(params.heartbeat_millis.into())),
         ("election-timeout".to_owned(), Setting::Number(params.election_millis.into())),
     ];
-    if compaction > 0 {
+    if compaction_hours > 0 {
         settings.push(("auto-compaction-mode".to_owned(), Setting::Text("periodic".into())));
-        settings.push(("auto-compaction-retention".to_owned(), Setting::Text(format!("{compaction}h"))));
+        settings.push(("auto-compaction-retention".to_owned(), Setting::Text(format!("{compaction_hours}h"))));
     }
     if let Some(count) = params.snapshot_count {
         settings.push(("snapshot-count".to_owned(), Setting::Number(count.into())));
     }
-    let plain = EtcdConf {
+    let conf_without_tls = EtcdConf {
         name: member.name.clone(),
         data_dir: params.data_dir.clone(),
         state,
@@ -139,11 +150,11 @@ fn render_conf(
     }
     .render();
     if params.scheme == Scheme::Http {
-        return plain;
+        return conf_without_tls;
     }
     // Editing the console's own YAML cannot fail. If it did, etcd would refuse https listeners without certificates.
-    let tls_config = MemberConfig::from_yaml(&plain).with(&certificates::managed_settings());
-    tls_config.map_or(plain, |config| config.main_file().text.clone())
+    let tls_config = MemberConfig::from_yaml(&conf_without_tls).with(&certificates::managed_tls_settings());
+    tls_config.map_or(conf_without_tls, |config| config.main_file().text.clone())
 }
 
 fn wait_for_agreement(target: &ClusterTarget) -> Action {
@@ -173,8 +184,10 @@ pub(in crate::kinds) fn verify_step(
     params: &InstallParams,
     target: &ClusterTarget,
 ) -> Step {
-    let mut lanes: Vec<Lane> =
-        member_hosts.iter().map(|host| host.lane(ReversibleActions::run(host.service().check_enabled()))).collect();
+    let mut lanes: Vec<Lane> = member_hosts
+        .iter()
+        .map(|host| host.lane(ReversibleActions::run(host.service().is_enabled_command())))
+        .collect();
     let canary = Effect::Canary { cluster: target.clone(), key: format!("quorate/canary/{}", params.token) };
     lanes.push(Lane::new(target.location(), ReversibleActions { actions: vec![canary.into()], undo: Vec::new() }));
     Step::new("verify", "Write a test key, read it from every member, and verify that the units are enabled", lanes)

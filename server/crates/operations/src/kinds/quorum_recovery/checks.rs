@@ -117,7 +117,7 @@ pub(super) fn host_checks(
         let advice = "Recover without a revision bump, and restart all clients that watch keys";
         checks.push(Check::new("version", name, Verdict::Fail, message, advice));
     }
-    let own_bytes = report.member_data(Some(&member_host.host.id)).map_or(0, |data| data.bytes.0);
+    let member_data_bytes = report.member_data(Some(&member_host.host.id)).map_or(0, |data| data.bytes.0);
     let source_bytes = inputs
         .snapshot
         .as_ref()
@@ -125,15 +125,15 @@ pub(super) fn host_checks(
         .or_else(|| report.member_data(source_host(source)).map(|r| r.db_bytes));
     // The source host needs a second copy of the data for the temporary etcd, which also preallocates a WAL.
     let temp_etcd_bytes =
-        if source_host(source) == Some(&member_host.host.id) { own_bytes + restoring::WAL_BYTES } else { 0 };
+        if source_host(source) == Some(&member_host.host.id) { member_data_bytes + restoring::WAL_BYTES } else { 0 };
     // Every host needs a cold copy, and 2.5 times the database for the restore.
-    let database = source_bytes.map_or(0, |bytes| bytes.0.saturating_mul(5) / 2);
-    let needed = own_bytes + temp_etcd_bytes + database + restoring::WAL_BYTES;
-    checks.push(restoring::data_disk_check(name, needed, inspection.data_free_bytes));
+    let restore_bytes = source_bytes.map_or(0, |bytes| bytes.0.saturating_mul(5) / 2);
+    let needed = member_data_bytes + temp_etcd_bytes + restore_bytes + restoring::WAL_BYTES;
+    checks.push(restoring::data_dir_space_check(name, needed, inspection.data_free_bytes));
     checks.extend(inspection.v2_check(name));
     // Every host except the source receives the data through the console.
     if source_host(source) != Some(&member_host.host.id) {
-        checks.push(restoring::staging_check(
+        checks.push(restoring::staging_space_check(
             name,
             source_bytes.map_or(0, |bytes| bytes.0),
             inspection.staging_free_bytes,
@@ -250,16 +250,16 @@ pub(super) fn warnings(
             unfenced.join(", ")
         ));
     }
-    let claimed = dispositions.iter().filter_map(|(_, disposition)| match disposition {
+    let locking_operations = dispositions.iter().filter_map(|(_, disposition)| match disposition {
         MemberDisposition::Included(member_host, _) | MemberDisposition::Excluded(member_host, _) => {
             member_host.host.operation.as_ref()
         }
         _ => None,
     });
-    let mut claimed: Vec<String> = claimed.map(ToString::to_string).collect();
-    claimed.sort();
-    claimed.dedup();
-    warnings.extend(claimed.iter().map(|operation| {
+    let mut locking_operations: Vec<String> = locking_operations.map(ToString::to_string).collect();
+    locking_operations.sort();
+    locking_operations.dedup();
+    warnings.extend(locking_operations.iter().map(|operation| {
         format!(
             "Operation {operation} has locked these hosts. If it is a paused operation of this cluster, starting this \
          recovery ends it as if you chose Finish manually."

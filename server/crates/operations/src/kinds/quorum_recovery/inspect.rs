@@ -123,28 +123,30 @@ pub async fn survivors(
     })
 }
 
-/// Inspects the cluster and all of its hosts. `off` lists the hosts that the user declared powered off or isolated.
+/// Inspects the cluster and all of its hosts. `declared_off_hosts` lists the hosts that the user declared powered off or isolated.
 pub(super) async fn inspect_survivors(
     planner: &Planner,
     record: &ClusterRecord,
     token: &str,
-    off: &[HostId],
+    declared_off_hosts: &[HostId],
 ) -> Result<SurvivorReport, PlanError> {
     let target = ClusterTarget::from(record);
-    let late_hosts = hosts_registered_later(planner, record).await?;
+    let later_registered_hosts = hosts_registered_later(planner, record).await?;
     let recorded = record.members.iter().filter_map(|member| Some((&member.name, member.host.as_ref()?)));
-    let hosts: Vec<_> =
-        recorded.chain(late_hosts.iter().map(|member_host| (&member_host.member.name, &member_host.host.id))).collect();
+    let hosts: Vec<_> = recorded
+        .chain(later_registered_hosts.iter().map(|member_host| (&member_host.member.name, &member_host.host.id)))
+        .collect();
     let powered_off_names: Vec<String> =
-        hosts.iter().filter(|(_, host)| off.contains(host)).map(|(name, _)| (*name).clone()).collect();
-    let contacts = join_all(hosts.iter().map(async |(name, host)| {
-        let error = check_host_reachable(planner, host, name, off.contains(host)).await.err()?;
+        hosts.iter().filter(|(_, host)| declared_off_hosts.contains(host)).map(|(name, _)| (*name).clone()).collect();
+    let reachability_errors = join_all(hosts.iter().map(async |(name, host)| {
+        let error = check_host_reachable(planner, host, name, declared_off_hosts.contains(host)).await.err()?;
         Some(((*host).clone(), error))
     }));
-    let (probe, contacts) = tokio::join!(planner.probe_quorum(&target, &powered_off_names), contacts);
-    let unreachable: BTreeMap<HostId, CallError> = contacts.into_iter().flatten().collect();
+    let (probe, reachability_errors) =
+        tokio::join!(planner.probe_quorum(&target, &powered_off_names), reachability_errors);
+    let unreachable: BTreeMap<HostId, CallError> = reachability_errors.into_iter().flatten().collect();
     let (mut member_hosts, _) = inspect_hosts_except(planner, record, token, &unreachable).await?;
-    member_hosts.extend(late_hosts);
+    member_hosts.extend(later_registered_hosts);
     let results = join_all(record.members.iter().map(|member| {
         let member_host = member_hosts.iter().find(|member_host| member_host.member.name == member.name);
         inspect_survivor(planner, member, member_host, &unreachable)
@@ -213,7 +215,7 @@ async fn inspect_survivor(
     member: &ClusterMemberRecord,
     member_host: Option<&MemberHost>,
     unreachable: &BTreeMap<HostId, CallError>,
-) -> (Survivor, Option<UnitStatus>) {
+) -> (Survivor, Option<SurvivorHostStatus>) {
     let mut survivor = Survivor {
         member: member.name.clone(),
         host: None,
@@ -257,7 +259,7 @@ async fn inspect_survivor(
     }
 }
 
-struct UnitStatus {
+struct SurvivorHostStatus {
     presence: SurvivorState,
     arch: Option<Arch>,
     held: bool,
@@ -269,7 +271,7 @@ async fn read_status_and_data(
     planner: &Planner,
     member: &ClusterMemberRecord,
     member_host: &MemberHost,
-) -> Result<(UnitStatus, Result<DataDirState, CallError>), CallError> {
+) -> Result<(SurvivorHostStatus, Result<DataDirState, CallError>), CallError> {
     let host = planner.connect(&member_host.host.id, &member_host.host.name).await?;
     let (service, uname) = (service::of(&member.layout), Command::new(["uname", "-m"]).deadline(DEADLINE));
     let list_addresses = Command::script(ADDRESSES_SCRIPT, &[]).deadline(DEADLINE);
@@ -285,7 +287,8 @@ async fn read_status_and_data(
         let listens = host.run(Command::script(PORT_IN_USE_SCRIPT, &[&port]).deadline(DEADLINE)).await?.success();
         presence = if listens { SurvivorState::Running } else { SurvivorState::Stopped };
     }
-    let status = UnitStatus { presence, arch: Arch::from_uname(machine.text().trim()), held: status.held, network };
+    let status =
+        SurvivorHostStatus { presence, arch: Arch::from_uname(machine.text().trim()), held: status.held, network };
     if member.data_dir.is_empty() {
         return Ok((status, Err("data directory unknown".into())));
     }

@@ -30,27 +30,27 @@ pub(super) fn relocate(
     report: &mut SurvivorReport,
 ) -> Result<Relocation, PlanError> {
     let (mut relocation, mut requests) = (Relocation::default(), std::mem::take(&mut params.urls));
-    let mut taken: Vec<String> = Vec::new();
+    let mut used_urls: Vec<String> = Vec::new();
     for member in &record.members {
         let MemberDisposition::Included(member_host, inspection) = disposition(report, member) else { continue };
         let (name, config, old) = (&member.name, inspection.open_config(), urls_of(member));
         let network = report.networks.get(&member_host.host.id).cloned().unwrap_or_default();
         let requested = requests.iter().position(|urls| urls.member == *name).map(|index| requests.remove(index));
-        let failed = |reason: String| {
+        let failed_check = |reason: String| {
             let advice = "Set the host's SSH target to the address that etcd must use, or enter the member's URLs \
                  under Member URLs (the `urls` parameter)";
             Check::new("address", name, Verdict::Fail, reason, advice)
         };
-        let new = match network.propose(&old, requested.as_ref(), config.settings()) {
+        let new = match network.propose_urls(&old, requested.as_ref(), config.settings()) {
             Ok(new) => new,
             Err(reason) => {
-                relocation.checks.push(failed(reason));
+                relocation.checks.push(failed_check(reason));
                 params.urls.extend(requested);
                 continue;
             }
         };
         new.validate(&old).map_err(|reason| PlanError::field("urls", format!("{name}: {reason}")))?;
-        taken.extend([new.peer_url.clone(), new.client_url.clone()]);
+        used_urls.extend([new.peer_url.clone(), new.client_url.clone()]);
         match network.changed_settings(&old, &new, config.settings()).and_then(|changes| config.with(&changes)) {
             Ok(changed) if new == old && changed == *config => {}
             Ok(changed) => {
@@ -60,7 +60,7 @@ pub(super) fn relocate(
                 relocation.checks.push(Check::new("address", name, Verdict::Warn, message, advice));
                 relocation.configs.insert(name.clone(), changed);
             }
-            Err(reason) => relocation.checks.push(failed(reason)),
+            Err(reason) => relocation.checks.push(failed_check(reason)),
         }
         if new != old || requested.is_some() {
             params.urls.push(new);
@@ -71,7 +71,7 @@ pub(super) fn relocate(
         return Err(PlanError::field("urls", message));
     }
     let mut new_urls = params.urls.iter().flat_map(|urls| [&urls.peer_url, &urls.client_url]);
-    if let Some(url) = new_urls.find(|url| taken.iter().filter(|other| other == url).count() > 1) {
+    if let Some(url) = new_urls.find(|url| used_urls.iter().filter(|other| other == url).count() > 1) {
         return Err(PlanError::field("urls", format!("{url} is used twice. Each URL must be unique")));
     }
     for MemberHost { member, .. } in &mut report.member_hosts {
@@ -94,7 +94,7 @@ impl Relocation {
         for member_host in &report.member_hosts {
             let name = &member_host.member.name;
             let Some(config) = self.configs.get(name) else { continue };
-            match reissue(planner, params, member_host, config).await {
+            match plan_certificate_reissue(planner, params, member_host, config).await {
                 Ok(work) if work.actions.is_empty() => {}
                 Ok(work) => {
                     self.certificates.insert(name.clone(), work);
@@ -105,30 +105,30 @@ impl Relocation {
     }
 }
 
-async fn reissue(
+async fn plan_certificate_reissue(
     planner: &Planner,
     params: &RescueParams,
     member_host: &MemberHost,
     config: &MemberConfig,
 ) -> Result<ReversibleActions, Check> {
     let MemberHost { member, host, .. } = member_host;
-    let mut moves = Vec::new();
+    let mut address_changes = Vec::new();
     for (side, url) in [(TlsSide::Peer, &member.peer_url), (TlsSide::Client, &member.client_url)] {
         if let Ok((to, _)) = split_url(url)
             && url.starts_with("https:")
         {
             // The member is stopped first, so an uploaded certificate need not cover the old address.
-            moves.push(AddressChange { side, from: to.clone(), to });
+            address_changes.push(AddressChange { side, from: to.clone(), to });
         }
     }
-    if moves.is_empty() {
+    if address_changes.is_empty() {
         return Ok(ReversibleActions::default());
     }
-    let failed = |error: CallError| {
+    let failed_check = |error: CallError| {
         Check::new("certificate", &member.name, Verdict::Fail, error.to_string(), "Fix this problem, then plan again")
     };
-    let connection = planner.connect(&host.id, &host.name).await.map_err(|error| failed(error.into()))?;
-    let files = TlsFiles::read(&connection, config).await.map_err(failed)?;
-    let pki = planner.secrets.pki(&params.cluster).await.map_err(failed)?;
-    reissue_actions(&member.name, config, &files, &moves, &pki, (planner.environment.now(), &params.token))
+    let connection = planner.connect(&host.id, &host.name).await.map_err(|error| failed_check(error.into()))?;
+    let files = TlsFiles::read(&connection, config).await.map_err(failed_check)?;
+    let pki = planner.secrets.pki(&params.cluster).await.map_err(failed_check)?;
+    reissue_actions(&member.name, config, &files, &address_changes, &pki, (planner.environment.now(), &params.token))
 }

@@ -15,7 +15,7 @@ use crate::plan::{Lane, Step};
 use crate::restoring::{MemberRestore, RestorePlanBuilder, ports};
 use crate::service::{self, PriorState, Service};
 use crate::steps::ReversibleActions;
-use crate::steps::rescue::{self, DATABASE, RecoveryEtcd, RequiredData, cold_copy, copy_path};
+use crate::steps::rescue::{self, DATABASE, RecoveryEtcd, RequiredData, cold_copy, cold_copy_path};
 use crate::steps::restore::{RestoreSpec, processing_timeout_seconds, transfer_timeout_seconds};
 use crate::steps::retire::Retirement;
 use quorate_domain::HostId;
@@ -90,12 +90,12 @@ impl RecoveryPlanBuilder<'_> {
             lane.actions.insert(0, self.still_no_quorum_guard());
         }
         steps.extend([hold, stop]);
-        steps.extend(self.copy_step());
+        steps.extend(self.cold_copy_step());
         steps.extend(self.snapshot_step()?);
         steps.push(self.prepare_step());
         steps.extend(self.certificate_step());
         steps.extend(self.restore.swap_data_steps());
-        let (mut open, excluded) = (self.restore.open_steps(), self.excluded_target());
+        let (mut open, excluded) = (self.restore.open_to_clients_steps(), self.excluded_target());
         if !excluded.members.is_empty() {
             // Opening the cluster abandons the excluded members. Ask for confirmation and verify that they have no
             // quorum while a rollback is still possible.
@@ -184,7 +184,7 @@ impl RecoveryPlanBuilder<'_> {
     }
 
     /// Makes a cold copy on every reachable host. An unreadable disk is tolerated except on the source host.
-    fn copy_step(&self) -> Option<Step> {
+    fn cold_copy_step(&self) -> Option<Step> {
         let token = self.restore.token;
         let included = self.restore.members.iter().zip(&self.member_data).filter_map(|(restore, data)| {
             let (seconds, required) =
@@ -227,7 +227,7 @@ impl RecoveryPlanBuilder<'_> {
             DataSource::DatabaseAndWal { host, temp_etcd } => (host, temp_etcd.snapshot_path()),
             DataSource::Database { host } => {
                 let spec = &self.member_restore(host).ok()?.spec;
-                (host, format!("{}/{DATABASE}", copy_path(spec.data_dir, spec.token)))
+                (host, format!("{}/{DATABASE}", cold_copy_path(spec.data_dir, spec.token)))
             }
         };
         let index = self.restore.members.iter().position(|restore| restore.member_host.host.id == *host)?;
@@ -246,7 +246,7 @@ impl RecoveryPlanBuilder<'_> {
             };
             let transfer = self.transfer_action(restore, host, &path, bytes);
             // The checksum is unknown at planning time. The file moves only between these hosts, through the console.
-            let work = restore.spec.prepare_from(vec![transfer], processing_timeout_seconds(bytes), false);
+            let work = restore.spec.prepare_with_transfer(vec![transfer], processing_timeout_seconds(bytes), false);
             Lane { unless: Some(restore.spec.is_prepared()), ..restore.lane(work) }
         })
     }
@@ -293,7 +293,7 @@ impl ExcludedMember<'_> {
     }
 
     fn lane(&self, work: ReversibleActions) -> Lane {
-        Lane { diagnose: vec![self.service().log_tail()], ..Lane::new(LaneLocation::for_host(self.host), work) }
+        Lane { diagnose: vec![self.service().log_tail_command()], ..Lane::new(LaneLocation::for_host(self.host), work) }
     }
 
     /// Stops the member and verifies that it has stopped, so that old data is never served alongside the recovered
@@ -310,7 +310,7 @@ impl ExcludedMember<'_> {
     fn retire(&self, token: &str) -> ReversibleActions {
         let retirement =
             Retirement { service: self.service(), data_dir: &self.member.data_dir, wal_dir: self.wal_dir, token }
-                .with_fence();
+                .actions_with_fence();
         retirement.then(ReversibleActions { actions: self.service().release_hold(), undo: Vec::new() })
     }
 }

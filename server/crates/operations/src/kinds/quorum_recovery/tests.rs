@@ -451,9 +451,16 @@ fn recovery_accepts_start_blocked_hosts_and_rollback_keeps_the_block() {
     }
     let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 3), ..RecoveryRequest::default() });
     assert!(plan.can_start(), "{:?}", plan.checks);
-    let majority = plan.checks.iter().find(|check| check.name == "no_quorum").expect("a check");
-    assert!(majority.verdict == Verdict::Warn && majority.message.contains("lab2"), "{majority:?}");
-    assert!(!majority.advice.contains("Start etcd"), "etcd is blocked from starting: {}", majority.advice);
+    let no_quorum_check = plan.checks.iter().find(|check| check.name == "no_quorum").expect("a check");
+    assert!(
+        no_quorum_check.verdict == Verdict::Warn && no_quorum_check.message.contains("lab2"),
+        "{no_quorum_check:?}"
+    );
+    assert!(
+        !no_quorum_check.advice.contains("Start etcd"),
+        "etcd is blocked from starting: {}",
+        no_quorum_check.advice
+    );
     assert!(step(&plan, "hold").lanes.iter().all(|lane| lane.undo.is_empty() && !lane.actions.is_empty()));
     assert!(to_json(&step(&plan, "start").lanes).contains("quorate-hold"), "the start step removes the block");
     // The rollback also keeps the start block of an excluded member.

@@ -12,16 +12,16 @@ struct EtcdMember {
     is_voter: bool,
 }
 
-/// Compares etcd's member list with the inventory. Uses the `live` list if a member responded, and otherwise the list
+/// Compares etcd's member list with the inventory. Uses the `live_list` list if a member responded, and otherwise the list
 /// in the database of the highest-ranked survivor.
 pub(super) async fn difference(
     planner: &Planner,
     record: &ClusterRecord,
-    live: Option<MemberList>,
+    live_list: Option<MemberList>,
     survivors: &[Survivor],
     member_hosts: &[MemberHost],
 ) -> MembershipDifference {
-    let listed = match live {
+    let listed = match live_list {
         Some(list) => {
             list.members.into_iter().map(|m| EtcdMember { peer_urls: m.peer_urls, is_voter: !m.is_learner }).collect()
         }
@@ -32,10 +32,10 @@ pub(super) async fn difference(
     if !record.members.iter().any(|member| is_voter(&member.peer_url)) {
         return MembershipDifference::default();
     }
-    let others = listed.iter().filter(|m| m.is_voter && !is_recorded(record, &m.peer_urls));
+    let unrecorded_voters = listed.iter().filter(|m| m.is_voter && !is_in_inventory(record, &m.peer_urls));
     MembershipDifference {
         non_voters: record.members.iter().filter(|m| !is_voter(&m.peer_url)).map(|m| m.name.clone()).collect(),
-        other_voters: others.map(|m| m.peer_urls.join(",")).collect(),
+        other_voters: unrecorded_voters.map(|m| m.peer_urls.join(",")).collect(),
     }
 }
 
@@ -53,10 +53,10 @@ async fn stored_members(
     // member in the inventory counts as a voter.
     let listed = members
         .into_iter()
-        .map(|m| EtcdMember { is_voter: !m.learner || is_recorded(record, &m.peer_urls), peer_urls: m.peer_urls });
+        .map(|m| EtcdMember { is_voter: !m.learner || is_in_inventory(record, &m.peer_urls), peer_urls: m.peer_urls });
     Some(listed.collect())
 }
 
-fn is_recorded(record: &ClusterRecord, peer_urls: &[String]) -> bool {
+fn is_in_inventory(record: &ClusterRecord, peer_urls: &[String]) -> bool {
     record.members.iter().any(|member| peer_urls.contains(&member.peer_url))
 }

@@ -55,9 +55,9 @@ fn run(argv: &[&str]) -> ReversibleActions {
 
 fn fix_data_ownership(config: &MemberConfig) -> ReversibleActions {
     let (owner, data_dir) = (format!("{}:{}", config.user, config.group), settings::data_dir(config));
-    let top = run(&["chown", &owner, &data_dir]).then(run(&["chmod", "u+rwx", &data_dir]));
-    let trees = [Some(format!("{data_dir}/member")), settings::wal_dir(config).map(|dir| format!("{dir}/"))];
-    trees.iter().flatten().fold(top, |work, path| {
+    let data_dir_actions = run(&["chown", &owner, &data_dir]).then(run(&["chmod", "u+rwx", &data_dir]));
+    let recursive_paths = [Some(format!("{data_dir}/member")), settings::wal_dir(config).map(|dir| format!("{dir}/"))];
+    recursive_paths.iter().flatten().fold(data_dir_actions, |work, path| {
         let script = r#"[ ! -e "$2" ] || { chown -R -- "$1" "$2" && chmod -R u+rwX -- "$2"; }"#;
         work.then(run(&["/bin/sh", "-c", script, "sh", &owner, path]))
     })
@@ -76,8 +76,8 @@ async fn reinstall_binaries(
         let transfer = if source == BinarySource::Push { binaries::push } else { binaries::download };
         let params =
             InstallParams { version, source, download_url: download_url.into(), ..InstallParams::new("", Vec::new()) };
-        let recipient = ArchiveTarget { host: host.connection.as_deref(), arch: facts.arch, needs_archive: true };
-        let resolved = resolve_archives(&params, vec![recipient]).await;
+        let archive_target = ArchiveTarget { host: host.connection.as_deref(), arch: facts.arch, needs_archive: true };
+        let resolved = resolve_archives(&params, vec![archive_target]).await;
         let available = resolved.checks.iter().all(|check| check.verdict != Verdict::Fail);
         if let Some(release) = facts.arch.and_then(|arch| resolved.for_arch(arch)).filter(|_| available) {
             let directory = binary.trim_end_matches("/etcd");

@@ -1,4 +1,4 @@
-use super::settings::{open_and_closed_configs, to_loopback_urls, wal_dir};
+use super::settings::{open_and_loopback_only_configs, to_loopback_urls, wal_dir};
 use super::*;
 use crate::config::MemberConfig;
 use crate::kinds::install_cluster::tests::host;
@@ -27,7 +27,7 @@ pub(in crate::kinds) fn inspection(n: u8) -> HostInspection {
         has_moved_aside_data: false,
         held: false,
         config: MemberConfig::from_yaml(&CONF.replace("lab1", &format!("lab{n}"))),
-        config_before: None,
+        config_before_loopback: None,
         wal_dir: None,
     }
 }
@@ -125,7 +125,7 @@ fn rollback_keeps_an_earlier_start_block_and_restore_reopens_listeners() {
     let closed = CONF.replace("http://10.77.0.11:2379,http://localhost:2379", "http://127.0.0.1:2379");
     let plan = plan_with(|member_hosts, _, _| {
         let inspection = member_hosts[0].inspection.as_mut().expect("found");
-        (inspection.held, inspection.running, inspection.config_before) =
+        (inspection.held, inspection.running, inspection.config_before_loopback) =
             (true, false, Some(inspection.config.clone()));
         inspection.config = MemberConfig::from_yaml(&closed);
     });
@@ -151,21 +151,30 @@ fn unmet_restore_preconditions_are_failed_checks() {
         let plan = plan_with(change);
         plan.checks.iter().filter(|c| c.verdict == Verdict::Fail).map(|c| c.name.clone()).collect()
     };
-    fn edit_second(member_hosts: &mut [MemberHost], change: fn(&mut HostInspection)) {
+    fn edit_second_inspection(member_hosts: &mut [MemberHost], change: fn(&mut HostInspection)) {
         change(member_hosts[1].inspection.as_mut().expect("found"));
     }
     assert_eq!(failed(|member_hosts, _, _| member_hosts[1].inspection = Err("no route".into())), ["contact"]);
-    assert_eq!(failed(|member_hosts, _, _| edit_second(member_hosts, |f| f.data_free_bytes = Some(2 << 30))), ["disk"]);
     assert_eq!(
-        failed(|member_hosts, _, _| edit_second(member_hosts, |f| f.staging_free_bytes = Some(1 << 29))),
+        failed(|member_hosts, _, _| edit_second_inspection(member_hosts, |f| f.data_free_bytes = Some(2 << 30))),
+        ["disk"]
+    );
+    assert_eq!(
+        failed(|member_hosts, _, _| edit_second_inspection(member_hosts, |f| f.staging_free_bytes = Some(1 << 29))),
         ["staging_disk"]
     );
-    assert_eq!(failed(|member_hosts, _, _| edit_second(member_hosts, |f| f.etcdutl_version = None)), ["etcdutl"]);
     assert_eq!(
-        failed(|member_hosts, _, _| edit_second(member_hosts, |f| f.config = MemberConfig::from_yaml(CONF))),
+        failed(|member_hosts, _, _| edit_second_inspection(member_hosts, |f| f.etcdutl_version = None)),
+        ["etcdutl"]
+    );
+    assert_eq!(
+        failed(|member_hosts, _, _| edit_second_inspection(member_hosts, |f| f.config = MemberConfig::from_yaml(CONF))),
         ["etcd_conf"]
     );
-    assert_eq!(failed(|member_hosts, _, _| edit_second(member_hosts, |f| f.token_used = true)), ["token_used"]);
+    assert_eq!(
+        failed(|member_hosts, _, _| edit_second_inspection(member_hosts, |f| f.token_used = true)),
+        ["token_used"]
+    );
     assert_eq!(failed(|_, _, s| s.version = Some(Version::new(3, 6, 0))), ["version"; 3]);
     assert_eq!(
         failed(|_, live, _| live.observation.as_mut().expect("an observation").list.members.truncate(2)),
@@ -177,7 +186,7 @@ fn unmet_restore_preconditions_are_failed_checks() {
 fn member_listens_on_loopback_until_opened_to_clients() {
     let member = sample::context(1, &[]).record.members.remove(0);
     let configs_for = |text: &str| {
-        open_and_closed_configs(&member, &MemberConfig::from_yaml(text), "lab1=http://10.77.0.11:2380", "new")
+        open_and_loopback_only_configs(&member, &MemberConfig::from_yaml(text), "lab1=http://10.77.0.11:2380", "new")
     };
     let (open, closed) = configs_for(CONF).expect("a valid configuration");
     let (open, closed) = (&open.main_file().text, &closed.main_file().text);

@@ -1,7 +1,7 @@
 //! Detects Patroni and Kubernetes from their keys in etcd, and reports how authentication affects them.
 
 use quorate_domain::clusters::patroni::{
-    PATRONI_UPGRADE_ADVICE, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login,
+    PATRONI_UPGRADE_ADVICE, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login_for_lease_renewal,
 };
 use quorate_domain::etcd::auth::{EtcdAuth, ROOT};
 use quorate_domain::etcd::version::Version;
@@ -10,21 +10,23 @@ use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd};
 use std::time::Duration;
 
-const DEADLINE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const KUBERNETES_PREFIX: &str = "/registry/";
 
 #[derive(Default)]
-pub(super) struct Clients {
+pub(super) struct DetectedClients {
     patroni: Vec<(PatroniScope, Vec<PatroniNode>)>,
     kubernetes: bool,
 }
 
-impl Clients {
+impl DetectedClients {
     pub async fn read(client: &MemberClient, namespaces: &[String]) -> Result<Self, EtcdError> {
-        let patroni = client.patroni_clusters(namespaces, DEADLINE).await?;
+        let patroni = client.patroni_clusters(namespaces, REQUEST_TIMEOUT).await?;
         let end = RangeEnd::of_prefix(KUBERNETES_PREFIX.as_bytes());
-        let count =
-            client.range(&Range { end, count_only: true, ..Range::single(KUBERNETES_PREFIX) }, DEADLINE).await?.count;
+        let count = client
+            .range(&Range { end, count_only: true, ..Range::single(KUBERNETES_PREFIX) }, REQUEST_TIMEOUT)
+            .await?
+            .count;
         Ok(Self { patroni, kubernetes: count > 0 })
     }
 
@@ -55,24 +57,27 @@ fn patroni_login_check(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdA
         format!("{nodes}: without an etcd login, Patroni demotes the primary and PostgreSQL becomes read-only");
     let mut users = auth.writers(&Key::raw(&prefix));
     users.retain(|user| *user != ROOT);
-    let first = if users.is_empty() {
+    let user_advice = if users.is_empty() {
         format!("Create a user with readwrite access to the prefix {prefix}")
     } else {
         format!("Users with access to {prefix}: {}", users.join(", "))
     };
-    let advice =
-        format!("{first}. Set username and password in the etcd3 section of every node and restart Patroni first");
+    let advice = format!(
+        "{user_advice}. Set username and password in the etcd3 section of every node and restart Patroni first"
+    );
     Check::new("patroni_login", scope.name(), Verdict::Warn, message, advice)
 }
 
 fn patroni_version_check(scope: &PatroniScope, nodes: &[PatroniNode], etcd: Version) -> Option<Check> {
-    let old = describe_nodes(nodes.iter().filter(|node| node.skips_login()));
-    let message = if etcd_requires_login(etcd) {
-        format!("{old}: too old for authentication on etcd {etcd}. The primary will be demoted, even with a login")
+    let outdated_nodes = describe_nodes(nodes.iter().filter(|node| node.skips_login()));
+    let message = if etcd_requires_login_for_lease_renewal(etcd) {
+        format!(
+            "{outdated_nodes}: too old for authentication on etcd {etcd}. The primary will be demoted, even with a login"
+        )
     } else {
-        format!("{old}: works with authentication on etcd {etcd}, but fails from etcd 3.5.28 and 3.6.9 on")
+        format!("{outdated_nodes}: works with authentication on etcd {etcd}, but fails from etcd 3.5.28 and 3.6.9 on")
     };
-    (!old.is_empty())
+    (!outdated_nodes.is_empty())
         .then(|| Check::new("patroni_version", scope.name(), Verdict::Warn, message, PATRONI_UPGRADE_ADVICE))
 }
 

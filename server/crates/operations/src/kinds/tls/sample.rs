@@ -33,7 +33,7 @@ pub fn plain(context: PlanningContext) -> TlsSurvey {
 }
 
 /// Three members with certificates that the console issued at `NOW`.
-pub fn secured() -> TlsSurvey {
+pub fn survey_with_tls() -> TlsSurvey {
     let mut survey = plain(sample::context(3, &[]));
     let ca = Authority::generate("demo", NOW).expect("a CA");
     let info = inspect(&ca.pair().certificate).expect("readable");
@@ -61,9 +61,9 @@ pub fn secured() -> TlsSurvey {
     survey
 }
 
-/// The cluster from `secured`, `years` later and with etcd not responding.
+/// The cluster from `survey_with_tls`, `years` later and with etcd not responding.
 pub fn unreachable_after_years(years: i64) -> TlsSurvey {
-    let mut survey = TlsSurvey { now: NOW.plus_millis(years * YEAR), ..secured() };
+    let mut survey = TlsSurvey { now: NOW.plus_millis(years * YEAR), ..survey_with_tls() };
     (survey.context.observation, survey.context.members) = (Err("no response".into()), Vec::new());
     survey
 }

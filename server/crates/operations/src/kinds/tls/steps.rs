@@ -22,7 +22,7 @@ pub fn create_ca(survey: &TlsSurvey, slot: CaSlot) -> Option<Step> {
 
 /// Replaces a certificate and its key, keeping the Common Name and the subject alternative names. etcd reads both files
 /// at each handshake.
-pub fn replace_pair(
+pub fn replace_key_pair(
     node: &Node,
     pair: &KeyPairFiles,
     issuer: Issuer,
@@ -61,7 +61,7 @@ pub fn write_and_verify_lane(node: &Node, cluster: &ClusterTarget, mut files: Re
         let condition = Condition::Serves { cluster: cluster.clone(), member: node.member.clone(), peer, path };
         files.actions.push(Effect::Wait { condition, deadline_seconds: CERTIFICATE_WAIT_SECONDS }.into());
     }
-    Lane { diagnose: vec![service.log_tail()], ..Lane::new(node.location(), files) }
+    Lane { diagnose: vec![service.log_tail_command()], ..Lane::new(node.location(), files) }
 }
 
 pub struct Restart<'a> {
@@ -80,16 +80,16 @@ impl Restart<'_> {
     /// The rollback reverts `etcd_changes` only after the restart, because etcd may have no quorum until then.
     pub fn step(
         &self,
-        stage: &str,
+        key_prefix: &str,
         title: String,
         etcd_changes: ReversibleActions,
         host_changes: ReversibleActions,
     ) -> Step {
-        let (key, service) = (format!("{stage}_{}", self.node.name()), self.node.config.service());
-        let (marker, not_started) = start_marker(self.token, stage);
+        let (key, service) = (format!("{key_prefix}_{}", self.node.name()), self.node.config.service());
+        let (marker, not_started) = start_marker(self.token, key_prefix);
         let prepare = membership::pre_restart_actions(self.before, self.member, self.outage);
         let restart = vec![service.reset_failure(), service.restart()];
-        let agree = |target: &ClusterTarget| vec![membership::wait_for_agreement(target, &[])];
+        let agreement_wait = |target: &ClusterTarget| vec![membership::wait_for_agreement(target, &[])];
         // In a cluster without failure tolerance, a member that failed to start leaves no quorum for a leadership
         // transfer, so the rollback skips the transfer.
         let prepare_undo = if self.outage { Vec::new() } else { prepare.clone() };
@@ -100,13 +100,24 @@ impl Restart<'_> {
                 etcd_changes.actions,
                 host_changes.actions,
                 restart.clone(),
-                agree(self.after),
+                agreement_wait(self.after),
             ]
             .concat(),
-            undo: [prepare_undo, host_changes.undo, restart, etcd_changes.undo, agree(self.before), marker.undo]
-                .concat(),
+            undo: [
+                prepare_undo,
+                host_changes.undo,
+                restart,
+                etcd_changes.undo,
+                agreement_wait(self.before),
+                marker.undo,
+            ]
+            .concat(),
         };
         let lane = Lane::new(self.node.location(), actions);
-        Step::new(key, title, vec![Lane { undo_unless: Some(not_started), diagnose: vec![service.log_tail()], ..lane }])
+        Step::new(
+            key,
+            title,
+            vec![Lane { undo_unless: Some(not_started), diagnose: vec![service.log_tail_command()], ..lane }],
+        )
     }
 }

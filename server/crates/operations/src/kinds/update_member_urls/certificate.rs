@@ -32,44 +32,44 @@ pub(super) async fn reissue(
         (TlsSide::Peer, member_ref.peer_url.clone(), params.peer_url.clone()),
         (TlsSide::Client, client.clone(), super::new_client_url(member, params)),
     ];
-    let moves: Vec<AddressChange> = urls
+    let address_changes: Vec<AddressChange> = urls
         .into_iter()
         .filter(|(_, _, to)| to.starts_with("https:"))
         .filter_map(|(side, from, to)| {
             Some(AddressChange { side, from: split_url(&from).ok()?.0, to: split_url(&to).ok()?.0 })
         })
-        .filter(|moved| moved.from != moved.to)
+        .filter(|change| change.from != change.to)
         .collect();
     // Another check reports a configuration that cannot be read.
-    let (false, Some(host), Ok(config)) = (moves.is_empty(), &member.connection, &member.config) else {
+    let (false, Some(host), Ok(config)) = (address_changes.is_empty(), &member.connection, &member.config) else {
         return Ok(ReversibleActions::default());
     };
     let failed = |reason| Check::new("certificate", &name, Verdict::Fail, reason, "Fix this problem, then plan again");
     let files = TlsFiles::read(host, config).await.map_err(&failed)?;
     let pki = planner.secrets.pki(&params.cluster).await.map_err(&failed)?;
-    reissue_actions(&name, config, &files, &moves, &pki, (planner.environment.now(), &params.token))
+    reissue_actions(&name, config, &files, &address_changes, &pki, (planner.environment.now(), &params.token))
 }
 
 pub(in crate::kinds) fn reissue_actions(
     member: &str,
     config: &MemberConfig,
     tls: &TlsFiles,
-    moves: &[AddressChange],
+    address_changes: &[AddressChange],
     pki: &ClusterPki,
     (now, token): (Timestamp, &str),
 ) -> Result<ReversibleActions, Check> {
     let mut work = ReversibleActions::default();
     // A certificate without names serves only as a client certificate.
     for pair in tls.pairs.iter().filter(|pair| !pair.info.names.is_empty()) {
-        let moves = moves.iter().filter(|moved| pair.sides.contains(&moved.side));
-        let mut missing: Vec<String> = moves.clone().map(|moved| moved.to.clone()).collect();
+        let address_changes = address_changes.iter().filter(|change| pair.sides.contains(&change.side));
+        let mut missing: Vec<String> = address_changes.clone().map(|change| change.to.clone()).collect();
         missing.retain(|name| !quorate_pki::covers(&pair.info, name));
         missing.dedup();
         if missing.is_empty() {
             continue;
         }
         // etcd serves the new certificate immediately, also at the old URLs, so it must cover both addresses.
-        let needed: Vec<String> = moves.flat_map(|moved| [moved.from.clone(), moved.to.clone()]).collect();
+        let needed: Vec<String> = address_changes.flat_map(|change| [change.from.clone(), change.to.clone()]).collect();
         let issuer = issuer(pki, member, &needed, tls, config.needs_rsa_key(), now).map_err(|check| Check {
             message: format!("{} is not valid for {}, and {}", pair.certificate, missing.join(", "), check.message),
             ..check

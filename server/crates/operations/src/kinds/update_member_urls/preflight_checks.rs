@@ -88,8 +88,8 @@ fn address_checks(facts: &HostFacts, member_ref: &MemberRef, params: &UpdateUrls
         if current_url == url {
             continue;
         }
-        let holder = facts.ports_in_use.iter().find(|p| p.port == port);
-        let (verdict, message) = match holder {
+        let port_in_use = facts.ports_in_use.iter().find(|p| p.port == port);
+        let (verdict, message) = match port_in_use {
             _ if current.iter().any(|(_, current)| *current == port) => {
                 (Verdict::Pass, "in use by this member".to_owned())
             }

@@ -32,7 +32,7 @@ esac
 true"#;
 
 #[derive(Default)]
-pub(super) struct Facts {
+pub(super) struct BinaryFacts {
     pub arch: Option<Arch>,
     /// Free bytes in the directory of the etcd binary.
     pub free: u64,
@@ -49,7 +49,7 @@ pub(super) struct Node<'a> {
     pub location: LaneLocation,
     pub config: &'a MemberConfig,
     pub running: Version,
-    pub facts: Facts,
+    pub facts: BinaryFacts,
 }
 
 /// Inspects all members and returns them sorted by name.
@@ -88,11 +88,11 @@ async fn inspect_node<'a>(context: &PlanningContext, member: &'a ClusterMember) 
     Ok(Node { member, location, config, running, facts })
 }
 
-async fn read_facts(host: &Host, binary: &str) -> Result<Facts, RemoteError> {
+async fn read_facts(host: &Host, binary: &str) -> Result<BinaryFacts, RemoteError> {
     let output = host.run_ok(Command::script(PROBE_SCRIPT, &[binary]).root().deadline(Duration::from_secs(20))).await?;
     let text = output.text();
     let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
-    Ok(Facts {
+    Ok(BinaryFacts {
         arch: field("machine: ").and_then(Arch::from_uname),
         free: field("free: ").and_then(|free| free.parse().ok()).unwrap_or(0),
         has_tar: field("tar").is_some(),

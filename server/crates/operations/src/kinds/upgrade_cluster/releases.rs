@@ -29,13 +29,14 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
     let to = params.version;
     let intermediate_versions =
         upgrade::intermediate_releases(from, to).map_err(|reason| PlanError::field("version", reason))?;
-    let offers: Vec<Option<Packages>> = nodes.iter().map(offered_packages).collect();
-    let packaged = shared_releases(offers.iter().map(Option::as_ref));
-    let packaged_intermediate =
-        |stop: &Version| packaged.iter().copied().find(|v| v.major_minor() == stop.major_minor() && v >= stop);
+    let offered_by_host: Vec<Option<Packages>> = nodes.iter().map(offered_packages).collect();
+    let packaged_versions = shared_releases(offered_by_host.iter().map(Option::as_ref));
+    let packaged_intermediate = |intermediate: &Version| {
+        packaged_versions.iter().copied().find(|v| v.major_minor() == intermediate.major_minor() && v >= intermediate)
+    };
     let packaged_via: Option<Vec<Version>> = intermediate_versions.iter().map(packaged_intermediate).collect();
     let source = params.source.clone().unwrap_or(match packaged_via {
-        Some(_) if packaged.contains(&to) => BinarySource::Package,
+        Some(_) if packaged_versions.contains(&to) => BinarySource::Package,
         _ => BinarySource::Download,
     });
     let via = match (params.via.take(), packaged_via) {
@@ -44,7 +45,9 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
         (None, _) => {
             let arch = nodes.iter().find_map(|node| node.facts.arch).unwrap_or(Arch::Amd64);
             join_all(
-                intermediate_versions.iter().map(|&stop| newest_intermediate_patch(&params.download_url, stop, arch)),
+                intermediate_versions
+                    .iter()
+                    .map(|&intermediate| newest_intermediate_patch(&params.download_url, intermediate, arch)),
             )
             .await
         }
@@ -54,9 +57,9 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
         BinarySource::Package => packages(nodes, &path),
         _ => archives(nodes, &path, source, &params.download_url).await,
     };
-    if params.source.is_none() && releases.source == BinarySource::Download && !releases.available() {
+    if params.source.is_none() && releases.source == BinarySource::Download && !releases.all_available() {
         let pushed = archives(nodes, &path, BinarySource::Push, &params.download_url).await;
-        if pushed.available() {
+        if pushed.all_available() {
             releases = pushed;
         }
     }
@@ -65,11 +68,12 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
     Ok(releases)
 }
 
-/// The newest patch of the intermediate release `stop` that is available at `base_url`. Falls back to the newest known
+/// The newest patch of the intermediate release `intermediate` that is available at `base_url`. Falls back to the newest known
 /// patch, because the hosts may reach a download server that the console cannot.
-async fn newest_intermediate_patch(base_url: &str, stop: Version, arch: Arch) -> Version {
-    let candidates: Vec<Version> = stop.patch_releases().into_iter().filter(|version| *version >= stop).collect();
-    newest_available_version(base_url, &candidates, arch).await.or(candidates.first().copied()).unwrap_or(stop)
+async fn newest_intermediate_patch(base_url: &str, intermediate: Version, arch: Arch) -> Version {
+    let candidates: Vec<Version> =
+        intermediate.patch_releases().into_iter().filter(|version| *version >= intermediate).collect();
+    newest_available_version(base_url, &candidates, arch).await.or(candidates.first().copied()).unwrap_or(intermediate)
 }
 
 /// The packages that a member's repositories offer, ignoring the installed versions.
@@ -85,7 +89,7 @@ pub(super) fn pins(node: &Node, version: Version) -> Option<(PackageManager, Vec
 }
 
 /// The releases that at least one host needs.
-pub(super) fn staged(nodes: &[Node], path: &[Version]) -> BTreeSet<Version> {
+pub(super) fn versions_to_stage(nodes: &[Node], path: &[Version]) -> BTreeSet<Version> {
     nodes.iter().filter_map(|node| node.etcdutl_release(path)).chain(path.iter().copied()).collect()
 }
 
@@ -119,7 +123,7 @@ fn packages(nodes: &[Node], path: &[Version]) -> Releases {
 }
 
 async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, base_url: &str) -> Releases {
-    let recipients = || {
+    let archive_targets = || {
         let hosts = nodes.iter().map(|node| (node.member.connection.as_deref(), node.facts.arch));
         hosts.map(|(host, arch)| ArchiveTarget { host, arch, needs_archive: true }).collect()
     };
@@ -129,9 +133,9 @@ async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, ba
         download_url: base_url.into(),
         ..InstallParams::new("", Vec::new())
     };
-    let versions = staged(nodes, path);
+    let versions = versions_to_stage(nodes, path);
     let installs: Vec<InstallParams> = versions.iter().map(install).collect();
-    let resolved = join_all(installs.iter().map(|install| resolve_archives(install, recipients()))).await;
+    let resolved = join_all(installs.iter().map(|install| resolve_archives(install, archive_targets()))).await;
     let mut checks: Vec<Check> = resolved.iter().flat_map(|release| release.checks.clone()).collect();
     let mut warnings: Vec<String> = resolved.iter().flat_map(|release| release.warnings.clone()).collect();
     warnings.dedup();
@@ -156,7 +160,7 @@ async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, ba
 }
 
 impl Releases {
-    fn available(&self) -> bool {
+    fn all_available(&self) -> bool {
         self.checks.iter().all(|check| check.verdict != Verdict::Fail)
     }
 

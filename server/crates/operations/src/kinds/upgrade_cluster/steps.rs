@@ -1,17 +1,17 @@
 //! The steps of an upgrade or a downgrade. The planner tracks each member's version and configuration along the path.
 
 use super::nodes::Node;
-use super::releases::{Releases, pins, staged};
+use super::releases::{Releases, pins, versions_to_stage};
 use crate::config::{MemberConfig, SettingChange};
 use crate::effect::{Action, ClusterTarget, ClusterUpdate, Effect, SnapshotWork, VersionState, minor_version};
 use crate::membership::{self, PlanningContext};
 use crate::plan::{Lane, Plan, Step};
 use crate::steps::staging::StagingDir;
 use crate::steps::{ReversibleActions, packages, start_marker};
-use crate::upgrade_clients::V2Data;
+use crate::upgrade_clients::V2CleanupPlan;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::ConnectionMode;
-use quorate_domain::clusters::listeners::{http_listener, is_host_only, listener_url};
+use quorate_domain::clusters::listeners::{http_listener, is_reachable_only_locally, resolve_listener_url};
 use quorate_domain::etcd::settings::translate;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::install::BinarySource;
@@ -55,8 +55,8 @@ fn http_target(mut target: ClusterTarget, nodes: &[Node]) -> ClusterTarget {
     for member in &mut target.members {
         let node = nodes.iter().find(|node| node.member.name() == member.name);
         let Some(listener) = node.and_then(|node| http_listener(node.config.settings())) else { continue };
-        let url = listener_url(listener, &member.client_url);
-        if is_host_only(&url, &member.client_url) {
+        let url = resolve_listener_url(listener, &member.client_url);
+        if is_reachable_only_locally(&url, &member.client_url) {
             target.reach = ConnectionMode::Ssh;
         }
         member.client_url = url;
@@ -70,7 +70,7 @@ pub(super) fn add_steps(
     context: &PlanningContext,
     nodes: &[Node],
     releases: &Releases,
-    v2: &V2Data,
+    v2: &V2CleanupPlan,
     token: &str,
 ) {
     let Some(&to) = releases.path.last() else { return };
@@ -101,7 +101,7 @@ pub(super) fn add_steps(
 }
 
 impl StepBuilder<'_> {
-    fn cluster_step(&mut self, key: String, title: String, actions: Vec<Action>, undo: Vec<Action>) {
+    fn add_cluster_step(&mut self, key: String, title: String, actions: Vec<Action>, undo: Vec<Action>) {
         self.plan.steps.push(Step::new(
             key,
             title,
@@ -114,17 +114,21 @@ impl StepBuilder<'_> {
         let save = Effect::Snapshot(SnapshotWork::Save { cluster: self.target.clone(), member: leader });
         let title = "Take a snapshot and verify its checksum".into();
         let actions = vec![membership::wait_for_agreement(&self.target, &[]), save.into()];
-        self.cluster_step("snapshot".into(), title, actions, Vec::new());
+        self.add_cluster_step("snapshot".into(), title, actions, Vec::new());
     }
 
     fn add_staging_steps(&mut self, nodes: &[Node], releases: &Releases) {
         let backup_lanes = self.members.iter().map(|PlannedMember { node, stage, .. }| {
-            let overwritten = node.facts.packages.as_ref().filter(|_| releases.source.uses_archive());
-            Lane::new(node.location.clone(), stage.create().then(overwritten.map(packages::hold).unwrap_or_default()))
+            let packages_to_hold = node.facts.packages.as_ref().filter(|_| releases.source.uses_archive());
+            Lane::new(
+                node.location.clone(),
+                stage.create().then(packages_to_hold.map(packages::hold).unwrap_or_default()),
+            )
         });
         self.plan.steps.push(Step::new("keep", "Keep the current binaries for a rollback", backup_lanes.collect()));
-        for version in staged(nodes, &releases.path) {
-            let pending = if releases.path.contains(&version) { self.pending_members(version) } else { Vec::new() };
+        for version in versions_to_stage(nodes, &releases.path) {
+            let pending =
+                if releases.path.contains(&version) { self.pending_member_indexes(version) } else { Vec::new() };
             let needs_release = |(index, member): &(usize, &PlannedMember)| {
                 pending.contains(index) || member.etcdutl_release == Some(version)
             };
@@ -140,38 +144,39 @@ impl StepBuilder<'_> {
     }
 
     /// The members that have not reached `version`, the leader last.
-    fn pending_members(&self, version: Version) -> Vec<usize> {
+    fn pending_member_indexes(&self, version: Version) -> Vec<usize> {
         self.leader_last(|member| if self.is_upgrade { member.version() < version } else { member.version() > version })
     }
 
-    fn leader_last(&self, chosen: impl Fn(&PlannedMember) -> bool) -> Vec<usize> {
-        let mut indexes: Vec<usize> = (0..self.members.len()).filter(|&index| chosen(&self.members[index])).collect();
+    fn leader_last(&self, is_selected: impl Fn(&PlannedMember) -> bool) -> Vec<usize> {
+        let mut indexes: Vec<usize> =
+            (0..self.members.len()).filter(|&index| is_selected(&self.members[index])).collect();
         indexes.sort_by_key(|&index| Some(self.members[index].node.member.listed.id) == self.leader);
         indexes
     }
 
     /// Updates the expected leader, because a restart transfers leadership away from the member.
-    fn track_restart(&mut self, id: MemberId) {
+    fn update_leader_after_restart(&mut self, id: MemberId) {
         if self.leader == Some(id) {
-            self.leader = self.context.roster.next_leader(id).map(|next| next.id).or(self.leader);
+            self.leader = self.context.roster.choose_next_leader(id).map(|next| next.id).or(self.leader);
         }
     }
 
-    fn add_release_steps(&mut self, to: Version, v2: &V2Data) {
+    fn add_release_steps(&mut self, to: Version, v2: &V2CleanupPlan) {
         let changes_minor = self
-            .pending_members(to)
+            .pending_member_indexes(to)
             .iter()
             .any(|&index| self.members[index].version().major_minor() != to.major_minor());
         if changes_minor {
-            self.start_minor_change(to, v2);
+            self.add_steps_before_minor_change(to, v2);
         }
-        for index in self.pending_members(to) {
+        for index in self.pending_member_indexes(to) {
             if let Err(reason) = self.add_restart_step(index, to, v2) {
                 self.add_failed_check(index, reason);
             }
         }
         if changes_minor {
-            self.finish_minor_change(to);
+            self.add_steps_after_minor_change(to);
         }
     }
 
@@ -182,7 +187,7 @@ impl StepBuilder<'_> {
     }
 
     /// Prepares the cluster for its first member on the minor version of `to`.
-    fn start_minor_change(&mut self, to: Version, v2: &V2Data) {
+    fn add_steps_before_minor_change(&mut self, to: Version, v2: &V2CleanupPlan) {
         // The cluster version is the minor version of the oldest member.
         let oldest = self.members.iter().map(PlannedMember::version).min().unwrap_or(to);
         let cancel = (oldest >= Version::OLDEST_MANAGED).then(|| self.downgrade(None));
@@ -191,38 +196,48 @@ impl StepBuilder<'_> {
         if !self.is_upgrade {
             let enable = vec![self.downgrade(Some(to)), self.wait_for_cluster_version(to, true)];
             let title = format!("Enable the downgrade to {}", minor_version(to));
-            return self.cluster_step(format!("enable_downgrade_{}", minor_version(to)), title, enable, reset_actions);
+            return self.add_cluster_step(
+                format!("enable_downgrade_{}", minor_version(to)),
+                title,
+                enable,
+                reset_actions,
+            );
         }
         if self.plan.point_of_no_return.is_none() {
             // An abandoned downgrade would keep the cluster version from rising.
             let title = format!("Verify that the cluster version is {}", minor_version(oldest));
-            self.cluster_step("cluster_version".into(), title, reset_actions, Vec::new());
+            self.add_cluster_step("cluster_version".into(), title, reset_actions, Vec::new());
         }
         if to.major_minor() == FIRST_MINOR_WITHOUT_V2_STORE {
             // etcd before 3.5.20 leaves promoted members as learners in the v3 store, and 3.6 does not start with two.
             // A later 3.5 corrects an entry only when that member restarts or is updated.
             let save = vec![Effect::SaveMembers { cluster: self.target.clone() }.into()];
-            self.cluster_step("save_members".into(), "Write the member list to the v3 store".into(), save, Vec::new());
+            self.add_cluster_step(
+                "save_members".into(),
+                "Write the member list to the v3 store".into(),
+                save,
+                Vec::new(),
+            );
             self.add_v2_removal_steps(v2);
         }
     }
 
-    fn add_v2_removal_steps(&mut self, v2: &V2Data) {
+    fn add_v2_removal_steps(&mut self, v2: &V2CleanupPlan) {
         let has_v2 = |member: &PlannedMember| member.version().major_minor() < FIRST_MINOR_WITHOUT_V2_STORE;
         for index in self.leader_last(has_v2) {
             let member = self.members[index].node.member;
-            match v2.disable_step(self.context, member, &mut self.members[index].config, self.token) {
+            match v2.disable_v2_api_step(self.context, member, &mut self.members[index].config, self.token) {
                 Ok(Some(step)) => {
                     self.plan.steps.push(step);
-                    self.track_restart(member.listed.id);
+                    self.update_leader_after_restart(member.listed.id);
                 }
                 Ok(None) => {}
                 Err(reason) => self.add_failed_check(index, reason),
             }
         }
         for index in self.leader_last(has_v2) {
-            let PlannedMember { node, config, stage, etcdutl_release: tools, .. } = &self.members[index];
-            let etcdutl = tools.map_or_else(|| config.tool("etcdutl"), |version| stage.etcdutl(version));
+            let PlannedMember { node, config, stage, etcdutl_release: etcdutl_version, .. } = &self.members[index];
+            let etcdutl = etcdutl_version.map_or_else(|| config.tool("etcdutl"), |version| stage.etcdutl(version));
             match v2.cleanup_step(self.context, node.member, config, &etcdutl, self.token) {
                 Ok(step) => self.plan.steps.push(step),
                 Err(reason) => self.add_failed_check(index, reason),
@@ -231,12 +246,12 @@ impl StepBuilder<'_> {
     }
 
     /// Adds the steps that follow the last member's change to the minor version of `to`.
-    fn finish_minor_change(&mut self, to: Version) {
+    fn add_steps_after_minor_change(&mut self, to: Version) {
         let minor = minor_version(to);
         if !self.is_upgrade {
             // etcd completes the downgrade by itself within seconds, but rejects another downgrade until then.
             let (end, title) = (vec![self.downgrade(None)], format!("Complete the downgrade to {minor}"));
-            return self.cluster_step(format!("complete_downgrade_{minor}"), title, end, Vec::new());
+            return self.add_cluster_step(format!("complete_downgrade_{minor}"), title, end, Vec::new());
         }
         if self.plan.point_of_no_return.is_none() {
             self.mark_point_of_no_return();
@@ -247,7 +262,7 @@ impl StepBuilder<'_> {
         }
         let (wait, title) =
             (vec![self.wait_for_cluster_version(to, false)], format!("Wait for cluster version {minor}"));
-        self.cluster_step(format!("cluster_version_{minor}"), title, wait, Vec::new());
+        self.add_cluster_step(format!("cluster_version_{minor}"), title, wait, Vec::new());
     }
 
     /// Makes the next step the point of no return, unless the plan already has a point of no return.
@@ -256,7 +271,7 @@ impl StepBuilder<'_> {
     }
 
     /// Restarts a member on `to` with translated settings.
-    fn add_restart_step(&mut self, index: usize, to: Version, v2: &V2Data) -> Result<(), String> {
+    fn add_restart_step(&mut self, index: usize, to: Version, v2: &V2CleanupPlan) -> Result<(), String> {
         let planned = &self.members[index];
         let (member, from, name) = (planned.node.member, planned.version(), planned.node.member.name());
         let translation = translate(planned.config.settings(), from, to);
@@ -286,7 +301,7 @@ impl StepBuilder<'_> {
                 format!("etcd {to} ignores a translated setting. Check feature-gates in the member's configuration"),
             ));
         }
-        let reversible = (from.major_minor() < to.major_minor()).then(|| {
+        let reversibility_guard = (from.major_minor() < to.major_minor()).then(|| {
             self.guard(
                 VersionState::Reversible { member: name.clone(), to: from },
                 format!("etcd {from} can no longer join. To return to it, finish manually and downgrade the cluster"),
@@ -296,14 +311,14 @@ impl StepBuilder<'_> {
         // and a two-member cluster could not respond to these requests.
         let down = service.is_not_ready();
         let before_undo = before.iter().map(|action| action.clone().unless(down.clone()));
-        let before_undo: Vec<Action> = before_undo.chain(reversible).collect();
+        let before_undo: Vec<Action> = before_undo.chain(reversibility_guard).collect();
         let actions = ReversibleActions {
             actions: [before, marker.actions, files.actions, restart.clone(), verify].concat(),
             undo: [before_undo, files.undo, restart, marker.undo].concat(),
         };
         let lane = Lane {
             undo_unless: Some(not_started),
-            diagnose: vec![service.log_tail()],
+            diagnose: vec![service.log_tail_command()],
             rolls_back: true,
             ..Lane::new(planned.node.location.clone(), actions)
         };
@@ -319,7 +334,7 @@ impl StepBuilder<'_> {
             let advice = "Confirm that the cluster does not depend on these settings";
             self.plan.checks.push(Check::new("removed_settings", name, Verdict::Warn, message, advice));
         }
-        self.track_restart(member.listed.id);
+        self.update_leader_after_restart(member.listed.id);
         self.members[index].config = config;
         self.members[index].release = Some(to);
         Ok(())
@@ -328,7 +343,7 @@ impl StepBuilder<'_> {
     fn add_final_steps(&mut self, to: Version, packaged: bool) {
         self.plan.steps.push(membership::verify_step(&self.target, &[], &self.context.learner_names(), self.token));
         let (new, old) = (ClusterUpdate::version(to), ClusterUpdate::version(self.context.record.version));
-        self.cluster_step("record".into(), "Record the version in the inventory".into(), vec![new], vec![old]);
+        self.add_cluster_step("record".into(), "Record the version in the inventory".into(), vec![new], vec![old]);
         self.mark_point_of_no_return();
         for index in self.leader_last(|member| packaged && member.release.is_some()) {
             let node = self.members[index].node;

@@ -1,4 +1,4 @@
-use super::nodes::Facts;
+use super::nodes::BinaryFacts;
 use super::*;
 use crate::effect::Effect;
 use crate::membership::sample;
@@ -17,7 +17,7 @@ fn nodes<'a>(context: &'a PlanningContext, running: &str) -> Vec<Node<'a>> {
         location: member.location().expect("a host"),
         config: member.config.as_ref().expect("a configuration"),
         running,
-        facts: Facts { arch: Some(Arch::Amd64), free: 1 << 30, ..Facts::default() },
+        facts: BinaryFacts { arch: Some(Arch::Amd64), free: 1 << 30, ..BinaryFacts::default() },
     });
     nodes.collect()
 }
@@ -33,7 +33,7 @@ fn plan_with(kind: OperationKind, context: &PlanningContext, running: &str, path
     let releases = Releases { path, source: BinarySource::Download, archives, checks: vec![], warnings: vec![] };
     let params = UpgradeParams { token: "tok".into(), ..UpgradeParams::new(context.record.id.clone(), to) };
     let from = starting_version(kind, &nodes, to).expect("a valid target");
-    build_plan(kind, context, &nodes, (from, &releases), &V2Data::default(), &params).expect("a plan")
+    build_plan(kind, context, &nodes, (from, &releases), &V2CleanupPlan::default(), &params).expect("a plan")
 }
 
 pub(crate) fn sample_plan() -> Plan {
@@ -64,9 +64,9 @@ fn stages_all_releases_first_and_upgrades_the_leader_last() {
     assert_eq!(keys(&plan), expected);
     assert_eq!(point_of_no_return(&plan), "cluster_version_3.6");
     let script = runbook::render(&plan);
-    let syntax = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&syntax, &script).expect("written");
-    assert!(std::process::Command::new("bash").arg("-n").arg(syntax.path()).status().expect("bash").success());
+    let script_file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&script_file, &script).expect("written");
+    assert!(std::process::Command::new("bash").arg("-n").arg(script_file.path()).status().expect("bash").success());
 }
 
 #[test]

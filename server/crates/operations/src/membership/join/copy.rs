@@ -1,6 +1,6 @@
 //! Derives a new member's layout from the template member, without I/O.
 
-use super::identity::{Translation, distinct};
+use super::identity::{MemberTranslation, distinct};
 use super::template::{TLS_SETTINGS, Template, ancestors, parent};
 use crate::config::{ConfigFile, FileRole, MemberConfig, SettingChange};
 use crate::effect::{Action, Effect};
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 pub(super) const LISTENER_SETTINGS: [&str; 4] =
     ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
-const ETCDCTL_FILES: [&str; 3] = ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
+const ETCDCTL_FILE_VARIABLES: [&str; 3] = ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UnitSource {
@@ -42,12 +42,12 @@ impl NewFile {
 }
 
 impl Template {
-    pub fn client_urls_for(&self, translation: &Translation) -> Vec<String> {
+    pub fn client_urls_for(&self, translation: &MemberTranslation) -> Vec<String> {
         distinct(self.client_urls.iter().map(|url| translation.advertised(url)))
     }
 
     /// The configuration of the new member.
-    pub fn config_for(&self, translation: &Translation, initial_cluster: &str) -> Result<MemberConfig, String> {
+    pub fn config_for(&self, translation: &MemberTranslation, initial_cluster: &str) -> Result<MemberConfig, String> {
         let config = &self.config;
         let mut changes: Vec<SettingChange<'_>> = vec![
             ("name", Some(translation.to.name.clone())),
@@ -72,7 +72,7 @@ impl Template {
             changes.push(("log-outputs", Some(self.translate_path(translation, logs))));
         }
         let mut copy = config.on_host(&translation.to.hostname)?.with(&changes)?;
-        for variable in ETCDCTL_FILES {
+        for variable in ETCDCTL_FILE_VARIABLES {
             let path = self.copied_etcdctl_path(variable).map(|path| self.translate_path(translation, &path));
             copy = copy.with_etcdctl_path(variable, path.as_deref())?;
         }
@@ -89,7 +89,7 @@ impl Template {
         let is_omitted = |variable: &&str| {
             self.config.etcdctl_path(variable).is_some() && self.copied_etcdctl_path(variable).is_none()
         };
-        ETCDCTL_FILES.into_iter().filter(is_omitted).collect()
+        ETCDCTL_FILE_VARIABLES.into_iter().filter(is_omitted).collect()
     }
 
     /// Where a host with this installation gets its unit file; `from_package` says whether the plan installs the
@@ -98,12 +98,12 @@ impl Template {
         let vendor_unit = self.config.files().iter().any(|file| file.role == FileRole::Unit && file.packaged);
         let has_package = from_package || host.packaged;
         // An earlier install by the console left a unit that overrides any vendor unit.
-        let overridden = host.local_unit.as_deref() == Some(UNIT);
+        let has_console_unit = host.local_unit.as_deref() == Some(UNIT);
         if !vendor_unit || self.config.unit != DEFAULT_UNIT {
             UnitSource::SamePath
-        } else if self.packaged && has_package && !overridden {
+        } else if self.packaged && has_package && !has_console_unit {
             UnitSource::Package
-        } else if self.packaged || has_package || overridden {
+        } else if self.packaged || has_package || has_console_unit {
             UnitSource::Local
         } else {
             UnitSource::SamePath
@@ -137,7 +137,7 @@ impl Template {
     }
 
     /// The accounts, directories and files of the new member. `required` are files that the host must already have.
-    pub fn blueprint(&self, translation: &Translation, files: &[NewFile], required: &[String]) -> Blueprint {
+    pub fn blueprint(&self, translation: &MemberTranslation, files: &[NewFile], required: &[String]) -> Blueprint {
         let config = &self.config;
         let data_dir = self.translate_path(translation, &self.data_dir);
         let referenced_files: Vec<(String, String)> = self
@@ -145,14 +145,14 @@ impl Template {
             .into_iter()
             .map(|path| (self.translate_path(translation, &path), path))
             .collect();
-        let mut leaves = vec![(data_dir.as_str(), self.data_dir.as_str())];
-        leaves.extend(referenced_files.iter().map(|(translated, original)| (parent(translated), parent(original))));
+        let mut leaf_dirs = vec![(data_dir.as_str(), self.data_dir.as_str())];
+        leaf_dirs.extend(referenced_files.iter().map(|(translated, original)| (parent(translated), parent(original))));
         let unchanged = [parent(&config.binary), config.working_directory.as_str()];
-        leaves.extend(files.iter().map(|file| parent(&file.path)).chain(unchanged).map(|dir| (dir, dir)));
+        leaf_dirs.extend(files.iter().map(|file| parent(&file.path)).chain(unchanged).map(|dir| (dir, dir)));
         // Sorted by path, so parents come first.
         let mut directories = BTreeMap::new();
         for (path, original) in
-            leaves.into_iter().flat_map(|(translated, original)| ancestors(translated).zip(ancestors(original)))
+            leaf_dirs.into_iter().flat_map(|(translated, original)| ancestors(translated).zip(ancestors(original)))
         {
             let inherited = self.ownership.get(original).map(|ownership| self.portable_ownership(ownership));
             let ownership = inherited.unwrap_or_else(|| Ownership::new("root", "root", 0o755));

@@ -18,7 +18,7 @@ pub(super) struct Identity {
 
 /// Maps the values of the member `from` to those of the member `to`.
 #[derive(Clone, Debug)]
-pub(super) struct Translation {
+pub(super) struct MemberTranslation {
     pub from: Identity,
     pub to: Identity,
     /// For each DNS name that `from` advertises, the name that `to` advertises. Without an entry, `to` advertises its
@@ -26,7 +26,7 @@ pub(super) struct Translation {
     pub dns: BTreeMap<String, String>,
 }
 
-impl Translation {
+impl MemberTranslation {
     /// Replaces the old member's names and address in `text`, matching whole words only.
     pub fn rename(&self, text: &str) -> String {
         let (from, to) = (&self.from, &self.to);
@@ -73,9 +73,9 @@ impl Translation {
     /// The new member's address in the same network as the old member's address `old`, or else its peer address. Hosts
     /// can have a separate client network.
     fn address(&self, old: &str) -> String {
-        let other_network =
+        let address_in_same_network =
             self.to.addresses.iter().find(|address| old != self.from.address && same_network(address, old));
-        other_network.unwrap_or(&self.to.address).clone()
+        address_in_same_network.unwrap_or(&self.to.address).clone()
     }
 }
 
@@ -101,7 +101,7 @@ pub(super) fn same_network(a: &str, b: &str) -> bool {
     }
 }
 
-pub(super) fn url_address(url: &str) -> String {
+pub(super) fn host_of_url(url: &str) -> String {
     split_url(url).map(|(host, _)| host).unwrap_or_default()
 }
 
@@ -119,14 +119,14 @@ pub(super) fn distinct(values: impl IntoIterator<Item = String>) -> Vec<String> 
 mod tests {
     use super::*;
 
-    fn translation() -> Translation {
+    fn translation() -> MemberTranslation {
         let identity = |n: u8| Identity {
             name: format!("etcd{n}"),
             hostname: format!("db{n}.example.net"),
             address: format!("10.0.0.{n}"),
             addresses: vec![format!("192.168.5.{n}"), format!("10.0.0.{n}")],
         };
-        Translation { from: identity(1), to: identity(4), dns: BTreeMap::new() }
+        MemberTranslation { from: identity(1), to: identity(4), dns: BTreeMap::new() }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Inspects the hosts of new members and decides their layout. Changes nothing.
 
 use super::copy::UnitSource;
-use super::identity::{Identity, Translation, same_network, url_address};
+use super::identity::{Identity, MemberTranslation, host_of_url, same_network};
 use super::neighbors::has_neighbors;
 use super::template::Template;
 use super::tls::{CertificateSources, shared_certificate_warning};
@@ -37,7 +37,7 @@ pub(crate) async fn inspect_hosts(
     let mut joining = JoinPlan::new(context, &request, hosts);
     if context.record.members.iter().any(|member| member.layout.is_containerized()) {
         for (member, host) in request.members.iter_mut().zip(joining.hosts.clone()) {
-            let result = Box::pin(joining.returning_member(planner, context, &host)).await;
+            let result = Box::pin(joining.inspect_returning_member(planner, context, &host)).await;
             match result {
                 Ok(returning) => {
                     if quorate_domain::names::check_name(&returning.record.name).is_ok() {
@@ -91,13 +91,13 @@ pub(crate) async fn inspect_hosts(
         Err(reason) => return Ok(joining.without_template(&reason.to_string())),
     };
     fill_member_names(context, &mut joining, request.leaving);
-    let facts = fill_defaults(planner, context, &mut joining, &template, &request).await;
+    let facts = fill_addresses_and_source(planner, context, &mut joining, &template, &request).await;
     request.members.clone_from(&joining.params.members);
     *request.source = Some(joining.params.source.clone());
-    check_names_are_free(context, &joining.params.members, &joining.leaving_ids)?;
+    check_names_and_addresses_are_free(context, &joining.params.members, &joining.leaving_ids)?;
     let translations = translations(context, &joining, &template, &facts).await;
     let installed: Vec<EtcdFacts> = facts.into_iter().map(|facts| facts.map(|f| f.etcd).unwrap_or_default()).collect();
-    let blueprints = match joining.derive(context, &template, translations, &installed) {
+    let blueprints = match joining.derive_new_members(context, &template, translations, &installed) {
         Ok(blueprints) => blueprints,
         Err(reason) => return Ok(joining.without_template(&reason)),
     };
@@ -169,20 +169,20 @@ fn fill_member_names(context: &PlanningContext, joining: &mut JoinPlan, leaving:
             [host.name.as_str(), hostname].iter().any(|known| known.split('.').next() == name.split('.').next())
         })
     });
-    let mut reserved: Vec<String> = joining.params.members.iter().map(|member| member.name.clone()).collect();
+    let mut taken_names: Vec<String> = joining.params.members.iter().map(|member| member.name.clone()).collect();
     for (member, host) in joining.params.members.iter_mut().zip(&joining.hosts) {
         if !member.name.is_empty() {
             continue;
         }
         let replaced = leaving.iter().find(|old| old.host.as_ref().is_some_and(|old_host| old_host.id == host.id));
-        let numbered = next_in_sequence(&names, &reserved).filter(|_| !named_after_hosts);
+        let numbered = next_in_sequence(&names, &taken_names).filter(|_| !named_after_hosts);
         member.name = replaced.map(|old| old.name()).or(numbered).unwrap_or_else(|| host.name.clone());
-        reserved.push(member.name.clone());
+        taken_names.push(member.name.clone());
     }
 }
 
 /// Fills in the members' addresses and the source of the binaries.
-async fn fill_defaults(
+async fn fill_addresses_and_source(
     planner: &Planner,
     context: &PlanningContext,
     joining: &mut JoinPlan,
@@ -195,8 +195,8 @@ async fn fill_defaults(
     params.client_port = template.client_urls.first().map_or(params.client_port, |url| port(url, params.client_port));
     // A package's scripts could restart another cluster's member.
     let packaged = template.packaged && !joining.hosts.iter().any(|host| has_neighbors(host, &context.record.id));
-    let wants_package = request.source.is_none() && packaged;
-    if wants_package {
+    let defaults_to_package = request.source.is_none() && packaged;
+    if defaults_to_package {
         params.source = BinarySource::Package;
     }
     let footprint = template.footprint();
@@ -239,7 +239,7 @@ async fn translations(
     joining: &JoinPlan,
     template: &Template,
     facts: &[Option<HostFacts>],
-) -> Vec<Translation> {
+) -> Vec<MemberTranslation> {
     let peers: Vec<_> =
         context.remaining(&joining.leaving_ids).filter_map(|member| member.connection.as_ref()).collect();
     let mut translations = Vec::new();
@@ -250,7 +250,7 @@ async fn translations(
             address: member.address.clone(),
             addresses: facts.as_ref().map(|facts| facts.addresses.clone()).unwrap_or_default(),
         };
-        let mut translation = Translation { from: template.identity.clone(), to, dns: BTreeMap::new() };
+        let mut translation = MemberTranslation { from: template.identity.clone(), to, dns: BTreeMap::new() };
         translation.dns = template.dns_names(&translation, host, &peers).await;
         translations.push(translation);
     }
@@ -278,7 +278,7 @@ pub(super) fn assume_member_removed(
     }
 }
 
-pub(super) fn check_names_are_free(
+pub(super) fn check_names_and_addresses_are_free(
     context: &PlanningContext,
     members: &[InstallMember],
     without: &[MemberId],
@@ -292,7 +292,7 @@ pub(super) fn check_names_are_free(
             return Err(PlanError::field(format!("members.{i}.name"), format!("{} is already a member", member.name)));
         }
         if let Some(existing) =
-            context.remaining(without).find(|existing| url_address(&existing.member_ref().peer_url) == member.address)
+            context.remaining(without).find(|existing| host_of_url(&existing.member_ref().peer_url) == member.address)
         {
             let message = format!("{} already uses this address", existing.name());
             return Err(PlanError::field(format!("members.{i}.address"), message));
@@ -371,11 +371,11 @@ pub(super) fn template_checks(template: &Template) -> Vec<Check> {
 fn member_checks(template: &Template, new: &NewMember, surveyed: &SurveyedHost) -> Vec<Check> {
     let mut checks = new.certificates.checks.clone();
     let Ok(facts) = &surveyed.facts else { return checks };
-    let Translation { to, dns, .. } = &new.translation;
+    let MemberTranslation { to, dns, .. } = &new.translation;
     let mut add = |name: &str, verdict, message: String, advice: &str| {
         checks.push(Check::new(name, &to.name, verdict, message, advice));
     };
-    if template.advertised_names().iter().any(|name| !dns.contains_key(name)) {
+    if template.advertised_dns_names().iter().any(|name| !dns.contains_key(name)) {
         let message =
             format!("will advertise its IP address, because the members cannot resolve {} to it", to.hostname);
         add(

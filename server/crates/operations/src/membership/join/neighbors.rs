@@ -65,7 +65,7 @@ fn ports(record: &ClusterMemberRecord, config: &MemberConfig) -> BTreeSet<u16> {
 }
 
 /// A failed check if the installation could replace the binary of another cluster's member, or restart that member.
-fn binary_check(host: &str, installed: &EtcdFacts, params: &InstallParams) -> Option<Check> {
+fn shared_binary_check(host: &str, installed: &EtcdFacts, params: &InstallParams) -> Option<Check> {
     let has_etcd = installed.binaries.iter().any(|(name, _)| name == "etcd");
     let (message, advice) = if params.source == BinarySource::Package {
         ("installing the package could restart another cluster's member".to_owned(), "Select another source")
@@ -123,7 +123,7 @@ impl JoinPlan {
             surveyed.assume_shared();
             // Another check reports an unreachable host.
             let (Some(connection), Ok(facts)) = (&surveyed.connection, &surveyed.facts) else { continue };
-            self.checks.extend(binary_check(&host.name, &facts.etcd, &self.params));
+            self.checks.extend(shared_binary_check(&host.name, &facts.etcd, &self.params));
             match read(planner, own, host, connection).await {
                 Ok((neighbors, tls)) => {
                     self.checks.extend(neighbors.iter().map(|neighbor| neighbor.check(&host.name, new)));
@@ -172,10 +172,10 @@ mod tests {
             binaries: vec![("etcd".into(), String::new())],
             ..EtcdFacts::default()
         };
-        assert_eq!(binary_check("lab4", &EtcdFacts::default(), &params), None);
-        assert_eq!(binary_check("lab4", &installed(params.version), &params), None);
-        assert!(binary_check("lab4", &installed(Version::new(3, 4, 23)), &params).is_some());
+        assert_eq!(shared_binary_check("lab4", &EtcdFacts::default(), &params), None);
+        assert_eq!(shared_binary_check("lab4", &installed(params.version), &params), None);
+        assert!(shared_binary_check("lab4", &installed(Version::new(3, 4, 23)), &params).is_some());
         let packaged = InstallParams { source: BinarySource::Package, ..params };
-        assert!(binary_check("lab4", &EtcdFacts::default(), &packaged).is_some());
+        assert!(shared_binary_check("lab4", &EtcdFacts::default(), &packaged).is_some());
     }
 }

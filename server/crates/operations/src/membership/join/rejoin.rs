@@ -26,7 +26,7 @@ pub(super) struct ReturningMember {
 
 impl ReturningMember {
     /// For a systemd unit, creates a missing data directory before `start` and waits for the WAL afterwards.
-    fn with_unit_start_checks(&self, start: ReversibleActions) -> ReversibleActions {
+    fn with_data_dir_and_wal_wait(&self, start: ReversibleActions) -> ReversibleActions {
         if self.record.layout.is_containerized() {
             return start;
         }
@@ -81,7 +81,7 @@ impl JoinPlan {
     }
 
     /// Reads the pod or container on `host`, as the next member to join.
-    pub(super) async fn returning_member(
+    pub(super) async fn inspect_returning_member(
         &self,
         planner: &Planner,
         context: &PlanningContext,
@@ -131,8 +131,11 @@ impl JoinPlan {
             let ClusterMemberRecord { name, client_url, peer_url, data_dir, .. } = member.record.clone();
             let member_ref = MemberRef { name: name.clone(), id: None, peer_url, client_url };
             let (service, wal_dir) = (member.before.service(), settings::wal_dir(&member.before));
-            let on_host = |verb: &str, title: String, work: ReversibleActions| {
-                let lane = Lane { diagnose: vec![service.log_tail()], ..Lane::new(LaneLocation::for_host(host), work) };
+            let host_step = |verb: &str, title: String, work: ReversibleActions| {
+                let lane = Lane {
+                    diagnose: vec![service.log_tail_command()],
+                    ..Lane::new(LaneLocation::for_host(host), work)
+                };
                 Step::new(format!("{verb}_{name}"), title, vec![lane])
             };
             let retirement = Retirement {
@@ -142,7 +145,7 @@ impl JoinPlan {
                 token,
             };
             let configure = retirement.actions().then(member.after.write(&member.before, token));
-            steps.push(on_host(
+            steps.push(host_step(
                 "configure",
                 format!("Move the old data of {name} aside and configure it to join"),
                 configure,
@@ -158,8 +161,8 @@ impl JoinPlan {
                 .then(service.release_fence())
                 .then(ReversibleActions { actions: service.release_hold(), undo: Vec::new() })
                 .then(service.enable_and_start(false));
-            let start = member.with_unit_start_checks(start);
-            steps.push(on_host("start", format!("Start etcd on {}", host.name), start));
+            let start = member.with_data_dir_and_wal_wait(start);
+            steps.push(host_step("start", format!("Start etcd on {}", host.name), start));
             steps.push(membership::catch_up_step(&after, &member_ref));
             if !leave_as_learner {
                 let (title, call) =
@@ -167,7 +170,7 @@ impl JoinPlan {
                 steps.push(membership::member_call_step(&format!("promote_{name}"), &title, &after, call, remove()));
                 let wait = ReversibleActions { actions: service.start_control_plane(), undo: Vec::new() };
                 if !wait.actions.is_empty() {
-                    steps.push(on_host("control_plane", format!("Wait for the API server on {}", host.name), wait));
+                    steps.push(host_step("control_plane", format!("Wait for the API server on {}", host.name), wait));
                 }
             }
         }

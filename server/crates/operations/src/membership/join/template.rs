@@ -1,6 +1,6 @@
 //! Reads the existing member whose layout new members copy.
 
-use super::identity::{Identity, Translation, distinct, url_address};
+use super::identity::{Identity, MemberTranslation, distinct, host_of_url};
 use crate::certificates::TlsFiles;
 use crate::config::MemberConfig;
 use crate::error::CallError;
@@ -41,7 +41,7 @@ pub(super) struct Template {
     pub data_dir: String,
     /// The setting values of the other members. A path that also occurs here is not specific to the template member, so
     /// it is not translated.
-    pub shared_values: Vec<String>,
+    pub other_member_values: Vec<String>,
     pub tls: TlsFiles,
     pub packaged: bool,
     /// The ownership of [`Self::directories`].
@@ -94,7 +94,7 @@ impl Template {
             identity: Identity {
                 name: member_ref.name,
                 hostname: String::new(),
-                address: url_address(&member_ref.peer_url),
+                address: host_of_url(&member_ref.peer_url),
                 addresses: facts.map(|facts| facts.addresses.clone()).unwrap_or_default(),
             },
             config: config.clone(),
@@ -104,7 +104,7 @@ impl Template {
                 .ok_or_else(|| format!("{}: data-dir is not set", member.name()))?
                 .trim_end_matches('/')
                 .into(),
-            shared_values: others.flat_map(|config| config.settings().values().cloned()).collect(),
+            other_member_values: others.flat_map(|config| config.settings().values().cloned()).collect(),
             tls: TlsFiles::default(),
             packaged: false,
             ownership: BTreeMap::new(),
@@ -123,8 +123,12 @@ impl Template {
     }
 
     /// Translates one of the template's paths for the new member.
-    pub fn translate_path(&self, translation: &Translation, path: &str) -> String {
-        if self.shared_values.iter().any(|value| value == path) { path.to_owned() } else { translation.rename(path) }
+    pub fn translate_path(&self, translation: &MemberTranslation, path: &str) -> String {
+        if self.other_member_values.iter().any(|value| value == path) {
+            path.to_owned()
+        } else {
+            translation.rename(path)
+        }
     }
 
     pub fn referenced_file_paths(&self) -> Vec<String> {
@@ -139,26 +143,26 @@ impl Template {
         let config = &self.config;
         let mut files = self.referenced_file_paths();
         files.extend(config.files().iter().map(|file| file.loaded_as.clone()).chain([config.binary.clone()]));
-        let leaves =
+        let leaf_dirs =
             files.iter().map(|file| parent(file)).chain([self.data_dir.as_str(), config.working_directory.as_str()]);
-        distinct(leaves.flat_map(ancestors).map(str::to_owned))
+        distinct(leaf_dirs.flat_map(ancestors).map(str::to_owned))
     }
 
     /// Maps each DNS name that the template advertises to a name that resolves to the new member on all `peers`.
     pub async fn dns_names(
         &self,
-        translation: &Translation,
+        translation: &MemberTranslation,
         host: &HostSummary,
         peers: &[&Arc<Host>],
     ) -> BTreeMap<String, String> {
         let (mut names, to) = (BTreeMap::new(), &translation.to);
-        for old in self.advertised_names() {
-            let for_peers = old == url_address(&self.peer_url);
+        for old in self.advertised_dns_names() {
+            let is_peer_name = old == host_of_url(&self.peer_url);
             let is_own_address =
-                |address: &String| *address == to.address || (!for_peers && to.addresses.contains(address));
+                |address: &String| *address == to.address || (!is_peer_name && to.addresses.contains(address));
             let candidates = distinct([translation.rename(&old), to.hostname.clone(), host.address.clone()]);
             for name in candidates.into_iter().filter(|name| is_dns_name(name)) {
-                let answers = join_all(peers.iter().map(|peer| resolve(peer, &name))).await;
+                let answers = join_all(peers.iter().map(|peer| resolve_on_host(peer, &name))).await;
                 if answers.iter().all(|addresses| addresses.iter().any(is_own_address)) {
                     names.insert(old.clone(), name);
                     break;
@@ -168,9 +172,9 @@ impl Template {
         names
     }
 
-    pub fn advertised_names(&self) -> Vec<String> {
+    pub fn advertised_dns_names(&self) -> Vec<String> {
         let urls = std::iter::once(&self.peer_url).chain(&self.client_urls).filter(|url| !is_local_url(url));
-        distinct(urls.map(|url| url_address(url)).filter(|host| is_dns_name(host)))
+        distinct(urls.map(|url| host_of_url(url)).filter(|host| is_dns_name(host)))
     }
 }
 
@@ -181,14 +185,14 @@ fn is_dns_name(host: &str) -> bool {
 /// The IP address that the member's advertised peer host name resolves to; empty if it is unknown.
 async fn peer_address(host: &Host, template: &Template) -> String {
     let listeners = template.config.get("listen-peer-urls").unwrap_or_default().split(',').map(str::trim);
-    let mut candidates = distinct(listeners.filter(|url| !is_local_url(url)).map(url_address));
-    candidates.extend(resolve(host, &template.identity.address).await);
+    let mut candidates = distinct(listeners.filter(|url| !is_local_url(url)).map(host_of_url));
+    candidates.extend(resolve_on_host(host, &template.identity.address).await);
     let routable = |address: &String| address.parse::<IpAddr>().is_ok_and(|ip| !ip.is_loopback());
     candidates.into_iter().find(routable).unwrap_or_default()
 }
 
 /// The addresses that `name` has on `host`.
-async fn resolve(host: &Host, name: &str) -> Vec<String> {
+async fn resolve_on_host(host: &Host, name: &str) -> Vec<String> {
     let Ok(output) = host.run(Command::new(["getent", "ahosts", "--", name])).await else { return Vec::new() };
     distinct(output.text().lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned))
 }

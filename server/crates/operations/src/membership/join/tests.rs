@@ -1,5 +1,7 @@
 use super::identity::Identity;
-use super::inspect::{assume_member_removed, check_names_are_free, default_binary_source, template_checks};
+use super::inspect::{
+    assume_member_removed, check_names_and_addresses_are_free, default_binary_source, template_checks,
+};
 use super::tls::{CertificateSources, shared_certificate_warning};
 use super::*;
 use crate::certificates::{KeyPairFiles, TlsFiles, TlsSide, TrustedCaFile};
@@ -24,10 +26,10 @@ fn template(context: &PlanningContext) -> Template {
     template
 }
 
-fn translation(template: &Template, host: &HostSummary) -> Translation {
+fn translation(template: &Template, host: &HostSummary) -> MemberTranslation {
     let (name, address) = (host.name.clone(), host.address.clone());
     let to = Identity { hostname: name.clone(), name, addresses: vec![address.clone()], address };
-    Translation { from: template.identity.clone(), to, dns: BTreeMap::new() }
+    MemberTranslation { from: template.identity.clone(), to, dns: BTreeMap::new() }
 }
 
 pub(crate) fn join_plan(context: &PlanningContext, numbers: &[u8], leaving: &[&ClusterMember]) -> JoinPlan {
@@ -44,7 +46,7 @@ pub(crate) fn join_plan(context: &PlanningContext, numbers: &[u8], leaving: &[&C
     let (mut joining, template) = (JoinPlan::new(context, &request, hosts.clone()), template(context));
     let translations = hosts.iter().map(|host| translation(&template, host)).collect();
     let installed = vec![EtcdFacts::default(); hosts.len()];
-    let blueprints = joining.derive(context, &template, translations, &installed).expect("a configuration");
+    let blueprints = joining.derive_new_members(context, &template, translations, &installed).expect("a configuration");
     joining.survey = Survey::from_facts(hosts.iter().map(facts).collect());
     joining.survey.hosts.iter_mut().zip(blueprints).for_each(|(surveyed, blueprint)| surveyed.blueprint = blueprint);
     joining.release = ResolvedRelease::from_archive(&joining.params, Arch::Amd64, "ab12");
@@ -119,7 +121,7 @@ fn rejects_the_name_or_address_of_an_existing_member() {
     let context = sample::context(3, &[]);
     let fields = |name: &str, address: &str| {
         let member = InstallMember { host: host(4).id, name: name.into(), address: address.into() };
-        match check_names_are_free(&context, &[member], &[]) {
+        match check_names_and_addresses_are_free(&context, &[member], &[]) {
             Err(PlanError::Invalid(errors)) => errors.into_iter().map(|e| e.field).collect(),
             _ => Vec::new(),
         }

@@ -1,7 +1,7 @@
 //! The certificates of a new member. The template's trusted CAs are copied; its private keys are never read.
 
 use super::copy::NewFile;
-use super::identity::{Translation, distinct, url_address};
+use super::identity::{MemberTranslation, distinct, host_of_url};
 use super::template::Template;
 use crate::certificates::{self, KeyPairFiles, TlsFiles, TlsSide};
 use crate::config::MemberConfig;
@@ -13,11 +13,11 @@ use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::pki::{CertificateInfo, ClusterPki};
 
 /// The system's own CA bundles, which must not be overwritten.
-const SYSTEM_BUNDLES: [&str; 3] =
+const SYSTEM_CA_BUNDLE_PREFIXES: [&str; 3] =
     ["/etc/ssl/certs/ca-", "/etc/pki/tls/certs/ca-bundle", "/etc/pki/ca-trust/extracted/"];
 
 #[derive(Default)]
-pub(super) struct Certificates {
+pub(super) struct CertificatePlan {
     pub paths: Vec<String>,
     pub actions: Vec<Action>,
     pub checks: Vec<Check>,
@@ -44,13 +44,16 @@ impl Template {
     /// The TLS files for a new member with the configuration `config`. Empty without TLS and with `auto-tls`.
     pub fn certificates(
         &self,
-        translation: &Translation,
+        translation: &MemberTranslation,
         config: &MemberConfig,
         sources: &CertificateSources<'_>,
-    ) -> Certificates {
-        let mut planned = Certificates::default();
-        for trust in
-            self.tls.trust.iter().filter(|file| !SYSTEM_BUNDLES.iter().any(|prefix| file.path.starts_with(prefix)))
+    ) -> CertificatePlan {
+        let mut planned = CertificatePlan::default();
+        for trust in self
+            .tls
+            .trust
+            .iter()
+            .filter(|file| !SYSTEM_CA_BUNDLE_PREFIXES.iter().any(|prefix| file.path.starts_with(prefix)))
         {
             let path = self.translate_path(translation, &trust.path);
             if let Some(shared) = sources.shared.trust.iter().find(|file| file.path == path) {
@@ -121,7 +124,7 @@ fn shared_file_check(member: &str, path: &str, is_usable: bool) -> Check {
 /// Returns a warning if the tool that deploys `shared` to all members must add names to it for the new member.
 pub(super) fn shared_certificate_warning(
     shared: &KeyPairFiles,
-    translation: &Translation,
+    translation: &MemberTranslation,
     config: &MemberConfig,
 ) -> Option<String> {
     let member = translation.to.name.as_str();
@@ -152,15 +155,15 @@ impl<'a> CertificateRequirements<'a> {
     fn new(config: &'a MemberConfig, pair: &KeyPairFiles, member: &'a str) -> Self {
         let (mut names, mut allowed) = (Vec::new(), Vec::new());
         if pair.sides.contains(&TlsSide::Client) {
-            names.extend(list_setting(config, "advertise-client-urls").map(url_address));
+            names.extend(setting_values(config, "advertise-client-urls").map(host_of_url));
         }
         if pair.sides.contains(&TlsSide::Peer) {
-            names.extend(list_setting(config, "initial-advertise-peer-urls").map(url_address));
-            let hostnames: Vec<&str> = list_setting(config, "peer-cert-allowed-hostname").collect();
+            names.extend(setting_values(config, "initial-advertise-peer-urls").map(host_of_url));
+            let hostnames: Vec<&str> = setting_values(config, "peer-cert-allowed-hostname").collect();
             if !hostnames.iter().any(|hostname| names.iter().any(|name| name == hostname)) {
                 names.extend(hostnames.first().map(|hostname| (*hostname).to_owned()));
             }
-            allowed.extend(list_setting(config, "peer-cert-allowed-cn"));
+            allowed.extend(setting_values(config, "peer-cert-allowed-cn"));
         }
         Self { member, names: distinct(names), allowed_common_names: allowed, needs_rsa: config.needs_rsa_key() }
     }
@@ -199,22 +202,22 @@ impl<'a> CertificateRequirements<'a> {
     /// certificate, which can list a load balancer.
     fn subject_alt_names(
         &self,
-        translation: &Translation,
+        translation: &MemberTranslation,
         config: &MemberConfig,
-        model: &CertificateInfo,
+        template_certificate: &CertificateInfo,
     ) -> Vec<String> {
-        let listeners = list_setting(config, "listen-client-urls")
-            .filter(|url| !is_local_url(url) || is_loopback(&url_address(url)));
-        let inherited = model.names.iter().filter(|name| !translation.from.addresses.contains(name));
+        let listeners = setting_values(config, "listen-client-urls")
+            .filter(|url| !is_local_url(url) || is_loopback(&host_of_url(url)));
+        let inherited = template_certificate.names.iter().filter(|name| !translation.from.addresses.contains(name));
         let mut names = self.names.clone();
         // etcd compares a peer's source address with its certificate.
         names.push(translation.to.address.clone());
-        names.extend(listeners.map(url_address).chain(inherited.map(|name| translation.rename(name))));
+        names.extend(listeners.map(host_of_url).chain(inherited.map(|name| translation.rename(name))));
         distinct(names)
     }
 }
 
-fn list_setting<'a>(config: &'a MemberConfig, setting: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+fn setting_values<'a>(config: &'a MemberConfig, setting: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     let values = config.get(setting).unwrap_or_default().split(',');
     values.map(|value| value.trim_matches(['[', ']', '"', '\'', ' '])).filter(|value| !value.is_empty())
 }

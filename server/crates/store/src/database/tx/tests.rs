@@ -1,6 +1,6 @@
 //! Tests of storage failures, which need access to the writer connection.
 
-use crate::{MasterKey, NewAudit, Store, StoreError};
+use crate::{MasterKey, NewAuditEntry, Store, StoreError};
 use quorate_domain::Timestamp;
 use quorate_domain::audit::AuditOutcome;
 use sqlx::Executor;
@@ -12,8 +12,8 @@ async fn open_store() -> (tempfile::TempDir, Store) {
     (dir, store)
 }
 
-fn audit_entry(bytes: usize) -> NewAudit {
-    NewAudit {
+fn audit_entry(bytes: usize) -> NewAuditEntry {
+    NewAuditEntry {
         at: Timestamp(1),
         actor: "anna".into(),
         source: String::new(),
@@ -92,7 +92,7 @@ async fn locked_database_is_reported_as_busy() {
 
 #[tokio::test]
 async fn readers_cannot_write() {
-    use crate::database::tx::Db;
+    use crate::database::tx::RowReader;
     let (_dir, store) = open_store().await;
     let query = sqlx::query("INSERT INTO settings VALUES ('a', '1')");
     let error = store.reader().all(query, "testing").await.map(drop).unwrap_err();

@@ -43,16 +43,16 @@ fn key_file_content(dir: &Path) -> String {
 async fn rotation_reencrypts_everything_and_rejects_the_old_key() {
     let dir = data_dir_with_secrets().await;
     let before = key_file_content(dir.path());
-    let rotated = rotate_master_key(dir.path(), None, "cli", NOW).await.unwrap();
-    assert_eq!((rotated.values, rotated.resumed), (2, false));
+    let report = rotate_master_key(dir.path(), None, "cli", NOW).await.unwrap();
+    assert_eq!((report.values, report.resumed), (2, false));
     assert_ne!(key_file_content(dir.path()), before);
-    assert_eq!(fs::read_to_string(&rotated.old_key_path).unwrap(), before, "the old key is kept");
-    assert_eq!(fs::metadata(&rotated.key_path).unwrap().permissions().mode() & 0o777, 0o600);
+    assert_eq!(fs::read_to_string(&report.old_key_path).unwrap(), before, "the old key is kept");
+    assert_eq!(fs::metadata(&report.key_path).unwrap().permissions().mode() & 0o777, 0o600);
     assert_secrets_readable(dir.path()).await;
     let store = open(dir.path()).await.unwrap();
     assert_eq!(store.audit_page(None, 1).await.unwrap()[0].action, "secrets.rotate");
     store.delete_old_key().unwrap();
-    assert!(!rotated.old_key_path.exists() && !new_key_path(&rotated.key_path).exists());
+    assert!(!report.old_key_path.exists() && !new_key_path(&report.key_path).exists());
     store.close().await;
     let wrong = dir.path().join("before");
     fs::write(&wrong, before).unwrap();
@@ -68,8 +68,8 @@ async fn rotates_a_key_outside_the_data_directory_in_place() {
     fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
     let load = || MasterKey::load_or_create(dir.path(), Some(&path)).unwrap();
     Store::open(dir.path(), load()).await.unwrap().close().await;
-    let rotated = rotate_master_key(dir.path(), Some(&path), "cli", NOW).await.unwrap();
-    assert_eq!((&rotated.key_path, rotated.old_key_path.clone()), (&path, etc.path().join("the.key.old")));
+    let report = rotate_master_key(dir.path(), Some(&path), "cli", NOW).await.unwrap();
+    assert_eq!((&report.key_path, report.old_key_path.clone()), (&path, etc.path().join("the.key.old")));
     Store::open(dir.path(), load()).await.unwrap().close().await;
     assert!(!dir.path().join(KEY_FILE).exists());
 }
@@ -89,8 +89,8 @@ async fn crash_before_the_commit_keeps_the_old_key() {
     assert!(new_key_path(&path).exists());
     assert_secrets_readable(dir.path()).await;
     assert_eq!(key_file_content(dir.path()), before);
-    let rotated = rotate_master_key(dir.path(), None, "cli", NOW).await.unwrap();
-    assert!(!rotated.resumed && key_file_content(dir.path()) != before);
+    let report = rotate_master_key(dir.path(), None, "cli", NOW).await.unwrap();
+    assert!(!report.resumed && key_file_content(dir.path()) != before);
     assert_secrets_readable(dir.path()).await;
 }
 
@@ -104,8 +104,8 @@ async fn next_open_completes_a_rotation_interrupted_after_the_commit() {
         store.close().await;
         assert_eq!(key_file_content(dir.path()), before, "the key file still has the old key");
         if rotate_again {
-            let rotated = rotate_master_key(dir.path(), None, "cli", NOW).await.unwrap();
-            assert!(rotated.resumed);
+            let report = rotate_master_key(dir.path(), None, "cli", NOW).await.unwrap();
+            assert!(report.resumed);
         }
         assert_secrets_readable(dir.path()).await;
         assert_ne!(key_file_content(dir.path()), before);

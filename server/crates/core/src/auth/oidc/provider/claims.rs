@@ -65,10 +65,10 @@ impl VerifiedIdentity {
                 "the ID token is not valid yet; check the clocks of the provider and the console",
             ));
         }
-        let mut verified =
+        let mut identity =
             Self { issuer: issuer.to_owned(), subject, names: Vec::new(), groups: None, login_time_unavailable: false };
-        verified.merge_claims(Some(json), settings);
-        Ok(verified)
+        identity.merge_claims(Some(json), settings);
+        Ok(identity)
     }
 
     pub(super) fn merge_claims(&mut self, claims: Option<Value>, settings: &OidcSettings) {

@@ -21,17 +21,17 @@ pub(super) struct RotationKeys<'a> {
 
 /// Authorizes or revokes a key. Transient errors are retried here, with the executor's number of attempts, because the
 /// executor never sees the failure and a skipped host needs manual action.
-pub(super) async fn change(
+pub(super) async fn change_authorized_key(
     pool: &HostPool,
     target: &Target,
     keys: &RotationKeys<'_>,
-    which: SshKeySlot,
+    key_slot: SshKeySlot,
     authorize: bool,
 ) -> Result<(), RemoteError> {
     let current = slice::from_ref(keys.current);
     let mut attempt = 1;
     loop {
-        let result = match (authorize, which) {
+        let result = match (authorize, key_slot) {
             (true, SshKeySlot::Current) => authorize_key(pool, target, keys.current, &keys.all_previous).await,
             (true, SshKeySlot::Previous) => authorize_key(pool, target, keys.previous, current).await,
             (false, SshKeySlot::Current) => revoke_keys(pool, target, current, keys.previous).await,

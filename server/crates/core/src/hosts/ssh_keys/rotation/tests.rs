@@ -78,9 +78,9 @@ async fn rotation_keeps_the_previous_key_while_hosts_still_use_it() {
     console.stop().await;
     let console = start_console(&dir).await;
     assert_eq!(console_fingerprint(&console), second);
-    let own = console.hosts.load_console_keys().await.expect("read");
+    let console_keys = console.hosts.load_console_keys().await.expect("read");
     assert_eq!(
-        own.previous.iter().map(|(_, key)| key.fingerprint()).collect::<Vec<_>>(),
+        console_keys.previous.iter().map(|(_, key)| key.fingerprint()).collect::<Vec<_>>(),
         [first],
         "the previous key is still stored"
     );

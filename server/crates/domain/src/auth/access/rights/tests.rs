@@ -11,7 +11,7 @@ fn assignment(n: u8, role: ClusterRole) -> RoleAssignment {
     RoleAssignment { cluster: cluster(n), role }
 }
 
-fn unlimited_scope(role: Role) -> TokenScope {
+fn all_clusters_scope(role: Role) -> TokenScope {
     TokenScope { role, clusters: Vec::new() }
 }
 
@@ -72,15 +72,15 @@ fn key_rules_apply_on_top_of_the_cluster_role() {
 fn token_is_limited_by_its_role_and_its_owner() {
     let key_rules = vec![rule(None, "/app/", true, true)];
     let owner = |role| Rights { key_rules: key_rules.clone(), ..Rights::from_role(role) };
-    let token = |token, role| Rights { token: Some(unlimited_scope(token)), ..owner(role) };
+    let token = |token, role| Rights { token: Some(all_clusters_scope(token)), ..owner(role) };
     let scope = Scope::Keys(cluster(1), b"/app/x".to_vec());
     let can_read = |rights: Rights| rights.allows(Action::ReadValues, &scope);
     assert!(can_read(token(Role::Operator, Role::Operator)));
     assert!(!can_read(token(Role::Viewer, Role::Operator)) && can_read(token(Role::Viewer, Role::Viewer)));
-    let weak = token(Role::Viewer, Role::Operator);
-    assert!(weak.allows(Action::ViewKeys, &scope));
-    assert_eq!(weak.prefixes(Action::ReadValues, &cluster(1)), Some(vec![]));
-    assert_eq!(weak.prefixes(Action::ViewKeys, &cluster(1)), Some(vec![Key::raw("/app/")]));
+    let viewer_token = token(Role::Viewer, Role::Operator);
+    assert!(viewer_token.allows(Action::ViewKeys, &scope));
+    assert_eq!(viewer_token.prefixes(Action::ReadValues, &cluster(1)), Some(vec![]));
+    assert_eq!(viewer_token.prefixes(Action::ViewKeys, &cluster(1)), Some(vec![Key::raw("/app/")]));
     assert!(token(Role::Operator, Role::Admin).allows(Action::DeleteKeys, &Scope::Keys(cluster(1), b"/x".to_vec())));
 }
 
@@ -199,7 +199,7 @@ proptest! {
         let Some(token) = rights.token.clone() else { return Ok(()) };
         let cluster_id = cluster(n);
         let owner = Rights { token: None, ..rights.clone() };
-        let unlimited = Rights { token: Some(unlimited_scope(token.role)), ..rights.clone() };
+        let unlimited = Rights { token: Some(all_clusters_scope(token.role)), ..rights.clone() };
         let in_scope = token.clusters.is_empty() || token.clusters.contains(&cluster_id);
         for action in Action::ALL {
             for scope in [Scope::Cluster(cluster_id.clone()), Scope::Keys(cluster_id.clone(), key.clone().into_bytes())] {

@@ -12,33 +12,39 @@ use crate::plural::pluralize;
 use crate::time::Timestamp;
 use std::cmp::Reverse;
 
-const UNDETECTABLE_LOSS: &str = "Writes that were committed only on the lost members cannot be detected.";
+const UNDETECTABLE_LOSS_MESSAGE: &str = "Writes that were committed only on the lost members cannot be detected.";
 /// The data loss message for a source whose revisions cannot be compared with those of the other members.
-const DIFFERENT_HISTORY: &str =
+const DIFFERENT_HISTORY_MESSAGE: &str =
     "This data belongs to a different history of the cluster: a restore separates it from most of the surviving data.";
 
 /// An option and the revision that it reaches, if that is comparable with the others.
-type RankedOption = (Option<JsonU64>, RecoveryOption);
+type OptionWithRevision = (Option<JsonU64>, RecoveryOption);
 
 /// Returns all recovery options for `cluster`, least data loss first: each survivor's WAL, each survivor's database,
-/// and the snapshots. `marks` are the revision samples that the console recorded, oldest first.
+/// and the snapshots. `revision_samples` are the revision samples that the console recorded, oldest first.
 pub fn recovery_options(
     cluster: &ClusterId,
     members: &[Survivor],
     snapshots: &[Snapshot],
-    marks: &[(Timestamp, JsonU64)],
+    revision_samples: &[(Timestamp, JsonU64)],
     now: Timestamp,
 ) -> Vec<RecoveryOption> {
-    let context =
-        RecoveryContext { cluster, members, snapshots, marks, now, etcd_cluster_id: most_common_cluster_id(members) };
+    let context = RecoveryContext {
+        cluster,
+        members,
+        snapshots,
+        revision_samples,
+        now,
+        etcd_cluster_id: most_common_cluster_id(members),
+    };
     let options = [context.wal_options(), context.database_options(), context.snapshot_options()];
     sort_options(options.into_iter().flatten().collect())
 }
 
 /// Sorts the available options by descending revision, followed by the refused ones. Ties keep their order, and an
 /// option with an unknown revision never moves ahead of an earlier one.
-fn sort_options(options: Vec<RankedOption>) -> Vec<RecoveryOption> {
-    let (available, refused): (Vec<RankedOption>, Vec<RankedOption>) =
+fn sort_options(options: Vec<OptionWithRevision>) -> Vec<RecoveryOption> {
+    let (available, refused): (Vec<OptionWithRevision>, Vec<OptionWithRevision>) =
         options.into_iter().partition(|(_, option)| option.refused.is_empty());
     let mut lowest = JsonU64(u64::MAX);
     let mut available: Vec<(JsonU64, RecoveryOption)> = available
@@ -71,7 +77,7 @@ struct RecoveryContext<'a> {
     cluster: &'a ClusterId,
     members: &'a [Survivor],
     snapshots: &'a [Snapshot],
-    marks: &'a [(Timestamp, JsonU64)],
+    revision_samples: &'a [(Timestamp, JsonU64)],
     now: Timestamp,
     /// etcd's cluster ID before the quorum loss; `None` if no surviving data records it.
     etcd_cluster_id: Option<&'a str>,
@@ -80,7 +86,7 @@ struct RecoveryContext<'a> {
 impl RecoveryContext<'_> {
     /// Returns the options that use a member's WAL. etcd keeps only entries that the member knows to be committed, so a
     /// shorter WAL with a higher commit index loses less.
-    fn wal_options(&self) -> Vec<RankedOption> {
+    fn wal_options(&self) -> Vec<OptionWithRevision> {
         let source = |survivor: &Survivor, data: &SurvivingData| {
             let refused = match data.log_end {
                 WalState::Damaged => data.log_problem.clone(),
@@ -88,20 +94,28 @@ impl RecoveryContext<'_> {
                 _ => data.db_problem.clone(),
             };
             let source = RecoverySource::Survivor { host: survivor.host.clone()? };
-            let option =
-                RecoveryOption { source, from: survivor.member.clone(), data_loss: self.wal_loss(data), refused };
-            Some((data.estimated_revision().filter(|_| self.is_current_history(data)), option))
+            let option = RecoveryOption {
+                source,
+                from: survivor.member.clone(),
+                data_loss: self.describe_data_loss_with_wal(data),
+                refused,
+            };
+            Some((data.revision_upper_bound().filter(|_| self.is_current_history(data)), option))
         };
-        self.member_options(SurvivingData::committed, source)
+        self.member_options(SurvivingData::known_commit_index, source)
     }
 
     /// Returns the options that use only a member's database.
-    fn database_options(&self) -> Vec<RankedOption> {
+    fn database_options(&self) -> Vec<OptionWithRevision> {
         let source = |survivor: &Survivor, data: &SurvivingData| {
             let (source, refused) =
                 (RecoverySource::Database { host: survivor.host.clone()? }, data.db_problem.clone());
-            let option =
-                RecoveryOption { source, from: survivor.member.clone(), data_loss: self.database_loss(data), refused };
+            let option = RecoveryOption {
+                source,
+                from: survivor.member.clone(),
+                data_loss: self.describe_data_loss_without_wal(data),
+                refused,
+            };
             Some((data.revision.filter(|_| self.is_current_history(data)), option))
         };
         self.member_options(|data| data.consistent_index, source)
@@ -111,8 +125,8 @@ impl RecoveryContext<'_> {
     fn member_options(
         &self,
         sort_key: fn(&SurvivingData) -> Option<JsonU64>,
-        build: impl Fn(&Survivor, &SurvivingData) -> Option<RankedOption>,
-    ) -> Vec<RankedOption> {
+        build: impl Fn(&Survivor, &SurvivingData) -> Option<OptionWithRevision>,
+    ) -> Vec<OptionWithRevision> {
         let with_data = self.members.iter().filter_map(|survivor| Some((survivor, survivor.data.as_ref()?)));
         let mut members: Vec<(&Survivor, &SurvivingData)> = with_data.collect();
         members.sort_by_key(|(_, data)| Reverse(sort_key(data)));
@@ -120,15 +134,15 @@ impl RecoveryContext<'_> {
     }
 
     /// Returns an option for each snapshot, in the given order.
-    fn snapshot_options(&self) -> Vec<RankedOption> {
+    fn snapshot_options(&self) -> Vec<OptionWithRevision> {
         let build = |snapshot: &Snapshot| {
             let option = RecoveryOption {
                 source: RecoverySource::Snapshot { snapshot: snapshot.id.clone() },
                 from: snapshot.name.clone(),
-                data_loss: self.snapshot_loss(snapshot),
+                data_loss: self.describe_data_loss_from_snapshot(snapshot),
                 refused: snapshot.unusable_reason().unwrap_or_default(),
             };
-            (snapshot.revision.filter(|_| self.is_current_snapshot(snapshot)), option)
+            (snapshot.revision.filter(|_| self.is_snapshot_of_current_history(snapshot)), option)
         };
         self.snapshots.iter().map(build).collect()
     }
@@ -139,27 +153,27 @@ impl RecoveryContext<'_> {
     }
 
     /// Whether the snapshot is known to belong to the current history.
-    fn is_current_snapshot(&self, snapshot: &Snapshot) -> bool {
+    fn is_snapshot_of_current_history(&self, snapshot: &Snapshot) -> bool {
         snapshot.cluster.as_ref() == Some(self.cluster) && self.etcd_cluster_id == Some(snapshot.etcd_cluster.as_str())
     }
 
     /// Returns the newest revision in a snapshot or a revision sample, and the start of a sentence that names that
     /// source.
     fn newest_observed_revision(&self) -> Option<(JsonU64, String)> {
-        let from_snapshots = self.snapshots.iter().filter(|snapshot| self.is_current_snapshot(snapshot));
+        let from_snapshots = self.snapshots.iter().filter(|snapshot| self.is_snapshot_of_current_history(snapshot));
         let from_snapshots =
             from_snapshots.filter_map(|snapshot| Some((snapshot.revision?, format!("Snapshot {} has", snapshot.name))));
-        let mark = self
-            .marks
+        let latest_sample = self
+            .revision_samples
             .last()
             .map(|(at, revision)| (*revision, format!("At {} the console observed", at.to_utc_text())));
-        from_snapshots.chain(mark).max_by_key(|(revision, _)| *revision)
+        from_snapshots.chain(latest_sample).max_by_key(|(revision, _)| *revision)
     }
 
     /// Describes the observed revisions that the member's data lacks, if there are any.
-    fn revision_loss(&self, data: &SurvivingData, reached: Option<JsonU64>) -> Option<String> {
+    fn describe_missing_revisions(&self, data: &SurvivingData, reached: Option<JsonU64>) -> Option<String> {
         if !self.is_current_history(data) {
-            return Some(DIFFERENT_HISTORY.to_owned());
+            return Some(DIFFERENT_HISTORY_MESSAGE.to_owned());
         }
         let (reached, (newest, evidence)) = (reached?, self.newest_observed_revision()?);
         (newest > reached).then(|| {
@@ -172,17 +186,18 @@ impl RecoveryContext<'_> {
 
     /// Returns the number of entries after `index` that other members know to be committed. Logs of different histories
     /// are not compared.
-    fn missing_entries(&self, data: &SurvivingData, index: JsonU64) -> u64 {
+    fn count_missing_entries(&self, data: &SurvivingData, index: JsonU64) -> u64 {
         if !self.is_current_history(data) {
             return 0;
         }
         let others = self.members.iter().filter_map(|member| member.data.as_ref());
-        let commits = others.filter(|other| self.is_current_history(other)).filter_map(SurvivingData::committed);
+        let commits =
+            others.filter(|other| self.is_current_history(other)).filter_map(SurvivingData::known_commit_index);
         commits.max().unwrap_or_default().0.saturating_sub(index.0)
     }
 
     /// Describes the possible loss on reachable members whose data could not be read, if there are any.
-    fn unknown_loss(&self) -> Option<String> {
+    fn describe_unknown_data_loss(&self) -> Option<String> {
         let reasons: Vec<String> = self.members.iter().filter_map(Survivor::unknown_data_reason).collect();
         (!reasons.is_empty()).then(|| {
             format!("{}: any writes stored only there are lost, and their number is unknown.", reasons.join(". "))
@@ -190,50 +205,53 @@ impl RecoveryContext<'_> {
     }
 
     /// Describes the data loss of a recovery from a survivor's database and WAL.
-    fn wal_loss(&self, data: &SurvivingData) -> String {
-        let committed = data.committed().unwrap_or_default();
+    fn describe_data_loss_with_wal(&self, data: &SurvivingData) -> String {
+        let known_commit_index = data.known_commit_index().unwrap_or_default();
         let last = data.last.map_or(0, |last| last.index.0);
-        let known_loss = match self.missing_entries(data, committed) {
+        let known_loss = match self.count_missing_entries(data, known_commit_index) {
             0 => None,
             1 => Some("1 entry committed on other members is lost.".to_owned()),
             n => Some(format!("{} committed on other members are lost.", format_entries(n))),
         };
         let mut sentences: Vec<String> = known_loss
             .into_iter()
-            .chain(self.revision_loss(data, data.estimated_revision()))
-            .chain(self.unknown_loss())
+            .chain(self.describe_missing_revisions(data, data.revision_upper_bound()))
+            .chain(self.describe_unknown_data_loss())
             .collect();
         if sentences.is_empty() {
             sentences.push("No entries known to be committed are lost.".into());
         }
-        if last > committed.0 {
+        if last > known_commit_index.0 {
             // etcd discards uncommitted entries when it starts a new single-member cluster.
-            let discarded = format_entries(last - committed.0);
+            let discarded = format_entries(last - known_commit_index.0);
             sentences.push(format!("etcd discards {discarded} beyond the commit index in this WAL."));
         }
-        sentences.push(UNDETECTABLE_LOSS.into());
+        sentences.push(UNDETECTABLE_LOSS_MESSAGE.into());
         sentences.join(" ")
     }
 
     /// Describes the data loss of a recovery from a survivor's database without its WAL.
-    fn database_loss(&self, data: &SurvivingData) -> String {
-        let known_loss = match data.consistent_index.map(|index| self.missing_entries(data, index)) {
+    fn describe_data_loss_without_wal(&self, data: &SurvivingData) -> String {
+        let known_loss = match data.consistent_index.map(|index| self.count_missing_entries(data, index)) {
             None => Some("The lag between the database and the WAL is unknown.".to_owned()),
             Some(0) => None,
             Some(1) => Some("1 committed entry is not in the database and is lost.".into()),
             Some(n) => Some(format!("{} are committed but not in the database, and are lost.", format_entries(n))),
         };
-        let mut sentences: Vec<String> =
-            known_loss.into_iter().chain(self.revision_loss(data, data.revision)).chain(self.unknown_loss()).collect();
+        let mut sentences: Vec<String> = known_loss
+            .into_iter()
+            .chain(self.describe_missing_revisions(data, data.revision))
+            .chain(self.describe_unknown_data_loss())
+            .collect();
         if sentences.is_empty() {
             sentences.push("The database contains all entries known to be committed.".into());
         }
-        sentences.push(UNDETECTABLE_LOSS.into());
+        sentences.push(UNDETECTABLE_LOSS_MESSAGE.into());
         sentences.join(" ")
     }
 
     /// Describes the data loss of a recovery from a snapshot.
-    fn snapshot_loss(&self, snapshot: &Snapshot) -> String {
+    fn describe_data_loss_from_snapshot(&self, snapshot: &Snapshot) -> String {
         if snapshot.cluster.as_ref() != Some(self.cluster) {
             let name = &snapshot.cluster_name;
             let origin = if name.is_empty() { "an unknown cluster" } else { name };
@@ -241,7 +259,7 @@ impl RecoveryContext<'_> {
         }
         let different_history = !snapshot.etcd_cluster.is_empty()
             && self.etcd_cluster_id.is_some_and(|etcd_id| etcd_id != snapshot.etcd_cluster);
-        let revision_count = match (snapshot.revision, self.newest_revision()) {
+        let lost_revisions_text = match (snapshot.revision, self.newest_revision()) {
             (Some(snapshot_revision), Some(newest)) if newest > snapshot_revision && !different_history => {
                 format!(": at least {}", pluralize(newest.0 - snapshot_revision.0, "revision"))
             }
@@ -250,14 +268,14 @@ impl RecoveryContext<'_> {
         let loss = match (snapshot.taken_at(), snapshot.revision) {
             (Some(at), _) => {
                 let age = format_age(self.now.since(at));
-                format!("Everything written in the {age} since {} is lost{revision_count}.", at.to_utc_text())
+                format!("Everything written in the {age} since {} is lost{lost_revisions_text}.", at.to_utc_text())
             }
             (None, Some(revision)) if snapshot.origin == crate::backups::snapshots::SnapshotOrigin::PointInTime => {
-                format!("Everything written after revision {revision} is lost{revision_count}.")
+                format!("Everything written after revision {revision} is lost{lost_revisions_text}.")
             }
             (None, Some(revision)) => {
                 format!(
-                    "This snapshot was uploaded. Everything written after revision {revision} is lost{revision_count}."
+                    "This snapshot was uploaded. Everything written after revision {revision} is lost{lost_revisions_text}."
                 )
             }
             (None, None) => {
@@ -266,7 +284,7 @@ impl RecoveryContext<'_> {
                     .into()
             }
         };
-        if different_history { format!("{loss} {DIFFERENT_HISTORY}") } else { loss }
+        if different_history { format!("{loss} {DIFFERENT_HISTORY_MESSAGE}") } else { loss }
     }
 
     /// Returns the newest revision in any surviving data, snapshot or revision sample.

@@ -102,10 +102,13 @@ fn member_with_unreadable_data_counts_toward_quorum_unless_etcd_failed_to_start(
 #[test]
 fn restart_advice_suggests_mounting_disks_first_and_ignores_excluded_hosts() {
     let position = Some((5, 300, 290, 290));
-    let lost = unmounted(2, SurvivorState::Failed);
-    let members =
-        [member(1, SurvivorState::Running, position), lost.clone(), member(3, SurvivorState::Unreachable, None)];
-    assert!(lost.read_error().is_some(), "an unmounted disk counts as unreadable, not as empty");
+    let unmounted_member = unmounted(2, SurvivorState::Failed);
+    let members = [
+        member(1, SurvivorState::Running, position),
+        unmounted_member.clone(),
+        member(3, SurvivorState::Unreachable, None),
+    ];
+    assert!(unmounted_member.read_error().is_some(), "an unmounted disk counts as unreadable, not as empty");
     let advice =
         restart_advice(&members, &Default::default(), &[]).expect("etcd failed only because the disk is unmounted");
     let expected = "Mount /var/lib/etcd on lab2 first, then restart etcd on lab2: with those disks, 2 of 3";
@@ -124,7 +127,7 @@ fn restart_advice_suggests_mounting_disks_first_and_ignores_excluded_hosts() {
 }
 
 #[test]
-fn advice_omits_members_blocked_by_an_operation() {
+fn no_restart_advice_if_an_operation_blocks_the_members() {
     let emptied =
         Survivor { moved_data_path: "/var/lib/etcd/aside-tok/member".into(), ..member(2, SurvivorState::Held, None) };
     let members = [

@@ -13,7 +13,7 @@ fn no_quorum_guard(step: &Step) -> (Vec<&str>, &str) {
 }
 
 #[test]
-fn fencing_needs_confirmation_and_no_quorum_among_the_excluded() {
+fn fencing_needs_confirmation_and_no_quorum_among_excluded_members() {
     let plan = sample_plan();
     let position = |key: &str| plan.steps.iter().position(|step| step.key == key).expect(key);
     let changes_inventory = |step: &Step| {
@@ -66,7 +66,7 @@ fn unmounted_disk_must_be_mounted_or_its_host_excluded() {
     let second = report.survivors.iter_mut().find(|survivor| survivor.member == "lab2").expect("lab2");
     (second.data, second.state, second.problem) = (None, SurvivorState::Failed, "/var/lib/etcd is not mounted".into());
     second.unmounted = "/var/lib/etcd".into();
-    let refused = |left_out: Vec<HostId>| -> Vec<(String, String)> {
+    let failed_checks = |left_out: Vec<HostId>| -> Vec<(String, String)> {
         let plan = plan_for(
             &record,
             &report,
@@ -78,18 +78,22 @@ fn unmounted_disk_must_be_mounted_or_its_host_excluded() {
     };
     let pair = |name: &str, subject: &str| (name.to_owned(), subject.to_owned());
     assert_eq!(
-        refused(Vec::new()),
+        failed_checks(Vec::new()),
         [pair("no_quorum", ""), pair("survivor", "lab2")],
         "mounting the disk would restore quorum"
     );
-    assert_eq!(refused(host_ids(2, 2)), []);
-    assert_eq!(refused(host_ids(1, 2)), [pair("survivor", "lab1")], "a host with a mounted disk cannot be excluded");
+    assert_eq!(failed_checks(host_ids(2, 2)), []);
+    assert_eq!(
+        failed_checks(host_ids(1, 2)),
+        [pair("survivor", "lab1")],
+        "a host with a mounted disk cannot be excluded"
+    );
 }
 
 #[test]
 fn data_copy_must_succeed_only_on_the_recovery_source_host() {
     let (record, report) = survivor_report(5, 2);
-    let required = |source: RecoverySource| -> Vec<bool> {
+    let copy_required_per_host = |source: RecoverySource| -> Vec<bool> {
         let plan = plan_for(
             &record,
             &report,
@@ -98,9 +102,12 @@ fn data_copy_must_succeed_only_on_the_recovery_source_host() {
         let lanes = step(&plan, "copy").lanes.iter();
         lanes.map(|lane| !to_json(lane).contains("the original stays in place until it is moved aside")).collect()
     };
-    assert_eq!(required(RecoverySource::Survivor { host: host(2).id }), [false, true]);
-    assert_eq!(required(RecoverySource::Database { host: host(1).id }), [true, false]);
-    assert_eq!(required(RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() }), [false, false]);
+    assert_eq!(copy_required_per_host(RecoverySource::Survivor { host: host(2).id }), [false, true]);
+    assert_eq!(copy_required_per_host(RecoverySource::Database { host: host(1).id }), [true, false]);
+    assert_eq!(
+        copy_required_per_host(RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() }),
+        [false, false]
+    );
 }
 
 #[test]

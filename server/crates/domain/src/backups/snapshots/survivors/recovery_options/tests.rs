@@ -116,10 +116,10 @@ fn revisions_of_a_different_history_are_not_compared() {
     let options = options_for(&all_with_data, &[snapshot_at(1, "beef", 2_000_000), snapshot(2)]);
     assert_eq!(labels(&options)[..2], ["log m2", "log m3"]);
     assert_eq!(labels(&options)[6..], ["1.db", "2.db"], "incomparable options keep their order");
-    let [log, _] = data_loss(&all_with_data, 0);
-    assert!(log.starts_with(DIFFERENT_HISTORY), "{log}");
+    let [wal_loss, _] = data_loss(&all_with_data, 0);
+    assert!(wal_loss.starts_with(DIFFERENT_HISTORY_MESSAGE), "{wal_loss}");
     assert!(
-        options[6].data_loss.ends_with(DIFFERENT_HISTORY) && !options[6].data_loss.contains("at least"),
+        options[6].data_loss.ends_with(DIFFERENT_HISTORY_MESSAGE) && !options[6].data_loss.contains("at least"),
         "{}",
         options[6].data_loss
     );
@@ -131,8 +131,8 @@ fn revisions_of_a_different_history_are_not_compared() {
 fn data_loss_includes_revisions_that_the_console_observed() {
     let members = [member(1, SurvivorState::Running, Some((5, 300, 290, 290)))];
     let loss = |revision| {
-        let marks = [(Timestamp(0), JsonU64(5)), (Timestamp(60_000), JsonU64(revision))];
-        recovery_options(&cluster_id(), &members, &[], &marks, Timestamp(0)).remove(0).data_loss
+        let revision_samples = [(Timestamp(0), JsonU64(5)), (Timestamp(60_000), JsonU64(revision))];
+        recovery_options(&cluster_id(), &members, &[], &revision_samples, Timestamp(0)).remove(0).data_loss
     };
     assert!(loss(711).starts_with(
         "At 1970-01-01 00:01:00 UTC the console observed revision 711; this source reaches about revision 710"
@@ -147,14 +147,15 @@ fn data_loss_counts_missing_committed_entries() {
         member(1, SurvivorState::Running, Some((5, 300, 290, 280))),
         member(2, SurvivorState::Running, Some((5, 299, 295, 295))),
     ];
-    let ([log, database], [second_log, second_database]) = (data_loss(&members, 0), data_loss(&members, 1));
+    let ([wal_loss, database_only_loss], [second_wal_loss, second_database_only_loss]) =
+        (data_loss(&members, 0), data_loss(&members, 1));
     assert!(
-        log.starts_with("5 entries committed on other members") && log.contains("discards 10 entries beyond"),
-        "{log}"
+        wal_loss.starts_with("5 entries committed on other members") && wal_loss.contains("discards 10 entries beyond"),
+        "{wal_loss}"
     );
-    assert!(second_log.starts_with("No entries"), "{second_log}");
-    assert!(database.starts_with("15 entries are committed but not in the database"), "{database}");
-    assert!(second_database.starts_with("The database contains all entries"), "{second_database}");
+    assert!(second_wal_loss.starts_with("No entries"), "{second_wal_loss}");
+    assert!(database_only_loss.starts_with("15 entries are committed but not in the database"), "{database_only_loss}");
+    assert!(second_database_only_loss.starts_with("The database contains all entries"), "{second_database_only_loss}");
     assert_eq!((format_age(30_000).as_str(), format_age(7_200_000).as_str()), ("minute", "2 hours"));
 }
 
@@ -189,9 +190,9 @@ fn unreadable_or_moved_data_is_reported_as_unknown_loss() {
 fn data_loss_uses_the_singular_for_one_entry() {
     let members =
         [member(1, SurvivorState::Running, Some((5, 9, 8, 8))), member(2, SurvivorState::Running, Some((5, 9, 9, 8)))];
-    let [log, database] = data_loss(&members, 0);
-    assert!(log.starts_with("1 entry committed on other members is lost."), "{log}");
-    assert!(database.starts_with("1 committed entry is not in the database"), "{database}");
+    let [wal_loss, database_only_loss] = data_loss(&members, 0);
+    assert!(wal_loss.starts_with("1 entry committed on other members is lost."), "{wal_loss}");
+    assert!(database_only_loss.starts_with("1 committed entry is not in the database"), "{database_only_loss}");
 }
 
 #[test]
