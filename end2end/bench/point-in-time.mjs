@@ -8,6 +8,7 @@ import { median, report } from "../lib/bench.mjs";
 import { Api, addUser, createToken, newPassword, startConsole, until } from "../lib/console.mjs";
 import { etcdBinaries, examples, startEtcd } from "../lib/etcd.mjs";
 import { MIRROR } from "../lib/lab.mjs";
+import { cpuSeconds } from "../lib/process.mjs";
 
 /** @typedef {{etcd: {client: string}, api: Api, pid: number, restart: () => Promise<void>}} Site */
 
@@ -26,15 +27,6 @@ const tool = examples(process.env.PROFILE ?? "release");
  * @param {number} pid
  */
 const peakMemory = (pid) => (Number(readFileSync(`/proc/${pid}/status`, "utf8").match(/VmHWM:\s+(\d+) kB/)?.[1]) * 1024) / 1e6;
-
-/**
- * Returns the CPU time of a process. The kernel counts it in hundredths of a second.
- * @param {number} pid
- */
-function cpuSeconds(pid) {
-  const fields = readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1].split(" ");
-  return (Number(fields[11]) + Number(fields[12])) / 100;
-}
 
 /**
  * Calls a method of etcd's KV service and returns the current revision.

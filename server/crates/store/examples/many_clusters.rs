@@ -1,5 +1,6 @@
 //! Fills the data directory of a stopped console for the fleet benchmark: `many_clusters DATA_DIR COUNT NOW_MILLIS
 //! URL..`. The clusters share the same real members and have no hosts. The first cluster gets a full metric history.
+//! Without URLs, the clusters are copies of an existing cluster, including its hosts.
 
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme};
 use quorate_domain::etcd::version::Version;
@@ -73,9 +74,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     let (count, urls): (u32, Vec<String>) = (count.parse()?, arguments.collect());
     let store = Store::open(&dir, MasterKey::load_or_create(&dir, None)?).await?;
+    let template = store.clusters().await?.pop().filter(|_| urls.is_empty());
     let mut tx = store.begin().await?;
     for n in 0..count {
         let record = record(n, &urls);
+        let record = match template.clone() {
+            Some(template) => ClusterRecord { id: record.id, name: record.name, ..template },
+            None => record,
+        };
         tx.insert_cluster(&record).await?;
         tx.set_labels(&record.id, &[format!("env={}", if n % 4 == 0 { "prod" } else { "test" })]).await?;
     }

@@ -116,7 +116,8 @@ impl Backups {
         };
         let (base, last) = (snapshots.swap_remove(index), revisions[index]);
         // A newer snapshot with a lower revision also shows a restore.
-        let was_restored = timeline.is_none() && revisions[..index].iter().any(|newer| *newer < to);
+        let was_restored =
+            timeline.is_none() && snapshots.iter().any(|other| other.at > base.at && revision_of(other) < to);
         let may_be_reused =
             was_restored || BaseSnapshot::of(&base).is_some_and(|found| has_ambiguous_revisions(&found.timeline));
         if may_be_reused && self.cluster_has_reached_revision(cluster, to).await {
