@@ -23,7 +23,6 @@ use quorate_domain::names::check_name;
 use quorate_domain::operations::plan::Check;
 use quorate_etcd::StatusReply;
 use quorate_remote::{Command, Host};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -138,16 +137,6 @@ pub(crate) async fn inspect_hosts(
     record: &ClusterRecord,
     token: &str,
 ) -> Result<(Vec<MemberHost>, Vec<String>), PlanError> {
-    inspect_hosts_except(planner, record, token, &BTreeMap::new()).await
-}
-
-/// Like [`inspect_hosts`], but does not connect to the hosts in `unreachable`, which maps each to the cause.
-pub(crate) async fn inspect_hosts_except(
-    planner: &Planner,
-    record: &ClusterRecord,
-    token: &str,
-    unreachable: &BTreeMap<HostId, CallError>,
-) -> Result<(Vec<MemberHost>, Vec<String>), PlanError> {
     let (mut registered, mut unregistered) = (Vec::new(), Vec::new());
     for member in &record.members {
         match planner.host_of(member).await? {
@@ -156,10 +145,7 @@ pub(crate) async fn inspect_hosts_except(
         }
     }
     let member_hosts = join_all(registered.into_iter().map(async |(member, host)| {
-        let inspection = match unreachable.get(&host.id) {
-            Some(cause) => Err(cause.clone()),
-            None => inspect_host(planner, &member, &host, token).await,
-        };
+        let inspection = inspect_host(planner, &member, &host, token).await;
         MemberHost { member, host, inspection }
     }));
     Ok((member_hosts.await, unregistered))
@@ -187,7 +173,7 @@ say owner "$(stat -L -c %U:%G -- "$1/member" 2>/dev/null || stat -L -c %U:%G -- 
 [ ! -e "$1/aside-$2/member" ] || say kept yes
 "#;
 
-async fn inspect_host(
+pub(crate) async fn inspect_host(
     planner: &Planner,
     member: &ClusterMemberRecord,
     host: &HostSummary,

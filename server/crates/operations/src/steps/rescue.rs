@@ -188,7 +188,9 @@ impl RecoveryEtcd<'_> {
         ];
         let conf =
             MemberConfig::from_yaml("# Temporary etcd that opens a copy of this member's data.\n").with(&settings)?;
-        Ok(format!("{}force-new-cluster: true\nquota-backend-bytes: -1\n", conf.main_file().text))
+        // The member waits for one election timeout before it elects itself, although it has no peers.
+        let timing = "heartbeat-interval: 10\nelection-timeout: 100\n";
+        Ok(format!("{}{timing}force-new-cluster: true\nquota-backend-bytes: -1\n", conf.main_file().text))
     }
 
     /// Starts the temporary etcd on a duplicate of the cold copy and saves a snapshot.

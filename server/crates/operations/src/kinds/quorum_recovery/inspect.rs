@@ -8,7 +8,7 @@ use crate::effect::ClusterTarget;
 use crate::error::{CallError, PlanError};
 use crate::membership::{self, host_of};
 use crate::quorum_probe::DECLARED_OFF_TIMEOUT;
-use crate::restoring::inspect::{MemberHost, inspect_hosts_except};
+use crate::restoring::inspect::{MemberHost, inspect_host};
 use crate::restoring::{self};
 use crate::service;
 use crate::steps::binaries::Release;
@@ -20,6 +20,7 @@ use quorate_domain::backups::snapshots::{
 };
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::{Arch, Version};
+use quorate_domain::hosts::HostSummary;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::diagnosis::{fatal_line, reports_damaged_database};
 use quorate_domain::operations::membership::HostNetwork;
@@ -131,29 +132,21 @@ pub(super) async fn inspect_survivors(
     declared_off_hosts: &[HostId],
 ) -> Result<SurvivorReport, PlanError> {
     let target = ClusterTarget::from(record);
-    let later_registered_hosts = hosts_registered_later(planner, record).await?;
-    let recorded = record.members.iter().filter_map(|member| Some((&member.name, member.host.as_ref()?)));
-    let hosts: Vec<_> = recorded
-        .chain(later_registered_hosts.iter().map(|member_host| (&member_host.member.name, &member_host.host.id)))
+    let hosts = hosts_of_members(planner, record).await?;
+    let is_declared_off = |host: &&HostSummary| declared_off_hosts.contains(&host.id);
+    let members = || record.members.iter().zip(&hosts);
+    let powered_off_names: Vec<String> = members()
+        .filter_map(|(member, host)| host.as_ref().filter(is_declared_off).map(|_| member.name.clone()))
         .collect();
-    let powered_off_names: Vec<String> =
-        hosts.iter().filter(|(_, host)| declared_off_hosts.contains(host)).map(|(name, _)| (*name).clone()).collect();
-    let reachability_errors = join_all(hosts.iter().map(async |(name, host)| {
-        let error = check_host_reachable(planner, host, name, declared_off_hosts.contains(host)).await.err()?;
-        Some(((*host).clone(), error))
+    // The probe and the lost hosts only time out, so the survivors are inspected meanwhile.
+    let inspections = join_all(members().map(|(member, host)| {
+        inspect_member(planner, member, host.as_ref(), token, powered_off_names.contains(&member.name))
     }));
-    let (probe, reachability_errors) =
-        tokio::join!(planner.probe_quorum(&target, &powered_off_names), reachability_errors);
-    let unreachable: BTreeMap<HostId, CallError> = reachability_errors.into_iter().flatten().collect();
-    let (mut member_hosts, _) = inspect_hosts_except(planner, record, token, &unreachable).await?;
-    member_hosts.extend(later_registered_hosts);
-    let results = join_all(record.members.iter().map(|member| {
-        let member_host = member_hosts.iter().find(|member_host| member_host.member.name == member.name);
-        inspect_survivor(planner, member, member_host, &unreachable)
-    }));
+    let (probe, inspections) = tokio::join!(planner.probe_quorum(&target, &powered_off_names), inspections);
     let (mut survivors, mut archs, mut held) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
-    let mut networks = BTreeMap::new();
-    for (survivor, status) in results.await {
+    let (mut member_hosts, mut networks) = (Vec::new(), BTreeMap::new());
+    for (member_host, (survivor, status)) in inspections {
+        member_hosts.extend(member_host);
         if let (Some(host), Some(status)) = (&survivor.host, status) {
             archs.extend(status.arch.map(|arch| (host.clone(), arch)));
             held.extend(status.held.then(|| host.clone()));
@@ -196,25 +189,40 @@ async fn check_host_reachable(
     timeout(DECLARED_OFF_TIMEOUT, run).await.unwrap_or_else(|_| Err("the host does not respond over SSH".into()))
 }
 
-/// Matches members by address to hosts that were registered after the cluster was adopted.
-async fn hosts_registered_later(planner: &Planner, record: &ClusterRecord) -> Result<Vec<MemberHost>, PlanError> {
-    if record.members.iter().all(|member| member.host.is_some()) {
-        return Ok(Vec::new());
-    }
+/// Returns the host of each member. A host that was registered after the cluster's adoption is found by its address.
+async fn hosts_of_members(planner: &Planner, record: &ClusterRecord) -> Result<Vec<Option<HostSummary>>, PlanError> {
     let hosts = planner.hosts.all_hosts().await?;
-    let member_host = |member: &ClusterMemberRecord| {
-        let host = host_of(&hosts, &[member.peer_url.clone(), member.client_url.clone()])?.clone();
-        let inspection = Err("the etcd startup method was not detected when the cluster was adopted".into());
-        Some(MemberHost { member: member.clone(), host, inspection })
+    let find = |member: &ClusterMemberRecord| match &member.host {
+        Some(id) => hosts.iter().find(|host| host.id == *id).cloned(),
+        None => host_of(&hosts, &[member.peer_url.clone(), member.client_url.clone()]).cloned(),
     };
-    Ok(record.members.iter().filter(|member| member.host.is_none()).filter_map(member_host).collect())
+    Ok(record.members.iter().map(find).collect())
+}
+
+async fn inspect_member(
+    planner: &Planner,
+    member: &ClusterMemberRecord,
+    host: Option<&HostSummary>,
+    token: &str,
+    declared_off: bool,
+) -> (Option<MemberHost>, (Survivor, Option<SurvivorHostStatus>)) {
+    let Some(host) = host else { return (None, inspect_survivor(planner, member, None, None).await) };
+    let unreachable = check_host_reachable(planner, &host.id, &member.name, declared_off).await.err();
+    let inspection = match (&member.host, &unreachable) {
+        (None, _) => Err("the etcd startup method was not detected when the cluster was adopted".into()),
+        (Some(_), Some(cause)) => Err(cause.clone()),
+        (Some(_), None) => Box::pin(inspect_host(planner, member, host, token)).await,
+    };
+    let member_host = MemberHost { member: member.clone(), host: host.clone(), inspection };
+    let survivor = Box::pin(inspect_survivor(planner, member, Some(&member_host), unreachable)).await;
+    (Some(member_host), survivor)
 }
 
 async fn inspect_survivor(
     planner: &Planner,
     member: &ClusterMemberRecord,
     member_host: Option<&MemberHost>,
-    unreachable: &BTreeMap<HostId, CallError>,
+    unreachable: Option<CallError>,
 ) -> (Survivor, Option<SurvivorHostStatus>) {
     let mut survivor = Survivor {
         member: member.name.clone(),
@@ -230,8 +238,8 @@ async fn inspect_survivor(
     let Some(member_host) = member_host else { return (survivor, None) };
     (survivor.host, survivor.host_name) = (Some(member_host.host.id.clone()), member_host.host.name.clone());
     survivor.state = SurvivorState::Unreachable;
-    let result = match unreachable.get(&member_host.host.id) {
-        Some(cause) => Err(cause.clone()),
+    let result = match unreachable {
+        Some(cause) => Err(cause),
         None => read_status_and_data(planner, member, member_host).await,
     };
     match result {
