@@ -1,6 +1,7 @@
 // point-in-time: the cost of recording under load and in an idle fleet, and the time and memory of building a snapshot from the log.
 // PARTS=record,build,fleet selects parts. docs/benchmarks.md describes the method and the variables.
 
+import { spawn } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { setTimeout as pause } from "node:timers/promises";
@@ -151,27 +152,35 @@ async function dataAtRisk(site, id) {
   return longest / 1000;
 }
 
-/** @param {boolean} recording */
-function putP99(recording) {
+/** @param {"none" | "recorder" | "etcdctl"} watcher */
+function putP99(watcher) {
   return withSite({ size: 3 }, async (site, [id]) => {
-    if (recording) await enable(site, id);
+    if (watcher === "recorder") await enable(site, id);
+    // A plain watch on a follower shows how much of the recorder's cost any watcher has.
+    const view = await site.api.get(`/clusters/${id}`);
+    const [follower] = view.members.findLast((member) => member.id !== view.leader).client_urls;
+    const watch = ["--endpoints", follower, "watch", "--prefix", "/"];
+    const etcdctl = watcher === "etcdctl" ? spawn(`${etcdBinaries()}/etcdctl`, watch, { stdio: "ignore" }) : null;
     const { p99_ms } = await tool("put", site.etcd.client, RATE, SECONDS, 1);
-    if (recording) await recorded(site, id);
+    if (etcdctl && !etcdctl.kill()) throw new Error("etcdctl watch exited early");
+    if (watcher === "recorder") await recorded(site, id);
     return p99_ms;
   });
 }
 
 async function recordRows() {
-  const [off, on] = [[], []];
+  const [off, on, watched] = [[], [], []];
   for (let round = 1; round <= ROUNDS; round += 1) {
-    off.push(await putP99(false));
-    on.push(await putP99(true));
-    console.log(`point-in-time: round ${round} of ${ROUNDS}: put p99 ${off.at(-1)} ms without recording, ${on.at(-1)} ms with it`);
+    off.push(await putP99("none"));
+    on.push(await putP99("recorder"));
+    watched.push(await putP99("etcdctl"));
+    console.log(`point-in-time: round ${round} of ${ROUNDS}: put p99 ${off.at(-1)} ms, recorded ${on.at(-1)} ms, watched by etcdctl ${watched.at(-1)} ms`);
   }
   const risk = await withSite({ size: 3 }, (site, [id]) => dataAtRisk(site, id));
   return [
     { name: `data at risk, ${RATE} writes/s`, unit: "s", value: risk, goal: 15 },
     { name: `put p99, ${RATE} writes/s`, unit: "ms", value: median(on), samples: ROUNDS, baseline_name: "without recording", baseline: median(off), ratio_goal: 1.1 },
+    { name: "put p99 with etcdctl watch instead", unit: "ms", value: median(watched), samples: ROUNDS, baseline_name: "without recording", baseline: median(off) },
   ];
 }
 

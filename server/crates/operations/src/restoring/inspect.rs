@@ -23,6 +23,7 @@ use quorate_domain::names::check_name;
 use quorate_domain::operations::plan::Check;
 use quorate_etcd::StatusReply;
 use quorate_remote::{Command, Host};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
 
