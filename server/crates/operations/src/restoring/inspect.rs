@@ -13,7 +13,6 @@ use crate::service::{self, PriorState};
 use crate::steps::binaries::Release;
 use crate::steps::restore::RestoreSpec;
 use futures::future::join_all;
-use quorate_domain::HostId;
 use quorate_domain::backups::snapshots::RevisionBump;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::{Arch, Version};
