@@ -179,7 +179,6 @@ fn lease_view(state: LeasesPageState, timed_lease: &LeaseWithReadTime, can_write
     let task = RequestTask::new();
     let renew = task.callback(move || async move {
         let lease = rpc::keys::keep_lease_alive(state.cluster.get_value(), id).await?;
-        // The list already has the lease's keys, and the response may omit them.
         state.upsert(lease);
         Ok(())
     });

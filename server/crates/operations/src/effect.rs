@@ -246,7 +246,8 @@ pub enum Effect {
         cluster: ClusterTarget,
         call: AuthCall,
     },
-    /// Updates each voting member with its current peer URLs, so that all members write it to their v3 store.
+    /// Calls MemberUpdate for each voter with unchanged peer URLs, so that all members write the membership to their
+    /// v3 store.
     SaveMembers {
         cluster: ClusterTarget,
     },

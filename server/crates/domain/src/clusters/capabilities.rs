@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn unreadable_unit_allows_restart_and_old_version_allows_no_member_changes() {
+    fn unit_with_a_script_allows_restart_and_etcd_3_4_allows_no_leadership_transfer() {
         let script =
             cluster(Scheme::Http, &[Layout { unmanaged_reason: "it runs a script".into(), ..Layout::default() }]);
         assert!(

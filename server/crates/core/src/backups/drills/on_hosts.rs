@@ -185,7 +185,8 @@ impl Backups {
         Ok(RestoredContent { content_at, recovery_time })
     }
 
-    /// Downloads the etcd release that wrote the snapshot, or the newest available release if the version is unknown.
+    /// Downloads the etcd release that wrote the snapshot, or the newest available patch of its minor version. An
+    /// unknown version counts as 3.5.
     async fn fetch_release_for_host(&self, snapshot: &Snapshot, arch: Arch) -> Result<ReleaseArchive, CallError> {
         let (base, cache) = (&self.config.etcd_download_url, self.config.release_cache_dir());
         let version = self.release_for(snapshot.version, arch).await;

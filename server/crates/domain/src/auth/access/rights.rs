@@ -249,7 +249,8 @@ impl Rights {
         !self.is_admin_everywhere() && !self.key_rules.is_empty()
     }
 
-    /// Whether key access rules allow writes or deletes where the user is a viewer. A viewer token has that access too.
+    /// Whether key access rules allow writes or deletes where the user is a viewer. The user's tokens inherit these
+    /// rules, so even a viewer token can then change keys.
     pub fn can_write_as_viewer(&self) -> bool {
         let is_viewer =
             self.role == Role::Viewer || self.clusters.iter().any(|assignment| assignment.role == ClusterRole::Viewer);

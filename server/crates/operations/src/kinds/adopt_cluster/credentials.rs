@@ -50,12 +50,12 @@ pub(super) async fn plan_tls_imports(
     params: &AdoptParams,
 ) -> Result<(TlsImports, Planner), PlanError> {
     let (mut imports, mut planner) = (TlsImports::default(), planner.clone());
-    let entered_access = match &params.access {
+    let user_credentials = match &params.access {
         Some(id) => planner.secrets.credentials(id).await.map_err(|error| PlanError::field("endpoint", error))?,
         None => Access::default(),
     };
     // Certificates that the user entered take precedence.
-    let lacks_tls = !entered_access.has_tls() && !params.endpoint.starts_with("http:");
+    let lacks_tls = !user_credentials.has_tls() && !params.endpoint.starts_with("http:");
     let seed = match seed {
         Ok(seed) => seed,
         Err(error) if params.import_ca_key || (params.credentials_from_host && lacks_tls) => {
@@ -81,7 +81,7 @@ pub(super) async fn plan_tls_imports(
         let actions = ReversibleActions { actions: vec![work.into()], undo: Vec::new() };
         imports.steps.push(step("credentials", "Store the TLS credentials from the host", &seed.host, actions));
         imports.access = Some(id);
-        planner.secrets = Arc::new(InMemoryCredentials(access.with_login_of(&entered_access)));
+        planner.secrets = Arc::new(InMemoryCredentials(access.with_login_of(&user_credentials)));
     }
     if params.import_ca_key {
         let (work, ca) = Box::pin(find_ca_key(&planner, seed)).await.map_err(|error| {

@@ -100,7 +100,7 @@ pub(super) async fn inspect_cluster(
     let planner = &planner;
     // `params.access` is restored below, because the imported credentials are not stored yet when the plan is created
     // again.
-    let entered_access = params.access.clone();
+    let user_credentials = params.access.clone();
     params.access = imports.access.clone().or(params.access.take());
     let Membership { client, version, members: list, offline } =
         Box::pin(membership(planner, &mut locator, seed.as_ref().ok(), params)).await?;
@@ -110,7 +110,7 @@ pub(super) async fn inspect_cluster(
     let known_endpoint =
         (list.len() == 1).then_some(client.as_ref().map_or(&params.endpoint, |client| &client.endpoint().url).as_str());
     let mut target = connect::target(params);
-    params.access = entered_access;
+    params.access = user_credentials;
     for (listed, location) in list.iter().zip(&locations) {
         target.members.push(MemberTarget {
             host: location.as_ref().map(|location| location.host.id.clone()),
