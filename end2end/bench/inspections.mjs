@@ -1,5 +1,6 @@
 // inspections: the console's CPU use, and the hosts' sudo use, with a fleet whose members have registered hosts.
 
+import { execFileSync } from "node:child_process";
 import { setTimeout as pause } from "node:timers/promises";
 import { report, withConsole } from "../lib/bench.mjs";
 import { Api, startConsole, until } from "../lib/console.mjs";
@@ -19,6 +20,9 @@ lab(["wipe", ...NUMBERS]);
 const rows = await withConsole(NUMBERS, async ({ server, api, hosts, dataDir }) => {
   await api.install("inspections", hosts);
   await server.stop();
+  // The copies share one real cluster's data directories, which the schema forbids.
+  const dropIndex = "import sqlite3, sys; sqlite3.connect(sys.argv[1]).execute('DROP INDEX members_by_data_dir')";
+  execFileSync("python3", ["-c", dropIndex, `${dataDir}/quorate.db`]);
   await examples(process.env.PROFILE ?? "release")("many_clusters", dataDir, CLUSTERS - 1, Date.now());
   const [sudoAtStart, started] = [sudoCommands(), performance.now()];
   const fleet = await startConsole({ dataDir, log: process.env.BENCH_LOG ? "inherit" : "ignore" });

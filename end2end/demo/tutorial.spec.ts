@@ -72,6 +72,7 @@ test("the tutorial works as written", async ({ page }) => {
     runCommands("Break a member");
     const finding = page.getByRole("region", { name: "Findings" }).getByRole("listitem").filter({ hasText: label("Member down") });
     await expect(finding).toContainText("lab5 cannot start: /var/lib/etcd/member is owned by root");
+    await expect(page.getByRole("region", { name: "Cluster map" })).toContainText("Down");
     await screenshot(page, "finding");
     await link(finding, "Repair…").click();
     await start("Repair");
