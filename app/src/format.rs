@@ -82,8 +82,8 @@ fn format_two_units((major, major_unit): (u64, &str), (minor, minor_unit): (u64,
     if minor == 0 { format!("{major} {major_unit}") } else { format!("{major} {major_unit} {minor} {minor_unit}") }
 }
 
-/// Microseconds as milliseconds: `2.5 ms`.
-pub fn millis(micros: u32) -> String {
+/// Formats a latency in milliseconds: `2.5 ms`.
+pub fn latency(micros: u32) -> String {
     format!("{}.{} ms", micros / 1000, micros % 1000 / 100)
 }
 

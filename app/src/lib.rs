@@ -69,7 +69,7 @@ pub fn App() -> impl IntoView {
     let session = session::Session::provide();
     let clock = clock::Clock::provide();
     zone::restore();
-    live::Live::provide(clock, session);
+    live::LiveStore::provide(clock, session);
     Toasts::provide();
     navigate::NavigationGuard::provide();
     view! {

@@ -83,7 +83,7 @@ pub(crate) trait CallbackBounds: Send + Sync + 'static {}
 impl<T: Send + Sync + 'static> CallbackBounds for T {}
 
 #[derive(Clone, Copy)]
-pub(crate) struct Live {
+pub(crate) struct LiveStore {
     clusters: RwSignal<BTreeMap<ClusterId, ClusterSignal>>,
     operations: RwSignal<Vec<OperationSummary>>,
     backups: BackupHealthStore,
@@ -103,7 +103,7 @@ pub(crate) struct Live {
     session: Session,
 }
 
-impl Live {
+impl LiveStore {
     /// Provides the store. In a browser with a session, opens the stream after hydration.
     pub(crate) fn provide(clock: Clock, session: Session) -> Self {
         let live = Self {
@@ -252,7 +252,7 @@ impl Live {
         self.run_once_connected(reload);
     }
 
-    /// Like [`Live::keep_current`], for data that exists only in the stream. `reconnected` runs after each
+    /// Like [`LiveStore::keep_current`], for data that exists only in the stream. `reconnected` runs after each
     /// reconnection, when messages may have been missed.
     pub(crate) fn subscribe(
         self,
@@ -284,7 +284,7 @@ impl Live {
     }
 
     /// Whether the stream was down (a hidden tab or a console restart), rather than briefly reopened by
-    /// [`Live::subscribe_to_topic`]. Meant for handlers of `LiveMessage::Hello`.
+    /// [`LiveStore::subscribe_to_topic`]. Meant for handlers of `LiveMessage::Hello`.
     pub(crate) fn was_interrupted(self) -> bool {
         self.interrupted.get_value()
     }

@@ -151,8 +151,8 @@ fn changes(page: WizardOrOperationPage) -> Result<AnyView, SplitLoaderError> {
     })
 }
 
-#[wasm_split(upkeep, wasm_split_path = ::leptos::wasm_split, fallible, preload(load_upkeep))]
-fn upkeep(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
+#[wasm_split(admin, wasm_split_path = ::leptos::wasm_split, fallible, preload(load_admin))]
+fn admin(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
     Ok(match page {
         AdminPage::ClusterConfig => cluster::Config(),
         AdminPage::ClusterSecurity => cluster::Security(),
@@ -184,7 +184,7 @@ impl ChooseView for Page {
             Self::Main(page) => return page(),
             Self::Keys(page) => ("keys", Box::pin(keys(page))),
             Self::Changes(page) => ("changes", Box::pin(changes(page))),
-            Self::Admin(page) => ("upkeep", Box::pin(upkeep(page))),
+            Self::Admin(page) => ("admin", Box::pin(admin(page))),
         };
         load_wasm_part(part, loading).await
     }
@@ -270,7 +270,7 @@ pub fn hydrate(on_hydrated: fn()) {
         let result = match part.as_str() {
             "keys" => load_keys().await,
             "changes" => load_changes().await,
-            "upkeep" => load_upkeep().await,
+            "admin" => load_admin().await,
             _ => Ok(()),
         };
         if result.is_ok() {

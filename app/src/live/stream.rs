@@ -1,8 +1,8 @@
 //! The browser tab's EventSource. It is closed while the tab is hidden, because browsers allow only six connections per
-//! origin. `Live` applies the received messages.
+//! origin. `LiveStore` applies the received messages.
 
 use super::message::Decoder;
-use super::{Live, StreamState, Subscription};
+use super::{LiveStore, StreamState, Subscription};
 use crate::routes;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -50,7 +50,7 @@ impl Drop for Stream {
 }
 
 /// Opens the stream, and closes and reopens it as the tab's visibility changes.
-pub(super) fn start(live: Live) {
+pub(super) fn start(live: LiveStore) {
     let on_visibility_change = Closure::<dyn FnMut()>::new(move || {
         if is_tab_hidden() {
             live.stream.set_value(None);
@@ -74,7 +74,7 @@ fn is_tab_hidden() -> bool {
 }
 
 /// Opens or reopens the stream with the current subscription.
-pub(super) fn open(live: Live) {
+pub(super) fn open(live: LiveStore) {
     if !live.session.is_active() || live.state.get_untracked() == StreamState::Ended {
         return;
     }
@@ -117,7 +117,7 @@ pub(super) fn open(live: Live) {
 
 /// Reconnects after a delay, unless the session has ended. The session is checked twice, because the `Ended` state is
 /// final and a false positive would never be corrected.
-pub(super) fn schedule_reconnect(live: Live) {
+pub(super) fn schedule_reconnect(live: LiveStore) {
     set_timeout(
         move || {
             spawn_local(async move {

@@ -28,7 +28,7 @@ use crate::components::clusters::backup_status;
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, badge, panel_head, table_or_empty, titled_panel};
 use crate::components::forms::{Select, open_dialog_button};
 use crate::data::{BoxedView, PageData, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::pages::load_page;
 use crate::rpc::console::ConsoleBackupsPage;
 use crate::session::Session;
@@ -70,7 +70,7 @@ pub(crate) fn Backups() -> AnyView {
 }
 
 fn content(page: BackupsPageData) -> AnyView {
-    let live = Live::get();
+    let live = LiveStore::get();
     let clusters: Vec<_> = page.clusters.iter().map(|view| (view.id.clone(), view.name.clone())).collect();
     live.seed(page.clusters, true);
     live.backups().seed(page.healths);
@@ -111,7 +111,7 @@ fn state_options() -> Vec<(String, String)> {
 
 /// The backup status of each cluster. Clusters with alarms come first.
 fn status_table() -> AnyView {
-    let (live, clock) = (Live::get(), Clock::get());
+    let (live, clock) = (LiveStore::get(), Clock::get());
     let rows = memo(move || {
         let now = clock.now();
         let mut clusters = live.clusters();

@@ -39,7 +39,7 @@ use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::layout::Toasts;
 use crate::components::{RequestTask, load};
 use crate::data::{BoxedView, memo, refresh_signal};
-use crate::live::{ClusterSignal, Live, StreamState, stale_since};
+use crate::live::{ClusterSignal, LiveStore, StreamState, stale_since};
 use crate::navigate::Navigator;
 use crate::pages::operations::approvals::pending_approvals_panel;
 use crate::pages::operations::operations_table;
@@ -97,7 +97,7 @@ pub(super) fn cluster_tab(page: ClusterPage, content: impl FnOnce(ClusterId, Clu
 
 /// Seeds the live store and the page context with the loaded cluster data, and returns the cluster's signal.
 fn seed_cluster(page: ClusterPage) -> Option<ClusterSignal> {
-    let live = Live::get();
+    let live = LiveStore::get();
     let id = page.view.id.clone();
     capabilities::Capabilities::provide(&id, page.capabilities);
     findings::Findings::provide(&id, page.findings);
@@ -119,7 +119,7 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
     let reload = move || {
         reload_tasks.try_run(());
     };
-    Live::get().keep_current(reload, move |message| match message {
+    LiveStore::get().keep_current(reload, move |message| match message {
         // A change to an existing task is published as `HostChanged`. New tasks appear when the operation that created
         // them ends.
         LiveMessage::HostChanged { host } if has_task_on(tasks, &host) => {
@@ -206,7 +206,7 @@ fn plain_http_note() -> AnyView {
 
 /// Renders the cluster header: name, health, key facts and tabs.
 fn cluster_header(view: ClusterSignal) -> AnyView {
-    let live = Live::get();
+    let live = LiveStore::get();
     let clock = Clock::get();
     let id = view.with_untracked(|v| v.id.clone());
     redirect_on_cluster_removal(id.clone());
@@ -277,7 +277,7 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
 /// Returns to the cluster list when this cluster is removed from the console.
 fn redirect_on_cluster_removal(id: ClusterId) {
     let (navigator, toasts) = (Navigator::get(), Toasts::get());
-    Live::get().subscribe(
+    LiveStore::get().subscribe(
         || {},
         move |message| match message {
             LiveMessage::ClusterGone { cluster } if cluster == id => {
@@ -348,7 +348,7 @@ fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let typed_name = RwSignal::new(String::new());
     let task = RequestTask::new();
     let toasts = Toasts::get();
-    let live = Live::get();
+    let live = LiveStore::get();
     let navigator = Navigator::get();
     let (id, name) = view.with_untracked(|v| (v.id.clone(), v.name.clone()));
     let name_mismatch = {

@@ -11,7 +11,7 @@ use crate::components::display::{DataTable, Sort, empty_state_with_action};
 use crate::components::forms::{ButtonVariant, link_button, query_param_signal};
 use crate::components::load;
 use crate::data::{BoxedView, PageData, memo};
-use crate::live::{Live, StreamState, stale_since};
+use crate::live::{LiveStore, StreamState, stale_since};
 use crate::pages::page_head;
 use crate::rpc::fleet::{FleetPage, PAGE_SIZE};
 use crate::session::Session;
@@ -76,7 +76,7 @@ fn page_number(text: Option<&str>) -> usize {
 }
 
 /// Seeds the live store with the page's clusters.
-fn seed_listing(live: Live, page: FleetPage) -> ClusterListing {
+fn seed_listing(live: LiveStore, page: FleetPage) -> ClusterListing {
     let ids: Vec<ClusterId> = page.views.iter().map(|view| view.id.clone()).collect();
     live.seed(page.views, ids.len() == page.total);
     live.backups().seed(page.backups);
@@ -84,7 +84,7 @@ fn seed_listing(live: Live, page: FleetPage) -> ClusterListing {
 }
 
 fn cluster_list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
-    let (live, clock, filter_text) = (Live::get(), Clock::get(), query_param_signal("q"));
+    let (live, clock, filter_text) = (LiveStore::get(), Clock::get(), query_param_signal("q"));
     let (listing, sort) = (RwSignal::new(seed_listing(live, page)), RwSignal::new(None));
     keep_listing_current(listing, filter_text, sort);
     let rows = memo(move || {
@@ -124,7 +124,7 @@ fn cluster_list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
 
 /// Reloads the listing when the filter, sort order or page changes, and when clusters may have changed position.
 fn keep_listing_current(listing: RwSignal<ClusterListing>, filter_text: RwSignal<String>, sort: RwSignal<Sort>) {
-    let (live, query) = (Live::get(), use_query_map());
+    let (live, query) = (LiveStore::get(), use_query_map());
     // Show the first page while the typed filter differs from the filter in the URL.
     let page = memo(move || {
         query.with(|query| {

@@ -21,7 +21,7 @@ use crate::components::forms::{ButtonVariant, link_button};
 use crate::components::hosts::{known_hosts, trust};
 use crate::components::{keyed, load};
 use crate::data::{BoxedView, PageData, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::pages::page_head;
 use crate::rpc::bulk_hosts::HostsPage;
 use crate::session::Session;
@@ -60,7 +60,7 @@ fn hosts(page: HostsPage) -> AnyView {
     let visible = memo(move || evaluated.with(|evaluated| params.matching_hosts(evaluated)));
     let row_limit = RwSignal::new(MAX_SERVER_RENDERED_ROWS);
     Effect::new(move |_| row_limit.set(usize::MAX));
-    let live = Live::get();
+    let live = LiveStore::get();
     let clusters = memo(move || live.cluster_names());
     let rows = memo(move || {
         all_hosts.with(|all_hosts| {

@@ -7,7 +7,7 @@ use crate::components::display::{Cell, Column, DataTable, Row, Tone, table_or_em
 use crate::components::forms::{ButtonVariant, link_button};
 use crate::components::load;
 use crate::data::{BoxedView, PageData, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::pages::operations::approvals::pending_approvals_panel;
 use crate::pages::page_head;
 use crate::{format, routes, rpc};
@@ -119,7 +119,7 @@ pub(crate) fn operations_table(mut operations: Vec<OperationSummary>, cluster: O
             }
         });
     };
-    Live::get().keep_current(reload, move |message| {
+    LiveStore::get().keep_current(reload, move |message| {
         if let LiveMessage::Operation { summary, .. } = message {
             list.maybe_update(|list| belongs_in_list(list, &summary, cluster.as_ref()) && upsert(list, &summary));
         }

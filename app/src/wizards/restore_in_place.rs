@@ -8,7 +8,7 @@ use crate::components::clusters::fleet_rows;
 use crate::components::display::{Icon, Note, Tone};
 use crate::components::forms::Field;
 use crate::data::{BoxedView, PageData, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::pages::{load_page, not_found_error, path_id};
 use crate::rpc;
 use crate::wizards::{form_or_review, plan_request, query_param, request_plan, wizard_form};
@@ -53,7 +53,7 @@ fn wizard(view: ClusterView, snapshots: Vec<Snapshot>, requested: Option<Snapsho
         task: RequestTask::new(),
         plan: RwSignal::new(None),
     };
-    Live::get().seed(vec![view.clone()], false);
+    LiveStore::get().seed(vec![view.clone()], false);
     form_or_review(form.plan, "Restore", move || form.view(&view))
 }
 
@@ -122,7 +122,7 @@ impl RestoreForm {
     fn data_loss_note(self, view: &ClusterView) -> AnyView {
         let (id, name) = (view.id.clone(), view.name.clone());
         // Untracked, so that the form is not rendered again when other clusters are added or removed.
-        let live = untrack(|| Live::get().cluster(&view.id));
+        let live = untrack(|| LiveStore::get().cluster(&view.id));
         let texts = memo(move || {
             let snapshot = self.picker.snapshot()?;
             let foreign_note = foreign_snapshot_warning(&snapshot, &id, &name);

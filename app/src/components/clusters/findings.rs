@@ -4,7 +4,7 @@ use crate::components::display::{Tone, badge};
 use crate::components::manual::manual_link;
 use crate::data::{BoxedView, memo, refresh_signal};
 use crate::error::AppError;
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::clusters::live::LiveMessage;
@@ -20,7 +20,7 @@ where
 {
     let value = RwSignal::new(initial);
     let reload = Callback::new(move |()| refresh_signal(value, load(), identity));
-    Live::get().keep_current(
+    LiveStore::get().keep_current(
         move || _ = reload.try_run(()),
         move |message| {
             if matches!(message, LiveMessage::Findings) {

@@ -4,7 +4,7 @@
 
 use super::dialog::Dialog;
 use crate::data::{BoxedView, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::navigate::Navigator;
 use crate::session::Session;
 use crate::{kinds, routes, rpc};
@@ -126,7 +126,7 @@ fn cluster_entries(rights: &Rights, id: &ClusterId, name: &str) -> Vec<PaletteEn
 
 #[component]
 pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
-    let live = Live::get();
+    let live = LiveStore::get();
     let session = Session::get();
     let query = RwSignal::new(String::new());
     let selected = RwSignal::new(0usize);

@@ -10,7 +10,7 @@ use super::toast::ToastList;
 use crate::components::auth::reauth::{Reauth, ReauthDialog};
 use crate::components::display::Icon;
 use crate::data::{BoxedView, memo};
-use crate::live::{Live, StreamState};
+use crate::live::{LiveStore, StreamState};
 use crate::navigate::Navigator;
 use crate::session::Session;
 use crate::{routes, rpc};
@@ -58,7 +58,7 @@ pub(crate) fn AppShell(children: Children) -> AnyView {
 }
 
 fn sidebar(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyView {
-    let live = Live::get();
+    let live = LiveStore::get();
     let session = Session::get();
     let entry = move |href: &'static str, icon: Icon, label: &'static str, count: Option<Signal<usize>>| {
         let aria_current = move || path.with(|path| routes::is_in_sidebar_section(href, path)).then_some("page");
@@ -134,7 +134,7 @@ fn session_ended_note() -> AnyView {
     .boxed()
 }
 
-fn connection_indicator(live: Live) -> AnyView {
+fn connection_indicator(live: LiveStore) -> AnyView {
     let status = move || match live.state() {
         StreamState::Off => ("link-off", "not live, reload to refresh"),
         StreamState::Connecting => ("link-off", "connecting"),

@@ -10,7 +10,7 @@ use crate::components::layout::Toasts;
 use crate::components::layout::print::{print_button, print_header};
 use crate::components::manual::manual_link;
 use crate::data::{BoxedView, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::navigate::Navigator;
 use crate::session::Session;
 use crate::{format, routes, rpc};
@@ -34,7 +34,7 @@ fn rollback_summary(plan: &PlanView) -> String {
 /// Returns the name of the existing cluster that `plan` changes, or of the cluster that it creates.
 fn cluster_name(plan: &PlanView) -> String {
     let param = |name: &str| plan.params.get(name).and_then(|value| value.as_str()).unwrap_or_default();
-    let existing = param("cluster").parse().ok().and_then(|id| untrack(|| Live::get().cluster(&id)));
+    let existing = param("cluster").parse().ok().and_then(|id| untrack(|| LiveStore::get().cluster(&id)));
     let name = existing.map(|view| view.with_untracked(|view| view.name.clone()));
     name.unwrap_or_else(|| if param("name").is_empty() { param("cluster") } else { param("name") }.to_owned())
 }
@@ -52,7 +52,7 @@ fn is_safe_removal(plan: &PlanView, view: &ClusterView) -> bool {
 
 /// The name that the user must type before `plan` starts. `None` if no confirmation is needed, as for a safe member
 /// removal.
-fn confirmation_name(plan: &PlanView, live: Live) -> Option<String> {
+fn confirmation_name(plan: &PlanView, live: LiveStore) -> Option<String> {
     let name = plan.confirm.clone()?;
     let id = plan.params.get("cluster").and_then(|value| value.as_str()).and_then(|id| id.parse::<ClusterId>().ok());
     let cluster = id.and_then(|id| live.cluster(&id));
@@ -77,7 +77,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
     let plan = RwSignal::new(plan);
     let changed = RwSignal::new(false);
     let (confirmation, reason) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
-    let live = Live::get();
+    let live = LiveStore::get();
     let required_name = memo(move || plan.with(|p| confirmation_name(p, live)));
     let task = RequestTask::new();
     let navigator = Navigator::get();

@@ -12,7 +12,7 @@ use crate::components::forms::{Button, ButtonVariant, Select, close_dialog_butto
 use crate::components::layout::{Dialog, Toasts};
 use crate::components::{RequestTask, keyed};
 use crate::data::{BoxedView, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::rpc::continuous_backup::RecordingPage;
 use crate::rpc::snapshots::BackupPage;
 use crate::session::Session;
@@ -30,7 +30,7 @@ pub(crate) fn cluster_backups_view(
     recording: RecordingPage,
     drill_list: Vec<Drill>,
 ) -> AnyView {
-    let live = Live::get();
+    let live = LiveStore::get();
     live.backups().seed(vec![(cluster.clone(), page.health)]);
     let (vaults, schedules) = (RwSignal::new(page.vaults), RwSignal::new(page.schedules));
     let drill_list = RwSignal::new(drill_list);
@@ -74,7 +74,7 @@ fn reload_on_snapshot_change(cluster: ClusterId, drill_list: RwSignal<Vec<Drill>
             }
         });
     };
-    Live::get().keep_current(reload.clone(), move |message| {
+    LiveStore::get().keep_current(reload.clone(), move |message| {
         if let LiveMessage::Snapshot { snapshot } = message
             && snapshot.state != SnapshotState::Taking
             && snapshot.cluster.as_ref() == Some(&cluster_id)
@@ -86,7 +86,7 @@ fn reload_on_snapshot_change(cluster: ClusterId, drill_list: RwSignal<Vec<Drill>
 
 /// The backup status, the snapshots in progress and the snapshot button.
 fn status_panel(cluster: &ClusterId, list: SnapshotList, vaults: RwSignal<Vec<Vault>>) -> AnyView {
-    let (live, clock) = (Live::get(), Clock::get());
+    let (live, clock) = (LiveStore::get(), Clock::get());
     let id = StoredValue::new(cluster.clone());
     let health = memo(move || id.with_value(|id| live.backups().get(id)));
     let messages = memo(move || health.with(|h| h.as_ref().map(|h| backup_status::status_messages(h, clock.now()))));

@@ -14,7 +14,7 @@ use crate::components::layout::Toasts;
 use crate::components::{RequestTask, load};
 use crate::data::{BoxedView, PageData, memo, refresh_signal};
 use crate::error::AppError;
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::pages::auth::settings;
 use crate::rpc::console::ConsoleBackupsPage;
 use crate::session::Session;
@@ -49,7 +49,7 @@ impl LiveConsoleBackups {
                 state.reload();
             }
         };
-        Live::get().keep_current(move || state.reload(), apply);
+        LiveStore::get().keep_current(move || state.reload(), apply);
         state
     }
 

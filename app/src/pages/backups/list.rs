@@ -6,7 +6,7 @@ use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, empty_state};
 use crate::components::forms::{Button, ButtonVariant};
 use crate::data::{BoxedView, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::navigate::Navigator;
 use crate::session::Session;
 use crate::{routes, rpc};
@@ -192,7 +192,7 @@ impl SnapshotList {
             }
             _ => {}
         };
-        Live::get().keep_current(move || list.reload(), apply);
+        LiveStore::get().keep_current(move || list.reload(), apply);
         Effect::new(move |previous: Option<SnapshotFilter>| {
             let filter = SnapshotFilter { cluster: list.cluster.get(), state: list.state.get() };
             if previous.is_some_and(|previous| previous != filter) {

@@ -11,7 +11,7 @@ use crate::components::display::titled_panel;
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::load;
 use crate::data::{BoxedView, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::navigate::Navigator;
 use crate::pages::{browser_tab_title, load_by_path_id};
 use crate::session::Session;
@@ -69,7 +69,7 @@ impl SnapshotPageState {
             LiveMessage::SnapshotGone { snapshot } if snapshot == id => navigator.go(routes::BACKUPS),
             _ => {}
         };
-        Live::get().keep_current(move || self.reload(), apply);
+        LiveStore::get().keep_current(move || self.reload(), apply);
     }
 
     fn reload(self) {

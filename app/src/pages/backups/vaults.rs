@@ -8,7 +8,7 @@ use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAc
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::layout::{Toasts, dialog_open_signal};
 use crate::data::{BoxedView, memo, refresh_signal};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::session::Session;
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -98,7 +98,7 @@ pub(super) fn reload_on_snapshot_change(vaults: RwSignal<Vec<Vault>>) {
         LiveMessage::SnapshotGone { .. } => reload(vaults),
         _ => {}
     };
-    Live::get().keep_current(move || reload(vaults), apply);
+    LiveStore::get().keep_current(move || reload(vaults), apply);
 }
 
 pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {

@@ -1,7 +1,7 @@
 //! The operations that are possible on the current page's cluster, as reported by the server.
 
 use crate::data::{BoxedView, memo, refresh_signal};
-use crate::live::{ClusterSignal, Live};
+use crate::live::{ClusterSignal, LiveStore};
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -23,7 +23,7 @@ impl Capabilities {
         let capabilities = Self { cluster: StoredValue::new(id.clone()), list: RwSignal::new(list) };
         provide_context(capabilities);
         let id = id.clone();
-        Live::get().subscribe(
+        LiveStore::get().subscribe(
             || {},
             move |message| match message {
                 LiveMessage::Operation { summary, .. }

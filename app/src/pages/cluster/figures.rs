@@ -6,7 +6,7 @@ use super::findings::Findings;
 use crate::clock::{Clock, sleep};
 use crate::components::display::{Cell, Tone};
 use crate::data::{BoxedView, memo};
-use crate::live::{ClusterSignal, Live};
+use crate::live::{ClusterSignal, LiveStore};
 use crate::session::Session;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -49,7 +49,7 @@ impl TileValue {
 
 pub(super) fn panel(cluster: ClusterSignal) -> AnyView {
     let (id, scheme) = cluster.with_untracked(|view| (view.id.clone(), view.scheme));
-    let (latest, clock, live) = (RwSignal::new(None::<OverviewFigures>), Clock::get(), Live::get());
+    let (latest, clock, live) = (RwSignal::new(None::<OverviewFigures>), Clock::get(), LiveStore::get());
     let (poll_id, backup_id, findings) = (id.clone(), id.clone(), Findings::get());
     Effect::new(move |_| spawn_local(poll_figures(poll_id.clone(), live, latest)));
     let metric = move |figure: fn(&OverviewFigures) -> TileValue| match latest.get() {
@@ -78,7 +78,7 @@ pub(super) fn panel(cluster: ClusterSignal) -> AnyView {
     .boxed()
 }
 
-async fn poll_figures(id: ClusterId, live: Live, latest: RwSignal<Option<OverviewFigures>>) {
+async fn poll_figures(id: ClusterId, live: LiveStore, latest: RwSignal<Option<OverviewFigures>>) {
     // The first request does not wait for the event stream to connect.
     let mut first = true;
     while latest.try_with_untracked(|_| ()).is_some() {
@@ -144,7 +144,7 @@ fn request_rate_tile(figures: &OverviewFigures) -> TileValue {
 
 fn fsync_latency_tile(figures: &OverviewFigures) -> TileValue {
     let Some((member, micros)) = &figures.slowest_fsync else { return no_samples_tile() };
-    TileValue::new(format::millis(*micros), format!("Slowest: {member}"))
+    TileValue::new(format::latency(*micros), format!("Slowest: {member}"))
 }
 
 fn last_backup_tile(health: Option<&BackupHealth>, now: Timestamp) -> TileValue {

@@ -8,7 +8,7 @@ use crate::components::display::{Tone, badge, text_note, time};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, select_options};
 use crate::components::keyed;
 use crate::data::{BoxedView, memo};
-use crate::live::{ClusterSignal, Live, StreamState, Subscription};
+use crate::live::{ClusterSignal, LiveStore, StreamState, Subscription};
 use crate::{format, kinds, routes};
 use leptos::prelude::*;
 use quorate_domain::HostId;
@@ -106,7 +106,7 @@ pub(crate) fn Logs() -> AnyView {
 
 fn logs_panel(view: ClusterSignal) -> AnyView {
     let (id, members) = view.with_untracked(|v| (v.id.clone(), v.members.iter().map(|m| m.name.clone()).collect()));
-    let live = Live::get();
+    let live = LiveStore::get();
     let buffer = RwSignal::new(LogBuffer::default());
     let paused_buffer = RwSignal::new(None::<LogBuffer>);
     let cluster = id.clone();

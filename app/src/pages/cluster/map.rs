@@ -6,7 +6,7 @@ mod drawing;
 use crate::clock::{Clock, sleep};
 use crate::components::display::{Tone, badge, text_note, time, titled_panel};
 use crate::data::{BoxedView, memo};
-use crate::live::{ClusterSignal, Live};
+use crate::live::{ClusterSignal, LiveStore};
 use crate::rpc;
 use drawing::{BOX_HEIGHT, BOX_WIDTH, Drawing, Edge, Node, shorten_label};
 use leptos::prelude::*;
@@ -22,7 +22,7 @@ const MAX_LINK_AGE_MILLIS: u64 = 20_000;
 
 pub(super) fn panel(cluster: ClusterSignal) -> AnyView {
     let id = cluster.with_untracked(|view| view.id.clone());
-    let (latest_links, clock, live) = (RwSignal::new(None::<ClusterLinks>), Clock::get(), Live::get());
+    let (latest_links, clock, live) = (RwSignal::new(None::<ClusterLinks>), Clock::get(), LiveStore::get());
     Effect::new(move |_| spawn_local(poll_links(id.clone(), live, latest_links)));
     let map_drawing = memo(move || {
         let (latest, now) = (latest_links.get(), clock.now());
@@ -44,7 +44,7 @@ pub(super) fn panel(cluster: ClusterSignal) -> AnyView {
     titled_panel("Cluster map", content)
 }
 
-async fn poll_links(id: ClusterId, live: Live, latest_links: RwSignal<Option<ClusterLinks>>) {
+async fn poll_links(id: ClusterId, live: LiveStore, latest_links: RwSignal<Option<ClusterLinks>>) {
     // The first request does not wait for the event stream to connect.
     let mut first = true;
     while latest_links.try_with_untracked(|_| ()).is_some() {

@@ -77,7 +77,7 @@ fn name_cell(view: &ClusterView, member: &MemberView) -> Cell {
 fn latency_cell(member: &MemberView) -> Cell {
     match (&member.reachability, &member.status) {
         (Reachability::Answering, Some(s)) => {
-            Cell::Number { value: s.answer_micros.into(), text: format::millis(s.answer_micros) }
+            Cell::Number { value: s.answer_micros.into(), text: format::latency(s.answer_micros) }
         }
         _ => Cell::Empty,
     }

@@ -6,7 +6,7 @@ use crate::components::clusters::timeline::timeline_item;
 use crate::components::display::{Tone, time};
 use crate::components::{keyed, load};
 use crate::data::{BoxedView, PageData, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::pages::{not_found_error, path_id};
 use crate::rpc::fleet::Charts;
 use crate::{routes, rpc, zone};
@@ -71,7 +71,7 @@ fn content(id: ClusterId, range: MetricRange, zoom: Zoom, charts: Charts) -> Any
     let links = RANGES.into_iter().map(link).collect_view();
     let range_name = RANGES.iter().find(|entry| entry.0 == range).map_or("", |entry| entry.1);
     let range_url = format!("{}?range={range_name}", routes::cluster_metrics(&id));
-    let (charts, live) = (RwSignal::new(charts), Live::get());
+    let (charts, live) = (RwSignal::new(charts), LiveStore::get());
     let visible_window = memo(move || charts.with(|charts| charts.window));
     let zoom_links =
         ZOOM_LINKS.into_iter().map(|entry| zoom_link(range_url.clone(), visible_window, entry)).collect_view();
@@ -147,7 +147,7 @@ fn load_script() {
     script.remove();
 }
 
-async fn poll_charts(id: ClusterId, range: MetricRange, zoom: Zoom, live: Live, charts: RwSignal<Charts>) {
+async fn poll_charts(id: ClusterId, range: MetricRange, zoom: Zoom, live: LiveStore, charts: RwSignal<Charts>) {
     loop {
         sleep(REFRESH_INTERVAL).await;
         if charts.try_with_untracked(|_| ()).is_none() {

@@ -6,7 +6,7 @@ use crate::components::display::titled_panel;
 use crate::components::forms::{Button, ButtonVariant};
 use crate::data::memo;
 use crate::error::AppError;
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::rpc;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -49,7 +49,7 @@ impl Timeline {
                 let _ = self.load(id, None, PAGE_SIZE).await;
             });
         };
-        Live::get().keep_current(reload, move |message| match message {
+        LiveStore::get().keep_current(reload, move |message| match message {
             LiveMessage::ClusterEvent { event } if event.cluster == id => self.add(vec![TimelineEntry::event(&event)]),
             LiveMessage::Operation { summary, .. } if summary.cluster.as_ref() == Some(&id) => {
                 self.add(vec![TimelineEntry::operation(&summary)]);

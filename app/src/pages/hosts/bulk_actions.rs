@@ -11,7 +11,7 @@ use crate::components::display::labels::parse_labels;
 use crate::components::forms::{Button, ButtonVariant, Field, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts};
 use crate::data::{BoxedView, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::session::Session;
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -52,7 +52,7 @@ pub(super) fn live_check_progress(initial: BulkCheckProgress) -> RwSignal<BulkCh
             }
         });
     };
-    Live::get().keep_current(reload, move |message| {
+    LiveStore::get().keep_current(reload, move |message| {
         if let LiveMessage::HostSweep { sweep } = message {
             update(sweep);
         }

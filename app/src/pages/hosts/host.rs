@@ -13,7 +13,7 @@ use crate::components::layout::{Dialog, Toasts};
 use crate::components::operations::checks;
 use crate::components::{RequestTask, load};
 use crate::data::{BoxedView, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::navigate::Navigator;
 use crate::pages::hosts::host_edit::EditDialog;
 use crate::pages::hosts::host_state;
@@ -53,7 +53,7 @@ fn page(initial: HostPage) -> AnyView {
     };
     let host_id = id.clone();
     let reload = move || _ = refresh.try_run(());
-    Live::get().keep_current(reload, move |message| {
+    LiveStore::get().keep_current(reload, move |message| {
         if matches!(message, LiveMessage::HostChanged { host } if host == host_id) {
             reload();
         }
@@ -62,7 +62,7 @@ fn page(initial: HostPage) -> AnyView {
     let check_results = memo(move || page.with(|p| p.checks.clone()));
     let tasks = memo(move || page.with(|p| p.tasks.clone()));
     let connection_mode_options = memo(move || page.with(|p| (p.jump_hosts.clone(), p.keys.clone())));
-    let live = Live::get();
+    let live = LiveStore::get();
     let clusters = memo(move || {
         let name = |id: &ClusterId| live.cluster(id).map(|view| view.with(|view| view.name.clone()));
         host.with(|h| h.clusters.iter().map(name).collect::<Vec<Option<String>>>())
@@ -156,8 +156,8 @@ fn machine_facts(facts: &HostFacts) -> Vec<(&'static str, Cell)> {
     let disk = facts.disk.as_ref().map_or("not measured (etcd is running, or no root access yet)".to_owned(), |d| {
         format!(
             "mean {}, max {} over {} synced 2 KiB writes for {}",
-            format::millis(d.mean_micros),
-            format::millis(d.max_micros),
+            format::latency(d.mean_micros),
+            format::latency(d.max_micros),
             d.writes,
             d.dir
         )

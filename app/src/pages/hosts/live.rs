@@ -1,7 +1,7 @@
 //! The host list, updated from the event stream. Changes are batched, so that checking many hosts at once causes a
 //! single reload.
 
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::rpc;
 use crate::session::Session;
 use leptos::prelude::*;
@@ -23,7 +23,7 @@ struct StaleHosts {
 
 /// Returns a live host list. It reloads changed hosts, and all hosts if events may have been missed.
 pub(crate) fn live_hosts(hosts: Vec<HostSummary>) -> RwSignal<Vec<HostSummary>> {
-    let (host_list, stale, live) = (RwSignal::new(hosts), StoredValue::new(None), Live::get());
+    let (host_list, stale, live) = (RwSignal::new(hosts), StoredValue::new(None), LiveStore::get());
     let apply = move |message| {
         if let LiveMessage::HostChanged { host } = message {
             mark_stale(host_list, stale, Some(host));

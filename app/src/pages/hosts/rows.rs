@@ -117,7 +117,7 @@ pub(super) fn row(evaluated: &EvaluatedHost, all_hosts: &[HostSummary], clusters
             }),
             facts.and_then(|f| f.disk.as_ref()).map_or(Cell::Empty, |d| Cell::Number {
                 value: d.mean_micros.into(),
-                text: format::millis(d.mean_micros),
+                text: format::latency(d.mean_micros),
             }),
             cluster_cell,
             facts.map_or(Cell::Empty, |f| Cell::Ago(f.taken_at)),

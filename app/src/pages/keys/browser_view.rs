@@ -10,14 +10,14 @@ use crate::components::display::{Icon, ProblemBox, empty_state};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::layout::dialog_open_signal;
 use crate::data::{BoxedView, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::navigate::Navigator;
 use crate::rpc;
 use leptos::prelude::*;
 use std::sync::Arc;
 
 pub(super) fn browser_view(browser: KeyBrowser) -> AnyView {
-    let live = Live::get();
+    let live = LiveStore::get();
     let reconnected = move || {
         // The list may be outdated after the tab was hidden or the console restarted.
         if live.was_interrupted() {

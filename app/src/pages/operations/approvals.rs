@@ -8,7 +8,7 @@ use crate::components::display::{Cell, Column, DataTable, Row, Tone, table_or_em
 use crate::components::forms::{ButtonVariant, link_button};
 use crate::components::load;
 use crate::data::{BoxedView, PageData, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::pages::page_head;
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -83,7 +83,7 @@ fn live_requests(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> 
             }
         });
     };
-    Live::get().keep_current(reload, move |message| match message {
+    LiveStore::get().keep_current(reload, move |message| match message {
         LiveMessage::Approval { request } if cluster.as_ref().is_none_or(|only| *only == request.cluster) => {
             current.update(|current| upsert(current, request));
         }

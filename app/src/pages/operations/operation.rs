@@ -12,7 +12,7 @@ use crate::components::layout::print::{print_button, print_header};
 use crate::components::operations::steps::{LiveOperation, OperationSignals, step_list};
 use crate::components::{RequestTask, load};
 use crate::data::{BoxedView, PageData, memo};
-use crate::live::{Live, Subscription};
+use crate::live::{LiveStore, Subscription};
 use crate::pages::{browser_tab_title, load_by_path_id};
 use crate::session::Session;
 use crate::{format, routes, rpc};
@@ -29,7 +29,7 @@ pub(crate) fn Operation() -> AnyView {
 }
 
 fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
-    let live = Live::get();
+    let live = LiveStore::get();
     let id = detail.summary.id.clone();
     let role = Session::get().role_in(detail.summary.cluster.as_ref()).unwrap_or(Role::Viewer);
     let run = LiveOperation::new(detail, role);
@@ -63,7 +63,7 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
 /// The header that appears only on a printed page.
 fn print_only_header(run: &LiveOperation) -> AnyView {
     let summary = &run.detail.summary;
-    let cluster_view = summary.cluster.as_ref().and_then(|id| untrack(|| Live::get().cluster(id)));
+    let cluster_view = summary.cluster.as_ref().and_then(|id| untrack(|| LiveStore::get().cluster(id)));
     let name = cluster_view.map(|view| view.with_untracked(|view| view.name.clone()));
     let cluster = name.or_else(|| summary.cluster.as_ref().map(ToString::to_string)).unwrap_or_default();
     let digest = run.detail.plan.digest.clone();
@@ -261,7 +261,7 @@ fn action_texts(action: OperationAction) -> (&'static str, &'static str, &'stati
 fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Callback<()>) -> AnyView {
     let choices = memo(move || run.with(|r| r.detail.choices.clone()));
     let task = RequestTask::new();
-    let live = Live::get();
+    let live = LiveStore::get();
     let confirming = RwSignal::new(None::<OperationAction>);
     let open = RwSignal::new(false);
     let apply_action = Callback::new(move |action: OperationAction| {

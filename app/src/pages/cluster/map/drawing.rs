@@ -73,7 +73,7 @@ impl Drawing {
                     title: format!("{} – {}", from.name, to.name),
                     tone,
                     status,
-                    rtt: link.and_then(|link| link.rtt_micros).map(format::millis),
+                    rtt: link.and_then(|link| link.rtt_micros).map(format::latency),
                     label_at: (count <= MAX_LABELLED_MEMBERS).then_some(label_at),
                 });
             }

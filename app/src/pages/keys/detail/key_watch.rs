@@ -8,7 +8,7 @@ use crate::components::forms::{Button, ButtonVariant, CheckBox, Field};
 use crate::components::keyed;
 use crate::data::{BoxedView, memo};
 use crate::format;
-use crate::live::{Live, StreamState, Subscription};
+use crate::live::{LiveStore, StreamState, Subscription};
 use crate::pages::keys::browser::KeyBrowser;
 use crate::pages::keys::location::folder_of;
 use leptos::prelude::*;
@@ -138,7 +138,7 @@ pub(crate) fn folder_watch(browser: KeyBrowser, watching: RwSignal<Option<Key>>,
 /// Lists the changes under `prefix`, and starts the watch whenever `is_visible` becomes true. Unless `recursive` is
 /// set, only the exact key is listed.
 fn watch_list(browser: KeyBrowser, prefix: Key, is_visible: Signal<bool>, recursive: bool) -> AnyView {
-    let (live, cluster) = (Live::get(), browser.cluster());
+    let (live, cluster) = (LiveStore::get(), browser.cluster());
     let log = RwSignal::new(WatchLog::default());
     let paused_log = RwSignal::new(None::<WatchLog>);
     let (watched_cluster, watched_prefix) = (cluster.clone(), prefix.clone());

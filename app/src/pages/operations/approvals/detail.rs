@@ -10,7 +10,7 @@ use crate::components::layout::{Dialog, Toasts};
 use crate::components::operations::plan_review::review_body;
 use crate::components::{RequestTask, load};
 use crate::data::{BoxedView, memo};
-use crate::live::Live;
+use crate::live::LiveStore;
 use crate::navigate::Navigator;
 use crate::pages::{browser_tab_title, load_by_path_id};
 use crate::{routes, rpc};
@@ -99,7 +99,7 @@ fn page(detail: ApprovalDetail) -> AnyView {
         decisions: RwSignal::new(decisions),
         freshness: RwSignal::new(if needs_check { PlanFreshness::Checking } else { PlanFreshness::Unknown }),
     };
-    Live::get().keep_current(move || page_state.reload(), move |message| page_state.on_live_message(message));
+    LiveStore::get().keep_current(move || page_state.reload(), move |message| page_state.on_live_message(message));
     if needs_check {
         page_state.check_plan_unchanged();
     }

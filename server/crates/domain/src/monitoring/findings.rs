@@ -4,18 +4,18 @@
 mod causes;
 mod console;
 mod incidents;
+mod readiness;
 mod resources;
 mod rules;
 mod settings;
 #[cfg(test)]
 mod tests;
-mod upkeep;
 
 pub use console::{failed_console_backup_finding, failing_channel_finding};
 pub use incidents::Incidents;
+pub use readiness::{Disk, FormerEndpoint, Inspection, certificate_expiry_finding};
 pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation_finding};
 pub use settings::{FindingSettings, ThresholdField, Thresholds};
-pub use upkeep::{Disk, FormerEndpoint, Inspection, certificate_expiry_finding};
 
 use crate::monitoring::diagnosis::CauseKind;
 use crate::operations::OperationKind;

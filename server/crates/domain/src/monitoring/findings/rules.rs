@@ -1,7 +1,7 @@
 //! Evaluates one cluster. This file has the rules for availability, and decides which findings are only consequences of
 //! an outage or an operation.
 
-use super::{Finding, FindingCode as Code, Inspection, Severity, Thresholds, causes, resources, upkeep};
+use super::{Finding, FindingCode as Code, Inspection, Severity, Thresholds, causes, readiness, resources};
 use crate::Timestamp;
 use crate::backups::snapshots::BackupHealth;
 use crate::clusters::{CORRUPT, ClusterView, HealthReason, MemberRole, MemberView, NOSPACE, alarms};
@@ -76,7 +76,7 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     findings.extend(view.unfenced.iter().map(|host| unfenced(host, observed)));
     findings.extend(operation.and_then(|operation| paused_operation_finding(operation, now)));
     findings.extend(resources::findings(observed));
-    findings.extend(upkeep::findings(observed));
+    findings.extend(readiness::findings(observed));
 
     let mut suppressed_codes =
         operation.map(|operation| codes_expected_during_operation(operation, view)).unwrap_or_default();
