@@ -1,4 +1,5 @@
-//! Ends a plan with the changes to repeat in the other tool that manages the cluster, whose next run would revert them.
+//! Adds a note to the plan if another tool also manages the cluster. The note lists the changes to repeat in that tool,
+//! whose next run would otherwise revert them.
 
 use crate::context::Planner;
 use crate::effect::{ClusterUpdate, Effect, LaneLocation, PkiWork};

@@ -183,7 +183,8 @@ fn evaluate_space(needed: u64, free: Option<u64>, location: &str) -> (Verdict, S
     (verdict, format!("{} MiB free in {location}, {needed_mib} MiB needed", free >> 20))
 }
 
-/// Fails without a bump on static pods, because Kubernetes would keep serving its cache.
+/// Returns a failed check if the revision bump is disabled and a member is a static pod. Without the bump, the
+/// Kubernetes API server would keep serving stale data from its cache.
 pub(crate) fn kubernetes_bump_check(record: &ClusterRecord, bump: RevisionBump) -> Option<Check> {
     let fails = bump == RevisionBump::Disabled && record.members.iter().any(|member| member.layout.is_static_pod());
     fails.then(|| {
@@ -221,7 +222,8 @@ pub(crate) fn data_loss_warning(snapshot: &Snapshot, live_revision: Option<JsonU
     }
 }
 
-/// Warns that etcd users revert to the snapshot. `None` if the cluster has no client credentials.
+/// Warns that the restore resets etcd's users, roles and passwords to their state in the snapshot. `None` if the
+/// cluster has no client credentials.
 pub(crate) fn auth_revert_warning(record: &ClusterRecord) -> Option<String> {
     record.access.as_ref().map(|_| {
         "etcd users, roles and passwords revert to their state in the snapshot. If etcd then rejects the \

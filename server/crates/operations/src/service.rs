@@ -103,7 +103,8 @@ pub trait ServiceManager: Send + Sync {
     /// The first log lines of the running etcd, in which it states its settings.
     async fn startup_log(&self, host: &Host) -> Result<String, RemoteError>;
 
-    /// Stops the Kubernetes control plane on the host, which loopback listeners would not keep out.
+    /// Stops the Kubernetes control plane on the host. Its API server could otherwise reach etcd even while etcd
+    /// listens only on loopback.
     fn stop_control_plane(&self, _token: &str) -> ReversibleActions {
         ReversibleActions::default()
     }

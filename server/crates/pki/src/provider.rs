@@ -91,7 +91,8 @@ impl Ecdsa {
             Curve::P384 => p384::ecdsa::VerifyingKey::from_sec1_bytes(key)?
                 .verify_prehash(&hash, &p384::ecdsa::Signature::from_der(signature)?),
             Curve::P521 => {
-                // The library refuses a hash as short as SHA-256. Leading zeros do not change its value.
+                // The `p521` crate rejects a hash as short as SHA-256. Padding with leading zeros keeps the hash's
+                // value.
                 let padded = [vec![0; P521_SCALAR_BYTES - hash.len()], hash].concat();
                 p521::ecdsa::VerifyingKey::from_sec1_bytes(key)?
                     .verify_prehash(&padded, &p521::ecdsa::Signature::from_der(signature)?)
@@ -131,7 +132,8 @@ pub(crate) fn signing_key(der: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>
         PrivateKeyDer::Sec1(_) => der.secret_der().to_vec(),
         _ => octets(&fields::<3>(der.secret_der()).ok()?[2]).ok()?,
     };
-    // No other curve in use has keys of this size. Old OpenSSL versions omit a leading zero.
+    // Recognize a P-521 key by its size, which no other curve in use has. Old OpenSSL versions omit a leading zero, so
+    // the key can be one byte shorter.
     let scalar = octets(&fields::<2>(&sec1).ok()?[1]).ok().filter(|scalar| scalar.len() >= P521_SCALAR_BYTES - 1)?;
     Some(Arc::new(P521Key(p521::ecdsa::SigningKey::from_slice(&scalar).ok()?)))
 }

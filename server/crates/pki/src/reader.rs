@@ -51,7 +51,7 @@ pub(crate) struct PkiFileContents<'a> {
 }
 
 impl<'a> PkiFileContents<'a> {
-    /// Reads `file`. Errors name `field`. A file in an unknown format is empty.
+    /// Reads `file`. An error names `field` as the invalid input. An unknown format gives no certificates or keys.
     pub fn read(file: &[u8], passphrase: &'a str, field: &'static str) -> Result<Self, PkiError> {
         let mut contents = Self { passphrase, decryption_count: 0, certificates: Vec::new(), keys: Vec::new() };
         let decoded = decode_base64(&to_text(file)).ok();
@@ -104,7 +104,8 @@ impl<'a> PkiFileContents<'a> {
         PkiError { field, message }
     }
 
-    /// PEM libraries reject indented blocks and lost line breaks, which are common in text copied from YAML or JSON.
+    /// Parses PEM without a library, because PEM libraries reject indented blocks and lost line breaks, which are
+    /// common in text copied from YAML or JSON.
     fn add_pem(&mut self, text: &str) -> Result<(), ReadError> {
         let text = text.replace("\\r", "").replace("\\n", "\n");
         let lines: Vec<&str> = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.starts_with('#')).collect();

@@ -137,7 +137,8 @@ fn sudo_failure(target: &Target, status: i32, stderr: &str) -> Option<RemoteErro
     if let Some(detail) = SUDO_REFUSAL_MESSAGES.iter().find_map(|needle| line(needle)) {
         return Some(RemoteError::SudoRefused { host, user, detail });
     }
-    // The command can print similar words, so these count only after sudo's own prefix. sudo-rs has used both prefixes.
+    // The command itself can print similar text, so match the password messages only after sudo's own prefix. sudo-rs
+    // has used both `sudo: ` and `sudo-rs: `.
     let sudo_messages =
         stderr.lines().filter_map(|line| line.split_once("sudo: ").or_else(|| line.split_once("sudo-rs: ")));
     let sudo_messages = sudo_messages.map(|(_, message)| message).collect::<Vec<_>>().join("\n").to_lowercase();

@@ -125,8 +125,8 @@ impl MigratingMember<'_> {
         Some(Check::new(name, self.node.name(), Verdict::Fail, message, advice))
     }
 
-    /// An existing certificate must come from the console's CA if new certificates replace it or must work together
-    /// with it.
+    /// Returns a failed check if the member has a certificate that the console's CA did not issue, and the migration
+    /// would overwrite that certificate or use it together with new certificates.
     fn ca_check(&self, survey: &TlsSurvey) -> Option<Check> {
         let (files, config) = (&self.node.files, &self.node.config);
         let paths = files.pairs.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
@@ -298,7 +298,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn rejects_a_member_that_is_down_or_would_be_promoted() {
+    fn rejects_a_member_that_is_down_or_a_learner_that_old_etcd_would_promote() {
         assert!(failure_text(&plan_for(&plain(sample::context(5, &[5])))).contains("not healthy"));
         assert!(failure_text(&plan_for(&plain(sample::with_learner(4, "3.5.16")))).contains("silently promotes"));
         assert_eq!(failure_text(&plan_for(&plain(sample::with_learner(4, "3.5.31")))), "");

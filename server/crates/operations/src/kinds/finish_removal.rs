@@ -263,7 +263,7 @@ fn identity_check(task: &HostTask, host: &HostSummary, state: &Result<LeftoverIn
     )
 }
 
-/// Guards that the configuration is unchanged since the review, because a retry can happen days later.
+/// Returns guards that fail if the configuration has changed since the review. A retry can happen days later.
 fn unchanged_config_guards(layout: &Layout, state: &LeftoverInstallation) -> Vec<Action> {
     let guard = |subject: &str, condition: Condition| {
         let otherwise = format!(
@@ -281,7 +281,7 @@ fn unchanged_config_guards(layout: &Layout, state: &LeftoverInstallation) -> Vec
             .files()
             .iter()
             .map(|file| match layout.is_static_pod() {
-                // The step itself moves the manifest.
+                // The step moves the manifest away, so a retry must accept a missing file.
                 true => checksum_guard(file).unless(Condition::absent(&file.path)),
                 false => checksum_guard(file),
             })

@@ -187,7 +187,7 @@ fn build_plan(
     );
     checks.extend(restoring::kubernetes_bump_check(record, params.bump));
     checks.extend(relocation.checks.iter().cloned());
-    // Unlike `record`, the report has the URLs that the members get.
+    // Take the members from the report, which has their new URLs. `record` still has the old URLs.
     let included: Vec<ClusterMemberRecord> = dispositions
         .iter()
         .filter_map(|(_, disposition)| match disposition {

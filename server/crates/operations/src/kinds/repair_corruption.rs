@@ -101,7 +101,7 @@ fn build_plan(
         let advice = "Bring the other members back online first";
         let mut check = context.quorum_check(&first.name(), &quorum::MembershipChange::Remove(first.listed.id), advice);
         if check.verdict == Verdict::Warn {
-            // The usual advice is to add a member, but this plan adds the member again.
+            // Replace the default advice to add a member, because this plan already adds the removed member back.
             check.advice = "Until the member is rebuilt, one more member failure causes quorum loss".into();
         }
         plan.checks.push(check);

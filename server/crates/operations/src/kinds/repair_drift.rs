@@ -51,7 +51,8 @@ struct CauseRepair<'a> {
 }
 
 impl CauseRepair<'_> {
-    /// Only a restart publishes an edited manifest. Until then, the kubelet would start the harmful one again.
+    /// Whether the repair edits the manifest of a running static pod. The edited manifest takes effect only when the
+    /// console restarts the pod. Until then, the kubelet would start etcd from the faulty manifest again.
     fn needs_restart(&self) -> bool {
         let InspectedMember { record, diagnosis, .. } = self.member;
         let edits_settings = diagnosis.repairs().any(|repair| matches!(repair, Repair::Setting(..)));
@@ -67,10 +68,11 @@ fn build_plan(
 ) -> Result<Plan, PlanError> {
     let context = &inspection.context;
     let mut plan = super::base_plan(KIND, context, format!("{}: repair configuration", context.record.name), params)?;
-    // A broken member gets only the repairs that it needs to start. A disabled unit also counts as ordinary drift.
+    // A member is broken if it is stopped or has a fault that blocks its next start. It gets only the repairs that it
+    // needs to start. A disabled unit is also detected as configuration drift.
     let is_broken =
         |repair: &&CauseRepair| !repair.member.diagnosis.running || repair.member.diagnosis.blockers().next().is_some();
-    // Broken members come first, because a pod's restart needs the other members for quorum.
+    // Restart a working pod only if no member is broken, because the other members must keep quorum meanwhile.
     let none_broken = !repairs.iter().any(|repair| is_broken(&repair));
     let repairs: Vec<&CauseRepair> = repairs
         .iter()
@@ -129,7 +131,7 @@ fn add_restart_step(plan: &mut Plan, context: &PlanningContext, repair: &CauseRe
     let (record, location) = (&repair.member.record, LaneLocation::for_host(repair.host));
     let name = &record.name;
     let Some(member) = context.members.iter().find(|member| member.name() == *name && member.state.healthy) else {
-        // The member serves no quorum that a restart could break.
+        // The member is unhealthy or the cluster has no quorum, so the restart needs no quorum check.
         let work = ReversibleActions { actions: vec![service::of(&record.layout).restart()], undo: Vec::new() };
         plan.steps.push(Step::new(
             format!("restart_{name}"),

@@ -48,8 +48,8 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     Ok(plan)
 }
 
-/// Whether the host has no etcdutl after the installation, which is skipped if etcd has the requested version. A
-/// package is checked by [`etcdutl_guard`] instead.
+/// Whether the host will lack etcdutl: it has no etcdutl now, and the installation is skipped because the requested
+/// etcd version is already installed. Package installs are checked by [`etcdutl_guard`] instead.
 fn lacks_etcdutl(install: &InstallParams, etcd: &EtcdFacts) -> bool {
     install.source != BinarySource::Package
         && etcd.binary_version == Some(install.version)

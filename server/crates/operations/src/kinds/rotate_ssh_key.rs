@@ -181,7 +181,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn unreachable_hosts_are_reported_and_no_host_is_claimed() {
+    fn unreachable_hosts_are_reported_and_no_host_is_locked() {
         let plan = sample_plan();
         assert_eq!(keys(&plan), ["renew", "let_in", "shut_out", "forget"]);
         assert_eq!((plan.steps[1].lanes.len(), plan.hosts.len(), plan.point_of_no_return), (2, 0, Some(3)));

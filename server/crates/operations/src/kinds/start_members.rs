@@ -26,7 +26,7 @@ pub(super) async fn plan(planner: &Planner, params: StartParams) -> Result<Plan,
 
 fn build_plan(record: &ClusterRecord, params: &StartParams, members: &[InspectedMember]) -> Result<Plan, PlanError> {
     let (mut checks, mut starting) = (Vec::new(), Vec::new());
-    // A member that was not named is left out instead of failing the plan.
+    // If the user named no members, a member that cannot start is skipped with a warning instead of failing the plan.
     let blocked_verdict = if params.members.is_empty() { Verdict::Warn } else { Verdict::Fail };
     for member in members.iter().filter(|m| params.members.is_empty() || params.members.contains(&m.record.name)) {
         let (verdict, message, advice) = match (member.diagnosis.blockers().next(), &member.host) {

@@ -24,7 +24,7 @@ struct UndoPreview {
     /// The number of keys compared with the cluster before the scan reached its time limit.
     scanned: u64,
     last_checked_revision: u64,
-    /// The number of keys, and the first keys, for each action.
+    /// For each action, the total number of keys and a list of the first few keys.
     actions: BTreeMap<RevertAction, (u64, Vec<Key>)>,
     has_kubernetes_keys: bool,
 }

@@ -303,7 +303,7 @@ pub(crate) mod tests {
     #[test]
     fn etcd_that_joined_another_cluster_keeps_running() {
         let full_list = sample::context(3, &[]).observation.expect("an observation").list;
-        // The second member in a different cluster, alone or with others.
+        // The member list of a different cluster, which consists of the second member and `others` unknown members.
         let foreign_member_list = |others: usize| {
             let other_members =
                 sample::context(9, &[]).members.into_iter().skip(9 - others).map(|member| member.listed);

@@ -61,7 +61,7 @@ pub(crate) struct JoinPlan {
 struct NewMember {
     record: ClusterMemberRecord,
     translation: MemberTranslation,
-    /// The configuration for its first start.
+    /// The configuration for the member's first start.
     config: MemberConfig,
     unit: UnitSource,
     /// The files of `config`.

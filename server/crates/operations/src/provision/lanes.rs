@@ -271,7 +271,7 @@ impl<'a> Provision<'a> {
         }
     }
 
-    /// The `no_other_etcd_guard` guard, skipped once the step `key` has started.
+    /// Returns `no_other_etcd_guard` with a condition that skips it once the step `key` has started.
     fn guard_unless_started(&self, member_host: &ProvisionHost<'_>, key: &str) -> ReversibleActions {
         let started = Condition::exists(&format!("{}/begun-{key}", undo_dir(&self.params.token)));
         let skip_if_started = |action: Action| action.unless(started.clone());

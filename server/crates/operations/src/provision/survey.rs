@@ -104,7 +104,8 @@ async fn survey_host(
     }
 }
 
-/// The facts of one host for a member with this footprint, and its packages if they are the source.
+/// Gathers the facts of `host` for a member with the layout `footprint`. Includes the host's etcd packages if etcd is
+/// installed from a package.
 pub(crate) async fn gather(
     planner: &Planner,
     params: &InstallParams,

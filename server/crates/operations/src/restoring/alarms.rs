@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn smallest_quota_follows_etcd_defaults() {
+    fn unset_or_zero_quota_is_the_default_and_a_negative_quota_is_unlimited() {
         let quota_of = |texts: [&str; 2]| smallest_quota(texts.map(MemberConfig::from_yaml).iter());
         assert_eq!(quota_of(["name: a\n", "quota-backend-bytes: 0\n"]), 2 << 30);
         assert_eq!(quota_of(["quota-backend-bytes: -1\n", "quota-backend-bytes: 8589934592\n"]), 8 << 30);

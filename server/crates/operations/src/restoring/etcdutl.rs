@@ -54,7 +54,7 @@ pub(crate) fn stage_step(members: &[MemberRestore<'_>]) -> Option<Step> {
     upload_step(members.iter().filter_map(lane).collect())
 }
 
-/// The lane that uploads `release` to `stage`. `build_lane` places the actions on the host.
+/// The lane that uploads `release` to `stage`. `build_lane` wraps the actions in a lane for the target host.
 pub(crate) fn upload_lane(
     stage: &StagingDir,
     release: &Release,

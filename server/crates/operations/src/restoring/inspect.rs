@@ -74,7 +74,7 @@ pub(crate) struct HostInspection {
     /// `owner:group` of the data; empty if the data directory is missing.
     pub owner: String,
     pub token_used: bool,
-    /// The data that this token's operation moved aside still exists.
+    /// Whether `aside-TOKEN/member` exists in the data directory, for the token that was passed to the inspection.
     pub has_moved_aside_data: bool,
     pub held: bool,
     pub config: MemberConfig,

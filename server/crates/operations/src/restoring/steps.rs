@@ -269,7 +269,7 @@ impl RestorePlanBuilder<'_> {
     }
 }
 
-/// Guards that a member's keys at `revision` match the snapshot.
+/// A guard that fails unless a member's keys at `revision` match the snapshot.
 pub(crate) fn content_guard(
     cluster: &ClusterTarget,
     member: &str,

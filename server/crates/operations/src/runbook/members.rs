@@ -87,7 +87,8 @@ pub fn caught_up_condition(login: &Login, cluster: &ClusterTarget, member: &Memb
 
 /// Returns the commands that make a membership change, unless it is already applied.
 pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: u32) -> String {
-    // A pipe or a condition would hide an etcdctl failure, and an existing member would look removed.
+    // Store the member list in a variable first. In a pipe or a condition, an etcdctl failure would go unnoticed, and
+    // an existing member would look removed.
     let list = format!("members=$({})", etcdctl(login, cluster, &["member", "list"]));
     // Selects the member's line in the list. The ID is the first field.
     let grep = |member: &MemberRef| match member.id {

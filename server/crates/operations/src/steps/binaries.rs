@@ -98,8 +98,8 @@ fn transfer_archive(release: &Release, transfer: Vec<Action>) -> ReversibleActio
     }
 }
 
-/// Unpacks the archive and installs the binaries in `dir` as root:root 0755. `existing_binaries` names the binaries that exist
-/// already.
+/// Unpacks the archive and installs the binaries in `dir` as root:root 0755. `existing_binaries` names the binaries
+/// that exist already.
 pub fn install(
     release: &Release,
     dir: &str,
@@ -118,7 +118,7 @@ pub fn install(
     }
     actions = actions.then(unpack(release, dir));
     if selinux {
-        // A file that was moved or unpacked keeps its label, the usual cause of trouble with SELinux.
+        // Reset the SELinux labels. A moved or unpacked file keeps its old label, which often causes denials.
         actions = actions.then(ReversibleActions::run(Run::new(
             ["restorecon"].into_iter().map(str::to_owned).chain(BINARY_NAMES.iter().map(|n| format!("{dir}/{n}"))),
         )));

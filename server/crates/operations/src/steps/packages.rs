@@ -40,7 +40,7 @@ const REMOVE_TIMEOUT_SECONDS: u32 = 420;
 /// Installs and holds `version`, skipping packages that are already installed or held. `etcd` describes the existing
 /// installation.
 pub fn install(packages: &Packages, version: Version, etcd: &EtcdFacts, token: &str) -> ReversibleActions {
-    // A failed check reports packages that are unavailable.
+    // If the packages are unavailable, a failed check blocks the plan, so an empty list is harmless.
     let pins = packages.for_release(version).unwrap_or_default();
     let missing: Vec<&PinnedPackage> = pins.iter().filter(|pin| pin.installed.is_none()).collect();
     let unheld: Vec<&PinnedPackage> = pins.iter().filter(|pin| packages.can_hold && !pin.held).collect();

@@ -45,7 +45,8 @@ impl Retirement<'_> {
         let Self { data_dir, token, .. } = self;
         let data = restore::move_into(&format!("{data_dir}/member"), &format!("{data_dir}/aside-{token}"), "member");
         let Some(wal) = self.wal_dir.map(|dir| dir.trim_end_matches('/')) else { return data };
-        // Move the WAL next to its directory, not into it, because a new member deletes that directory when it starts.
+        // Move the WAL files to a sibling of the WAL directory, not to a subdirectory, because a new member deletes the
+        // WAL directory when it starts.
         let aside = format!("{wal}.aside-{token}");
         let move_files = |from: &str, to: &str| {
             vec![Action::from(Run::new(["/bin/sh", "-c", MOVE_WAL_SCRIPT, "sh", from, to]).with_timeout(120))]

@@ -122,7 +122,8 @@ impl V2CleanupPlan {
         if config.get("enable-v2").is_none_or(|enabled| !settings::is_true(enabled)) {
             return Ok(None);
         }
-        // Each temporary state has its own copies of the files, so that rollback restores them in order.
+        // Use a separate token, so that this step keeps its own backups of the configuration files and the rollback
+        // restores each version in order.
         let (after, token) = (config.with(&[("enable-v2", None)])?, format!("{token}-v2-api"));
         let files = after.write(config, &token);
         *config = after;

@@ -20,7 +20,7 @@ async fn restore_completes_although_a_host_loses_power_in_every_step() {
         })
         .await;
         fixture.lab.kill(&victim).await;
-        // The longest deadline, the wait for a leader, is itself as long as `OPERATION_TIMEOUT`.
+        // Double the timeout, because the operation's wait for a leader alone can take `OPERATION_TIMEOUT`.
         until(
             OPERATION_TIMEOUT * 2,
             &format!("the operation pauses or ends after a power loss in {key}"),

@@ -124,7 +124,8 @@ impl Host {
     }
 }
 
-/// Copies `from` until it ends or the command stops reading, which its exit status then explains.
+/// Copies `from` to the command's stdin. Stops without an error if the command closes its stdin early, because the
+/// command's exit status reports that failure.
 async fn stream_to_stdin(
     mut from: impl AsyncRead + Unpin,
     mut to: ChildStdin,
@@ -150,8 +151,8 @@ struct CollectedOutput {
     truncated: bool,
 }
 
-/// Reads to the end: into `sink`, or up to `max_bytes` bytes into memory. The rest is read too, so that the remote process
-/// never blocks on a full pipe.
+/// Reads all output and passes it to `sink`, or else keeps up to `max_bytes` in memory. Excess output is read and
+/// discarded, so that the remote process never blocks on a full pipe.
 async fn collect_output(
     from: Option<impl AsyncRead + Unpin>,
     max_bytes: usize,

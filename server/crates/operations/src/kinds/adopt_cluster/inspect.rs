@@ -98,15 +98,16 @@ pub(super) async fn inspect_cluster(
     }
     let (imports, planner) = Box::pin(credentials::plan_tls_imports(planner, &mut locator, &seed, params)).await?;
     let planner = &planner;
-    // `params.access` is restored below, because the imported credentials are not stored yet when the plan is created
-    // again.
+    // `params.access` refers to the imported credentials only temporarily. The plan is created again from `params`
+    // before these credentials are stored, so the user's value is restored below.
     let user_credentials = params.access.clone();
     params.access = imports.access.clone().or(params.access.take());
     let Membership { client, version, members: list, offline } =
         Box::pin(membership(planner, &mut locator, seed.as_ref().ok(), params)).await?;
     let urls: Vec<Vec<String>> = list.iter().map(|m| [&m.peer_urls[..], &m.client_urls[..]].concat()).collect();
     let locations = locator.locate(&urls).await;
-    // With several members, the endpoint could be a load balancer.
+    // Use the endpoint as a member's client URL only in a single-member cluster. With several members, the endpoint
+    // could be a load balancer.
     let known_endpoint =
         (list.len() == 1).then_some(client.as_ref().map_or(&params.endpoint, |client| &client.endpoint().url).as_str());
     let mut target = connect::target(params);

@@ -98,7 +98,7 @@ fn fencing_stops_a_serving_etcd_only_if_it_is_the_excluded_member() {
 }
 
 #[test]
-fn fencing_accepts_only_the_clusters_earlier_tokens() {
+fn fencing_accepts_only_the_current_or_an_earlier_token_of_the_cluster() {
     let fence = HostTask { fences_member: true, cluster_token: "second".into(), ..task() };
     let params = FinishRemovalParams { task: task().id };
     let plan = |token: &str| {

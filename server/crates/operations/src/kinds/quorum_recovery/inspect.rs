@@ -124,7 +124,8 @@ pub async fn survivors(
     })
 }
 
-/// Inspects the cluster and all of its hosts. `declared_off_hosts` lists the hosts that the user declared powered off or isolated.
+/// Inspects the cluster and all of its hosts. `declared_off_hosts` lists the hosts that the user declared powered off
+/// or isolated.
 pub(super) async fn inspect_survivors(
     planner: &Planner,
     record: &ClusterRecord,
@@ -138,7 +139,8 @@ pub(super) async fn inspect_survivors(
     let powered_off_names: Vec<String> = members()
         .filter_map(|(member, host)| host.as_ref().filter(is_declared_off).map(|_| member.name.clone()))
         .collect();
-    // The probe and the lost hosts only time out, so the survivors are inspected meanwhile.
+    // The quorum probe and the connections to lost hosts usually wait until their timeouts, so run the probe and all
+    // host inspections concurrently.
     let inspections = join_all(members().map(|(member, host)| {
         inspect_member(planner, member, host.as_ref(), token, powered_off_names.contains(&member.name))
     }));

@@ -12,8 +12,8 @@ struct EtcdMember {
     is_voter: bool,
 }
 
-/// Compares etcd's member list with the inventory. Uses the `live_list` list if a member responded, and otherwise the list
-/// in the database of the highest-ranked survivor.
+/// Compares etcd's member list with the inventory. Uses `live_list` if a member responded, and otherwise the list in
+/// the database of the highest-ranked survivor.
 pub(super) async fn difference(
     planner: &Planner,
     record: &ClusterRecord,

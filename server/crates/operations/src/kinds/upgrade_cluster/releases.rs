@@ -68,8 +68,8 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
     Ok(releases)
 }
 
-/// The newest patch of the intermediate release `intermediate` that is available at `base_url`. Falls back to the newest known
-/// patch, because the hosts may reach a download server that the console cannot.
+/// The newest patch release of `intermediate` that is available at `base_url`. Falls back to the newest known patch
+/// release, because the hosts may reach a download server that the console cannot.
 async fn newest_intermediate_patch(base_url: &str, intermediate: Version, arch: Arch) -> Version {
     let candidates: Vec<Version> =
         intermediate.patch_releases().into_iter().filter(|version| *version >= intermediate).collect();

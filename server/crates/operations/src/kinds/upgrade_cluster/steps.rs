@@ -209,8 +209,8 @@ impl StepBuilder<'_> {
             self.add_cluster_step("cluster_version".into(), title, reset_actions, Vec::new());
         }
         if to.major_minor() == FIRST_MINOR_WITHOUT_V2_STORE {
-            // etcd before 3.5.20 leaves promoted members as learners in the v3 store, and 3.6 does not start with two.
-            // A later 3.5 corrects an entry only when that member restarts or is updated.
+            // etcd before 3.5.20 leaves promoted members as learners in the v3 store, and 3.6 does not start with two
+            // learners. A later 3.5 release corrects a member's entry only when that member restarts or is updated.
             let save = vec![Effect::SaveMembers { cluster: self.target.clone() }.into()];
             self.add_cluster_step(
                 "save_members".into(),

@@ -60,7 +60,8 @@ pub(crate) async fn inspect_hosts(
         }
         return Ok(joining);
     }
-    // An installation could overwrite the binary and certificates that another cluster's member uses.
+    // On a host that is shared with another cluster, reuse the old member's unit. An installation could overwrite the
+    // binary and certificates that the other cluster's member uses.
     if let [host] = joining.hosts.clone().as_slice()
         && host.clusters.len() > 1
         && let Some(old) = request.leaving.iter().find(|old| old.host.as_ref().is_some_and(|own| own.id == host.id))
@@ -137,7 +138,8 @@ pub(crate) async fn inspect_hosts(
     Ok(joining)
 }
 
-/// The certificates that several members have. A member that the console added has its own, so not all need to match.
+/// The certificates that at least two members share. Not all members need to share a certificate, because a member that
+/// the console added has its own.
 async fn shared_certificates(context: &PlanningContext, template: &Template) -> Vec<KeyPairFiles> {
     if template.tls.pairs.is_empty() {
         return Vec::new();

@@ -108,8 +108,8 @@ async fn read(
 }
 
 impl JoinPlan {
-    /// Checks each new member against the other clusters' members on its host, and adjusts the survey so that those
-    /// members are no obstacle.
+    /// Checks each new member against the other clusters' members on its host, and adjusts the survey so that the host
+    /// checks do not fail merely because those members exist.
     pub(super) async fn inspect_neighbors(&mut self, planner: &Planner, context: &PlanningContext) {
         let own = &context.record.id;
         for ((host, surveyed), new) in self.hosts.iter_mut().zip(&mut self.survey.hosts).zip(&mut self.new_members) {
