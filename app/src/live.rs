@@ -32,7 +32,8 @@ const MIN_POLL_INTERVAL_MILLIS: u64 = 1000;
 /// wasted work. The first view after an idle period is applied immediately.
 const BATCH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long the stream keeps an unused journal subscription. The next page may reopen the stream anyway.
+/// How long the stream keeps an unused journal subscription. Dropping the subscription reopens the stream, which is
+/// unnecessary if the next page subscribes to another topic within this time.
 const JOURNAL_RELEASE_DELAY: Duration = Duration::from_secs(2);
 
 /// An additional topic that a page requests from the stream.
@@ -305,7 +306,7 @@ impl LiveStore {
                     *subscription = None;
                 }
             });
-            // Always false on the server, which opens no stream.
+            // `started` is always false on the server, which opens no stream.
             let started = self.state.try_get_untracked().is_some_and(|state| state != StreamState::Off);
             if started && matches!(topic, Subscription::Journals(_)) {
                 set_timeout(move || self.release_journal_subscription(), JOURNAL_RELEASE_DELAY);
@@ -313,7 +314,8 @@ impl LiveStore {
         });
     }
 
-    /// Reopens the stream without an unused journal subscription, which would poll every member's host each second.
+    /// Reopens the stream to drop an unused journal subscription. While subscribed, the server polls every member's
+    /// host each second.
     fn release_journal_subscription(self) {
         let journals = self.active_subscription.with_value(|active| matches!(active, Some(Subscription::Journals(_))));
         if journals && !self.is_offline() && self.subscription.with_value(Option::is_none) {

@@ -43,7 +43,8 @@ impl SiteDir {
         Ok(Self { root: root.to_owned(), build_cache, files: BTreeSet::new(), fast_compression })
     }
 
-    /// Builds one part of the site, unless its inputs are unchanged and its output files still exist.
+    /// Builds one group of assets, such as the styles, unless its inputs are unchanged and its output files still
+    /// exist.
     pub fn build_part(
         &mut self,
         name: &str,

@@ -128,11 +128,12 @@ fn dead_function_indices(wasm: &[u8]) -> Result<HashSet<usize>> {
     let module = Module::from_buffer(wasm)?;
     let is_candidate = |id: &FunctionId| {
         let name = module.funcs.get(*id).name.as_deref().unwrap_or_default();
-        // wasm-bindgen runs the `describe` functions to learn the types of exports.
+        // Keep the `describe` functions, because wasm-bindgen runs them to learn the types of exports.
         !name.contains("describe") && DEAD_FUNCTION_NAME_FRAGMENTS.iter().any(|part| name.contains(part))
     };
     let mut dead: HashSet<FunctionId> = module.funcs.iter_local().map(|(id, _)| id).filter(is_candidate).collect();
-    // The compiler merges identical functions under one name, so keep every candidate that live code calls.
+    // The compiler merges identical functions under one name, so a function with a matching name may still be in use.
+    // Keep every candidate that live code calls.
     loop {
         let mut called = CalleeCollector::default();
         for (_, function) in module.funcs.iter_local().filter(|(id, _)| !dead.contains(id)) {
@@ -141,7 +142,7 @@ fn dead_function_indices(wasm: &[u8]) -> Result<HashSet<usize>> {
         let before = dead.len();
         dead.retain(|id| !called.0.contains(id));
         if dead.len() == before {
-            // Function IDs follow the order in the file.
+            // walrus assigns function IDs in file order, so an ID's index is also the wasm function index.
             return Ok(dead.iter().map(|id| id.index()).collect());
         }
     }

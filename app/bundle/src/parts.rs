@@ -40,7 +40,7 @@ pub fn split(wasm: &[u8]) -> Result<SplitWasm> {
         let stem = file.file_stem().and_then(|stem| stem.to_str()).context("a part without a name")?.to_owned();
         let bytes = shrink_wasm(&fs::read(&file)?).with_context(|| format!("reading the part {stem}"))?;
         let (old_reference, name) = (format!("\"./{stem}.wasm\""), format!("{stem}.{}.wasm", short_hash(&bytes)));
-        // The loader does not refer to empty parts.
+        // Skip empty parts, which the loader script does not refer to.
         if script.contains(&old_reference) {
             script = script.replace(&old_reference, &format!("\"./{name}\""));
             assets.push(Asset::new(format!("pkg/{name}"), bytes));

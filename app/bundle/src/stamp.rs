@@ -1,4 +1,5 @@
-//! Detects changed inputs with one SHA-256 fingerprint per part, stored next to the site directory.
+//! Detects changed inputs with one SHA-256 fingerprint per part of the site (wasm, styles, public files). The
+//! fingerprints are stored next to the site directory.
 //!
 //! The fingerprint covers the names and contents of all input files and the bundler's own executable, so a new bundler
 //! rebuilds everything.
@@ -17,7 +18,7 @@ pub struct BuildCache {
 }
 
 impl BuildCache {
-    /// Reads the previous run's stamps. A missing or unreadable file means that nothing has been built.
+    /// Reads the previous run's fingerprints. A missing or unreadable file means that nothing has been built.
     pub fn read(file: PathBuf) -> Self {
         let mut previous = BTreeMap::new();
         for line in fs::read_to_string(&file).unwrap_or_default().lines() {

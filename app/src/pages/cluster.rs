@@ -152,7 +152,7 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
     });
     let buttons = can_run_dangerous.then(|| actions::member_buttons(view.clone()));
     let add_host_shortcuts = can_run_dangerous.then(|| actions::add_host_shortcuts(view.clone()));
-    // Tasks from a quorum recovery are omitted here, because the findings panel lists unfenced hosts.
+    // Omit the tasks that fence a host after a quorum recovery, because the findings panel already lists those hosts.
     let cleanups = memo(move || tasks.get().into_iter().filter(|task| !task.fences_member).collect::<Vec<_>>());
     let is_plain_http = {
         let view = view.clone();

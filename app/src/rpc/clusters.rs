@@ -85,7 +85,7 @@ pub(crate) async fn store_credentials(
         .await?)
 }
 
-/// Credentials from a form. An empty field was not filled in.
+/// Credentials from a form. A field that the user did not fill in is an empty string.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct NewCredentials {
     pub(crate) ca: String,

@@ -24,7 +24,7 @@ pub(crate) async fn recording(cluster: ClusterId, since: Option<Timestamp>) -> R
     let at = console.now();
     let since = since.unwrap_or(at.plus_millis(-3_600_000));
     let activity = console.backups.recorded_activity(&permit, Some(since), None).await?;
-    // Read the windows last, so that they contain all of the activity.
+    // Read the status after the activity, so that the status's restore windows cover all of the returned activity.
     Ok(RecordingPage { status: console.backups.continuous_backup(&permit).await?, activity, at })
 }
 

@@ -23,7 +23,7 @@ pub(crate) async fn cluster_findings(id: ClusterId) -> Result<Vec<FindingStatus>
     Ok(console.monitoring.cluster_findings(&permit).unwrap_or_default())
 }
 
-/// Dismisses a finding code for a cluster, or restores it.
+/// Dismisses a cluster's findings that have this code, or shows them again if `dismissed` is false.
 #[server(prefix = "/rpc", endpoint = "dismiss_finding", protocol = Wire)]
 pub(crate) async fn dismiss_finding(id: ClusterId, code: FindingCode, dismissed: bool) -> Result<(), AppError> {
     let (console, permit) = authorize_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;

@@ -36,7 +36,8 @@ pub(crate) fn status_messages(health: &BackupHealth, now: Timestamp) -> Vec<(Ton
             let tone = if health.overdue_since.is_some() { Tone::Quiet } else { Tone::Ok };
             (tone, format!("Last good snapshot {}", format::ago(now.since(at))))
         }
-        // With a schedule, a missed or failed first run has its own alarm.
+        // With a schedule, this message is only informational, because a missed or failed first run raises a separate
+        // alarm.
         None => (if health.scheduled { Tone::Info } else { Tone::Risk }, "No good snapshot yet".to_owned()),
     });
     if let Some(at) = health.last_drill {

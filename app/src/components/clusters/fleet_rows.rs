@@ -18,8 +18,8 @@ pub(crate) const COLUMNS: [Column; 9] = [
     Column::number("Updated"),
 ];
 
-/// The tone of a cluster's health badge. An unfenced host is as severe as lost quorum, because clients may read stale
-/// data from it.
+/// The tone of a cluster's health badge. An unfenced host (one that a quorum recovery excluded, but on which etcd can
+/// still start) is as severe as lost quorum, because clients may read stale data from that host.
 fn health_tone(view: &ClusterView) -> Tone {
     let reason = view.health_reason();
     if view.unfenced.is_empty() && reason != HealthReason::Unreachable { reason.level().into() } else { Tone::Bad }

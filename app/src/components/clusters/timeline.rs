@@ -20,7 +20,7 @@ pub(crate) struct TimelineEntry {
     /// The ID of the operation or the snapshot, or the sequence number of the event.
     pub(crate) id: String,
     at: Timestamp,
-    /// Decides between two versions of an operation, because a response can arrive after a newer live message.
+    /// Identifies the newer of two versions of an entry. A response can arrive after a newer live message.
     updated_at: Timestamp,
     status: EntryStatus,
     text: String,
@@ -70,7 +70,7 @@ impl TimelineEntry {
             (SnapshotState::Good, SnapshotOrigin::PointInTime) => ("Snapshot built", summary),
             (SnapshotState::Good, _) => ("Snapshot taken", summary),
         };
-        // A snapshot has no modification time, but its end is always later than its start.
+        // A snapshot has no modification time. Add 1 ms once it has ended, so that the final state counts as newer.
         let has_ended = snapshot.state != SnapshotState::Taking;
         Self {
             id: snapshot.id.to_string(),

@@ -30,7 +30,7 @@ pub(crate) fn problem_view(problem: &Problem) -> AnyView {
     .boxed()
 }
 
-/// Replaces a page that could not be loaded.
+/// Renders the error in place of a page that could not be loaded.
 pub(crate) fn problem_page(problem: &Problem) -> AnyView {
     let heading = match problem.kind {
         ProblemKind::NotFound => "Not found",

@@ -10,7 +10,7 @@ use leptos::task::spawn_local;
 use wasm_bindgen_futures::JsFuture;
 use web_sys::File;
 
-/// A system's complete CA bundle has about 250 KiB.
+/// The maximum file size. It leaves room for an operating system's complete CA bundle, which is about 250 KiB.
 const MAX_FILE_BYTES: f64 = 1_048_576.0;
 
 /// A text area with a file chooser. A binary file appears as Base64, which the server decodes.

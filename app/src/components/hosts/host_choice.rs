@@ -27,8 +27,8 @@ pub(crate) struct HostPicker {
     pub(crate) members: RwSignal<Vec<InstallMember>>,
     /// The maximum number of selected hosts. Selecting another host deselects the host that was selected first.
     max_selected: usize,
-    /// Hosts that can be selected although they belong to a cluster, because their member is removed first or is
-    /// already gone.
+    /// Hosts that can be selected although they belong to a cluster, for example because the operation first removes
+    /// their member, or because that member is already gone.
     reusable: StoredValue<Vec<HostId>>,
     /// Whether selecting a host enters its name as the member name. Otherwise the planner chooses the name.
     prefill_names: bool,
@@ -194,8 +194,8 @@ impl HostPicker {
     }
 }
 
-/// Returns the assigned hosts that can take a member of this cluster: those whose member was removed outside the
-/// console, and those of a cluster that already shares a host with this one.
+/// Returns the hosts that already belong to a cluster but can take a member of the cluster in `view`. Either the host's
+/// member was removed outside the console, or the host's cluster already shares a host with that cluster.
 pub(crate) fn reusable_hosts(view: &ClusterView, hosts: &[HostSummary]) -> Vec<HostId> {
     let has_member = |host: &HostSummary| view.members.iter().any(|member| member.host.as_ref() == Some(&host.id));
     let neighbors: Vec<_> =

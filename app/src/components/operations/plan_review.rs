@@ -1,5 +1,5 @@
-//! The plan review at the end of every wizard: steps, check results and rollback limit. The start request always sends
-//! the digest of the plan on screen.
+//! The plan review at the end of every wizard: steps, check results and how far the plan can be rolled back. The start
+//! request always sends the digest of the plan on screen.
 
 use super::checks;
 use super::steps::step_list;

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn ignores_an_older_message() {
+    fn live_operation_ignores_an_older_message() {
         let mut run = live_operation(Role::Admin);
         assert!(run.apply(&update_message(O::Running, 20, [S::Done, S::Running], Some(entry(2, 0, K::Succeeded)))));
         let before = run.clone();
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_a_duplicate_entry_once() {
+    fn duplicate_log_entry_is_stored_once() {
         let mut run = live_operation(Role::Viewer);
         for _ in 0..2 {
             run.apply(&update_message(O::Running, 20, [S::Done, S::Running], Some(entry(2, 0, K::Succeeded))));

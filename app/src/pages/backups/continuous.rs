@@ -1,4 +1,5 @@
-//! Continuous backup on a cluster's Backups tab: its status, its windows and the recorded changes.
+//! Continuous backup on a cluster's Backups tab: status, restore windows and recorded changes. A restore window is a
+//! range in which every revision can be restored.
 
 mod bars;
 mod build;
@@ -45,7 +46,7 @@ impl ContinuousBackupSignals {
         self.cluster.with_value(|id| Session::get().can_in(Some(id), action))
     }
 
-    /// Reloads the status, and the activity from the minute that starts at `since`.
+    /// Reloads the status, and the per-minute write counts from `since` onwards.
     fn reload(self, since: Timestamp) {
         let (cluster, before) = (self.cluster.get_value(), self.status.try_get_untracked());
         spawn_local(async move {
@@ -153,7 +154,7 @@ fn status_messages(status: &ContinuousBackup) -> Vec<(Tone, String)> {
     messages
 }
 
-/// The windows and the gaps between them, newest first.
+/// One row for each restore window and each gap between two windows, newest first.
 fn window_rows(windows: &[RestoreWindow]) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     let mut add = |state: Cell, from: Timestamp, to: Timestamp, revisions: Cell| {
@@ -178,7 +179,8 @@ fn window_rows(windows: &[RestoreWindow]) -> Vec<Row> {
     rows
 }
 
-/// The digits are not grouped, so that a revision can be pasted into a field or into etcdctl.
+/// Formats a revision range without thousands separators, so that a revision can be pasted into a field or into
+/// etcdctl.
 fn revision_range_text(from: u64, to: u64) -> String {
     if from == to { from.to_string() } else { format!("{from} to {to}") }
 }

@@ -228,7 +228,7 @@ impl SnapshotList {
                     let before = self.snapshots.try_get_untracked().unwrap_or_default();
                     let mut page = rpc::snapshots::list_snapshots(cluster, state, after.clone()).await?;
                     if filter != self.filter() {
-                        // The filter changed during the request.
+                        // The filter changed during the request, so start again from the first page.
                         after = None;
                         continue;
                     }

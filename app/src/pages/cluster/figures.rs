@@ -38,7 +38,8 @@ impl TileValue {
         Self { value: None, note: Cell::Text(reason.into()) }
     }
 
-    /// Shows the note as a warning if `has_finding`. The findings apply the cluster's thresholds.
+    /// Shows the note as a warning if `has_finding` is true. Tiles rely on findings instead of their own limits,
+    /// because findings use the thresholds that are configured for the cluster.
     fn warn_if(self, has_finding: bool) -> Self {
         match self.note {
             Cell::Text(text) if has_finding => Self { value: self.value, note: Cell::badge(Tone::Risk, text) },

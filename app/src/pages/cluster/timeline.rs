@@ -22,7 +22,8 @@ struct Timeline {
     entries: RwSignal<Vec<TimelineEntry>>,
     /// The sequence number of the oldest event that was loaded.
     oldest_event_seq: StoredValue<Option<i64>>,
-    /// The number of entries to show. Both sources are loaded that far, so the list has no gaps.
+    /// The number of entries to show. The events and the activity (operations and snapshots) are each loaded up to this
+    /// number, so the merged list has no gaps.
     limit: RwSignal<u32>,
 }
 
@@ -65,7 +66,7 @@ impl Timeline {
     }
 }
 
-/// `events` and `activity` are the first page of each source.
+/// Renders the timeline from the first page of `events` and the first page of `activity` (operations and snapshots).
 pub(super) fn panel(id: ClusterId, events: &[ClusterEvent], mut activity: Vec<TimelineEntry>) -> AnyView {
     activity.extend(events.iter().map(TimelineEntry::event));
     let timeline = Timeline {

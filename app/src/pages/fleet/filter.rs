@@ -28,7 +28,8 @@ pub(super) fn page_url(query: &str, page: usize) -> String {
 pub(super) fn filter_bar(filter_text: RwSignal<String>, filters: Vec<SavedFilter>) -> AnyView {
     let navigator = Navigator::get();
     let (filters, open) = (RwSignal::new(filters), RwSignal::new(false));
-    // The list has two paths. Switching to the other one would render the page again and move the focus.
+    // The list is served at both `/` and `/clusters`. Keep the current path, because switching would render the page
+    // again and move the focus.
     let path = use_location().pathname;
     let update_url = Callback::new(move |()| {
         let url = page_url(filter_text.get_untracked().trim(), 1);

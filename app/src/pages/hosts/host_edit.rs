@@ -57,7 +57,8 @@ pub(crate) fn EditDialog(
         .boxed()
 }
 
-/// Reads the host and the choices once, when the dialog opens, so that later updates do not overwrite the user's input.
+/// Reads the host and the connection options once, when the dialog opens, so that later updates do not overwrite the
+/// user's input.
 fn edit_form(
     open: RwSignal<bool>,
     host: Memo<HostSummary>,

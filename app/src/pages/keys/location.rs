@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn ignores_invalid_parameters() {
+    fn location_ignores_invalid_url_parameters() {
         let location = BrowserLocation::parse("key=%ff&open=a%5Cq&sep=&other=1&open=b&flat=yes&%");
         assert_eq!(location, BrowserLocation { open: vec![Key::raw("b")], ..BrowserLocation::default() });
     }

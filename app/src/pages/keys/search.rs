@@ -56,7 +56,7 @@ pub(super) struct SearchState {
     active_row: RwSignal<usize>,
     busy: RwSignal<bool>,
     problem: RwSignal<Option<Problem>>,
-    /// Provides the field errors.
+    /// Holds the validation errors that the form's fields show.
     task: RequestTask,
 }
 

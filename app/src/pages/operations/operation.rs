@@ -70,8 +70,8 @@ fn print_only_header(run: &LiveOperation) -> AnyView {
     print_header(cluster, digest, ("Started by", summary.actor.clone()), Some(summary.started_at))
 }
 
-/// Reloads the operation after log entries may have been missed, or after it became inactive and its runbook lists only
-/// the remaining steps. The page is updated in place, because rendering it again would open another stream.
+/// Reloads the operation if log entries may have been missed, or if it became inactive, which shortens its shell
+/// runbook to the remaining steps. The page is updated in place, because rendering it again would open another stream.
 fn reload_operation(run: RwSignal<LiveOperation>, id: OperationId, role: Role) {
     spawn_local(async move {
         while let Ok(detail) = rpc::operations::operation(id.clone()).await {

@@ -37,7 +37,8 @@ struct Confirmation {
 }
 
 impl UserAction {
-    /// The dialog that precedes the action; `None` if it runs immediately. An `invited` user has no password to lose.
+    /// The confirmation dialog for the action, or `None` if the action runs immediately. Resetting the password of an
+    /// `invited` user needs no confirmation, because that user has no password yet.
     fn confirmation(self, invited: bool) -> Option<Confirmation> {
         let deletion = "The user's sessions, one-time links and API tokens are revoked immediately. Their audit log events are kept.";
         let (question, button, consequence) = match (self, invited) {

@@ -52,7 +52,8 @@ impl Axis {
         bars
     }
 
-    /// The SVG path of time spans in the band. A span that is shorter than one unit stays visible.
+    /// The SVG path that draws `spans` in the band of restore windows. Each span is at least one SVG unit wide, so that
+    /// short spans stay visible.
     pub(super) fn band_path(self, spans: impl Iterator<Item = (Timestamp, Timestamp)>) -> String {
         let x = |at: Timestamp| ((at.0 - self.start.0) * BAR_WIDTH / self.bar_millis).clamp(0, BAR_COUNT * BAR_WIDTH);
         spans

@@ -49,7 +49,8 @@ impl SnapshotBuilder {
         self.start_build();
     }
 
-    /// Opens the dialog. A build that is still running stays on screen.
+    /// Opens the dialog for `point`, a revision or time. If a snapshot is still being built, the dialog shows that
+    /// build instead.
     fn show(self, point: String, timeline: Option<TimelineId>) {
         if !self.task.busy.get_untracked() {
             self.point.set(point);

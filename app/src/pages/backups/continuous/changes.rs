@@ -43,7 +43,8 @@ pub(super) struct ChangeList {
     from: RwSignal<String>,
     to: RwSignal<String>,
     prefix: RwSignal<String>,
-    /// The timeline of the last selection in the chart.
+    /// The timeline (revision history) of the last selection in the chart. After a restore, two timelines can contain
+    /// the same revision number.
     timeline: RwSignal<Option<TimelineId>>,
     notice: RwSignal<Option<&'static str>>,
     requested_range: RwSignal<Option<ChangeRange>>,
@@ -69,7 +70,7 @@ impl ChangeList {
         }
     }
 
-    /// Lists the newest of the ranges that were selected in the chart.
+    /// Lists the changes in the newest of the revision ranges that were selected in the chart.
     pub(super) fn select(self, mut ranges: Vec<ChangeRange>) {
         let Some(range) = ranges.pop() else {
             self.clear();
@@ -126,7 +127,8 @@ impl ChangeList {
         }
         let cluster = self.recording.cluster.get_value();
         self.task.run(move || async move {
-            // A task runs one request at a time, so it continues with a range that was selected in the meantime.
+            // The task ignores new requests while it is busy. If the user selects another range during the request,
+            // this loop requests that range next.
             while let Some(range) = self.requested_range.try_get_untracked().flatten() {
                 let summary = rpc::continuous_backup::summarize_changes(cluster.clone(), range.clone()).await;
                 if self.requested_range.try_get_untracked().flatten().as_ref() == Some(&range) {

@@ -1,4 +1,5 @@
-//! The timeline of windows, gaps, puts and deletes. Selecting bars with the pointer or the keyboard lists their changes.
+//! The chart of restore windows, gaps, puts and deletes over time. Selecting bars with the pointer or the keyboard
+//! lists their changes.
 
 use super::ContinuousBackupSignals;
 use super::bars::{self, Axis, BAR_COUNT, VIEW_BOX, WriteCounts};

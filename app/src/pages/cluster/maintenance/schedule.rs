@@ -108,7 +108,8 @@ fn settings_form(stored: FetchedSchedule, open: RwSignal<bool>) -> AnyView {
     form(task, submit, fields.into_any(), dialog_buttons("Save", task, open))
 }
 
-/// Keeps the fraction, because the API accepts any number of bytes and saving the form must not change it.
+/// Formats `bytes` as MiB without rounding. The API accepts any number of bytes, and saving the form must not change an
+/// unedited value.
 fn mebibytes_text(bytes: JsonU64) -> String {
     (bytes.0 as f64 / MEBIBYTE).to_string()
 }

@@ -100,7 +100,8 @@ pub(super) fn date(at: Timestamp) -> String {
     crate::format::date(at)
 }
 
-/// A certificate "expires soon" within the cluster's threshold of `threshold_days`, as in the finding.
+/// The certificate's validity badge. It shows "Expires soon" within `threshold_days` of expiry, the same cluster
+/// threshold that the certificate expiry finding uses.
 pub(super) fn status_cell(certificate: Option<&CertificateInfo>, threshold_days: u32, now: Timestamp) -> Cell {
     let expires_soon =
         certificate.is_some_and(|info| info.not_after <= now.plus_millis(i64::from(threshold_days) * DAY_MILLIS));

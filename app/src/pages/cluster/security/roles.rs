@@ -67,7 +67,8 @@ fn row(role: &EtcdRole) -> Row {
 struct PermissionDraft {
     draft_id: usize,
     /// The original permission, if it covers all keys or a range created with etcdctl. Only its access type can be
-    /// edited. An empty `prefix` therefore never grants access to all keys.
+    /// edited. Because such permissions are kept here, the form can reject an empty `prefix` instead of granting access
+    /// to all keys.
     fixed_range: Option<EtcdPermission>,
     prefix: RwSignal<String>,
     access: RwSignal<String>,

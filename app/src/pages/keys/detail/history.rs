@@ -32,7 +32,8 @@ static COLUMNS: [Column; 5] = [
 
 pub(crate) fn tab(selected: SelectedKey) -> AnyView {
     let history = RwSignal::new(None::<HistoryPage>);
-    // The long-timeout request has its own task, so that it does not block other history requests.
+    // A history request with an extended timeout runs in its own task, so that it does not block other history
+    // requests.
     let (task, long_timeout_task) = (RequestTask::new(), RequestTask::new());
     let load = move |before: Option<JsonU64>, long_timeout: bool| {
         let task = if long_timeout { long_timeout_task } else { task };

@@ -115,7 +115,8 @@ impl SelectedKey {
         };
         self.task.run(move || async move {
             let response = rpc::keys::value(self.browser.cluster(), query).await;
-            // Another key may have been selected during the request.
+            // If another key was selected during the request, this key's signals are disposed and `try_set` returns
+            // `Some`.
             let missing = matches!(&response, Err(AppError(problem)) if is_missing(problem));
             if self.is_missing.try_set(missing).is_some() || missing {
                 return Ok(());
@@ -135,7 +136,8 @@ impl SelectedKey {
             let page = rpc::keys::keys_page(self.browser.cluster(), single_key_query(key.clone())).await?;
             let meta = find_key_meta(page, &key);
             let missing = meta.is_none();
-            // Another key may have been selected during the request.
+            // Report a missing key only if it is still selected. `try_set` returns `None` unless the signal was
+            // disposed.
             if self.listed_meta.try_set(meta).is_none() && missing {
                 return Err(AppError(Problem::new(ProblemKind::NotFound, "Key not found")));
             }

@@ -152,7 +152,8 @@ fn origin(file: &KeyFile) -> AnyView {
     }
 }
 
-/// The file's creator. An operation is not named, because the origin already links to it.
+/// The file's creator. For a file that an operation saved, this is just "the operation", because the file's origin
+/// label already links to that operation.
 fn creator_label(file: &KeyFile) -> String {
     if source_operation(file).is_some() { "the operation".to_owned() } else { file.actor.clone() }
 }

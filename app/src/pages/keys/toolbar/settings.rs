@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn ignores_empty_lines() {
+    fn masked_prefixes_ignore_empty_lines() {
         let settings = input("\n/a/\r\n\n/b/\n", " 72 ").to_settings().expect("settings");
         assert_eq!(settings.masked, [Key::raw("/a/"), Key::raw("/b/")]);
     }
