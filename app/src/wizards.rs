@@ -240,8 +240,8 @@ fn request_plan(task: RequestTask, request: Result<PlanRequest, Vec<FieldError>>
 }
 
 /// The page for an operation kind that has no form. The browser requests the plan immediately, because server-side
-/// rendering never contacts hosts. `loading_text` is shown while the planner waits for no host. `options` appears
-/// above the plan.
+/// rendering never contacts hosts. `loading_text` is shown during planning, unless the planner is waiting for a host.
+/// `options` appears above the plan.
 fn review_page(
     (heading, run_label): (&'static str, &'static str),
     (task, plan): (RequestTask, RwSignal<Option<PlanView>>),

@@ -17,7 +17,7 @@ pub(crate) fn ChangeMember() -> AnyView {
     let (id, kind, member) = (path_id(), path_param("kind"), path_param("member"));
     let plan = plan_signal();
     let kind = OperationKind::parse(&kind.get_untracked());
-    // A finding passes the complete parameters of its fix.
+    // A link that fixes a detected cluster problem passes all of the operation's parameters in the query string.
     let params: Option<serde_json::Value> = serde_json::from_str(&super::query_param("params")).ok();
     let (kind, label) = match kind.map(|kind| (kind, kinds::entry_point(kind).0)) {
         Some((kind, EntryPoint::Review(label))) => (kind, label),

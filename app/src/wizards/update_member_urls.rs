@@ -67,7 +67,7 @@ impl MemberUrlsForm {
 fn form_view(form: MemberUrlsForm, plan: RwSignal<Option<PlanView>>, name: &str) -> AnyView {
     let task = form.task;
     let heading = format!("URLs of {name}");
-    // The member may have been removed since the page was loaded.
+    // The planner reports an error for `member` if the member was removed after the page was loaded.
     let member_error = task.field_error("member");
     let fields = view! {
         <section class="panel" aria-label="Addresses">

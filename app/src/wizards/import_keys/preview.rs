@@ -200,7 +200,7 @@ fn merge_chunk(result: &mut ImportPreview, next: ImportPreview) {
     (result.total, result.next) = (total, next);
 }
 
-/// Appends the names of keys that were already counted.
+/// Appends the next page of key names. The counts stay unchanged, because they already include these keys.
 fn append_listed_keys(result: &mut ImportPreview, next: ImportPreview) {
     result.sample.extend(next.sample);
     result.first_unlisted = next.next;

@@ -28,7 +28,7 @@ pub(super) fn offer(wizard: RecoveryWizard) -> AnyView {
     });
     let build = task.callback(move || async move {
         let cluster = wizard.cluster.get_value();
-        // The recorder may have stored more revisions since the page was loaded.
+        // The continuous backup may have stored more revisions since the page was loaded.
         let window = newest_window(rpc::continuous_backup::recording(cluster.clone(), None).await?);
         if let Some(window) = window {
             let (revision, timeline) = (Some(window.to_revision), Some(window.timeline));

@@ -20,7 +20,7 @@ pub enum VaultError {
     Chain { detail: String, transient: bool },
     #[error("Bucket {bucket} not found at {location}; create the bucket or correct its name")]
     NoBucket {
-        /// The endpoint.
+        /// The object store's endpoint, without the bucket.
         location: String,
         bucket: String,
     },

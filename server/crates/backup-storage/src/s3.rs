@@ -183,7 +183,8 @@ pub(crate) fn access_key(id: &str, secrets: &VaultSecrets) -> Result<AwsCredenti
     Ok(Arc::new(StaticCredentialProvider::new(AwsCredential { key_id: id.to_owned(), secret_key, token })))
 }
 
-/// Whether `value` is valid in an HTTP header. Otherwise the client cannot sign requests with this key ID or token.
+/// Whether `value` is valid in an HTTP header. The access key ID and the session token must be valid, or the client
+/// cannot sign requests.
 fn is_valid_header_value(value: &str) -> bool {
     value.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic())
 }

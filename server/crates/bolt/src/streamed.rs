@@ -236,7 +236,7 @@ impl StreamScanner {
         }
     }
 
-    /// Handles the bytes of a read. `field_bytes` starts at file offset `at`.
+    /// Completes `read` with its requested bytes, `field_bytes`, which start at file offset `at`.
     fn complete_read(&mut self, at: u64, field_bytes: &[u8], bytes: &[u8], read: PendingRead) {
         match read {
             PendingRead::ElementHeader { page, branch: true } => {

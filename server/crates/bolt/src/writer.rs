@@ -187,7 +187,8 @@ mod tests {
 
     #[test]
     fn written_entries_are_read_back() {
-        // Empty, inline, one leaf, overflow pages, and one leaf more than a branch holds.
+        // The cases are an empty bucket, an inline bucket, one leaf, overflow pages, and one more leaf than fits in a
+        // branch.
         for (count, value_bytes) in [(0, 0), (2, 10), (3, 500), (5, 70_000), (202, 1500)] {
             let entries = entries(count, value_bytes);
             let file = write(&entries);

@@ -107,7 +107,8 @@ impl EndpointResolver for Clusters {
         let peer_urls = recorded.map(|recorded| std::slice::from_ref(&recorded.peer_url)).unwrap_or_default();
         let url = client_url(&member.client_urls, peer_urls, recorded.map(|recorded| recorded.client_url.as_str()));
         let mut url = url.ok_or("the member has not started yet and has no client URL")?;
-        // The last member list can predate the switch to TLS, and a new list can be read only over TLS.
+        // Use HTTPS if the stored client URL does. The last member list can predate the switch to TLS and still have
+        // the HTTP URL, and a new list can be read only over TLS.
         let secure = url.replacen("http://", "https://", 1);
         if recorded.is_some_and(|recorded| recorded.client_url == secure) {
             url = secure;

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn chain_includes_each_source_once() {
+    fn formatted_error_chain_includes_each_source_once() {
         let error = CoreError::caused("outer", CoreError::caused("middle", std::io::Error::other("inner")));
         assert_eq!(chain(&error), "outer: middle: inner");
     }

@@ -151,7 +151,8 @@ impl Hosts {
         let now = self.clock.now();
         let SshTarget { user, address, port } = target;
         let HostEdit { name, jump, key, elevation, .. } = edit;
-        // Keep a previous console key even if the address changed, because the host may still be the same machine.
+        // If the host still uses a console SSH key from before a rotation, keep that key even if the address changed,
+        // because the host may still be the same machine.
         let key = self.effective_login_key(&row, key).await?;
         let changed = HostConnectionSettings { name, address, port, user, jump, key, elevation };
         let mut tx = self.store.begin().await?;

@@ -48,7 +48,7 @@ impl AwsChain {
         region: &str,
         bucket: &str,
     ) -> Result<AwsCredentialProvider, VaultError> {
-        // The region becomes part of AWS's host name, so it could send requests to another host.
+        // The region becomes part of AWS's host name, so a crafted region could direct requests to another host.
         if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
             let message = "Enter a region name, such as eu-west-1".into();
             return Err(VaultError::Setting { field: "region", message });

@@ -55,7 +55,8 @@ async fn run_upload(
     let error = match uploaded {
         Ok(Some(bytes)) => match upload.complete().await {
             Ok(_) => return Ok(bytes),
-            // If the response is lost, the retry fails because the first attempt already completed the upload.
+            // If the response to `complete` is lost, the client retries and gets an error, although the upload is
+            // complete. An object of the expected size therefore counts as success.
             Err(_) if matches!(bucket.with_fewer_retries().size(name).await, Ok(size) if size == bytes) => {
                 return Ok(bytes);
             }

@@ -35,7 +35,7 @@ impl Audit {
         Ok(format_key(key, hashed))
     }
 
-    /// Formats a list of keys, each as in [`Self::audit_key_name`]. Keys that do not fit are omitted.
+    /// Formats a list of keys, each as in [`Self::format_key_name`]. Keys that do not fit are omitted.
     pub(crate) async fn format_key_names(&self, cluster: &ClusterId, keys: &[Vec<u8>]) -> Result<String, CoreError> {
         let hashed = self.should_hash_keys(cluster).await?;
         Ok(join_truncated(keys.iter().map(|key| format_key(&Key(key.clone()), hashed)), MAX_KEY_LIST_CHARS))

@@ -34,7 +34,7 @@ impl Auth {
     }
 
     /// Authorizes an action on a snapshot, in the scope of its cluster, even if that cluster was removed from the
-    /// inventory. The service method reports a missing or hidden snapshot.
+    /// inventory. A missing or hidden snapshot is reported later, by the method that receives the permit.
     pub async fn permit_snapshot<A: ActionMarker>(
         &self,
         actor: &Actor,

@@ -212,8 +212,8 @@ impl Auth {
         Ok(self.clock.now().plus_millis(REAUTHENTICATION_TTL_MILLIS))
     }
 
-    /// Re-authenticates a user without a password by a second-factor code alone. Users who have neither re-authenticate
-    /// at the provider ([`Auth::start_oidc`]).
+    /// Re-authenticates a user who has no password, using only a second-factor code. Users with neither a password nor
+    /// a second factor re-authenticate at the provider ([`Auth::start_oidc`]).
     pub async fn reauthenticate_by_code(&self, actor: &Actor, code: &SecretString) -> Result<Timestamp, CoreError> {
         if actor.has_password {
             return Err(Problem::field("password", "Enter your password as well").into());

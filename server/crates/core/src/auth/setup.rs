@@ -62,7 +62,7 @@ impl Auth {
     }
 
     /// Sets the password of an invited user, or of a user whose password was reset. A second factor is still required.
-    /// The code stays valid if the request is rejected for another reason.
+    /// A correct invitation code stays valid if the request is rejected.
     pub async fn redeem_invite(
         &self,
         code: &SecretString,

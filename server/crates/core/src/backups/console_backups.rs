@@ -310,7 +310,7 @@ impl Backups {
         let now = self.clock.now();
         let Some(schedule) = self.store.console_schedule().await? else { return Ok(()) };
         let Some(due) = schedule.next_at.filter(|due| *due <= now) else { return Ok(()) };
-        // One run replaces all missed runs, so the next run is in the future.
+        // Calculate the next run from `now`, so that this one run replaces all missed runs.
         let run = ScheduledRun { due, next: next_run(&schedule.settings, now) };
         let vault = self.vault_row(&schedule.settings.vault).await?;
         let draft = AuditDraft::by_console("console.backup", AUDIT_OBJECT);

@@ -11,7 +11,7 @@ pub(crate) const RESTORED_SETTING: &str = "restored";
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RestoreMarker {
     pub restored: ConsoleRestore,
-    /// Host tasks from before the restore. They do not run until a user confirms them.
+    /// The cleanup tasks on hosts that were pending in the backup. They do not run until a user confirms them.
     pub host_tasks: Vec<HostTaskId>,
 }
 

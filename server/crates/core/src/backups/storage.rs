@@ -208,8 +208,8 @@ impl Backups {
     }
 
     /// Returns the backup storage for an operation's safety snapshot: the oldest location without a problem, or else
-    /// the oldest location. Age alone is not enough, because lost storage cannot be deleted while its snapshot records
-    /// exist.
+    /// the oldest location. The oldest location may be permanently lost but still configured, because a location cannot
+    /// be deleted while its snapshot records exist.
     pub(crate) async fn preferred_vault(&self) -> Result<VaultRow, CoreError> {
         let healthy = self.store.vaults().await?.into_iter().find(|row| row.vault.problem.is_empty());
         if let Some(row) = healthy { Ok(row) } else { self.default_vault().await }

@@ -116,8 +116,9 @@ impl Clusters {
     }
 }
 
-/// etcd reports a peer as active for minutes after a network starts to drop packets. The links of a member that does
-/// not follow the leader are therefore unknown, except that a responding member's link to the leader is down.
+/// etcd reports a peer as active for minutes after a network starts to drop packets. This function therefore discards
+/// the active links of each unhealthy member. If such a member still responds, its link to the leader is marked as
+/// down.
 fn correct_stale_reports(view: &ClusterView, reports: &mut BTreeMap<(MemberId, MemberId), PeerReport>) {
     for member in view.members.iter().filter(|member| !member.is_healthy()) {
         reports.retain(|(from, to), report| !report.active || (*from != member.id && *to != member.id));

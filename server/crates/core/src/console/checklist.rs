@@ -20,7 +20,8 @@ impl Console {
         Ok(())
     }
 
-    /// Records an admin's confirmation, because the console cannot detect a copy on another machine.
+    /// Records an admin's confirmation that the master key was saved elsewhere. The console cannot detect a copy on
+    /// another machine.
     pub async fn confirm_master_key_saved(&self, permit: &Permit<act::ManageHosts>) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.confirm_master_key_saved(&self.store).await?;

@@ -49,7 +49,7 @@ impl Console {
         for row in store.unfinished_operations().await? {
             match self.pause_restored_operation(&mut tx, &row, stamp.at).await {
                 Ok(()) => operations.push((row.id, row.title)),
-                // The engine also skips an operation whose log it cannot read.
+                // Skipping the operation is safe: the engine does not resume an operation whose log it cannot read.
                 Err(error) => {
                     tracing::error!(operation = %row.id, error = chain(&error), "cannot read the operation log")
                 }

@@ -80,7 +80,8 @@ impl Hosts {
         self.redact_host(permit.actor(), host).await
     }
 
-    /// Returns the hosts in `ids` that respond over SSH now. A host's record has only the result of its last check.
+    /// Returns the hosts in `ids` that respond over SSH now. Contacts each host, because a host's record has only the
+    /// result of its last check.
     pub async fn reachable(&self, _permit: &Permit<act::CheckHosts>, ids: &[HostId]) -> Vec<HostId> {
         let results =
             join_all(ids.iter().take(MAX_PINGED_HOSTS).map(|id| timeout(PING_TIMEOUT, self.responds_over_ssh(id))))
@@ -165,8 +166,8 @@ impl Hosts {
         let target = self.target(id).await.map_err(InspectError::new)?;
         let pool = self.pool().map_err(|e| InspectError::new(e.to_string()))?;
         let host = pool.host(&target).await?;
-        // The probe continues without root, so test root access separately to get the reason for a failure. A jump host
-        // does not need root.
+        // Gathering facts does not fail without root, so test root access separately to get the reason for a sudo
+        // failure. A jump host does not need root.
         match host.run(Command::new(["true"]).root()).await {
             Err(error) if error.is_sudo_failure() => {
                 let hosts = self.store.hosts().await.map_err(|error| InspectError::new(error.to_string()))?;

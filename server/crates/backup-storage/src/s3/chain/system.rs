@@ -60,7 +60,8 @@ impl CommandExecute for SystemProvider {
         command.args(args).stdin(std::process::Stdio::null()).kill_on_drop(true);
         let output = tokio::time::timeout(REQUEST_TIMEOUT, command.output()).await;
         let output = output.map_err(|_| Error::unexpected(format!("{program} timed out")))??;
-        // The library quotes stderr in its error, which users see. The program can print secrets there.
+        // Replace the program's stderr, which can contain secrets: the library quotes stderr in an error that users
+        // see.
         let stderr = format!("run {program} as the console's user to see its error").into_bytes();
         Ok(CommandOutput { status: output.status.code().unwrap_or(-1), stdout: output.stdout, stderr })
     }

@@ -211,7 +211,8 @@ impl Provider {
             .client
             .id_token_verifier()
             .set_allowed_algs(ACCEPTED_SIGNING_ALGORITHMS)
-            // `VerifiedIdentity::from_claims` accepts other audiences only in a token that was issued to this client.
+            // Allow additional audiences here. `VerifiedIdentity::from_claims` accepts them only in a token that was
+            // issued to this client.
             .set_other_audience_verifier_fn(|_| true)
             .set_time_fn(move || expiry_cutoff)
             .set_issue_time_verifier_fn(move |at| match at > max_issue_time {

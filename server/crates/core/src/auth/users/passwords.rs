@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn dummy_password_never_verifies() {
+    async fn verification_without_a_stored_hash_fails_even_for_the_dummy_password() {
         let passwords = Passwords::default();
         assert!(!passwords.verify(None, &SecretString::from("nobody has this one"), None).await.expect("verify"));
     }

@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn code_attempts_are_counted_per_name_and_reset_once() {
+    fn code_attempts_are_counted_per_name_and_a_reset_clears_only_earlier_attempts() {
         let throttle = Throttle::default();
         let anna = Attempt::Code { name: "anna" };
         let throttled_count = |at: i64| (0..6).filter(|_| throttle.count(anna, Timestamp(at)).is_err()).count();

@@ -128,7 +128,8 @@ impl Backups {
             Some(Err(problem)) => return HostDrillOutcome::not_started(Some(problem.to_string())),
             Some(Ok(target)) => target,
         };
-        // Not cancellable: cleanup could run before the directory exists, and would then miss it.
+        // This step cannot be cancelled: otherwise the cleanup could run before the directory exists, and leave the
+        // directory behind.
         let created = target.scratch_dir.create().await.map_err(|error| error.to_string());
         let result = match created {
             Err(problem) => Some(Err(problem.into())),

@@ -76,8 +76,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Stores, across restarts, that the snapshot rejected these credentials. Also removes entries that are no longer
-    /// needed.
+    /// Records in the database that the snapshot's temporary etcd rejected `rejected_credentials`. Also removes the
+    /// entries of snapshots that no longer need a content check.
     async fn store_login_failure(
         &self,
         id: &SnapshotId,

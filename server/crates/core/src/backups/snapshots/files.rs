@@ -108,8 +108,8 @@ impl Backups {
     /// Fetches a good snapshot to a local file, decrypts it and verifies its checksum. An existing file is reused, so
     /// the caller must use a distinct path for each snapshot, and must remove the file.
     pub(crate) async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), CallError> {
-        // The file is renamed to this path only when it is complete. A restore calls this once per host, and fetching
-        // it again each time would multiply the time and disk space.
+        // An existing file is complete, because a fetched file is renamed to `to` only at the end. A restore calls this
+        // method once per host, and fetching the snapshot each time would multiply the time and disk space.
         if tokio::fs::try_exists(to).await.unwrap_or_default() {
             return Ok(());
         }

@@ -53,7 +53,8 @@ fn ineligibility_reason(view: &ClusterView, member: &MemberView, term: u64) -> O
     if status.leader != view.leader || status.raft_term.0 < term {
         return Some("it is partitioned from the other members".into());
     }
-    // NOSPACE does not affect the data, and a backup is most needed just before space is reclaimed.
+    // A member with a NOSPACE alarm stays eligible: its data is intact, and a backup is most needed just before space
+    // is reclaimed.
     if member.has_alarm(CORRUPT) {
         return Some("it has a CORRUPT alarm".into());
     }

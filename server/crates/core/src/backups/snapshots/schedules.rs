@@ -190,7 +190,7 @@ impl Backups {
     }
 
     async fn start_scheduled_run(&self, schedule: &Schedule, due: Timestamp, now: Timestamp) -> Result<(), CoreError> {
-        // One run replaces all missed runs, so the next run is in the future.
+        // Calculate the next run from `now`, so that this one run replaces all missed runs.
         let run = ScheduledRun { schedule: schedule.id.clone(), due, next: next_run(&schedule.settings, now) };
         let vault = self.vault_row(&schedule.settings.vault).await?;
         let (cluster, origin) = (schedule.cluster.clone(), SnapshotOrigin::Schedule { schedule: schedule.id.clone() });

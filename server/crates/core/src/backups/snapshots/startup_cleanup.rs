@@ -129,7 +129,7 @@ impl Backups {
         let mut tx = self.store.begin().await?;
         match tx.snapshot(&good.id).await?.map(|row| row.state) {
             Some(SnapshotState::Taking) => tx.finish_snapshot(&good).await?,
-            // The backup storage responded only after the startup timeout.
+            // The snapshot was marked as failed because the backup storage responded only after the startup timeout.
             Some(SnapshotState::Failed) => tx.mark_snapshot_good_again(&good).await?,
             Some(SnapshotState::Good) | None => return Ok(()),
         }

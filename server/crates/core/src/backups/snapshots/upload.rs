@@ -88,8 +88,8 @@ impl Backups {
         let storage = self.open_storage(&row).await?;
         self.require_available_vault(&row.vault, &storage).await?;
         let started_by = (permit.actor().label(), SnapshotOrigin::Upload);
-        // Leave `cluster` unset during the upload, because a slow connection must not block scheduled snapshots.
-        // `roles_of` already applies the cluster's roles to the snapshot.
+        // Leave `cluster` unset during the upload: a cluster can have only one snapshot in progress, so a slow upload
+        // would block scheduled snapshots. `roles_of` already applies the cluster's roles to the snapshot.
         let new_record = self.new_snapshot_record(&row.vault, cluster_name, self.clock.now(), started_by).await?;
         let expected = JsonU64(request.bytes.unwrap_or_default());
         let snapshot = Snapshot { roles_of: request.cluster.clone(), expected, ..new_record };

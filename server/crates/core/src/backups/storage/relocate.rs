@@ -92,8 +92,8 @@ impl Backups {
         let Some(VaultRow { vault, .. }) = store.vaults().await?.into_iter().next() else { return Ok(None) };
         let Some(path) = directory(&vault).filter(|path| path.ends_with(DEFAULT_DIRECTORY)) else { return Ok(None) };
         let mut is_default = !store.vault_directory_was_ever_configured(&describe_location(&vault.location)).await?;
-        // A user may have saved the default path unchanged. In that case, the storage's files are in the current data
-        // directory.
+        // A user may have saved the default path unchanged. The path therefore also counts as the default if one of the
+        // storage's files is in the current data directory.
         let filter =
             SnapshotFilter { vault: Some(vault.id.clone()), state: Some(SnapshotState::Good), ..Default::default() };
         let snapshots = store.snapshots(&filter, 1).await?.into_iter().map(|snapshot| snapshot.name);
