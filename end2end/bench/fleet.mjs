@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { alertDelivery } from "../lib/alerts.mjs";
 import { median, quantile, report } from "../lib/bench.mjs";
 import { Api, addUser, createToken, newPassword, sessionCookie, startConsole, until } from "../lib/console.mjs";
-import { examples, startEtcd } from "../lib/etcd.mjs";
+import { benchTools, startEtcd } from "../lib/etcd.mjs";
 
 const CLUSTERS = Number(process.env.CLUSTERS ?? 200), BROWSERS = Number(process.env.BROWSERS ?? 50), MEMBERS = 3;
 /** The size of the large fleet, and the browsers that have it open. */
@@ -206,7 +206,7 @@ async function withFleet(clusters, measure) {
   const dataDir = mkdtempSync(`${tmpdir()}/quorate-bench-`);
   addUser(dataDir, login.name, "admin", login.password);
   const token = createToken(dataDir, "bench", "admin");
-  const seeded = await examples(PROFILE)("many_clusters", dataDir, clusters, Date.now(), ...etcd.members.map(({ client }) => client));
+  const seeded = await benchTools(PROFILE)("many_clusters", dataDir, clusters, Date.now(), ...etcd.members.map(({ client }) => client));
   const begun = performance.now();
   const server = await startConsole({ dataDir, log: process.env.BENCH_LOG ? "inherit" : "ignore" });
   const { pid } = server.child;

@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { setTimeout as pause } from "node:timers/promises";
 import { report, withConsole } from "../lib/bench.mjs";
 import { Api, startConsole, until } from "../lib/console.mjs";
-import { examples } from "../lib/etcd.mjs";
+import { benchTools } from "../lib/etcd.mjs";
 import { lab, onHost } from "../lib/lab.mjs";
 import { cpuSeconds } from "../lib/process.mjs";
 
@@ -23,7 +23,7 @@ const rows = await withConsole(NUMBERS, async ({ server, api, hosts, dataDir }) 
   // The copies share one real cluster's data directories, which the schema forbids.
   const dropIndex = "import sqlite3, sys; sqlite3.connect(sys.argv[1]).execute('DROP INDEX members_by_data_dir')";
   execFileSync("python3", ["-c", dropIndex, `${dataDir}/quorate.db`]);
-  await examples(process.env.PROFILE ?? "release")("many_clusters", dataDir, CLUSTERS - 1, Date.now());
+  await benchTools(process.env.PROFILE ?? "release")("many_clusters", dataDir, CLUSTERS - 1, Date.now());
   const [sudoAtStart, started] = [sudoCommands(), performance.now()];
   const fleet = await startConsole({ dataDir, log: process.env.BENCH_LOG ? "inherit" : "ignore" });
   try {

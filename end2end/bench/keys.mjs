@@ -9,14 +9,14 @@ import { tmpdir } from "node:os";
 import { median, quantile, report } from "../lib/bench.mjs";
 import { longestTask, withPage } from "../lib/browser.mjs";
 import { Api, addUser, createToken, newPassword, startConsole, until } from "../lib/console.mjs";
-import { etcdBinaries, examples, run, startEtcd } from "../lib/etcd.mjs";
+import { etcdBinaries, benchTools, run, startEtcd } from "../lib/etcd.mjs";
 
 const COUNTS = (process.env.KEYS ?? "10000,100000,1000000").split(",").map(Number);
 const ROUNDS = Number(process.env.ROUNDS ?? 5);
 const IDLE_SECONDS = 20;
 /** Sizes of a page, in keys, among which the best bare listing is looked for; keys of 40 B take about 80 B in an answer. */
 const PAGES = [50_000, 200_000];
-const tool = examples("release");
+const tool = benchTools("release");
 const agent = new Agent({ keepAlive: true });
 const pause = (millis) => new Promise((resolve) => setTimeout(resolve, millis));
 const label = (count) => (count >= 1e6 ? `${count / 1e6}M` : `${count / 1e3}k`);

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { setTimeout as pause } from "node:timers/promises";
 import { median, report } from "../lib/bench.mjs";
 import { Api, addUser, createToken, newPassword, startConsole, until } from "../lib/console.mjs";
-import { etcdBinaries, examples, startEtcd } from "../lib/etcd.mjs";
+import { etcdBinaries, benchTools, startEtcd } from "../lib/etcd.mjs";
 import { MIRROR } from "../lib/lab.mjs";
 import { cpuSeconds } from "../lib/process.mjs";
 
@@ -21,7 +21,7 @@ const LIVE_KEYS = Math.min(setting("LIVE_KEYS", 100_000), REVISIONS);
 const CLUSTERS = setting("CLUSTERS", 200), IDLE_SECONDS = setting("IDLE_SECONDS", 60);
 const PARTS = (process.env.PARTS ?? "record,build,fleet").split(",");
 const NO_FSYNC = ["--unsafe-no-fsync"];
-const tool = examples(process.env.PROFILE ?? "release");
+const tool = benchTools(process.env.PROFILE ?? "release");
 
 /**
  * Returns the highest resident memory of a process since its start, in MB.

@@ -59,9 +59,9 @@ export async function startEtcd({ size = 1, flags = [], below = tmpdir() } = {})
   };
 }
 
-/** Answers how an example program of a profile, `dev` or `release`, is run, which answers its JSON. `build.sh tests` and `bench` build them. */
-export function examples(profile) {
-  const folder = `${TARGET}/${profile === "dev" ? "debug" : profile}/examples`;
+/** Returns a function that runs a program of server/crates/bench-tools and parses its JSON. `profile` is `dev` or `release`. */
+export function benchTools(profile) {
+  const folder = `${TARGET}/${profile === "dev" ? "debug" : profile}`;
   return (name, ...args) => {
     const child = spawn(`${folder}/${name}`, args.map(String), { stdio: ["ignore", "pipe", "pipe"] });
     let out = "", err = "";

@@ -5,8 +5,8 @@ set -euo pipefail
 release=(--release --config server/package/profile.toml --features jemalloc)
 case ${1:-} in
   release) optimised=("${release[@]}") profile=wasm-release bundle=() ;;
-  # Built together with the benchmarks' example programs, so that dependencies are compiled once.
-  bench) optimised=("${release[@]}" --examples) profile=wasm-release bundle=() ;;
+  # The same binary as in the packages, and the programs of server/crates/bench-tools.
+  bench) optimised=("${release[@]}" --bin list --bin many_clusters --bin put --bin seed) profile=wasm-release bundle=() ;;
   tests) optimised=() profile=wasm-dev bundle=(--quick) ;;
   *) optimised=() profile=wasm-quick bundle=(--quick) ;;
 esac
@@ -30,8 +30,8 @@ fi
 bundle+=(--wasm "$folder/wasm32-unknown-unknown/$profile/quorate_frontend.wasm")
 # Without -p: features are then resolved for all default members, so that these builds share what they compile.
 if [[ ${1:-} = tests ]]; then
-  # Tests turn on more features of dependencies. Naming an example turns them on here too, so that nothing is compiled twice.
-  cargo build --profile test --bin quorate-bundle --example seed
+  # Tests turn on more features of dependencies. Naming any test turns them on here too, so that nothing is compiled twice.
+  cargo build --profile test --bin quorate-bundle --bin many_clusters --bin seed --test local
   target/debug/quorate-bundle "${bundle[@]}"
   cargo nextest run --no-run
 else

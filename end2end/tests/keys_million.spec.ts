@@ -1,7 +1,7 @@
 // A million keys: the index is built and said, the list is scrolled from end to end, every row is the right one, and the page never
 // holds more than a few dozen of them. How smooth that is belongs to `make bench`.
 import type { Page } from "@playwright/test";
-import { examples, startEtcd } from "../lib/etcd.mjs";
+import { benchTools, startEtcd } from "../lib/etcd.mjs";
 import { expect, test } from "./fixtures";
 import { expectAccessible, logIn, open } from "./steps";
 
@@ -10,7 +10,7 @@ const FOLDER = 1000;
 /** Rows that are in the page at most, whatever is scrolled: those in sight and a margin. */
 const ROWS_MAX = 80;
 
-/** As server/crates/keys/examples/seed.rs makes them. */
+/** As server/crates/bench-tools/src/bin/seed.rs makes them. */
 const spread = (n: bigint) => BigInt.asUintN(64, (n + 1n) * 0x9e3779b97f4a7c15n).toString(16).padStart(16, "0");
 const folder = (n: number) => `/bench/${String(n).padStart(4, "0")}/`;
 const key = (n: number) => `${folder(Math.floor(n / FOLDER))}${String(n).padStart(8, "0")}-${spread(BigInt(n))}`.padEnd(40, ".");
@@ -59,7 +59,7 @@ const dragTo = (page: Page, share: number) => tree(page).evaluate((list, share) 
 
 test("a million keys are indexed, scrolled through, searched and linked to @soak", async ({ page, console: server }) => {
   // Built with the Rust tests; by itself it would compile its dependencies once more, on the clock of this journey.
-  const seed = examples("dev");
+  const seed = benchTools("dev");
   const etcd = await startEtcd({ flags: ["--unsafe-no-fsync"] });
   let id: string | undefined;
   try {

@@ -1,7 +1,7 @@
 // The Metrics tab, and the cluster list of a fleet that needs more than one page.
 import type { Page } from "@playwright/test";
 import { Api, addUser, createToken, newPassword } from "../lib/console.mjs";
-import { examples, startEtcd } from "../lib/etcd.mjs";
+import { benchTools, startEtcd } from "../lib/etcd.mjs";
 import { expect, test } from "./fixtures";
 import { fillLogin, live, logIn, open, shotsWideAndNarrow } from "./steps";
 
@@ -33,7 +33,7 @@ test("a large fleet is paged, and a full history is drawn @soak", async ({ page,
     const login = { name: "ada", password: newPassword() };
     addUser(server.dataDir, login.name, "admin", login.password);
     const api = new Api(server.url, createToken(server.dataDir, login.name, "admin"));
-    const { charted } = await examples("dev")("many_clusters", server.dataDir, 60, Date.now(), ...etcd.members.map(({ client }) => client));
+    const { charted } = await benchTools("dev")("many_clusters", server.dataDir, 60, Date.now(), ...etcd.members.map(({ client }) => client));
     await server.start();
     await expect.poll(async () => (await api.list("/clusters")).filter(({ leader }) => leader).length, { timeout: 60_000 }).toBe(60);
     await open(page, `${server.url}/login`);
