@@ -23,6 +23,7 @@ pub use events::NewEvent;
 pub use hub::{LiveSubscription, OutputSource};
 pub use link::DirectEndpoints;
 pub(crate) use peers::PeerReading;
+pub(crate) use poll_schedule::{CHECK_INTERVAL, intervals_between_checks};
 pub use serialized_message::SerializedMessage;
 
 use crate::clock::Clock;

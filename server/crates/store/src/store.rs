@@ -85,6 +85,8 @@ impl Store {
 
         let readers = SqlitePoolOptions::new()
             .max_connections(MAX_READERS)
+            // A local connection does not drop, and the test costs each query a round trip to the connection's thread.
+            .test_before_acquire(false)
             .acquire_timeout(ACQUIRE_TIMEOUT)
             .max_lifetime(None)
             .connect_lazy_with(base_options(&path).pragma("query_only", "ON"));

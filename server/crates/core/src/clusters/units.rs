@@ -2,26 +2,38 @@
 
 use crate::clusters::Clusters;
 use crate::jobs::Jobs;
+use crate::live::{CHECK_INTERVAL, intervals_between_checks};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
-use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Layout, UnitState};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Layout, MemberView, UnitState};
 use quorate_domain::{ClusterId, HostId};
 use quorate_operations::service;
 use std::time::Duration;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(15);
 const UNIT_STATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Limits the number of concurrent SSH commands and database queries in one run.
 const MAX_CONCURRENT_CLUSTERS: usize = 64;
 
 impl Clusters {
     pub(crate) fn start_unit_state_job(&self, jobs: &Jobs) {
-        jobs.every("unit_state", POLL_INTERVAL, self, |service| async move {
+        jobs.every("unit_state", CHECK_INTERVAL, self, |service| async move {
             let service = &service;
             let check = |cluster: ClusterRecord| async move { service.poll_units(&cluster.id, units(&cluster)).await };
-            stream::iter(service.store.clusters().await?).for_each_concurrent(MAX_CONCURRENT_CLUSTERS, check).await;
+            let due = service.clusters_due_for_unit_poll(service.store.clusters().await?);
+            stream::iter(due).for_each_concurrent(MAX_CONCURRENT_CLUSTERS, check).await;
             Ok(())
         });
+    }
+
+    /// Returns the clusters with an unreachable member. The others take turns if the fleet is large.
+    fn clusters_due_for_unit_poll(&self, clusters: Vec<ClusterRecord>) -> Vec<ClusterRecord> {
+        let turns = u64::from(intervals_between_checks(clusters.len()));
+        let run = self.clock.now().0.unsigned_abs() / 1000 / CHECK_INTERVAL.as_secs();
+        let is_due = |(turn, cluster): &(u64, ClusterRecord)| {
+            turn.is_multiple_of(turns)
+                || self.latest_view(&cluster.id).is_ok_and(|view| view.members.iter().any(MemberView::poll_failed))
+        };
+        (run..).zip(clusters).filter(is_due).map(|(_, cluster)| cluster).collect()
     }
 
     pub(crate) async fn poll_units(&self, cluster: &ClusterId, units: Vec<(HostId, Layout)>) {

@@ -14,10 +14,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// How often the console tests that it can open a new connection. An existing connection keeps working after a
-/// certificate expires or a firewall rule changes, and would hide the problem.
-const NEW_CONNECTION_PROBE_INTERVAL: Duration = Duration::from_secs(15);
-
 type SharedConnectFuture = Shared<BoxFuture<'static, Result<MemberClient, String>>>;
 
 pub(super) struct MemberLink {
@@ -42,12 +38,13 @@ impl MemberLink {
         voter: Option<Arc<Self>>,
         id: Option<MemberId>,
         listener: Option<String>,
+        probe_interval: Duration,
     ) -> Result<StatusReply, String> {
         self.request(deadline, async |client| {
             let from_listener = Box::pin(self.listener_metrics(id, listener, deadline));
             let result = client.status_or_metrics(deadline, from_listener).await;
             if result.is_ok() {
-                self.probe_new_connection_if_due(&client);
+                self.probe_new_connection_if_due(&client, probe_interval);
             }
             let needs_voter = result.as_ref().is_err_and(EtcdError::is_unsupported_by_learner);
             let Some(voter) = voter.filter(|_| needs_voter) else { return result };
@@ -64,9 +61,11 @@ impl MemberLink {
         self.metrics(id, Some(url.as_str()), deadline).await.ok()
     }
 
-    fn probe_new_connection_if_due(&self, client: &MemberClient) {
+    /// Tests that a new connection can be opened. An existing connection keeps working after a certificate expires or a
+    /// firewall rule changes, and would hide the problem.
+    fn probe_new_connection_if_due(&self, client: &MemberClient, interval: Duration) {
         let mut last_probe = self.last_probe.lock().unwrap_or_else(PoisonError::into_inner);
-        if last_probe.elapsed() >= NEW_CONNECTION_PROBE_INTERVAL {
+        if last_probe.elapsed() >= interval {
             *last_probe = Instant::now();
             let client = client.clone();
             tokio::spawn(async move { client.probe_new_connection().await });

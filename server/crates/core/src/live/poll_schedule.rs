@@ -19,10 +19,20 @@ pub(super) const LARGE_FLEET_SIZE: usize = 400;
 /// `FIRST_POLL_SPREAD`.
 const FIRST_POLL_GAP: Duration = Duration::from_millis(5);
 const FIRST_POLL_SPREAD: Duration = Duration::from_secs(10);
+/// Clusters are polled in groups that are this many thousandths of a tick apart, so that each group shares the cost of
+/// waking the console's threads.
+const POLL_GROUP_PERMILLE: u64 = 25;
 
 pub(super) const SCRAPE_INTERVAL: Duration = Duration::from_secs(60);
 /// How much each additional cluster widens the period over which scrapes are spread.
 const SCRAPE_SPREAD_PER_CLUSTER: Duration = Duration::from_millis(150);
+
+/// The interval of the checks that cost much more than a poll: a new connection to a member, and its unit state.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+const CLUSTERS_PER_CHECK_INTERVAL: usize = 50;
+const MAX_CHECK_INTERVALS: usize = 4;
+/// How long a member list is kept in a large fleet, and in a cluster that has applied nothing since it was read.
+pub(super) const MAX_MEMBER_LIST_AGE: Duration = Duration::from_secs(30);
 
 /// After this many views without any response, a cluster with subscribers returns to the normal interval. Each poll
 /// waits for the full one-second timeout anyway.
@@ -69,7 +79,13 @@ pub(super) fn throttled_interval(tick: Duration, fast_pollers: usize, clusters: 
 
 /// The maximum age of a cached member list, as long as no status response contradicts it.
 pub(super) fn max_member_list_age(clusters: usize) -> Duration {
-    Duration::from_secs(if clusters > LARGE_FLEET_SIZE { 30 } else { 3 })
+    if clusters > LARGE_FLEET_SIZE { MAX_MEMBER_LIST_AGE } else { Duration::from_secs(3) }
+}
+
+/// The number of `CHECK_INTERVAL`s between two checks of a responding member. It grows with the fleet, to limit the
+/// rate of TLS handshakes and SSH commands.
+pub(crate) fn intervals_between_checks(clusters: usize) -> u32 {
+    clusters.div_ceil(CLUSTERS_PER_CHECK_INTERVAL).clamp(1, MAX_CHECK_INTERVALS) as u32
 }
 
 /// Returns when the tick that started at `started` ends. The end is aligned to the cluster's offset, by at most half a
@@ -80,7 +96,8 @@ pub(super) fn next_poll_at(cluster: &ClusterId, started: Instant, tick: Duration
         return started + tick;
     }
     let elapsed = started.saturating_duration_since(*ORIGIN);
-    *ORIGIN + Duration::from_millis(next_aligned_time(cluster_offset(cluster), millis(elapsed), millis(tick)))
+    let offset = cluster_offset(cluster) / POLL_GROUP_PERMILLE * POLL_GROUP_PERMILLE;
+    *ORIGIN + Duration::from_millis(next_aligned_time(offset, millis(elapsed), millis(tick)))
 }
 
 /// The delay of a cluster's first poll at start-up.
@@ -165,6 +182,12 @@ mod tests {
         let due = clusters.filter(|cluster| first_scrape_delay(cluster, 2000) < IDLE_INTERVAL);
         let tenths: BTreeSet<u64> = due.map(|cluster| cluster_offset(&cluster) / 100).collect();
         assert_eq!(tenths.len(), 10);
+    }
+
+    #[test]
+    fn costly_checks_become_rarer_in_a_larger_fleet_but_run_at_least_once_a_minute() {
+        let seconds = |clusters| (CHECK_INTERVAL * intervals_between_checks(clusters)).as_secs();
+        assert_eq!([0, 50, 51, 200, 2000].map(seconds), [15, 15, 30, 60, 60]);
     }
 
     #[test]

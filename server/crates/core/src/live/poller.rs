@@ -13,8 +13,8 @@ use super::events::{events_between, has_polled_members, is_term_lagging};
 use super::hub::Hub;
 use super::link::MemberLink;
 use super::poll_schedule::{
-    IDLE_INTERVAL, LARGE_FLEET_SIZE, SUBSCRIBED_INTERVAL, max_member_list_age, next_poll_at, poll_interval,
-    throttled_interval,
+    CHECK_INTERVAL, IDLE_INTERVAL, LARGE_FLEET_SIZE, MAX_MEMBER_LIST_AGE, SUBSCRIBED_INTERVAL,
+    intervals_between_checks, max_member_list_age, next_poll_at, poll_interval, throttled_interval,
 };
 use super::recorder::EventBatch;
 use super::sampler::Sampler;
@@ -114,6 +114,8 @@ struct MemberListState {
     pending: bool,
     /// The applied index of the member that supplied the list. An older list never replaces a newer one.
     applied: u64,
+    /// The applied index at which the list was read. Unlike `applied`, a manual restore does not lower it.
+    read_at_index: Option<u64>,
     /// Whether a response contradicts the list.
     stale: bool,
 }
@@ -222,6 +224,7 @@ impl Poller {
 
     fn send_status_requests(&mut self) {
         let voter = self.voter_link();
+        let probe_interval = CHECK_INTERVAL * intervals_between_checks(self.hub.cluster_count());
         for slot in self.slots.iter_mut().filter(|l| !l.pending) {
             slot.pending = true;
             let before = self.previous.as_ref().and_then(|p| p.members.iter().find(|m| m.id == slot.member.config.id));
@@ -237,7 +240,7 @@ impl Poller {
             let listener = self.sampler.lock().listeners.get(&slot.member.config.name).map(str::to_owned);
             self.in_flight.spawn(async move {
                 let sent_at = clock.now();
-                let outcome = link.status(REQUEST_TIMEOUT, voter, id, listener).await;
+                let outcome = link.status(REQUEST_TIMEOUT, voter, id, listener, probe_interval).await;
                 PollResult::Status { slot: number, probe: StatusProbe { sent_at, finished_at: clock.now(), outcome } }
             });
         }
@@ -253,9 +256,8 @@ impl Poller {
     /// Requests the member list if it is due: from the leader if it is reachable, otherwise from the voter with the
     /// highest applied index.
     fn request_member_list(&mut self) {
-        let fresh =
-            self.list.requested_at.is_some_and(|at| at.elapsed() < max_member_list_age(self.hub.cluster_count()));
-        if self.list.pending || (fresh && !self.list.stale) {
+        let age = self.list.requested_at.filter(|_| !self.list.stale).map_or(Duration::MAX, |at| at.elapsed());
+        if self.list.pending || age < max_member_list_age(self.hub.cluster_count()) {
             return;
         }
         let Some(view) = &self.previous else { return };
@@ -267,6 +269,10 @@ impl Poller {
             Some((Some(m.id) == view.leader, status.raft_applied.0, m.id))
         });
         let Some((_, applied, id)) = list_sources.max() else { return };
+        // Every membership change advances the applied index.
+        if self.list.read_at_index == Some(applied) && age < MAX_MEMBER_LIST_AGE {
+            return;
+        }
         let Some(slot) = self.slots.iter().find(|l| l.member.config.id == id) else { return };
         let link = slot.link.clone();
         self.list.pending = true;
@@ -366,6 +372,7 @@ impl Poller {
         let before: Vec<KnownMember> = self.slots.iter().map(|l| l.member.config.clone()).collect();
         self.list.cluster_id = Some(list.cluster_id);
         self.list.applied = applied;
+        self.list.read_at_index = Some(applied);
         self.list.stale = false;
         let mut old = std::mem::take(&mut self.slots);
         for member in &list.members {
