@@ -115,7 +115,8 @@ impl Pki {
             let reason = format!("{} does not use TLS. Import a CA, or let the console generate one", record.name);
             return Err(Problem::field("certificate", reason).into());
         }
-        // The console knows no CA if only the peers use TLS. Planning checks the members' own CA files in any case.
+        // `console_trust` is empty if only the peer connections use TLS, and the issuer is then not checked here.
+        // Planning always checks the certificate against the members' own CA files.
         let trust = self.stored(&record.id).await?.console_trust;
         let trust = Some(trust.as_str()).filter(|trust| !trust.is_empty());
         let upload = parse_uploaded_key_pair(supplied.certificate, supplied.key, supplied.passphrase).await?;
@@ -167,7 +168,8 @@ impl Pki {
             return Err(Problem::field("user", reason).into());
         }
         let pki = self.stored(&record.id).await?;
-        // A rotation makes the console trust the next CA after all members do.
+        // During a CA rotation, issue from the next CA once the console trusts it. The console trusts the next CA only
+        // after all members do.
         let trusted = inspect_each(&pki.console_trust);
         let rotating = pki.next.iter().any(|next| trusted.iter().any(|ca| ca.fingerprint == next.fingerprint));
         let authority = self.authority(&record.id, if rotating { CaSlot::Next } else { CaSlot::Current }).await?;
@@ -205,8 +207,8 @@ impl Pki {
         Ok((record, audit))
     }
 
-    /// Begins a transaction, or fails if the cluster has an unfinished operation. A plan refers to a CA by its slot, so
-    /// the slots must not change between the steps of an operation.
+    /// Begins a transaction, or fails if the cluster has an unfinished operation. A plan refers to a CA by its
+    /// `CaSlot`, such as current or next, so the CA in a slot must not change between the steps of an operation.
     async fn begin_tx_if_idle(&self, record: &ClusterRecord) -> Result<Tx, CoreError> {
         let mut tx = self.store.begin().await?;
         match tx.unfinished_operation_on(&record.id).await?.map(|operation| operation.id) {

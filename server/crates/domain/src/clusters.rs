@@ -80,7 +80,7 @@ pub enum MemberRole {
     Learner,
 }
 
-/// The unreachable reason of a member that has not been polled since the console started.
+/// The `reason` in [`Reachability::Unreachable`] for a member that has not been polled since the console started.
 pub const NOT_POLLED: &str = "not polled yet";
 
 /// Whether a member responds to polls.

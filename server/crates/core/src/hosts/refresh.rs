@@ -37,7 +37,8 @@ impl Hosts {
         let fresh = fresh.map_err(|error| CoreError::caused("the host probe failed", error))?;
         let mut tx = self.store.begin().await?;
         let before = history::load_host(&mut tx, id).await?;
-        // An address change has cleared the facts, so the new facts would describe the previous machine.
+        // The facts are missing if the host's address changed during the probe. Discard the probe's result, which
+        // describes the machine at the old address.
         if before.facts.is_none() {
             return Ok(tx.rollback().await?);
         }

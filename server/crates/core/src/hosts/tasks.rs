@@ -38,8 +38,8 @@ impl HostTasks {
         self.slots.acquire().await.ok()
     }
 
-    /// Queues an inspection of `host`. Returns false if one is already queued. This matters for a jump host with a
-    /// changed key, which every host behind it reports.
+    /// Queues an inspection of `host`. Returns false if one is already queued. Otherwise a jump host with a changed key
+    /// would be inspected once for every host behind it.
     pub(super) fn enqueue(&self, host: &HostId) -> bool {
         lock(&self.queued).insert(host.clone())
     }

@@ -44,7 +44,8 @@ impl Keys {
         let visible = self.listable_keys(permit.actor(), cluster).await?;
         let maintainer = self.get_or_start_key_index(cluster)?;
         if query.descending {
-            // A small cluster is indexed quickly, and the client would discard a page in ascending order.
+            // Wait for the index, which is built quickly for a small cluster. Without the index, the page is in
+            // ascending order, and the client would discard it.
             maintainer.wait_until_built(INDEX_BUILD_WAIT).await;
         }
         let restriction_note = if visible.is_all() {
@@ -68,7 +69,8 @@ impl Keys {
         let page = self
             .read_with_failover(cluster, async |client| pager::page(&client, query, &visible, REQUEST_TIMEOUT).await)
             .await?;
-        // No cursor is returned, because the index might serve the next page, and would continue in descending order.
+        // etcd returned this page in ascending order. A descending query gets no cursor, because the index might serve
+        // the next page and would continue from the cursor in descending order.
         let next = page.next.filter(|_| !query.descending);
         let order_note = match query.descending {
             true => "Only the first keys are listed, in ascending order, because the key index is unavailable.",

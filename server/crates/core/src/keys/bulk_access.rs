@@ -88,7 +88,7 @@ impl Keys {
                 self.check_file_keys_writable(actor, &params.cluster, &params.file).await?;
             }
             OperationParams::UndoChanges(params) => {
-                // The earlier values come from backups.
+                // The operation reads the earlier values from backups, so it needs permission to read snapshots.
                 self.auth.permit::<act::ReadSnapshots>(actor, Scope::Cluster(params.cluster.clone())).await?;
                 self.auth.permit::<act::WriteKeys>(actor, prefix_scope(&params.cluster, &params.prefix)).await?;
                 self.auth.permit::<act::DeleteKeys>(actor, prefix_scope(&params.cluster, &params.prefix)).await?;

@@ -130,7 +130,7 @@ impl KeyWatcher {
         let watch_failed = |error: CoreError| StopReason::Failed(Problem::from(error).title);
         let from = self.pending_message.prefix.0.clone();
         if self.cursor.next_revision == 0 {
-            // Fix the start revision first, so that a reconnect cannot skip events.
+            // Determine the start revision before watching, so that a reconnect cannot skip events.
             let single_key = Range::single(if from.is_empty() { vec![0] } else { from.clone() });
             let current = self.service.read_range(&self.cluster, &Range { keys_only: true, ..single_key }).await;
             let current = current.map_err(|error| watch_failed(error.into()))?.revision;

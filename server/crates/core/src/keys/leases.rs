@@ -1,8 +1,8 @@
 //! Lists, grants, renews and revokes leases.
 //!
-//! Unknown key counts are reported as unknown. Keys that the user may not see are counted but not named. Revoking
-//! requires permission to delete every attached key, and saves their values first. The audit record gives the number of
-//! keys and the file that holds them.
+//! A lease's key count is unknown if the console's etcd user cannot access all of its keys. Keys that the user may not
+//! see are counted but not named. Revoking requires permission to delete every attached key, and saves their values
+//! first. The audit record gives the number of keys and the file that holds them.
 
 use super::edit::read::REQUEST_TIMEOUT;
 use super::rules::may_access_key;

@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn single_response_cannot_be_compared() {
+    fn agreement_is_unknown_if_only_one_member_responds() {
         let (agree, message) = agreement_verdict(&[reading("a", 9, Some(4), "x"), unreachable("b")]);
         assert!(agree.is_none() && message.ends_with("No response from b."), "{message}");
     }

@@ -303,7 +303,8 @@ impl Keys {
             exact: request.exact,
             revision,
             format: FileFormat::Ndjson,
-            // Permission to read a snapshot includes every secret in it. The export's audit record shows this.
+            // Include masked values, because permission to read a snapshot covers every secret in it. The export's
+            // audit record shows that they were revealed.
             reveal: true,
         };
         let export = self.export_keys(from, &query).await?;

@@ -67,8 +67,8 @@ impl Keys {
     }
 
     async fn etcd_readable_keys(&self, cluster: &ClusterId) -> Result<VisibleKeys, CoreError> {
-        // A temporary etcd is queried with the credentials that opened it. Their restrictions were reported when it was
-        // opened.
+        // Skip the permission lookup for an opened snapshot. Its temporary etcd is queried with the credentials that
+        // opened the snapshot, and any restrictions of those credentials were reported at that time.
         let opened = self.opened.source(cluster).is_some();
         if opened || self.clusters.load_cluster_record(cluster).await?.access.is_none() {
             return Ok(VisibleKeys::all());

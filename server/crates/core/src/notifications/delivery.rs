@@ -56,7 +56,8 @@ fn batch_size(kind: ChannelKind) -> usize {
     }
 }
 
-/// The recipients that have a position in the queue. An HTTP channel has one, without a name.
+/// Returns the recipients, each of which has its own position in the queue. An HTTP channel has a single recipient,
+/// whose name is empty.
 pub(super) fn recipients(channel: &Channel) -> Vec<String> {
     if channel.kind == ChannelKind::Smtp { channel.settings.to.clone() } else { vec![String::new()] }
 }
@@ -173,7 +174,8 @@ impl Notifications {
         if advanced || error.is_some() {
             tx.record_delivery(id, error.as_deref(), now).await?;
         }
-        // The channel has no error after a success, so keep a record of the loss.
+        // Audit each dropped notification. A successful delivery clears the channel's error, so the loss would
+        // otherwise leave no trace.
         for detail in &dropped {
             AuditDraft::by_console("notification.drop", &channel.name).detail(detail).write(&mut tx, now).await?;
         }

@@ -117,7 +117,7 @@ async fn send_over_connection(
     confirm_timeout: Duration,
 ) -> Outcome {
     let mut parameters = Vec::new();
-    // Only international addresses are not encoded as ASCII.
+    // The email is pure ASCII unless it has an internationalized address, which needs SMTPUTF8.
     if !email.is_ascii() && connection.server_info().supports_feature(Extension::SmtpUtfEight) {
         parameters.extend([MailParameter::SmtpUtfEight, MailParameter::Body(MailBodyParameter::EightBitMime)]);
     }

@@ -73,7 +73,8 @@ pub(super) fn validate(
     let valid_name = (1..=MAX_NAME_CHARS).contains(&name.chars().count()) && !name.contains(char::is_control);
     require(valid_name, "name", &format!("Enter a name of 1 to {MAX_NAME_CHARS} characters on one line"))?;
     let url = parse_url(kind, request.url.as_deref().unwrap_or(&stored.url))?;
-    // Otherwise an edit could send a stored password to a server of the editor's choice.
+    // Keep the stored password only if the server is unchanged. Otherwise an edit could send the password to a server
+    // of the editor's choice.
     let same_server = stored.url.parse().is_ok_and(|before: Url| target(&before) == target(&url));
     let keeps_password = request.password.is_none() && !stored.password.is_empty();
     require(

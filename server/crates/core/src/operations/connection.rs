@@ -64,7 +64,8 @@ impl Operations {
                 None => None,
             };
             let (credentials, _) = merge_credentials(stored, supplied);
-            // The ID stays the same unless it is shared, so that a paused operation continues with the new credentials.
+            // Keep the secret's ID, so that a paused operation continues with the new credentials. Use a new ID only if
+            // another cluster shares the secret.
             let shared = tx.clusters().await?.iter().any(|other| other.id != *id && other.access == record.access);
             let reusable_id = record.access.clone().filter(|_| !shared);
             let id = secret.insert(reusable_id.unwrap_or_else(|| SecretId::from_random(self.random())));
@@ -118,7 +119,7 @@ impl Operations {
         if expected_id.is_some_and(|expected_id| expected_id != status.cluster_id) {
             return Err(format!("another cluster ({:x}) responds at its URL", status.cluster_id).into());
         }
-        // A user with limited permissions is accepted, as it is at adoption.
+        // Accept an etcd user that can log in but may not read the key. Adopting a cluster accepts such a user too.
         let rejected = |error: &EtcdError| error.is_auth_error() && !error.is_denied();
         let read = client.canary_get(b"quorate/canary/connection", PROBE_TIMEOUT).await;
         read.err().filter(rejected).map_or(Ok(()), |error| Err(error.into()))

@@ -48,7 +48,7 @@ fn decide_defrag_run(settings: &DefragSettings, view: &ClusterView, due: Timesta
 
 impl Operations {
     pub(crate) fn start_defrag_schedule_job(&self, jobs: &Jobs) {
-        // The first check comes after the first poll of each cluster.
+        // Delay the first check, so that each cluster has been polled by then.
         let run = |service: Self| async move { service.run_due_defrags().await };
         jobs.every_with_initial_delay("defrag_schedule", CHECK_INTERVAL, CHECK_INTERVAL, self, run);
     }
@@ -147,7 +147,7 @@ mod tests {
 
     const DUE_AT: Timestamp = Timestamp(1_000_000);
 
-    /// Three members with these sizes and sizes in use, in MiB.
+    /// Builds a view of three members. `sizes` has each member's database size and size in use, in MiB.
     fn view(healthy: usize, sizes: [(u64, u64); 3]) -> ClusterView {
         let member = |(id, (size, in_use)): (u64, (u64, u64))| MemberView {
             id: MemberId(id),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn run_waits_up_to_an_hour_for_an_idle_healthy_cluster() {
+    fn scheduled_defrag_waits_up_to_an_hour_for_an_idle_healthy_cluster() {
         let ready = view(3, [(1000, 100); 3]);
         let busy = ClusterView { operation: Some(OperationId::from_random([1; 10])), ..ready.clone() };
         for blocked in [busy, view(2, [(1000, 100); 3])] {

@@ -203,7 +203,8 @@ impl Operations {
         // Read the task after the host: an operation that ends in between closes its task before it releases the host.
         let Some(task) = self.store.host_task(&task.id).await? else { return Ok(TaskOutcome::Idle) };
         let restored = self.backups.predates_restore(&task.id).await?;
-        // A member of another cluster that runs next to the removed member does not make the task obsolete.
+        // Set `cluster` only if one of its members supersedes the removed member. An unrelated member of another
+        // cluster on the same host does not make the task obsolete.
         let clusters = self.store.clusters_on_host(&host.id).await?;
         let host = HostSummary { cluster: task.successor(&clusters), ..host };
         match task_state(&task, &host, restored) {

@@ -147,7 +147,8 @@ impl ClusterStore for ConsoleInventory {
             tx.set_cluster_version(id, *version).await?;
         }
         if token.is_some() {
-            // A new token means restored data, which the key index would notice only at its next reconnection.
+            // A new cluster token means that the data was restored. Drop the key index, which would otherwise detect
+            // the restore only when it next reconnects.
             self.0.keys.evict_cluster(id);
         }
         tx.commit().await?;
@@ -482,7 +483,7 @@ mod tests {
                 daily_backup,
                 managed_by: String::new(),
             };
-            // The serialized effect is part of the plan digest.
+            // `daily_backup` must be omitted when false, because the serialized effect is part of the plan digest.
             assert_eq!(serde_json::to_value(&new).expect("JSON").get("daily_backup").is_some(), daily_backup);
             inventory.register_cluster(&id, &new).await.expect("registered");
             inventory.register_cluster(&id, &new).await.expect("retried");

@@ -8,7 +8,8 @@ use quorate_domain::operations::planning::PendingPlanningHosts;
 use quorate_remote::HostWaits;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// A user's API tokens are separate requesters, so that a script's plans do not appear in the user's browser.
+/// Identifies who requested a plan. A user's API tokens count as separate requesters, so that a script's plans do not
+/// appear in the user's browser.
 type Requester = (UserId, AuthMethod);
 
 /// The plans in progress, oldest first.

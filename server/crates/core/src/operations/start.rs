@@ -70,8 +70,8 @@ impl Operations {
     }
 
     /// Checks locks, the plan's checks and maintenance windows just before a start. `user` is the requester, even if
-    /// another user approved. Returns the operations that the plan supersedes, or `None` if the plan no longer matches
-    /// the `matches_review` one.
+    /// another user approved. Returns the operations that the plan supersedes, or `None` if `matches_review` is false,
+    /// which means that the plan has changed since it was reviewed.
     pub(crate) async fn check_start_conditions(
         &self,
         plan: &Plan,

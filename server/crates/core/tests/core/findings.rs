@@ -86,7 +86,7 @@ async fn soak_starting_a_new_snapshot_does_not_resolve_the_backup_failed_alert()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_are_validated_and_survive_a_restart() {
+async fn finding_settings_are_validated_and_survive_a_restart() {
     let fixture = Fixture::with_data(1, 0).await;
     let configure = fixture.permit::<act::ConfigureClusters>().await;
     let monitoring = &fixture.console.monitoring;

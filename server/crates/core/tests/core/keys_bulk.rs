@@ -122,7 +122,7 @@ async fn large_import_is_previewed_in_pages_and_lists_keys_on_demand() {
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     fixture.put("/000", "there").await;
     let write_permit = fixture.permit::<act::WriteKeys>().await;
-    // A single JSON document that is larger than one preview response covers.
+    // Upload a single JSON document that is too large to preview in one response.
     let value = "x".repeat(20 << 10);
     let record = |n: u64| format!("{}{{\"key\":\"/{n:03}\",\"value\":\"{value}\"}}", if n == 0 { "[" } else { "," });
     let body = futures::stream::iter((0..KEY_COUNT).map(record).chain(["]".to_owned()]).map(Ok::<_, std::io::Error>));

@@ -55,8 +55,8 @@ async fn missed_snapshot_runs_are_caught_up_once() {
 async fn no_snapshot_starts_during_a_restore() {
     let fixture = Fixture::with_data(1, 1).await;
     let restoring = cluster_record(&fixture.etcd);
-    // Register the same members as a second cluster. It has no running operation, and its schedule runs after the first
-    // cluster's.
+    // Register the same members as a second cluster that has no running operation. Its schedule runs after the first
+    // cluster's, so its snapshot proves that the scheduler has processed the first cluster.
     let other = ClusterRecord { id: ClusterId::from_random([8; 10]), name: "other".into(), ..restoring.clone() };
     fixture.commit(async |tx| tx.insert_cluster(&other).await).await;
     let fixture = fixture.restart().await;

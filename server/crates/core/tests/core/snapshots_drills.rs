@@ -149,8 +149,8 @@ async fn snapshot_with_auth_is_verified_only_once_credentials_exist() {
     })
     .await;
 
-    // Another attempt would overwrite this problem text. Checks run one at a time, so startup checks finish before this
-    // drill does.
+    // Set a problem text that a repeated verification would overwrite. Verifications and drills run one at a time, so
+    // any verification that begins at startup has finished when the drill below ends.
     fixture.commit(async |tx| tx.set_snapshot_content(&id, None, None, "as it was").await).await;
     let fixture = fixture.restart().await;
     let drill = fixture.start_drill(&original.id, &NewDrill::default()).await.unwrap();
@@ -228,7 +228,7 @@ async fn failed_content_verification_is_retried() {
     fixture.console.stop().await;
     let (binaries_dir, hidden_dir) = (fixture.dir.path().join("etcd"), fixture.dir.path().join("hidden"));
     fs::rename(&binaries_dir, &hidden_dir).unwrap();
-    // The download fails too, because the fixture has no reachable download URL.
+    // The etcd binaries are now missing, and cannot be downloaded because the fixture's download URL is unreachable.
     let fixture = fixture.restart().await;
     let started = until_some(SETTLE_TIMEOUT, "a snapshot starts", async || fixture.start_snapshot().await.ok()).await;
     let row = until_some(SETTLE_TIMEOUT, "verification was attempted", async || {

@@ -213,8 +213,8 @@ async fn emptied_bucket_is_a_vault_problem_and_does_not_fail_snapshots() {
     let server = Server::start().await;
     let vault = create_s3_vault(&fixture, server.address).await;
     let row = fixture.take_snapshot_in(&vault).await;
-    // Content verification writes the manifest last. Wait for it, because a write after the move would recreate the
-    // prefix.
+    // Content verification writes the manifest last. Wait for that write, which would otherwise recreate the bucket
+    // prefix after the objects are moved away below.
     let manifest = objects_dir(&server).join(names::manifest(&row.name));
     wait_for_verified_manifest(&manifest).await;
     let moved_dir = server.bucket().join("elsewhere");

@@ -108,7 +108,7 @@ async fn running_console_shows_a_rule_change_made_by_the_cli() {
 }
 
 #[tokio::test]
-async fn requests_are_deleted_with_their_cluster() {
+async fn approval_requests_are_deleted_with_their_cluster() {
     let (fixture, anna, _) = with_two_person_rule().await;
     let id = fixture.request_approval(&anna).await;
     fixture.commit(async |tx| tx.unregister_cluster(&fixture.id).await).await;

@@ -160,7 +160,7 @@ impl Hosts {
         }
         tx.set_encrypted_setting(SSH_KEY_SETTING, &new.to_pem().map_err(key_error)?).await?;
         tx.set_setting(ROTATION_SETTING, &KeyRotation { operation: operation.clone(), previous_key: previous }).await?;
-        // Back up the console now. An older backup would restore a key that no host accepts.
+        // Make a console backup due now. Older backups have only the old key, which hosts reject after the rotation.
         if let Some(backup_schedule) = backup_schedule {
             tx.set_console_schedule(&ConsoleSchedule { next_at: Some(now), ..backup_schedule }).await?;
         }

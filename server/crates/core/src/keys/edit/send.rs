@@ -331,7 +331,7 @@ fn is_applied(change: &GuardedTxn, key: &[u8], expected_revision: i64, current: 
         (Some(Write::Put { value, .. }), Some(pair)) => pair.mod_revision > expected_revision && pair.value == *value,
         (Some(Write::Put { .. }), None) => false,
         (Some(Write::Delete { .. }), current) => current.is_none(),
-        // The key is only a guard of the transaction, so it must be unchanged.
+        // The transaction compares this key's revision but does not write the key, so it must be unchanged.
         (None, current) => current.map_or(0, |pair| pair.mod_revision) == expected_revision,
     }
 }

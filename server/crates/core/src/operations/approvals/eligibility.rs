@@ -12,8 +12,8 @@ use quorate_domain::operations::approval::{ApprovalRequest, ApprovalState};
 use quorate_domain::{Problem, ProblemKind, Rights, Scope, TokenId, UserId};
 use quorate_store::ApprovalRow;
 
-/// A user's access as stored in the database. It compares unequal after a change of rights, a token revocation or the
-/// end of all sessions.
+/// A user's access as stored in the database. A value loaded later differs if the rights have changed, the token was
+/// revoked or all of the user's sessions were ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UserAccess {
     /// The actor's name in audit records.

@@ -1,5 +1,5 @@
-//! Ends expired or obsolete approval requests, with an audit record. Approval checks the same conditions itself; this
-//! job only keeps the lists current.
+//! Ends expired or obsolete approval requests, with an audit record. The same conditions are checked when a user
+//! approves a request, so this job only keeps the lists of requests current.
 
 use crate::actor::Actor;
 use crate::audit::{AuditDraft, CONSOLE_ACTOR};

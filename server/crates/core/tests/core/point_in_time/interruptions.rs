@@ -1,4 +1,4 @@
-//! Builds and recordings that something else interrupts.
+//! Point-in-time snapshot builds and continuous backup recording under interruptions and concurrent changes.
 
 use super::{apply_txn, continuous_backup_fixture, keyspace_at, restore};
 use crate::support::{DAY, Fixture, HOUR, MINUTE};
@@ -100,7 +100,7 @@ async fn soak_recorder_fails_over_from_an_isolated_member() {
     fixture.pitr_put("/a", "2").await;
     fixture.pitr_enable(None).await;
     fixture.pitr_put_and_wait("/a", "3").await;
-    // The recorder watches one of the two followers.
+    // The recorder watches one of the two followers, so isolate each follower in turn.
     for (follower, revision) in [((leader + 1) % 3, 4), ((leader + 2) % 3, 5)] {
         fixture.etcd.isolate(follower).await;
         let writer = fixture.etcd.wait_for_leader_among(&[(follower + 1) % 3, (follower + 2) % 3]).await;

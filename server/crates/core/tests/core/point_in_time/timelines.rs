@@ -62,7 +62,7 @@ async fn soak_idle_period_stays_restorable_after_recording_stops_and_the_timelin
     }
     fixture.etcd.client(0).compact(JsonU64(5), SETTLE_TIMEOUT).await.unwrap();
     fixture.pitr_enable(None).await;
-    // This segment shows that the start of the new timeline is stored.
+    // Wait for a segment of the new timeline, which proves that the timeline's start is stored before the restart.
     fixture.pitr_put_and_wait("/a", "6").await;
     fixture = fixture.restart().await;
     assert_eq!(fixture.pitr_windows().await, [(2, 3), (5, 6)]);

@@ -213,7 +213,8 @@ impl Rights {
         }
     }
 
-    /// Whether this is a token that is limited to other clusters. Callers report this whether or not `cluster` exists.
+    /// Whether this is a token whose scope excludes `cluster`. Callers report the same scope error whether or not
+    /// `cluster` exists.
     pub fn token_excludes(&self, cluster: &ClusterId) -> bool {
         self.token.as_ref().is_some_and(|token| !token.covers(cluster))
     }

@@ -1,4 +1,4 @@
-//! The stored state of a recorder, and its findings.
+//! The stored state and the findings of a recorder, which writes a cluster's revisions to its continuous backup.
 
 use super::RestoreWindow;
 use crate::ids::{SnapshotId, TimelineId};
@@ -12,7 +12,7 @@ const LAG_CRITICAL_MILLIS: u64 = 15 * 60_000;
 const GAP_FINDING_TTL_MILLIS: u64 = 24 * 3_600_000;
 const MAX_ENDED_TIMELINES: usize = 32;
 
-/// The end of the log.
+/// The last recorded revision of a continuous backup's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecorderPosition {
     pub timeline: TimelineId,

@@ -1,6 +1,6 @@
-//! The backup status of a cluster. A scheduled snapshot is overdue one hour after its latest start time. Nothing is
-//! overdue while a snapshot is in progress, unless that snapshot is stalled. A snapshot that etcd refused to restore
-//! counts as failed.
+//! The backup status of a cluster. A scheduled snapshot is overdue one hour after it was due, plus the schedule's
+//! jitter if it has not started. Nothing is overdue while a snapshot is in progress, unless that snapshot is stalled. A
+//! snapshot that etcd refused to restore counts as failed.
 
 use super::{Drill, Schedule, Snapshot, SnapshotState};
 use crate::time::Timestamp;

@@ -15,9 +15,9 @@ const FALLBACK_BUMP: u64 = 1_000_000_000;
 /// `samples` are the observed revisions, oldest first. The bump is the revisions observed since the snapshot, plus the
 /// highest observed write rate for the time after the newest sample, plus 20%.
 ///
-/// `current_revision` is the current revision, if a member reports one. A lagging member reports a lower revision than the samples,
-/// which looks like a restored cluster. The bump is therefore calculated with and without `current_revision`, and the larger result
-/// is used.
+/// `current_revision` is set if a member reports its revision. A lagging member reports a lower revision than the
+/// samples, which looks like a restored cluster. The bump is therefore calculated with and without `current_revision`,
+/// and the larger result is used.
 pub fn calculate_bump(
     samples: &[(Timestamp, JsonU64)],
     current_revision: Option<JsonU64>,
@@ -26,7 +26,8 @@ pub fn calculate_bump(
 ) -> JsonU64 {
     let Some(current_revision) = current_revision else { return bump_from_samples(samples, revision, now) };
     let samples_with_current = [samples, &[(now, current_revision)]].concat();
-    // Revisions are sampled once a minute, so a snapshot can be newer than the last sample and still belong to the same
+    // Skip the calculation without `current_revision` if the snapshot is newer than the last sample, because it would
+    // return `FALLBACK_BUMP`. Revisions are sampled only once a minute, so such a snapshot can still belong to the same
     // revision history.
     let bump_without_current =
         samples.last().filter(|(_, newest)| *newest >= revision).map(|_| bump_from_samples(samples, revision, now));

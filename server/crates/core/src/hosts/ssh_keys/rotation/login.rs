@@ -19,8 +19,8 @@ pub(super) struct RotationKeys<'a> {
     pub all_previous: Vec<ConsoleKey>,
 }
 
-/// Authorizes or revokes a key. Transient errors are retried here, with the executor's number of attempts, because the
-/// executor never sees the failure and a skipped host needs manual action.
+/// Authorizes or revokes a key, and retries transient errors as often as the executor would. The executor cannot retry
+/// them, because the caller skips a failed host instead of failing the step. A skipped host needs manual action.
 pub(super) async fn change_authorized_key(
     pool: &HostPool,
     target: &Target,
@@ -72,7 +72,8 @@ async fn revoke_keys(
     kept_key: &ConsoleKey,
 ) -> Result<(), RemoteError> {
     pool.test_key_login(target, kept_key).await?;
-    // Defer any error: if the login cannot run commands, a user may already have removed the keys.
+    // Report a failed removal only if a key still works below. If the login cannot run commands, the removal always
+    // fails, but a user may already have removed the keys by hand.
     let removal = pool.revoke_keys(target, keys).await;
     if let Err(error) = pool.test_key_login(target, kept_key).await {
         // The open connection is already authenticated and may be the only remaining access.

@@ -176,7 +176,7 @@ fn unreadable_or_moved_data_is_reported_as_unknown_loss() {
         assert!(loss.starts_with("The data of m2 could not be read (Input/output error)"), "{loss}");
         assert!(!loss.contains("No entries") && !loss.contains("contains all entries"), "{loss}");
     }
-    // A rollback may leave the data moved aside, whether or not the host is held.
+    // A rollback may leave the data moved aside, whether or not an operation still prevents etcd from starting.
     for state in [SurvivorState::Held, SurvivorState::Stopped] {
         let aside = "/var/lib/etcd/aside-tok/member".into();
         let emptied = Survivor { moved_data_path: aside, ..member(2, state, None) };
