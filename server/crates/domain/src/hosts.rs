@@ -163,7 +163,7 @@ impl From<FlatContact> for Contact {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HostSummary {
-    /// ID.
+    /// Host ID, assigned by the console.
     pub id: HostId,
     /// Unique name in the console; defaults to the address.
     pub name: String,
@@ -339,7 +339,7 @@ impl EtcdFacts {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PortInUse {
-    /// Port.
+    /// TCP port number.
     pub port: u16,
     /// Process name, if known.
     pub process: Option<String>,

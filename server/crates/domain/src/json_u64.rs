@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accepts_strings_and_exact_numbers() {
+    fn json_u64_accepts_strings_and_integers_that_javascript_represents_exactly() {
         let read = |json: &str| serde_json::from_str::<JsonU64>(json).ok().map(|number| number.0);
         assert_eq!(read("\"18446744073709551615\""), Some(u64::MAX));
         assert_eq!((read("0"), read("9007199254740991")), (Some(0), Some((1 << 53) - 1)));

@@ -137,7 +137,7 @@ pub enum IndexPhase {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct IndexState {
-    /// Phase.
+    /// Whether the index is off, being built, up to date, behind or too large.
     pub phase: IndexPhase,
     /// Number of keys indexed so far.
     pub keys: JsonU64,
@@ -223,7 +223,7 @@ pub struct KeySearch {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Hit {
-    /// The key.
+    /// The key that matched the search.
     pub key: Key,
     /// Key metadata.
     pub meta: KeyMeta,

@@ -98,7 +98,8 @@ pub fn section_for_operation(kind: OperationKind) -> &'static str {
     }
 }
 
-/// Returns the section of the check `name`, or else that of the plan's `kind`. The checks of a host have no kind.
+/// Returns the manual section for the check `name`. A check without its own section gets the section of the operation
+/// `kind`, or the hosts section if `kind` is `None`, as it is for host checks.
 pub fn section_for_check(name: &str, kind: Option<OperationKind>) -> &'static str {
     match CHECK_SECTIONS.iter().find(|(_, names)| names.contains(&name)) {
         Some(&(section, _)) => section,

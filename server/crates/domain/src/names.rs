@@ -24,8 +24,8 @@ pub fn check_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Continues numbered names: `etcd1` and `etcd2` give `etcd3`. The number also exceeds those in `reserved`. `None` if
-/// `names` differ in more than a final number.
+/// Returns the next name in a numbered sequence: `etcd1` and `etcd2` give `etcd3`. The new number is also higher than
+/// the numbers of the `reserved` names. Returns `None` if `names` differ in more than a final number.
 pub fn next_in_sequence(names: &[String], reserved: &[String]) -> Option<String> {
     let first = names.first()?;
     let prefix = first.trim_end_matches(|c: char| c.is_ascii_digit());

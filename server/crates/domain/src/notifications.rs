@@ -121,7 +121,7 @@ impl ChannelSettings {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Channel {
-    /// ID.
+    /// Channel ID, assigned by the console.
     pub id: ChannelId,
     /// Unique name in the console.
     pub name: String,

@@ -282,13 +282,13 @@ impl OperationAction {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OperationSummary {
-    /// ID.
+    /// Operation ID, assigned by the console.
     pub id: OperationId,
     /// Operation kind, such as `install_cluster`.
     pub kind: String,
     /// Title of the plan.
     pub title: String,
-    /// State.
+    /// Current state of the operation.
     pub state: OperationState,
     /// The affected cluster, once it exists.
     pub cluster: Option<ClusterId>,
@@ -319,13 +319,13 @@ pub struct OperationSummary {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OperationDetail {
-    /// Summary.
+    /// The operation's kind, state and progress.
     pub summary: OperationSummary,
     /// The reviewed plan.
     pub plan: PlanView,
     /// State of each step.
     pub steps: Vec<StepState>,
-    /// The log.
+    /// The operation's log of step results and user actions.
     pub log: Vec<LogEntry>,
     /// Output so far, oldest first.
     pub output: Vec<OutputLine>,

@@ -10,7 +10,8 @@ use crate::pki::ClusterPki;
 use serde::{Deserialize, Serialize};
 
 const REMEDY_REGISTER_HOST: &str = "Register the host, then select it under Actions → Connection";
-/// Talos has no SSH, so it cannot be distinguished from other clusters without registered hosts.
+/// The remedy also covers Talos. Talos has no SSH, so the console cannot distinguish a Talos cluster from any other
+/// cluster without registered hosts.
 const REMEDY_RESTORE_WITHOUT_HOSTS: &str = "Register the hosts, then select them under Actions → Connection. On Talos, run \
      `talosctl bootstrap --recover-from=FILE` instead";
 const REMEDY_REDISCOVER: &str = "If etcd runs under systemd, select the member's host again under Actions → Connection. Otherwise, \
@@ -266,7 +267,8 @@ fn certificate_restriction(record: &ClusterRecord, pki: &ClusterPki, kind: Opera
     let peer_tls = record.members.iter().any(|member| !is_plaintext(&member.peer_url));
     let no_issuer = pki.current.is_none() && pki.supplied.is_empty();
     match kind {
-        // Only the plan can see whether the new host already has a certificate.
+        // Allow the operation with a warning: only the planner can check whether the new host already has a
+        // certificate.
         K::AddMember | K::ReplaceMember if (client_tls || peer_tls) && no_issuer => {
             let reason =
                 "The console does not have the CA key, so the new member's host must already have a certificate";
@@ -379,13 +381,14 @@ mod tests {
         ] {
             let layout = manager.map_or_else(|| Layout::unmanaged(""), Layout::managed_by);
             let mut record = cluster(Scheme::Https, &[Layout::unmanaged(""), layout]);
-            // Talos has no registered hosts. The others have one, which is not the first member's.
+            // Talos has no registered hosts. For the other distributions, only the second member has a host.
             record.members[0].host = None;
             record.members[1].host.take_if(|_| manager.is_none());
             for kind in [K::RescueCluster, K::RestoreInPlace] {
                 assert!(capability_of(&record, kind).remedy.contains(command), "{command}: {kind:?}");
             }
-            // These kinds change only etcd's member list or the inventory if no member can be retired.
+            // Removals are exempt: if the console cannot retire any member on its host, they change only etcd's member
+            // list or the inventory.
             let removals = [K::RemoveMember, K::ShrinkCluster, K::UninstallCluster];
             assert!(record.members.iter().all(|member| member.check_can_retire().is_err()));
             for &kind in K::ALL.iter().filter(|kind| !removals.contains(kind)) {

@@ -25,7 +25,7 @@ pub fn client_url(advertised: &[String], peer_urls: &[String], recorded: Option<
     let wildcard = advertised.iter().find(|url| host(url).is_some_and(|host| is_wildcard(&host)));
     let url = wildcard.or(advertised.first())?;
     let (Ok((_, port)), Some((scheme, _))) = (split_url(url), url.split_once("://")) else { return Some(url.clone()) };
-    // The recorded port can differ, for example for a container's published port.
+    // Use the recorded port too, because it can differ from the advertised port, as a container's published port does.
     if let Some((_, authority)) = recorded.filter(|url| !is_local_url(url)).and_then(|url| url.split_once("://")) {
         return Some(format!("{scheme}://{authority}"));
     }

@@ -17,11 +17,11 @@ const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(as = SeenFile))]
 pub struct ObservedFile {
-    /// Path.
+    /// Path of the file on the host.
     pub path: String,
     /// `owner:group mode`; empty if it could not be read.
     pub ownership: String,
-    /// Content.
+    /// Content of the file on the host.
     pub text: String,
     /// The changes that a repair would make; empty if the file has no drift.
     pub diff: Vec<DiffLine>,
@@ -46,7 +46,7 @@ pub struct Drift {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberConfig {
-    /// The member.
+    /// etcd member ID.
     pub id: MemberId,
     /// Member name.
     pub name: String,
@@ -106,7 +106,7 @@ pub fn differences(settings: &Settings, identity: &ExpectedIdentity, shared: &Se
     let mut drift = Vec::new();
     let mut expect = |key: &str, expected: &str, matches: &dyn Fn(&str) -> bool| {
         let value = settings.get(key).map_or("", String::as_str);
-        // The result of a shell's command substitution is not known.
+        // Skip a value with a shell command substitution, because the console cannot evaluate the substitution.
         if !matches(value) && !value.contains("$(") {
             drift.push(Drift {
                 subject: key.to_owned(),

@@ -31,7 +31,8 @@ pub fn target_groups(view: &ClusterView, listeners: &MetricsListeners) -> Vec<Ta
         let mut labels = prometheus_labels("__meta_quorate_label_", &view.notes.labels);
         let builtin_labels = [
             ("cluster", view.name.as_str()),
-            // etcd's alerting rules take targets that differ in any label but `instance` for separate clusters.
+            // The member name is only a meta label, because etcd's alerting rules treat targets as separate clusters if
+            // they differ in any label other than `instance`.
             ("__meta_quorate_member", member.name.as_str()),
             ("__scheme__", scheme),
             ("__meta_quorate_cluster_id", view.id.as_str()),

@@ -66,9 +66,9 @@ impl HealthReason {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Health {
-    /// Severity.
+    /// Severity of the cluster's condition.
     pub level: HealthLevel,
-    /// Cause.
+    /// The condition that determines `level`.
     pub reason: HealthReason,
     /// Summary, such as "Healthy: 3 of 3 voters, can lose 1".
     pub text: String,

@@ -42,7 +42,7 @@ pub struct JournalLine {
     pub at: Timestamp,
     /// Log level.
     pub level: LineLevel,
-    /// The message.
+    /// The log message, without its structured fields.
     pub text: String,
     /// etcd's structured fields as `name=value` pairs; empty if there are none.
     pub fields: String,

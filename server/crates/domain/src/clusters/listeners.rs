@@ -18,7 +18,8 @@ pub struct MetricsListeners {
 }
 
 impl MetricsListeners {
-    /// A member whose host could not be inspected keeps its last known URL.
+    /// Stores the `configured` URL and the URLs in `diagnosis`. A member whose host could not be inspected keeps its
+    /// last known URL.
     pub fn update(&mut self, configured: &str, diagnosis: Option<&Diagnosis>) {
         configured.clone_into(&mut self.configured);
         for member in diagnosis.into_iter().flat_map(|diagnosis| &diagnosis.members) {

@@ -28,12 +28,12 @@ pub enum LiveMessage {
     },
     /// A cluster was removed from the console.
     ClusterGone {
-        /// The cluster.
+        /// ID of the removed cluster.
         cluster: ClusterId,
     },
     /// A cluster event occurred.
     ClusterEvent {
-        /// The event.
+        /// The new event.
         event: ClusterEvent,
     },
     /// An operation's progress changed.
@@ -47,7 +47,7 @@ pub enum LiveMessage {
     },
     /// Output of an operation that the client subscribes to.
     Output {
-        /// The operation.
+        /// ID of the operation that produced the output.
         operation: OperationId,
         /// The new output lines.
         lines: Vec<OutputLine>,
@@ -55,14 +55,14 @@ pub enum LiveMessage {
     /// New journal lines from a member of the subscribed cluster, sent at most once per second. The first message
     /// contains the most recent lines.
     Journal {
-        /// The cluster.
+        /// ID of the member's cluster.
         cluster: ClusterId,
         /// The member and its new journal lines.
         journal: MemberJournal,
     },
     /// Key changes under the watched prefix, sent at most five times per second.
     Keys {
-        /// The cluster.
+        /// ID of the watched cluster.
         cluster: ClusterId,
         /// The watch events.
         news: KeyWatchEvents,
@@ -74,7 +74,7 @@ pub enum LiveMessage {
     },
     /// A host changed and should be reloaded.
     HostChanged {
-        /// The host.
+        /// ID of the changed host.
         host: HostId,
     },
     /// A bulk host check made progress or finished.
@@ -89,7 +89,7 @@ pub enum LiveMessage {
     },
     /// A snapshot was deleted.
     SnapshotGone {
-        /// The snapshot.
+        /// ID of the deleted snapshot.
         snapshot: SnapshotId,
     },
     /// A console backup finished or the schedule changed. Console backups should be reloaded.

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn size_advice_covers_even_small_and_large_clusters() {
+    fn size_advice_is_given_if_the_voter_count_is_even_below_three_or_above_seven() {
         let advised: Vec<usize> = (0..10).filter(|&n| Tolerance::size_advice(n).is_some()).collect();
         assert_eq!(advised, [0, 1, 2, 4, 6, 8, 9]);
         let even = "6 members tolerate no more failures than 5 members (2), and every write needs one more vote. Use an \
@@ -91,7 +91,7 @@ mod tests {
         }
 
         #[test]
-        fn can_lose_is_the_exact_number_of_tolerated_failures(voters in 1usize..20, healthy in 0usize..20) {
+        fn quorum_survives_exactly_the_tolerated_number_of_failures(voters in 1usize..20, healthy in 0usize..20) {
             let tolerance = Tolerance::new(voters, healthy);
             prop_assume!(tolerance.has_quorum());
             prop_assert!(Tolerance::new(voters, tolerance.healthy - tolerance.tolerated_failures()).has_quorum());

@@ -6,7 +6,8 @@
 use serde_json::Value;
 
 const HIDDEN: &str = "<hidden>";
-/// journald splits a line at 48 KiB, and the later parts have no context that would identify their content.
+/// A longer plain-text line is hidden together with the line after it. journald splits a line at 48 KiB, and the later
+/// parts lack the markers that would identify sensitive content.
 const MAX_LINE_BYTES: usize = 32 << 10;
 
 /// Lowercase text after which etcd, systemd or a command line can have a credential.

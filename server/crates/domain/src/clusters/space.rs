@@ -12,7 +12,7 @@ pub const DEFAULT_KEEP_REVISIONS: u64 = 1000;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CompactParams {
-    /// The cluster.
+    /// ID of the cluster to compact.
     pub cluster: ClusterId,
     /// Number of recent revisions to keep; 1000 if omitted. Ignored if `revision` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -27,7 +27,7 @@ pub struct CompactParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DefragmentParams {
-    /// The cluster.
+    /// ID of the cluster to defragment.
     pub cluster: ClusterId,
     /// The members to defragment; empty for all voting members.
     #[serde(default)]
@@ -39,7 +39,7 @@ pub struct DefragmentParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ReclaimSpaceParams {
-    /// The cluster.
+    /// ID of the cluster in which to reclaim space.
     pub cluster: ClusterId,
 }
 
@@ -48,7 +48,7 @@ pub struct ReclaimSpaceParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RepairCorruptionParams {
-    /// The cluster.
+    /// ID of the cluster to repair.
     pub cluster: ClusterId,
     /// The members to rebuild. If empty, the members whose hash differs from the majority's are rebuilt; if no hash
     /// differs, the members that the CORRUPT alarm names.

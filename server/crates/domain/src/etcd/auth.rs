@@ -17,7 +17,7 @@ const NAME_MAX_BYTES: usize = 128;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AuthenticationParams {
-    /// The cluster.
+    /// ID of the cluster on which to enable or disable authentication.
     pub cluster: ClusterId,
     /// Whether etcd requires clients to authenticate.
     pub enabled: bool,
@@ -44,7 +44,7 @@ pub struct EtcdAuth {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct EtcdUser {
-    /// Name.
+    /// User name in etcd.
     pub name: String,
     /// Names of the user's roles.
     pub roles: Vec<String>,
@@ -56,7 +56,7 @@ pub struct EtcdUser {
 pub struct EtcdRole {
     /// Name. The role `root` allows everything, whatever its permissions are.
     pub name: String,
-    /// Permissions.
+    /// The key ranges that the role can access.
     pub permissions: Vec<EtcdPermission>,
 }
 

@@ -111,8 +111,8 @@ pub fn check_setting_conflicts(settings: &Settings) -> Result<(), String> {
     crate::operations::install::check_raft_timing(millis("heartbeat-interval", 100), millis("election-timeout", 1000))
 }
 
-/// Checks that a change of the auto-compaction settings does not switch compaction off unnoticed. `default_mode` is
-/// the mode that etcd uses if none is set, and `sets_retention` is whether the change names the retention.
+/// Checks that a change of the auto-compaction settings does not disable compaction by accident. `default_mode` is the
+/// mode that etcd uses if none is set, and `sets_retention` is whether the change sets the retention.
 pub fn check_auto_compaction_change(
     before: &Settings,
     after: &Settings,

@@ -274,7 +274,7 @@ const ISSUES: &[(IssueSeverity, &[AffectedPatches], &str)] = &[
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(as = Offer))]
 pub struct VersionOffer {
-    /// The version.
+    /// The etcd release, such as `3.5.16`.
     pub version: Version,
     /// Whether the download source has this version, as far as the console can determine.
     #[serde(rename = "held")]
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn known_issue_ends_with_its_fix_in_each_minor_version() {
+    fn known_issue_is_not_reported_for_the_patch_release_that_fixes_it() {
         let has_issue =
             |text, minor, patch| Version::new(3, minor, patch).known_issues().iter().any(|m| m.text.contains(text));
         let fixes = [("corrupt", 5, 23), ("corrupt", 6, 5), ("watch", 5, 33), ("watch", 6, 14), ("watch", 7, 1)];

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HostCa {
-    /// ID.
+    /// CA ID, assigned by the console.
     pub id: HostCaId,
     /// Unique name in the console.
     pub name: String,

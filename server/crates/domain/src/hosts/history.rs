@@ -55,7 +55,7 @@ pub struct HostEvent {
     pub kind: HostEventKind,
     /// The actor; empty for events that the console detected.
     pub actor: String,
-    /// Description.
+    /// Human-readable description of the event.
     pub text: String,
     /// The related operation.
     #[serde(default)]

@@ -153,7 +153,8 @@ impl HostList {
     }
 }
 
-/// Removes what copying adds to a text: byte order marks, no-break spaces and code fences. Line numbers do not change.
+/// Removes the byte order marks, no-break spaces and code fences that pasted text can contain. Line numbers do not
+/// change.
 fn strip_paste_artifacts(text: &str) -> String {
     let text = text.replace('\u{feff}', "").replace('\u{a0}', " ").replace("\r\n", "\n");
     let lines: Vec<&str> =
@@ -187,7 +188,8 @@ fn looks_like_table_row(line: &str) -> bool {
         && cells.iter().any(|cell| !cell.contains(['.', ':', '@', '=']))
 }
 
-/// Whether `word` could be a second host. `10.0.0.1 db1.example.net` is a host with a name, as in `/etc/hosts`.
+/// Whether `word`, which follows `address` on a line, could be a second host rather than the first host's name. In
+/// `10.0.0.1 db1.example.net`, the second word is a name, as in `/etc/hosts`.
 fn looks_like_host(word: &str, address: &str) -> bool {
     let same_domain = word.split_once('.').zip(address.split_once('.')).is_some_and(|(a, b)| a.1 == b.1);
     word != address && (same_domain || word.contains(['@', ':']) || word.parse::<IpAddr>().is_ok())

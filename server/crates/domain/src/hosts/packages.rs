@@ -52,7 +52,7 @@ pub struct Packages {
     pub packages: Vec<Package>,
 }
 
-/// A package.
+/// An etcd package that is installed on a host or available to it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Package {

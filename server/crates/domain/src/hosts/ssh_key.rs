@@ -20,7 +20,7 @@ pub struct SshPublicKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SshKey {
-    /// ID.
+    /// SSH key ID, assigned by the console.
     pub id: SshKeyId,
     /// Unique name in the console.
     pub name: String,

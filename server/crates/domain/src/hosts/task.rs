@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HostTask {
-    /// ID.
+    /// Task ID, assigned by the console.
     pub id: HostTaskId,
-    /// The host.
+    /// ID of the host to clean up.
     pub host: HostId,
     /// Current host name.
     pub host_name: String,
@@ -51,8 +51,8 @@ pub struct HostTask {
 }
 
 impl HostTask {
-    /// Whether `member` of `cluster` has taken the removed member's place on the host, which makes this task obsolete. A
-    /// member of another cluster with its own unit, data directory and peer URL has not.
+    /// Whether `member` of `cluster` has taken the removed member's place on the host, which makes this task obsolete.
+    /// False for a member of another cluster that has its own unit, data directory and peer URL.
     pub fn is_superseded_by(&self, cluster: &ClusterId, member: &ClusterMemberRecord) -> bool {
         let same_identity = *cluster == self.cluster || member.peer_url == self.peer_url;
         (same_identity && member.host.as_ref() == Some(&self.host))

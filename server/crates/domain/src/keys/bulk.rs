@@ -50,7 +50,7 @@ impl ImportMode {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DeleteKeysParams {
-    /// The cluster.
+    /// ID of the cluster to delete keys from.
     pub cluster: ClusterId,
     /// Key prefix; empty for all keys.
     pub prefix: Key,
@@ -64,7 +64,7 @@ pub struct DeleteKeysParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ImportKeysParams {
-    /// The cluster.
+    /// ID of the cluster to import keys into.
     pub cluster: ClusterId,
     /// A key file stored in the console for this cluster.
     pub file: KeyFileId,
@@ -114,7 +114,7 @@ impl CopyKeysParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct UndoChangesParams {
-    /// The cluster.
+    /// ID of the cluster in which to undo changes.
     pub cluster: ClusterId,
     /// The first revision to undo (inclusive).
     pub from_revision: JsonU64,
@@ -150,7 +150,7 @@ impl UndoChangesParams {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyFile {
-    /// ID.
+    /// Key file ID, assigned by the console.
     pub id: KeyFileId,
     /// The cluster that the file belongs to.
     pub cluster: ClusterId,
@@ -205,9 +205,9 @@ impl ImportAction {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ImportChange {
-    /// The key.
+    /// The key from the import file.
     pub key: Key,
-    /// The action.
+    /// The action that the import would take on the key.
     #[serde(rename = "what")]
     pub action: ImportAction,
     /// Line number in the file, starting at 1.
@@ -282,7 +282,7 @@ pub struct ImportPreview {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CompareValueQuery {
-    /// The key.
+    /// The first of the two keys to compare.
     pub key: Key,
     /// Revision of the key; null for the current revision.
     #[serde(default)]

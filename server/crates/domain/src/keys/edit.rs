@@ -56,12 +56,12 @@ pub enum LeaseChoice {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PutKey {
-    /// The key.
+    /// The key to create or overwrite.
     pub key: Key,
     /// Expected `mod_revision`; 0 if the key must not exist.
     #[serde(rename = "seen")]
     pub expected_revision: JsonU64,
-    /// The value.
+    /// The new value, encoded as specified by `encoding`.
     pub value: String,
     /// Encoding of the value.
     #[serde(default)]
@@ -83,7 +83,7 @@ pub struct PutKey {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DeleteKey {
-    /// The key.
+    /// The key to delete.
     pub key: Key,
     /// Expected `mod_revision`.
     #[serde(rename = "seen")]
@@ -112,7 +112,7 @@ pub struct MoveKey {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RestoreKey {
-    /// The key.
+    /// The key to restore.
     pub key: Key,
     /// The revision to restore.
     pub revision: JsonU64,
@@ -138,7 +138,7 @@ pub enum EditOutcome {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(as = EditAnswer))]
 pub struct EditResult {
-    /// Outcome.
+    /// Whether the change was applied or had a conflict.
     pub outcome: EditOutcome,
     /// The revision of the change or of the conflict.
     pub revision: JsonU64,
@@ -155,13 +155,13 @@ pub struct EditResult {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyUndo {
-    /// ID.
+    /// ID of the undo record.
     pub id: KeyUndoId,
     /// Time of the change.
     pub at: Timestamp,
     /// Who made the change.
     pub actor: String,
-    /// The key.
+    /// The key that was changed.
     pub key: Key,
     /// Whether the change deleted the key.
     pub deleted: bool,
@@ -173,11 +173,11 @@ pub struct KeyUndo {
     pub until: Timestamp,
 }
 
-/// A lease.
+/// An etcd lease and its attached keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Lease {
-    /// ID.
+    /// etcd lease ID, in hexadecimal.
     pub id: LeaseId,
     /// Remaining TTL in seconds at the time of the request; -1 if the lease has expired.
     pub ttl: i64,

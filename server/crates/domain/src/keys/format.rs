@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn query_names_match_json_names() {
+    fn import_format_and_decoding_names_match_their_json_form() {
         for format in ImportFormat::ALL {
             assert_eq!(serde_json::to_value(format).unwrap(), format.as_str());
         }

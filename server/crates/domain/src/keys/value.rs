@@ -56,7 +56,7 @@ impl ValueFormat {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ValueQuery {
-    /// The key.
+    /// The key to read.
     pub key: Key,
     /// The revision to read; null for the current revision.
     #[serde(default)]
@@ -76,7 +76,7 @@ pub struct ValueQuery {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ValueView {
-    /// The key.
+    /// The key that was read.
     pub key: Key,
     /// Key metadata, which always includes the size.
     pub meta: KeyMeta,
@@ -165,7 +165,7 @@ pub struct KubernetesObject {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct HistoryQuery {
-    /// The key.
+    /// The key whose history is requested.
     pub key: Key,
     /// Return changes before this revision; null for the latest changes.
     #[serde(default)]
@@ -185,7 +185,7 @@ pub struct HistoryQuery {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HistoryPage {
-    /// The changes.
+    /// The key's changes, newest first.
     pub changes: Vec<KeyChange>,
     /// The `before` value for the next request; null if there is no older history or reading it timed out (see the
     /// `untold` field).
@@ -203,7 +203,7 @@ pub struct HistoryPage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyChange {
-    /// The key.
+    /// The key that changed.
     pub key: Key,
     /// The revision of the change.
     pub revision: JsonU64,
@@ -222,7 +222,7 @@ pub struct KeyChange {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(as = KeyNews))]
 pub struct KeyWatchEvents {
-    /// The prefix.
+    /// The watched prefix.
     pub prefix: Key,
     /// The changes, oldest first.
     pub changes: Vec<KeyChange>,
@@ -239,7 +239,7 @@ pub struct KeyWatchEvents {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DiffQuery {
-    /// The key.
+    /// The key whose revisions are compared.
     pub key: Key,
     /// The revision to compare from.
     pub from: JsonU64,
@@ -344,7 +344,7 @@ pub struct ReplicationCheck {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberReading {
-    /// The member.
+    /// ID of the member that the key was read from.
     pub member: MemberId,
     /// Member name.
     pub name: String,

@@ -7,11 +7,13 @@ use serde::{Deserialize, Serialize};
 /// How many of the newest intervals can supply a value. The last interval is often not sampled yet.
 pub const RECENT_MINUTES: usize = 3;
 
-/// Figures are integers, which keeps floating-point formatting out of the WebAssembly module. `None` means no data.
+/// The overview figures of one cluster. They are integers, which keeps floating-point formatting out of the WebAssembly
+/// module. `None` means no data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OverviewFigures {
     pub taken_at: Timestamp,
-    /// The client requests of all members in ten seconds, which gives the rate with one decimal place.
+    /// The client requests of all members per ten seconds. This unit lets an integer hold the per-second rate to one
+    /// decimal place.
     pub requests_per_ten_seconds: Option<u32>,
     /// The member with the highest WAL fsync p99, and that duration in microseconds.
     pub slowest_fsync: Option<(String, u32)>,

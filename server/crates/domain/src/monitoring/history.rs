@@ -100,9 +100,9 @@ impl MetricRange {
     }
 }
 
-/// How long samples are kept per minute, in seconds.
+/// The retention of per-minute samples, in seconds.
 pub const MINUTE_SAMPLE_RETENTION_SECONDS: i64 = 86_400;
-/// How long samples are kept per hour, in seconds.
+/// The retention of hourly samples, in seconds.
 pub const HOURLY_SAMPLE_RETENTION_SECONDS: i64 = 30 * 86_400;
 /// The fewest intervals that zooming shows.
 const MIN_ZOOM_POINTS: u32 = 4;
@@ -118,8 +118,8 @@ pub struct MetricWindow {
 }
 
 impl MetricWindow {
-    /// The window of a zoomed chart, at the finest resolution that is stored for all of it. A period outside the stored
-    /// history is moved into it.
+    /// The window of a zoomed chart, at the finest resolution that is stored for the whole period. A period that
+    /// extends beyond the stored history is shifted to lie within the history.
     pub fn between(from: Timestamp, to: Timestamp, now: Timestamp) -> Self {
         let length = to.0.saturating_sub(from.0).clamp(0, HOURLY_SAMPLE_RETENTION_SECONDS * 1000);
         let from = from.0.clamp(now.0 - HOURLY_SAMPLE_RETENTION_SECONDS * 1000, now.0 - length);
@@ -146,7 +146,7 @@ impl MetricWindow {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MetricSeries {
-    /// The metric.
+    /// The metric that `values` measure.
     pub metric: Metric,
     /// Member name.
     pub member: String,
@@ -160,7 +160,7 @@ pub struct MetricSeries {
 pub struct MetricMark {
     /// When the election was detected or the operation started.
     pub at: Timestamp,
-    /// Description.
+    /// Human-readable description of the election or operation.
     pub text: String,
     /// The operation; null for an election.
     pub operation: Option<OperationId>,

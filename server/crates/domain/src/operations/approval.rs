@@ -74,7 +74,7 @@ impl ApprovalState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ApprovalRequest {
-    /// ID.
+    /// Approval request ID, assigned by the console.
     pub id: ApprovalId,
     /// The affected cluster.
     pub cluster: ClusterId,
@@ -88,7 +88,7 @@ pub struct ApprovalRequest {
     pub title: String,
     /// The digest of the reviewed plan; empty for `two_person_rule_off`.
     pub digest: String,
-    /// State.
+    /// Whether the request is open and, if not, how it ended.
     pub state: ApprovalState,
     /// The requester, as named in the audit log.
     pub requested_by: String,
@@ -143,7 +143,7 @@ pub enum Decision {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ApprovalDetail {
-    /// The request.
+    /// The request, with its state and any decision.
     pub request: ApprovalRequest,
     /// The reviewed plan; null if the request is not for an operation.
     pub plan: Option<PlanView>,
@@ -176,7 +176,7 @@ pub struct DecisionReason {
 pub enum ApprovalOutcome {
     /// The operation started.
     Started {
-        /// The operation.
+        /// ID of the operation that started.
         operation: OperationId,
     },
     /// The two-person rule was turned off.

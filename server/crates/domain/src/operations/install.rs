@@ -68,7 +68,7 @@ impl InstallLayout {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct InstallMember {
-    /// The host.
+    /// ID of the registered host that will run the member.
     pub host: HostId,
     /// Member name; defaults to the host's name if empty. In an existing cluster with numbered members, the default is
     /// the next number, and a replacement on the same host keeps its name.
@@ -86,7 +86,7 @@ pub struct InstallMember {
 pub struct InstallParams {
     /// The cluster's name in the console.
     pub name: String,
-    /// The members.
+    /// The initial members of the cluster.
     pub members: Vec<InstallMember>,
     /// etcd version.
     #[serde(default = "default_version")]

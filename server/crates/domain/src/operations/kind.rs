@@ -149,7 +149,8 @@ kinds! {
 }
 
 impl OperationKind {
-    /// Returns the kind with this name. `None` is possible for an operation that a later release stored.
+    /// Returns the kind with this name, or `None` if the name is unknown. An operation that a later console release
+    /// stored can have an unknown kind.
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.name() == name)
     }

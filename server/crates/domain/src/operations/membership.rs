@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AddMemberParams {
-    /// The cluster.
+    /// ID of the cluster to add members to.
     pub cluster: ClusterId,
     /// The new members, added one at a time in this order.
     pub members: Vec<InstallMember>,
@@ -54,7 +54,7 @@ pub struct AddMemberParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RemoveMemberParams {
-    /// The cluster.
+    /// ID of the member's cluster.
     pub cluster: ClusterId,
     /// The member to remove.
     pub member: MemberId,
@@ -68,7 +68,7 @@ pub struct RemoveMemberParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ShrinkParams {
-    /// The cluster.
+    /// ID of the cluster to shrink.
     pub cluster: ClusterId,
     /// Number of voters to keep; 0 for the next lower odd number.
     #[serde(default)]
@@ -83,7 +83,7 @@ pub struct ShrinkParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ReplaceMemberParams {
-    /// The cluster.
+    /// ID of the failed member's cluster.
     pub cluster: ClusterId,
     /// The failed member.
     pub member: MemberId,
@@ -107,7 +107,7 @@ pub struct ReplaceMemberParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MemberParams {
-    /// The cluster.
+    /// ID of the member's cluster.
     pub cluster: ClusterId,
     /// The learner to promote, or the voter to transfer leadership to. For `move_leader`, the console selects a voter
     /// if this is omitted.
@@ -120,7 +120,7 @@ pub struct MemberParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RestartParams {
-    /// The cluster.
+    /// ID of the cluster whose members are restarted.
     pub cluster: ClusterId,
     /// The members to restart; empty for all members.
     #[serde(default)]
@@ -132,7 +132,7 @@ pub struct RestartParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct StartParams {
-    /// The cluster.
+    /// ID of the cluster whose members are started.
     pub cluster: ClusterId,
     /// Names of the members to start; empty for every stopped member that can start.
     #[serde(default)]
@@ -279,7 +279,7 @@ impl ClusterSettings {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SettingsParams {
-    /// The cluster.
+    /// ID of the cluster whose settings are changed.
     pub cluster: ClusterId,
     /// The settings to change.
     pub settings: ClusterSettings,
@@ -293,7 +293,7 @@ pub struct SettingsParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RepairParams {
-    /// The cluster.
+    /// ID of the cluster to repair.
     pub cluster: ClusterId,
     /// The members to repair; empty for all members.
     #[serde(default)]
@@ -308,7 +308,7 @@ pub struct RepairParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct UninstallParams {
-    /// The cluster.
+    /// ID of the cluster to uninstall.
     pub cluster: ClusterId,
     /// Unique name for the data that the operation moves aside on hosts; generated if empty.
     #[serde(default)]

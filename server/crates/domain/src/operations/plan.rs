@@ -76,7 +76,7 @@ pub enum EffectView {
     PutFile {
         /// Host name.
         host: String,
-        /// Path.
+        /// Path of the file on the host.
         path: String,
         /// `owner:group mode`.
         ownership: String,
@@ -238,7 +238,7 @@ pub struct PlanView {
     /// The parameters with all default and generated values filled in. Send these in the start request.
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub params: serde_json::Value,
-    /// Steps.
+    /// The steps, in execution order.
     pub steps: Vec<PlanStep>,
     /// Checks with their results.
     pub checks: Vec<Check>,
@@ -318,7 +318,7 @@ pub struct StartRequest {
 pub enum StartOutcome {
     /// The operation started.
     Started {
-        /// The operation.
+        /// ID of the operation that started.
         operation: crate::ids::OperationId,
     },
     /// The two-person rule applies. The operation starts once another user approves it.

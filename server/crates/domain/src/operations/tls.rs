@@ -14,7 +14,7 @@ const DAY_MILLIS: u64 = 86_400_000;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TlsParams {
-    /// The cluster.
+    /// ID of the cluster whose TLS configuration is changed.
     pub cluster: ClusterId,
     /// Unique name for the files that the operation saves on hosts; generated if empty.
     #[serde(default)]
@@ -26,7 +26,7 @@ pub struct TlsParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RenewParams {
-    /// The cluster.
+    /// ID of the cluster whose certificates are renewed.
     pub cluster: ClusterId,
     /// Renew only certificates that the console issued and that have at most a third of their lifetime left.
     #[serde(default)]
@@ -49,8 +49,9 @@ pub fn is_renewal_due(certificate: &CertificateInfo, ca: &CertificateInfo, now: 
 
 /// The lifetime of the certificate that replaces `certificate`; `None` for the default.
 ///
-/// A lifetime below the default is kept only if a user chose it here. Another issuer renews its short certificates in
-/// its own way, and a certificate that ends together with one of `cas` was cut short.
+/// A lifetime below the default is kept only if a user chose it in the console. It is not kept if the certificate is
+/// from another issuer, whose short lifetime relies on that issuer's own renewal process. Nor is it kept if the
+/// certificate expires together with one of `cas`, because the CA's expiry shortened the lifetime.
 pub fn lifetime_days_to_preserve(certificate: &CertificateInfo, cas: &[CertificateInfo]) -> Option<u32> {
     let days = certificate.lifetime_days();
     let is_user_chosen = certificate.issued_by_console && cas.iter().all(|ca| ca.not_after != certificate.not_after);

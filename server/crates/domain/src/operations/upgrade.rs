@@ -16,7 +16,7 @@ const REQUIRED_PATCHES: [Version; 2] = [Version::new(3, 5, 32), Version::new(3, 
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct UpgradeParams {
-    /// The cluster.
+    /// ID of the cluster to upgrade or downgrade.
     pub cluster: ClusterId,
     /// The etcd version that all members run afterwards.
     pub version: Version,

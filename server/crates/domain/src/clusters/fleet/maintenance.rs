@@ -20,7 +20,7 @@ pub struct Maintenance {
     pub from: Timestamp,
     /// End time.
     pub until: Timestamp,
-    /// Reason.
+    /// Why the window was set. Shown to users who are blocked by the window.
     pub reason: String,
     /// Who set the window, as named in the audit log.
     pub actor: String,

@@ -29,7 +29,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// The accepted values, as an instruction.
+    /// Describes the accepted values for an error message, such as "use true or false".
     pub fn hint(self, version: Version) -> String {
         match self {
             Self::Bool => "use true or false".into(),

@@ -213,7 +213,7 @@ fn parse_variable(text: &str) -> Result<(String, String), String> {
     Ok((canonical_variable_name(name), value.to_owned()))
 }
 
-/// Replaces the old names of connection variables.
+/// Returns the current name of a connection variable: `ansible_host` for the old name `ansible_ssh_host`.
 pub(super) fn canonical_variable_name(name: &str) -> String {
     let name = match name.trim() {
         "ansible_ssh_host" => HOST_VARIABLE,

@@ -96,7 +96,7 @@ impl Table {
 
     fn with_delimiter(text: &str, delimiter: char) -> Option<Self> {
         let (rows, unclosed_quote_line) = split_rows(text, delimiter);
-        // A single word is a header only at the top. Elsewhere it is a title or a host.
+        // A row with one cell can be the header only if it is the first row. A later one is a caption or a host.
         let has_titles = |index: usize, row: &Row| {
             row.cells.iter().filter(|cell| !cell.is_empty()).count() > 1 || (index == 0 && row.cells.len() == 1)
         };
@@ -113,7 +113,7 @@ impl Table {
     pub(super) fn read(&self, list: &mut HostList) {
         let titles = &self.rows[self.header].cells;
         for (index, Row { line, cells }) in self.rows.iter().enumerate() {
-            // Without a delimiter, a missing cell shifts the cells after it.
+            // In a space-separated table, a missing cell shifts the cells after it into the wrong columns.
             let is_misaligned = cells.iter().skip(titles.len()).any(|cell| !cell.is_empty())
                 || (self.delimiter == ' ' && cells.len() < titles.len());
             if index < self.header {

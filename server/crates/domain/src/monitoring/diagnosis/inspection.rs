@@ -63,7 +63,7 @@ pub struct NextStartConfig {
     /// The file that holds most of the settings.
     pub file: String,
     pub settings: Settings,
-    /// The settings that are both a flag and a variable.
+    /// The settings that are set both by a command-line flag and by an environment variable.
     pub conflicts: Vec<String>,
     /// Whether a configuration or TLS file is newer than the last start or failure.
     pub changed: bool,
@@ -108,7 +108,7 @@ pub struct Disk {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Data {
-    /// Usable data with this cluster ID in hex, which is empty if it is unknown.
+    /// Usable data. The string is its cluster ID in hex, or empty if the ID is unknown.
     Present(String),
     Damaged(String),
     /// The configured directory is empty, but the recorded one has data. Data that is not `recent` may be an old copy.

@@ -30,7 +30,8 @@ const ERRORS_WITH_HOST_CHECKS: [&str; 7] = [
     "Failed at step EXEC",
 ];
 
-/// A member without a working cluster may be the last one with the original data.
+/// Advice for a member that belongs to another cluster. The member is not simply replaced, because it may be the last
+/// one with the original data.
 const SPLIT_CLUSTER_ADVICE: &str = "Check which side has your keys. If the other members do, replace this member. \
                                     Otherwise, stop them and recover the cluster from this member";
 
@@ -125,7 +126,8 @@ fn setting_causes(next: &NextStartConfig) -> Vec<Cause> {
     causes
 }
 
-/// kubeadm lists only the node itself in `initial-cluster` on the first node, and on every node after an upgrade.
+/// Reports a static pod that would form a second cluster if its data were lost. kubeadm lists only the node itself in
+/// `initial-cluster` on the first node, and on every node after an upgrade.
 fn single_member_bootstrap_cause(
     next: &NextStartConfig,
     running: Option<&EtcdProcess>,
@@ -135,7 +137,8 @@ fn single_member_bootstrap_cause(
         settings.get("initial-cluster").is_some_and(|peers| !peers.contains(','))
             && settings.get("initial-cluster-state").is_none_or(|state| state != "existing")
     };
-    // `next` can be a pending edit. Until that is published, the kubelet restarts the pod with its running flags.
+    // Check the running flags too: `next` can be a manifest edit that the kubelet has not received yet, and until then
+    // the kubelet restarts the pod with its running flags.
     let alone = bootstraps_alone(&next.settings) || running.is_some_and(|process| bootstraps_alone(&process.settings));
     let layout = &expected.member.layout;
     (alone && expected.has_peers && layout.is_static_pod()).then(|| {
@@ -270,7 +273,8 @@ fn certificate_cause(next: &NextStartConfig, expected: &ExpectedMemberState<'_>)
             false => Cause::manual(Kind::Certificate, evidence, "Install a matching certificate and key"),
         });
     }
-    // A working member with unchanged files proves that etcd accepts them.
+    // Ignore the TLS problem if the member is healthy and its files are unchanged, because etcd has then accepted those
+    // files.
     let evidence = next.tls_problem.as_ref().filter(|_| next.changed || !expected.healthy)?;
     Some(Cause::manual(Kind::Certificate, evidence, "Restore the CA file or the certificate from before the change"))
 }
@@ -290,7 +294,8 @@ fn listener_causes(host: &MemberInspection, next: &NextStartConfig, expected: &E
             Some(current) => {
                 causes.push(repair(Kind::Listener, evidence, Repair::Setting(setting, Some(current.clone()))))
             }
-            // NAT or a proxy can explain the difference, so it is a cause only if etcd runs and is not reached.
+            // With NAT or a proxy, the listen URLs need not match the member's URL. Report the mismatch only if etcd is
+            // running but the member is not healthy.
             None if !expected.healthy && host.running.is_some() && !list.is_empty() => {
                 causes.push(Cause::manual(Kind::Listener, evidence, "Correct the setting, then restart the member"));
             }

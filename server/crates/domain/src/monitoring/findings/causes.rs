@@ -22,7 +22,8 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
 }
 
 fn restart_hazard_finding(member: &MemberView, diagnosis: &MemberDiagnosis) -> Option<Finding> {
-    // Certificate expiry has a separate finding, and an inspection from before the member started is outdated.
+    // Skip certificate expiry, which has a separate finding. Skip all causes if the inspection found etcd stopped: the
+    // member has started since, so the inspection is outdated.
     let causes =
         diagnosis.causes.iter().filter(|cause| diagnosis.running && cause.kind != CauseKind::CertificateExpired);
     let causes: Vec<&Cause> = causes.collect();
@@ -46,7 +47,8 @@ pub(super) fn member_down_finding(member: &MemberView, diagnosis: &MemberDiagnos
     Some(with_member_fix(finding, member, diagnosis))
 }
 
-/// A setting that is only a warning must not displace the fix for the member's actual failure.
+/// Whether a harmful setting prevents a safe start. A harmful setting that is only a warning is not counted, so that
+/// its repair does not displace the fix for the member's actual failure.
 fn has_harmful_setting(diagnosis: &MemberDiagnosis) -> bool {
     diagnosis.blockers().any(|cause| cause.kind == CauseKind::HarmfulSetting)
 }
@@ -142,7 +144,8 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
 }
 
 fn with_quorum_recovery_fix(mut finding: Finding, view: &ClusterView, voters: &[&MemberDiagnosis]) -> Finding {
-    // The console cannot stop a member that it cannot inspect, so only a silent host can be taken for powered off.
+    // The console cannot stop a member that it cannot inspect. It assumes that such a member is powered off only if
+    // neither the host nor etcd responds. Otherwise, the user must complete the recovery parameters.
     let responds = |name: &String| view.members.iter().any(|member| member.name == *name && !member.poll_failed());
     if voters.iter().any(|voter| !voter.problem.is_empty() && (!voter.host_unreachable || responds(&voter.member))) {
         return finding.with_fix_needing_input(Kind::RescueCluster);

@@ -19,7 +19,8 @@ fn alert_delays(code: Code) -> (u64, u64) {
         Code::Corrupt | Code::NoSpace | Code::Unfenced => (3, 3),
         Code::BackupFailed | Code::BackupOverdue | Code::DrillFailed | Code::DrillOverdue => (3, 3),
         Code::ContinuousBackupGap | Code::ContinuousBackupInvalid => (3, 3),
-        // After a console restart, the lag needs a minute to reach its threshold again.
+        // The resolve delay is long because, after a console restart, the lag needs a minute to reach its threshold
+        // again.
         Code::ContinuousBackupLag => (15, 90),
         Code::QuotaUsage | Code::LowDisk | Code::CertificateExpiry | Code::FrequentElections => (15, 60),
         // The user who started the operation may be about to retry it.

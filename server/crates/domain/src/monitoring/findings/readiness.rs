@@ -13,7 +13,8 @@ use std::cmp::Reverse;
 
 const DAY_MILLIS: i64 = 86_400_000;
 const CERTIFICATE_CRITICAL_DAYS: i64 = 7;
-/// Free space that prevents a low-disk finding on a large disk, if it also fits two more copies of the database.
+/// A disk has no low-disk finding if its free space is at least this amount and at least twice the database size, even
+/// if the free percentage is low.
 const AMPLE_FREE_BYTES: u64 = 20 << 30;
 /// Free space below which a low-disk finding is critical. etcd preallocates WAL segments of 64 MB.
 const CRITICAL_FREE_BYTES: u64 = 256 << 20;
@@ -53,7 +54,8 @@ pub struct Inspection {
 pub struct FormerEndpoint {
     pub host_name: String,
     pub client_url: String,
-    /// Whether an etcd server responds there. It can have the cluster's ID, which etcd derives from the configuration.
+    /// Whether an etcd server responds at `client_url`. That server can have the same cluster ID as this cluster,
+    /// because etcd derives the ID from the configuration.
     pub serves_etcd: bool,
     pub probed_at: Timestamp,
 }
@@ -225,7 +227,8 @@ fn version_issues_finding(view: &ClusterView) -> Option<Finding> {
         if worst.severity == version::IssueSeverity::DataLoss { Severity::Warning } else { Severity::Advice };
     let evidence = format!("etcd {running}: {}.", worst.text);
     let finding = Finding::new(Code::VersionIssues, severity, evidence);
-    // A patch release is the smallest change. A user must choose any other version.
+    // Propose only the latest patch release, which is the smallest upgrade. If that release does not fix the issue, the
+    // user must choose a version.
     let is_fixed = |patch: &Version| *patch > running && !patch.known_issues().contains(&worst);
     Some(match newest.and_then(Version::latest_patch).filter(is_fixed) {
         Some(version) => finding.with_fix_params(OperationKind::UpgradeCluster, json!({"version": version})),

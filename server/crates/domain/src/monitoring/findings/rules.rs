@@ -81,7 +81,8 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     let mut suppressed_codes =
         operation.map(|operation| codes_expected_during_operation(operation, view)).unwrap_or_default();
     if view.has_poll_result() && suppressed_codes.contains(&Code::NoQuorum) {
-        // A planned outage fires no alert, so an overdue confirmation must still fire its own alert.
+        // A planned outage fires no alert, so keep evaluating `OperationPaused`. Otherwise nothing would report an
+        // overdue confirmation during the outage.
         unevaluated_codes.retain(|code| *code != Code::OperationPaused);
     }
     if findings.iter().any(|finding| finding.code == Code::NoSpace) {
@@ -89,7 +90,8 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     }
     findings.retain(|finding| !suppressed_codes.contains(&finding.code));
     unevaluated_codes.extend(suppressed_codes);
-    // The parameters of `finish_removal` name only the task.
+    // Add the cluster ID to the parameters of each fix. The fix for `Unfenced` is `finish_removal`, which takes only a
+    // task ID.
     let cluster_findings = findings.iter_mut().filter(|finding| finding.code != Code::Unfenced);
     for params in cluster_findings.filter_map(|finding| finding.fix_params.as_mut()) {
         params["cluster"] = json!(view.id);

@@ -60,7 +60,7 @@ thresholds! {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct FindingSettings {
-    /// Thresholds.
+    /// The values at which findings appear.
     pub thresholds: Thresholds,
     /// Dismissed codes: any of `drift`, `fragmentation`, `metrics_unavailable`, `no_backup`, `not_restorable`,
     /// `version_issues` and `zone_risk`.

@@ -152,7 +152,7 @@ fn empty_member_metrics() -> RecentMemberMetrics {
 }
 
 #[test]
-fn code_names_match_the_api() {
+fn finding_code_names_match_the_api() {
     for code in Code::ALL {
         assert_eq!(serde_json::to_value(code).expect("JSON"), code.name());
     }

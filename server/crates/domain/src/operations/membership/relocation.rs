@@ -54,12 +54,13 @@ impl HostNetwork {
         !self.addresses.is_empty() && !ip.is_loopback() && !ip.is_unspecified() && !self.addresses.contains(&ip)
     }
 
-    /// Whether the host had the address `ip` and lost it. An address behind NAT was never on the host, so etcd does not
-    /// listen on it.
+    /// Whether the host had the address `ip` and lost it. A NAT address is also absent from the host, but etcd does not
+    /// listen on it, so the listen URLs distinguish the two cases.
     fn has_lost_address(&self, ip: IpAddr, peer_url: &str, settings: &Settings) -> bool {
         let is_bound =
             LISTEN_SETTINGS.into_iter().any(|key| urls_in_setting(settings, key).any(|url| ip_of(url) == Some(ip)));
-        // A wildcard listener is no evidence, but a host that the console reaches at a local address needs no NAT.
+        // A wildcard listener does not show whether the host ever had `ip`. In that case, assume that there is no NAT
+        // if the console's SSH address is one of the host's own addresses.
         let listens_on_wildcard = urls_in_setting(settings, PEER_LISTEN_SETTING)
             .any(|url| split_url(url).is_ok_and(|(host, _)| is_wildcard(&host)));
         let is_direct = self.ssh.is_some_and(|ssh| self.addresses.contains(&ssh));
@@ -72,7 +73,8 @@ impl HostNetwork {
         urls.filter_map(ip_of).any(|ip| self.has_lost_address(ip, peer_url, settings))
     }
 
-    /// The address that replaces `lost`, preferably in the same subnet. Among several, only the SSH address is chosen.
+    /// The address that replaces `lost`, preferably in the same subnet. If there are several candidates, returns the
+    /// SSH address, or fails if the SSH address is not among them.
     fn replacement_address(&self, lost: IpAddr) -> Result<IpAddr, String> {
         let is_usable = |ip: &IpAddr| match ip {
             IpAddr::V4(ip) => lost.is_ipv4() && !ip.is_loopback() && !ip.is_link_local(),
@@ -196,7 +198,7 @@ fn with_address(url: &str, ip: IpAddr) -> Result<String, String> {
     Ok(format!("{scheme}://{}:{port}", url_host(&ip.to_string())))
 }
 
-/// Assumes the most common prefix lengths, /24 and /64.
+/// Whether two addresses are in the same subnet, assuming the most common prefix lengths: /24 and /64.
 fn share_subnet(a: IpAddr, b: IpAddr) -> bool {
     match (a, b) {
         (IpAddr::V4(a), IpAddr::V4(b)) => a.octets()[..3] == b.octets()[..3],

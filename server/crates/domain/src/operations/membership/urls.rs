@@ -14,9 +14,9 @@ use std::net::IpAddr;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct UpdateUrlsParams {
-    /// The cluster.
+    /// ID of the member's cluster.
     pub cluster: ClusterId,
-    /// The member.
+    /// ID of the member whose URLs are changed.
     pub member: MemberId,
     /// New peer URL, such as `http://10.0.0.11:2380`.
     #[serde(default)]
