@@ -69,7 +69,7 @@ impl RawCredentials {
         }
         match KeyPair::read(certificate.as_bytes(), key.as_bytes(), passphrase) {
             Ok(pair) => (decoded.certificate, decoded.key) = (pair.certificate, pair.key),
-            // `access` reports a missing half of the pair.
+            // A certificate without a key, or a key without a certificate, is reported later by `Self::access`.
             Err(error) if error.field == "certificate" && certificate.is_empty() => {}
             Err(error) if error.field == "key" && key.is_empty() => {}
             Err(error) => return Err(error.into()),

@@ -127,7 +127,8 @@ impl MemberClient {
                 }
             }
             for old in before {
-                // A grant for the same range has replaced the old access already.
+                // Do not revoke a range that is still desired: granting it again has already replaced its old access
+                // type.
                 let range = (old.key().to_vec(), old.range_end().to_vec());
                 let keep =
                     desired.contains(&permission_from_wire(&old)) || desired.iter().any(|new| new.range() == range);

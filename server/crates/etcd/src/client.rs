@@ -81,7 +81,7 @@ impl MemberClient {
         if let Some(token) = voter.log_in_with_extended_deadline(&channel, deadline).await? {
             self.state().token = Some(token);
         }
-        // The login reaches the learner through the Raft log. Until then, the learner returns the same error as before.
+        // The login reaches the learner through the Raft log. Until then, the learner rejects the status request.
         let until = Instant::now() + deadline;
         loop {
             match self.status(deadline).await {
@@ -201,7 +201,8 @@ impl MemberClient {
                 match Box::pin(self.log_in_with_extended_deadline(&connection.channel, deadline)).await {
                     Err(login_error) => Err(login_error),
                     Ok(None) if connection.token.is_none() => Err(error),
-                    // Early 3.5 releases reject a token from before authentication was disabled.
+                    // Retry even if authentication is now disabled and `token` is `None`: early 3.5 releases reject a
+                    // token that was issued before authentication was disabled.
                     Ok(token) => with_deadline(deadline, Box::pin(request(Connection { token, ..connection }))).await,
                 }
             }

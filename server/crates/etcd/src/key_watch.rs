@@ -58,7 +58,7 @@ pub struct KeyWatch {
 impl MemberClient {
     /// Starts a watch. The deadline applies only to its creation.
     pub async fn watch(&self, range: &WatchRange, deadline: Duration) -> Result<KeyWatch, WatchEnd> {
-        // A single key has few events per fragment.
+        // A watch on a single key has few events per fragment, so fragmentation is cheap and is enabled at once.
         let fragmented = range.end == RangeEnd::Single;
         let (stream, revision) = self.watch_stream(range, fragmented, deadline).await?;
         let start = if range.start == 0 { revision + 1 } else { range.start };
@@ -147,7 +147,8 @@ impl KeyWatch {
 
     /// Requests a progress notification. It arrives as a [`WatchBatch`] without events, after all earlier events.
     pub async fn request_progress(&mut self) -> Result<(), EtcdError> {
-        // A watch that is about to restart has events to deliver, which report its progress.
+        // No request is needed while a restart is pending: the restarted watch delivers events, which show its
+        // progress.
         let Some(stream) = &mut self.stream else { return Ok(()) };
         Ok(stream.request_progress().await?)
     }

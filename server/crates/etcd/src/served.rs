@@ -12,7 +12,8 @@ impl MemberEndpoint {
     /// The certificate chain that this client or peer URL serves, in PEM. The chain is not verified, so no request is
     /// sent on the connection.
     pub async fn served_certificates(&self, deadline: Duration) -> Result<String, String> {
-        // With the console's client certificate, etcd does not log a rejected connection on the client port.
+        // Present the console's client certificate if there is one, so that etcd does not log a rejected connection on
+        // the client port.
         let mut config = match &self.access.tls {
             Some(config) => ClientConfig::clone(config),
             None => ClientConfig::builder_with_provider(Arc::new(provider()))

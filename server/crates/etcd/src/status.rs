@@ -50,7 +50,8 @@ fn to_json_u64(value: i64) -> JsonU64 {
     JsonU64(u64::try_from(value).unwrap_or(0))
 }
 
-/// Adds the reason to a denied `Status` request (etcd's CHANGELOG-3.5 and CHANGELOG-3.6).
+/// Adds a hint to a denied `Status` request that some etcd releases require the `root` role for it. The releases are
+/// listed in etcd's CHANGELOG-3.5 and CHANGELOG-3.6.
 pub(crate) fn add_root_role_hint(mut error: EtcdError) -> EtcdError {
     if error.is_denied()
         && let EtcdError::Refused { message, .. } = &mut error

@@ -22,7 +22,7 @@ const DIFF_TIMEOUT: Duration = Duration::from_millis(500);
 pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
     let same = from == to;
     let (old, new) = (decompress(from), decompress(to));
-    // If only one side is compressed, that is the difference to show.
+    // Decompress only if both sides are gzip. Otherwise the diff would hide that one side is compressed.
     let both_gzip = old.gzip && new.gzip;
     let (old_bytes, new_bytes) = if both_gzip { (old.bytes.as_ref(), new.bytes.as_ref()) } else { (from, to) };
     let decompression_truncated = both_gzip && (old.truncated || new.truncated);

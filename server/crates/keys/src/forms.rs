@@ -27,8 +27,8 @@ pub const PREVIEW_BYTES: usize = 256 * 1024;
 pub const FULL_VIEW_BYTES: usize = 16 * 1024 * 1024;
 pub const MAX_TREE_LINES: usize = 5000;
 
-/// Fills a masked view with `value`, in the `requested` form if that applies and otherwise in the detected form. Shows
-/// up to 256 KiB of text, or 16 MiB with `full_view`. A tree has at most 5000 lines.
+/// Adds `value` to `masked`, a view that has no value yet. Uses the `requested` form if it applies, and otherwise the
+/// detected form. Shows up to 256 KiB of text, or 16 MiB with `full_view`. A tree has at most 5000 lines.
 pub fn render(masked: ValueView, value: &[u8], requested: Option<ValueFormat>, full_view: bool) -> ValueView {
     let decompressed = decompress(value);
     let decompressed_bytes = decompressed.bytes.as_ref();

@@ -115,8 +115,8 @@ impl IndexMaintainer {
         let Some(index) = guard.index.as_mut() else { return };
         index.set_sizes(sizes);
         guard.state.sizes_at = Some(at);
-        // If the index now exceeds the budget, the watch task drops it at the next change, because that task must also
-        // rebuild it.
+        // Ignore an exceeded budget here. The watch task drops the index at the next change, because that task is also
+        // responsible for rebuilding the index.
         let _ = guard.reserve_memory(0);
     }
 }

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn reader_continues_after_the_last_key_at_the_first_revision() {
+    fn reader_resumes_after_the_last_key_and_keeps_the_revision_of_the_first_page() {
         let mut reader =
             RangeReader::new(vec![(b"a".to_vec(), Some(b"b".to_vec())), (b"x".to_vec(), None)], None, false);
         reader.advance(&reply(&["a1", "a2"], 1, true));

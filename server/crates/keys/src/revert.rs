@@ -11,8 +11,8 @@ pub struct KeyChange {
     pub key: Key,
     pub before: Option<KeyRecord>,
     pub after: Option<KeyRecord>,
-    /// Whether the log has a change to the key after the range. Reading the live key is not enough, because a key that
-    /// was recreated and deleted again looks unchanged.
+    /// Whether the recorded history has a change to the key after the range. Reading the live key is not enough,
+    /// because a key that was recreated and deleted again looks unchanged.
     pub changed_later: bool,
 }
 
@@ -52,7 +52,7 @@ impl RevertAction {
 }
 
 impl KeyChange {
-    /// A record without a value, to read the live key.
+    /// Returns a record that contains only the key, for looking up the key's current state in etcd.
     pub fn key_record(&self) -> KeyRecord {
         KeyRecord { key: self.key.clone(), ..KeyRecord::default() }
     }

@@ -14,7 +14,8 @@ impl Planner {
     /// Returns the reason and remedy if `kind` cannot run on the cluster.
     async fn missing_capability(&self, id: &ClusterId, kind: OperationKind) -> Result<Option<Capability>, PlanError> {
         let Some(mut record) = self.clusters.cluster(id).await? else { return Ok(None) };
-        // The recorded version can predate an upgrade. Each planner checks the running version itself.
+        // The recorded version can predate an upgrade, so do not reject it as too old here. Each planner checks the
+        // running version itself.
         record.version = record.version.max(Version::OLDEST_MANAGED);
         let pki = self.secrets.pki(id).await.map_err(|reason| PlanError::field("cluster", reason))?;
         Ok(Some(capability(&record, &pki, kind)).filter(|capability| !capability.possible))

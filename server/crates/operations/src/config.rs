@@ -39,7 +39,7 @@ pub type SettingChange<'a> = (&'a str, Option<String>);
 /// The settings that name a discovery service. etcd rejects them together with `initial-cluster`.
 const DISCOVERY_SETTINGS: [&str; 4] = ["discovery", "discovery-srv", "discovery-config", "discovery-endpoints"];
 
-/// The format of a file, in the order in which the files are loaded.
+/// The role of a configuration file, which determines its format. The variants are in load order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileRole {
     Unit,

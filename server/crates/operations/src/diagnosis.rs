@@ -149,7 +149,8 @@ impl Planner {
             now: self.environment.now(),
         };
         let causes = causes(&inspection, &expected);
-        // etcd does not log `listen-client-http-urls`, so the running process may not show it.
+        // Use the running process's settings only if all of them are known, because etcd does not log
+        // `listen-client-http-urls`. Otherwise use the settings from the configuration files.
         let process_with_known_settings = inspection.running.as_ref().filter(|process| process.all_settings_known);
         let settings = process_with_known_settings.map(|process| &process.settings).or(inspection
             .next

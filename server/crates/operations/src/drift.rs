@@ -68,7 +68,7 @@ impl DriftInspection {
         let context = PlanningContext::inspect(planner, cluster).await?;
         let services = join_all(context.members.iter().map(|member| read_service(planner, &context, member))).await;
         let managed_by_other_tool = context.record.adopted && !planner.clusters.managed_by(cluster).await?.is_empty();
-        // The quota that adoption recorded was not the console's choice.
+        // In an adopted cluster, the recorded quota was only observed, unless an operation has changed it since.
         let sets_quota = !context.record.adopted || planner.clusters.has_changed_quota(cluster).await?;
         let (quota, inspection) = (context.record.quota.0, Self::new(context, services));
         let is_reverted = sets_quota && quota > 0 && config::quota_drift(&inspection.shared, quota).is_some();
@@ -93,7 +93,8 @@ impl DriftInspection {
             initial_cluster: config.discovery().is_empty().then(|| self.initial_cluster.clone()),
         };
         let mut drift = config::differences(config.settings(), &expected, &self.shared);
-        // The tool writes `new` again in every run, and a member that has data ignores the setting.
+        // Another management tool resets `initial-cluster-state` to `new` in every run. This is harmless, because a
+        // member that has data ignores the setting.
         drift.retain(|item| !(self.managed_by_other_tool && item.subject == "initial-cluster-state"));
         if let Some(quota) = self.reverted_quota {
             drift.retain(|item| item.subject != config::QUOTA_SETTING);

@@ -369,7 +369,7 @@ pub enum Condition {
     WouldRestart {
         cluster: ClusterId,
         member: String,
-        /// The causes that the operation itself creates or removes.
+        /// The failure causes to ignore, because the operation itself creates or removes them.
         tolerated: Vec<CauseKind>,
         /// The member's configuration files, for the runbook's simpler check.
         files: Vec<String>,

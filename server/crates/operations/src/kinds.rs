@@ -107,7 +107,8 @@ pub(crate) fn restarts_members(kind: OperationKind) -> bool {
 pub(crate) fn max_write_outage(kind: OperationKind, plan: &Plan) -> WriteOutage {
     use OperationKind as K;
     match kind {
-        // A restart needs a typed confirmation if no voter can take over.
+        // These plans require a typed confirmation only if no other voter can take over during a restart, so `confirm`
+        // indicates a longer outage.
         K::AddMember
         | K::Defragment
         | K::ReclaimSpace

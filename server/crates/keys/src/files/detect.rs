@@ -133,12 +133,14 @@ fn json_format(head: &str) -> Option<ImportFormat> {
     // Quorate writes the value before the revisions. etcd writes it after them, and encodes the key.
     let from_etcd = key.zip(position("create_revision")).is_some_and(|(key, revision)| {
         let text = fields[key].1;
-        // Records that were decoded with jq keep etcd's order, and a path such as `/app/abc` is valid base64.
+        // Records that were decoded with jq keep etcd's field order, so the key must also look encoded. A path such as
+        // `/app/abc` is valid base64, but is treated as already decoded.
         let may_be_binary = !text.starts_with('/') && decode(ImportDecoding::Base64, text.as_bytes()).is_some();
         value.is_none_or(|value| revision < value)
             && ((revision == key + 1 && may_be_binary) || is_base64_text(text.as_bytes()))
     });
-    // A single object with `name` and `value` is a map. A sequence of objects is not valid JSON.
+    // A single object with `name` and `value` is a map of two keys, not a record. Several objects in sequence are
+    // records, and are recognized by the syntax error that they cause as one JSON document.
     let has_named_records = position("name").and(value).is_some() && parse(head).is_err_and(|error| error.is_syntax());
     // A long first field can push the remaining fields beyond the end of `head`.
     let is_record = key.and(value).is_some() || (fields.len() == 1 && key.or(value).is_some());

@@ -214,7 +214,7 @@ fn header_name(cell: &[u8]) -> &[u8] {
     cell.strip_prefix(b"\"").and_then(|cell| cell.strip_suffix(b"\"")).unwrap_or(cell)
 }
 
-/// Whether a row is a comment or a disabled path. A row such as `#general,1` is data.
+/// Whether a row is a comment or a commented-out key, such as `#/app/a,1`. A row such as `#general,1` is data.
 fn is_comment(row: &ByteRecord) -> bool {
     matches!(row.get(0), Some([b'#', b' ' | b'/' | b'#', ..])) || (row.len() == 1 && row[0].starts_with(b"#"))
 }

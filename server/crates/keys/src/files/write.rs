@@ -87,8 +87,8 @@ impl<W: Write> KeyFileWriter<W> {
     }
 }
 
-/// Whether `text` round-trips through YAML unchanged. Parsers may treat some of these characters as line breaks, or
-/// convert them, and reject other control characters.
+/// Whether `text` round-trips through YAML unchanged. Parsers may convert or reject the byte order mark, Unicode line
+/// and paragraph separators, and control characters other than newline and tab.
 fn round_trips_in_yaml(text: &str) -> bool {
     let is_unsafe =
         |c: char| (c.is_control() && !matches!(c, '\n' | '\t')) || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}');

@@ -62,7 +62,7 @@ fn json_view_preserves_number_literals_field_order_and_duplicate_fields() {
 }
 
 #[test]
-fn a_tree_has_a_line_for_every_field_and_item() {
+fn json_tree_view_has_a_line_for_every_field_and_item() {
     let rendered = view(br#"{"a":{"b":[true,"x"]},"c":1.0}"#, Some(ValueFormat::Tree), false);
     let lines: Vec<_> = rendered
         .tree
@@ -133,7 +133,7 @@ fn yaml_aliases_and_tag_directives_are_not_expanded() {
     let levels: String = (1..60).map(|n| format!("a{n}: &a{n} [*a{0}, *a{0}]\n", n - 1)).collect();
     let aliases = format!("a0: &a0 x\n{levels}");
     assert_eq!(view(aliases.as_bytes(), None, false).detected, ValueFormat::Yaml);
-    // Each tag would copy the prefix.
+    // Expanding the tags would copy the 10,000-byte `%TAG` prefix 1000 times.
     let tags = format!("%TAG ! {}\n---\n{}", "x".repeat(10_000), "- !a\n".repeat(1000));
     assert_eq!(view(tags.as_bytes(), None, false).detected, ValueFormat::Text);
     assert!(check(tags.as_bytes(), Syntax::Yaml).is_err());

@@ -86,7 +86,7 @@ impl PageBuilder<'_> {
     /// Fills the page in descending order. Returns whether there are more entries.
     fn fill_descending(&mut self) -> bool {
         let KeyQuery { prefix, separator, after, .. } = self.query;
-        // For both keys and folders, all earlier entries sort before the entry's name.
+        // The page ends before the name in `after`. Even for a folder, all keys of earlier entries sort before it.
         let mut to = after.as_ref().map(|after| after.0.clone());
         for range in self.ranges.iter().rev() {
             while let Some((start, end)) = clip(range, &[], to.as_deref()) {

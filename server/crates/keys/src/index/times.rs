@@ -101,7 +101,7 @@ impl RevisionTimes {
         let (last, at) = next.checked_sub(1).map_or((self.base_revision, since), |before| self.samples[before]);
         let note = match self.samples.get(next) {
             _ if moment < since => format!("Modification times are available since {}.", since.to_utc_text()),
-            // Keys changed during a long gap in the recorded history.
+            // `moment` falls into a long gap in the recorded history, and keys were changed during that gap.
             Some((later, until))
                 if moment <= self.watched_since && *later > last && until.since(at) > MAX_NORMAL_GAP_MILLIS =>
             {

@@ -1,4 +1,5 @@
-//! Decodes the CBOR in which kube-apiserver can store custom resources. It writes strings as byte strings.
+//! Decodes the CBOR in which kube-apiserver can store custom resources. kube-apiserver encodes strings as CBOR byte
+//! strings.
 
 use super::MAX_DECODED_BYTES;
 use cbor4ii::core::Value;

@@ -57,7 +57,7 @@ pub(super) async fn build(
     shared: &Arc<SharedIndex>,
 ) -> Result<KeyWatch, IndexFailure> {
     let first = Range { end: RangeEnd::Last, limit: FIRST_PAGE_KEYS as i64, keys_only: true, ..Range::default() };
-    // Read the history before the first page, because a later entry could be ahead of that page's revision.
+    // Read the revision history first, so that it contains no revision that is newer than the first page.
     let history = source.revision_history().await;
     let keys_only_omits_leases = client.keys_only_omits_leases(REQUEST_TIMEOUT).await;
     let mut reply = fetch_keys_page(client, &first, keys_only_omits_leases).await?;

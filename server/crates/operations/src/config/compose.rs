@@ -178,7 +178,8 @@ pub(super) fn resolve(
     spec.identity = identity.clone();
     let definition = ContainerDefinition { spec, environment, command: [entrypoint, arguments].concat() };
     if let Some(name) = first_unset_variable(&definition) {
-        // The operator's shell may set it, but the console's `up` would start etcd with an empty value.
+        // The operator's shell may set the variable, but `compose up` run by the console would give etcd an empty
+        // value.
         return Err(unsupported(&format!("the variable {name} is not set. Set it in {}", absolute_host_path(".env"))));
     }
     container::resolve("", definition, files, context, resolved)

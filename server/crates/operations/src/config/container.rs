@@ -62,8 +62,8 @@ pub(super) fn unsupported(reason: &str) -> ResolveError {
     ResolveError::Unsupported(format!("unsupported container: {reason}"))
 }
 
-/// The program of `ExecStart=`, if only the unit's other commands call an engine. Kubespray installs such a unit, with
-/// a script that calls `docker run`.
+/// Returns the program of `ExecStart=` if it is a wrapper: it is not Docker or Podman, but another `Exec` directive of
+/// the unit is. Kubespray installs such a unit, with a script that calls `docker run`.
 pub(super) fn wrapper_path(files: &[ConfigFile]) -> Option<String> {
     let directives: Vec<unit::Directive> = files.iter().flat_map(|file| unit::service_directives(&file.text)).collect();
     let program = |directive: &unit::Directive| directive.words().into_iter().next().map(|word| word.text);
@@ -76,7 +76,8 @@ pub(super) fn wrapper_path(files: &[ConfigFile]) -> Option<String> {
     program(start).filter(|_| is_wrapped)
 }
 
-/// The words of an `ExecStart=` that is equivalent to `command`, whose program is `script`.
+/// Returns the words of an `ExecStart=` that runs the wrapper script inline with `sh -c`. `script` is the script's
+/// text, and `command` is the original `ExecStart=`, whose arguments replace `"$@"`.
 pub(super) fn wrapper_command(script: &str, command: &[String]) -> Vec<String> {
     let lines: Vec<&str> =
         script.lines().filter(|line| !text::is_comment(line) && !line.starts_with("set -")).collect();
@@ -84,7 +85,7 @@ pub(super) fn wrapper_command(script: &str, command: &[String]) -> Vec<String> {
     vec![":sh".into(), "-c".into(), lines.join("\n").replace("\\\n", " ").replace("\"$@\"", &arguments)]
 }
 
-/// Interprets the arguments of the engine in a unit. `variables` is the unit's environment.
+/// Interprets the arguments of `docker run` or `podman run` in a unit. `variables` is the unit's environment.
 pub(super) fn parse_run_command(
     (engine, arguments): (&str, Vec<String>),
     variables: &BTreeMap<String, String>,
@@ -140,7 +141,7 @@ pub(super) fn parse_run_command(
                 let file = lookup_files(files, context, FileRole::Environment, &value)?
                     .pop()
                     .ok_or_else(|| not_found(&value))?;
-                // Unlike systemd, the engines keep quotes as part of the value.
+                // Unlike systemd, Docker and Podman keep quotes as part of the value.
                 let lines = file.text.lines().filter_map(|line| text::assignment(line.trim_start()));
                 environment.extend(lines.map(|(name, value)| (name.to_owned(), value.to_owned(), file.path.clone())));
             }
@@ -173,7 +174,7 @@ pub(super) fn resolve(
         resolved.assigned_in.insert(name.clone(), file);
         variables.insert(name, value);
     }
-    // That script overrides data-dir, and deletes the data of a member that it considers removed.
+    // Bitnami's start script overrides `data-dir`, and deletes the data of a member that it considers removed.
     if words.is_empty() && spec.image.contains("bitnami") {
         return Err(unsupported("Bitnami's start script changes the membership and can delete the data"));
     }
@@ -191,7 +192,8 @@ pub(super) fn resolve(
     let config_paths = [flags.remove("config-file"), variables.remove("ETCD_CONFIG_FILE")];
     match config_paths.into_iter().flatten().find(|path| !path.is_empty()) {
         Some(path) => {
-            // A write replaces the file, which the container sees after its next start.
+            // The file is edited on the host. An edit replaces the file, and the container sees the new file after its
+            // next start.
             let path = spec
                 .host_path(&path, &context)
                 .ok_or_else(|| unsupported(&format!("{path} is not on a bind mount")))?;

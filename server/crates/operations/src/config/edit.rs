@@ -145,8 +145,9 @@ impl MemberConfig {
         sources.map(|source| if source.is_flag { 1 } else { -1 }).sum::<i32>() > 0
     }
 
-    /// The override drop-in with a copy of a packaged `ExecStart=`, so that it can be edited. A new file cannot have
-    /// hidden lines, so a container's command with a password is not copied.
+    /// Returns the override drop-in with an editable copy of a packaged unit's `ExecStart=`. Returns `None` for a
+    /// container command that contains a password: a plan redacts such lines and the host restores them from the old
+    /// file, which is impossible for a new file.
     pub(super) fn override_with_exec_start(&self) -> Option<ConfigFile> {
         self.file(&self.resolved.command_file).filter(|file| file.packaged)?;
         let file = self.override_file();

@@ -38,7 +38,8 @@ pub(super) fn follows_continued_comment(text: &str, at: usize) -> bool {
     is_comment(line) && (line.len() - line.trim_end_matches('\\').len()) % 2 == 1
 }
 
-/// The empty line that every systemd version needs to read the line at `at`, if any.
+/// Returns a line break to insert at `at` if the preceding comment ends in a backslash, and otherwise an empty string.
+/// Without this blank line, systemd before 254 would read the line at `at` as part of the comment.
 fn blank_line_after_comment(text: &str, at: usize) -> &'static str {
     if follows_continued_comment(text, at) { newline(text) } else { "" }
 }

@@ -114,7 +114,7 @@ impl MemberConfig {
         }
     }
 
-    /// Makes `binary` and its tools exist, by caching the binaries of a container's image on the host.
+    /// If etcd runs in a container, copies etcd and its tools from the image to the directory of `binary` on the host.
     pub(crate) async fn cache_tools(&self, host: &Host) -> Result<(), RemoteError> {
         if let Some(image) = &self.resolved.image {
             Box::pin(static_pod::query(host, &["tools", text::directory(&self.binary), image])).await?;
@@ -165,7 +165,8 @@ impl MemberConfig {
         Box::pin(Self::read_referenced_files(host, "", Vec::new(), context)).await
     }
 
-    /// Looks up a container's named volumes, and the owner of its data. An image can choose its own user.
+    /// Looks up a container's named volumes and the owner of its data. The owner is read from the data directory,
+    /// because an image can run etcd as its own user.
     async fn with_resolved_volumes(mut self, host: &Host) -> Result<Self, ReadError> {
         let Some(spec) = self.resolved.container.clone() else { return Ok(self) };
         let service = ContainerService::new(&spec.identity, &self.unit);

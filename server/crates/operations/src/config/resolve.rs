@@ -190,7 +190,8 @@ fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut R
                 "EnvironmentFile" => service.environment_files.push(value),
                 "UnsetEnvironment" if value.is_empty() => service.unset_variables.clear(),
                 "UnsetEnvironment" => service.unset_variables.extend(words),
-                // A service has one command, so each later `ExecStart=` follows a reset.
+                // The last `ExecStart=` wins. A service has only one command, so an empty `ExecStart=` must have reset
+                // any earlier one.
                 "ExecStart" => {
                     service.command = words.collect();
                     resolved.command = file.text[directive.lines].trim().to_owned();

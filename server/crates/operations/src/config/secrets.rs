@@ -48,7 +48,8 @@ impl MemberConfig {
     }
 
     /// The text of `file` for a plan that replaces `old`. The host restores hidden lines from `old`, so a password on a
-    /// changed line cannot be hidden. Refusing such an edit would block the recovery of the member.
+    /// changed line stays visible in the plan. This is accepted, because refusing the edit would block the recovery of
+    /// the member.
     pub(super) fn staged_text(&self, file: &ConfigFile, old: &str) -> String {
         let (redacted_text, old) = (self.without_private_values(file), format!("\n{old}\n"));
         passwords::find(&redacted_text, file.role == FileRole::Yaml).into_iter().rev().fold(
@@ -75,7 +76,8 @@ impl MemberConfig {
         for variable in self.private_variables() {
             file.text = without_variable(&file, &variable);
         }
-        // A member that joins does not use discovery. A plain word is valid in every format.
+        // A joining member does not use discovery, so it does not need the discovery password. The replacement is a
+        // plain word, which is valid in every file format.
         passwords::replace(&self.without_private_values(&file), file.role == FileRole::Yaml, "removed")
     }
 

@@ -48,7 +48,8 @@ impl MemberConfig {
             let old = before.file(&file.path);
             if old.is_none_or(|old| (&old.text, &old.ownership) != (&file.text, &file.ownership)) {
                 if file.role == FileRole::Manifest {
-                    // The kubelet would restart etcd at once, so edit a copy that the next restart publishes.
+                    // The kubelet restarts etcd as soon as the manifest changes. Edit a copy instead, which replaces
+                    // the manifest at the next planned restart.
                     let copy = ConfigFile { path: static_pod::PENDING_MANIFEST.into(), ..file.clone() };
                     let edit = ReversibleActions::run(static_pod::run(&["edit"]));
                     let mut work = edit.clone().then(back_up(&copy)).then(self.put(&copy, old, before));

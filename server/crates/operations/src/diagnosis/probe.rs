@@ -129,7 +129,7 @@ pub(super) async fn read(
     };
     let next = config.as_ref().map(|config| {
         let next = next_start_config(config, &probe_output, &tls, changed, now);
-        // A missing file is a cause of its own.
+        // An unreadable file is reported as a separate cause, so do not also report it as a TLS error.
         let tls_error = tls_error.filter(|_| next.unreadable_files.is_empty());
         NextStartConfig { tls_problem: tls_error.or(next.tls_problem), ..next }
     });
@@ -186,7 +186,8 @@ fn arguments(member: &ClusterMemberRecord, config: Option<&MemberConfig>, status
     };
     let data_dir = settings::data_dir(config);
     let wal_dir = survivor::wal_dir_of(&data_dir, settings::wal_dir(config).as_deref());
-    // A container reaches its mounts without access to their parent directories.
+    // Probe a container's files as root, because a container reaches its mounts even if its user has no access to their
+    // parent directories on the host.
     let probe_account = |name: &str| if config.container().is_some() { "root" } else { name }.to_owned();
     let mut arguments =
         vec![pid, probe_account(&config.user), probe_account(&config.group), config.binary.clone(), data_dir, wal_dir];
@@ -253,13 +254,14 @@ fn next_start_config(
     let mut unreadable_files: Vec<(String, FileReadError)> = unreadable.collect();
     unreadable_files.sort_by(|a, b| a.0.cmp(&b.0));
     unreadable_files.dedup();
-    // Without a process, the probe does not know the groups that the unit adds.
+    // Without a running process, the probe does not know the unit's supplementary groups, which may grant access.
+    // Report only missing files in that case.
     if probe_output.get("pid").is_empty()
         && config.files().iter().any(|file| file.text.contains("SupplementaryGroups="))
     {
         unreadable_files.retain(|(_, read_error)| *read_error == FileReadError::Missing);
     }
-    // Such a unit corrects the owner itself.
+    // A unit that runs `chown` corrects the owner itself, so a wrong owner is not reported.
     let sets_owner = config.files().iter().any(|file| file.text.contains("chown"));
     let inaccessible = probe_output.get("inaccessible").split_once(' ').filter(|_| !sets_owner);
     let peer_trust = tls.trust.iter().find(|file| file.sides.contains(&TlsSide::Peer));

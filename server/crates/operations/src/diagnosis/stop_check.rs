@@ -13,7 +13,8 @@ use quorate_domain::monitoring::diagnosis::{Cause, CauseKind};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
 
-/// The failure causes that an operation of this kind creates or removes itself, and may find when a step is repeated.
+/// The failure causes that do not block a restart, because an operation of this kind creates or removes them itself,
+/// and may encounter them when a step is repeated.
 fn tolerated_causes(kind: OperationKind) -> Vec<CauseKind> {
     use OperationKind as K;
     match kind {

@@ -11,7 +11,8 @@ use quorate_remote::{Command, Host};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// The settings that these distributions write. k3s has no etcd process, and RKE2 has none while it is stopped.
+/// The etcd configuration files that k3s and RKE2 write. The settings cannot always be read from a process: k3s has no
+/// separate etcd process, and RKE2 has none while it is stopped.
 const DISTRIBUTION_CONFIGS: [(&str, Manager); 2] = [
     ("/var/lib/rancher/k3s/server/db/etcd/config", Manager::K3s),
     ("/var/lib/rancher/rke2/server/db/etcd/config", Manager::Rke2),

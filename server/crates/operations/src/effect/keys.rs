@@ -9,8 +9,8 @@ use quorate_domain::keys::{ImportMode, Key};
 use quorate_domain::{KeyFileId, OperationId};
 use serde::{Deserialize, Serialize};
 
-/// A plan's reference to a key export. Files that the operation creates are named after its ID, which is unknown at
-/// planning time.
+/// A plan's reference to a key export. Files that the operation creates are referenced by purpose, because their IDs
+/// derive from the operation's ID, which is unknown at planning time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyFileRef {
@@ -50,7 +50,8 @@ pub enum KeysCall {
     #[serde(rename = "take")]
     Export {
         prefix: Key,
-        /// Replaces the prefix in the file and drops leases and revisions. `None` exports the keys unchanged.
+        /// The new prefix that replaces `prefix` in the file. If it is set, leases and revisions are dropped. `None`
+        /// exports the keys unchanged.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         renamed: Option<Key>,
         revision: JsonU64,

@@ -17,7 +17,8 @@ pub enum Issuer {
     },
 }
 
-/// An action on the certificates of the operation's cluster. Writing and importing files need a host lane.
+/// An action on the certificates of the operation's cluster. Actions that write or import files must run in a lane on a
+/// host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PkiWork {

@@ -44,7 +44,7 @@ impl Engine {
         let environment = self.0.planner.environment.clone();
         let sender = writer.sender();
         let sink: OutputSink = Arc::new(move |host, text, progress| {
-            // The writer outlives the lanes, so only a late line can be dropped.
+            // Ignore a send error. The writer outlives the lanes, so only a line sent after the step ends can be lost.
             let _ = sender.send(NewOutputLine {
                 step: step_index(step),
                 host: host.to_owned(),

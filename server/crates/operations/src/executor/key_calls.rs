@@ -136,7 +136,7 @@ impl BulkRun<'_> {
 
     async fn undo_put(&mut self, source: &KeyFileRef) -> Result<(), OperationError> {
         let mut records = self.open_file(source).await?;
-        // Nothing was written unless the backup is complete.
+        // Keys are written only after the backup is complete, so without a backup there is nothing to roll back.
         let Some(mut backup) = self.open_if_stored(&KeyFileRef::Backup).await? else { return Ok(()) };
         while let Some(batch) = records.next_batch().await? {
             self.check_cancelled().await?;

@@ -60,8 +60,9 @@ impl StepExecutor {
         self.print(location, format!("$ etcdctl {}", downgrade_etcdctl_args(to)));
         let observation = self.planner.observe(cluster).await.map_err(OperationError::MemberDown)?;
         let client = self.planner.leader_client(cluster, &observation).await.map_err(OperationError::MemberDown)?;
-        // Once the cluster version is lowered, etcd rejects the same request as an invalid target. With
-        // `listen-client-http-urls`, the client URL does not serve the versions, and the plan checks them instead.
+        // Skip the request if the cluster version is already lowered, because etcd would reject the target as invalid.
+        // With `listen-client-http-urls`, the client URL does not serve `/version`, so the plan checks the versions
+        // instead.
         if let Some(to) = to
             && client.versions(DEADLINE).await.is_ok_and(|reported| check_minor_version(reported, to, false).is_ok())
         {

@@ -76,8 +76,8 @@ async fn plan_put(
             (_, Some(pair)) if pair.lease != 0 => PutLease::Keep,
             (_, None) if options.restore_leases => match restored_lease(client, record, &mut live_leases).await? {
                 Some(lease) => lease,
-                // The key would have expired. Without its lease it would be permanent, such as a lock that is never
-                // released.
+                // Skip the key, because its lease has expired. Restored without a lease, the key would never expire;
+                // for example, a lock would never be released.
                 None => {
                     batch_plan.skipped += 1;
                     continue;

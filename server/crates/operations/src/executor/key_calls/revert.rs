@@ -62,7 +62,7 @@ impl BulkRun<'_> {
     }
 
     pub(super) async fn undo_revert(&mut self) -> Result<(), OperationError> {
-        // Nothing was written unless the backup is complete.
+        // Keys are written only after the backup is complete, so without a backup there is nothing to roll back.
         if self.open_if_stored(&KeyFileRef::Backup).await?.is_none() {
             return Ok(());
         }
