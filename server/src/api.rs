@@ -1,7 +1,7 @@
 //! `/api/v1`: the REST API, which offers scripts everything that the UI can do.
 //!
-//! utoipa-axum registers each route and its OpenAPI entry together. A test checks that every route is in the access
-//! table.
+//! utoipa-axum registers each route and its OpenAPI entry together. `tests/it/access.rs` lists the minimum role of
+//! every route, and fails if a route is missing.
 
 pub mod caller;
 pub mod problem;

@@ -33,7 +33,8 @@ impl Caller {
 }
 
 impl Caller {
-    /// Identifies the caller's token, for state that tokens with the same name must not share.
+    /// Returns the ID of the caller's token. Token names are not unique, so per-token state such as idempotency keys
+    /// uses this ID.
     pub fn token_id(&self) -> String {
         match &self.0.auth_method {
             AuthMethod::Token { id, .. } => id.to_string(),

@@ -31,7 +31,7 @@ pub struct ActivityQuery {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ChangedKeyQuery {
-    /// The key.
+    /// The key to read before and after the range of revisions.
     pub key: Key,
     /// Reveal a masked value. This is recorded in the audit log.
     pub reveal: Option<bool>,
@@ -53,7 +53,7 @@ pub async fn get_continuous_backup(
 
 /// Configure continuous backup
 ///
-/// The first window appears when the first base snapshot is complete.
+/// Point-in-time restore becomes available when the first base snapshot is complete.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/continuous-backup", tag = "snapshots",
     params(("id" = ClusterId, Path)), request_body = ContinuousBackupSettings,
     responses((status = 200, body = ContinuousBackup)))]

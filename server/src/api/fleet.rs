@@ -66,8 +66,8 @@ pub struct ManagedBy {
 
 /// Set the other tool that manages a cluster
 ///
-/// Plans that change the cluster's members, version, settings or certificates then end with the changes to make in
-/// that tool.
+/// If a tool is set, each plan that changes the cluster's members, version, settings or certificates also lists the
+/// changes to make in that tool.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/managed-by", tag = "clusters", params(("id" = ClusterId, Path)),
     request_body = ManagedBy, responses((status = 200, body = ManagedBy)))]
 pub async fn set_cluster_managed_by(

@@ -83,7 +83,8 @@ pub async fn take_keys_of_snapshot(
     Id(id): Id<ClusterId>,
     Body(request): Body<ExtractKeysRequest>,
 ) -> Result<(StatusCode, Json<KeyFile>), ApiProblem> {
-    // An ID is recognized as an opened snapshot only while that snapshot is open.
+    // Check the snapshot permission explicitly. The key permit below treats `id` as an opened snapshot only while that
+    // snapshot is open.
     state.console.auth.permit_opened_snapshot::<act::ReadSnapshots>(&caller.0, &id).await?;
     let from =
         state.console.auth.permit::<act::ReadValues>(&caller.0, Scope::Keys(id, request.prefix.0.clone())).await?;

@@ -22,8 +22,8 @@ use tokio::time::timeout;
 /// The timeout for a password login. It allows for sshd's name lookups and PAM's delay after a wrong password.
 const PASSWORD_LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs the script `$0` for each pair of arguments: an `authorized_keys` line and its key. Later keys inherit the
-/// options of the first key's line.
+/// Runs the script `$0` once per public key. Each key is passed as two arguments: its `authorized_keys` line, and its
+/// algorithm and base64. Later keys inherit the `authorized_keys` options of the first key.
 const ADD_KEYS_SCRIPT: &str = r#"first=$2
 while [ $# -gt 0 ]; do /bin/sh -c "$0" quorate "$1" "$2" "$first" || exit; shift 2; done"#;
 

@@ -1,8 +1,9 @@
 //! Detached jobs: long commands that continue if the console or the connection fails.
 //!
 //! A job is a transient systemd unit with a directory under `/var/lib/quorate-host/jobs`. The directory is created
-//! before the unit starts, and the result is renamed into it. Together they determine the job's state, and a job never
-//! starts twice. The operation's step decides what to do about a lost job.
+//! before the unit starts, so that a job never starts twice. The exit status is written to a file in that directory.
+//! The directory, that file and the unit's state determine the job's state. The caller decides how to handle a job that
+//! left no exit status.
 
 use crate::command::{Command, timeout_arg};
 use crate::error::RemoteError;
@@ -198,8 +199,8 @@ impl Host {
         parse_state(&state, rest.to_vec()).ok_or_else(|| self.unexpected_output_error("the job status script", &state))
     }
 
-    /// Follows a job until it exits or `deadline` passes, in which case it returns `Running`. `on_output` receives all
-    /// output from the start, and `Exited` contains none. Lost connections are reopened.
+    /// Waits for a job to exit, and returns `Running` if `deadline` passes first. All output, from the start of the
+    /// job, goes to `on_output`; the returned `Exited` contains no output. Lost connections are reopened.
     ///
     /// Fails with the last connection error if the host is unreachable for a minute or at the deadline. Cancelling does
     /// not stop the job.
@@ -265,8 +266,8 @@ impl Host {
 /// Returns the time at which a host became unreachable, given that a call sent at `sent_at` failed at `now`. `before`
 /// is the previous result of this function.
 fn unreachable_since(before: Option<Instant>, sent_at: Instant, now: Instant) -> Instant {
-    // No login takes `MAX_UNREACHABLE_TIME`, so a call that lasted longer had reached the host, and its connection
-    // failed only now.
+    // A connection attempt times out sooner than `MAX_UNREACHABLE_TIME`. A call that lasted longer must have reached
+    // the host, so the outage began only now.
     before.filter(|_| now.duration_since(sent_at) < MAX_UNREACHABLE_TIME).unwrap_or(now)
 }
 

@@ -52,7 +52,8 @@ impl ConsoleKey {
         PrivateKey::new(KeypairData::Ecdsa(pair), self.0.comment()).ok().map(|key| Self(Arc::new(key)))
     }
 
-    /// `keys` followed by their ECDSA keys. Most hosts accept Ed25519, and sshd limits the number of attempts.
+    /// Returns `keys` followed by their derived ECDSA keys. The Ed25519 keys come first, because most hosts accept them
+    /// and sshd limits the number of authentication attempts.
     pub(crate) fn with_derived_ecdsa_keys(keys: &[Self]) -> Vec<Self> {
         keys.iter().cloned().chain(keys.iter().filter_map(Self::derive_ecdsa_key)).collect()
     }

@@ -49,7 +49,7 @@ impl KnownHosts {
     pub fn parse(text: &str) -> Result<Self, Vec<(usize, &'static str)>> {
         let (mut normalized, mut lines, mut errors) = (String::new(), Vec::new(), Vec::new());
         for (i, line) in text.lines().enumerate() {
-            // ssh and the parsing library both skip a line that has a tab after its marker.
+            // Normalize whitespace, because ssh and the parsing library both skip a line with a tab after its marker.
             let line = line.split_whitespace().collect::<Vec<_>>().join(" ");
             match parse_line(i + 1, &line) {
                 Ok(parsed) => lines.extend(parsed),

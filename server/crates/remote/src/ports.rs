@@ -56,7 +56,8 @@ fn parse(text: &str, count: usize) -> Result<Vec<PortReachability>, String> {
     results.into_iter().enumerate().map(|(i, result)| result.ok_or(format!("no result for target {i}"))).collect()
 }
 
-/// Classifies a result from bash's status, or from curl's exit code prefixed with 1, and the output.
+/// Classifies one probe by its status and output. `status` is bash's exit status or, if curl was used, the digit 1
+/// followed by curl's exit code (28 becomes 128).
 fn classify_port(status: i32, text: &str) -> PortReachability {
     match status {
         0 => PortReachability::Open,

@@ -11,8 +11,8 @@ pub(crate) fn exports(environment: &str) -> String {
         .collect()
 }
 
-/// The output of a download tool without the credentials of URLs. curl quotes a proxy URL that it cannot parse, and
-/// such a URL can lack a scheme or have spaces in its password.
+/// Removes URL credentials from the output of a download tool. This also covers URLs without a scheme or with spaces in
+/// the password, because curl prints an unparsable proxy URL in its error message.
 pub fn redact(output: &str) -> String {
     let redact_line = |line: &str| {
         let (before, after) = line.rsplit_once('@')?;

@@ -58,7 +58,7 @@ const START_BACKOFF: Duration = Duration::from_secs(60);
 pub(crate) struct RootShells {
     slot: Arc<ShellSlot>,
     /// The earliest time at which a root shell may start. `None` until sudo has succeeded for a command in a separate
-    /// session, so that a sudo failure is diagnosed in that session and happens only once.
+    /// session. Otherwise a failing sudo would be tried twice: for the shell, and in the session that diagnoses it.
     earliest_start: Mutex<Option<Instant>>,
 }
 

@@ -80,7 +80,7 @@ pub(crate) async fn scan_via_jump_host(
     if !keys.is_empty() {
         return Ok(keys);
     }
-    // A missing key type does not explain the failure.
+    // Skip logs that only say that the host lacks one key type. They do not explain why every scan failed.
     let is_informative = |log: &&str| !log.contains("no matching host key type");
     let log = results.iter().map(|result| result.log.as_str()).find(is_informative).unwrap_or_default();
     if log.is_empty() {

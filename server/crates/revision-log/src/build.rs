@@ -83,7 +83,7 @@ impl History {
         out.write_all(&hasher.finalize())
     }
 
-    /// Writes the `key` bucket. Returns the recorded TTL of each lease that has a live key, or 0 if there is none.
+    /// Writes the `key` bucket. Returns the TTL of each lease that has a live key, or 0 if no TTL was recorded.
     fn write_keys(&mut self, revision: u64, writer: &mut Writer<BufWriter<&File>>) -> io::Result<BTreeMap<i64, i64>> {
         let mut position = 0_u64;
         let mut live = self.live_rows(revision, |_| {
@@ -101,8 +101,8 @@ impl History {
                     *ttl = row.lease_ttls.get(&lease).copied().filter(|recorded| *recorded > 0).unwrap_or(*ttl);
                 }
             } else if row.revision != revision {
-                // Keep the tombstones of the target revision, because `--bump-revision` adds to the revision of the
-                // last row.
+                // Skip rows that are not live, except those of the target revision, such as its tombstones.
+                // `--bump-revision` adds to the revision of the last row, so that row must have the target revision.
                 return Ok(());
             }
             writer.put(row.row_key, row.key_value)

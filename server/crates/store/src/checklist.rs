@@ -6,12 +6,13 @@ use crate::{Result, Store, Tx};
 use quorate_domain::checklist::Checklist;
 
 const DISMISSED_SETTING: &str = "checklist_dismissed";
-/// Holds the ID of the saved key, so that a rotation invalidates the confirmation.
+/// The setting that holds the ID of the master key that a user confirmed having saved. A key rotation changes the key's
+/// ID, which invalidates the confirmation.
 const SAVED_KEY_SETTING: &str = "saved_master_key_id";
 
 impl Store {
-    /// The setup checklist, or `None` if it was dismissed. Loads no clusters or hosts, because the cluster list waits
-    /// for the result.
+    /// The setup checklist, or `None` if it was dismissed. The query only checks that rows exist, because the cluster
+    /// list page waits for the result.
     pub async fn checklist(&self) -> Result<Option<Checklist>> {
         if self.setting::<bool>(DISMISSED_SETTING).await?.is_some() {
             return Ok(None);

@@ -54,7 +54,8 @@ impl Store {
         Ok((channel_from_row(&row)?, self.secret(&secret, PURPOSE).await?.ok_or_else(|| channel_not_found(id))?))
     }
 
-    /// The sequence number of the last finished notification, for each recipient that is ahead of another.
+    /// Maps recipients to the sequence number of their last finished notification. The recipients that are furthest
+    /// behind are omitted, because they continue at the start of the queue.
     pub async fn delivery_progress(&self, id: &ChannelId) -> Result<BTreeMap<String, i64>> {
         let query = sqlx::query("SELECT progress FROM notification_channels WHERE id = ?").bind(id.as_str());
         let row = self.reader().optional(query, READ_ACTION).await?;

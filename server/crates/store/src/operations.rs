@@ -84,7 +84,8 @@ pub struct OperationRow {
     /// The number of completed steps, including skipped steps.
     pub steps_done: u32,
     pub current_step_index: u32,
-    /// Whether the result stayed healthy during the soak period after `done`. `None` until that is known.
+    /// Whether the cluster stayed healthy during the 30 s after the operation reached `done`. `None` until that is
+    /// known.
     pub recheck_passed: Option<bool>,
     pub started_at: Timestamp,
     /// The time of the latest log entry.

@@ -10,8 +10,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_CONCURRENT_RENEWALS: usize = 16;
 /// The shortest lease TTL that etcd grants.
 const MIN_TTL_SECONDS: i64 = 1;
-/// The upper limit for the TTL from which the renewal interval is calculated. No new leases are created, so the
-/// resulting interval is short enough to retry failed renewals.
+/// Caps the TTL from which the renewal interval is calculated, so that a failed renewal is retried soon even if the
+/// other leases have long TTLs.
 const MAX_TTL_SECONDS: i64 = 60;
 
 /// Renews all leases until the task is aborted, at intervals of a third of the shortest TTL.

@@ -225,8 +225,9 @@ pub(crate) fn exit_message(output: &str) -> String {
     line.trim_start_matches("Error:").trim().chars().take(MAX_MESSAGE_CHARS).collect()
 }
 
-/// The prefixes of lines that explain an exit. A fault address is caused by corrupt database pages. Go's other fatal
-/// errors, such as no threads or no memory, are caused by the machine.
+/// The prefixes of error lines that can indicate a bad snapshot. An unexpected fault address is caused by corrupt
+/// database pages. Go's other fatal errors, such as running out of threads or memory, are not listed, because the
+/// machine causes them.
 const ERROR_PREFIXES: [&str; 3] = ["Error:", "panic:", "unexpected fault address"];
 
 /// The last error line of a program's output. `None` if the program was killed or never ran.

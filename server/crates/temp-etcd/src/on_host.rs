@@ -177,8 +177,8 @@ async fn wait_for_socket(
             "up" => return Ok(()),
             "waits" if Instant::now() < deadline => {}
             "waits" => return Err(TempEtcdError::NotReady { version, reason: "timed out".into() }),
-            // No error was logged, so the process was probably killed. Its OOM score makes the OOM killer select it
-            // first.
+            // No error was logged, so the process was probably killed. The unit sets `OOMScoreAdjust=1000`, so the OOM
+            // killer selects this process first.
             _ if error_line(log).is_none() => {
                 return Err(TempEtcdError::NotReady { version, reason: exit_message(log) });
             }

@@ -36,12 +36,13 @@ pub async fn fetch_digest(base: &str, version: Version, arch: Arch) -> Result<(S
     fetch_listed_digest(base, version, arch).await.map(|digest| (digest, DigestTrust::Mirror))
 }
 
-/// Whether the source is reachable and lists the archive. The official source is queried too.
+/// Whether the SHA256SUMS under `base` can be downloaded and lists the archive. Unlike [`fetch_digest`], this sends a
+/// request even if the digest is built in.
 pub async fn is_available(base: &str, version: Version, arch: Arch) -> bool {
     fetch_listed_digest(base, version, arch).await.is_ok()
 }
 
-/// The first of `candidates` that the source has. `None` also if the source does not respond in time.
+/// The first of `candidates` that is available under `base`. `None` if none is available or the search times out.
 pub async fn newest_available_version(base: &str, candidates: &[Version], arch: Arch) -> Option<Version> {
     let search = async {
         for batch in candidates.chunks(CONCURRENT_PROBES) {

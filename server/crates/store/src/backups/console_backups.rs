@@ -79,7 +79,8 @@ impl Store {
         row.map(schedule).transpose()
     }
 
-    /// The backup stamp, if this database is a backup that has not been put into service yet.
+    /// The creation time and release of the console backup that this database came from. `None` once the database has
+    /// been put into service, or if it is not a backup.
     pub async fn backup_stamp(&self) -> Result<Option<BackupStamp>> {
         self.setting(STAMP_SETTING).await
     }

@@ -145,7 +145,7 @@ impl Store {
         self.reader().optional(query, READ_ACTION).await?.map_or(Ok(0), |row| u64_cell(&row, "bytes"))
     }
 
-    /// Merges the intact segments that overlap or adjoin.
+    /// Returns the contiguous revision ranges of each timeline, by merging intact segments that overlap or adjoin.
     pub async fn recorded_revision_ranges(&self, cluster: &ClusterId) -> Result<Vec<RecordedRevisionRange>> {
         let query = sqlx::query(
             "WITH marked AS (

@@ -41,7 +41,8 @@ fn notes_from_row(row: &SqliteRow) -> Result<ClusterNotes> {
     })
 }
 
-// Open approval requests exist only under the two-person rule, so their cluster always has a row in the notes table.
+// Counting open approval requests per row of `cluster_notes` misses none: they exist only under the two-person rule,
+// and that setting is stored in the cluster's row.
 macro_rules! select {
     ($tail:literal) => {
         sqlx::query(concat!(

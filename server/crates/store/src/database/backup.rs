@@ -198,7 +198,7 @@ pub(crate) async fn check_integrity(pool: &SqlitePool) -> Result<()> {
 fn append_checksum(mut partial: PartialBackup, schema: i64) -> Result<DatabaseBackup> {
     let to_error = StoreError::io("reading", &partial.path);
     let mut hash = Sha256::new();
-    // SQLite wrote into the same file that was locked.
+    // SQLite filled the existing file instead of replacing it, so the lock in `partial` still covers this path.
     let mut file = OpenOptions::new().read(true).append(true).open(&partial.path).map_err(to_error)?;
     let database_bytes = io::copy(&mut file, &mut hash).map_err(StoreError::io("reading", &partial.path))?;
     let line = checksum_line::format(hash.clone());

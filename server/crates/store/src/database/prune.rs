@@ -72,7 +72,8 @@ impl Store {
             .await?;
         let credentials = self
             .delete_in_batches(now.0.saturating_sub(DAY_MILLIS), || {
-                // An unfinished operation may register a cluster again with its previous credentials.
+                // Keep credentials that the plan of an unfinished operation refers to, because the operation may
+                // register its cluster again with them.
                 sqlx::query(
                     "DELETE FROM secrets WHERE id IN (SELECT s.id FROM secrets s
                          WHERE s.purpose = 'access to a cluster' AND s.updated_at < ?

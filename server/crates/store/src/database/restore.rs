@@ -124,8 +124,8 @@ fn later_release_error() -> StoreError {
     StoreError::InvalidBackup { message: message.into() }
 }
 
-/// Adds a backup stamp if there is none. A plain copy of the database file has no stamp, so the time of its newest
-/// audit entry is used.
+/// Adds a `BackupStamp` if there is none, as in a plain copy of the database file. The time of the newest audit entry
+/// is then used as the backup's creation time.
 async fn ensure_stamp(backup: &sqlx::SqlitePool, now: Timestamp) -> Result<()> {
     let to_error = |error| StoreError::driver("reading the backup", error);
     let row =

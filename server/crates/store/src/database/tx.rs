@@ -23,8 +23,8 @@ pub(crate) trait RowReader {
 
 /// An open transaction. Dropping it rolls it back.
 ///
-/// A rejection (`Conflict`, `Locked`, `NotFound`, `IllegalOrder`) writes nothing and leaves the transaction usable.
-/// After any other error or a cancelled call, the transaction is aborted and cannot commit. A task that holds a
+/// A rejection (`Conflict`, `Locked`, `NotFound`, `InvalidLogTransition`) writes nothing and leaves the transaction
+/// usable. After any other error or a cancelled call, the transaction is aborted and cannot commit. A task that holds a
 /// transaction must not start another or call a `Store` method that writes, because that would deadlock.
 #[must_use = "dropping a transaction takes its changes back"]
 pub struct Tx {

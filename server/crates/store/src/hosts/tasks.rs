@@ -75,7 +75,8 @@ impl Store {
         self.reader().all(query, READ_ACTION).await?.iter().map(task_from_row).collect()
     }
 
-    /// The cluster tokens that operations assigned to the task's cluster before the task's own operation, oldest first.
+    /// The `initial-cluster-token` values that the task's cluster was given before the operation that created the task,
+    /// oldest first.
     pub async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>> {
         let query = sqlx::query(
             "SELECT given FROM (SELECT seq, cluster, coalesce(json_extract(view_json, '$.params.token'),

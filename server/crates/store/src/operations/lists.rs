@@ -98,7 +98,8 @@ impl Store {
         rows.iter().map(|row| Ok((row.parsed("cluster")?, row.timestamp("updated_at")?))).collect()
     }
 
-    /// Whether a finished `edit_settings` operation has set the cluster's quota, which its step `record` does.
+    /// Whether a finished `edit_settings` operation has set the cluster's quota. The plan of such an operation has a
+    /// step with the key `record`.
     pub async fn has_changed_quota(&self, cluster: &ClusterId) -> Result<bool> {
         let query = sqlx::query(
             "SELECT 1 FROM operations o, json_each(o.plan_json, '$.steps') step

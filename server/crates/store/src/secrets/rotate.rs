@@ -183,7 +183,7 @@ impl Tx {
                 }
             }
         }
-        // The key check value does not count as a secret.
+        // Do not count the row in `master_key_check`, which only verifies the key and is not a secret.
         Ok(values - 1)
     }
 

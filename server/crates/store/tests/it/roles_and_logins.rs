@@ -54,7 +54,7 @@ async fn successor_cluster_inherits_roles_and_key_rules() {
         .await
         .unwrap();
     tx.set_key_rules(&anna, &[rule(Some(&unrelated), "/x"), rule(Some(&old), "/a"), rule(None, "/b")]).await.unwrap();
-    // Inherit twice, because the same predecessor cluster can be found in two ways.
+    // Inherit twice, because the same predecessor cluster can be found both by its snapshot and by its name.
     tx.inherit_roles(&new, &old, RoleInheritance::All).await.unwrap();
     tx.inherit_roles(&new, &old, RoleInheritance::All).await.unwrap();
     tx.commit().await.unwrap();

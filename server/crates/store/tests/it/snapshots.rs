@@ -213,7 +213,7 @@ async fn failed_snapshot_marked_good_again_is_listed_as_unverified() {
 }
 
 #[tokio::test]
-async fn encrypted_snapshots_and_drills_need_the_storage_age_identity() {
+async fn encrypted_snapshots_are_locked_and_drills_disabled_until_the_decryption_key_is_stored() {
     let f = fixture_with_vault().await;
     let mut encrypted_vault = vault("sealed", 2);
     encrypted_vault.vault.recipient = Some("age1".into());
@@ -347,7 +347,7 @@ async fn scheduled_run_starts_only_once() {
 }
 
 #[tokio::test]
-async fn lists_the_good_and_deleting_snapshots_of_a_schedule() {
+async fn lists_the_good_and_the_partly_deleted_snapshots_of_a_schedule() {
     let f = fixture_with_vault().await;
     let mut tx = f.store.begin().await.unwrap();
     let origin = SnapshotOrigin::Schedule { schedule: schedule().id };
