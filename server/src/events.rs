@@ -56,7 +56,7 @@ pub struct EventsQuery {
     /// The sequence number of the last output line that the tab has received.
     #[serde(default)]
     pub after: i64,
-    /// Send a `delta_event` event instead of a full cluster view when only numbers changed.
+    /// Send a `delta` event instead of a full cluster view when only numbers changed.
     #[serde(default)]
     pub deltas: bool,
 }
@@ -245,7 +245,7 @@ impl EventStream {
         }
     }
 
-    /// Returns a `delta_event` event to send instead of a full cluster view. Returns `None` unless the client asked for
+    /// Returns a `delta` event to send instead of a full cluster view. Returns `None` unless the client asked for
     /// deltas, has an earlier view, and the change can be expressed as a delta.
     fn delta_event(&mut self, serialized: &Arc<SerializedMessage>) -> Option<Event> {
         let LiveMessage::Cluster { view } = serialized.message() else { return None };

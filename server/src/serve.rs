@@ -147,8 +147,8 @@ pub async fn serve(settings: Settings) -> Result<(), StartError> {
     // Report an unusable certificate before anything else starts.
     certificates(&settings)?;
     let store = open_store(&settings).await?;
-    // Only warn on failure. Without systemd credentials, the key is read from a directory that the service cannot write
-    // to.
+    // A failure is only a warning, because the service may be unable to write to the directory of the master key. That
+    // is the case if systemd does not supply the key as a credential.
     if let Err(error) = store.delete_old_key() {
         tracing::warn!(
             error = error_message(&error.into()),

@@ -260,7 +260,7 @@ impl Settings {
         }
         let merged = figment.merge(Serialized::defaults(overrides));
         let mut settings: Self = merged.extract().map_err(|error| invalid_value_error(&error, config))?;
-        // Only a wildcard address gives no URL of its own.
+        // The public URL cannot be derived from a wildcard listen address, so read the host from `DEFAULT_HOST_FILE`.
         if let Some(path) = config
             && settings.public_url.is_none()
             && settings.listen.ip().is_unspecified()

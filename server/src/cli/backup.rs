@@ -72,7 +72,8 @@ impl BackupArgs {
             let copy = console.backups.create_database_backup().await?;
             write_backup(&copy, target)?;
             print_file_backup_result(&copy, target);
-            // A read-only database can still be backed up, so this failure is only a warning.
+            // Recording the backup writes to the database. A failure is only a warning, so that a read-only database
+            // can still be backed up.
             if let Err(error) = console.backups.record_cli_backup(&copy, &display_name(target)).await {
                 eprintln!(
                     "quorate: the backup was written but could not be recorded in the console: {}",

@@ -228,7 +228,8 @@ fn parse_kind(name: &str) -> Result<OperationKind, String> {
     })
 }
 
-/// Returns the kind that fixes a finding, and its parameters unless the user must choose them.
+/// Returns the operation kind that fixes a finding, and the parameters of the operation. The parameters are `None` if
+/// the user must choose them.
 async fn find_fix(
     client: &Client,
     cluster: &str,

@@ -28,7 +28,8 @@ pub(super) fn read(certificate: &Path, key: &Path, passphrase: Option<&Path>) ->
     let passphrase = String::from_utf8_lossy(&passphrase);
     let passphrase = passphrase.trim_start_matches('\u{feff}').lines().next().unwrap_or_default();
     let (chain, key_bytes) = (read_file(certificate)?, read_file(key)?);
-    // The reader would fall back to the other file, and serve a chain that the operator did not configure.
+    // Reject an empty certificate file. `certified_key` would otherwise take the certificates from the key file, and
+    // the console would serve a chain that the operator did not configure.
     if chain.is_empty() {
         return Err(invalid("is empty".into()));
     }

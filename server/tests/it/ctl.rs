@@ -91,7 +91,7 @@ async fn status_accepts_a_cluster_name_and_its_exit_code_reports_health() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn change_runs_only_when_confirmed() {
+async fn ctl_changes_a_cluster_only_when_confirmed() {
     let fixture = Fixture::new().await;
     fixture.put_key().await;
     let (ctl, dir) = (&fixture.ctl, tempfile::tempdir().expect("directory"));

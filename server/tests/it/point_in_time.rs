@@ -49,7 +49,8 @@ fn root_client(etcd: &EtcdCluster) -> MemberClient {
 }
 
 impl ContinuousBackupFixture {
-    /// The base snapshot has revision 2, and the change log has revision 3.
+    /// Starts etcd and a console, and enables continuous backup. On return, the base snapshot is at revision 2 and the
+    /// change log contains revision 3.
     async fn start(version: &str, with_auth: bool) -> Self {
         let etcd = EtcdCluster::start_version(version, 1).await;
         commit(&etcd.client(0), vec![put("/base", "2")]).await;
@@ -83,7 +84,8 @@ impl ContinuousBackupFixture {
             .collect()
     }
 
-    /// Listing changes makes the recorder flush. The requested range does not exist, so no backup file is read.
+    /// Flushes the change log by requesting a list of changes. The requested range does not exist, so no backup file is
+    /// read.
     async fn flush(&self) {
         let path = format!("{}/changes?from_revision=999999999&to_revision=999999999", self.path);
         assert!(self.app.request(Method::GET, &path, None).await.0.is_client_error());
@@ -103,7 +105,8 @@ impl ContinuousBackupFixture {
         revision
     }
 
-    /// Asserts that one window reaches `last`, and that the log has this number of puts after revision 3.
+    /// Asserts that the backup covers every revision up to `last` without a gap, and that the change log has `puts`
+    /// puts after revision 3.
     async fn assert_change_log_is_complete(&self, last: i64, puts: i64) {
         self.wait_until_recorded(last).await;
         assert_eq!(self.windows().await, [(2, last)]);
@@ -111,7 +114,8 @@ impl ContinuousBackupFixture {
         assert_eq!(changes["puts"], puts.to_string());
     }
 
-    /// Builds each revision, restores it with `version`, and compares all keys. Returns the last restored cluster.
+    /// Builds a snapshot at each of `revisions`, restores it with etcd `version`, and compares all keys with the
+    /// source. Returns the last restored cluster.
     async fn assert_restorable(&self, version: &str, revisions: &[i64]) -> EtcdCluster {
         let mut target = EtcdCluster::start_version(version, 1).await;
         let token = target.token().to_owned();
@@ -182,7 +186,8 @@ async fn assert_change_log_survives_upgrade(old: &str, new: &str) {
         fixture.commit_and_wait_until_recorded(vec![put("/a", "new"), Write::Delete { key: "/log".into() }]).await;
     fixture.assert_restorable(new, &[before, after]).await;
 
-    // The next upkeep pass takes a base snapshot of the new version, which verifies the log of both versions.
+    // The console automatically takes a base snapshot on the new etcd version, and uses that snapshot to verify the
+    // changes that were recorded on both versions.
     let path = format!("{}/continuous-backup", fixture.path);
     let has_verification_result =
         |status: &Value| !status["verified_at"].is_null() || status["verification_problem"] != "";

@@ -193,7 +193,7 @@ async fn invalid_token_expiry_is_reported_on_its_field() {
         (json!({"days": 0}), "expires"),
         (json!({"days": 4000}), "expires"),
         (json!({"at": now.0}), "expires"),
-        // The calling token itself expires in 90 days.
+        // A new token cannot outlive the calling token, which expires in 90 days.
         (json!("never"), "expires"),
         (json!({"days": 91}), "expires"),
     ] {

@@ -21,7 +21,7 @@ pub(super) struct ConfirmArgs {
 }
 
 impl ConfirmArgs {
-    /// Succeeds if the user types `name`, or `yes` if there is no name.
+    /// Asks the user to type `name`, or the word "yes" if `name` is `None`. Does not ask if `--yes` is set.
     pub(super) fn prompt_for_confirmation(&self, name: Option<&str>) -> Result<(), Failure> {
         if self.yes {
             return Ok(());

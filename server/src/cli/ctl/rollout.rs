@@ -112,7 +112,8 @@ impl RolloutArgs {
         }
     }
 
-    /// Only a poll after `since` counts, because an older status says nothing about the result of the operation.
+    /// Waits until the cluster is healthy. Ignores a status from before `since`, because that status does not reflect
+    /// the result of the operation.
     async fn wait_until_healthy(&self, client: &Client, view: &ClusterView, since: Timestamp) -> Result<(), Failure> {
         print::stderr(&format!("Waiting for {} to be healthy...", view.name));
         let started = Instant::now();

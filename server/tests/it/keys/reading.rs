@@ -20,7 +20,7 @@ async fn compact(etcd: &EtcdCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn paging_across_a_compaction_loses_no_key_and_adds_a_note() {
+async fn paging_across_a_compaction_loses_no_key_and_reports_the_revision_change() {
     let fixture = ClusterFixture::new(1).await;
     let etcd = fixture.etcd.client(0);
     let expected: Vec<String> = (0..30).map(|number| format!("/jobs/{number:02}")).collect();

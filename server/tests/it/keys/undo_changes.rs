@@ -37,7 +37,7 @@ impl ClusterFixture {
     }
 
     pub(super) async fn wait_until_recorded(&self, revision: i64) {
-        // A request for changes makes the recorder flush.
+        // A request to `/changes` makes continuous backup flush its change log.
         let revision = revision.to_string();
         let query = [("from_revision", revision.as_str()), ("to_revision", revision.as_str())];
         until(SETTLE_TIMEOUT, "the revision is recorded", async || {

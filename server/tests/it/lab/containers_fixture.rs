@@ -197,7 +197,8 @@ impl ContainerCluster {
         self.assert_healthy().await;
     }
 
-    /// Watches for longer than a container runtime needs to start etcd after a boot.
+    /// Asserts that etcd does not start on the host. Polls for longer than a container runtime needs to start etcd
+    /// after a boot.
     async fn assert_stays_stopped(&self, host: usize) {
         let script = "for n in $(seq 50); do pgrep -af '^(/usr/local/bin/)?etcd( --|$)' || true; sleep 0.5; done";
         assert_eq!(self.exec_with_helpers(host, script).await, "", "etcd started on host {host}");
@@ -261,7 +262,8 @@ impl ContainerCluster {
         self.assert_healthy().await;
     }
 
-    /// Cuts a host's power after its data has been moved aside, when a start of etcd would create an empty member.
+    /// Runs an operation, and cuts the power of `host` after its data has been moved aside. If etcd started at that
+    /// point, it would create an empty member.
     async fn run_with_power_loss(&mut self, kind: &str, params: Value, host: usize) {
         let env = &mut self.cluster.env;
         let plan = env.app.plan(kind, params).await;

@@ -130,6 +130,7 @@ async fn soak_ctl_selector_runs_clusters_in_order_and_stops_at_the_first_failure
         assert_version(&env, index, ETCD_3_5).await;
     }
 
-    // Otherwise each turn of the rollout would change this one cluster.
+    // `--set cluster` is rejected with `--selector`, because it would redirect the operation of every selected cluster
+    // to that one cluster.
     ctl.run(2, "restart --selector env=prod --set cluster=alpha --yes").await;
 }

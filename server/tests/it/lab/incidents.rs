@@ -253,8 +253,8 @@ async fn run_incident(incident: Incident) {
         cluster.take_snapshot().await;
     }
     exec_on_hosts(incident.fault).await;
-    // A member failure triggers an inspection automatically. A fault without symptoms would be found only by the next
-    // periodic inspection.
+    // A member failure triggers an inspection automatically, but this fault has no symptoms. Inspect now instead of
+    // waiting for the next periodic inspection.
     if incident.code == UNSAFE_RESTART.code {
         cluster.diagnose().await;
     }

@@ -105,8 +105,8 @@ async fn soak_a_rollback_removes_the_copied_layout() {
         let plan = cluster.plan("add_member", cluster.add_member_params(1)).await;
         let start =
             plan["steps"].items().position(|step| text(&step["key"]).starts_with("start_")).expect("start step");
-        // The console exits before the step that starts etcd. That step then fails, because etcd's data directory is in
-        // use.
+        // The console exits before the step that starts etcd. The test then creates a WAL directory in the data
+        // directory, so that the step fails when the console restarts.
         cluster.env.app.restart_with_abort(2 * start + 1).await;
         let operation = cluster.env.app.start_operation("add_member", cluster.add_member_params(1)).await;
         cluster.env.app.wait_for_exit(TIMEOUT).await;

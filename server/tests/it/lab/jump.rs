@@ -24,7 +24,8 @@ async fn cluster_is_installed_and_monitored_through_a_jump_host() {
     let mut env = LabEnv::new(2).await;
     let (jump_host, inner_host) = (env.lab.hosts()[0].clone(), env.lab.hosts()[1].clone());
     let jump_host_id = env.host_ids[0].clone();
-    // Remove the direct registration. The etcd archive must be pushed, because the mirror is on the blocked machine.
+    // Unregister the inner host, to add it again behind the jump host. The console must push the etcd archive to that
+    // host, because the mirror runs on the console's machine, whose traffic is blocked.
     env.app.try_delete(&format!("/hosts/{}", env.host_ids[1])).await;
     block_traffic_from_console(&env.lab, &inner_host).await;
     let host_entry = json!({"target": inner_host.target(logins::SUDO), "name": inner_host.name, "jump": jump_host_id});

@@ -42,7 +42,7 @@ async fn soak_members_with_auto_tls_are_adopted_by_host() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_members_with_a_separate_http_listener_have_metrics_targets_and_an_upgrade() {
+async fn soak_members_with_a_separate_http_listener_report_metrics_and_can_be_upgraded() {
     let env =
         env_with_edited_config("echo ETCD_LISTEN_CLIENT_HTTP_URLS=http://0.0.0.0:2382 >>/etc/etcd/etcd.conf").await;
     let params = env.adopt_params().await;

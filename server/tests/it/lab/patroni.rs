@@ -111,7 +111,9 @@ impl Patroni {
         self.wait_for_lock_renewal().await;
         let log = self.log().to_lowercase();
         assert!(!log.contains("demot"), "the primary was demoted");
-        // A paused Patroni never demotes, so check the reasons too. Plans warn of the one that etcd itself causes.
+        // A paused Patroni never demotes the primary, so also check for the errors that would cause a demotion.
+        // Tolerate "missing HTTP content-type": a TLS member returns that error while it stops, and plans warn about
+        // it.
         assert!(!log.contains("dcs is not accessible"), "etcd was unavailable");
         let count = |text| log.matches(text).count();
         assert!(count("failed to update leader lock") <= count("missing http content-type"), "a lock renewal failed");

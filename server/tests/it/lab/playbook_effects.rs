@@ -40,7 +40,7 @@ async fn soak_new_cluster_on_the_endpoint_of_a_removed_member_raises_a_critical_
     assert_eq!((&split["severity"], &split["subject"]), (&json!("critical"), &json!(removed.name)), "{split}");
 }
 
-/// Starts a second etcd that shares the member's binary and CA file, as Kubespray does for events.
+/// Starts a second etcd that shares the member's binary and CA file, as Kubespray does for Kubernetes events.
 const START_EVENTS_ETCD_SCRIPT: &str = r#"ca=$(sed -n 's/^ETCD_TRUSTED_CA_FILE=//p' /etc/etcd.env)
 cat >/etc/systemd/system/etcd-events.service <<END
 [Service]

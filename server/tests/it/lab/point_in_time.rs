@@ -54,7 +54,8 @@ async fn soak_quorum_is_recovered_from_the_newest_recorded_revision() {
     let expected = all_keys(&cluster, 0).await;
     let revision = expected["header"]["revision"].to_string();
     cluster.env.app.wait_for(&status_path, |status| status["windows"][0]["to_revision"] == revision).await;
-    // The log lacks these changes, so the result shows that the source was not the surviving member.
+    // Change the keys while the console is down, so that only the surviving member has the changes. Their absence after
+    // the recovery shows that the data came from the continuous backup.
     cluster.env.app.kill().await;
     cluster.diverge_from_snapshot().await;
     cluster.env.lab.kill(cluster.host(1)).await;

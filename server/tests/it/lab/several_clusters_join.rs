@@ -13,7 +13,8 @@ async fn soak_member_is_added_next_to_another_cluster_without_changing_its_files
     let (mut cluster, events_cluster_id) = adopt_main_and_events_clusters().await;
     let main = std::mem::replace(&mut cluster.id, events_cluster_id);
     cluster.wait_healthy(3).await;
-    // With the CA key, the console could issue a certificate and overwrite the shared files.
+    // Import the CA key, so that the console is able to issue a certificate. Even then, the console must not overwrite
+    // the shared certificate files.
     cluster.import_ca().await;
     let host = cluster.env.host_ids[2].clone();
     let old = cluster.view().await["members"].find_by("host", host.as_str()).clone();

@@ -29,7 +29,7 @@ async fn soak_add_member_to_an_ansible_managed_cluster_lists_the_playbook_change
     let add_ansible_marker_script =
         "echo '# Ansible managed' >>$(systemctl show --property=FragmentPath --value etcd); systemctl daemon-reload";
     env.lab.exec(&env.lab.hosts()[0], add_ansible_marker_script).await;
-    // usermod refuses to change an account that has running processes.
+    // Edit /etc/passwd directly, because usermod refuses to change an account that has running processes.
     env.lab.exec(&env.lab.hosts()[0], "sed -i '/^etcd:/s,:/home/etcd:,:/var/lib/etcd:,' /etc/passwd").await;
     let params = env.adopt_params().await;
     let cluster = LabCluster::adopt(env, params).await;

@@ -137,7 +137,7 @@ async fn assert_maintenance_operations_work(layout: &str) {
     let differing: Vec<&Value> = report["members"].items().filter(|m| m["differs"] == true).collect();
     assert_eq!((text(&report["verdict"]).as_str(), differing.len()), ("diverged", 1), "{report}");
     assert_eq!(differing[0]["name"], env.lab.hosts()[CORRUPTED_HOST].name.replace("lab", "node"));
-    // Make the corrupt member the leader, which would normally be the source of the rebuild.
+    // Make the corrupt member the leader. A repair normally copies the data from the leader, and must not do so here.
     let is_leader = |status: Value| status["leader"] == status["header"]["member_id"];
     for host in [0, 2] {
         if is_leader(cluster.etcd_status(host).await) {

@@ -29,7 +29,8 @@ impl ContainerCluster {
         self.assert_healthy().await;
     }
 
-    /// Alters the database of a running member, because kubeadm enables the corruption check at startup.
+    /// Corrupts the database of one member and repairs it. The member keeps running while its database is altered,
+    /// because kubeadm enables the corruption check at startup.
     async fn repair_corruption(&self) {
         let corrupt_db_script =
             "etcdctl put account balance=1000; db=$data/member/snap/db; await 'grep -qa balance=1000 $db'
@@ -67,7 +68,7 @@ async fn soak_operations_work_on_static_pods() {
 async fn soak_backup_in_the_manifests_directory_is_reported_and_blocks_a_stop() {
     let test = ContainerCluster::adopt_external_kubeadm(2).await;
     let restore = test.prepare_restore().await;
-    // The kubelet replaces the pod with the one that the copy defines.
+    // The kubelet also loads the backup copy of the manifest, and replaces the etcd pod with the pod from that copy.
     let fault = r#"old=$(pgrep -x etcd); cp $manifests/etcd.yaml $manifests/etcd.yaml.bak
         await '[ ! -e /proc/$old ] && etcdctl endpoint health'"#;
     test.exec_with_helpers(1, fault).await;

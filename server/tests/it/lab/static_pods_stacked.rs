@@ -17,7 +17,8 @@ impl ContainerCluster {
         test
     }
 
-    /// Does not wait for the API servers, because an operation must end only when they are ready.
+    /// Creates the config map `name` and reads it on every node. Does not wait for the API servers, because they must
+    /// already be ready when an operation ends.
     async fn assert_kubectl_applies(&self, name: &str) {
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
         self.exec_with_helpers(0, &format!("echo '{object}' | kubectl apply -f -")).await;

@@ -27,7 +27,7 @@ async fn enable_tls_serves_plain_and_tls_clients_and_then_only_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn renewal_needs_no_restart_and_rotation_rejects_the_old_ca() {
+async fn certificate_renewal_needs_no_restart_and_ca_rotation_rejects_old_client_certificates() {
     let cluster = LabCluster::adopted("env-tls+fast", 3, 3).await;
     cluster.import_ca().await;
     let state = "systemctl show -p MainPID etcd; cat /etc/etcd/tls/own.pem";

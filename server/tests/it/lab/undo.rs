@@ -6,9 +6,9 @@ use quorate_testkit::json::ValueExt;
 use quorate_testkit::lab::{Lab, LabHost};
 use serde_json::Value;
 
-/// The steps at whose start the test cancels an install. The operation stops after that step. In order, they leave a
-/// host with no etcd files, with the files written, and with etcd running. The fourth is the last step at which a
-/// cancel reliably arrives in time.
+/// The steps at whose start the test cancels an install. The operation stops after the cancelled step. The first three
+/// steps leave a host with no etcd files, with the files written, and with etcd running, respectively. The fourth is
+/// the last step at which a cancel request reliably arrives in time.
 const CANCEL_STEPS: [&str; 4] = ["bring_archive", "write_files", "start", "state_existing"];
 /// A fake `systemctl` that blocks the step `verify` while /var/tmp/hold exists, so that the install cannot finish
 /// before the test cancels it.

@@ -78,8 +78,8 @@ async fn soak_three_members_with_the_v2_api_and_an_empty_directory_are_upgraded(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_value_that_etcd_rejects_is_rolled_back_on_the_first_member() {
-    // Two members have no quorum while one of them is down.
+async fn soak_a_setting_that_etcd_rejects_is_rolled_back_on_the_first_member() {
+    // Use two members, so that the rollback must work without quorum while the changed member is down.
     let cluster = LabCluster::adopted("rpm", 2, 2).await;
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);
     let count_changed_hosts = async || {

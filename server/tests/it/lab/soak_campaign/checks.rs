@@ -102,7 +102,8 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    /// Returns the outage of a fault that lasted from `started_at` until now, without the first `FAULT_DETECTION_GRACE_SECONDS`.
+    /// Returns the outage of a fault that lasted from `started_at` until now, without the first
+    /// `FAULT_DETECTION_GRACE_SECONDS`.
     pub(super) fn of_fault(host: &LabHost, started_at: f64) -> Self {
         Self { host: host.name.clone(), from: started_at + FAULT_DETECTION_GRACE_SECONDS, to: now() }
     }

@@ -12,7 +12,8 @@ use tokio::process::Command;
 const PACKAGE_STATE_SCRIPT: &str =
     "dpkg-query --show --showformat '${Version} ${db:Status-Abbrev}\n' etcd-server etcd-client";
 
-/// Upgrades from 3.5.16 to 3.7 and downgrades again. `enable_corrupt_check_script` is a script that enables the initial corruption check.
+/// Upgrades from 3.5.16 to 3.7 and downgrades again. `enable_corrupt_check_script` enables the initial corruption
+/// check.
 async fn upgrade_and_downgrade(layout: &str, enable_corrupt_check_script: &str) -> LabCluster {
     let cluster = LabCluster::adopt_with_test_data(layout, 3).await;
     cluster.exec_on_all_hosts(&format!("{enable_corrupt_check_script}; systemctl daemon-reload")).await;
