@@ -59,6 +59,9 @@ impl Drawing {
             for (j, to) in nodes.iter().enumerate().skip(i + 1) {
                 let ids = [view.members[i].id, view.members[j].id];
                 let link = links.iter().find(|link| ids.contains(&link.from) && ids.contains(&link.to));
+                // The links are read less often than the view, so they can predate a member's failure.
+                let has_failed_end = view.members[i].poll_failed() || view.members[j].poll_failed();
+                let link = link.filter(|link| !(has_failed_end && link.state == PeerLinkState::Up));
                 let (tone, status) = match link.map(|link| link.state) {
                     Some(PeerLinkState::Up) => (Tone::Ok, "Up"),
                     Some(PeerLinkState::Down) => (Tone::Bad, "Down"),
@@ -139,6 +142,7 @@ pub(super) fn shorten_label(text: &str) -> String {
 mod tests {
     use super::*;
     use crate::sample;
+    use quorate_domain::MemberId;
 
     #[test]
     fn members_do_not_overlap_and_links_without_data_are_unknown() {
@@ -150,6 +154,13 @@ mod tests {
                 assert_eq!(status, "Unknown");
             }
         }
+    }
+
+    #[test]
+    fn link_to_an_unreachable_member_is_not_shown_as_up() {
+        let link = |to| PeerLink { from: MemberId(1), to: MemberId(to), state: PeerLinkState::Up, rtt_micros: Some(1) };
+        let Drawing { edges, .. } = Drawing::new(&sample::view("demo", 3, 2), &[link(2), link(3)], |_| None);
+        assert_eq!([edges[0].status, edges[1].status], ["Up", "Unknown"]);
     }
 
     #[test]
