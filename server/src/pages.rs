@@ -27,7 +27,7 @@ pub fn router(state: &AppState) -> Router {
     let options = LeptosOptions::builder().output_name("quorate").site_root("target/site").site_pkg_dir("pkg").build();
     let context = {
         let state = state.clone();
-        move || provide(&state)
+        move || provide_request_contexts(&state)
     };
     let page = {
         let options = options.clone();
@@ -58,7 +58,7 @@ fn with_not_found_status(mut response: Response) -> Response {
 }
 
 /// Provides the contexts for a page or server function. Runs after Leptos has provided the request parts.
-fn provide(state: &AppState) {
+fn provide_request_contexts(state: &AppState) {
     let Some(parts) = use_context::<http::request::Parts>() else { return };
     let extensions = &parts.extensions;
     if let Some(CspNonce(nonce)) = extensions.get::<CspNonce>() {
@@ -66,7 +66,7 @@ fn provide(state: &AppState) {
     }
     provide_context(WasmPartFiles(assets::wasm_part_files));
     let Some(session) = SessionHandle::from_parts(&parts, state.console.clone()) else { return };
-    quorate_app::session::provide(RequestContext {
+    quorate_app::session::provide_request_contexts(RequestContext {
         console: state.console.clone(),
         actor: extensions.get::<SessionActor>().and_then(|actor| actor.0.clone()),
         session: Arc::new(session),

@@ -200,7 +200,7 @@ pub async fn is_session_still_valid(
 
 fn session_error(error: tower_sessions::session::Error) -> CoreError {
     let Some(reason) = store::backend_error_message(&error) else {
-        return CoreError::caused("cannot save the session", error);
+        return CoreError::internal_with_source("cannot save the session", error);
     };
     Problem::new(ProblemKind::Unavailable, "Session storage is temporarily unavailable").with_detail(reason).into()
 }

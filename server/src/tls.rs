@@ -91,7 +91,7 @@ impl Certificates {
                 (certificate.clone(), key.clone(), passphrase.clone(), None)
             }
             TlsMode::SelfSigned => {
-                let path = self_signed::ensure(data_dir, url, now)?;
+                let path = self_signed::ensure_certificate(data_dir, url, now)?;
                 (path.clone(), path, None, Some(data_dir.to_owned()))
             }
         };
@@ -140,7 +140,7 @@ impl Certificates {
     fn renew_if_due(&self, url: &PublicUrl, now: Timestamp) -> Result<(), TlsError> {
         match &self.self_signed_dir {
             Some(data_dir) if self_signed::renewal_reason(&self.current().info, url, now).is_some() => {
-                self_signed::ensure(data_dir, url, now).map(drop)
+                self_signed::ensure_certificate(data_dir, url, now).map(drop)
             }
             _ => Ok(()),
         }

@@ -11,7 +11,7 @@ use quorate_domain::{ClusterId, Timestamp, keys};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct RecordingPage {
+pub(crate) struct ContinuousBackupPage {
     pub(crate) status: continuous::ContinuousBackup,
     pub(crate) activity: Vec<continuous::MinuteActivity>,
     pub(crate) at: Timestamp,
@@ -19,13 +19,13 @@ pub(crate) struct RecordingPage {
 
 /// Returns the status, and the activity since `since`, which defaults to one hour ago.
 #[server(prefix = "/rpc", endpoint = "continuous_backup", protocol = Wire)]
-pub(crate) async fn recording(cluster: ClusterId, since: Option<Timestamp>) -> Result<RecordingPage, AppError> {
+pub(crate) async fn recording(cluster: ClusterId, since: Option<Timestamp>) -> Result<ContinuousBackupPage, AppError> {
     let (console, permit) = authorize_in::<act::ViewSnapshots>(Scope::Cluster(cluster)).await?;
     let at = console.now();
     let since = since.unwrap_or(at.plus_millis(-3_600_000));
     let activity = console.backups.recorded_activity(&permit, Some(since), None).await?;
     // Read the status after the activity, so that the status's restore windows cover all of the returned activity.
-    Ok(RecordingPage { status: console.backups.continuous_backup(&permit).await?, activity, at })
+    Ok(ContinuousBackupPage { status: console.backups.continuous_backup(&permit).await?, activity, at })
 }
 
 #[server(prefix = "/rpc", endpoint = "set_continuous_backup", protocol = Wire)]

@@ -43,7 +43,7 @@ pub(crate) async fn list_clusters(
 ) -> Result<FleetPage, AppError> {
     let (console, clusters) = authorize::<act::ViewClusters>().await?;
     let (_, snapshots) = authorize::<act::ViewSnapshots>().await?;
-    let (views, total) = console.clusters.matching(&clusters, &filter).await?;
+    let (views, total) = console.clusters.matching_clusters(&clusters, &filter).await?;
     let mut backups: std::collections::HashMap<_, _> = console.fleet_backups(&snapshots).await?.into_iter().collect();
     let matching = views.len();
     let (page, views) = paging::select_page(views, &backups, sort, page, console.now());

@@ -150,7 +150,7 @@ impl CtlArgs {
 
     fn connect_and_run(self) -> Result<(), Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| Failure::caused("Cannot start the async runtime", &error))?;
+        let runtime = runtime.map_err(|error| Failure::with_cause("Cannot start the async runtime", &error))?;
         runtime.block_on(async {
             let client = Client::new(self.url.as_deref(), self.ca_file.as_deref())?;
             Box::pin(self.command.run(&client, self.output)).await
@@ -260,10 +260,10 @@ fn read_params(file: &Path) -> Result<Value, Failure> {
     let context = format!("Cannot read parameters from {}", file.display());
     let text =
         if file == Path::new("-") { std::io::read_to_string(std::io::stdin()) } else { std::fs::read_to_string(file) };
-    let text = text.map_err(|error| Failure::caused(&context, &error))?;
+    let text = text.map_err(|error| Failure::with_cause(&context, &error))?;
     // YAML parsers reject some valid JSON, such as escaped surrogate pairs.
     let params = serde_json::from_str::<Value>(&text).or_else(|_| yaml_serde::from_str::<Value>(&text));
-    match params.map_err(|error| Failure::caused(&context, &error))? {
+    match params.map_err(|error| Failure::with_cause(&context, &error))? {
         params @ Value::Object(_) => Ok(params),
         _ => Err(Failure::error(format!("{context}: expected a mapping, such as `cluster: billing`"))),
     }

@@ -27,7 +27,7 @@ const KEY_PEM_HEADER: &str = "-----BEGIN PRIVATE KEY-----";
 
 /// Returns the path of the certificate file. First creates or renews the certificate if it is not valid for `url` at
 /// `now`.
-pub(super) fn ensure(data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<PathBuf, TlsError> {
+pub(super) fn ensure_certificate(data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<PathBuf, TlsError> {
     let path = data_dir.join(PEM_FILE_NAME);
     let mut key = None;
     if path.exists() {

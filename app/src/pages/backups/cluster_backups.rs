@@ -13,7 +13,7 @@ use crate::components::layout::{Dialog, Toasts};
 use crate::components::{RequestTask, keyed};
 use crate::data::{BoxedView, memo};
 use crate::live::LiveStore;
-use crate::rpc::continuous_backup::RecordingPage;
+use crate::rpc::continuous_backup::ContinuousBackupPage;
 use crate::rpc::snapshots::BackupPage;
 use crate::session::Session;
 use crate::{format, rpc};
@@ -27,7 +27,7 @@ use quorate_domain::{Action, ClusterId, VaultId};
 pub(crate) fn cluster_backups_view(
     cluster: &ClusterId,
     page: BackupPage,
-    recording: RecordingPage,
+    recording: ContinuousBackupPage,
     drill_list: Vec<Drill>,
 ) -> AnyView {
     let live = LiveStore::get();

@@ -14,7 +14,7 @@ use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone,
 use crate::components::forms::Button;
 use crate::data::memo;
 use crate::error::AppError;
-use crate::rpc::continuous_backup::RecordingPage;
+use crate::rpc::continuous_backup::ContinuousBackupPage;
 use crate::session::Session;
 use crate::{format, rpc};
 use build::SnapshotBuilder;
@@ -81,7 +81,7 @@ impl ContinuousBackupSignals {
 
 pub(super) fn panels(
     cluster: &ClusterId,
-    page: RecordingPage,
+    page: ContinuousBackupPage,
     vaults: RwSignal<Vec<Vault>>,
     list: SnapshotList,
 ) -> AnyView {

@@ -7,14 +7,14 @@ use crate::components::display::{Note, ProblemBox, Tone};
 use crate::components::forms::Button;
 use crate::data::refresh_signal;
 use crate::rpc;
-use crate::rpc::continuous_backup::RecordingPage;
+use crate::rpc::continuous_backup::ContinuousBackupPage;
 use crate::session::Session;
 use leptos::prelude::*;
 use quorate_domain::Action;
 use quorate_domain::backups::continuous::{PointInTimeRequest, RestoreWindow};
 use quorate_domain::backups::snapshots::RecoverySource;
 
-fn newest_window(mut page: RecordingPage) -> Option<RestoreWindow> {
+fn newest_window(mut page: ContinuousBackupPage) -> Option<RestoreWindow> {
     page.status.windows.pop()
 }
 

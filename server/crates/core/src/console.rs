@@ -107,7 +107,8 @@ impl Console {
     pub async fn start(&self) -> Result<(), CoreError> {
         let key = self.hosts.console_ssh_key().await?;
         let pool = HostPool::new(&self.runtime_dir(), &key).await;
-        self.hosts.set_pool(pool.map_err(|e| CoreError::caused("cannot start the SSH connection pool", e))?)?;
+        self.hosts
+            .set_pool(pool.map_err(|e| CoreError::internal_with_source("cannot start the SSH connection pool", e))?)?;
         let clusters = Arc::new(self.clusters.clone());
         self.set_cluster_monitor(ClusterMonitor::new(
             &self.config.version,

@@ -31,7 +31,7 @@ impl CoreError {
     }
 
     /// Creates an internal error with a source.
-    pub fn caused(context: impl Into<String>, source: impl Error + Send + Sync + 'static) -> Self {
+    pub fn internal_with_source(context: impl Into<String>, source: impl Error + Send + Sync + 'static) -> Self {
         Self::Internal { context: context.into(), source: Some(Box::new(source)) }
     }
 
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn problem_does_not_expose_the_driver_message() {
         let cause = std::io::Error::other("secret-looking words of a driver");
-        let problem = Problem::from(CoreError::caused("reading users", cause));
+        let problem = Problem::from(CoreError::internal_with_source("reading users", cause));
         assert_eq!(problem.kind, ProblemKind::Internal);
         assert!(!format!("{problem:?}").contains("driver"));
     }
@@ -143,7 +143,10 @@ mod tests {
 
     #[test]
     fn formatted_error_chain_includes_each_source_once() {
-        let error = CoreError::caused("outer", CoreError::caused("middle", std::io::Error::other("inner")));
+        let error = CoreError::internal_with_source(
+            "outer",
+            CoreError::internal_with_source("middle", std::io::Error::other("inner")),
+        );
         assert_eq!(chain(&error), "outer: middle: inner");
     }
 }

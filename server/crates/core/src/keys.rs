@@ -51,7 +51,9 @@ use tokio::time::Instant;
 const INDEX_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, CoreError> {
-    tokio::task::spawn_blocking(work).await.map_err(|e| CoreError::caused("the key processing task failed", e))
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|e| CoreError::internal_with_source("the key processing task failed", e))
 }
 
 area! {

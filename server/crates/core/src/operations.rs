@@ -62,7 +62,7 @@ impl From<OperationError> for CoreError {
             OperationError::Store(error) => error.into(),
             OperationError::InvalidState(reason) => CoreError::conflict(reason),
             OperationError::NotFound(id) => CoreError::not_found("operation", id),
-            other => CoreError::caused("the operation is in an unexpected state", other),
+            other => CoreError::internal_with_source("the operation is in an unexpected state", other),
         }
     }
 }
@@ -176,7 +176,7 @@ impl Operations {
         let (summary, log) = with_log.ok_or_else(|| CoreError::not_found("operation", id))?;
         // Read the output after the state, so that a finished operation has all its output.
         let output = self.store.output(id, 0, MAX_OUTPUT_LINES).await?;
-        let (class, soaked) = (row.class, summary.recheck_passed);
+        let (class, recheck_passed) = (row.class, summary.recheck_passed);
         let progress = Progress::replay(row.step_count as usize, &log).map_err(CoreError::internal)?;
         // Show only the remaining steps in the runbook. Repeating completed steps by hand would stop running members.
         plan.runbook = runbook::remaining_runbook(&row, &progress, &plan.runbook);
@@ -190,7 +190,7 @@ impl Operations {
             .collect();
         let approval = self.store.approval_of_operation(id).await?;
         let steps = progress.steps;
-        Ok(OperationDetail { summary, plan, steps, log, output, choices, class, recheck_passed: soaked, approval })
+        Ok(OperationDetail { summary, plan, steps, log, output, choices, class, recheck_passed, approval })
     }
 
     /// Returns the output lines after a sequence number.
@@ -295,7 +295,7 @@ fn parse_kind(name: &str) -> Result<OperationKind, Problem> {
 }
 
 fn parse_stored_plan(json: &str) -> Result<PlanView, CoreError> {
-    serde_json::from_str(json).map_err(|e| CoreError::caused("cannot read a stored plan", e))
+    serde_json::from_str(json).map_err(|e| CoreError::internal_with_source("cannot read a stored plan", e))
 }
 
 /// Returns the permission that an action needs. Cancel and retry stay within the plan that an admin accepted; the other

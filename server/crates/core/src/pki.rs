@@ -42,7 +42,7 @@ async fn parse_uploaded_key_pair(certificate: String, key: String, passphrase: S
 impl Pki {
     /// Returns the stored CAs and certificates of a cluster, without private keys. The cluster need not be registered
     /// yet.
-    pub(crate) async fn stored(&self, cluster: &ClusterId) -> Result<ClusterPki, CoreError> {
+    pub(crate) async fn load_cluster_pki(&self, cluster: &ClusterId) -> Result<ClusterPki, CoreError> {
         let mut pki = ClusterPki { auto_renew: self.store.auto_renew(cluster).await?, ..ClusterPki::default() };
         for (name, pem) in self.store.certificates(cluster).await? {
             let info = inspect(&pem)?;
@@ -64,7 +64,7 @@ impl Pki {
     }
 
     pub async fn cluster_pki(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterPki, CoreError> {
-        self.stored(&self.clusters.load_cluster_record(permit.cluster()?).await?.id).await
+        self.load_cluster_pki(&self.clusters.load_cluster_record(permit.cluster()?).await?.id).await
     }
 
     /// Stores a CA with its key, without changing any host.
@@ -74,7 +74,7 @@ impl Pki {
         let authority = Authority::import(&upload.certificate, upload.key.expose_secret(), self.now())?;
         let (pair, info) = (authority.pair(), inspect(&authority.pair().certificate)?);
         let mut tx = self.begin_tx_if_idle(&record).await?;
-        let pki = self.stored(&record.id).await?;
+        let pki = self.load_cluster_pki(&record.id).await?;
         let slot = match (record.scheme, ca.rotation) {
             (Scheme::Http, true) => {
                 let reason =
@@ -117,7 +117,7 @@ impl Pki {
         }
         // `console_trust` is empty if only the peer connections use TLS, and the issuer is then not checked here.
         // Planning always checks the certificate against the members' own CA files.
-        let trust = self.stored(&record.id).await?.console_trust;
+        let trust = self.load_cluster_pki(&record.id).await?.console_trust;
         let trust = Some(trust.as_str()).filter(|trust| !trust.is_empty());
         let upload = parse_uploaded_key_pair(supplied.certificate, supplied.key, supplied.passphrase).await?;
         let pair = KeyPair::validate_member(&upload.certificate, upload.key.expose_secret(), trust, self.now())?;
@@ -167,7 +167,7 @@ impl Pki {
             let reason = format!("Use at most {MAX_COMMON_NAME_CHARS} characters and no control characters");
             return Err(Problem::field("user", reason).into());
         }
-        let pki = self.stored(&record.id).await?;
+        let pki = self.load_cluster_pki(&record.id).await?;
         // During a CA rotation, issue from the next CA once the console trusts it. The console trusts the next CA only
         // after all members do.
         let trusted = inspect_each(&pki.console_trust);
@@ -222,7 +222,7 @@ impl Pki {
     async fn commit(&self, mut tx: Tx, audit: AuditDraft, record: &ClusterRecord) -> Result<ClusterPki, CoreError> {
         audit.write(&mut tx, self.now()).await?;
         tx.commit().await?;
-        self.stored(&record.id).await
+        self.load_cluster_pki(&record.id).await
     }
 }
 

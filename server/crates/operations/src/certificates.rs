@@ -41,7 +41,8 @@ pub trait CertificateStore: Send + Sync {
     ) -> Result<KeyPair, CallError>;
 
     /// The CAs in `cas` and `extra_pem` as one PEM file.
-    async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], extra_pem: &str) -> Result<String, CallError>;
+    async fn trust_bundle_pem(&self, cluster: &ClusterId, cas: &[CaSlot], extra_pem: &str)
+    -> Result<String, CallError>;
 
     /// Stores the certificates and the key of `imported` as the credentials `id`. Idempotent.
     async fn import_credentials(

@@ -85,7 +85,7 @@ pub trait ClusterStore: Send + Sync {
     }
 
     /// The recorded revisions of a cluster, oldest first.
-    async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError>;
+    async fn revision_samples(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError>;
 }
 
 #[async_trait]

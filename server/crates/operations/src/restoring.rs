@@ -53,7 +53,7 @@ pub(crate) async fn resolve_revision_bump(
     }
     let number = match (cluster, snapshot_revision) {
         (Some(cluster), Some(revision)) => {
-            let revision_samples = planner.clusters.revision_marks(cluster).await?;
+            let revision_samples = planner.clusters.revision_samples(cluster).await?;
             calculate_bump(&revision_samples, live_revision, revision, planner.environment.now())
         }
         _ => FALLBACK_BUMP,

@@ -3,7 +3,7 @@
 
 pub(crate) mod events;
 pub(crate) mod fleet;
-pub(crate) mod revision_marks;
+pub(crate) mod revision_samples;
 
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Query, RowReader};

@@ -33,7 +33,9 @@ impl ConfirmArgs {
         let expected = name.unwrap_or("yes");
         print::stderr(&format!("\nType \"{expected}\" to continue:"));
         let mut answer = String::new();
-        std::io::stdin().read_line(&mut answer).map_err(|error| Failure::caused("Cannot read the answer", &error))?;
+        std::io::stdin()
+            .read_line(&mut answer)
+            .map_err(|error| Failure::with_cause("Cannot read the answer", &error))?;
         if answer.trim() == expected {
             return Ok(());
         }

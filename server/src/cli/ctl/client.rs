@@ -47,9 +47,9 @@ impl Client {
             .read_timeout(READ_TIMEOUT);
         if let Some(path) = ca_file {
             let context = format!("Cannot read CA certificates from {}", path.display());
-            let file = std::fs::read(path).map_err(|error| Failure::caused(&context, &error))?;
+            let file = std::fs::read(path).map_err(|error| Failure::with_cause(&context, &error))?;
             let certificates =
-                Certificate::from_pem_bundle(&file).map_err(|error| Failure::caused(&context, &error))?;
+                Certificate::from_pem_bundle(&file).map_err(|error| Failure::with_cause(&context, &error))?;
             if certificates.is_empty() {
                 return Err(Failure::error(format!("{context}: the file contains no PEM certificate")));
             }
@@ -58,7 +58,7 @@ impl Client {
             // Plain HTTP must also work on a machine without a trust store.
             builder = builder.tls_certs_only(Vec::<Certificate>::new());
         }
-        let http = builder.build().map_err(|error| Failure::caused("Cannot create the HTTP client", &error))?;
+        let http = builder.build().map_err(|error| Failure::with_cause("Cannot create the HTTP client", &error))?;
         let root = url.as_str().trim_end_matches('/').trim_end_matches("/api/v1");
         Ok(Self { http, api_base_url: format!("{root}/api/v1") })
     }
@@ -79,7 +79,7 @@ impl Client {
 }
 
 async fn send(request: RequestBuilder) -> Result<Response, Failure> {
-    let response = request.send().await.map_err(|error| Failure::caused("Cannot reach the console", &error))?;
+    let response = request.send().await.map_err(|error| Failure::with_cause("Cannot reach the console", &error))?;
     let status = response.status();
     if status.is_success() {
         return Ok(response);
@@ -102,8 +102,9 @@ async fn send(request: RequestBuilder) -> Result<Response, Failure> {
 
 async fn decode<T: DeserializeOwned>(response: Response) -> Result<T, Failure> {
     let context = format!("Cannot read the response from {}", response.url());
-    let body = response.bytes().await.map_err(|error| Failure::caused(&context, &error))?;
+    let body = response.bytes().await.map_err(|error| Failure::with_cause(&context, &error))?;
     serde_json::from_slice(&body).map_err(|error| {
-        Failure::caused(&context, &error).with_hint("Check the URL, and use the same quorate version as the console.")
+        Failure::with_cause(&context, &error)
+            .with_hint("Check the URL, and use the same quorate version as the console.")
     })
 }

@@ -30,7 +30,7 @@ impl Failure {
     }
 
     /// An error with the text of `cause` and of all its sources.
-    pub(super) fn caused(context: &str, cause: &dyn Error) -> Self {
+    pub(super) fn with_cause(context: &str, cause: &dyn Error) -> Self {
         let mut message = format!("{context}: {cause}");
         let mut source = cause.source();
         while let Some(inner) = source {

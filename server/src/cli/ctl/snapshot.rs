@@ -122,7 +122,7 @@ fn create_temp_file_for(path: &Path) -> Result<NamedTempFile, Failure> {
         return Err(Failure::error(format!("{context}: not a regular file")));
     }
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    NamedTempFile::new_in(directory).map_err(|error| Failure::caused(&context, &error))
+    NamedTempFile::new_in(directory).map_err(|error| Failure::with_cause(&context, &error))
 }
 
 async fn download(
@@ -134,14 +134,14 @@ async fn download(
     let context = format!("Cannot download the snapshot to {}", path.display());
     let mut response = client.download(&format!("/snapshots/{}/file", snapshot.id)).await?;
     let mut hash = Sha256::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| Failure::caused(&context, &error))? {
+    while let Some(chunk) = response.chunk().await.map_err(|error| Failure::with_cause(&context, &error))? {
         hash.update(&chunk);
-        temp_file.write_all(&chunk).map_err(|error| Failure::caused(&context, &error))?;
+        temp_file.write_all(&chunk).map_err(|error| Failure::with_cause(&context, &error))?;
     }
     // The checksum covers the database, so it does not apply to an encrypted file.
     if !snapshot.encrypted && format!("{:x}", hash.finalize()) != snapshot.sha256 {
         return Err(Failure::error(format!("{context}: SHA-256 checksum mismatch")));
     }
-    temp_file.as_file().sync_all().map_err(|error| Failure::caused(&context, &error))?;
-    temp_file.persist(path).map(|_| ()).map_err(|error| Failure::caused(&context, &error.error))
+    temp_file.as_file().sync_all().map_err(|error| Failure::with_cause(&context, &error))?;
+    temp_file.persist(path).map(|_| ()).map_err(|error| Failure::with_cause(&context, &error.error))
 }

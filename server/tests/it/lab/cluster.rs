@@ -82,9 +82,9 @@ impl LabCluster {
         .await;
     }
 
-    /// Runs a quorum recovery that keeps only the first `first_lost` hosts. The other hosts must be down.
-    pub(super) async fn recover_quorum_with_first_hosts(&self, first_lost: usize) {
-        let params = json!({"cluster": self.id, "unfenced": &self.env.host_ids[first_lost..]});
+    /// Runs a quorum recovery that keeps only the first `surviving_hosts` hosts. The other hosts must be down.
+    pub(super) async fn recover_quorum_with_first_hosts(&self, surviving_hosts: usize) {
+        let params = json!({"cluster": self.id, "unfenced": &self.env.host_ids[surviving_hosts..]});
         self.run_and_proceed("rescue_cluster", params).await;
     }
 

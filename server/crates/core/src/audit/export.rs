@@ -88,7 +88,7 @@ async fn write_chunks(
     format: AuditFormat,
     sender: &mpsc::Sender<io::Result<Vec<u8>>>,
 ) -> Result<(), CoreError> {
-    let write_error = |error: io::Error| CoreError::caused("cannot write the audit log export", error);
+    let write_error = |error: io::Error| CoreError::internal_with_source("cannot write the audit log export", error);
     let mut after = 0;
     let mut chunk = if format == AuditFormat::Csv {
         encode_csv(&[CSV_HEADER.map(Cow::Borrowed)]).map_err(write_error)?

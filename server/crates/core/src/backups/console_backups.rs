@@ -187,7 +187,7 @@ impl Backups {
         self.publish(LiveMessage::ConsoleBackups);
         let service = self.clone();
         let task = tokio::spawn(async move { service.complete_console_backup(backup, &vault).await });
-        task.await.map_err(|error| CoreError::caused("the console backup task failed", error))?
+        task.await.map_err(|error| CoreError::internal_with_source("the console backup task failed", error))?
     }
 
     async fn complete_console_backup(
@@ -224,7 +224,9 @@ impl Backups {
         // delete the records of older backups.
         self.require_available_vault(&vault.vault, &storage).await?;
         let copy = self.create_database_backup().await?;
-        let file = File::open(copy.path()).await.map_err(|e| CoreError::caused("cannot read the console backup", e))?;
+        let file = File::open(copy.path())
+            .await
+            .map_err(|e| CoreError::internal_with_source("cannot read the console backup", e))?;
         let bytes = ReaderStream::with_capacity(file, 256 * 1024).map_err(|error| error.to_string());
         let written = storage
             .put(&backup.name, ContentKind::Other, Some(copy.bytes), bytes)

@@ -110,7 +110,7 @@ impl Backups {
         // Use a separate task, so that a client disconnect cannot leave the recorder stopped.
         let service = self.clone();
         let task = tokio::spawn(async move { service.reconfigure_recorder(row, draft).await });
-        task.await.map_err(|error| CoreError::caused("the continuous backup task failed", error))??;
+        task.await.map_err(|error| CoreError::internal_with_source("the continuous backup task failed", error))??;
         self.continuous_status(&record.id).await
     }
 

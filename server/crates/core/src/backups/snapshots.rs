@@ -10,7 +10,7 @@ mod hung_storage;
 mod member;
 mod readers;
 mod reverify;
-mod revision_marks;
+mod revision_samples;
 mod schedules;
 mod startup_cleanup;
 mod storage_marker;

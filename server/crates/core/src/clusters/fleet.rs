@@ -21,14 +21,14 @@ impl Clusters {
         filter: &str,
     ) -> Result<Vec<ClusterView>, CoreError> {
         let mut views = Vec::new();
-        for view in self.matching(permit, filter).await?.0 {
+        for view in self.matching_clusters(permit, filter).await?.0 {
             views.push(self.clear_finished_operation(&view).await);
         }
         Ok(views)
     }
 
     /// Returns the clusters that match a filter, sorted by name, and the total number of visible clusters.
-    pub async fn matching(
+    pub async fn matching_clusters(
         &self,
         permit: &Permit<act::ViewClusters>,
         filter: &str,

@@ -84,7 +84,7 @@ impl Console {
         let bytes = packed.map_err(io::Error::other).and_then(|written| written);
         Ok(SupportBundle {
             file_name,
-            bytes: bytes.map_err(|e| CoreError::caused("cannot write the support bundle", e))?,
+            bytes: bytes.map_err(|e| CoreError::internal_with_source("cannot write the support bundle", e))?,
         })
     }
 

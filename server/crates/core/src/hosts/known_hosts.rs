@@ -62,8 +62,9 @@ impl Hosts {
         let mut hosts = Vec::new();
         for row in rows {
             let matching = known.matching(&row.address, row.port).await;
-            let matching =
-                matching.map_err(|error| CoreError::caused("cannot search the pasted known_hosts lines", error))?;
+            let matching = matching.map_err(|error| {
+                CoreError::internal_with_source("cannot search the pasted known_hosts lines", error)
+            })?;
             let keys_with =
                 |marker: Marker| matching.iter().filter(move |line| line.marker == marker).map(|line| line.key.clone());
             let by = actor.label();

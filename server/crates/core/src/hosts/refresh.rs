@@ -34,7 +34,7 @@ impl Hosts {
         };
         let host = self.connected(id).await.map_err(CoreError::conflict)?;
         let fresh = self.gather_facts(&host).await;
-        let fresh = fresh.map_err(|error| CoreError::caused("the host probe failed", error))?;
+        let fresh = fresh.map_err(|error| CoreError::internal_with_source("the host probe failed", error))?;
         let mut tx = self.store.begin().await?;
         let before = history::load_host(&mut tx, id).await?;
         // The facts are missing if the host's address changed during the probe. Discard the probe's result, which

@@ -47,9 +47,10 @@ impl Hosts {
                 CoreError::from(Problem::field("passphrase", error.to_string()))
             }
             KeyImportError::Unreadable { detail } => Problem::field("private_key", detail).into(),
-            KeyImportError::Local(error) => CoreError::caused("cannot read the private key", error),
+            KeyImportError::Local(error) => CoreError::internal_with_source("cannot read the private key", error),
         })?;
-        let pem = key.to_pem().map_err(|error| CoreError::caused("cannot encode the private key", error))?;
+        let pem =
+            key.to_pem().map_err(|error| CoreError::internal_with_source("cannot encode the private key", error))?;
         let public_key = key.public_key_info();
         if let Some(existing) =
             self.store.ssh_keys().await?.into_iter().find(|existing| has_fingerprint(existing, &public_key.fingerprint))

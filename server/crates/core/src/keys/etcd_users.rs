@@ -125,7 +125,7 @@ impl Keys {
         let (service, draft) = (self.clone(), AuditDraft::by(permit.actor(), action, &record.name).detail(&detail));
         // Spawn a task, so that the password is stored and the change is audited even if the caller disconnects.
         let task = tokio::spawn(async move { service.apply_etcd_auth_change(&record, &name, &change, draft).await });
-        task.await.map_err(|error| CoreError::caused("the task that changes etcd users failed", error))?
+        task.await.map_err(|error| CoreError::internal_with_source("the task that changes etcd users failed", error))?
     }
 
     async fn apply_etcd_auth_change(

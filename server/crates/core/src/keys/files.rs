@@ -58,7 +58,7 @@ impl Keys {
         });
         let (upload_result, store_result, summary) =
             tokio::join!(forward_body(body, to_reader), self.store_parts(&file.id, parts), parse_task);
-        let summary = summary.map_err(|error| CoreError::caused("cannot read a key file", error));
+        let summary = summary.map_err(|error| CoreError::internal_with_source("cannot read a key file", error));
         let result = store_result
             .and_then(|parts| upload_result.and(summary?.map_err(Into::into)).map(|summary| (parts, summary)));
         let (parts, summary) = match result {
@@ -114,7 +114,7 @@ impl Keys {
         keys: &[Vec<u8>],
         parts: mpsc::Sender<String>,
     ) -> Result<FileSummary, CoreError> {
-        let write_error = |error: ExportError| CoreError::caused("cannot write keys to a file", error);
+        let write_error = |error: ExportError| CoreError::internal_with_source("cannot write keys to a file", error);
         let mut writer = NdjsonPartWriter::new().map_err(write_error)?;
         for batch in keys.chunks(bulk::BATCH_KEYS) {
             let records: Vec<KeyRecord> =

@@ -13,7 +13,7 @@ impl Keys {
     /// Returns the cluster's revision over time: hourly for old data, per minute for the last few days, and more
     /// densely for the last hour.
     pub(super) async fn revision_history(&self, cluster: &ClusterId) -> Vec<(Timestamp, JsonU64)> {
-        let stored = self.store.revision_marks(cluster).await.unwrap_or_else(|error| {
+        let stored = self.store.revision_samples(cluster).await.unwrap_or_else(|error| {
             tracing::warn!(error = chain(&error), "cannot read the recorded revision history");
             Vec::new()
         });

@@ -182,6 +182,6 @@ impl Keys {
     pub(crate) async fn read_key_file_part(&self, id: &KeyFileId, number: u32) -> Result<Vec<KeyRecord>, CoreError> {
         let part = self.store.key_file_part(id, number).await?;
         bulk::parse_part(part.expose_secret())
-            .map_err(|error| CoreError::caused("cannot read a stored key file", error))
+            .map_err(|error| CoreError::internal_with_source("cannot read a stored key file", error))
     }
 }

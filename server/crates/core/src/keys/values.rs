@@ -110,7 +110,7 @@ impl Keys {
         // Merging many changed lines would block the async runtime for too long.
         tokio::task::spawn_blocking(move || merge_texts(&query))
             .await
-            .map_err(|e| CoreError::caused("the merge task failed", e))?
+            .map_err(|e| CoreError::internal_with_source("the merge task failed", e))?
     }
 
     /// Formats the current value for a conflict response. The value is masked if `actor` may not read it.

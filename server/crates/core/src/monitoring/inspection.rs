@@ -111,7 +111,7 @@ impl Monitoring {
             record.members.iter().zip(disks).filter_map(|(member, disk)| disk.ok().flatten().or(previous_disk(member)));
         result.disks = disks.collect();
         result.former_endpoints = self.former_endpoints(&record, &view, &result.former_endpoints).await?;
-        result.lacks_ca_key = self.pki.stored(&record.id).await?.current.is_none();
+        result.lacks_ca_key = self.pki.load_cluster_pki(&record.id).await?.current.is_none();
         if is_full_inspection {
             match self.pki.certificates_of(&record).await {
                 Ok(certificates) => result.set_certificates(&certificates),

@@ -300,5 +300,5 @@ fn matches_reviewed_plan(plan: &Plan, row: &ApprovalRow) -> Result<bool, CoreErr
 }
 
 fn parse_stored_json<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, CoreError> {
-    serde_json::from_str(text).map_err(|e| CoreError::caused("cannot read a stored approval request", e))
+    serde_json::from_str(text).map_err(|e| CoreError::internal_with_source("cannot read a stored approval request", e))
 }

@@ -26,8 +26,13 @@ impl CertificateStore for Operations {
             .map_err(CallError::from)
     }
 
-    async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], extra_ca_pem: &str) -> Result<String, CallError> {
-        self.pki.trust(cluster, cas, extra_ca_pem).await.map_err(CallError::from)
+    async fn trust_bundle_pem(
+        &self,
+        cluster: &ClusterId,
+        cas: &[CaSlot],
+        extra_ca_pem: &str,
+    ) -> Result<String, CallError> {
+        self.pki.trust_bundle_pem(cluster, cas, extra_ca_pem).await.map_err(CallError::from)
     }
 
     async fn import_credentials(
@@ -57,7 +62,7 @@ impl CertificateStore for Operations {
             PkiWork::DiscardCa { slot } => self.pki.discard_ca(cluster, *slot).await,
             PkiWork::ActivateNextCa => self.pki.activate_next_ca(cluster).await,
             PkiWork::ConsoleCredentials { access, issuer, trust, extra_pem: extra_ca_pem } => {
-                let ca = self.trust(cluster, trust, extra_ca_pem).await?;
+                let ca = self.trust_bundle_pem(cluster, trust, extra_ca_pem).await?;
                 // The key browser's clients hold the previous certificates.
                 self.pki
                     .update_credentials(cluster, access, *issuer, ca)

@@ -29,7 +29,7 @@ impl Operations {
         let view = self.clusters.latest_view(id)?;
         let running = view.members.iter().filter_map(|member| member.status.as_ref()?.version.parse().ok());
         record.version = running.max().unwrap_or(record.version);
-        Ok(capabilities(&record, &self.pki.stored(id).await?))
+        Ok(capabilities(&record, &self.pki.load_cluster_pki(id).await?))
     }
 
     /// Changes the connection mode and the credentials of the permit's cluster. The CA, the client certificate with its

@@ -179,8 +179,8 @@ impl ClusterStore for ConsoleInventory {
         self.0.store.has_changed_quota(id).await
     }
 
-    async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
-        self.0.store.revision_marks(cluster).await
+    async fn revision_samples(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
+        self.0.store.revision_samples(cluster).await
     }
 }
 
@@ -207,7 +207,7 @@ impl CredentialStore for ConsoleInventory {
     }
 
     async fn pki(&self, cluster: &ClusterId) -> Result<ClusterPki, CallError> {
-        self.0.pki.stored(cluster).await.map_err(CallError::from)
+        self.0.pki.load_cluster_pki(cluster).await.map_err(CallError::from)
     }
 
     fn certificate_store(&self) -> Option<&dyn CertificateStore> {

@@ -41,7 +41,7 @@ impl Operations {
     }
 
     async fn renew_if_due(&self, cluster: &ClusterRecord) -> Result<(), CoreError> {
-        let pki = self.pki.stored(&cluster.id).await?;
+        let pki = self.pki.load_cluster_pki(&cluster.id).await?;
         if !pki.auto_renew || pki.current.is_none() || self.clusters.active_maintenance(&cluster.id).await?.is_some() {
             return Ok(());
         }

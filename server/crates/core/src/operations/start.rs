@@ -226,7 +226,9 @@ impl Operations {
 pub(crate) async fn run_detached(
     work: impl Future<Output = Result<(), CoreError>> + Send + 'static,
 ) -> Result<(), CoreError> {
-    tokio::spawn(work).await.map_err(|error| CoreError::caused("cannot start the operation's task", error))?
+    tokio::spawn(work)
+        .await
+        .map_err(|error| CoreError::internal_with_source("cannot start the operation's task", error))?
 }
 
 /// Whether a cluster's two-person rule covers the start of `plan`.

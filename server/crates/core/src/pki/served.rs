@@ -23,7 +23,7 @@ impl Pki {
     }
 
     pub(crate) async fn certificates_of(&self, record: &ClusterRecord) -> Result<Vec<CertificateStatus>, CoreError> {
-        let pki = self.stored(&record.id).await?;
+        let pki = self.load_cluster_pki(&record.id).await?;
         let access = match &record.access {
             Some(id) => self.clusters.load_credentials(id).await.unwrap_or_default(),
             None => Access::default(),

@@ -39,13 +39,13 @@ impl Pki {
 
     /// Builds a trust bundle from the CAs in `cas` and the PEM in `extra_ca_pem`. Omits the chain of an intermediate CA: with
     /// the root in the bundle, etcd would accept every certificate issued under that root.
-    pub(crate) async fn trust(
+    pub(crate) async fn trust_bundle_pem(
         &self,
         cluster: &ClusterId,
         cas: &[CaSlot],
         extra_ca_pem: &str,
     ) -> Result<String, CoreError> {
-        let pki = self.stored(cluster).await?;
+        let pki = self.load_cluster_pki(cluster).await?;
         let mut cluster_cas = Vec::new();
         for slot in cas {
             cluster_cas

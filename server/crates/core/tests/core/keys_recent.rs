@@ -36,7 +36,7 @@ async fn recent_changes_are_found_from_recorded_revision_samples() {
     fixture.commit(async |tx| tx.insert_revision_sample(id, first.0, first.1).await).await;
     let old = write("/old").await;
     console.backups.record_revision_samples().await.unwrap();
-    assert_eq!(store.revision_marks(id).await.unwrap(), [first, (started_at, old)]);
+    assert_eq!(store.revision_samples(id).await.unwrap(), [first, (started_at, old)]);
     clock.advance(5 * HOUR);
     write("/new").await;
 

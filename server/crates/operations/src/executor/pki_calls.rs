@@ -71,7 +71,7 @@ impl StepExecutor {
                 )))
             }
             PkiWork::WriteTrust { cas, extra_pem: extra_ca_pem, path, owner, group } => {
-                let pem = store.trust(cluster, cas, extra_ca_pem).await?;
+                let pem = store.trust_bundle_pem(cluster, cas, extra_ca_pem).await?;
                 let (name, host) = self.connect_host(location).await?;
                 let file = PutFile { path, owner, group, mode: 0o644, content: pem.as_bytes() };
                 host.put_file(&file).await.map_err(|source| OperationError::Host { host: name, source })

@@ -73,7 +73,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
                        client while it waits for you to move them";
         plan.warnings.push(warning.into());
     }
-    plan.confirm = survey.outage().then(|| survey.context.record.name.clone());
+    plan.confirm = survey.restart_stops_writes().then(|| survey.context.record.name.clone());
     plan.expected_seconds = 3 * u32::try_from(plan.steps.len()).unwrap_or(1);
     Ok(plan)
 }
@@ -158,7 +158,7 @@ struct TlsMigration<'a> {
 
 impl TlsMigration<'_> {
     fn restart<'r>(&'r self, member: &MigratingMember<'r>, after: &'r ClusterTarget) -> Restart<'r> {
-        let (node, cluster_member, outage) = (member.node, member.cluster_member, self.survey.outage());
+        let (node, cluster_member, outage) = (member.node, member.cluster_member, self.survey.restart_stops_writes());
         Restart { node, member: cluster_member, before: &self.target, after, outage, token: self.token }
     }
 
@@ -229,8 +229,11 @@ impl TlsMigration<'_> {
             after.members.iter_mut().filter(|m| m.name == member_ref.name).for_each(|m| m.peer_url.clone_from(&url));
             records.iter_mut().filter(|m| m.name == member_ref.name).for_each(|m| m.peer_url.clone_from(&url));
             let update = |to: &str, records: &[ClusterMemberRecord]| {
-                let call =
-                    MemberCall::UpdatePeer { member: member_ref.clone(), to: to.into(), outage: self.survey.outage() };
+                let call = MemberCall::UpdatePeer {
+                    member: member_ref.clone(),
+                    to: to.into(),
+                    outage: self.survey.restart_stops_writes(),
+                };
                 vec![membership::member_call_action(&self.target, call), ClusterUpdate::members(records.to_vec())]
             };
             let etcd_changes = ReversibleActions {

@@ -183,7 +183,7 @@ fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles) -> Result<Issuer
     let (mut names, mut verifiers) = (Vec::new(), TlsFiles::default());
     for side in &pair.sides {
         let (url, trust) = match side {
-            TlsSide::Peer => (&node.member.peer_url, node.trust(TlsSide::Peer).cloned()),
+            TlsSide::Peer => (&node.member.peer_url, node.trusted_ca_file(TlsSide::Peer).cloned()),
             // Clients verify the client-port certificate, and the console is the only client whose trusted CAs are
             // known.
             TlsSide::Client => (&node.member.client_url, Some(console_trust(survey, pair))),
@@ -219,7 +219,7 @@ fn console_trust(survey: &TlsSurvey, pair: &KeyPairFiles) -> TrustedCaFile {
 /// new certificate.
 fn renew_console_step(survey: &TlsSurvey, certificate: &CertificateInfo) -> Result<Step, Check> {
     let is_trusted_by_members = |ca: &CertificateInfo| {
-        let mut files = survey.nodes.iter().filter_map(|node| node.trust(TlsSide::Client));
+        let mut files = survey.nodes.iter().filter_map(|node| node.trusted_ca_file(TlsSide::Client));
         ca.is_valid_at(survey.now) && files.all(|file| quorate_pki::trusts(&file.pem, &ca.pem, survey.now))
     };
     let Some(access) =

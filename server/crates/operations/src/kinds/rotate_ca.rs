@@ -66,7 +66,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
     plan.notes.extend(survey.pki.next.as_ref().map(|ca| format!("The new CA is {}", ca.subject)));
     let activation = plan.steps.iter().position(|step| step.key == "activate");
     plan.point_of_no_return = activation.and_then(|step| u32::try_from(step).ok());
-    plan.confirm = (restart_all_at_once || survey.outage()).then(|| survey.context.record.name.clone());
+    plan.confirm = (restart_all_at_once || survey.restart_stops_writes()).then(|| survey.context.record.name.clone());
     plan.expected_seconds = 3 * u32::try_from(plan.steps.len()).unwrap_or(1);
     Ok(plan)
 }
@@ -74,7 +74,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
 fn system_trust_store_check(node: &Node) -> Option<Check> {
     let peer_certificate = node.files.pairs.iter().any(|pair| pair.sides.contains(&TlsSide::Peer));
     let verifies_peers = peer_certificate && node.member.peer_url.starts_with("https:");
-    let uses_system_store = verifies_peers && node.trust(TlsSide::Peer).is_none()
+    let uses_system_store = verifies_peers && node.trusted_ca_file(TlsSide::Peer).is_none()
         || node.files.trust.iter().any(|file| file.cas.len() > MAX_CAS_PER_TRUST_FILE);
     let advice = "Set trusted-ca-file and peer-trusted-ca-file to a file that only etcd uses";
     uses_system_store
@@ -159,8 +159,14 @@ impl CaRotation<'_> {
         let step = |node: &Node| {
             let member = survey.cluster_member(node)?;
             let work = node.files.trust.iter().map(&change).reduce(ReversibleActions::then)?;
-            let restart =
-                Restart { node, member, before: target, after: target, outage: survey.outage(), token: self.token };
+            let restart = Restart {
+                node,
+                member,
+                before: target,
+                after: target,
+                outage: survey.restart_stops_writes(),
+                token: self.token,
+            };
             Some(restart.step(
                 key_prefix,
                 format!("{title} on {} and restart it", node.name()),

@@ -41,7 +41,7 @@ impl Node {
     }
 
     /// The file of the CAs that the member accepts on `side`.
-    pub fn trust(&self, side: TlsSide) -> Option<&TrustedCaFile> {
+    pub fn trusted_ca_file(&self, side: TlsSide) -> Option<&TrustedCaFile> {
         self.files.trust.iter().find(|file| file.sides.contains(&side))
     }
 
@@ -151,7 +151,7 @@ impl TlsSurvey {
     }
 
     /// Whether a restart stops writes.
-    pub fn outage(&self) -> bool {
+    pub fn restart_stops_writes(&self) -> bool {
         membership::restart_is_an_outage(&self.context, 0)
     }
 }

@@ -110,7 +110,7 @@ impl ClusterStore for FakeInventory {
         record.token = token.unwrap_or_else(|| record.token.clone());
         Ok(())
     }
-    async fn revision_marks(&self, _cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
+    async fn revision_samples(&self, _cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
         Ok(Vec::new())
     }
 }

@@ -29,7 +29,7 @@ pub struct PruneCounts {
     pub key_undos: u64,
     pub key_files: u64,
     /// Expired revision samples, and old samples that were downsampled to one per hour.
-    pub revision_marks: u64,
+    pub revision_samples: u64,
     pub failed_snapshots: u64,
 }
 
@@ -120,7 +120,7 @@ impl Store {
                 )
             })
             .await?;
-        let revision_marks = expired_samples + downsampled_samples;
+        let revision_samples = expired_samples + downsampled_samples;
         // A snapshot that was once good has a digest and may still have a file in backup storage, so only a user may
         // delete it.
         let failed_snapshots = self
@@ -141,7 +141,7 @@ impl Store {
             credentials,
             key_undos,
             key_files,
-            revision_marks,
+            revision_samples,
             failed_snapshots,
         })
     }

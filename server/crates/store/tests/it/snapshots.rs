@@ -297,7 +297,7 @@ async fn snapshot_is_found_by_operation_and_outlives_its_cluster() {
         assert_eq!(f.store.snapshots(&filter, 9).await.unwrap().len(), rows, "{filter:?}");
     }
     assert_eq!(f.store.schedules().await.unwrap(), []);
-    assert_eq!(f.store.revision_marks(&cluster_id("demo")).await.unwrap(), []);
+    assert_eq!(f.store.revision_samples(&cluster_id("demo")).await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -447,10 +447,10 @@ async fn old_revision_samples_are_downsampled_to_hourly_and_pruned_after_90_days
     tx.commit().await.unwrap();
     let pruned = f.store.prune(Timestamp(now)).await.unwrap();
     assert_eq!(
-        (pruned.revision_marks, pruned.failed_snapshots),
+        (pruned.revision_samples, pruned.failed_snapshots),
         (2, 1),
         "a formerly good snapshot may still have a file"
     );
-    let remaining = f.store.revision_marks(&cluster_id("demo")).await.unwrap();
+    let remaining = f.store.revision_samples(&cluster_id("demo")).await.unwrap();
     assert_eq!(remaining.into_iter().map(|(_, revision)| revision.0).collect::<Vec<_>>(), [3, 4, 5, 9]);
 }

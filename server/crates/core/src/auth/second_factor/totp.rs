@@ -44,7 +44,7 @@ pub(super) fn enrolment(key: &SecretString, name: &str) -> Result<TotpEnrolment,
     let account = name.replace('@', "%40");
     let uri = format!("otpauth://totp/{ISSUER}:{account}?secret={base32_key}&issuer={ISSUER}");
     let result = QrCode::with_error_correction_level(uri.as_bytes(), EcLevel::M);
-    let code = result.map_err(|error| CoreError::caused("cannot generate the QR code", error))?;
+    let code = result.map_err(|error| CoreError::internal_with_source("cannot generate the QR code", error))?;
     let (svg_path_data, width) =
         (svg_path(&code), u32::try_from(code.width() + 2 * QR_QUIET_ZONE_MODULES).unwrap_or_default());
     Ok(TotpEnrolment { key: format_in_groups(base32_key), uri, qr_path: svg_path_data, width })

@@ -79,7 +79,8 @@ impl Passwords {
     ) -> Result<T, CoreError> {
         let slots = Arc::clone(if login_slot.is_some() { &self.unauthenticated_slots } else { &self.slots });
         let slot = slots.acquire_owned().await;
-        let slot = slot.map_err(|error| CoreError::caused("password hashing has been shut down", error))?;
+        let slot =
+            slot.map_err(|error| CoreError::internal_with_source("password hashing has been shut down", error))?;
         let work = move || {
             // Hold the login slot and the hashing slot until hashing ends, so that a client cannot free them by
             // disconnecting.
@@ -88,7 +89,7 @@ impl Passwords {
         };
         tokio::task::spawn_blocking(work)
             .await
-            .map_err(|error| CoreError::caused("the password hashing task failed", error))?
+            .map_err(|error| CoreError::internal_with_source("the password hashing task failed", error))?
     }
 }
 

@@ -58,8 +58,8 @@ impl Auth {
 
     /// Serializes `value` for a cookie and signs it for `purpose`. The value is not encrypted.
     pub async fn sign_cookie(&self, purpose: &str, value: &(impl Serialize + Sync)) -> Result<String, CoreError> {
-        let json =
-            serde_json::to_vec(value).map_err(|error| CoreError::caused("cannot serialize the cookie value", error))?;
+        let json = serde_json::to_vec(value)
+            .map_err(|error| CoreError::internal_with_source("cannot serialize the cookie value", error))?;
         let text = URL_SAFE_NO_PAD.encode(json);
         let signature = self.signer(purpose, &text).await?.finalize().into_bytes();
         Ok(format!("{text}.{}", URL_SAFE_NO_PAD.encode(signature)))
@@ -78,7 +78,8 @@ impl Auth {
     async fn signer(&self, purpose: &str, text: &str) -> Result<Hmac<Sha256>, CoreError> {
         let key = self.login.cookie_key.get_or_try_init(|| self.load_or_create_cookie_key()).await?;
         let signer = Hmac::<Sha256>::new_from_slice(key.expose_secret().as_bytes());
-        let mut signer = signer.map_err(|error| CoreError::caused("cannot initialize the cookie signer", error))?;
+        let mut signer =
+            signer.map_err(|error| CoreError::internal_with_source("cannot initialize the cookie signer", error))?;
         signer.update(purpose.as_bytes());
         signer.update(b".");
         signer.update(text.as_bytes());

@@ -175,9 +175,10 @@ impl Backups {
             }
             std::fs::DirBuilder::new().mode(0o700).create(&scratch)
         });
-        let cleared =
-            cleared.await.map_err(|error| CoreError::caused("the scratch directory cleanup task failed", error))?;
-        cleared.map_err(|error| CoreError::caused("cannot clear the scratch directory", error))
+        let cleared = cleared
+            .await
+            .map_err(|error| CoreError::internal_with_source("the scratch directory cleanup task failed", error))?;
+        cleared.map_err(|error| CoreError::internal_with_source("cannot clear the scratch directory", error))
     }
 }
 

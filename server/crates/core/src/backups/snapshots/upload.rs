@@ -65,7 +65,7 @@ impl Backups {
         let (service, body) = (self.clone(), checked_body(body, request.bytes));
         // Use a separate task: a client disconnect drops the request, but the partial file must still be deleted.
         let task = tokio::spawn(async move { service.run_upload(job, request.bytes, body).await });
-        task.await.map_err(|error| CoreError::caused("the upload task failed", error))?
+        task.await.map_err(|error| CoreError::internal_with_source("the upload task failed", error))?
     }
 
     async fn start_upload(
@@ -107,7 +107,7 @@ impl Backups {
         draft: impl FnOnce(&str) -> AuditDraft,
     ) -> Result<Snapshot, CoreError> {
         let size = file.rewind().and_then(|()| file.metadata());
-        let bytes = size.map_err(|error| CoreError::caused("cannot read a built snapshot", error))?.len();
+        let bytes = size.map_err(|error| CoreError::internal_with_source("cannot read a built snapshot", error))?.len();
         budget::check_budget(&row.vault, bytes)?;
         let storage = self.open_storage(&row).await?;
         self.require_available_vault(&row.vault, &storage).await?;

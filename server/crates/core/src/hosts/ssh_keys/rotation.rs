@@ -44,7 +44,7 @@ struct ConsoleKeys {
 }
 
 fn key_error(error: RemoteError) -> CoreError {
-    CoreError::caused("cannot read the console's SSH key", error)
+    CoreError::internal_with_source("cannot read the console's SSH key", error)
 }
 
 impl Hosts {

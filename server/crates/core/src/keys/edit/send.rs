@@ -65,7 +65,7 @@ impl Keys {
     pub(in crate::keys) async fn send_edit(&self, edit: Edit) -> Result<EditResult, CoreError> {
         let service = self.clone();
         let task = tokio::spawn(async move { service.audit_and_send_edit(&edit).await });
-        task.await.map_err(|e| CoreError::caused("the key write task failed", e))?
+        task.await.map_err(|e| CoreError::internal_with_source("the key write task failed", e))?
     }
 
     async fn audit_and_send_edit(&self, edit: &Edit) -> Result<EditResult, CoreError> {

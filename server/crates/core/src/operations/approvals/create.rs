@@ -129,5 +129,5 @@ impl Operations {
 }
 
 fn to_json(value: &impl serde::Serialize) -> Result<String, CoreError> {
-    serde_json::to_string(value).map_err(|e| CoreError::caused("cannot serialize an approval request", e))
+    serde_json::to_string(value).map_err(|e| CoreError::internal_with_source("cannot serialize an approval request", e))
 }

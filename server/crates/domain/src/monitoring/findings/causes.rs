@@ -86,7 +86,7 @@ fn certificate_fix(causes: &[&Cause]) -> Option<Kind> {
 }
 
 /// Adds the causes to an outage finding. Offers quorum recovery only if no other fix can restore quorum.
-pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosis) -> Finding {
+pub(super) fn diagnosed_outage_finding(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosis) -> Finding {
     let voters = view.members.iter().filter(|member| member.role == MemberRole::Voter);
     let voters: Vec<&MemberDiagnosis> = voters.filter_map(|member| diagnosis.member(&member_name(member))).collect();
     if voters.iter().all(|voter| !voter.problem.is_empty()) && diagnosis.console.is_none() {

@@ -137,7 +137,7 @@ fn outage_finding(view: &ClusterView, diagnosis: Option<&Diagnosis>) -> Option<F
     }
     let finding = Finding::new(code, Severity::Critical, evidence);
     Some(match diagnosis {
-        Some(diagnosis) => causes::outage(&finding, view, diagnosis),
+        Some(diagnosis) => causes::diagnosed_outage_finding(&finding, view, diagnosis),
         None => finding.with_fix_needing_input(OperationKind::RescueCluster),
     })
 }

@@ -168,7 +168,7 @@ pub(super) async fn inspect_survivors(
         has_quorum: probe.majority.is_some(),
         membership,
         snapshots: planner.snapshots.usable_snapshots(&record.id).await?,
-        marks: planner.clusters.revision_marks(&record.id).await?,
+        marks: planner.clusters.revision_samples(&record.id).await?,
         now: planner.environment.now(),
     })
 }

@@ -164,7 +164,7 @@ impl Template {
         let paths: Vec<String> = files.iter().map(|file| file.path.clone()).collect();
         let unit_files = paths.iter().filter(|path| path.contains("/systemd/")).cloned().collect();
         Blueprint {
-            footprint: InstallLayout { data_dir: data_dir.clone(), unit_files, ..self.footprint() },
+            footprint: InstallLayout { data_dir: data_dir.clone(), unit_files, ..self.install_layout() },
             group: config.group.clone(),
             home: self.translate_path(translation, config.home()),
             directories: directories.into_values().collect(),

@@ -201,7 +201,7 @@ async fn fill_addresses_and_source(
     if defaults_to_package {
         params.source = BinarySource::Package;
     }
-    let footprint = template.footprint();
+    let footprint = template.install_layout();
     let results = join_all(joining.hosts.iter().map(|host| provision::gather(planner, params, host, &footprint))).await;
     let facts: Vec<Option<HostFacts>> = results.into_iter().map(|result| result.ok().map(|(_, facts)| facts)).collect();
     for ((member, host), facts) in params.members.iter_mut().zip(&joining.hosts).zip(&facts) {

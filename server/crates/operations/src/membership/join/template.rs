@@ -61,7 +61,7 @@ impl Template {
         }
         template.tls = TlsFiles::read(host, &template.config).await.map_err(member_error)?;
         template.ownership = provision::ownership(host, template.directories()).await.map_err(member_error)?;
-        if template.footprint().bin_dir == BIN_DIR {
+        if template.install_layout().bin_dir == BIN_DIR {
             let packages = packages::inspect(host).await.map_err(|error| member_error(error.into()))?;
             let pins = packages.and_then(|packages| packages.for_release(context.version())).unwrap_or_default();
             template.packaged = pins.first().is_some_and(|server| server.installed.is_some());
@@ -112,7 +112,7 @@ impl Template {
         Ok((member, template))
     }
 
-    pub fn footprint(&self) -> InstallLayout {
+    pub fn install_layout(&self) -> InstallLayout {
         InstallLayout {
             data_dir: self.data_dir.clone(),
             bin_dir: parent(&self.config.binary).into(),

@@ -13,7 +13,7 @@ pub const REVISION_DOWNSAMPLE_AFTER_DAYS: i64 = 2;
 
 impl Store {
     /// All revision samples of a cluster, oldest first.
-    pub async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>> {
+    pub async fn revision_samples(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>> {
         let query = sqlx::query("SELECT at, revision FROM revision_marks WHERE cluster = ? ORDER BY at");
         let rows = self.reader().all(query.bind(cluster.as_str()), "reading revision timestamps").await?;
         let sample_from_row = |row: &sqlx::sqlite::SqliteRow| {
