@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn payload_round_trips_both_kinds_of_quotes() {
+    fn json_payload_with_single_and_double_quotes_survives_serialization() {
         let strings = vec!["it's \"so\" \\' ü".to_owned()];
         let payload = Payload::Json(serde_json::to_string(&strings).expect("json").into());
         let text = serde_json::to_string(&payload).expect("json");
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn embedded_payload_equals_the_fetched_value() {
+    fn fetched_payload_decodes_to_the_same_value_after_serialization() {
         let fetched = Payload::Value { value: Arc::new(vec![1_u8, 2]), text: "[1,2]".into() };
         let embedded: Payload = serde_json::from_str(&serde_json::to_string(&fetched).expect("json")).expect("payload");
         assert_eq!(fetched.get::<Vec<u8>>(), Some(vec![1, 2]));

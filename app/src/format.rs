@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn longer_durations_use_larger_units() {
+    fn formats_durations_in_seconds_minutes_or_hours_by_length() {
         assert_eq!(duration(1130), "1.1 s");
         assert_eq!(duration(12_900), "12 s");
         assert_eq!(duration(250_000), "4 min 10 s");

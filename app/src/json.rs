@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn decodes_page_types_like_serde_json() {
+    fn json_decoder_matches_serde_json_for_types_used_by_pages() {
         assert_matches_serde::<ClusterView>(&sample::view("demo", 3, 2));
         assert_matches_serde::<HostSummary>(&sample::host(1));
         assert_matches_serde::<OperationSummary>(&sample::operation(1));

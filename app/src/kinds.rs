@@ -119,7 +119,7 @@ mod tests {
     use quorate_domain::SnapshotId;
 
     #[test]
-    fn the_path_of_each_wizard_form_identifies_its_kind() {
+    fn each_wizard_url_maps_back_to_its_operation_kind() {
         use OperationKind as K;
         let (id, snapshot) = (ClusterId::from_random([1; 10]), SnapshotId::from_random([2; 10]));
         for &kind in K::ALL {

@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn key_file_paths_include_their_options() {
+    fn key_export_upload_and_copy_urls_have_escaped_query_parameters() {
         let (id, prefix) = (ClusterId::from_random([1; 10]), Key::raw("/a b/"));
         let export = export_file(&id, &prefix, "yaml", Some(7), true);
         assert!(export.ends_with("/export?prefix=/a%20b/&format=yaml&revision=7&reveal=true"), "{export}");

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn encodings_are_chosen_by_name_and_weight() {
+    fn accept_encoding_allows_only_listed_encodings_with_a_nonzero_weight() {
         assert!(accepts_encoding("gzip, deflate, br", "br") && accepts_encoding("br;q=0.5", "br"));
         assert!(
             !accepts_encoding("gzip, deflate", "br")

@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn batching_keeps_order_and_stops_when_the_reader_is_dropped() {
+    async fn event_batching_keeps_order_and_drops_its_source_when_the_stream_is_dropped() {
         let all: Vec<usize> = (0..MAX_BATCH_SIZE * 3).collect();
         assert_eq!(batch_events(stream::iter(all.clone())).collect::<Vec<_>>().await, all);
         let (mut source, pending) = tokio::sync::oneshot::channel::<()>();

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_can_be_a_number_and_a_list_can_be_a_string() {
+    fn config_accepts_a_numeric_listen_port_and_comma_separated_strings_for_lists() {
         assert_eq!(load("listen = 3001").expect("port").listen.to_string(), "127.0.0.1:3001");
         for (text, count) in [(r#""127.0.0.1""#, 1), (r#""10.0.0.0/8, ::1""#, 2), (r#"["::1"]"#, 1), (r#""""#, 0)] {
             assert_eq!(load(&format!("trusted_proxy = {text}")).expect(text).trusted_proxy.len(), count);
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_allows_any_address_with_an_https_public_url() {
+    fn tls_on_a_wildcard_address_requires_an_https_public_url_and_one_certificate_source() {
         let mut settings = Settings { tls_self_signed: true, ..Settings::default() };
         assert_eq!(settings.public_url().to_string(), "https://127.0.0.1:3000");
         settings.listen = "0.0.0.0:443".parse().expect("address");

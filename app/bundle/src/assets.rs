@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn reuses_unchanged_parts_and_removes_stale_files() {
+    fn site_build_skips_parts_with_unchanged_inputs_and_removes_stale_files() {
         let dir = tempfile::tempdir().expect("temp dir");
         let input = dir.path().join("in.txt");
         let root = dir.path().join("site");

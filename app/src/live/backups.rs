@@ -81,7 +81,7 @@ mod tests {
     use quorate_domain::json_u64::JsonU64;
 
     #[test]
-    fn snapshot_progress_does_not_affect_health() {
+    fn progress_update_of_a_running_snapshot_does_not_affect_backup_health() {
         let mut snapshot = sample::snapshot();
         assert!(affects_health(&snapshot));
         snapshot.state = SnapshotState::Taking;

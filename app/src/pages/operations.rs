@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn upsert_ignores_an_older_version() {
+    fn operation_list_ignores_an_update_older_than_its_current_entry() {
         let mut operations = vec![operation(1, OperationState::Running, 100)];
         let mut old = operations[0].clone();
         old.updated_at = Timestamp(1);
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn cluster_list_accepts_only_its_own_operations() {
+    fn operation_list_filtered_by_cluster_rejects_operations_of_other_clusters() {
         let cluster = |n| ClusterId::from_random([n; 10]);
         let in_cluster =
             |n, cluster: Option<ClusterId>| OperationSummary { cluster, ..operation(n, OperationState::Done, 0) };

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn sends_an_empty_destination_prefix_explicitly() {
+    fn copy_request_sends_a_blank_destination_prefix_as_an_empty_key_instead_of_none() {
         let request = copy_request(id(1), id(2).as_str(), "/a/", "", ImportMode::Overwrite).expect("valid request");
         let params: CopyKeysParams = serde_json::from_value(request.params).expect("valid CopyKeysParams");
         assert_eq!((params.cluster, params.from, params.mode), (id(2), id(1), ImportMode::Overwrite));

@@ -214,7 +214,7 @@ mod tests {
     use quorate_domain::backups::snapshots::SnapshotState;
 
     #[test]
-    fn bump_requires_an_amount_only_in_manual_mode() {
+    fn revision_bump_requires_a_positive_amount_only_in_manual_mode() {
         assert_eq!(parse_bump("reckoned", "x").ok(), Some(RevisionBump::Calculated));
         assert_eq!(parse_bump("not", "").ok(), Some(RevisionBump::Disabled));
         assert_eq!(
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn offers_usable_snapshots_and_the_requested_snapshot() {
+    fn restore_form_offers_only_restorable_snapshots_and_adds_the_requested_snapshot() {
         let id = |n| SnapshotId::from_random([n; 10]);
         let snapshot = |n, state| Snapshot { id: id(n), state, ..sample::snapshot() };
         let mut snapshots = vec![
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_lost_revisions_when_known() {
+    fn data_loss_message_counts_revisions_since_the_snapshot_or_says_the_count_is_unknown() {
         let snapshot = Snapshot { revision: Some(JsonU64(1000)), ..sample::snapshot() };
         assert!(data_loss_message(&snapshot, Some(1500)).ends_with("is lost: 500 revisions."));
         assert!(data_loss_message(&snapshot, Some(1001)).ends_with("is lost: 1 revision."));
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn summarizes_a_snapshot() {
+    fn snapshot_summary_shows_revision_key_count_size_and_etcd_version() {
         let snapshot = Snapshot { revision: Some(JsonU64(7)), ..sample::snapshot() };
         assert_eq!(snapshot_summary(&snapshot), "rev 7 · 3 keys · 8 KiB · etcd 3.5.16");
         let foreign = Snapshot { content: None, version: None, etcd_checksum_valid: None, ..snapshot };

@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn body_error_includes_the_field_name_but_never_its_value() {
+    fn invalid_request_body_error_names_the_field_but_never_its_value() {
         let text = "Failed to deserialize the JSON body into the target type: role: unknown variant `hunter2-secret`";
         assert_eq!(describe_invalid_field(text), "Check the field `role`.");
         let text = "Failed to deserialize the JSON body into the target type: missing field `name` at line 1 column 2";

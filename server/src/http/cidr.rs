@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn networks_contain_their_addresses() {
+    fn cidr_contains_only_addresses_in_its_range_and_invalid_notation_is_rejected() {
         assert!(contains("10.0.0.0/8", "10.200.3.4") && !contains("10.0.0.0/8", "11.0.0.1"));
         assert!(contains("10.0.0.1", "10.0.0.1") && !contains("10.0.0.1", "10.0.0.2"));
         assert!(contains("10.0.0.1", "::ffff:10.0.0.1"));

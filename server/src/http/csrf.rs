@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn requires_every_present_header_to_be_same_origin() {
+    fn same_origin_check_fails_if_sec_fetch_site_or_origin_is_cross_origin() {
         assert!(same_origin(Some("same-origin"), Some("https://q.example")));
         assert!(same_origin(None, Some("http://Q.example")));
         assert!(same_origin(None, None));

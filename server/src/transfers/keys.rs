@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn value_is_sent_as_an_attachment() {
+    fn key_value_download_is_an_octet_stream_attachment() {
         let response = attachment(&Key::raw("/a/page.html"), b"<script>".to_vec());
         let header = |name| response.headers()[name].to_str().expect("text");
         assert_eq!(header(header::CONTENT_TYPE), "application/octet-stream");

@@ -13,7 +13,7 @@ fn metric_values(history: &Value, metric: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_are_sampled_without_a_browser_and_missing_data_is_null() {
+async fn member_metrics_are_sampled_in_the_background_and_missing_points_are_null() {
     let fixture = ClusterFixture::new(1).await;
     let read = async |range: &str| fixture.get("/metrics", &[("range", range)]).await;
     let sampled = async || metric_values(&read("1h").await, "memory_bytes").last().is_some_and(Value::is_number);

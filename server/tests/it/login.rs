@@ -161,7 +161,7 @@ async fn reauthentication_rotates_the_session_id_and_keeps_streams_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_response_to_the_old_session_id_keeps_the_new_cookie() {
+async fn late_request_with_a_rotated_session_id_does_not_overwrite_the_new_cookie() {
     let app = App::with_users().await;
     let browser = app.browser();
     let response = browser.log_in("admin", PASSWORD).await;

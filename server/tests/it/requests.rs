@@ -120,7 +120,7 @@ async fn rejects_unauthenticated_rpc_calls_and_oversized_bodies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn value_merge_accepts_the_maximum_size_and_requires_read_access() {
+async fn three_way_value_merge_enforces_the_size_limit_and_requires_read_access() {
     let app = App::with_users().await;
     let merge = async |name: &str, edited: &str| {
         let query = serde_json::json!({"base": "", "mine": edited, "theirs": "x".repeat(MAX_MERGE_BYTES)});

@@ -38,7 +38,7 @@ fn storage_body(scheme: &str, server: &Server) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_token_is_stored_with_its_key_and_never_returned() {
+async fn s3_session_token_is_stored_with_its_access_key_and_never_returned() {
     const TOKEN: &str = "temporary-token";
     let server =
         Server::start_with_requirements(Requirements { session_token: Some(TOKEN), ..Requirements::default() }).await;
@@ -90,7 +90,7 @@ async fn a_bucket_with_object_lock_accepts_uploads_with_checksums() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn aws_credential_chain_requires_an_allowed_bucket_and_deletes_the_stored_key() {
+async fn switching_to_the_aws_credential_chain_needs_an_allowed_bucket_and_deletes_the_access_key() {
     let server = Server::start().await;
     let (endpoint, with_key) = (format!("http://{}", server.address), storage_body("http", &server));
     let location = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "credentials": "aws_chain"});

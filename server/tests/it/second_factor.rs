@@ -246,7 +246,7 @@ async fn admin_can_reset_a_second_factor_but_an_invitation_cannot_bypass_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn token_works_without_a_code_but_cannot_change_the_second_factor() {
+async fn api_token_needs_no_totp_code_but_cannot_change_the_second_factor() {
     let app = App::with_users().await;
     let (_, _, _enrolled_browser) = enrol(&app, "admin").await;
     let token = app.token(Role::Admin, true).await;
@@ -257,7 +257,7 @@ async fn token_works_without_a_code_but_cannot_change_the_second_factor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn password_change_needs_a_code_and_does_not_bypass_the_policy() {
+async fn password_change_needs_a_totp_code_and_does_not_bypass_required_2fa_enrollment() {
     let app = App::with_users().await;
     let (key, _, browser) = enrol(&app, "operator").await;
     app.clock.advance(TOTP_STEP_MILLIS);

@@ -219,7 +219,7 @@ async fn login_flood_for_one_user_does_not_throttle_other_users_or_known_browser
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn known_browser_has_its_own_login_limit_for_its_own_user_only() {
+async fn previously_logged_in_browser_has_a_separate_login_rate_limit_only_for_that_user() {
     let app = App::with_users().await;
     let known_browser = app.logged_in("operator").await;
     assert_eq!(known_browser.form("logout", &[]).await.status(), StatusCode::OK);
@@ -265,7 +265,7 @@ async fn password_change_invalidates_known_browsers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_user_names_from_one_address_do_not_throttle_real_users() {
+async fn failed_logins_with_many_unknown_names_from_one_address_do_not_throttle_real_users() {
     let app = App::with_users().await;
     // Try enough names to trigger a per-address limit if there were one, in batches that password hashing can keep up
     // with.

@@ -17,7 +17,7 @@ async fn assert_stream_ends(mut response: Response) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stream_requires_a_login_and_starts_with_hello() {
+async fn event_stream_requires_a_login_and_starts_with_a_hello_event() {
     let app = App::with_users().await;
     assert_eq!(app.browser().page("/events").await.status(), StatusCode::UNAUTHORIZED);
     let browser = app.logged_in("viewer").await;
@@ -79,7 +79,7 @@ async fn stream_ends_whenever_its_session_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_console_stops_with_streams_open() {
+async fn open_event_streams_do_not_delay_console_shutdown() {
     let app = App::with_users().await;
     let (viewer, admin) = (app.logged_in("viewer").await, app.logged_in("admin").await);
     let (mut first, second) = (viewer.events().await, admin.events().await);

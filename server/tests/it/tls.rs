@@ -118,7 +118,7 @@ async fn idle_connections_do_not_block_other_clients() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn plain_http_request_gets_the_https_url() {
+async fn plain_http_request_to_the_tls_port_gets_a_400_with_the_https_url() {
     let fixture = TlsFixture::start().await;
     let mut stream = TcpStream::connect(fixture.app.address).await.expect("connects");
     stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await.expect("request");

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_failure_reasons_and_a_missing_schedule() {
+    fn backup_status_reports_snapshot_and_drill_failures_and_a_missing_schedule() {
         let health = BackupHealth {
             problem: "the disk is full".into(),
             drill_problem: "The restored database has 1 key; expected 2".into(),

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn late_response_does_not_overwrite_a_newer_state() {
+    fn late_response_does_not_revert_finished_timeline_entries_to_running() {
         let running = vec![snapshot(SnapshotState::Taking), operation(OperationState::Running, 2)];
         let ended = vec![snapshot(SnapshotState::Failed), operation(OperationState::Done, 3)];
         let mut entries = running.clone();

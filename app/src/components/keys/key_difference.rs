@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn describes_identical_equivalent_and_truncated_values() {
+    fn diff_summary_reports_identical_values_equivalent_json_and_truncation() {
         let mut diff = ValueDiff { lines: Vec::new(), same: false, same_json: true, truncated: true, yaml: None };
         assert!(describe_diff(&diff).contains("equivalent JSON, different bytes; values were truncated"));
         (diff.same, diff.truncated) = (true, false);

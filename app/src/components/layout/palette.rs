@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn ranks_prefix_matches_first() {
+    fn palette_search_ranks_label_prefix_matches_first() {
         let entries = [
             palette_entry("Add hosts", "Page", "/a"),
             palette_entry("Hosts", "Page", "/h"),

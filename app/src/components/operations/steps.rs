@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_the_transition_to_paused_only_once() {
+    fn becomes_inactive_is_true_only_for_the_first_update_that_pauses_the_operation() {
         let mut run = live_operation(Role::Admin);
         let failed = update_message(O::Stuck, 20, [S::Done, S::Failed], Some(entry(2, 1, K::Failed)));
         assert!(
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn detects_a_stale_response() {
+    fn operation_with_a_newer_log_entry_is_ahead_of_an_earlier_copy() {
         let (earlier, mut later) = (live_operation(Role::Viewer), live_operation(Role::Viewer));
         assert!(!later.is_ahead_of(&earlier));
         later.detail.log.push(entry(9, 1, K::Succeeded));
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn deduplicates_and_caps_output() {
+    fn appending_output_skips_duplicate_lines_and_drops_the_oldest_over_the_limit() {
         let line = |seq| OutputLine {
             progress: None,
             seq,
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_comes_from_the_latest_report() {
+    fn step_progress_comes_from_the_latest_report_in_recent_output_lines() {
         let line = |seq, progress| OutputLine {
             progress,
             seq,

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_a_gap_between_windows() {
+    fn restore_window_table_has_a_gap_row_between_disjoint_windows() {
         let rows = window_rows(&[restore_window(1, (5, 9), (0, 10)), restore_window(2, (7, 7), (20, 30))]);
         let column = |index: usize| rows.iter().map(|row| row.cells[index].search_text()).collect::<Vec<_>>();
         assert_eq!(column(0), ["Restorable", "Gap, new timeline", "Restorable"]);
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interruption_shows_its_lag_and_cause() {
+    fn interrupted_continuous_backup_status_shows_the_lag_and_cause() {
         let status = ContinuousBackup {
             enabled: true,
             lag_seconds: Some(240),

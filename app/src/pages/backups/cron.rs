@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn describes_simple_expressions_and_keeps_complex_ones() {
+    fn simple_cron_expressions_are_described_in_words_and_others_are_shown_verbatim() {
         for (expression, expected) in [
             ("* * * * *", "Every minute"),
             ("*/5 * * * *", "Every 5 minutes"),

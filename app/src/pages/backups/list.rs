@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_keeps_time_order_and_updates_in_place() {
+    fn merging_a_snapshot_keeps_the_list_newest_first_and_replaces_its_existing_entry() {
         let no_filter = SnapshotFilter::default();
         let mut snapshots = vec![snapshot_at(3, 30), snapshot_at(1, 10)];
         merge_snapshot(&mut snapshots, snapshot_at(2, 20), &no_filter, true);

@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn recognized_line_links_to_its_remedy() {
+    fn remedy_link_of_a_log_line_opens_the_matching_page_or_defaults_to_the_cluster_page() {
         let mut buffer = LogBuffer::default();
         buffer.merge(sample::journal("lab2", &[1]));
         let view = sample::view("demo", 3, 3);

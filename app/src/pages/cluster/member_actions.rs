@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn actions_depend_on_member_role_and_health() {
+    fn member_actions_depend_on_leadership_and_health_and_are_disabled_if_quorum_would_be_lost() {
         let view = sample::view("demo", 3, 2);
         let expected = |role_specific: &[(OperationKind, bool)], others_possible: bool| {
             let common = [OperationKind::RollingRestart, OperationKind::UpdateMemberUrls, OperationKind::RemoveMember]

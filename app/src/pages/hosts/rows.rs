@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn changed_key_sorts_before_an_unverified_key() {
+    fn host_with_a_changed_ssh_key_sorts_before_unverified_and_trusted_hosts() {
         let mut hosts = vec![sample::host(1), sample::host(2), sample::host(3)];
         hosts[1].trust = Trust::Waiting { offered: vec![key()] };
         hosts[2].trust = Trust::Changed { pinned: vec![key()], offered: vec![key()] };
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_the_first_of_the_most_severe_checks() {
+    fn host_check_status_shows_the_first_check_with_the_worst_verdict() {
         let check = |name: &str, verdict| Check {
             name: name.into(),
             subject: String::new(),

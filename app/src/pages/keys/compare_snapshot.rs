@@ -61,7 +61,7 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn targets_start_with_the_live_cluster_and_omit_failed_snapshots() {
+    fn comparison_targets_list_the_source_cluster_first_and_omit_failed_snapshots() {
         let source = sample::snapshot();
         let id = |n| SnapshotId::from_random([n; 10]);
         let good = Snapshot { id: id(7), name: "older.db".into(), ..source.clone() };

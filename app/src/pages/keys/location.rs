@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn folder_ends_at_the_last_separator() {
+    fn folder_of_a_key_is_its_prefix_up_to_the_last_non_trailing_separator() {
         let folder = |key, separator| folder_of(&Key::raw(key), &Key::raw(separator)).to_string();
         assert_eq!(folder("/service/pg/leader", "/"), "/service/pg/");
         assert_eq!(folder("/service//", "/"), "/service/", "a trailing separator is ignored");
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn ancestor_folders_match_the_tree_levels() {
+    fn ancestor_folders_of_a_key_are_listed_from_outermost_to_innermost() {
         let ancestors = |key, separator| -> Vec<String> {
             ancestor_folders(&Key::raw(key), &Key::raw(separator)).iter().map(Key::to_string).collect()
         };

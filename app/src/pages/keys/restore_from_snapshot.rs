@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn describes_the_selection_and_preselects_the_source_cluster() {
+    fn restore_form_describes_the_selected_keys_and_defaults_to_the_snapshots_cluster() {
         assert_eq!(describe_selection(&Key::raw("/a"), true), "The key /a");
         assert_eq!(describe_selection(&Key::raw("/a/"), false), "All keys with prefix /a/");
         assert_eq!(describe_selection(&Key::default(), false), "All keys in the snapshot");

@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn split_name_keeps_the_tail_of_multibyte_names() {
+    fn splitting_a_long_key_name_keeps_a_fixed_length_suffix_and_all_multibyte_characters() {
         assert_eq!(split_name("short"), ("short".into(), String::new()));
         let (head, tail) = split_name(&"ключ/🔑".repeat(10));
         assert_eq!(tail.chars().count(), VISIBLE_SUFFIX_CHARS);

@@ -153,7 +153,7 @@ mod tests {
     use quorate_domain::json_u64::JsonU64;
 
     #[test]
-    fn describes_each_index_phase() {
+    fn key_index_status_distinguishes_up_to_date_catching_up_building_and_too_large() {
         let mut index = IndexState {
             phase: IndexPhase::Live,
             keys: JsonU64(1_002_341),

@@ -39,7 +39,7 @@ fn next_page_is_requested_once_and_appended() {
 }
 
 #[test]
-fn failed_level_shows_the_error_and_can_be_retried() {
+fn failed_page_load_shows_an_error_row_in_the_tree_and_can_be_retried() {
     let mut tree = Tree::from_root_page(page(vec![key("a")], Some("a")));
     assert!(tree.start_next_page(&Key::default()).is_some());
     tree.fail(&Key::default(), &Problem::new(quorate_domain::ProblemKind::Unreachable, "no member answers"));

@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_older_snapshots_separately() {
+    fn recovery_source_list_moves_older_snapshots_to_a_separate_group() {
         let mut options = vec![recovery_option(host(1), "")];
         options.extend((1..=5).map(|n| recovery_option(snapshot(n), "")));
         options.push(recovery_option(host(2), "no data"));

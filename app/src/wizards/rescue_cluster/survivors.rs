@@ -123,7 +123,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn status_includes_problems_with_the_data() {
+    fn surviving_member_status_reports_missing_quorum_and_wal_corruption() {
         let mut member = survivor(1, SurvivorState::Running);
         assert_eq!(member_status(&member, true), (Tone::Ok, "Running, no quorum".to_owned()));
         assert_eq!(member_status(&member, false).1, "Running", "no suffix while the cluster has quorum");

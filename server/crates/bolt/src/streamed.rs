@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn page_summary_round_trips_unless_it_overflows() {
+    fn page_summary_survives_packing_and_an_oversized_revision_becomes_none() {
         for summary in
             [PageSummary::None, PageSummary::Empty, PageSummary::LastChild(7), PageSummary::LastRevision(u64::MAX >> 2)]
         {
@@ -362,7 +362,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_pages_give_the_same_result_for_any_chunk_size(
+        fn scanning_a_database_with_random_pages_gives_the_same_metadata_for_any_chunk_size(
             bytes in proptest::collection::vec(any::<u8>(), 0..20_000),
             headers in proptest::collection::vec((any::<u8>(), 0_u16..400, 0_u32..5), 20),
             chunk_size in 1_usize..9000,

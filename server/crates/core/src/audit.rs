@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_key_related_denials_are_redacted() {
+    fn audit_actions_that_name_keys_include_key_permissions_but_not_host_permissions() {
         let actions = actions_that_name_keys();
         assert!(actions.contains(&"permit.read_values".to_owned()) && actions.contains(&"user.key_rules".to_owned()));
         assert!(!actions.contains(&"permit.view_hosts".to_owned()));

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn problem_does_not_expose_the_driver_message() {
+    fn internal_error_converted_to_a_problem_omits_the_source_error_message() {
         let cause = std::io::Error::other("secret-looking words of a driver");
         let problem = Problem::from(CoreError::internal_with_source("reading users", cause));
         assert_eq!(problem.kind, ProblemKind::Internal);

@@ -315,7 +315,7 @@ mod tests {
     use quorate_domain::{ClusterId, ClusterRole, Rights, Role, RoleAssignment, Timestamp};
 
     #[tokio::test]
-    async fn host_does_not_reveal_a_hidden_cluster() {
+    async fn host_summary_omits_clusters_that_the_user_may_not_see() {
         let (_dir, console) = test_console().await;
         let (hidden, visible) = (ClusterId::from_random([1; 10]), ClusterId::from_random([2; 10]));
         let row = |cluster: &ClusterId| {

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_entries_are_evicted_and_recreated() {
+    fn idle_cache_evicts_unused_entries_and_recreates_them_on_demand() {
         let (cache, start) = (IdleCache::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         let first = cache.get_or_create(&cluster(1), at(0), || 1).expect("open");
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn creates_no_entry_after_close() {
+    fn closed_idle_cache_drops_its_entries_and_creates_no_new_entries() {
         let cache = IdleCache::default();
         cache.get_or_create(&cluster(1), Instant::now(), || 1).expect("open");
         cache.close();

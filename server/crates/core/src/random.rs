@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn code_hash_ignores_case_spaces_and_hyphens() {
+    fn hash_of_a_generated_code_ignores_case_spaces_and_hyphens() {
         let code = code();
         assert_eq!(code.len(), 19);
         assert_eq!(code_hash(&code), code_hash(&format!(" {} ", code.to_uppercase().replace('-', " "))));

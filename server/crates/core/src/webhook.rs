@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signature_matches_openssl() {
+    fn webhook_signature_matches_the_hmac_sha256_calculated_by_openssl() {
         // Calculated with: echo 1709210096.{} | openssl dgst -sha256 -hmac Jefe
         let signed = signature(&SecretString::from("Jefe"), Timestamp(1_709_210_096_999), b"{}\n");
         assert_eq!(signed, "t=1709210096,v1=8123e89df295f4945240b68cc7b1ad5bfbd5396e52dcb67747da55e45b6b6071");

@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn filter_describes_its_conditions() {
+    fn audit_filter_description_lists_only_the_conditions_that_are_set() {
         assert_eq!(AuditFilter::default().describe(), "");
         let filter = AuditFilter {
             actor: "anna".into(),

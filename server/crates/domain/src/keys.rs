@@ -69,7 +69,7 @@ pub enum Source {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyPage {
-    /// Source of the page.
+    /// Whether the page was read from the console's key index or from etcd.
     pub source: Source,
     /// The revision that was read.
     pub revision: JsonU64,

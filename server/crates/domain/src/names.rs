@@ -257,7 +257,7 @@ mod tests {
         }
 
         #[test]
-        fn an_accepted_target_never_looks_like_an_option(line in ".{0,60}") {
+        fn parsed_ssh_user_and_address_never_start_with_a_dash(line in ".{0,60}") {
             if let Ok(target) = SshTarget::parse(&line) {
                 prop_assert!(!target.address.starts_with('-') && !target.user.starts_with('-'));
             }

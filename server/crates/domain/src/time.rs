@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn zoned_text_round_trips() {
+    fn timestamp_round_trips_through_text_with_a_utc_offset() {
         let at = Timestamp(1_709_210_096_000);
         for (offset, text) in [
             (0, "2024-02-29 12:34:56 UTC"),

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn digest_distinguishes_field_boundaries() {
+    fn content_digest_changes_with_any_field_or_a_shifted_key_value_boundary() {
         let baseline = content_of(&[("a", "bc", 1)]);
         for other in [&[("ab", "c", 1)][..], &[("a", "bc", 2)], &[("a", "b", 1)], &[("a", "bc", 1), ("d", "", 1)], &[]]
         {

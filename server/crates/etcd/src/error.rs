@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn probe_error_never_marks_a_sent_request_as_unsent() {
+    fn sent_request_still_counts_as_possibly_applied_after_a_refused_connection_probe() {
         use io::ErrorKind::{BrokenPipe, ConnectionRefused};
         let sent = connection_error(BrokenPipe).or_probe_error(Some(connection_error(ConnectionRefused)));
         assert!(sent.may_have_been_applied(), "{sent}");

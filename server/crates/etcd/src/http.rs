@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parses_the_health_string() {
+    fn health_response_parses_true_and_false_strings_with_an_optional_reason() {
         let read = |text: &str| serde_json::from_str::<HealthResponse>(text).expect("json");
         assert!(read(r#"{"health":"true","reason":""}"#).healthy());
         let unhealthy = read(r#"{"health":"false","reason":"RAFT NO LEADER"}"#);

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn explanation_uses_the_most_specific_matching_phrase() {
+    fn log_message_is_explained_by_the_most_specific_known_phrase() {
         let ignored = explain("request sent was ignored by remote peer due to cluster ID mismatch").expect("known");
         let mismatch = explain("request cluster ID mismatch").expect("known");
         assert_ne!(ignored.cause, mismatch.cause);

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn window_ends_where_its_prefix_bits_change() {
+    fn paging_window_end_is_the_bit_prefix_of_the_start_key_plus_one() {
         let before = |key: &[u8]| RangeEnd::Before(key.to_vec());
         assert_eq!(window_end(16, b"abc"), before(b"ac"));
         assert_eq!(window_end(12, b"ab"), before(b"ap"), "0x6. becomes 0x70");
@@ -133,7 +133,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn window_is_never_empty_and_ends_outside_its_prefix(
+        fn paging_window_end_sorts_after_the_start_key_and_has_a_different_bit_prefix(
             from in proptest::collection::vec(any::<u8>(), 0..6), prefix_bits in 0_usize..60,
         ) {
             if let RangeEnd::Before(end) = window_end(prefix_bits, &from) {

@@ -193,7 +193,7 @@ async fn reads_health_and_metrics_over_http() {
 }
 
 #[tokio::test]
-async fn calls_can_be_made_from_spawned_tasks() {
+async fn etcd_client_requests_succeed_in_a_spawned_tokio_task() {
     let cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
     let reply = tokio::spawn(async move {

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reservations_respect_both_limits_and_are_released_on_drop() {
+    fn memory_reservations_respect_per_index_and_total_limits_and_are_released_on_drop() {
         let budget = Arc::new(IndexMemoryBudget::new(100, 150));
         let (mut first, mut second) = (MemoryReservation::new(budget.clone()), MemoryReservation::new(budget.clone()));
         assert!(first.resize(101).is_err());

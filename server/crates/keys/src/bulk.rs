@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn each_import_mode_handles_existing_keys() {
+    fn import_mode_determines_whether_an_existing_key_is_skipped_or_overwritten() {
         use ImportMode::{OnlyIfUnchanged, Overwrite, Skip};
         let decision =
             |mode, file_revision| decide(mode, &record("new", file_revision), Some(&existing("old", 5)), None);

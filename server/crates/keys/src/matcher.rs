@@ -195,7 +195,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_match_starts_with_the_literal_prefix(pattern in "[ab*?]{0,5}", key in "[ab]{0,6}") {
+        fn keys_that_match_a_glob_start_with_the_literal_prefix_of_the_glob(pattern in "[ab*?]{0,5}", key in "[ab]{0,6}") {
             let glob = matcher(MatchMode::Glob, &pattern, false);
             prop_assert!(!glob.matches_key(key.as_bytes()) || key.as_bytes().starts_with(glob.literal_prefix()));
         }

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_top_prefixes_are_kept() {
+    fn usage_report_keeps_only_the_largest_prefixes() {
         let result = usage((100..200).map(|n| (format!("/{n}/key"), n, 1)));
         assert_eq!((result.largest.len(), &result.largest[0].prefix), (TOP_PREFIX_COUNT, &Key::raw("/199/")));
     }

@@ -379,7 +379,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn forecast_fails_if_no_key_would_change() {
+    fn import_preflight_check_fails_if_no_key_would_change() {
         let verdict = |forecast: &ImportForecast| forecast.checks()[0].verdict;
         let unchanged = ImportForecast { records: 5, scanned: 5, unchanged: 5, ..ImportForecast::default() };
         assert_eq!(verdict(&unchanged), Verdict::Fail);

@@ -271,7 +271,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn rejects_a_newer_minor_version_and_an_unsupported_bump() {
+    fn restore_rejects_a_snapshot_from_a_newer_minor_version_and_a_revision_bump_on_old_etcd() {
         let verdict = |etcd, bump| version_check("lab1", &sample(), etcd, bump).verdict;
         let bump = RevisionBump::Revisions { number: JsonU64(5) };
         assert_eq!(verdict(Version::new(3, 5, 16), bump), Verdict::Pass);

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn concurrent_runs_on_one_file_lose_no_changes() {
+    fn concurrent_edits_of_one_authorized_keys_file_lose_no_changes() {
         let home = tempfile::tempdir().expect("a home");
         let (dir, file) = (home.path().join(".ssh"), home.path().join(".ssh/authorized_keys"));
         fs::create_dir(&dir).expect("made");

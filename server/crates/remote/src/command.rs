@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn elevation_and_timeout_precede_the_command() {
+    fn remote_command_is_wrapped_in_timeout_and_prefixed_with_sudo_if_needed() {
         let plain = wrapped_command(Elevation::Root, Input::Channel);
         assert!(plain.starts_with("/bin/sh -c ") && plain.ends_with(" timeout -k 2 1.500 id -u"), "{plain}");
         assert_eq!(wrapped_command(Elevation::Sudo, Input::Channel), format!("sudo -n -- {plain}"));
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn timeout_is_never_zero_and_debug_omits_the_input() {
+    fn zero_command_timeout_becomes_one_millisecond_and_debug_output_omits_stdin() {
         let wrapped = wrap(&["id".into()], Elevation::Root, Duration::ZERO, &Input::Channel);
         assert!(wrapped.join(" ").ends_with(" timeout -k 2 0.001 id"), "{wrapped:?}");
         assert!(!format!("{:?}", Command::new(["cat"]).stdin("secret")).contains("secret"));

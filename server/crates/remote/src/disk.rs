@@ -69,7 +69,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn calculates_mean_and_max_from_dd_output() {
+    fn mean_and_max_write_latency_are_calculated_from_dd_output() {
         let text = "2048 bytes (2.0 kB, 2.0 KiB) copied, 0.001 s, 2 MB/s\n2048 bytes copied, 3e-03 s, 1 MB/s\n";
         let expected = DiskLatency { mean_micros: 2000, max_micros: 3000, writes: 2, dir: "/srv/etcd".into() };
         assert_eq!(parse(text, 2, "/srv/etcd"), Some(expected));

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_derived_ecdsa_key_never_changes() {
+    fn ecdsa_key_derived_from_the_ed25519_console_key_has_a_stable_fingerprint() {
         let pair = KeypairData::Ed25519(Ed25519Keypair::from_seed(&[7; 32]));
         let key = ConsoleKey(Arc::new(PrivateKey::new(pair, "quorate").expect("key")));
         assert_eq!(

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_result_is_an_error() {
+    fn port_probe_output_with_fewer_results_than_ports_is_an_error() {
         assert!(parse("0 0 \n", 2).is_err());
     }
 

@@ -107,7 +107,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_sums_do_not_panic(text in ".{0,300}") {
+        fn checksum_file_parser_never_panics(text in ".{0,300}") {
             let _ = parse_sums(&text);
         }
     }

@@ -373,7 +373,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn output_before_the_marker_is_kept_up_to_the_cap(
+        fn command_output_before_the_end_marker_is_kept_up_to_the_size_limit(
             before in proptest::collection::vec(0u8..=255, 0..200), cap in 0usize..300, status in 0i32..256,
         ) {
             let marker = format!("\n{}", random_marker());

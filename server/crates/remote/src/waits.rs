@@ -65,7 +65,7 @@ mod tests {
     use futures::FutureExt;
 
     #[test]
-    fn host_is_pending_until_its_last_call_ends_or_is_cancelled() {
+    fn host_is_listed_as_pending_until_its_last_ssh_call_ends_or_is_cancelled() {
         let waits = HostWaits::default();
         let mut work = Box::pin(waits.clone().observe(async {
             let _slow = Wait::begin(SshWaitKind::Command, "db1");

@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exit_message_prefers_the_error_line() {
+    fn exit_message_uses_the_error_line_of_the_process_output_or_else_the_last_line() {
         let output = "2026 info restoring\nError: snapshot missing hash but --skip-hash-check=false\n";
         assert_eq!(exit_message(output), "snapshot missing hash but --skip-hash-check=false");
         let logged = "{\"level\":\"fatal\",\"msg\":\"failed\"}\ngoroutine 1 [running]\n";

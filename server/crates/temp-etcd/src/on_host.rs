@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scripts_and_the_embedded_script_are_valid_shell() {
+    fn start_and_wait_scripts_and_the_nested_heredoc_are_valid_shell() {
         let (_, rest) = START_SCRIPT.split_once("<<'END'\n").expect("a script inside");
         let (embedded, _) = rest.split_once("\nEND\n").expect("its end");
         for script in [START_SCRIPT, WAIT_SCRIPT, embedded] {

@@ -195,7 +195,7 @@ async fn snapshot_with_auth_enabled_needs_the_cluster_login() {
 }
 
 #[tokio::test]
-async fn works_in_a_path_longer_than_the_socket_limit() {
+async fn temp_etcd_restores_in_a_directory_longer_than_the_unix_socket_path_limit() {
     let (cluster, parent) = (EtcdCluster::start(1).await, TempDir::new().expect("a directory"));
     let bytes = snapshot(&cluster.client(0)).await;
     let deep: &Path = &parent.path().join("a directory with blanks, deep down below".repeat(4));

@@ -130,7 +130,7 @@ async fn secret_is_masked_until_an_audited_reveal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn masking_is_set_per_cluster_and_audited_keys_can_be_hashed() {
+async fn cluster_key_settings_mask_values_by_prefix_and_hash_key_names_in_the_audit_log() {
     let fixture = ClusterFixture::new(1).await;
     let before = fixture.get("/keys/settings", &[]).await;
     assert_eq!(before, json!({"masked": ["/registry/secrets/"], "hash_in_audit": false, "undo_hours": 72}));

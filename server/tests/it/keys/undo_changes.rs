@@ -79,7 +79,7 @@ impl ClusterFixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn undo_reverts_a_range_and_skips_later_changes_and_leased_keys() {
+async fn undo_reverts_a_revision_range_but_skips_leased_keys_and_keys_changed_later() {
     let fixture = ClusterFixture::new(1).await;
     let lease = fixture.etcd.client(0).grant_lease(600, CALL_TIMEOUT).await.expect("a lease");
     let lock = Write::Put { key: "/app/lock".into(), value: "old".into(), lease: PutLease::Id(lease) };

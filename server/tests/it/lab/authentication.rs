@@ -38,7 +38,7 @@ impl LabCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn authentication_applies_roles_and_keeps_the_console_logged_in() {
+async fn enabling_etcd_authentication_enforces_roles_and_keeps_the_consoles_access() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     let etcdctl = format!("etcdctl --endpoints=http://{}:2379", cluster.env.lab.hosts()[0].address);
     let keys =

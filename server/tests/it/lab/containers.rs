@@ -19,7 +19,7 @@ async fn run_all_operations(runtimes: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_operations_work_on_compose() {
+async fn soak_cluster_operations_work_on_members_run_by_docker_compose() {
     run_all_operations("compose").await;
 }
 
@@ -44,7 +44,7 @@ async fn soak_restore_and_recovery_on_compose_survive_a_power_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_containers_are_adopted_and_their_surviving_data_is_reported() {
+async fn soak_adopted_container_members_report_their_raft_log_state_running_or_stopped() {
     let test = ContainerCluster::adopt("containers.sh", "compose,docker,podman", 3).await;
 
     let assert_survivors = async |presence: &str| {

@@ -4,7 +4,7 @@
 use super::cluster::LabCluster;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_return_from_restore_finds_files_in_the_legacy_directory() {
+async fn soak_reverting_a_restore_finds_pre_restore_files_in_the_legacy_host_directory() {
     let cluster = LabCluster::with_members(1).await;
     let params = cluster.prepare_restore().await;
     cluster.run_and_proceed("restore_in_place", params).await;

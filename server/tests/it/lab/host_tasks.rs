@@ -76,7 +76,7 @@ async fn soak_member_removal_is_finished_when_the_dead_host_returns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_host_task_does_not_touch_an_etcd_with_another_name() {
+async fn soak_deferred_member_cleanup_leaves_an_etcd_with_another_member_name_untouched() {
     let cluster = LabCluster::with_members(3).await;
     let host_index = cluster.follower_index().await;
     let dead_host = cluster.host(host_index);

@@ -345,7 +345,7 @@ async fn soak_diagnosis_finds_no_fault_in_a_healthy_cluster_on_any_layout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_cluster_has_no_warning_during_an_operation() {
+async fn soak_diagnosis_reports_no_findings_while_a_settings_change_is_running() {
     let cluster = LabCluster::adopt_with_test_key(YAML_LAYOUT).await;
     let params = json!({"cluster": cluster.id, "settings": {"log_level": "warn"}});
     let operation = cluster.env.app.start_operation("edit_settings", params).await;

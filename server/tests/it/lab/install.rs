@@ -43,7 +43,7 @@ async fn cluster_is_installed_and_monitored_through_ssh_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_console_pushes_binaries_to_hosts_without_a_download() {
+async fn install_with_binaries_pushed_by_the_console_works_on_a_host_without_curl() {
     let env = LabEnv::new(1).await;
     let params = env.install_params_with(&json!({"name": "pushed", "source": {"from": "push"}}));
     // Without curl nothing can be downloaded on the host.

@@ -96,7 +96,7 @@ async fn soak_a_replacement_on_the_same_host_keeps_its_certificate_without_the_c
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_rollback_removes_the_copied_layout() {
+async fn soak_add_member_rollback_removes_the_etcd_files_and_user_from_the_new_host() {
     for layout in ["env-tls+fast", "debian"] {
         let mut cluster = LabCluster::adopted(layout, 2, 1).await;
         cluster.import_ca().await;

@@ -225,7 +225,7 @@ async fn run_all_operations(layout: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn env_file_tls_cluster_survives_add_restore_and_quorum_recovery() {
+async fn add_member_restore_and_quorum_recovery_work_on_a_tls_cluster_with_an_env_file() {
     let mut fixture = LayoutFixture::adopt("env-tls+fast+no-loopback+secure-path", 3, 2).await;
     fixture.add(&[2]).await;
     fixture.verify_members().await;
@@ -236,7 +236,7 @@ async fn env_file_tls_cluster_survives_add_restore_and_quorum_recovery() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_restore_rollback_revert_and_uninstall_do_not_change_a_unit_with_flags() {
+async fn soak_rolled_back_or_reverted_restore_and_uninstall_leave_a_flag_based_unit_unchanged() {
     let mut fixture = LayoutFixture::adopt("flags+wal-dir", 2, 2).await;
     fixture.run("snapshot").await;
     let checksums_script = "find /etc/etcd /etc/systemd/system/etcd.service* -type f -exec sha256sum {} + | sort";

@@ -149,7 +149,7 @@ async fn soak_add_member_detects_a_peer_port_blocked_in_one_direction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_member_data_directory_can_be_a_mount_point_and_keeps_old_data() {
+async fn soak_member_is_added_on_a_mounted_data_directory_and_removal_moves_its_data_aside() {
     let cluster = LabCluster::with_members(2).await;
     let spare = cluster.host(2);
     cluster.exec(2, "mkdir /var/lib/etcd && mount -t tmpfs -o size=1g,mode=755 none /var/lib/etcd").await;

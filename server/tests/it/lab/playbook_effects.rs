@@ -11,7 +11,7 @@ use std::time::Duration;
 const PERIODIC_CHECK_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_quota_that_was_reverted_on_all_hosts_is_shown_and_repaired() {
+async fn soak_backend_quota_changed_outside_the_console_is_reported_as_drift_and_repaired() {
     let cluster = LabCluster::adopted("yaml", 1, 1).await;
     cluster.run("repair_drift", cluster.params()).await;
     cluster.run("edit_settings", json!({"cluster": cluster.id, "settings": {"quota": "4294967296"}})).await;

@@ -34,13 +34,13 @@ async fn assert_drift_is_repaired(layout: &str, break_script: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn repairs_drift_in_an_environment_file_with_a_password() {
+async fn repairs_config_drift_in_an_environment_file_that_contains_etcdctl_credentials() {
     let script = "printf 'ETCDCTL_USER=root:s3cret\\nETCD_INITIAL_CLUSTER_TOKEN=other' >>/etc/etcd.env";
     assert_drift_is_repaired("env-root", script).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn repairs_drift_in_flags() {
+async fn repairs_config_drift_in_the_etcd_flags_of_a_systemd_unit() {
     assert_drift_is_repaired("flags", "sed -i 's/cluster-token./&other/' /etc/systemd/system/etcd.service").await;
 }
 

@@ -65,7 +65,7 @@ async fn soak_operations_work_on_static_pods() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_backup_in_the_manifests_directory_is_reported_and_blocks_a_stop() {
+async fn soak_duplicate_etcd_manifest_is_reported_and_blocks_restart_settings_and_restore() {
     let test = ContainerCluster::adopt_external_kubeadm(2).await;
     let restore = test.prepare_restore().await;
     // The kubelet also loads the backup copy of the manifest, and replaces the etcd pod with the pod from that copy.

@@ -167,7 +167,7 @@ impl GatedProxy {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trust_granted_during_a_key_scan_is_kept() {
+async fn host_key_trusted_during_a_key_scan_stays_trusted_after_the_scan() {
     let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(1).await;
     let gate = GatedProxy::in_front_of(&lab.hosts()[0]).await;
     let target = format!("{}@127.0.0.1:{}", logins::SUDO, gate.port);

@@ -77,7 +77,7 @@ fn step_index(plan: &Value, key: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rollback_leaves_fresh_hosts_unchanged() {
+async fn install_rollback_leaves_only_data_directories_on_fresh_hosts() {
     let env = LabEnv::new(2).await;
     let mut cluster_tokens = Vec::new();
     for host in env.lab.hosts() {
@@ -98,7 +98,7 @@ async fn rollback_leaves_fresh_hosts_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rollback_restores_preexisting_files() {
+async fn soak_install_rollback_restores_preexisting_files() {
     let env = LabEnv::new(1).await;
     let host = &env.lab.hosts()[0];
     env.lab

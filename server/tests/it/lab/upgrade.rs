@@ -82,7 +82,7 @@ impl LabCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_upgrade_step_is_retried_and_a_setting_survives_a_downgrade() {
+async fn failed_upgrade_succeeds_on_retry_and_a_downgrade_restores_the_original_config() {
     let cluster = LabCluster::adopt_with_test_data(&format!("env-tls+fast+login+v{ETCD_3_5}"), 3).await;
     let app = &cluster.env.app;
     cluster.exec_on_all_hosts("echo 'ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=\"true\"' >>/etc/etcd/etcd.conf").await;

@@ -68,7 +68,7 @@ async fn soak_v2_keys_block_the_upgrade_with_the_v2_api_disabled_unless_checks_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_three_members_with_the_v2_api_and_an_empty_directory_are_upgraded() {
+async fn soak_empty_directory_in_the_v2_store_does_not_block_the_upgrade_to_3_6() {
     let cluster = LabCluster::adopted("rpm", 3, 3).await;
     cluster.run("edit_settings", edit_flags_params(&cluster, json!({"enable-v2": "true"}))).await;
     v2_request(&cluster, "PUT", "/directory/key").await;

@@ -104,7 +104,7 @@ async fn has_finding(api: &Api, code: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn closed_and_full_mailboxes_do_not_block_or_repeat_email_to_others() {
+async fn rejected_recipient_or_full_mailbox_does_not_block_or_duplicate_email_to_others() {
     let (app, api) = App::with_admin_api().await;
     let smtp_server = add_email_channel(
         &api,
@@ -130,7 +130,7 @@ async fn closed_and_full_mailboxes_do_not_block_or_repeat_email_to_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
+async fn email_is_retried_with_the_same_message_id_if_smtp_disconnects_before_acknowledging() {
     let (app, api) = App::with_admin_api().await;
     let smtp_server = add_email_channel(
         &api,
@@ -148,7 +148,7 @@ async fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_an_email_that_is_confirmed_late_is_sent_once() {
+async fn soak_email_is_sent_once_when_the_smtp_server_acknowledges_it_slowly() {
     let (app, api) = App::with_admin_api().await;
     let smtp_server = FakeSmtpServer { confirm_after: Duration::from_secs(17), ..FakeSmtpServer::default() };
     let smtp_server = add_email_channel(&api, smtp_server, &["anna"]).await;

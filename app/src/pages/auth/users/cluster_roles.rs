@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_the_role_in_a_removed_cluster() {
+    fn cluster_role_overrides_list_a_removed_cluster_by_its_id() {
         let cluster = |n: u8| ClusterId::from_random([n; 10]);
         let roles = [
             RoleAssignment { cluster: cluster(1), role: ClusterRole::None },

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_minutes_into_bars_and_ignores_earlier_minutes() {
+    fn chart_sums_per_minute_writes_into_bars_and_ignores_writes_before_the_axis_start() {
         let axis = Axis::new(at(719), 6);
         assert_eq!((axis.start, axis.bar_start_time(BAR_COUNT)), (at(360), at(720)));
         let bars = axis.counts(&[minute(1, 359, (2, 5)), minute(1, 714, (6, 9)), minute(1, 719, (10, 13))]);

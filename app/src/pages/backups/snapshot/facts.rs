@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn copied_database_is_reported_without_an_etcd_checksum() {
+    fn etcd_checksum_status_distinguishes_valid_absent_and_not_yet_known() {
         let mut snapshot = sample::snapshot();
         assert_eq!(etcd_checksum_status(&snapshot), "valid");
         snapshot.etcd_checksum_valid = None;

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_replaces_updated_operations_and_sorts_older_events() {
+    fn merging_host_events_replaces_updated_operations_and_sorts_newest_first() {
         let mut events = vec![event("9-o-1", Some(OperationState::Running)), event("5-e-3", None)];
         merge(&mut events, vec![event("10-e-4", None), event("9-o-1", Some(OperationState::Done))]);
         merge(&mut events, vec![event("5-e-2", None)]);

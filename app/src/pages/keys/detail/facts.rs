@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn gzip_label_matches_the_displayed_form() {
+    fn gzip_label_says_whether_the_value_is_shown_compressed_or_decompressed() {
         let mut view = sample::key_value("/a", "x");
         assert_eq!(gzip_label(&view, false), None);
         view.gzip = true;

@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn restore_expects_the_revision_of_the_newest_row() {
+    fn restoring_a_key_version_expects_the_latest_revision_or_zero_if_the_key_is_deleted() {
         let (mut last, first) = (sample::key_change("/a", 9), sample::key_change("/a", 7));
         let page = |last| page(vec![last, first.clone()]);
         assert_eq!(expected_revision_for_restore(&page(last.clone())), JsonU64(9));
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn preview_is_a_single_line() {
+    fn value_preview_replaces_newlines_with_spaces() {
         assert_eq!(preview("a\nb"), "a b");
     }
 }

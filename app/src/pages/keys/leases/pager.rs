@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_forward_and_back_to_the_same_positions() {
+    fn lease_pager_returns_to_the_same_pages_when_going_forward_and_back() {
         let first = LeasePager::default().with_page(&page(100, Some(9)));
         assert!(first.range_text() == "1 to 100 of 250" && first.is_first() && first.has_several_pages());
         let second = first.forward().with_page(&page(100, Some(20)));

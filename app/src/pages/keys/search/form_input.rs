@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn validates_input_before_building_the_query() {
+    fn search_form_builds_a_query_and_rejects_an_invalid_size_or_lease_by_field() {
         let input = SearchInput {
             pattern: "leader".into(),
             modified_within: "60".into(),

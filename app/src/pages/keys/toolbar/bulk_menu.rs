@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn describes_the_menu_scope_and_folder_size() {
+    fn bulk_menu_captions_show_the_key_prefix_and_the_folder_key_count() {
         assert_eq!(scope_caption(&Key::default()), "All keys");
         assert_eq!(scope_caption(&Key(b"/a\xff/".to_vec())), "Keys with prefix /a\\xff/");
         assert_eq!(folder_summary(Some(1)), "Folder with 1 key.");

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn patch_extends_only_a_fully_loaded_list() {
+    fn tree_patch_appends_keys_after_the_last_row_only_if_all_pages_are_loaded() {
         let mut tree = Tree::from_root_page(page(["a", "c"].map(entry).to_vec(), Some("c")));
         patch_at(&mut tree, "x", vec![entry("d"), entry("x")], None);
         assert_eq!(names(&tree), ["a", "c", ""], "d comes with the next page");

@@ -59,7 +59,7 @@ async fn refuses_damaged_and_ambiguous_archives() {
 }
 
 #[test]
-fn stops_decompressing_at_each_limit() {
+fn archive_extraction_fails_over_the_database_padding_or_other_file_size_limit() {
     let extract_error = |format, upload: &[u8], limits| {
         let mut sent = 0;
         let mut count = |output: DatabaseChunk| {
@@ -79,7 +79,7 @@ fn stops_decompressing_at_each_limit() {
 }
 
 #[tokio::test]
-async fn dropping_the_output_releases_a_stalled_upload() {
+async fn dropping_the_unpacked_stream_also_drops_its_stalled_upload_stream() {
     let archive = gzip(&bolt::sample_database(200));
     let (sender, released) = tokio::sync::oneshot::channel::<()>();
     let stalled = stream::pending().inspect(move |_| assert!(!sender.is_closed()));

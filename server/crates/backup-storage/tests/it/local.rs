@@ -149,7 +149,7 @@ async fn modified_file_fails_verification_and_is_not_fetched() {
 }
 
 #[tokio::test]
-async fn marker_identifies_the_directory_and_is_not_listed() {
+async fn storage_marker_file_matches_only_its_storage_id_and_is_omitted_from_listings() {
     let dir = private_dir();
     let path = dir.path().join("vault");
     let (vault, id, other) = (local_vault(&path), VaultId::from_random([1; 10]), VaultId::from_random([2; 10]));

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hashed_key_is_a_plain_sha256() {
+    fn audit_hash_of_a_key_name_is_its_unsalted_sha256() {
         let expected = "sha256:ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb";
         assert_eq!(hash(&Key::raw("a")), expected);
     }

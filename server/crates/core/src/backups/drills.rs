@@ -344,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn difference_reports_key_count_and_checksum_mismatches() {
+    fn restored_content_comparison_reports_key_count_and_checksum_mismatches() {
         let content = |keys, digest: &str| ContentSummary { keys: JsonU64(keys), digest: digest.into() };
         assert_eq!(content_difference(&content(2, "a"), &content(2, "a")), "");
         assert!(content_difference(&content(2, "a"), &content(1, "b")).contains("1 key, but had 2"));

@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn same_location_ignores_the_s3_endpoint() {
+    fn storage_locations_with_the_same_bucket_and_prefix_match_despite_different_endpoints() {
         let s3 = |endpoint: &str, bucket: &str, prefix: &str| VaultLocation::S3 {
             endpoint: endpoint.into(),
             region: String::new(),

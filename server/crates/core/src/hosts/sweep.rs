@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn second_request_adds_only_hosts_that_are_not_queued() {
+    fn adding_hosts_to_a_running_bulk_check_skips_queued_and_in_progress_hosts() {
         let mut sweep = BulkCheckState::default();
         sweep.add((0..3).map(host));
         let (sweep_id, first) = sweep.next().expect("a host");
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn results_after_a_cancel_are_ignored() {
+    fn cancelled_bulk_check_ignores_late_host_results() {
         let mut sweep = BulkCheckState::default();
         assert_eq!(sweep.cancel(), None);
         sweep.add((0..3).map(host));

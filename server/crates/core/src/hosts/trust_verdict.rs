@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn trusts_only_keys_from_the_pasted_lines() {
+    fn offered_host_key_is_trusted_only_if_it_matches_a_pasted_known_hosts_line() {
         let matching = evaluate_trust(&NEW_HOST_TRUST, &pasted(&["a", "x"], &[]), &without_certificate(&["b", "a"]));
         assert_eq!((&matching.trust, &matching.new_source), (&pinned("a"), &Some(TrustSource::KnownHosts)));
         let mismatch = evaluate_trust(&NEW_HOST_TRUST, &pasted(&["a"], &[]), &without_certificate(&["b"]));

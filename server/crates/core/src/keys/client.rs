@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn selection_lasts_until_the_member_is_unreachable_or_its_url_changes() {
+    async fn selected_member_client_is_reused_until_the_member_is_unreachable_or_its_url_changes() {
         let (clients, cluster) = (KeyClientCache::default(), view(vec![member(2, MemberRole::Voter, true)]));
         let endpoint = quorate_etcd::MemberEndpoint::direct("http://127.0.0.1:1");
         let client = KeyClient::new(MemberClient::connect(&endpoint).expect("a URL"));

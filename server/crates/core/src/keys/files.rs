@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_too_many_keys_at_the_first_excess_record() {
+    fn key_file_over_the_key_limit_is_rejected_with_the_position_of_the_first_excess_record() {
         let record = |key: &str| format!("{{\"key\":\"{key}\",\"value\":\"x\"}}");
         assert_eq!(parsed_key_count(&["a", "b"].map(record).join("\n")), Ok(2));
         let refused =

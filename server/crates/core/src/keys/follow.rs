@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn counts_changes_that_do_not_fit_in_a_message() {
+    async fn watch_message_caps_its_changes_and_reports_the_number_omitted() {
         let mut pending_message = PendingMessage::new(Key::default());
         assert!(pending_message.take().is_some(), "the first message reports that the watch has started");
         assert!(pending_message.take().is_none());

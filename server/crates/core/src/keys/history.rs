@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn previous_value_comes_from_the_older_change() {
+    fn deletion_in_key_history_reports_the_old_version_and_a_recreated_key_has_no_previous_value() {
         let entries = [entry(pair("c", 9, 1), false), entry(pair("", 7, 0), true), entry(pair("b", 5, 2), false)];
         let changes = to_key_changes(&Key::raw("a"), &entries, 2);
         let summary: Vec<_> = changes.iter().map(|c| (c.revision.0, c.deleted, c.meta.version.0)).collect();
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn history_ends_with_the_version_preceding_the_oldest_event() {
+    fn key_history_includes_the_previous_version_from_the_oldest_watch_event_within_the_limit() {
         let event =
             |value, revision, before| WatchedEvent { pair: pair(value, revision, 2), deleted: false, previous: before };
         let events = [event("b", 8, Some(pair("a", 3, 1))), event("c", 9, Some(pair("b", 8, 2)))];

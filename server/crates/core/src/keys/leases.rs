@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn detects_added_and_removed_keys_but_ignores_order() {
+    fn attached_keys_comparison_detects_added_and_removed_keys_but_ignores_order() {
         let lease = |keys: &[&[u8]]| LeaseReply {
             id: 1,
             ttl: 5,

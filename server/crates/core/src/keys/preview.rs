@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn scan_stops_at_the_key_list_limit_only_on_request() {
+    fn import_preview_stops_at_a_full_key_list_only_if_configured_to_stop() {
         for stop_when_list_is_full in [false, true] {
             let mut preview = PreviewBuilder::new(stop_when_list_is_full, JsonU64(152));
             preview.add_change(position(3), record(None), ImportAction::Same);

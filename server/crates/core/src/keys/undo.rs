@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn unconfirmed_change_is_not_confused_with_another_write() {
+    fn undo_status_of_an_unconfirmed_change_distinguishes_never_applied_from_modified_since() {
         assert_eq!(undo_status(&undo(false, 0), Some(&meta(5))), UndoStatus::NeverApplied);
         assert_eq!(undo_status(&undo(true, 0), Some(&meta(5))), UndoStatus::NeverApplied);
         assert_eq!(undo_status(&undo(false, 0), Some(&meta(6))), UndoStatus::ModifiedSince);

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_merging_text_larger_than_a_value() {
+    fn three_way_merge_rejects_text_over_the_size_limit_with_a_field_error() {
         let long = "x".repeat(MAX_MERGE_BYTES);
         let query = |theirs: String| MergeQuery { base: String::new(), mine: "x".into(), theirs };
         assert_eq!(merge_texts(&query(long.clone())).expect("exactly at the size limit").conflicts, 1);

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn reported_quota_is_shown_until_the_inventory_changes() {
+    fn quota_from_member_metrics_overrides_the_inventory_quota_until_the_inventory_changes() {
         let (mut samples, _) = build_samples([(1, 0, 0)]);
         samples.recorded_quota = Some(JsonU64(5));
         assert_eq!(samples.quota(Some(JsonU64(5)), [MemberId(1)].into_iter()), Some(JsonU64(2 << 30)));

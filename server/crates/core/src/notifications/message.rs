@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn email_id_depends_on_the_channel_and_the_notifications() {
+    fn email_id_is_deterministic_and_differs_by_channel_and_notification_list() {
         let id = |channel: u8, messages: &[Message]| email_id(&ChannelId::from_random([channel; 10]), messages);
         let first = id(1, &[message(None)]);
         assert_eq!(first, id(1, &[message(None)]));

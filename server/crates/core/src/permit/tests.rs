@@ -5,7 +5,7 @@ use quorate_domain::keys::KeyRule;
 use quorate_domain::{ClusterRole, Rights, Role, RoleAssignment, TokenId, TokenScope};
 
 #[test]
-fn every_action_has_its_marker_type() {
+fn permit_marker_types_match_the_list_of_all_actions() {
     assert_eq!(act::ALL, Action::ALL);
 }
 

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn key_history_spans_deletions_back_to_the_compaction() {
+async fn key_history_lists_changes_across_deletions_back_to_the_compacted_revision() {
     let fixture = Fixture::new(1).await;
     fixture.write("/other", "1").await;
     let mut revisions = vec![fixture.write("/a", "1").await];

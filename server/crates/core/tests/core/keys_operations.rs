@@ -96,7 +96,7 @@ async fn prefix_delete_works_after_the_reviewed_revision_is_compacted() {
 }
 
 #[tokio::test]
-async fn bulk_operation_avoids_an_isolated_member() {
+async fn prefix_delete_completes_while_one_member_is_isolated() {
     let fixture = Fixture::with_system_clock(3, |_| {}).await;
     fixture.put("/app/a", "x").await;
     fixture.etcd.isolate(0).await;

@@ -291,7 +291,7 @@ async fn member_ids_derived_from_a_wrong_token_are_corrected_by_polling() {
 }
 
 #[tokio::test]
-async fn subscription_gets_the_full_state_first_and_again_after_lagging() {
+async fn subscriber_gets_the_full_cluster_view_at_start_and_after_missing_messages() {
     let fixture = MonitorFixture::new(1).await;
     let shutdown = CancellationToken::new();
     let mut subscription = fixture.live.subscribe(shutdown.clone());
@@ -349,7 +349,7 @@ impl EndpointResolver for SlowEndpoints {
 }
 
 #[tokio::test]
-async fn slow_connection_is_awaited_and_not_restarted() {
+async fn poller_waits_for_a_slow_member_connection_without_reconnecting() {
     let etcd = EtcdCluster::start(1).await;
     let endpoints = Arc::new(SlowEndpoints { gate: tokio::sync::Semaphore::new(0), calls: AtomicU32::new(0) });
     let fixture = MonitorFixture::with_endpoints(etcd, endpoints.clone());

@@ -158,7 +158,7 @@ async fn protected_snapshot_cannot_be_deleted_and_deletion_leaves_no_files() {
 }
 
 #[tokio::test]
-async fn unusable_vault_is_not_created() {
+async fn creating_a_vault_fails_if_its_path_is_not_a_directory() {
     let fixture = Fixture::with_data(1, 0).await;
     let file = fixture.dir.path().join("a-file");
     std::fs::write(&file, b"").unwrap();

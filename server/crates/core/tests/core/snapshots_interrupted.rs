@@ -29,7 +29,7 @@ async fn complete_snapshot_is_recovered_after_a_console_crash() {
 }
 
 #[tokio::test]
-async fn recovered_upload_keeps_its_cluster() {
+async fn uploaded_snapshot_recovered_after_a_console_restart_keeps_its_metadata() {
     let fixture = Fixture::with_data(1, 1).await;
     let original = fixture.take_snapshot().await;
     let good = fixture.upload(&fixture.contents(&original)).await;

@@ -59,7 +59,7 @@ async fn enabling_the_rule_takes_one_admin_and_disabling_takes_two() {
 }
 
 #[tokio::test]
-async fn rule_requires_an_approver_and_blocks_removing_the_cluster() {
+async fn two_person_rule_blocks_cluster_removal_and_cannot_be_enabled_without_an_approver() {
     let (fixture, anna, bea) = with_two_person_rule().await;
 
     let forget_permit = fixture.permit_as::<act::ForgetClusters>(&anna, fixture.cluster_scope()).await;

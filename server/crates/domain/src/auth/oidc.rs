@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn role_lines_round_trip_and_errors_include_the_line_number() {
+    fn group_to_role_mapping_round_trips_as_text_and_parse_errors_name_the_line() {
         let roles = vec![
             GroupRole { group: "cn=dba,ou=it".into(), role: Role::Admin },
             GroupRole { group: "all people".into(), role: Role::Viewer },

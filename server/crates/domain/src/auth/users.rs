@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_count_characters_not_bytes() {
+    fn password_length_limits_count_characters_not_bytes() {
         assert!(check_password_length("ääääääääääää").is_ok());
         assert!(check_password_length("short").is_err());
         assert!(check_password_length(&"x".repeat(257)).is_err());

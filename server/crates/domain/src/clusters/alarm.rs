@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parses_alarms_among_other_errors() {
+    fn alarms_are_parsed_from_status_errors_and_other_errors_are_ignored() {
         let errors = ["memberID:10501334649042878790 alarm:NOSPACE ".to_owned(), "etcdserver: no leader".to_owned()];
         let parsed = alarms(&errors);
         assert_eq!(parsed, [Alarm { member: MemberId(10_501_334_649_042_878_790), name: "NOSPACE".into() }]);

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wildcard_address_is_replaced() {
+    fn wildcard_address_in_a_client_url_is_replaced_by_a_connectable_host() {
         assert_eq!(selected_url("https://0.0.0.0:2479", "http://db1:2380", None), "https://db1:2479");
         assert_eq!(selected_url("http://[::]:2379", "http://[fd00::1]:2380", None), "http://[fd00::1]:2379");
         assert_eq!(selected_url("http://0.0.0.0:2379", "http://localhost:2380", None), "http://127.0.0.1:2379");

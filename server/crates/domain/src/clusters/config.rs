@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_quota_is_drift_and_is_never_lowered() {
+    fn quota_drift_is_repairable_only_if_the_repair_raises_the_quota() {
         let repairable = |found: &str, expected: u64| {
             quota_drift(&settings(&[(QUOTA_SETTING, found)]), expected).map(|drift| drift.repairable)
         };

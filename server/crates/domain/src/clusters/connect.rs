@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_and_logins_are_quoted() {
+    fn generated_client_settings_quote_paths_and_credentials() {
         let endpoints = ["https://a:2379".to_owned()];
         let login = Some(("no", "it's \"$(x)\"\\\n"));
         let connection = Connection { endpoints: &endpoints, directory: "/my tls/", login };

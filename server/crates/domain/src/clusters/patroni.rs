@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn patch_version_determines_if_patroni_skips_login_and_etcd_requires_it() {
+    fn detects_patroni_versions_that_skip_login_and_etcd_versions_that_need_it_for_lease_renewal() {
         let skips = |text: &str| PatroniNode { name: "pg1".into(), version: text.parse().ok() }.skips_login();
         assert_eq!(["3.0.2", "3.3.8", "4.0.7", "4.1.0"].map(skips), [true; 4]);
         assert_eq!(["3.3.9", "4.0.8", "4.1.1", "4.2.0", "unknown"].map(skips), [false; 5]);

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_a_split_line_are_hidden() {
+    fn log_redaction_hides_an_overlong_line_and_its_continuation() {
         let long = "x".repeat(48 << 10);
         assert_eq!(redact_log_lines(&[long.as_str(), "s3cret", "next"]), [HIDDEN, HIDDEN, "next"]);
     }

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_only_the_zone_label() {
+    fn zone_is_read_only_from_a_non_empty_label_named_exactly_zone() {
         assert_eq!(zone_of(&["timezone=utc".into(), "zone=a".into()]), Some("a"));
         assert_eq!(zone_of(&["zone=".into()]), None);
     }

@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_range_round_trips() {
+    fn permission_key_ranges_round_trip_and_have_readable_descriptions() {
         let forms: [(&[u8], &[u8], &str); 5] = [
             (b"/a/", b"/a0", "prefix /a/"),
             (b"\0", b"\0", "all keys"),

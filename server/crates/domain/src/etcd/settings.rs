@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_and_its_successor_conflict() {
+    fn experimental_setting_is_rejected_together_with_its_replacement() {
         let check_pair =
             |pairs: [(&str, &str); 2]| check_setting_conflicts(&pairs.map(|(k, v)| (k.into(), v.into())).into());
         assert!(check_pair([("experimental-memory-mlock", "true"), ("memory-mlock", "true")]).is_err());

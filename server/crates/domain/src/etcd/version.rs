@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn suggests_the_latest_patch_of_the_oldest_minor_version() {
+    fn suggested_version_is_the_latest_patch_of_the_oldest_supported_minor_version() {
         let v = |minor, patch| Version::new(3, minor, patch);
         assert_eq!(suggested_version(&OFFERED_VERSIONS), Some(OFFERED_VERSIONS[0]));
         assert_eq!(suggested_version(&[v(6, 14), v(5, 16), v(4, 23)]), Some(v(5, 16)));

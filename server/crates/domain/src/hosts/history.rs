@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn history_records_trust_transitions() {
+    fn history_records_an_event_only_when_host_key_trust_changes() {
         let (trusted, waiting) =
             (Trust::Trusted { keys: vec![key("a")], ca: None }, Trust::Waiting { offered: vec![key("a")] });
         let changed = Trust::Changed { pinned: vec![key("a")], offered: vec![key("b")] };

@@ -175,7 +175,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn installed_package_counts_even_if_no_longer_offered() {
+    fn available_releases_include_an_installed_version_that_the_repository_no_longer_offers() {
         let packages = apt(vec![package("etcd", Some("3.5.16-1"), &["3.5.30-1"])]);
         assert_eq!(
             packages.for_release(V3_5_16).expect("the installed package")[0].installed.as_deref(),

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn key_rules_replace_the_role_only_in_their_cluster() {
+    fn key_rules_override_role_permissions_only_in_the_cluster_they_name() {
         let rules = [KeyRule { cluster: Some(cluster(1)), ..rule("/app/", true, false, false) }];
         let allowed = |action, cluster_number, key: &str| {
             allows_prefix(Role::Operator, &rules, action, &cluster(cluster_number), key.as_bytes())

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_data_is_a_gap_and_the_last_interval_contains_now() {
+    fn metric_history_has_gaps_for_missing_samples_and_ends_at_the_current_interval() {
         let now = Timestamp(100 * 60_000 + 30_000);
         let sample = |minute: i64, member: &str| Sample {
             at: Timestamp(minute * 60_000),

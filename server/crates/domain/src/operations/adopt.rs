@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endpoints_are_completed_to_client_urls() {
+    fn endpoint_parser_adds_the_default_scheme_and_port_and_rejects_invalid_urls() {
         let urls = |text: &str, scheme| client_urls(text, scheme).map(|urls| urls.join(" "));
         let sample = include_str!("../../../../tests/cases/endpoints.txt").lines();
         let sample: Vec<String> = sample.map(|line| urls(line, Scheme::Http).expect(line)).collect();

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn reason_must_be_one_line_of_limited_length() {
+    fn approval_reason_must_be_one_non_empty_line_of_at_most_300_characters() {
         assert_eq!(normalize_reason("  disk is dying "), Ok("disk is dying".into()));
         assert!(normalize_reason(" ").is_err_and(|error| error.contains("Enter a reason")));
         assert!(normalize_reason("a\nb").is_err() && normalize_reason(&"x".repeat(301)).is_err());

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn message_names_each_host_once_with_the_cause_of_its_wait() {
+    fn planning_progress_lists_each_pending_host_once_as_waiting_for_ssh_or_for_checks() {
         let (connection, command) = (SshWaitKind::Connection, SshWaitKind::Command);
         let calls = [(command, "db2"), (command, "db4"), (connection, "db4"), (command, "db1"), (command, "db2")];
         let waits = PendingPlanningHosts::new(&calls.map(|(kind, host)| (kind, host.to_owned())));
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn long_host_list_is_shortened() {
+    fn planning_progress_names_five_pending_hosts_and_counts_the_rest() {
         let calls: Vec<(SshWaitKind, String)> = (1..=7).map(|n| (SshWaitKind::Command, format!("db{n}"))).collect();
         let expected = "Waiting for checks on db1, db2, db3, db4, db5 and 2 more.";
         assert_eq!(PendingPlanningHosts::new(&calls).message().as_deref(), Some(expected));

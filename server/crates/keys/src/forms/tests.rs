@@ -140,7 +140,7 @@ fn yaml_aliases_and_tag_directives_are_not_expanded() {
 }
 
 #[test]
-fn a_value_above_the_default_request_size_can_be_checked_and_edited() {
+fn value_above_the_default_request_size_passes_syntax_check_and_is_shown_untruncated() {
     let value = format!("a: {}\n", "x".repeat(5 << 20));
     assert_eq!(check(value.as_bytes(), Syntax::Yaml), Ok(()));
     assert!(!view(value.as_bytes(), Some(ValueFormat::Text), true).truncated);
@@ -187,7 +187,7 @@ fn syntax_error_has_the_position_but_not_the_value() {
 }
 
 #[test]
-fn excerpt_is_one_safe_line_around_the_match() {
+fn search_excerpt_is_one_truncated_line_around_the_match_without_bidi_controls() {
     let value = format!("{}needle\n\u{202e}after{}", "x".repeat(500), "é".repeat(500));
     let rendered = excerpt(value.as_bytes(), 500..506);
     assert!(
@@ -229,7 +229,7 @@ fn any_json() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn indenting_changes_no_token(text in any_json()) {
+    fn pretty_printing_json_changes_only_whitespace(text in any_json()) {
         let (indented, truncated) = json::indented(&text, usize::MAX);
         prop_assert!(!truncated);
         let tokens_of = |text: &str| json::tokens(text).map(|token| format!("{token:?}")).collect::<Vec<_>>();
@@ -252,7 +252,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_text_can_be_rendered_and_checked(value in "[\\[\\]{}\",:\\\\ \n\r\t0-9ae.&*!|>#'-]{0,60}") {
+    fn rendering_and_syntax_checking_never_panic_on_arbitrary_text(value in "[\\[\\]{}\",:\\\\ \n\r\t0-9ae.&*!|>#'-]{0,60}") {
         for form in ValueFormat::ALL {
             let rendered = view(value.as_bytes(), Some(form), true);
             prop_assert!(rendered.forms.contains(&rendered.form));

@@ -195,7 +195,7 @@ mod tests {
         }
 
         #[test]
-        fn split_ranges_are_contiguous_and_within_limits(lengths in vec(0..9_usize, 0..60), count in 1..9_usize, bytes in 1..20_usize) {
+        fn splitting_a_block_keeps_all_keys_in_order_and_respects_count_and_byte_limits(lengths in vec(0..9_usize, 0..60), count in 1..9_usize, bytes in 1..20_usize) {
             let mut keys = DecodedKeys::default();
             lengths.iter().for_each(|length| keys.push(&vec![b'k'; *length], IndexedMeta::default()));
             let parts = keys.split_ranges(count, bytes);

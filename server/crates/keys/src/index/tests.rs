@@ -122,7 +122,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn batched_and_repeated_changes_match_the_model(
+    fn index_matches_a_reference_map_after_batched_and_duplicate_watch_events(
         initial_keys in vec(key(), 0..40),
         changes in vec((key(), any::<bool>(), 0..3_i64, 0..3_usize), 0..120),
         batch in 1..20_usize,
@@ -211,7 +211,7 @@ fn blocks_split_on_insert_and_merge_on_delete() {
 }
 
 #[test]
-fn size_is_stored_only_for_the_matching_revision() {
+fn index_stores_a_value_size_only_if_the_mod_revision_of_the_key_matches() {
     let (mut index, _) = index_with([b"a".to_vec(), b"b".to_vec()]);
     index.set_sizes(&[(b"a", 1), (b"b", 2), (b"c", 1)].map(|(key, revision)| (Key(key.to_vec()), revision, 7)));
     let size = |key: &[u8]| index.get(key).map(|meta| meta.size);

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn history_from_before_a_restore_is_ignored() {
+    fn revision_time_lookup_ignores_samples_from_before_a_cluster_restore() {
         let history = [(Timestamp(1000), JsonU64(900)), (Timestamp(2000), JsonU64(50)), (Timestamp(3000), JsonU64(60))];
         let times = RevisionTimes::new(&history, 70, Timestamp(4000));
         assert_eq!((times.since(), first_revision(&times, 3000)), (Some(Timestamp(2000)), 51));

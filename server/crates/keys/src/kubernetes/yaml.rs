@@ -218,7 +218,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_damaged_object_gives_valid_yaml_or_none(offset in 0..SERVICE.len(), byte: u8) {
+        fn decoding_a_corrupt_kubernetes_object_never_produces_invalid_yaml(offset in 0..SERVICE.len(), byte: u8) {
             let mut bytes = SERVICE.to_vec();
             bytes[offset] = byte;
             prop_assert!(yaml(&bytes).is_none_or(|text| yaml_serde::from_str::<Json>(&text).is_ok()));

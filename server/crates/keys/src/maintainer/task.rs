@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn estimated_size_scales_with_the_key_count() {
+    fn index_memory_estimate_is_proportional_to_the_key_count() {
         assert_eq!(estimate_index_bytes(1000, 100, 10), 100);
         assert_eq!(estimate_index_bytes(1000, 100, 200), 2000);
         assert_eq!(estimate_index_bytes(0, 0, 5), 0);

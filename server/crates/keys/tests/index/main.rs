@@ -112,7 +112,7 @@ async fn index_is_rebuilt_if_the_cluster_revision_decreases() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn index_is_rebuilt_for_different_keys_with_the_same_count() {
+async fn index_is_rebuilt_if_the_cluster_has_different_keys_but_the_same_key_count() {
     let (mut before, after) = (EtcdCluster::start(1).await, EtcdCluster::start(1).await);
     put(&before.client(0), b"/a", b"1").await;
     put(&after.client(0), b"/b", b"1").await;
@@ -209,7 +209,7 @@ async fn etcd_pages_match_index_pages_for_unusual_keys() {
 }
 
 #[tokio::test]
-async fn paging_continues_with_a_note_after_a_compaction() {
+async fn paging_continues_at_a_newer_revision_and_reports_that_its_revision_was_compacted() {
     let cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
     write_keys(&client, 60).await;

@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_form_of_a_service_is_edited_in_place_and_hides_secrets() {
+    fn compose_environment_and_command_are_edited_in_place_and_displayed_without_secrets() {
         for settings in [
             "environment:\n      - ETCD_DATA_DIR=/data",
             "environment:\n      ETCD_DATA_DIR: ${DIR:-/data}",

@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn generated_unit_is_edited_through_a_drop_in() {
+    fn generated_podman_unit_is_edited_through_a_drop_in() {
         let unit = "[Service]\nExecStart=/usr/bin/podman run --name=systemd-%N --cidfile=%t/%N.cid --replace --rm -d \
                     -v /srv:/data --publish 2379:2379 --env ETCD_DATA_DIR=/data --env ETCD_NAME=n1 image\n";
         let generated = |unit: &str| member(&[("/usr/lib/systemd/system/etcd.service", unit)]);

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replaces_yaml_passwords() {
+    fn password_values_in_yaml_are_replaced_with_a_placeholder() {
         for (before, after) in [
             ("discovery-password: 'a password: b'\r\nname: a\n", "discovery-password: X\r\nname: a\n"),
             ("auth:\n  password: >\n    a\n  username: u\n", "auth:\n  password: X\n  username: u\n"),
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn replaces_flag_passwords() {
+    fn literal_password_values_in_flags_are_replaced_with_a_placeholder() {
         for (before, after) in [
             ("etcd --discovery-password=a --name b", "etcd --discovery-password=X --name b"),
             ("etcd --discovery-password \\\n  'a b' \\\n", "etcd --discovery-password=X \\\n"),

@@ -171,7 +171,7 @@ fn values_cannot_inject_commands_or_specifiers() {
 }
 
 #[test]
-fn private_variables_are_omitted_from_actions_and_preserved_on_disk() {
+fn secret_environment_variables_are_omitted_from_plan_actions_and_preserved_on_disk() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("etcd.env").display().to_string();
     let text = "#TOKEN=s3cret\nETCDCTL_USER=root:s3cret\r\nETCD_NAME=a\nexport KEY='s3cret\n\ns3cret'\nETCD_X_PASSWORD=s3cret\n";

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_settings_are_nested() {
+    fn tls_settings_are_written_under_transport_security_and_ignored_at_the_top_level() {
         let set = |text: &str| edit(text, "peer-client-cert-auth", Some("true"));
         assert_eq!(set("x: 1"), "x: 1\npeer-transport-security:\n  client-cert-auth: true\n");
         assert_eq!(

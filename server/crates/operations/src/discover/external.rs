@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn distributions_are_recognized_and_have_no_editable_configuration() {
+    fn etcd_of_a_kubernetes_distribution_is_recognized_and_has_no_editable_configuration() {
         assert_eq!(distribution_of("/var/lib/rancher/rke2/server/db/etcd"), Some(Manager::Rke2));
         assert_eq!(distribution_of("/var/lib/k0s/etcd"), Some(Manager::K0s));
         assert_eq!(distribution_of("/var/lib/etcd"), None);

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_have_no_unit_and_proxies_are_ignored() {
+    fn etcd_process_in_a_container_has_no_systemd_unit_and_grpc_proxies_are_ignored() {
         let unit = |cgroup| parse_processes(cgroup, &[])[0].unit();
         assert_eq!(unit("/system.slice/docker-0123.scope"), Err("its etcd runs in a container"));
         assert_eq!(unit("/kubepods.slice/cri-containerd-1.scope"), Err("its etcd runs in a Kubernetes pod"));

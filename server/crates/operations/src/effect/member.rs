@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn outage_is_accepted_only_with_one_or_two_voters() {
+    fn peer_url_update_may_cause_an_outage_only_if_requested_and_with_one_or_two_voters() {
         let accepted = |size, down: &[u8], outage| {
             let observation = sample::context(size, down).observation.expect("an observation");
             let MemberCall::UpdatePeer { member, to, .. } = update_peer_call(&observation, 0, "x") else {

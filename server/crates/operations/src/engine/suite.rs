@@ -413,7 +413,7 @@ async fn confirmation_step_survives_a_restart_and_can_be_rolled_back() {
 }
 
 #[tokio::test]
-async fn finishing_manually_releases_locks_and_invalid_actions_fail() {
+async fn failed_operation_cannot_be_cancelled_and_finishing_it_manually_releases_its_locks() {
     for plan in plans() {
         let fixture = Fixture::new(plan).await;
         fixture.run(Fault::Fail(fixture.plan.steps.len().min(2) - 1), None).await;

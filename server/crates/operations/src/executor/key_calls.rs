@@ -245,7 +245,7 @@ mod tests {
     use quorate_domain::json_u64::JsonU64;
 
     #[test]
-    fn record_without_a_revision_matches_no_existing_key() {
+    fn revision_guard_of_a_record_without_mod_revision_matches_no_key() {
         let record = |mod_revision| KeyRecord { key: Key::raw("a"), mod_revision, ..KeyRecord::default() };
         assert_eq!(revision_guard(&record(None)).1, -1);
         assert_eq!(revision_guard(&record(Some(JsonU64(7)))).1, 7);

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn describes_key_count_and_digest_differences() {
+    fn mismatch_with_the_snapshot_is_described_as_a_key_count_or_content_difference() {
         let content = |keys, digest: &str| ContentSummary { keys: JsonU64(keys), digest: digest.into() };
         assert_eq!(describe_difference(&content(3, "a"), &content(3, "a")), None);
         assert_eq!(

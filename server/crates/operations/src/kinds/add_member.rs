@@ -132,7 +132,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn old_etcd_with_a_voter_down_fails_and_suggests_replace() {
+    fn adding_a_member_with_a_voter_down_is_refused_on_old_etcd_and_suggests_replacement() {
         let plan = plan_with(&sample::context(3, &[3]), |_| {});
         let refused = plan.checks.iter().find(|c| c.name == "quorum").expect("check");
         assert!(refused.message.contains("before 3.5.30") && refused.advice.contains("Replace"), "{refused:?}");

@@ -301,7 +301,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn rejects_a_member_that_is_down_or_a_learner_that_old_etcd_would_promote() {
+    fn enabling_tls_is_refused_if_a_member_is_down_or_old_etcd_would_promote_a_learner() {
         assert!(failure_text(&plan_for(&plain(sample::context(5, &[5])))).contains("not healthy"));
         assert!(failure_text(&plan_for(&plain(sample::with_learner(4, "3.5.16")))).contains("silently promotes"));
         assert_eq!(failure_text(&plan_for(&plain(sample::with_learner(4, "3.5.31")))), "");

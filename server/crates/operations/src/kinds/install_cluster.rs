@@ -259,7 +259,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn archive_is_removed_even_if_the_binaries_were_installed() {
+    fn release_archive_is_removed_even_if_the_binaries_were_already_installed() {
         let plan = sample_plan();
         let step = plan.steps.iter().find(|s| s.key == "remove_archive").expect("step");
         for lane in &step.lanes {

@@ -264,7 +264,7 @@ pub(crate) mod tests {
     use crate::membership::sample;
 
     #[test]
-    fn counts_clients_by_address_and_ignores_members() {
+    fn client_connections_are_counted_by_address_excluding_members_and_loopback() {
         let text = "0 0 10.77.0.12:2379 10.77.0.1:40112\n\
                     0 0 10.77.0.12:2379 10.77.0.1:40114\n\
                     0 0 [::ffff:10.77.0.12]:2379 [::ffff:10.1.1.9]:50000\n\
@@ -339,7 +339,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn unknown_host_gets_no_cleanup_task() {
+    fn removing_a_member_without_a_registered_host_creates_no_cleanup_task() {
         let mut context = sample::context(3, &[3]);
         context.members[2].host = None;
         let plan = plan_for(&context, 3);

@@ -285,7 +285,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn bootstrap_state_is_not_drift_if_another_tool_writes_it() {
+    fn initial_cluster_state_is_not_drift_if_another_tool_manages_the_cluster() {
         let mut inspection = inspection(|conf| conf.replace("'existing'", "'new'"));
         assert_eq!(inspection.member(2).drift.len(), 1);
         inspection.managed_by_other_tool = true;

@@ -330,7 +330,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn data_is_placed_before_start_and_verified_before_registration() {
+    fn snapshot_is_restored_before_etcd_starts_and_verified_before_the_cluster_is_registered() {
         let plan = sample_plan();
         let keys: Vec<&str> = plan.steps.iter().map(|s| s.key.as_str()).collect();
         let expected = [
@@ -392,7 +392,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn install_errors_are_prefixed_with_the_field_name() {
+    fn validation_errors_in_install_parameters_get_the_install_prefix_in_their_field_path() {
         let PlanError::Invalid(fields) = prefix_error_fields("install", PlanError::field("name", "no")) else {
             panic!("fields")
         };

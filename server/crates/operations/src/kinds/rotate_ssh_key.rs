@@ -202,7 +202,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn every_step_but_the_last_has_an_inverse_rollback() {
+    fn every_ssh_key_rotation_step_except_the_last_can_be_rolled_back() {
         let plan = sample_plan();
         let undo = |step: usize| plan.steps[step].lanes[0].undo[0].effect.clone();
         assert_eq!(undo(0), Effect::SshKey(SshKeyWork::Revert));

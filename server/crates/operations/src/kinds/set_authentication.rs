@@ -233,7 +233,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn rejects_a_no_op_or_a_console_lockout() {
+    fn auth_change_is_refused_if_it_changes_nothing_or_would_lock_out_the_console() {
         assert!(!plan_for(false, Ok(AuthFacts::default())).can_start());
         assert!(!plan_for(false, Err("permission denied".into())).can_start());
         assert!(!plan_for(true, Ok(AuthFacts { withholds_password: true, ..AuthFacts::default() })).can_start());

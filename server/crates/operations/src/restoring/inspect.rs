@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loopback_listeners_mean_closed_to_clients_unless_the_url_is_loopback() {
+    fn loopback_only_member_counts_as_closed_to_clients_unless_its_client_url_is_loopback() {
         let mut member = crate::membership::sample::context(1, &[]).record.members.remove(0);
         let conf = |urls: &str| MemberConfig::from_yaml(&format!("name: 'lab1'\nlisten-client-urls: '{urls}'\n"));
         assert!(is_closed_to_clients(&member, &conf("http://127.0.0.1:2379,http://localhost:2379")));

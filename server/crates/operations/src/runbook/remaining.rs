@@ -35,7 +35,7 @@ mod tests {
     use quorate_domain::operations::StepState;
 
     #[test]
-    fn runbook_of_an_unreadable_plan_exits_if_a_step_is_done() {
+    fn runbook_of_an_unreadable_plan_refuses_to_run_if_a_step_has_already_completed() {
         let mut progress = Progress::new(2);
         let full_runbook = "#!/bin/bash\necho ran\n";
         assert_eq!(blocked_runbook(&progress, full_runbook), full_runbook);

@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn maps_container_states_to_survivor_states() {
+    fn container_status_is_parsed_as_running_failed_held_stopped_or_absent() {
         for (text, presence) in [
             ("running\npid=7\nheld\n", SurvivorState::Running),
             ("restarting\npid=\nrestarts=3\n", SurvivorState::Failed),

@@ -309,7 +309,7 @@ mod tests {
     use crate::service::PriorState;
 
     #[test]
-    fn hold_file_is_written_before_its_drop_in() {
+    fn blocking_a_unit_writes_the_marker_file_before_the_drop_in_that_checks_for_it() {
         let json = serde_json::to_string(&Systemd::service("etcd.service").hold()).expect("JSON");
         assert!(json.contains("ConditionPathExists=!/etc/systemd/system/etcd.service.d/quorate-hold\\n"), "{json}");
         let position = |text: &str| json.find(text).expect(text);
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn maps_systemd_states_to_survivor_states() {
+    fn systemd_unit_status_is_parsed_as_running_failed_held_stopped_or_absent() {
         for (state, sub_state, result, extra, presence, active) in [
             ("active", "running", "success", "", SurvivorState::Running, true),
             ("active", "running", "success", "held=yes", SurvivorState::Running, true),

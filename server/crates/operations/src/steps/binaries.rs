@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn url_follows_the_upstream_layout() {
+    fn release_download_url_follows_the_upstream_etcd_path_layout() {
         assert_eq!(release().url(), "http://m/v3.5.16/etcd-v3.5.16-linux-amd64.tar.gz");
     }
 

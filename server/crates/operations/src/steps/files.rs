@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn unchanged_directory_has_no_rollback() {
+    fn directory_step_has_no_rollback_if_the_owner_and_mode_already_match() {
         let ownership = Ownership::new("etcd", "etcd", 0o700);
         assert!(directory("/var/lib/etcd", &ownership, Some(&ownership)).undo.is_empty());
         assert_eq!(directory("/var/lib/etcd", &ownership, Some(&Ownership::new("root", "root", 0o755))).undo.len(), 2);

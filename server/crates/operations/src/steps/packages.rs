@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn installed_packages_are_only_held_and_survive_a_rollback() {
+    fn already_installed_packages_only_get_an_apt_hold_and_rollback_only_removes_that_hold() {
         let mut installed = debian_packages();
         for package in &mut installed.packages {
             package.installed = Some("3.5.16-4".into());

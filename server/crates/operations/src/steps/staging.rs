@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn activation_is_idempotent_and_rollback_restores_a_symlink() {
+    fn activating_staged_binaries_is_idempotent_and_rollback_restores_a_symlinked_binary() {
         let temporary = tempfile::tempdir().expect("a directory");
         let path = |name: &str| temporary.path().join(name);
         fs::write(path("etcd-old"), "old").expect("written");

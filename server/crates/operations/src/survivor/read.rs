@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn large_sizes_are_exact_and_unreadable_sizes_are_errors() {
+    fn data_dir_listing_reports_large_sizes_exactly_and_fails_if_du_fails() {
         let (dir, programs) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
         fake_program(programs.path(), "systemctl", "exit 1");
         let data = dir.path().join("data");

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn wal_reports_the_last_entry_and_ends_at_zeros() {
+    fn wal_parser_reports_the_last_entry_and_treats_trailing_zeros_as_the_end_of_the_log() {
         let mut bytes = segment(&[(2, 5), (2, 6), (3, 6)], 5);
         bytes.extend([0; 4096]);
         for chunk_size in [1, 7, 8, 1000, 1 << 20] {

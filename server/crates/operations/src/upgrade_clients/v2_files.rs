@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deletion_removes_the_key_and_its_children() {
+    fn replaying_a_v2_delete_request_removes_the_key_and_its_children() {
         let store = replay_requests("USED\nPUT /a/b\nPUT /ab\nPUT /c\nDELETE /a\nDELETE /c\nPOST /queue\n");
         assert_eq!(store, V2Store { keys: vec!["/ab".into(), "/queue".into()], used: true });
         assert_eq!(replay_requests(""), V2Store::default());

@@ -195,7 +195,7 @@ async fn soak_rescue_recovers_members_blocked_by_a_restore_and_rollback_keeps_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rescue_from_a_database_or_snapshot_then_add_a_member() {
+async fn soak_quorum_recovery_from_a_database_or_snapshot_restores_keys_and_a_member_can_join() {
     let fixture = LabFixture::new(3, 2).await;
     let host = |index: usize| HostId::from_random([fixture.lab.hosts()[index].number; 10]);
     for n in 0..20 {

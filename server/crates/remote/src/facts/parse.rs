@@ -235,7 +235,7 @@ end=1
 ";
 
     #[test]
-    fn parses_complete_output() {
+    fn complete_probe_output_is_parsed_into_host_and_etcd_facts() {
         let facts = parse(PROBE_OUTPUT, CLOCK_SAMPLE).expect("facts");
         assert_eq!((facts.hostname.as_str(), facts.systemd, facts.cpus), ("lab1", Some(252), 2));
         assert_eq!(facts.arch, Some(Arch::Amd64));

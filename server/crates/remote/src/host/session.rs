@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn any_banner_is_dropped_and_the_output_is_kept_even_if_it_repeats_the_marker() {
+    async fn login_banner_is_dropped_and_command_output_is_kept_even_if_it_contains_the_start_marker() {
         let marker = format!("{START_MARKER}\n").into_bytes();
         let output = [b"\0\xff\r\n", marker.as_slice()].concat();
         for banner in [b"".to_vec(), b"Welcome\n".to_vec(), b"no newline".to_vec(), vec![0xff; (50 << 12) - 5]] {

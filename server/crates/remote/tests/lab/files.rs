@@ -10,7 +10,7 @@ const SPECIAL_ARGS: [&str; 9] =
     ["", "it's", "a\nb\n", "$(touch /tmp/x)", "`id`", "\\\"!*?[~", "  spaced  ", "ünïcode 🦀", "-n;|&><"];
 
 #[tokio::test]
-async fn arguments_arrive_literally() {
+async fn special_characters_in_arguments_reach_the_remote_command_unchanged() {
     let fixture = LabFixture::new(1).await;
     for user in ["root", "ops", "opspw"] {
         let host = fixture.host(0, user).await;

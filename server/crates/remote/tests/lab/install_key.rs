@@ -6,7 +6,7 @@ use quorate_remote::{ConsoleKey, RemoteError, Target};
 use secrecy::SecretString;
 
 #[tokio::test]
-async fn password_installs_the_key_for_later_logins() {
+async fn password_login_installs_the_console_ssh_key_for_later_logins() {
     let fixture = LabFixture::new(2).await;
     let key = ConsoleKey::generate("it's a new console").expect("key");
     let console = TestConsole::new(&key).await;

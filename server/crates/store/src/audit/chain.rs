@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_the_entry_with_a_modified_field() {
+    fn audit_chain_verification_identifies_the_entry_with_a_modified_field() {
         type EventMutation = fn(&mut AuditEvent);
         let changes: [EventMutation; 8] = [
             |row| row.at.0 += 1,

@@ -224,7 +224,7 @@ async fn audit_search_applies_all_filters_and_redaction() {
 }
 
 #[tokio::test]
-async fn audit_cursor_never_moves_back() {
+async fn audit_delivery_cursor_never_moves_back_to_an_earlier_entry() {
     let f = fixture_with_entries(2).await;
     assert_eq!(f.store.audit_cursor("a").await.unwrap(), AuditCursor::default());
     let set = async |cursor: AuditCursor| {

@@ -70,7 +70,7 @@ fn file_names(dir: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn restored_backup_has_secrets_but_no_sessions_or_codes() {
+async fn restored_console_backup_has_secrets_but_no_sessions_or_invitation_codes() {
     let (f, _backup_dir, file) = fixture_with_backup().await;
     let bytes = fs::read(&file).unwrap();
     let contains = |needle: &[u8]| bytes.windows(needle.len()).any(|window| window == needle);
@@ -204,7 +204,7 @@ async fn restore_moves_an_existing_database_aside() {
 }
 
 #[tokio::test]
-async fn plain_database_needs_opt_in_and_is_dated_by_its_last_audit_entry() {
+async fn restoring_a_raw_database_file_needs_opt_in_and_dates_it_by_its_last_audit_entry() {
     let f = Fixture::new().await;
     let login = NewAuditEntry {
         at: Timestamp(4711),

@@ -44,7 +44,7 @@ async fn host_task_round_trips_and_inserting_it_again_changes_nothing() {
 }
 
 #[tokio::test]
-async fn task_stores_its_problem_and_closes_only_with_the_matching_token() {
+async fn host_task_stores_its_error_message_and_is_completed_only_with_the_matching_token() {
     let f = Fixture::new().await;
     f.hosts(["lab1"]).await;
     let pending = new_task("lab1", "tok");
@@ -96,7 +96,7 @@ async fn task_links_to_its_finish_removal_operation_and_ignores_other_kinds() {
 }
 
 #[tokio::test]
-async fn earlier_cluster_tokens_come_from_operations_before_the_task() {
+async fn cluster_token_lookup_returns_only_tokens_of_the_clusters_operations_before_the_task() {
     let f = Fixture::new().await;
     f.hosts(["lab1"]).await;
     let add_operation = async |name: &str, cluster: &str, params: &str| {

@@ -45,7 +45,7 @@ async fn host_ca_cannot_be_deleted_while_a_host_is_trusted_through_it() {
 }
 
 #[tokio::test]
-async fn pasted_keys_are_stored_with_their_host() {
+async fn pasted_ssh_host_keys_are_stored_with_their_host() {
     let fixture = Fixture::new().await;
     let [host] = fixture.hosts(["lab1"]).await;
     let keys = PastedHostKeys { keys: vec![key("a")], revoked: vec![key("b")], pasted_by: "anna".into() };

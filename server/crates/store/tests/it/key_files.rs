@@ -62,7 +62,7 @@ async fn parts_are_encrypted_and_bound_to_their_position() {
 }
 
 #[tokio::test]
-async fn restarting_a_key_file_discards_the_earlier_parts() {
+async fn reinserting_a_key_file_discards_its_earlier_parts() {
     let f = fixture_with_files().await;
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_unfinished_key_file(&key_file(2)).await.unwrap();

@@ -58,7 +58,7 @@ async fn key_rules_are_deleted_with_their_user_or_cluster() {
 }
 
 #[tokio::test]
-async fn rules_of_an_unknown_user_fail_without_aborting_the_transaction() {
+async fn setting_key_rules_of_an_unknown_user_fails_without_aborting_the_transaction() {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
     assert_not_found(tx.set_key_rules(&user("nobody").id, &[key_rule(b"/a/")]).await);

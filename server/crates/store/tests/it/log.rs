@@ -21,7 +21,7 @@ const KINDS: [LogKind; 12] = [
 ];
 
 #[tokio::test]
-async fn log_rejects_invalid_entries_in_every_state() {
+async fn operation_log_rejects_invalid_transitions_in_every_state() {
     use LogKind as K;
     let f = Fixture::new().await;
     f.insert_operation(&operation("op", "demo", &[])).await;

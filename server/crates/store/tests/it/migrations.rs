@@ -228,7 +228,7 @@ const ROWS_BEFORE_DRILL_HOSTS: &str = r#"
 "#;
 
 #[tokio::test]
-async fn migration_treats_old_drills_as_local() {
+async fn migration_treats_existing_restore_drills_as_run_on_the_console_host() {
     let (_dir, store) = migrated_store(12, ROWS_BEFORE_DRILL_HOSTS).await;
     let drills = store.drills(None, &ClusterVisibility::default(), 9).await.unwrap();
     let is_local =

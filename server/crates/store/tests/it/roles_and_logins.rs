@@ -107,7 +107,7 @@ async fn role_inherited_by_cluster_name_never_exceeds_the_console_role() {
 }
 
 #[tokio::test]
-async fn former_clusters_are_found_by_name() {
+async fn former_cluster_lookup_by_name_ignores_case_and_excludes_registered_clusters() {
     let f = Fixture::new().await;
     let hosts = f.hosts(["h1", "h2"]).await;
     f.insert_operation(&operation("a", "first", &hosts[..1])).await;

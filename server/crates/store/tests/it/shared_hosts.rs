@@ -23,7 +23,7 @@ async fn register_shared_host(f: &Fixture) -> (HostId, ClusterRecord) {
 }
 
 #[tokio::test]
-async fn shared_host_lists_both_clusters_and_keeps_a_task_when_the_other_cluster_is_updated() {
+async fn shared_host_lists_both_clusters_and_updating_one_keeps_the_host_task_of_the_other() {
     let f = Fixture::new().await;
     let (id, events_cluster) = register_shared_host(&f).await;
     let (demo, host) = (cluster_id("demo"), f.store.host(&id).await.unwrap().unwrap());

@@ -392,7 +392,7 @@ async fn drill_finishes_once_and_the_newest_successful_drill_is_found() {
 }
 
 #[tokio::test]
-async fn drill_leftovers_are_tracked_and_cancelled_drills_are_ignored() {
+async fn drill_leftovers_are_listed_until_cleanup_and_newest_drill_skips_cancelled_drills() {
     let f = fixture_with_vault().await;
     let host = crate::support::host("lab9");
     let drill =

@@ -20,7 +20,7 @@ async fn user_names_are_unique_ignoring_case() {
 }
 
 #[tokio::test]
-async fn password_role_and_state_changes_increment_the_epoch() {
+async fn password_role_and_state_changes_increment_the_users_auth_epoch() {
     let f = Fixture::new().await;
     let anna = user("anna");
     let mut tx = f.store.begin().await.unwrap();
@@ -37,7 +37,7 @@ async fn password_role_and_state_changes_increment_the_epoch() {
 }
 
 #[tokio::test]
-async fn a_code_is_redeemed_once_even_when_raced_by_two_processes() {
+async fn one_time_code_is_redeemed_once_when_two_store_instances_race() {
     let f = Fixture::new().await;
     let second_store = open(f.dir.path()).await;
     let code = OneTimeCodeRow { hash: "h".into(), purpose: CodePurpose::Setup, user: None, expires_at: Timestamp(100) };
@@ -61,7 +61,7 @@ async fn a_code_is_redeemed_once_even_when_raced_by_two_processes() {
 }
 
 #[tokio::test]
-async fn code_is_valid_only_for_its_purpose_and_until_it_expires() {
+async fn one_time_code_is_valid_only_for_its_purpose_and_until_it_expires() {
     let f = Fixture::new().await;
     let anna = user("anna");
     let code = OneTimeCodeRow {
@@ -88,7 +88,7 @@ fn session(id: &str, expires_at: i64) -> SessionRow {
 }
 
 #[tokio::test]
-async fn session_expiry_is_numeric_and_updates_do_not_recreate_sessions() {
+async fn session_expiry_is_compared_numerically_and_updates_do_not_recreate_deleted_sessions() {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&user("anna")).await.unwrap();

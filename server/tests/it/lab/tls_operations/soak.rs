@@ -52,7 +52,7 @@ layouts! {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rollback_restores_the_files_and_the_consoles_access() {
+async fn rolling_back_enable_tls_or_ca_rotation_restores_config_files_and_console_access() {
     for (layout, members, kind) in
         [("rpm+login", 3, "enable_tls"), ("yaml", 2, "enable_tls"), ("yaml-tls", 3, "rotate_ca")]
     {

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_settings_are_valid_until_enabled() {
+    fn empty_oidc_settings_are_valid_only_while_oidc_is_disabled() {
         assert_eq!(validate(&OidcSettings::default()), Ok(()));
         assert_eq!(validate(&valid_settings()), Ok(()));
         let problem = validate(&OidcSettings { enabled: true, ..OidcSettings::default() }).expect_err("empty");
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn change_description_omits_the_secret() {
+    fn oidc_settings_change_description_omits_the_client_secret_value() {
         let description = describe_changes(&OidcSettings::default(), &valid_settings(), true);
         assert_eq!(description, "on, issuer was \"\", client ID quorate, client secret, roles ops=operator");
         assert_eq!(

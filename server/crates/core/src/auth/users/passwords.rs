@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn hash_includes_its_parameters_and_verifies() {
+    async fn password_hash_includes_argon2id_parameters_and_verifies_only_the_right_password() {
         let passwords = Passwords::default();
         let secret = SecretString::from("correct horse battery");
         let phc = passwords.hash(&secret, None).await.expect("hash");

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn per_name_counter_expires_after_a_day_despite_attempts() {
+    fn login_throttle_for_a_user_name_expires_after_a_day_despite_continued_guessing() {
         let throttle = Throttle::default();
         let (mut now, end) = (Timestamp(5), Timestamp(5 + DAY));
         flood_with_guesses(&throttle, &mut now, end);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn refunded_attempt_does_not_count() {
+    fn refunded_login_attempts_do_not_count_toward_the_throttle_limit() {
         let throttle = Throttle::default();
         for _ in 0..10 * PER_NAME_RULE.free_attempts {
             assert_eq!(throttle.count(unauthenticated("anna", "10.0.0.1"), Timestamp(5)), Ok(()));

@@ -31,7 +31,8 @@ impl Auth {
         Ok(())
     }
 
-    /// Counts an attempt and takes any active unlock of `user` into account. `user` is `None` for an unknown name.
+    /// Counts an attempt against the rate limit. If an admin has just unlocked `user`, the limit does not apply, except
+    /// to second-factor codes entered after the unlock. `user` is `None` for an unknown name.
     pub(crate) async fn count_attempt_for_user(
         &self,
         attempt: Attempt<'_>,

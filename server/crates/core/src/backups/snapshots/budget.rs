@@ -125,7 +125,7 @@ mod tests {
     use quorate_domain::json_u64::JsonU64;
 
     #[test]
-    fn budget_is_enforced_exactly_and_reported_in_mib() {
+    fn storage_size_limit_allows_an_exact_fit_and_reports_an_excess_in_mib() {
         let mut vault = Vault {
             budget: Some(JsonU64(10 << 20)),
             used: JsonU64(6 << 20),

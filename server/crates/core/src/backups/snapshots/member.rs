@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_leader_only_a_named_member_is_used() {
+    fn leaderless_cluster_has_no_automatic_snapshot_source_but_a_member_can_be_named() {
         let leaderless = ClusterView { leader: None, ..view(vec![member(1, 10_000)]) };
         assert!(candidates(&leaderless).is_err_and(|reason| reason.contains("leader")));
         assert_eq!(reachable_member_by_name(&leaderless, "m1").map(|member| member.id.0), Ok(1));

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_unrecorded_directory_is_inferred_only_from_the_default_storage() {
+    async fn storage_inside_a_moved_unrecorded_data_directory_is_relocated_but_external_storage_is_not() {
         for external in [false, true] {
             let root = tempfile::tempdir().expect("directory");
             let [old, new, mount] = ["old", "new", "mount"].map(|name| root.path().join(name));

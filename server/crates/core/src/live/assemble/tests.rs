@@ -173,7 +173,7 @@ fn unreachable_member_keeps_its_last_status() {
 }
 
 #[test]
-fn pending_response_keeps_the_previous_state() {
+fn member_with_a_pending_poll_response_keeps_its_previous_reachability() {
     let mut fixture = ViewFixture::new(3);
     let first = fixture.step(0, &[RESPONSE_PENDING, RESPONSE_PENDING, RESPONSE_PENDING]);
     assert_eq!((first.health().level, first.no_quorum_since), (HealthLevel::Unknown, None));
@@ -276,7 +276,7 @@ fn units_are_matched_by_host_and_learners_do_not_vote() {
 }
 
 #[test]
-fn listed_member_gets_its_host_and_name_from_the_record() {
+fn unnamed_member_in_the_member_list_gets_its_host_and_name_from_the_cluster_record() {
     let record = record(3);
     let listed = ListedMember {
         id: MemberId(9),
@@ -307,7 +307,7 @@ fn any_poll_sequence() -> impl Strategy<Value = (u8, Vec<Vec<Option<Option<RaftS
 
 proptest! {
     #[test]
-    fn views_are_complete_and_unreachable_since_is_stable((size, rows) in any_poll_sequence()) {
+    fn any_poll_sequence_keeps_all_members_in_the_view_and_their_unreachable_since_time((size, rows) in any_poll_sequence()) {
         let mut fixture = ViewFixture::new(size);
         let mut before: Option<ClusterView> = None;
         for row in rows {
@@ -349,7 +349,7 @@ proptest! {
     }
 
     #[test]
-    fn lost_and_recovered_events_alternate((size, rows) in any_poll_sequence()) {
+    fn loss_and_recovery_events_alternate_for_each_member_and_for_quorum((size, rows) in any_poll_sequence()) {
         let mut fixture = ViewFixture::new(size);
         let mut log: Vec<(ClusterEventKind, String)> = Vec::new();
         let mut before: Option<ClusterView> = None;

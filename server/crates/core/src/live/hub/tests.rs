@@ -66,7 +66,7 @@ async fn sends_the_full_state_and_then_changes() {
 }
 
 #[tokio::test]
-async fn resends_the_full_state_after_lag_without_older_views() {
+async fn lagging_subscriber_gets_the_current_state_and_skips_older_cluster_views() {
     let fixture = HubFixture::new();
     fixture.publish(1);
     let mut tab = fixture.subscribe(&CancellationToken::new());
@@ -113,7 +113,7 @@ fn line(seq: i64) -> OutputLine {
 }
 
 #[tokio::test]
-async fn output_is_replayed_once_and_only_for_the_watched_operation() {
+async fn subscriber_gets_stored_and_live_output_lines_once_and_only_for_the_watched_operation() {
     let fixture = HubFixture::new();
     let id = OperationId::from_random([1; 10]);
     let mut tab = fixture.subscribe(&CancellationToken::new());

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_window_that_reaches_the_end_of_its_timeline_is_extended() {
+    fn restore_window_end_time_advances_only_if_it_reaches_the_last_revision_of_its_timeline() {
         let mut state = RecorderState::default();
         for (n, at) in [(1, 10), (2, 20), (3, 30)] {
             state.set_position(Some(position(n, at)), false);

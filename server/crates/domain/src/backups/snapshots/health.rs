@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_refused_by_etcd_is_reported() {
+    fn backup_health_reports_a_snapshot_that_etcd_refuses_to_restore() {
         let message = "etcd 3.5.30 does not restore it".to_owned();
         let refused =
             Snapshot { rejected_by_etcd: true, problem: message.clone(), ..snapshot(HOUR, SnapshotState::Good) };

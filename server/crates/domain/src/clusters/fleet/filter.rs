@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn label_terms_match_exactly_and_minus_negates() {
+    fn label_filter_needs_the_full_value_and_a_leading_minus_negates_a_term() {
         assert!(matches("env=prod") && matches("ENV=Prod team=") && matches("-env=test"));
         assert!(!matches("env=pro") && !matches("region=") && !matches("-env=prod") && !matches("-orders"));
         assert!(!matches("-"), "a single minus is a plain term");

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn host_key_problems_take_precedence_over_checks() {
+    fn unconfirmed_or_changed_host_key_is_listed_as_a_host_problem() {
         let key =
             crate::hosts::HostKey { algorithm: String::new(), fingerprint: "a".into(), public_key: String::new() };
         let problems = |trust| host_problem_names(&HostSummary { trust, ..host() }, &[]);

@@ -349,7 +349,7 @@ mod tests {
         /// Removing voters in the order of `surplus_voters` is never refused partway, and keeps at least as much fault
         /// tolerance as any other order.
         #[test]
-        fn surplus_voters_can_be_removed_in_order(
+        fn scale_down_removes_unhealthy_voters_first_and_no_removal_is_refused(
             healthy in proptest::collection::vec(any::<bool>(), 2..=9), seed in any::<usize>(),
         ) {
             let total = healthy.len();
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn verdict_describes_promotion_removal_and_restart() {
+    fn quorum_verdict_reports_fault_tolerance_for_promotion_removal_and_restart() {
         let verdict = roster(&[HEALTHY_VOTER, HEALTHY_VOTER, HEALTHY_VOTER, LEARNER])
             .evaluate(&MembershipChange::Promote(MemberId(4)));
         assert_eq!(verdict.summary(), "3 of 3 voters healthy, can lose 1; after this step 3 of 4 needed, can lose 1");

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_patch_upgrade_changes_nothing() {
+    fn patch_upgrade_leaves_etcd_settings_unchanged() {
         let settings = "enable-v2:true experimental-memory-mlock:true log-format:json v2-deprecation:not-yet";
         assert_eq!(apply_translation(settings, "3.5.16", "3.5.36").1, Translation::default());
     }

@@ -21,7 +21,7 @@ fn error(text: &str) -> String {
 }
 
 #[test]
-fn reads_each_line_of_the_sample_file() {
+fn sample_host_list_lines_parse_to_ssh_targets_or_an_ambiguity_error() {
     let lines: Vec<&str> = include_str!("../../../../../tests/cases/hosts.txt").lines().collect();
     assert_eq!(hosts(lines[0]), ["ops@127.0.0.3:23823"]);
     assert_eq!(HostList::parse(lines[0]).ignored, ["ansible_become_password"]);
@@ -41,7 +41,7 @@ fn reads_names_and_labels_in_a_plain_list() {
 }
 
 #[test]
-fn reports_errors_by_line() {
+fn host_list_parser_reports_invalid_lines_by_number_and_keeps_valid_hosts() {
     let list = HostList::parse("# rack 1\nops@10.0.0.1 lab1\n\nx;reboot\nok a b\nc env=a env=b\nd env=a,b\na,b name");
     assert_eq!(list.hosts.iter().map(|(line, _)| *line).collect::<Vec<_>>(), [2]);
     assert_eq!(list.errors.iter().map(|(line, _)| *line).collect::<Vec<_>>(), [4, 5, 6, 7, 8]);
@@ -81,7 +81,7 @@ ansible_user=admin
 }
 
 #[test]
-fn expands_ranges_up_to_a_limit() {
+fn host_name_ranges_expand_to_at_most_1000_hosts() {
     assert_eq!(hosts("db[08:12:2]:23"), ["root@db08:23", "root@db10:23", "root@db12:23"]);
     assert_eq!(hosts("[a:b]-[1:2]"), ["root@a-1:22", "root@a-2:22", "root@b-1:22", "root@b-2:22"]);
     assert!(error("db[0:4000000000]").contains("more than 1000"));
@@ -107,7 +107,7 @@ fn passwords_appear_in_neither_hosts_nor_errors() {
 
 proptest! {
     #[test]
-    fn every_returned_target_is_valid(text in r#"(\[|\]|:|,|@|=| |\n|'|a|1|é|vars|ansible_host=){0,40}"#) {
+    fn host_list_parser_returns_only_valid_ssh_targets_for_arbitrary_input(text in r#"(\[|\]|:|,|@|=| |\n|'|a|1|é|vars|ansible_host=){0,40}"#) {
         for (_, host) in HostList::parse(&text).hosts {
             prop_assert!(SshTarget::parse(&host.target).is_ok());
         }

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn console_unit_in_etc_is_not_a_conflict() {
+    fn systemd_unit_in_etc_passes_the_conflict_check_only_if_the_console_wrote_it() {
         let verdict = |text: &str| {
             let mut facts = sample::facts();
             facts.etcd.unit_load = Some("loaded".into());

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn installed_source_needs_all_binaries_and_the_exact_version() {
+    fn preinstalled_etcd_passes_preflight_only_with_all_binaries_and_the_requested_version() {
         let verdict = |version: Version, names: &[&str]| {
             verdict(BinarySource::Installed, |facts| {
                 facts.etcd.binary_version = Some(version);

@@ -245,7 +245,7 @@ fn permission_causes(host: &MemberInspection, next: &NextStartConfig) -> Vec<Cau
             format!("Correct the permissions; namei -l {path} lists them"),
         ),
     };
-    let data = |(path, owner): &(String, String)| {
+    let unwritable_data_cause = |(path, owner): &(String, String)| {
         let evidence = format!("{path} is owned by {owner}, and the user {user} cannot write to it");
         repair(Kind::Permissions, evidence, Repair::DataOwner)
     };
@@ -253,7 +253,7 @@ fn permission_causes(host: &MemberInspection, next: &NextStartConfig) -> Vec<Cau
     next.inaccessible_data
         .iter()
         .filter(|_| writable_disk)
-        .map(data)
+        .map(unwritable_data_cause)
         .chain(next.unreadable_files.iter().map(file))
         .collect()
 }

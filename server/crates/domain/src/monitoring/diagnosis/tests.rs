@@ -113,7 +113,7 @@ fn severity_of_a_pending_change_depends_on_the_setting() {
 }
 
 #[test]
-fn binary_may_be_at_most_one_minor_version_ahead() {
+fn etcd_binary_is_critical_if_missing_a_minor_version_behind_or_two_ahead() {
     for (version, expected) in [
         (None, (Kind::Binary, Severity::Critical)),
         (Some(Version::new(3, 5, 30)), (Kind::Binary, Severity::Critical)),
@@ -126,7 +126,7 @@ fn binary_may_be_at_most_one_minor_version_ahead() {
 }
 
 #[test]
-fn failure_is_explained_by_the_last_fatal_line() {
+fn member_failure_is_diagnosed_from_the_last_fatal_log_line_unless_etcd_started_afterwards() {
     let full = r#"{"level":"fatal","msg":"failed to save","error":"no space left on device"}"#;
     let unknown_error = r#"{"level":"fatal","msg":"discovery failed","error":"something new"}"#;
     let panic = "panic: freepages: failed to get all reachable pages";

@@ -33,7 +33,7 @@ mod tests {
     use crate::notifications::{ChannelKind, ChannelSettings};
 
     #[test]
-    fn a_failing_channel_is_reported_without_its_error() {
+    fn finding_for_a_failing_notification_channel_omits_the_delivery_error_text() {
         let mut channel = Channel {
             id: ChannelId::from_random([1; 10]),
             name: "ops".into(),

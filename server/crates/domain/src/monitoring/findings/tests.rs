@@ -338,7 +338,7 @@ fn expiry_finding_reports_the_certificate_that_expires_first() {
 }
 
 #[test]
-fn settings_change_thresholds_and_dismiss_only_dismissible_codes() {
+fn raised_thresholds_and_dismissals_suppress_alerts_but_no_quorum_cannot_be_dismissed() {
     let mut cluster = SimulatedCluster::new();
     cluster.recent.elections = 4;
     cluster.status().version = "3.5.2".into();

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn every_listener_moves_to_the_requested_address() {
+    fn relocation_rewrites_all_url_settings_to_the_requested_address_if_the_host_has_it() {
         let (network, old) = (network("10.0.0.2 10.0.0.3", "10.0.0.2"), urls("10.0.0.1"));
         let settings = listening_on("10.0.0.1");
         let new = network.propose_urls(&old, Some(&urls("10.0.0.3")), &settings).expect("URLs");

@@ -5,7 +5,7 @@ use ImportFormat::{Csv, Env, Etcdctl, Json, JsonMap, Ndjson, Properties, Yaml};
 use ParseWarningKind::{Ambiguous, Ignored, Incomplete};
 
 #[test]
-fn padding_is_removed_only_outside_quotes() {
+fn csv_import_trims_column_padding_but_keeps_spaces_inside_quotes() {
     let file = "\"key\", \"value\"\n/a, \" x, \"\"y\"\"\"\n/b, 5\" disk\n/c, 3\n";
     assert_reads(file, AUTO, Csv, &[("/a", " x, \"y\""), ("/b", "5\" disk"), ("/c", "3")], &[]);
     assert_reads("| key | value |\n|:-|-:|\n| /a | \"x\" |\n", AUTO, Csv, &[("/a", "\"x\"")], &[]);
@@ -29,7 +29,7 @@ fn the_first_key_of_a_table_can_contain_a_space() {
 }
 
 #[test]
-fn possible_comments_and_continuations_cause_a_warning() {
+fn import_warns_if_a_value_may_contain_an_inline_comment_or_a_line_continuation() {
     assert_reads("a.b=80 # web\n", AUTO, Properties, &[("a.b", "80 # web")], &[Ambiguous]);
     assert_reads("export a.b=80 # web\n", AUTO, Env, &[("a.b", "80")], &[]);
     assert_reads("A=a=1,\\\nb=2\n", AUTO, Env, &[("A", "a=1,\\"), ("b", "2")], &[Ambiguous]);

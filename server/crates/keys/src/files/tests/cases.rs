@@ -104,7 +104,7 @@ fn hex_encoded_file_is_decoded_and_its_encoding_is_reported() {
 }
 
 #[test]
-fn base64_causes_a_warning_and_can_be_decoded() {
+fn import_warns_about_base64_unless_decoding_is_enabled() {
     let (file, encoded) =
         (read_case_file("jq-key-value.ndjson"), [("L2FwcC9ob3N0", "ZGIx"), ("L2FwcC9wb3J0", "NTQzMg==")]);
     assert_reads(&file, AUTO, ImportFormat::Ndjson, &encoded, &[ParseWarningKind::Base64]);
@@ -120,7 +120,7 @@ fn base64_causes_a_warning_and_can_be_decoded() {
 }
 
 #[test]
-fn backslashes_cause_a_warning_and_can_be_read_literally() {
+fn import_warns_about_backslash_escapes_in_keys_unless_literal_mode_is_enabled() {
     for (name, unescaped, literal) in [
         ("backslash-n.ndjson", "/paths/C:\temp\new", r"/paths/C:\temp\new"),
         ("backslash-x.ndjson", "/builds/wind", r"/builds/win\x64"),

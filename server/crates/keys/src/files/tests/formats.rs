@@ -48,7 +48,7 @@ fn json_and_yaml_scalars_are_imported_verbatim() {
 }
 
 #[test]
-fn nested_maps_become_paths() {
+fn import_flattens_nested_json_and_yaml_into_slash_separated_keys() {
     let pairs = [("/name", "x"), ("/db/hosts/0", "a"), ("/db/hosts/1", "b"), ("/db/tags", "[]")];
     assert_reads(r#"{"name":"x","db":{"hosts":["a","b"],"tags":[]}}"#, AUTO, JsonMap, &pairs, &[Flattened]);
     assert_reads("name: x\ndb:\n  hosts: [a, b]\n  tags: []\n", AUTO, Yaml, &pairs, &[Flattened]);
@@ -72,7 +72,7 @@ fn yaml_aliases_merges_and_documents_are_resolved() {
 }
 
 #[test]
-fn json_from_other_tools_is_read() {
+fn import_reads_etcdctl_json_streams_consul_json_and_key_value_arrays() {
     let kv = "{\n  \"key\": \"L2E=\",\n  \"create_revision\": 2,\n  \"value\": \"MQ==\"\n}\n";
     assert_reads(kv.repeat(2), AUTO, Etcdctl, &[("/a", "1"); 2], &[]);
     assert_reads(

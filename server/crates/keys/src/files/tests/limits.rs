@@ -31,7 +31,7 @@ fn nested_aliases_are_refused() {
 }
 
 #[test]
-fn deep_nesting_and_repeated_prefixes_are_refused() {
+fn import_refuses_documents_that_nest_too_deeply_or_flatten_to_oversized_keys() {
     assert_refused(format!("{}1{}", "{\"a\":".repeat(50_000), "}".repeat(50_000)), "levels deep");
     assert_refused(format!("a: {}", "[".repeat(50_000)), "recursion limit");
     assert_refused(format!("{{\"{}\":[{}0]}}", "k".repeat(4000), "0,".repeat(100_000)), EXPANSION_ERROR);

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_member_keeps_its_id_and_name() {
+    fn member_json_from_the_etcd_database_is_parsed_with_its_64_bit_id_and_name() {
         let json = r#"{"id":18446744073709551615,"peerURLs":["http://db1:2380"],"name":"a"}"#;
         let member = to_listed_member(serde_json::from_str(json).expect("a member"));
         assert_eq!((member.id, member.name.as_str()), (MemberId(u64::MAX), "a"));

@@ -115,7 +115,7 @@ fn a_cluster_that_is_down_is_adopted_with_the_imported_credentials() {
 }
 
 #[test]
-fn other_tools_and_missing_permissions_are_reported() {
+fn adoption_warns_about_other_management_tools_and_missing_etcd_permissions() {
     let mut inspection = inspection();
     inspection.members[0].other_tools = vec!["Ansible", "kubeadm (a static pod)"];
     inspection.permission_error = Some("cannot read a key: etcd refused: permission denied".into());

@@ -226,7 +226,7 @@ fn two_surviving_members_are_both_restored_from_the_longest_wal() {
 }
 
 #[test]
-fn only_receiving_hosts_need_staging_space() {
+fn recovery_requires_staging_disk_space_on_all_included_hosts_except_the_source() {
     let (record, mut report) = survivor_report(5, 2);
     let failed = |report: &SurvivorReport| -> Vec<String> {
         let plan =

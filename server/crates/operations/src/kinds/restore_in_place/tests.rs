@@ -121,7 +121,7 @@ fn unresponsive_cluster_is_restored_without_safety_snapshots() {
 }
 
 #[test]
-fn rollback_keeps_a_held_unit_held_and_restore_resets_loopback_only_listen_urls() {
+fn rollback_keeps_an_earlier_start_block_and_restore_resets_loopback_only_listen_urls() {
     let closed = CONF.replace("http://10.77.0.11:2379,http://localhost:2379", "http://127.0.0.1:2379");
     let plan = plan_with(|member_hosts, _, _| {
         let inspection = member_hosts[0].inspection.as_mut().expect("found");
@@ -137,7 +137,7 @@ fn rollback_keeps_a_held_unit_held_and_restore_resets_loopback_only_listen_urls(
 }
 
 #[test]
-fn content_is_verified_at_the_initial_revision() {
+fn restored_keys_are_verified_at_the_revision_that_the_restored_cluster_starts_with() {
     let content = serde_json::to_string(lanes(&sample_plan(), "content")).expect("json");
     assert_eq!(content.matches("\"revision\":\"1001000\"").count(), 3, "{content}");
     let unknown = plan_with(|_, _, snapshot| snapshot.revision = None);

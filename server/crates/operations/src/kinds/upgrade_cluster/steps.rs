@@ -64,7 +64,8 @@ fn http_target(mut target: ClusterTarget, nodes: &[Node]) -> ClusterTarget {
     target
 }
 
-/// Adds the steps to `plan`, with its point of no return and the checks of the translated settings.
+/// Adds the upgrade's steps to `plan`, marks its point of no return, and adds checks for the settings that must be
+/// converted for the new etcd version.
 pub(super) fn add_steps(
     plan: &mut Plan,
     context: &PlanningContext,

@@ -104,7 +104,7 @@ fn small_cluster_requires_outage_confirmation() {
 }
 
 #[test]
-fn versions_are_read_from_a_separate_http_listener() {
+fn downgrade_reads_member_versions_from_listen_client_http_urls_if_set() {
     let mut context = sample::context(3, &[]);
     sample::append(&mut context.members[1], "listen-client-http-urls: http://0.0.0.0:2382\n");
     let plan = plan_with(OperationKind::DowngradeCluster, &context, "3.7.4", "3.6.17");

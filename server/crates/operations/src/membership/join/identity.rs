@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_keep_scheme_port_and_network() {
+    fn urls_for_a_new_host_keep_scheme_port_and_subnet() {
         let mut translation = translation();
         let listeners = "https://192.168.5.1:2379, http://10.0.0.1:2381,http://localhost:2379,http://[::]:1,unix://a:0";
         let expected = "https://192.168.5.4:2379,http://10.0.0.4:2381,http://localhost:2379,http://[::]:1,unix://a:0";

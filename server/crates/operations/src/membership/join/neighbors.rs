@@ -148,7 +148,7 @@ mod tests {
     use quorate_domain::etcd::version::Version;
 
     #[test]
-    fn neighbor_needs_its_own_unit_data_directory_ports_and_files() {
+    fn new_member_cannot_share_a_unit_data_dir_port_or_file_with_another_etcd_on_its_host() {
         let mut new = join_plan(&sample::context(1, &[]), &[4], &[]).new_members.remove(0);
         let mut neighbor = Neighbor { record: new.record.clone(), config: MemberConfig::from_yaml("name: other\n") };
         let conflicts = neighbor.conflicts(&new).join(", ");

@@ -4,7 +4,7 @@ use super::*;
 use crate::membership::sample;
 
 #[test]
-fn same_name_on_another_machine_does_not_match_the_record() {
+fn member_with_the_same_name_on_another_host_does_not_match_the_inventory_record() {
     let context = sample::context(3, &[]);
     let hosts: Vec<Option<HostSummary>> = context.members.iter().map(|member| member.host.clone()).collect();
     let third = &context.members[2].listed;

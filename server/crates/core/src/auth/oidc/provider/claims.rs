@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn name_candidates_are_valid_user_names() {
+    fn user_names_derived_from_claims_skip_invalid_and_overlong_candidates() {
         let claims = json!({"preferred_username": "Änne Müller", "email": "anne.mueller@example.net"});
         assert_eq!(user_name_candidates(&claims, "preferred_username"), ["anne.mueller@example.net", "anne.mueller"]);
         let claims = json!({"preferred_username": "anne"});

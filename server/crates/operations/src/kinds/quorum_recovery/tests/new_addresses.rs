@@ -37,7 +37,7 @@ fn members_move_to_the_new_addresses_of_their_hosts() {
 }
 
 #[test]
-fn requested_urls_are_validated() {
+fn new_peer_url_must_be_unique_keep_its_scheme_and_use_an_address_of_the_members_host() {
     let request = |member: &str, url: &str| plan_with_urls(&json!([{"member": member, "peer_url": url}]));
     assert!(request("lab1", "http://10.77.0.111:2390").expect("a plan").can_start());
     assert!(!request("lab1", "http://10.77.0.200:2380").expect("a plan").can_start(), "not on the host");

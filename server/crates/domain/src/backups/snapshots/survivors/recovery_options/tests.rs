@@ -105,7 +105,7 @@ fn newer_database_with_a_damaged_wal_ranks_above_a_stale_wal() {
 }
 
 #[test]
-fn revisions_of_a_different_history_are_not_compared() {
+fn recovery_options_with_a_different_cluster_id_are_not_ranked_by_revision() {
     // A paused restore gave one member new data with bumped revisions.
     let mut restored = member(1, SurvivorState::Held, Some((2, 9, 9, 9)));
     let data = restored.data.as_mut().expect("read");
