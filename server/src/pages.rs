@@ -66,7 +66,7 @@ fn provide_request_contexts(state: &AppState) {
     }
     provide_context(WasmPartFiles(assets::wasm_part_files));
     let Some(session) = SessionHandle::from_parts(&parts, state.console.clone()) else { return };
-    quorate_app::session::provide_request_contexts(RequestContext {
+    quorate_app::session::provide(RequestContext {
         console: state.console.clone(),
         actor: extensions.get::<SessionActor>().and_then(|actor| actor.0.clone()),
         session: Arc::new(session),
