@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn newer_view_supersedes_after_a_console_restart_resets_seq() {
+    fn newer_cluster_view_replaces_the_old_one_even_if_its_sequence_number_was_reset() {
         let old = sample::view("demo", 3, 3);
         let mut new = old.clone();
         new.seq = 1.into();

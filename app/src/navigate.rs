@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn query_or_fragment_change_stays_on_the_page() {
+    fn changing_only_the_url_query_or_fragment_does_not_count_as_leaving_the_page() {
         let leaves = |path| leaves_page("/clusters/c-1/keys?key=b", path);
         assert!(leaves("/clusters/c-1") && leaves("/clusters/c-2/keys?key=a"));
         assert!(!leaves("/clusters/c-1/keys?key=a") && !leaves("?key=a") && !leaves("#main"));

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn only_wasm_parts_are_cached_as_immutable() {
+    fn only_split_wasm_files_with_a_full_hash_in_the_name_count_as_content_hashed() {
         assert!(is_content_hashed("pkg/split_keys.0123456789abcdef.wasm"));
         for key in
             ["pkg/quorate.wasm", "pkg/quorate_parts.js", "pkg/split_keys.01234567.wasm", "x.0123456789abcdef.wasm"]
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn compressed_variants_are_not_served_by_path() {
+    fn compressed_asset_cannot_be_requested_by_its_own_path() {
         assert_eq!(asset_key("/pkg/quorate.wasm"), Some("pkg/quorate.wasm"));
         assert_eq!((asset_key("/pkg/quorate.wasm.br"), asset_key("/")), (None, None));
     }

@@ -225,7 +225,7 @@ fn wrap_listener(
     let io_error = |source| StartError::System { context: "cannot get the listener's address", source };
     let url = settings.public_url();
     let Some(certificates) = certificates(settings)? else {
-        console.auth.set_serving_info(ServingInfo { url: url.to_string(), certificate: None });
+        console.auth.set_public_url_and_certificate(ServingInfo { url: url.to_string(), certificate: None });
         return tls::Listener::plain(listener).map_err(io_error);
     };
     let config = certificates.config()?;

@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn packaged_config_derives_the_public_url_from_the_default_host_file_unless_it_is_set() {
+    fn public_url_of_the_packaged_config_defaults_to_the_detected_host_and_the_listen_port() {
         let packaged = include_str!("../package/quorate.toml");
         let dir = tempfile::tempdir().expect("directory");
         let config = dir.path().join("quorate.toml");
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_an_unknown_key_and_a_missing_file() {
+    fn unknown_config_key_or_missing_config_file_is_rejected() {
         let typo = file("lisen = \"127.0.0.1:4000\"\n");
         let error = Settings::load(Some(typo.path()), &Overrides::default()).expect_err("typo");
         assert!(error.to_string().contains("lisen"), "{error}");

@@ -148,7 +148,7 @@ impl Certificates {
 
     /// Publishes and logs the certificate that is being served.
     pub fn announce(&self, console: &Console, url: &PublicUrl) {
-        console.auth.set_serving_info(self.status(url, ""));
+        console.auth.set_public_url_and_certificate(self.status(url, ""));
         self.log_certificate(console);
     }
 
@@ -200,7 +200,7 @@ impl Certificates {
                         message
                     }
                 };
-                console.auth.set_serving_info(self.status(&url, &problem));
+                console.auth.set_public_url_and_certificate(self.status(&url, &problem));
             }
             if last_warning.elapsed() >= EXPIRY_WARNING_INTERVAL {
                 last_warning = tokio::time::Instant::now();

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn empties_dead_functions_without_moving_code() {
+    fn strip_dead_code_empties_unused_wasm_functions_and_keeps_code_offsets() {
         let before = sample_module(false);
         assert_eq!(reloc_offsets(&before), [4, 9, 11]);
         let after = strip_dead_code(&before, Path::new("x.wasm")).expect("emptied");

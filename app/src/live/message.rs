@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn stream_listens_for_every_message_type() {
+    fn every_message_type_is_in_the_list_of_sse_event_names() {
         for message in sample_messages() {
             let value = serde_json::to_value(&message).expect("json");
             let name = value["type"].as_str().expect("a name");

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn member_path_segment_maps_to_the_parameter_of_each_operation_kind() {
+    fn url_path_is_converted_to_the_request_parameters_for_the_operation_kind() {
         let params = |kind, member| request_from_path(kind, "c-1", member).params;
         assert_eq!(params(OperationKind::RemoveMember, "ab"), json!({"cluster": "c-1", "member": "ab"}));
         assert_eq!(params(OperationKind::RollingRestart, "ab"), json!({"cluster": "c-1", "members": ["ab"]}));

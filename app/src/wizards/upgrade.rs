@@ -155,7 +155,7 @@ mod tests {
     use quorate_domain::etcd::version::LATEST_RELEASES;
 
     #[test]
-    fn suggests_the_newest_release_of_the_nearest_minor_version() {
+    fn suggests_the_latest_patch_release_of_the_nearest_available_minor_version() {
         let [_, v5, v6, v7] = LATEST_RELEASES;
         let up = |running: &[Version]| {
             suggested_target(OperationKind::UpgradeCluster, &target_versions(OperationKind::UpgradeCluster, running))

@@ -18,7 +18,7 @@ fn substrings_between<'a>(html: &'a str, start: &str, end: char) -> Vec<&'a str>
 }
 
 #[test]
-fn every_finding_operation_and_check_links_to_an_existing_manual_section() {
+fn all_findings_operations_and_checks_link_to_existing_manual_sections() {
     let mut sections = vec![manual::section_for_check("unknown", None)];
     sections.extend(FindingCode::ALL.iter().copied().map(manual::section_for_finding));
     sections.extend(OperationKind::ALL.iter().copied().map(manual::section_for_operation));

@@ -130,7 +130,7 @@ async fn approval_requests_of_a_hidden_cluster_are_not_visible() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_person_rule_is_disabled_by_two_admins_or_from_the_command_line() {
+async fn disabling_the_two_person_rule_requires_a_second_admin_or_the_command_line() {
     let (fixture, second) = ClusterFixture::with_two_person_rule().await;
     let off = json!({"on": false, "reason": "nothing to lose"});
     let request = fixture.cluster_request(Role::Operator, Method::PUT, "/two-person-rule", &[]).json(&off);

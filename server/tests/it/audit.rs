@@ -167,7 +167,7 @@ async fn audit_verification_detects_tampering_and_truncation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn key_rules_redact_audit_pages_exports_and_filters() {
+async fn audit_log_hides_key_names_outside_the_users_key_rules() {
     let app = App::with_users().await;
     append_records(&app, [row(1, "otto", "key.put", "/other/salary"), row(2, "otto", "host.add", "lab1")]).await;
     let rules = json!([{"cluster": null, "prefix": "/app/", "read": true, "write": false, "delete": false}]);

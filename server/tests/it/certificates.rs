@@ -129,7 +129,7 @@ async fn certificate_list_shows_served_certificates_and_uploads_are_validated() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn x509_v1_client_certificate_is_accepted_and_a_ca_used_as_server_certificate_is_explained() {
+async fn x509_v1_client_certificate_works_and_a_ca_as_server_certificate_gives_a_clear_error() {
     let (etcd, dir) = (SecuredEtcd::start().await, tempfile::tempdir().unwrap());
     std::fs::write(dir.path().join("ca.pem"), etcd.pki().ca_pem() + &etcd.pki().ca_key_pem()).unwrap();
     let create = |sign: &str| {

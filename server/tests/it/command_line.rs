@@ -171,7 +171,7 @@ fn setup_link_is_written_to_a_private_file_without_a_terminal() {
 }
 
 #[test]
-fn startup_reports_a_busy_port_a_locked_directory_and_a_wrong_key() {
+fn startup_reports_a_busy_port_a_locked_data_directory_and_a_wrong_master_key() {
     let busy = TcpListener::bind("127.0.0.1:0").expect("port");
     let address = busy.local_addr().expect("address").to_string();
     let first_dir = temp_dir();

@@ -182,7 +182,7 @@ async fn host_ca_is_validated_unique_and_removable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_key_scan_result_is_not_applied_to_a_changed_address() {
+async fn ssh_host_key_scan_result_is_discarded_if_the_host_address_changed_during_the_scan() {
     /// The connection count that shows that a second key scan has started. One scan opens four connections: a port
     /// probe and one request for each of three key types.
     const CONNECTIONS_WHEN_SECOND_SCAN_STARTS: usize = 5;

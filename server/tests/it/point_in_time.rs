@@ -208,7 +208,7 @@ async fn soak_change_log_continues_across_an_upgrade_to_3_7() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_cluster_with_authentication_is_recorded_and_restored_with_its_users() {
+async fn soak_continuous_backup_and_point_in_time_restore_work_with_etcd_authentication() {
     for version in [VERSION, ETCD_3_7] {
         let mut fixture = ContinuousBackupFixture::start(version, true).await;
         // A restart invalidates the recorder's token.

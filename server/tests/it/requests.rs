@@ -142,7 +142,7 @@ async fn three_way_value_merge_enforces_the_size_limit_and_requires_read_access(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_is_public_and_proxied_metrics_require_a_token() {
+async fn health_endpoints_need_no_login_but_metrics_requests_through_a_proxy_need_a_token() {
     let app = App::with_settings(|settings| settings.trusted_proxy = vec!["127.0.0.1".parse().expect("address")]).await;
     app.add_user("viewer", Role::Viewer).await;
     let client = Client::builder().redirect(Policy::none()).build().expect("client");

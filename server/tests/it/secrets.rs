@@ -38,7 +38,7 @@ fn contains_text(haystack: &[u8], needle: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn secrets_never_leak() {
+async fn secrets_do_not_appear_in_logs_responses_or_data_directory_files() {
     let logged = CapturedLog::default();
     // Exclude the HTTP client, which runs in this process too and logs its cookies.
     let filter = tracing_subscriber::EnvFilter::new("trace,cookie_store=off,reqwest=off");

@@ -244,7 +244,7 @@ async fn previously_logged_in_browser_has_a_separate_login_rate_limit_only_for_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn password_change_invalidates_known_browsers() {
+async fn password_change_revokes_the_separate_login_rate_limit_of_previously_used_browsers() {
     const NEW_PASSWORD: &str = "river glass mint oak";
     let app = App::with_users().await;
     let known_browser = app.logged_in("operator").await;

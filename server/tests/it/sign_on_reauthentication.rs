@@ -66,7 +66,7 @@ async fn fresh_login_at_the_provider_counts_as_reauthentication() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn second_factor_is_required_after_sso_and_suffices_for_reauthentication() {
+async fn enrolled_sso_user_needs_a_totp_code_to_log_in_and_can_reauthenticate_with_a_code_alone() {
     let (app, mut provider) = app_with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["ops"]}})).await;
     let browser = app.browser();

@@ -163,7 +163,7 @@ async fn expired_token_is_rejected_and_its_use_is_audited_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn token_use_is_audited_once_each_time_its_owner_is_disabled() {
+async fn rejected_token_use_is_audited_once_per_period_in_which_the_owner_is_disabled() {
     let app = App::with_users().await;
     let token = app.token(Role::Viewer, false).await;
     let permit = app.manage_users_permit().await;
@@ -206,7 +206,7 @@ async fn invalid_token_expiry_is_reported_on_its_field() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_token_cannot_reach_other_clusters_or_change_the_console() {
+async fn cluster_scoped_token_cannot_access_other_clusters_or_administer_the_console() {
     let fixture = ClusterFixture::new(1).await;
     let other_etcd = EtcdCluster::start(1).await;
     let other_id = fixture.admin.adopt("payments", other_etcd.member(0).client_url(), Value::Null).await;

@@ -104,7 +104,7 @@ mod tests {
     const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
     #[test]
-    fn stale_view_is_not_shown_as_healthy() {
+    fn cluster_with_stale_status_is_not_shown_as_healthy() {
         let view = sample::view("demo", 3, 3);
         let Cell::Badge { tone, text } = health_cell(&view, Some(view.taken_at), NOW) else { panic!("a badge") };
         assert_eq!(tone, Tone::Quiet);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn silenced_alarm_keeps_its_message_and_healthy_cluster_keeps_the_ok_tone() {
+    fn maintenance_window_marks_the_health_badge_as_silenced_only_for_an_unhealthy_cluster() {
         let mut view = sample::view("demo", 3, 2);
         view.notes = sample::notes(NOW);
         let Cell::Badge { tone, text } = health_cell(&view, None, NOW) else { panic!("a badge") };

@@ -156,7 +156,7 @@ mod tests {
     use quorate_domain::json_u64::JsonU64;
 
     #[test]
-    fn describes_each_opening_phase() {
+    fn status_message_describes_each_phase_of_opening_a_snapshot() {
         let mut status = sample::opened_snapshot();
         assert!(phase_message(&None).starts_with("Opening"));
         (status.phase, status.bytes, status.expected) = (OpeningPhase::Fetching, JsonU64(1 << 20), JsonU64(3 << 20));

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn summary_counts_effects_by_kind() {
+    fn effect_summary_counts_commands_and_etcd_calls_separately() {
         let run = EffectView::Run { host: "a".into(), command: "id".into(), unless: String::new() };
         let call = EffectView::Etcd { call: "endpoint status".into() };
         assert_eq!(effect_summary(&[run.clone(), run, call]), "2 commands · 1 etcd call");

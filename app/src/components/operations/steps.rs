@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn becomes_inactive_is_true_only_for_the_first_update_that_pauses_the_operation() {
+    fn pausing_an_operation_is_reported_as_becoming_inactive_only_once() {
         let mut run = live_operation(Role::Admin);
         let failed = update_message(O::Stuck, 20, [S::Done, S::Failed], Some(entry(2, 1, K::Failed)));
         assert!(
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn step_end_time_is_inferred_and_rollback_resets_the_start_time() {
+    fn step_is_timed_until_the_next_step_starts_and_a_rollback_is_timed_separately() {
         let forward = [entry(1, 0, K::Started), entry(4, 1, K::Started), entry(5, 1, K::Failed)];
         assert_eq!(step_times(&forward, 0), Some((Timestamp(1000), Some(Timestamp(4000)))));
         let rollback = [entry(8, 0, K::UndoStarted), entry(9, 0, K::UndoFinished)];

@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn good_snapshot_offers_all_restores_and_protection_blocks_deletion() {
+    fn valid_snapshot_offers_all_restore_actions_and_cannot_be_deleted_while_protected() {
         let mut snapshot = sample::snapshot();
         let restore_actions = [
             ("Download", true),

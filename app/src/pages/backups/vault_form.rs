@@ -332,7 +332,7 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn unedited_vault_round_trips() {
+    fn unedited_backup_storage_form_submits_the_original_settings() {
         let mut vault = sample::vault();
         let to_request = |vault: &Vault| NewVault {
             name: vault.name.clone(),
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn parses_and_formats_budgets_in_gib() {
+    fn parses_and_formats_the_storage_size_limit_in_gib() {
         assert_eq!(parse_budget(" 2 "), Ok(Some(JsonU64(2 * GIB))));
         assert_eq!(parse_budget("1.5"), Ok(Some(JsonU64(GIB + GIB / 2))));
         assert_eq!(parse_budget(""), Ok(None));

@@ -174,7 +174,7 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn vault_row_shows_location_usage_and_encryption() {
+    fn backup_storage_row_shows_location_usage_and_encryption() {
         let mut vault = sample::vault();
         let cell_texts = |vault: &Vault| row(vault, true).cells.iter().map(Cell::search_text).collect::<Vec<_>>();
         assert_eq!(cell_texts(&vault).len(), COLUMNS.len());

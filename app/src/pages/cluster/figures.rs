@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_cluster_has_a_rate_of_zero_and_missing_samples_have_none() {
+    fn request_rate_is_zero_for_an_idle_cluster_and_absent_without_samples() {
         let rate = |requests_per_ten_seconds| {
             request_rate_tile(&OverviewFigures {
                 requests_per_ten_seconds,

@@ -403,7 +403,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flat_query_has_no_separator_and_next_page_uses_the_same_revision() {
+    fn key_list_query_omits_the_separator_in_flat_mode_and_keeps_the_revision_when_paging() {
         let location = BrowserLocation { flat: true, ..BrowserLocation::default() };
         assert!(query(Key::default(), &location, None).separator.is_empty());
         let next = query(Key::raw("/a/"), &BrowserLocation::default(), Some((Key::raw("/a/b"), Some(JsonU64(7)))));

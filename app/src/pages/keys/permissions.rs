@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn key_rule_gives_viewers_and_operators_the_same_key_access() {
+    fn key_prefix_rule_grants_viewers_and_operators_the_same_key_access() {
         for role in [Role::Viewer, Role::Operator] {
             let scoped = scoped_rights(role, &["/app/"]);
             assert!(scoped.allows_anywhere(Action::WriteKeys) && !scoped.allows_anywhere(Action::DeleteKeys));

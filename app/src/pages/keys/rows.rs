@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn splitting_a_long_key_name_keeps_a_fixed_length_suffix_and_all_multibyte_characters() {
+    fn long_key_name_is_split_at_a_character_boundary_with_a_fixed_length_suffix() {
         assert_eq!(split_name("short"), ("short".into(), String::new()));
         let (head, tail) = split_name(&"ключ/🔑".repeat(10));
         assert_eq!(tail.chars().count(), VISIBLE_SUFFIX_CHARS);

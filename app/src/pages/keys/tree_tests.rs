@@ -48,7 +48,7 @@ fn failed_page_load_shows_an_error_row_in_the_tree_and_can_be_retried() {
 }
 
 #[test]
-fn arrow_keys_move_open_close_and_select() {
+fn keyboard_navigation_moves_focus_toggles_folders_and_selects_keys() {
     let tree = sample_tree();
     let service = Key::raw("/service/");
     assert_eq!(tree.navigate(0, NavKey::Up), NavAction::Focus(0));

@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn worst_clusters_come_first_unless_silenced() {
+    fn clusters_sort_by_health_with_unhealthy_first_then_silenced_then_healthy() {
         let silenced = ClusterView { notes: sample::notes(NOW), ..sample::view("quiet", 3, 1) };
         let views = [
             sample::view("a", 3, 3),

@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn import_with_problems_is_not_reported_as_unchanged() {
+    fn import_preview_with_invalid_entries_is_not_reported_as_a_no_op() {
         let mut result = ImportPreview { skipped: JsonU64(3), ..ImportPreview::default() };
         assert!(changes_nothing(&result));
         result.problems.push((JsonU64(17), "the key is empty".into()));

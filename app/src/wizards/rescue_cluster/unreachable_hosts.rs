@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn recovery_excludes_a_host_only_while_its_data_disk_is_unmounted() {
+    fn recovery_excludes_a_selected_host_only_if_its_data_disk_is_unmounted() {
         let host = |n| HostId::from_random([n; 10]);
         let diskless = Survivor { unmounted: "/var/lib/etcd".into(), ..survivor(2, SurvivorState::Failed) };
         let members = [survivor(1, SurvivorState::Running), diskless];

@@ -58,7 +58,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..9000)) {
+        fn min_file_size_returns_none_for_arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..9000)) {
             prop_assert_eq!(min_file_size(&bytes), None);
         }
     }

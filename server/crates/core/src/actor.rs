@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn label_distinguishes_a_token_from_its_owner() {
+    fn actor_label_of_a_token_includes_the_token_name_and_its_owner() {
         let mut actor = Actor { name: "anna".into(), auth_method: AuthMethod::Session, ..Actor::cli() };
         assert_eq!(actor.label(), "anna");
         let id = TokenId::from_random([1; 10]);

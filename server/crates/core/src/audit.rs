@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn audit_actions_that_name_keys_include_key_permissions_but_not_host_permissions() {
+    fn list_of_audit_actions_with_key_names_includes_read_values_but_not_view_hosts() {
         let actions = actions_that_name_keys();
         assert!(actions.contains(&"permit.read_values".to_owned()) && actions.contains(&"user.key_rules".to_owned()));
         assert!(!actions.contains(&"permit.view_hosts".to_owned()));

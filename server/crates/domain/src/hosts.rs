@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn disk_latency_applies_to_its_directory_and_subdirectories() {
+    fn disk_latency_result_applies_to_the_measured_directory_and_its_subdirectories() {
         let disk = DiskLatency { mean_micros: 1, max_micros: 1, writes: 50, dir: "/var/lib/etcd".into() };
         for (dir, expected) in
             [("/var/lib/etcd", true), ("/var/lib/etcd/a", true), ("/var/lib/etcd2", false), ("/srv", false)]

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn check_without_a_manual_section_links_to_the_section_of_its_operation() {
+    fn help_link_of_a_check_falls_back_to_the_documentation_of_its_operation() {
         let kind = Some(OperationKind::RotateCa);
         assert_eq!(section_for_check("next_start", kind), "troubleshooting#a-plan-refuses-to-restart-a-member");
         assert_eq!(section_for_check("trust", kind), "tls#rotate-the-ca");

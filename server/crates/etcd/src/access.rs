@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn combined_pem_file_with_the_ca_first_is_split_into_ca_chain_and_key() {
+    fn combined_pem_file_with_the_ca_first_yields_valid_client_credentials() {
         let pki = Pki::new("quorate test");
         let client = pki.client("one");
         let certificate = format!("\u{feff}{}{}{}", pki.ca_pem(), client.key, client.certificate);

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn sent_request_still_counts_as_possibly_applied_after_a_refused_connection_probe() {
+    fn sent_request_may_have_been_applied_even_if_a_later_connection_is_refused() {
         use io::ErrorKind::{BrokenPipe, ConnectionRefused};
         let sent = connection_error(BrokenPipe).or_probe_error(Some(connection_error(ConnectionRefused)));
         assert!(sent.may_have_been_applied(), "{sent}");

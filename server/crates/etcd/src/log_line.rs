@@ -291,7 +291,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn parsing_never_panics(raw in ".{0,200}", priority in 0u8..=255) {
+        fn log_line_parser_never_panics_on_arbitrary_text(raw in ".{0,200}", priority in 0u8..=255) {
             let _ = LogLine::parse(&raw, priority);
         }
     }

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn same_membership_ignores_names_but_not_learner_flags() {
+    fn member_list_comparison_ignores_names_but_not_learner_flags() {
         let list = |members: Vec<ListedMember>| MemberList { cluster_id: 7, members };
         let baseline = list(vec![member(1, "a", false), member(2, "b", true)]);
         assert!(baseline.same_membership(&list(vec![member(1, "a", false), member(2, "", true)])));

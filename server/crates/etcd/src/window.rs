@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn paging_window_end_is_the_bit_prefix_of_the_start_key_plus_one() {
+    fn page_range_end_increments_the_first_n_bits_of_the_start_key() {
         let before = |key: &[u8]| RangeEnd::Before(key.to_vec());
         assert_eq!(window_end(16, b"abc"), before(b"ac"));
         assert_eq!(window_end(12, b"ab"), before(b"ap"), "0x6. becomes 0x70");
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn window_width_adapts_to_key_density() {
+    fn page_range_narrows_for_dense_keys_and_widens_for_sparse_keys() {
         assert_eq!(Window::spanning_keys(b"/a/0001", b"/a/0899").prefix_bits, 3 * 8 + 8 + 4);
         assert_eq!(Window::spanning_keys(b"/a", b"/a/b").prefix_bits, 2 * 8 + 2);
         let mut window = Window { prefix_bits: 40, empty_streak: 0 };
@@ -133,7 +133,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn paging_window_end_sorts_after_the_start_key_and_has_a_different_bit_prefix(
+        fn page_range_end_sorts_after_the_start_key_and_differs_in_the_first_n_bits(
             from in proptest::collection::vec(any::<u8>(), 0..6), prefix_bits in 0_usize..60,
         ) {
             if let RangeEnd::Before(end) = window_end(prefix_bits, &from) {

@@ -90,7 +90,7 @@ async fn prefix_range_contains_only_keys_with_the_prefix() {
 }
 
 #[tokio::test]
-async fn guarded_txn_applies_atomically_or_returns_the_current_keys() {
+async fn txn_writes_atomically_if_mod_revisions_match_and_otherwise_returns_the_current_keys() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     let first = put(&client, "a", b"1").await;

@@ -5,7 +5,7 @@ use quorate_testkit::etcd::{CALL_TIMEOUT, ETCD_3_6, EtcdCluster, SETTLE_TIMEOUT}
 use quorate_testkit::until::until;
 
 #[tokio::test]
-async fn status_without_a_leader_is_read_from_a_separate_http_listener() {
+async fn status_of_a_leaderless_member_falls_back_to_metrics_from_a_separate_http_listener() {
     let dir = tempfile::tempdir().expect("a directory");
     let socket = dir.path().join("http:1");
     let flag = format!("--listen-client-http-urls=unix://{}", socket.display());

@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn part_writer_tracks_the_common_prefix() {
+    fn ndjson_writer_reports_the_common_prefix_of_the_written_keys() {
         let prefix_of = |keys: &[&str]| {
             let mut writer = NdjsonPartWriter::new().expect("memory");
             for key in keys {

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_compared_as_hex() {
+    fn diff_of_binary_values_is_shown_as_hex() {
         let result = diff(b"\xff\x00", b"\xff\x01");
         let sides = changed_lines(&result);
         assert!(sides[0].starts_with("-00000000  ff 00") && sides[1].starts_with("+00000000  ff 01"), "{sides:?}");

@@ -179,7 +179,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn random_bytes_after_the_protobuf_prefix_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn kubernetes_object_parser_never_panics_on_random_bytes_after_the_protobuf_prefix(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let identified = object(&[PROTOBUF_PREFIX, &bytes].concat());
             prop_assert!(identified.is_none_or(|object| object.encoding == "protobuf" && !object.kind.is_empty()));
         }

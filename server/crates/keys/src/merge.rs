@@ -113,7 +113,7 @@ mod tests {
         }
 
         #[test]
-        fn no_changed_line_is_lost(base in "([a-c]\n){0,8}", mine in "([a-d]\n){0,8}", theirs in "([a-e]\n){0,8}") {
+        fn merge_keeps_new_lines_from_both_sides(base in "([a-c]\n){0,8}", mine in "([a-d]\n){0,8}", theirs in "([a-e]\n){0,8}") {
             let (merged, _) = merge(&base, &mine, &theirs);
             for line in mine.lines().filter(|line| *line == "d").chain(theirs.lines().filter(|line| *line == "e")) {
                 prop_assert!(merged.lines().any(|merged_line| merged_line == line));

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn only_keys_unchanged_since_the_revision_range_are_reverted() {
+    fn revert_skips_keys_that_changed_after_the_reverted_revisions() {
         let (old, bad) = (pair("old", 3), pair("bad", 5));
         let (rewritten, other_timeline, repaired) = (pair("bad", 8), pair("other", 5), pair("old", 8));
         for (before, after, current, expected) in [

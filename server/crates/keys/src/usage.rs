@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_before_and_after_a_subfolder_count_toward_the_same_prefix() {
+    fn prefix_usage_sums_keys_sorted_before_and_after_a_nested_prefix() {
         let pairs =
             [("/0", 0, 2), ("/a/a", 50, 1), ("/a/b/c/d", 10, 9), ("/a/b/e", 10, 9), ("/a/z", 50, 2), ("z", 0, 3)];
         let result = usage(pairs.map(|(key, size, version)| (key.to_owned(), size, version)));

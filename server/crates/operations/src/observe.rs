@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn differing_or_missing_member_lists_are_errors() {
+    fn member_list_query_fails_if_members_disagree_or_no_member_responds() {
         let member = |n: u8| member_target(n, &format!("http://10.0.0.{n}:2380"), "");
         let cluster = cluster_target(vec![member(1), member(2)]);
         let response = |list: Result<MemberList, &str>| MemberResponse {

@@ -173,7 +173,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn digest_ignores_check_messages_and_estimates_but_includes_verdicts() {
+    fn plan_digest_depends_on_check_results_but_not_on_check_messages_or_time_estimates() {
         let plan = sample();
         let mut measured = plan.clone();
         measured.checks[0].message = "7 ms".into();

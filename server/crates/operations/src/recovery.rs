@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resumes_known_kinds_pauses_unknown_kinds_and_skips_inactive_operations() {
+    fn interrupted_operation_is_resumed_if_its_kind_is_known_and_paused_otherwise() {
         let row = |n: u8, state, kind: &str| UnfinishedOperation {
             id: OperationId::from_random([n; 10]),
             state,

@@ -290,7 +290,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn unusable_snapshot_fails_and_unverified_snapshot_warns() {
+    fn snapshot_checks_fail_for_an_unusable_snapshot_and_warn_for_an_unverified_snapshot() {
         let verdicts = |snapshot: &Snapshot| snapshot_checks(snapshot).iter().map(|c| c.verdict).collect::<Vec<_>>();
         assert_eq!(verdicts(&sample()), [Verdict::Pass; 3]);
         let truncated = Snapshot { state: SnapshotState::Failed, problem: "cut off".into(), ..sample() };
@@ -306,7 +306,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn unknown_free_space_warns_and_zero_free_space_fails() {
+    fn disk_check_warns_if_free_space_is_unknown_and_fails_if_it_is_zero() {
         let check = disk_check("lab1", &sample(), None);
         assert!(check.verdict == Verdict::Warn && check.message.starts_with("cannot measure"), "{check:?}");
         assert_eq!(disk_check("lab1", &sample(), Some(0)).verdict, Verdict::Fail);

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_old_patroni_with_authentication_fails_the_check() {
+    fn patroni_check_fails_only_if_patroni_is_too_old_and_etcd_requires_authentication() {
         let scope = crate::patroni::sample_scope();
         let node = |name: &str, version: &str| PatroniNode { name: name.into(), version: version.parse().ok() };
         let nodes = [node("pg1", "3.0.2"), node("pg2", "4.1.5"), node("pg3", "")];

@@ -154,7 +154,7 @@ fn name_constraints_are_enforced_when_issuing() {
 }
 
 #[test]
-fn member_certificate_needs_a_trusted_chain_names_and_server_and_client_usage() {
+fn member_certificate_with_an_untrusted_chain_or_unsuitable_extensions_is_rejected() {
     let files = OpensslDir::new();
     let (root, _) = files.create("root", P256_KEYGEN_ARGS, CA_EXTENSIONS);
     let (intermediate, _) = files.create_signed("middle", "root", CA_EXTENSIONS);

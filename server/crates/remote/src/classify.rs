@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_did_not_start_is_explained() {
+    fn error_names_the_reason_why_a_remote_command_did_not_start() {
         let failure = |status, stdout: &str, stderr: &str| {
             let output = Output { status, stdout: stdout.into(), stderr: stderr.into(), truncated: false };
             command_start_failure(&target(), Elevation::Sudo, &output).to_string()
@@ -355,7 +355,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_text_does_not_panic(text in ".{0,400}", status in any::<i32>()) {
+        fn error_classifiers_do_not_panic_on_arbitrary_text(text in ".{0,400}", status in any::<i32>()) {
             let _ = classify_ssh_log(&text);
             let _ = sudo_failure(&target(), status, &text);
             let _ = command_failure("h", "c", "/p", status, &text.repeat(20));

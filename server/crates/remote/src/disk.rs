@@ -78,7 +78,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_output_does_not_panic(text in ".{0,200}", writes in 0u32..4) {
+        fn dd_output_parser_does_not_panic_on_arbitrary_text(text in ".{0,200}", writes in 0u32..4) {
             let _ = parse(&text, writes, "/");
         }
     }

@@ -336,7 +336,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_state_line_does_not_panic(line in ".{0,80}") {
+        fn job_state_parser_does_not_panic_on_arbitrary_text(line in ".{0,80}") {
             let _ = parse_state(&line, Vec::new());
         }
     }

@@ -119,7 +119,7 @@ not json
 
     proptest::proptest! {
         #[test]
-        fn arbitrary_output_does_not_panic(output in proptest::collection::vec(0u8..=255, 0..300)) {
+        fn journal_parser_does_not_panic_on_arbitrary_bytes(output in proptest::collection::vec(0u8..=255, 0..300)) {
             let _ = parse(&output);
         }
     }

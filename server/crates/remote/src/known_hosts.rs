@@ -182,7 +182,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_text_does_not_panic(text in ".{0,300}") {
+        fn known_hosts_parser_does_not_panic_on_arbitrary_text(text in ".{0,300}") {
             let _ = KnownHosts::parse(&text);
         }
     }

@@ -101,7 +101,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_output_does_not_panic(noise in ".{0,200}") {
+        fn package_query_parser_does_not_panic_on_arbitrary_text(noise in ".{0,200}") {
             let _ = parse(&format!("manager=apt\nhave={noise}\noffer={noise}\nend=1"));
             let _ = parse(&noise);
         }

@@ -100,7 +100,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_output_does_not_panic(text in ".{0,200}", count in 0usize..5) {
+        fn port_probe_parser_does_not_panic_on_arbitrary_text(text in ".{0,200}", count in 0usize..5) {
             let _ = parse(&text, count);
         }
     }

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_follow_upstreams_layout() {
+    fn archive_and_checksum_urls_follow_the_upstream_etcd_path_layout() {
         let version = Version::new(3, 5, 16);
         let url = archive_url("http://10.77.0.1:8000/", version, Arch::Amd64);
         assert_eq!(url, "http://10.77.0.1:8000/v3.5.16/etcd-v3.5.16-linux-amd64.tar.gz");

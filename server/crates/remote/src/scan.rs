@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn scans_are_parsed_and_ed25519_comes_first() {
+    fn ssh_keyscan_parser_skips_comments_and_invalid_lines() {
         let text = format!("# a:22 SSH-2.0\nbroken\na ssh-rsa nonsense\n[a]:2222 {ED25519_KEY}\n");
         let keys = parse_scan(&text);
         assert_eq!(keys.len(), 1);
@@ -225,7 +225,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_text_does_not_panic(text in ".{0,300}") {
+        fn host_key_parsers_do_not_panic_on_arbitrary_text(text in ".{0,300}") {
             let _ = parse_scan(&text);
             let _ = host_key(&text);
         }

@@ -138,7 +138,7 @@ fn built_snapshot_equals_a_snapshot_taken_at_that_revision() {
 }
 
 #[test]
-fn built_snapshot_has_existing_keys_tombstones_of_its_last_revision_and_a_checksum() {
+fn built_snapshot_keeps_only_live_keys_and_the_tombstones_of_its_last_revision() {
     let mut file = build(&mut history_with_segments(), 5).unwrap();
     let keys: Vec<Vec<u8>> = bucket_entries(&file, b"key").into_iter().map(|(key, _)| key).collect();
     assert_eq!(keys, [row_key(3, 1, false), row_key(5, 0, true), row_key(5, 1, true)]);

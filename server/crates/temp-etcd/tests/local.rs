@@ -178,7 +178,7 @@ async fn failure_to_run_the_binaries_does_not_reject_the_snapshot() {
 }
 
 #[tokio::test]
-async fn snapshot_with_auth_enabled_needs_the_cluster_login() {
+async fn restoring_a_snapshot_with_auth_enabled_requires_etcd_credentials() {
     let (cluster, parent) = (SecuredEtcd::start().await, TempDir::new().expect("a directory"));
     cluster.enable_auth().await;
     let credentials = cluster.root_credentials();

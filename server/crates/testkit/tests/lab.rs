@@ -90,7 +90,7 @@ mod lab {
     }
 
     #[tokio::test]
-    async fn fake_program_replaces_the_real_program() {
+    async fn fake_program_runs_in_place_of_the_named_command_on_a_lab_host() {
         let lab = Lab::reserve(1).await;
         let host = &lab.hosts()[0];
         lab.fake_program(host, "getenforce", "echo Enforcing").await;

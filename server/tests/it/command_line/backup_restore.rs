@@ -188,7 +188,7 @@ fn restore_rejects_a_corrupt_backup_or_wrong_key_without_writing() {
 }
 
 #[test]
-fn restore_replace_keeps_the_old_data_and_needs_a_stopped_console() {
+fn restore_with_replace_moves_the_old_data_aside_and_requires_a_stopped_console() {
     let (old_dir, offsite) = console_with_backup();
     assert_fails(&offsite.restore(&offsite.backup_path(), old_dir.path(), &[]), "--replace");
     let serve = ServeProcess::start(old_dir.path());

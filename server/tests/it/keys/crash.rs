@@ -200,7 +200,7 @@ async fn soak_key_copy_finishes_or_rolls_back_after_a_console_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_undo_changes_finishes_or_rolls_back_after_a_console_crash() {
+async fn soak_undo_changes_operation_finishes_or_rolls_back_after_a_console_crash() {
     let mut fixture = CrashFixture::new().await;
     for prefix in ["/ends/", "/back/"] {
         fixture.create_keys(prefix, 1, "value ").await;

@@ -10,7 +10,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_concurrent_key_write_succeeds_and_the_others_get_a_conflict_with_its_value() {
+async fn only_one_concurrent_key_write_succeeds_and_conflict_responses_include_the_current_value() {
     let fixture = ClusterFixture::new(1).await;
     let mod_revision = fixture.create_key("/app/mode", "base").await;
     let writers = ["a", "b", "c", "d", "e"].map(|value| fixture.put("/app/mode", mod_revision, value));

@@ -16,7 +16,7 @@ fn import_params(fixture: &ClusterFixture, file: &Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn upload_preview_and_plan_report_the_file_format_and_warnings() {
+async fn key_file_warnings_appear_in_the_upload_response_the_preview_and_the_import_plan() {
     let fixture = ClusterFixture::new(1).await;
     let encoded = r#"{"key": "L2FwcC9ob3N0", "value": "ZGIx"}"#;
     let (_, file) = upload(&fixture, &[], encoded).await;

@@ -23,7 +23,7 @@ async fn adoption_uses_the_first_endpoint_that_responds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hexadecimal_or_decimal_lease_id_attaches_the_lease_without_a_lease_mode() {
+async fn put_with_only_a_hexadecimal_or_decimal_lease_id_attaches_the_key_to_the_lease() {
     let fixture = ClusterFixture::new(1).await;
     let sample: Value = serde_json::from_str(include_str!("../../cases/put-lease-id.json")).expect("JSON");
     let hex = sample["lease_id"].expect_str();

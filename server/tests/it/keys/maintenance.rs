@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn key_usage_ranks_prefixes_and_plans_warn_about_bulk_changes_to_kubernetes_keys() {
+async fn prefixes_are_ranked_by_usage_and_bulk_changes_to_kubernetes_keys_get_a_warning() {
     let fixture = ClusterFixture::new(1).await;
     fixture.create_key("/registry/pods/default/web", &"x".repeat(1000)).await;
     let revision = fixture.create_key("/service/pg/leader", "a").await;

@@ -37,7 +37,7 @@ async fn viewer_sees_key_names_but_never_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn key_rule_restricts_only_its_user_to_a_prefix() {
+async fn key_rule_restricts_its_user_to_a_prefix_and_does_not_affect_other_users() {
     let fixture = ClusterFixture::new(1).await;
     for key in ["/team/a", "/team/b", "/teamster", "/other/a"] {
         fixture.create_key(key, "x").await;

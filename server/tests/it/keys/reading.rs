@@ -45,7 +45,7 @@ async fn paging_across_a_compaction_loses_no_key_and_reports_the_revision_change
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn indexed_pages_count_the_keys_under_each_folder() {
+async fn key_listing_from_the_index_includes_the_key_count_of_each_folder() {
     let fixture = ClusterFixture::new(1).await;
     for key in ["/a/1", "/a/2", "/b/1", "/c"] {
         fixture.create_key(key, "x").await;

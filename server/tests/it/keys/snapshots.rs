@@ -112,7 +112,7 @@ async fn snapshot_upload_is_accepted_and_an_aborted_upload_leaves_no_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshot_paging_survives_deletion_and_a_repaired_file_is_rechecked() {
+async fn snapshot_paging_continues_after_a_deletion_and_a_repaired_snapshot_passes_verification() {
     let fixture = ClusterFixture::new(1).await;
     fixture.create_key("/a", "needle").await;
     let mut snapshots = Vec::new();

@@ -38,7 +38,7 @@ async fn soak_stopped_tls_cluster_is_adopted_with_credentials_from_its_host() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_cluster_is_adopted_from_a_stopped_member_with_its_ca_key() {
+async fn soak_adoption_imports_the_ca_key_from_the_host_of_a_stopped_member() {
     let env = LabEnv::with_layout("env-root", 3, 3).await;
     let first = &env.lab.hosts()[0];
     env.lab.exec(first, "systemctl stop etcd").await;

@@ -41,7 +41,7 @@ new root; new middle -CA root.pem -CAkey root.key; member right "IP:$1"; member 
 cat root.pem >>middle.pem"#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_an_intermediate_ca_and_an_uploaded_certificate_secure_a_plain_cluster() {
+async fn soak_tls_is_enabled_with_an_intermediate_ca_and_renewal_installs_an_uploaded_certificate() {
     let cluster = LabCluster::adopted("yaml", 1, 1).await;
     let (app, path) = (&cluster.env.app, format!("/clusters/{}", cluster.id));
     let (host, dir) = (cluster.host(0), tempfile::tempdir().unwrap());

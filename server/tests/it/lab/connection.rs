@@ -32,7 +32,7 @@ async fn assert_keys_and_snapshots_work(cluster: &LabCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_whose_names_resolve_only_on_hosts_are_managed_via_ssh_and_can_be_relinked_to_a_host() {
+async fn members_are_managed_via_ssh_if_the_console_cannot_resolve_their_host_names() {
     let env = LabEnv::with_layout("host-names", 3, 3).await;
     let hosts = env.lab.hosts().to_vec();
     // Debian maps the host name to 127.0.1.1 by default. The SSH tunnel must not connect to that address.
@@ -79,7 +79,7 @@ async fn soak_members_that_advertise_a_wildcard_address_are_managed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_firewalled_tls_cluster_is_adopted_via_ssh_and_can_change_a_url() {
+async fn soak_firewalled_tls_cluster_is_adopted_and_managed_via_ssh() {
     let env = LabEnv::with_layout("env-tls+fast+login", 3, 3).await;
     let hosts = env.lab.hosts().to_vec();
     for host in &hosts {

@@ -44,7 +44,7 @@ async fn soak_restore_and_recovery_on_compose_survive_a_power_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_adopted_container_members_report_their_raft_log_state_running_or_stopped() {
+async fn soak_raft_log_state_is_reported_for_running_and_stopped_container_members() {
     let test = ContainerCluster::adopt("containers.sh", "compose,docker,podman", 3).await;
 
     let assert_survivors = async |presence: &str| {

@@ -9,7 +9,7 @@ use std::process::Stdio;
 use tokio::process::Command;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_ctl_manages_members_restarts_by_label_prints_an_inventory_and_restores() {
+async fn soak_ctl_member_restart_inventory_and_restore_commands_work_on_a_real_cluster() {
     let cluster = LabCluster::with_members(2).await;
     let ctl = Ctl { url: cluster.env.app.url(""), token: cluster.env.app.token().to_owned() };
     let third = cluster.host(2);

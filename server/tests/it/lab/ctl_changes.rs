@@ -89,7 +89,7 @@ async fn soak_ctl_upgrade_reaches_the_next_minor_version_and_keeps_the_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_ctl_selector_runs_clusters_in_order_and_stops_at_the_first_failure() {
+async fn soak_ctl_selector_processes_clusters_in_name_order_and_stops_at_the_first_failure() {
     let env = LabEnv::new(2).await;
     let ctl = ctl_client(&env);
     // The order of installation is not the order of the names.

@@ -302,7 +302,7 @@ async fn assert_survives_a_power_cycle(cluster: &LabCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rolling_restart_stops_if_a_harmful_setting_is_added_midway() {
+async fn soak_rolling_restart_pauses_if_force_new_cluster_is_added_to_a_member_config_midway() {
     let cluster = LabCluster::adopt_with_test_key(YAML_LAYOUT).await;
     let leader = cluster.leader_index().await;
     let slow_start = "mkdir -p /run/systemd/system/etcd.service.d && cd /run/systemd/system/etcd.service.d &&
@@ -316,7 +316,7 @@ async fn soak_rolling_restart_stops_if_a_harmful_setting_is_added_midway() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_findings_report_a_partition_and_a_changed_password() {
+async fn soak_network_partition_and_changed_etcd_root_password_each_raise_a_finding() {
     let cluster = LabCluster::adopt_with_test_key("yaml+fast+login").await;
     let (lab, index) = (&cluster.env.lab, (cluster.leader_index().await + 1) % 3);
     let others: Vec<_> = lab.hosts().iter().filter(|host| *host != cluster.host(index)).collect();

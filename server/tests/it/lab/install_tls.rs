@@ -34,7 +34,7 @@ async fn assert_mutual_tls(env: &LabEnv) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_tls_cluster_grows_is_backed_up_and_restores_to_a_new_tls_cluster() {
+async fn soak_added_member_shares_the_cluster_ca_and_a_restore_to_a_new_cluster_gets_its_own_ca() {
     let env = LabEnv::new(3).await;
     let mut params = tls_params(&env, "demo");
     (params["reach"], params["daily_backup"]) = (json!("ssh"), json!(true));
@@ -92,7 +92,7 @@ async fn soak_a_tls_install_that_loses_a_host_is_rolled_back_or_retried() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_the_plan_warns_if_the_daily_backup_has_no_storage() {
+async fn soak_install_plan_warns_if_daily_backup_is_enabled_without_backup_storage() {
     let env = LabEnv::new(1).await;
     let params = env.install_params_with(&json!({"daily_backup": true}));
     let warning = async || {

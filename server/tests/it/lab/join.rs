@@ -86,7 +86,7 @@ async fn soak_new_members_advertise_host_names_if_existing_members_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_replacement_on_the_same_host_keeps_its_certificate_without_the_ca_key() {
+async fn soak_member_replaced_on_the_same_host_reuses_its_certificate_if_the_ca_key_is_unavailable() {
     let cluster = LabCluster::adopted("flags", 3, 3).await;
     let files_script = "sha256sum /etc/etcd/own.*";
     let before = cluster.exec(2, files_script).await;

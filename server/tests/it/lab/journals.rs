@@ -7,7 +7,7 @@ use quorate_testkit::until::until;
 use serde_json::Value;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn journals_resume_from_a_cursor_explain_errors_and_report_unreachable_hosts() {
+async fn systemd_journal_api_returns_lines_after_a_cursor_and_explains_etcd_errors() {
     let env = LabEnv::new(3).await;
     env.install().await;
     let id = text(&env.app.get("/clusters").await[0]["id"]);

@@ -63,7 +63,7 @@ async fn soak_key_writes_report_correct_results_when_the_leader_loses_power() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_imported_copied_and_deleted_and_survive_a_shrink_to_one_member() {
+async fn key_import_copy_and_delete_results_persist_after_the_cluster_shrinks_to_one_member() {
     let cluster = LabCluster::with_members(3).await;
     let (app, lab, id) = (&cluster.env.app, &cluster.env.lab, &cluster.id);
     let stored = async || lab.exec(&lab.hosts()[0], "etcdctl get / --prefix").await;

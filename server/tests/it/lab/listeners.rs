@@ -29,7 +29,7 @@ async fn wait_for_metrics(cluster: &LabCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_members_with_auto_tls_are_adopted_by_host() {
+async fn soak_cluster_with_auto_tls_is_adopted_through_one_of_its_hosts() {
     let edit =
         "sed -i '/CLIENT_URLS/s/http:/https:/g' /etc/etcd/etcd.conf && echo ETCD_AUTO_TLS=true >>/etc/etcd/etcd.conf";
     let env = env_with_edited_config(edit).await;

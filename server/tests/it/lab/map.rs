@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_cluster_map_shows_a_network_partition_and_critical_zones() {
+async fn soak_cluster_map_shows_a_network_partition_and_the_zones_needed_for_quorum() {
     let env = LabEnv::new(3).await;
     for (host, zone) in env.host_ids.iter().zip(["zone=a", "zone=a", "zone=b"]) {
         let (status, body) = env.app.try_put(&format!("/hosts/{host}/labels"), json!([zone])).await;

@@ -225,7 +225,7 @@ async fn run_all_operations(layout: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn add_member_restore_and_quorum_recovery_work_on_a_tls_cluster_with_an_env_file() {
+async fn tls_cluster_with_an_env_file_supports_adding_a_member_restoring_and_recovering_quorum() {
     let mut fixture = LayoutFixture::adopt("env-tls+fast+no-loopback+secure-path", 3, 2).await;
     fixture.add(&[2]).await;
     fixture.verify_members().await;
@@ -236,7 +236,7 @@ async fn add_member_restore_and_quorum_recovery_work_on_a_tls_cluster_with_an_en
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rolled_back_or_reverted_restore_and_uninstall_leave_a_flag_based_unit_unchanged() {
+async fn soak_unit_with_etcd_flags_is_unchanged_after_undoing_a_restore_and_after_an_uninstall() {
     let mut fixture = LayoutFixture::adopt("flags+wal-dir", 2, 2).await;
     fixture.run("snapshot").await;
     let checksums_script = "find /etc/etcd /etc/systemd/system/etcd.service* -type f -exec sha256sum {} + | sort";

@@ -11,7 +11,7 @@ use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn add_member_move_leader_rolling_restart_remove_and_re_add_succeed() {
+async fn cluster_is_healthy_after_membership_changes_a_leader_transfer_and_a_rolling_restart() {
     let cluster = LabCluster::with_members(2).await;
     let hosts = cluster.env.lab.hosts();
 

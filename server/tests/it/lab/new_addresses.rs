@@ -48,7 +48,7 @@ async fn renumbered_cluster() -> (LabCluster, Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_suggested_quorum_recovery_moves_a_tls_cluster_to_new_addresses() {
+async fn soak_quorum_recovery_suggested_by_a_finding_moves_a_tls_cluster_to_new_ip_addresses() {
     let (cluster, params) = renumbered_cluster().await;
     let urls = cluster.env.lab.hosts().iter().map(|host| format!("https://{}:2379", new_address(host)));
     let endpoints = urls.collect::<Vec<_>>().join(",");
@@ -65,7 +65,7 @@ async fn soak_suggested_quorum_recovery_moves_a_tls_cluster_to_new_addresses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rolling_back_a_recovery_onto_new_addresses_restores_the_files() {
+async fn soak_rollback_of_a_quorum_recovery_to_new_addresses_restores_the_config_and_certificate() {
     let (cluster, params) = renumbered_cluster().await;
     let checksums = "sha256sum /etc/etcd/etcd.conf /etc/etcd/tls/member.crt /etc/etcd/tls/member.key";
     let before = cluster.exec(0, checksums).await;

@@ -27,7 +27,7 @@ fn run_with_read_only_dir(dir: &Path, args: &[&str]) -> Output {
 }
 
 #[test]
-fn read_only_data_directory_is_reported_and_nothing_starts() {
+fn console_commands_exit_with_an_error_if_the_console_data_directory_is_read_only() {
     let commands: [&[&str]; 3] = [
         &["serve", "--listen", "127.0.0.1:0"],
         &["migrate"],

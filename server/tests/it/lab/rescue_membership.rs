@@ -56,7 +56,7 @@ async fn single_member_with_an_unstarted_voter_is_recovered_even_if_stopping_etc
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_quorum_recovery_is_available_with_two_of_four_voters_left_running_or_stopped() {
+async fn soak_quorum_recovery_is_available_with_two_of_four_voters_whether_or_not_they_are_running() {
     let cluster = LabCluster::with_members(3).await;
     let lab = &cluster.env.lab;
     cluster.exec(0, "etcdctl put app/3 value-3").await;

@@ -138,7 +138,7 @@ async fn rollback_restores_the_old_ssh_key_after_hosts_removed_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rotation_adds_the_new_key_again_and_keeps_the_old_key_if_authorized_keys_is_emptied() {
+async fn ssh_key_rotation_adds_the_new_key_again_if_another_program_empties_authorized_keys() {
     let env = LabEnv::new(1).await;
     let host = &env.lab.hosts()[0];
     let old_key = env.console_public_key().await;

@@ -4,7 +4,7 @@ use super::foreign::{Layout, PASSWORD, UnmanagedCluster};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_secured_cluster_is_restored_in_place_and_recovers_quorum_from_one_host() {
+async fn soak_in_place_restore_and_quorum_recovery_preserve_keys_and_etcd_authentication() {
     let unmanaged = UnmanagedCluster::new([Layout::SeparateWal; 3]).await;
     let anonymous_etcdctl = unmanaged.etcdctl();
     let root_etcdctl = format!("{anonymous_etcdctl} --user='root:{PASSWORD}'");

@@ -94,7 +94,7 @@ async fn soak_quorum_recovery_survives_a_crash_after_each_log_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_restore_new_and_return_from_restore_survive_sigkill_in_every_step() {
+async fn soak_restoring_to_a_new_cluster_and_reverting_a_restore_survive_sigkill_in_every_step() {
     let mut cluster = LabCluster::with_members(1).await;
     let params = cluster.prepare_restore().await;
     let mut install = cluster.env.install_params("copy");

@@ -53,7 +53,7 @@ async fn static_pods_are_adopted_from_one_host_and_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_operations_work_on_static_pods() {
+async fn soak_maintenance_and_membership_operations_succeed_on_static_pods() {
     let mut test = ContainerCluster::adopt_external_kubeadm(3).await;
     run_stage("logs, configuration and diagnosis", test.assert_inspection_reports()).await;
     run_stage("restart", test.restart()).await;

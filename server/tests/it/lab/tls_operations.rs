@@ -8,7 +8,7 @@ use quorate_testkit::app::text;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn enable_tls_serves_plain_and_tls_clients_and_then_only_tls() {
+async fn enabling_tls_keeps_accepting_plaintext_clients_until_the_operator_proceeds() {
     let cluster = LabCluster::adopted("rpm", 3, 3).await;
     let operation = cluster.start_until_waiting("enable_tls").await;
     cluster.install_client_certificate("new").await;

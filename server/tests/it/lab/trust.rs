@@ -37,7 +37,7 @@ async fn hashed_known_hosts(lab: &Lab, host: &LabHost) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pasted_known_hosts_trust_matching_hosts_and_report_a_mismatch() {
+async fn host_is_trusted_only_if_its_key_matches_the_pasted_known_hosts_lines() {
     let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(2).await;
     let (host_a, host_b) = (&lab.hosts()[0], &lab.hosts()[1]);
     // The lines for the second host contain the first host's keys.

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn warns_about_local_or_encrypted_storage() {
+    fn warns_if_console_backup_storage_is_local_or_encrypted() {
         let mut vault = sample::vault();
         vault.location = VaultLocation::Local { directory: "/srv/vault".into() };
         assert!(storage_warning(&vault).starts_with("/srv/vault is a directory on the console machine"));

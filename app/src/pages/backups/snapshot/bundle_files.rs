@@ -89,7 +89,7 @@ mod tests {
     use quorate_domain::backups::snapshots::Manifest;
 
     #[test]
-    fn manifest_summary_shows_the_size_and_configuration_file_or_that_the_manifest_is_missing() {
+    fn manifest_summary_describes_the_snapshot_or_reports_a_missing_manifest() {
         let no_manifest = SnapshotBundle { manifest: None, members: Vec::new(), problem: String::new() };
         assert!(manifest_summary(&no_manifest).starts_with("The manifest is missing"));
         let manifest = Manifest { snapshot: sample::snapshot(), configurations: Some("x.configurations.json".into()) };

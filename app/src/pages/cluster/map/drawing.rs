@@ -145,7 +145,7 @@ mod tests {
     use quorate_domain::MemberId;
 
     #[test]
-    fn members_do_not_overlap_and_links_without_data_are_unknown() {
+    fn member_boxes_do_not_overlap_and_peer_links_without_data_have_unknown_status() {
         for count in 1..=7 {
             let Drawing { nodes, edges } = Drawing::new(&sample::view("demo", count, count), &[], |_| None);
             assert_eq!(edges.len(), nodes.len() * (nodes.len() - 1) / 2);

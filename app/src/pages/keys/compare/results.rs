@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn query_rejects_the_same_cluster_at_the_same_revision() {
+    fn comparing_a_cluster_with_itself_at_the_same_revision_is_rejected() {
         let fields = |result: Result<CompareQuery, Vec<FieldError>>| {
             result.expect_err("invalid query").into_iter().map(|error| error.field).collect::<Vec<_>>()
         };

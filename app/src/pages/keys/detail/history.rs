@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn restoring_a_key_version_expects_the_latest_revision_or_zero_if_the_key_is_deleted() {
+    fn expected_revision_for_a_restore_is_the_keys_latest_or_zero_for_a_deleted_key() {
         let (mut last, first) = (sample::key_change("/a", 9), sample::key_change("/a", 7));
         let page = |last| page(vec![last, first.clone()]);
         assert_eq!(expected_revision_for_restore(&page(last.clone())), JsonU64(9));

@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn watch_status_shows_starting_live_paused_or_the_error_and_reconnects_record_one_gap() {
+    fn status_text_describes_each_state_of_the_watch() {
         let mut log = WatchLog::default();
         log.mark_reconnected();
         assert!(log.entries.is_empty(), "no gap before the first batch");

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn key_is_missing_only_if_the_not_found_error_names_the_key_field() {
+    fn missing_key_error_is_distinguished_from_missing_cluster_and_validation_errors() {
         let missing = Problem { kind: ProblemKind::NotFound, ..Problem::field("key", "There is no key /a") };
         assert!(is_missing(&missing));
         assert!(!is_missing(&Problem::new(ProblemKind::NotFound, "There is no cluster c-1")));

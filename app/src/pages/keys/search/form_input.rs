@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn search_form_builds_a_query_and_rejects_an_invalid_size_or_lease_by_field() {
+    fn search_form_builds_a_query_or_reports_the_invalid_field() {
         let input = SearchInput {
             pattern: "leader".into(),
             modified_within: "60".into(),

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn search_stops_at_the_last_page_hit_limit_or_read_budget() {
+    fn search_stops_when_pages_run_out_or_the_result_limit_or_read_limit_is_reached() {
         let mut results = SearchResults::default();
         assert!(results.add_page(page(&["/a"], 2048, Some("/b")), 3));
         let status = |results: &SearchResults, busy| results.status_text(busy).replace('\u{202f}', " ");

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn patch_adds_updates_and_removes_a_key_in_a_partial_list() {
+    fn patch_applies_key_changes_to_a_partially_loaded_tree() {
         let mut tree = Tree::from_root_page(page(["a", "c", "e", "g"].map(entry).to_vec(), Some("g")));
         patch_at(&mut tree, "d", vec![entry("d"), entry("e")], Some("e"));
         assert_eq!(names(&tree), ["a", "c", "d", "e", "g", ""], "the More row remains");

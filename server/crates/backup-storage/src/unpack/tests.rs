@@ -59,7 +59,7 @@ async fn refuses_damaged_and_ambiguous_archives() {
 }
 
 #[test]
-fn archive_extraction_fails_over_the_database_padding_or_other_file_size_limit() {
+fn archive_extraction_fails_when_any_size_limit_is_exceeded() {
     let extract_error = |format, upload: &[u8], limits| {
         let mut sent = 0;
         let mut count = |output: DatabaseChunk| {

@@ -122,7 +122,7 @@ fn profile_keys(secret: &str) -> String {
 }
 
 #[tokio::test]
-async fn the_environment_precedes_profiles_and_a_changed_profile_takes_effect() {
+async fn environment_credentials_override_the_profile_and_an_edited_profile_is_reloaded() {
     let aws = AwsFixture::start().await;
     aws.write_home_file(".aws/credentials", &format!("[default]\n{}", profile_keys("wrong")));
     let variables = [

@@ -40,7 +40,7 @@ async fn encrypted_file_is_readable_only_with_its_identity() {
 }
 
 #[tokio::test]
-async fn configurations_are_encrypted_but_the_manifest_is_not() {
+async fn configurations_file_of_a_snapshot_is_encrypted_but_its_manifest_is_not() {
     let dir = private_dir();
     let (recipient, identity) = age_key_pair();
     let vault = local_vault_with_keys(dir.path(), Some(&recipient), Some(&identity)).unwrap();

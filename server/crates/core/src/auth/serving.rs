@@ -6,7 +6,7 @@ use quorate_domain::auth::serving::ServingInfo;
 use std::sync::PoisonError;
 
 impl Auth {
-    pub fn set_serving_info(&self, serving: ServingInfo) {
+    pub fn set_public_url_and_certificate(&self, serving: ServingInfo) {
         *self.serving.write().unwrap_or_else(PoisonError::into_inner) = serving;
     }
 

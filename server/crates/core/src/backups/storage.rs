@@ -349,7 +349,7 @@ mod tests {
     use crate::testing::test_console;
 
     #[tokio::test]
-    async fn preferred_vault_is_the_oldest_without_a_problem() {
+    async fn preferred_backup_storage_is_the_oldest_healthy_one() {
         let (dir, console) = test_console().await;
         let store = &console.store;
         console.backups.ensure_default_vault().await.expect("default vault created");

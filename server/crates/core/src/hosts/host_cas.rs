@@ -161,7 +161,7 @@ mod tests {
     use quorate_remote::KnownHosts;
 
     #[test]
-    fn pasted_cas_get_unique_names() {
+    fn certificate_authorities_from_known_hosts_lines_get_unique_names() {
         const ED25519_PUBLIC_KEY: &str =
             "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl";
         let text = format!(

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn valid_certificate_trusts_any_host_key() {
+    fn host_key_with_a_valid_certificate_is_trusted_even_if_the_key_changed() {
         let (none, signed_by) = (PastedHostKeys::default(), |n| CertificateStatus::Valid(ca(n), "corp".into()));
         let certified = |n: &str, signed_by: u8| Trust::Trusted { keys: vec![key(n)], ca: Some(ca(signed_by)) };
         let first = evaluate_trust(&NEW_HOST_TRUST, &none, &presented_keys(&["a"], signed_by(1)));

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn smaller_key_returns_the_next_key_and_which_side_has_it() {
+    fn smaller_key_returns_the_lesser_of_two_keys_and_their_ordering() {
         let smaller = |left: Option<&str>, right: Option<&str>| {
             smaller_key(left.map(str::as_bytes), right.map(str::as_bytes)).map(|(suffix, order)| (suffix.len(), order))
         };

@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn value_size_limit_is_left_to_etcd() {
+    fn decode_value_accepts_empty_and_2_mib_values() {
         assert_eq!(decode_value(&put(&"x".repeat(2 << 20))).expect("accepted").len(), 2 << 20);
         assert_eq!(decode_value(&put("")).expect("empty"), b"");
     }

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn key_history_includes_the_previous_version_from_the_oldest_watch_event_within_the_limit() {
+    fn key_history_ends_with_the_version_before_the_oldest_event_if_the_limit_allows() {
         let event =
             |value, revision, before| WatchedEvent { pair: pair(value, revision, 2), deleted: false, previous: before };
         let events = [event("b", 8, Some(pair("a", 3, 1))), event("c", 9, Some(pair("b", 8, 2)))];

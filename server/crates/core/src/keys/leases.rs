@@ -266,7 +266,7 @@ mod tests {
     use quorate_domain::{Rights, Role};
 
     #[test]
-    fn renew_and_revoke_require_permission_for_all_keys() {
+    fn renewing_or_revoking_a_lease_requires_permission_for_every_attached_key() {
         let rule = KeyRule { cluster: None, prefix: Key::raw("/a/"), read: true, write: true, delete: false };
         let rights = Rights { key_rules: vec![rule], ..Rights::from_role(Role::Operator) };
         let anna = Actor { rights, ..Actor::cli() };

@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn registry_enforces_the_limit_reuses_open_snapshots_and_retries_failures() {
+    fn number_of_open_snapshots_is_limited_and_reopening_reuses_a_snapshot_unless_it_failed() {
         let (opened, all_visible) = (OpenedSnapshotRegistry::default(), ClusterVisibility::default());
         let hidden = ClusterId::from_random([7; 10]);
         let second = OpenedSnapshot { cluster: Some(hidden.clone()), ..snapshot(2) };

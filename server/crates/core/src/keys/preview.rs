@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn import_preview_stops_at_a_full_key_list_only_if_configured_to_stop() {
+    fn import_preview_keeps_counting_past_the_listed_key_limit_unless_configured_to_stop() {
         for stop_when_list_is_full in [false, true] {
             let mut preview = PreviewBuilder::new(stop_when_list_is_full, JsonU64(152));
             preview.add_change(position(3), record(None), ImportAction::Same);

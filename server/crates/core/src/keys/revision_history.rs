@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn recent_history_replaces_overlapping_stored_history() {
+    fn merging_revision_histories_prefers_recent_entries_where_the_time_ranges_overlap() {
         let mark = |at, revision| (Timestamp(at), JsonU64(revision));
         let stored = vec![mark(1, 10), mark(60, 20), mark(120, 30)];
         assert_eq!(merge_histories(stored.clone(), vec![]), stored);

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_unmodified_key_can_be_undone() {
+    fn change_can_be_undone_only_if_the_key_was_not_modified_since() {
         assert_eq!(undo_status(&undo(false, 9), Some(&meta(9))), UndoStatus::Undoable);
         assert_eq!(undo_status(&undo(false, 9), Some(&meta(10))), UndoStatus::ModifiedSince);
         assert_eq!(undo_status(&undo(false, 9), None), UndoStatus::ModifiedSince, "deleted since");

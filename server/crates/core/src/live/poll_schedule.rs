@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn one_cluster_is_scraped_at_once_and_many_are_staggered() {
+    fn first_scrape_is_immediate_for_a_single_cluster_and_staggered_for_many_clusters() {
         let first = |n, clusters| first_scrape_delay(&ClusterId::from_random([n; 10]), clusters);
         assert_eq!(first(1, 1), Duration::ZERO);
         let seconds: BTreeSet<u64> = (0..200).map(|n| first(n, 200).as_secs()).collect();

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn buffer_is_bounded_and_drops_later_slots_if_the_clock_goes_back() {
+    fn trend_buffer_is_bounded_and_drops_future_samples_if_the_clock_goes_back() {
         let mut ring = TrendBuffer::default();
         for step in 0..1000 {
             record(&mut ring, step * 10, 4, 1);

@@ -459,7 +459,7 @@ mod tests {
     use quorate_operations::effect::MemberTarget;
 
     #[tokio::test]
-    async fn registration_creates_one_daily_schedule_only_when_requested() {
+    async fn cluster_registration_creates_one_daily_backup_schedule_only_when_requested() {
         let (_dir, console) = test_console().await;
         console.start().await.expect("starts");
         let inventory = ConsoleInventory::new(console.operations.clone());

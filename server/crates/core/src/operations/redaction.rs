@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn key_names_are_redacted_unless_all_are_visible() {
+    fn plan_is_redacted_unless_the_user_may_see_every_affected_key() {
         let (target, source) = (cluster(1), cluster(2));
         assert!(is_unredacted("delete_keys", json!({"cluster": target, "prefix": "/app/x/", "revision": "7"})));
         assert!(!is_unredacted("delete_keys", json!({"cluster": target, "prefix": "/pay/"})));

@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn maintenance_window_of_another_user_blocks_all_actions_except_ending_a_paused_operation() {
+    async fn paused_operation_can_only_be_finished_manually_during_maintenance_by_another_user() {
         let (_dir, console) = test_console().await;
         let store = &console.store;
         console.start().await.expect("console starts");

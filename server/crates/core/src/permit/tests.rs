@@ -33,7 +33,7 @@ fn only_cli_created_tokens_can_manage_accounts() {
 }
 
 #[test]
-fn limited_token_gets_the_same_error_for_hidden_and_unknown_clusters() {
+fn cluster_scoped_token_gets_the_same_error_for_hidden_and_unknown_clusters() {
     let (allowed_cluster, hidden_cluster) = (ClusterId::from_random([1; 10]), ClusterId::from_random([2; 10]));
     let clusters = vec![RoleAssignment { cluster: hidden_cluster.clone(), role: ClusterRole::None }];
     let scope = TokenScope { role: Role::Operator, clusters: vec![allowed_cluster.clone()] };

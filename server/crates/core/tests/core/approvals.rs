@@ -249,7 +249,7 @@ async fn request_is_void_when_the_requester_loses_access() {
 }
 
 #[tokio::test]
-async fn request_expires_after_a_day_and_newer_accounts_cannot_approve() {
+async fn request_expires_after_a_day_and_cannot_be_approved_by_an_account_created_after_it() {
     let (fixture, anna, bea) = with_two_person_rule().await;
     let id = fixture.request_approval(&anna).await;
     fixture.clock.advance(1000);
@@ -296,7 +296,7 @@ async fn only_approvers_reject_and_only_the_requester_withdraws() {
 }
 
 #[tokio::test]
-async fn request_survives_a_restart_and_harmless_plans_need_no_approval() {
+async fn request_survives_a_restart_and_non_destructive_plans_need_no_approval() {
     let (mut fixture, anna, bea) = with_two_person_rule().await;
     let id = fixture.request_approval(&anna).await;
     fixture.console.stop().await;

@@ -152,7 +152,7 @@ async fn failed_console_backup_reports_the_reason_and_becomes_overdue() {
 }
 
 #[tokio::test]
-async fn unmounted_vault_fails_the_backup_and_keeps_older_backups() {
+async fn backup_to_unmounted_storage_fails_and_older_backups_are_kept() {
     let fixture = Fixture::without_cluster().await;
     fixture.schedule_daily(1).await;
     let good = fixture.back_up(None).await;
@@ -174,7 +174,7 @@ async fn unmounted_vault_fails_the_backup_and_keeps_older_backups() {
 }
 
 #[tokio::test]
-async fn vault_used_by_console_backups_cannot_be_deleted_or_moved() {
+async fn storage_used_by_console_backups_cannot_be_deleted_or_moved() {
     let fixture = Fixture::without_cluster().await;
     let schedule = fixture.schedule_daily(2).await;
     let result =

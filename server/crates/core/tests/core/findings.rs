@@ -26,7 +26,7 @@ async fn has_finding(fixture: &Fixture, code: FindingCode) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn quorum_loss_gives_one_alert_after_the_maintenance_window_and_across_a_restart() {
+async fn quorum_loss_alert_fires_after_maintenance_ends_and_is_not_duplicated_by_a_restart() {
     let mut fixture = Fixture::with_data(3, 0).await;
     let configure = fixture.permit::<act::ConfigureClusters>().await;
     let window =

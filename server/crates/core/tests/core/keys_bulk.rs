@@ -182,7 +182,7 @@ async fn import_problems_report_the_line_of_the_uploaded_file() {
 }
 
 #[tokio::test]
-async fn key_file_downloads_without_masked_values_and_can_be_deleted() {
+async fn key_file_download_omits_masked_values_by_default_and_deletion_needs_write_access() {
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     let write_permit = fixture.permit::<act::WriteKeys>().await;
     let text = "[{\"key\":\"/registry/secrets/x\",\"value\":\"s\"},{\"key\":\"/app/a\",\"value\":\"y\"},\

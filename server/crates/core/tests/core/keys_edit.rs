@@ -76,7 +76,7 @@ async fn key_edit_is_audited_with_its_revision_but_not_its_value() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn key_audit_records_use_one_object_format_and_honor_hashing() {
+async fn audit_records_identify_a_key_by_cluster_and_name_or_by_hash_if_hashing_is_enabled() {
     let fixture = Fixture::new(1).await;
     let secret = "/registry/secrets/a";
     let viewer = Actor { rights: Rights::from_role(Role::Viewer), ..Actor::cli() };
@@ -207,7 +207,7 @@ async fn lease_can_be_kept_set_or_detached_and_a_revoked_lease_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn revoking_a_lease_saves_its_keys_and_audits_their_names() {
+async fn revoking_a_lease_saves_its_keys_to_a_file_and_records_their_names_in_the_audit_log() {
     let fixture = Fixture::new(1).await;
     let lease = grant_lease(&fixture).await;
     for (key, value) in [("/session/b", "of b"), ("/session/a", "of a")] {

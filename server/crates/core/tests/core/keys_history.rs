@@ -67,7 +67,7 @@ async fn key_history_lists_changes_across_deletions_back_to_the_compacted_revisi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn history_timeout_is_reported_and_a_longer_wait_returns_the_rest() {
+async fn key_history_reports_a_timeout_and_returns_older_changes_with_a_longer_timeout() {
     let fixture =
         Fixture::with_config(EtcdCluster::start(1).await, |config| config.key_history_timeout = Duration::ZERO).await;
     let first = fixture.write("/a", "1").await;
@@ -89,7 +89,7 @@ async fn history_timeout_is_reported_and_a_longer_wait_returns_the_rest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn history_is_complete_when_etcd_reports_progress_too_early() {
+async fn key_history_is_complete_when_etcd_sends_a_watch_progress_notification_too_early() {
     let fixture = Fixture::with_config(EtcdCluster::start_version("3.4.23", 1).await, |_| {}).await;
     let first = fixture.write("/a", "1").await;
     let deleted_at = fixture.delete("/a", first).await.revision.0;

@@ -37,7 +37,7 @@ async fn run_to_completion(fixture: &Fixture, plan: &PlanView) -> OperationDetai
 }
 
 #[tokio::test]
-async fn prefix_delete_skips_newer_writes_and_can_be_restored_from_its_file() {
+async fn prefix_delete_skips_keys_changed_since_planning_and_saves_a_restorable_export() {
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     for n in 0..250 {
         fixture.put(&format!("/app/{n:03}"), &format!("value of {n}")).await;

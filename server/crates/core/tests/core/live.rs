@@ -146,7 +146,7 @@ async fn healthy_cluster_has_a_complete_view_and_no_events() {
 }
 
 #[tokio::test]
-async fn killed_leader_is_replaced_in_the_view_and_reported_once() {
+async fn killing_the_leader_updates_the_cluster_view_and_emits_one_leader_change_event() {
     let mut fixture = MonitorFixture::new(3).await;
     fixture.sink.pending_failures.store(1, Ordering::SeqCst);
     let old_leader = fixture.etcd.wait_for_leader_among(&[0, 1, 2]).await;
@@ -269,7 +269,7 @@ async fn view_follows_membership_changes() {
 }
 
 #[tokio::test]
-async fn member_ids_derived_from_a_wrong_token_are_corrected_by_polling() {
+async fn polling_corrects_member_ids_derived_from_a_wrong_initial_cluster_token() {
     let etcd = EtcdCluster::start(3).await;
     let sink = Arc::new(MemorySink::default());
     let live = new_monitor(Arc::new(DirectEndpoints), sink.clone());

@@ -69,7 +69,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn drill_checks_that_the_restored_content_matches() {
+async fn restore_drill_compares_the_restored_keys_with_the_recorded_checksum() {
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     for n in 0..50 {
         fixture.put(&format!("/a/{n}"), "x").await;

@@ -363,7 +363,7 @@ async fn soak_compaction_of_unrecorded_revisions_is_reported_as_a_gap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_recorder_recovers_a_long_backlog_of_revisions_from_a_new_base_snapshot() {
+async fn soak_continuous_backup_takes_a_new_base_snapshot_to_catch_up_on_a_long_backlog() {
     let mut fixture = continuous_backup_fixture().await;
     fixture.pitr_put_and_wait("/a", "3").await;
     fixture.console.stop().await;

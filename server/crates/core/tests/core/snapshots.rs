@@ -68,7 +68,7 @@ async fn soak_cancelled_snapshot_is_reported_and_leaves_no_files() {
 }
 
 #[tokio::test]
-async fn snapshot_over_the_budget_is_rejected_before_writing() {
+async fn snapshot_over_the_storage_size_limit_is_rejected_before_writing() {
     let fixture = Fixture::with_data(1, 2).await;
     fixture.set_vault_size_limit(4096).await;
     let rejected = fixture.start_snapshot().await.unwrap_err();
@@ -101,7 +101,7 @@ async fn interrupted_snapshot_is_failed_and_removed_at_startup() {
 }
 
 #[tokio::test]
-async fn snapshot_cleanup_keeps_another_vaults_file_with_the_same_name() {
+async fn snapshot_cleanup_keeps_a_file_of_the_same_name_owned_by_another_backup_storage() {
     let fixture = Fixture::with_data(1, 1).await;
     let good = fixture.take_snapshot().await;
     // Insert the backup storage directly, because the console rejects overlapping backup storage locations.
@@ -142,7 +142,7 @@ async fn finishing_a_restore_manually_removes_its_plaintext_snapshot() {
 }
 
 #[tokio::test]
-async fn protected_snapshot_cannot_be_deleted_and_deletion_leaves_no_files() {
+async fn protected_snapshot_can_be_deleted_only_after_its_protection_is_removed() {
     let fixture = Fixture::with_data(1, 1).await;
     let row = fixture.take_snapshot().await;
     let manage = fixture.permit().await;
@@ -158,7 +158,7 @@ async fn protected_snapshot_cannot_be_deleted_and_deletion_leaves_no_files() {
 }
 
 #[tokio::test]
-async fn creating_a_vault_fails_if_its_path_is_not_a_directory() {
+async fn creating_backup_storage_fails_if_its_path_is_not_a_directory() {
     let fixture = Fixture::with_data(1, 0).await;
     let file = fixture.dir.path().join("a-file");
     std::fs::write(&file, b"").unwrap();

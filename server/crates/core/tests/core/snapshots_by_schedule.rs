@@ -150,7 +150,7 @@ async fn snapshot_retention_keeps_manual_snapshots_and_open_downloads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn full_vault_evicts_expired_snapshots_to_fit_a_new_snapshot() {
+async fn full_backup_storage_evicts_expired_snapshots_to_fit_a_new_snapshot() {
     let fixture = Fixture::with_data(1, 3).await;
     let schedule = schedule_hourly(&fixture, 2).await;
     let wait_for_verified = async |count: usize| {
@@ -226,7 +226,7 @@ async fn invalid_snapshot_schedule_is_reported_per_field() {
 }
 
 #[tokio::test]
-async fn drill_on_an_unreachable_host_fails_and_a_scheduled_drill_host_cannot_be_removed() {
+async fn restore_drill_on_an_unreachable_host_fails_and_is_reported_in_backup_health() {
     let fixture = Fixture::with_data(1, 0).await;
     let manage = fixture.global_permit::<act::ManageHosts>().await;
     // Nothing listens on this port.

@@ -79,7 +79,7 @@ async fn drill_of_an_encrypted_snapshot_requires_the_age_identity() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshot_rejected_by_etcd_does_not_count_as_last_good() {
+async fn snapshot_rejected_by_etcd_does_not_count_as_the_last_good_snapshot() {
     let fixture = Fixture::with_data(1, 1).await;
     let original = fixture.wait_for_content_verification(&fixture.take_snapshot().await.id).await;
     // A valid database header followed by zeros, like a copy from a disk that lost data.
@@ -176,7 +176,7 @@ async fn snapshot_with_auth_is_verified_only_once_credentials_exist() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn interrupted_drill_restarts_once_and_scheduled_drills_skip_uploads() {
+async fn interrupted_restore_drill_is_restarted_only_once() {
     let fixture = Fixture::with_data(1, 0).await;
     let original = fixture.wait_for_content_verification(&fixture.take_snapshot().await.id).await;
     fixture.clock.advance(1000);

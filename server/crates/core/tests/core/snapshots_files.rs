@@ -185,7 +185,7 @@ async fn upload_can_be_cancelled_and_ends_when_the_console_stops() {
 }
 
 #[tokio::test]
-async fn a_compressed_snapshot_is_stored_uncompressed_within_the_budget() {
+async fn gzip_upload_is_stored_uncompressed_and_rejected_if_that_exceeds_the_size_limit() {
     let fixture = Fixture::with_data(1, 2).await;
     let original = fixture.take_snapshot().await;
     let gzip = std::process::Command::new("gzip").arg("-1c").arg(fixture.vault_dir().join(&original.name)).output();

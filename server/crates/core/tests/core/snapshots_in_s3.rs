@@ -70,7 +70,7 @@ async fn s3_outage_during_a_transfer_fails_the_snapshot_and_leaves_no_object() {
 }
 
 #[tokio::test]
-async fn wrong_s3_key_is_reported_on_the_field_and_on_the_snapshot() {
+async fn wrong_s3_secret_key_causes_a_validation_error_and_fails_the_snapshot() {
     let fixture = Fixture::with_data(1, 1).await;
     let server = Server::start().await;
     let rejected = create_vault(&fixture, "far", s3_location(server.address, "one"), "another").await.unwrap_err();
@@ -208,7 +208,7 @@ async fn snapshot_can_be_rechecked_after_s3_was_down_at_startup() {
 }
 
 #[tokio::test]
-async fn emptied_bucket_is_a_vault_problem_and_does_not_fail_snapshots() {
+async fn emptied_bucket_is_reported_as_a_storage_error_without_marking_snapshots_as_failed() {
     let fixture = Fixture::with_data(1, 1).await;
     let server = Server::start().await;
     let vault = create_s3_vault(&fixture, server.address).await;

@@ -60,7 +60,7 @@ async fn unmounted_disk_does_not_mark_snapshots_as_failed() {
 }
 
 #[tokio::test]
-async fn vault_test_reports_an_unmounted_disk_even_without_snapshots() {
+async fn backup_storage_test_reports_an_unmounted_disk_even_without_snapshots() {
     let fixture = Fixture::with_data(1, 0).await;
     let vault = fixture.vault().await;
     let test_vault =
@@ -82,7 +82,7 @@ async fn vault_test_reports_an_unmounted_disk_even_without_snapshots() {
 }
 
 #[tokio::test]
-async fn missing_vault_marker_is_recreated_if_a_manifest_identifies_the_vault() {
+async fn missing_marker_file_is_recreated_if_a_manifest_identifies_the_backup_storage() {
     let fixture = Fixture::with_data(1, 1).await;
     let (intact, row) = (fixture.take_snapshot().await, fixture.take_snapshot().await);
     let marker = fixture.vault_dir().join(format!(".quorate-vault-{}", row.vault));

@@ -33,7 +33,7 @@ async fn write_test_keys(fixture: &Fixture) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn million_keys_round_trip_through_the_largest_format() {
+async fn million_keys_exported_in_etcdctl_format_are_unchanged_in_the_import_preview() {
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     write_test_keys(&fixture).await;
     let read_permit = fixture.key_permit::<act::ReadValues>("").await;

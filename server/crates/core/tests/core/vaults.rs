@@ -6,7 +6,7 @@ use quorate_domain::ProblemKind;
 use std::os::unix::fs::symlink;
 
 #[tokio::test]
-async fn overlapping_vault_directory_is_rejected() {
+async fn overlapping_backup_storage_directory_is_rejected() {
     let fixture = Fixture::with_data(1, 0).await;
     let sibling = |name: &str, directory: &str| local_vault(name, &fixture.dir.path().join(directory));
     let first = fixture.vault_dir();

@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn members_in_containers_support_api_only_operations() {
+    fn members_in_containers_support_operations_that_need_only_the_etcd_api() {
         let container = Layout::unmanaged("its etcd runs in a container");
         let all = cluster(Scheme::Http, &[container.clone(), container.clone()]);
         for kind in [K::MoveLeader, K::PromoteMember, K::RemoveMember, K::ImportKeys, K::SetAuthentication] {
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn unit_with_a_script_allows_restart_and_etcd_3_4_allows_no_leadership_transfer() {
+    fn wrapper_script_blocks_settings_edits_and_etcd_3_4_blocks_leadership_transfer() {
         let script =
             cluster(Scheme::Http, &[Layout { unmanaged_reason: "it runs a script".into(), ..Layout::default() }]);
         assert!(

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn drift_expects_majority_values_and_ignores_peer_order() {
+    fn settings_that_differ_from_the_majority_are_reported_as_drift() {
         let (a, b) = (settings(&[]), settings(&[("quota-backend-bytes", "1"), ("log-level", "debug")]));
         let shared = majority_settings(&[&a, &a, &b]);
         assert_eq!(differences(&a, &identity(), &shared), []);

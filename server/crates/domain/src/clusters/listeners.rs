@@ -91,7 +91,7 @@ mod tests {
     use crate::monitoring::diagnosis::MemberDiagnosis;
 
     #[test]
-    fn metrics_listener_replaces_the_client_url_only_if_listen_client_http_urls_is_set() {
+    fn separate_metrics_listener_is_used_only_if_listen_client_http_urls_is_set() {
         for (http, metrics, expected) in [
             ("", "http://0.0.0.0:2381", None),
             ("https://10.0.0.1:2382", "", Some("https://10.0.0.1:2382")),

@@ -176,14 +176,14 @@ mod tests {
     }
 
     #[test]
-    fn permanent_outage_gives_one_warning_for_all_scopes() {
+    fn permanent_outage_gives_one_combined_warning_for_all_scopes() {
         assert_eq!(outage_warnings(&[scope(10, false), scope(3, false)], WriteOutage::Seconds(5)).len(), 1);
         assert_eq!(outage_warnings(&[scope(10, false), scope(3, false)], WriteOutage::Permanent).len(), 1);
         assert!(outage_warnings(&[], WriteOutage::Permanent).is_empty());
     }
 
     #[test]
-    fn detects_patroni_versions_that_skip_login_and_etcd_versions_that_need_it_for_lease_renewal() {
+    fn lease_renewal_login_incompatibility_is_detected_from_patroni_and_etcd_versions() {
         let skips = |text: &str| PatroniNode { name: "pg1".into(), version: text.parse().ok() }.skips_login();
         assert_eq!(["3.0.2", "3.3.8", "4.0.7", "4.1.0"].map(skips), [true; 4]);
         assert_eq!(["3.3.9", "4.0.8", "4.1.1", "4.2.0", "unknown"].map(skips), [false; 5]);

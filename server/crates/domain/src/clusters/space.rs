@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn fragmentation_is_the_free_percentage() {
+    fn fragmentation_is_the_unused_percentage_of_the_database_size() {
         let percentages = [(0, 0), (100, 100), (100, 120), (200, 50)].map(|(size, in_use)| fragmentation(size, in_use));
         assert_eq!(percentages, [0, 0, 0, 75]);
     }

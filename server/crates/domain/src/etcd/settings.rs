@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn experimental_setting_is_rejected_together_with_its_replacement() {
+    fn experimental_setting_and_its_replacement_cannot_both_be_set() {
         let check_pair =
             |pairs: [(&str, &str); 2]| check_setting_conflicts(&pairs.map(|(k, v)| (k.into(), v.into())).into());
         assert!(check_pair([("experimental-memory-mlock", "true"), ("memory-mlock", "true")]).is_err());
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn every_successor_exists_when_its_predecessor_is_removed() {
+    fn replacement_of_a_removed_setting_exists_in_the_etcd_version_that_removes_it() {
         for old in SETTINGS {
             let next = Version::new(3, old.last_minor.saturating_add(1), 0);
             match old.successor {

@@ -304,7 +304,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_parse_order_and_print() {
+    fn versions_are_parsed_compared_and_formatted() {
         let v: Version = "v3.5.16".parse().expect("version");
         assert_eq!(v.to_string(), "3.5.16");
         assert!(v < Version::new(3, 5, 30) && Version::new(3, 5, 9) < v);
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn only_known_supported_releases_have_no_issues() {
+    fn latest_releases_have_no_known_issues_but_end_of_life_and_unknown_releases_are_flagged() {
         assert!(LATEST_RELEASES[1..].iter().all(|newest| newest.known_issues().is_empty()));
         assert_eq!(LATEST_RELEASES[0].known_issues(), [END_OF_LIFE]);
         for unknown in [Version::new(3, 5, 99), Version::new(3, 8, 0), Version::new(4, 5, 1)] {

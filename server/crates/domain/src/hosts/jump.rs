@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn jump_chain_runs_from_the_host_to_the_console() {
+    fn jump_hosts_are_listed_in_order_from_the_target_host_to_the_console() {
         let hosts = chained_hosts();
         assert_eq!(names(&jump_chain(&hosts, &hosts[3])), ["lab3", "lab2", "lab1"]);
         assert_eq!(names(&jump_chain(&hosts, &hosts[4])), [""; 0]);

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn task_is_superseded_only_by_a_member_that_reuses_its_unit_data_dir_or_peer_url() {
+    fn host_task_is_superseded_by_a_new_member_with_the_same_unit_or_data_dir_or_peer_url() {
         let (task, other) = (crate::fixtures::host_task(), ClusterId::from_random([9; 10]));
         let other_cluster_member = ClusterMemberRecord {
             name: "events3".into(),

@@ -33,7 +33,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn detects_only_line_endings_that_can_be_restored_after_editing(text in "(a|\r\n|\n|\r){0,6}") {
+        fn line_ending_is_detected_only_if_the_text_uses_lf_or_crlf_consistently(text in "(a|\r\n|\n|\r){0,6}") {
             let in_text_area = text.replace("\r\n", "\n").replace('\r', "\n");
             let restoring_ending = [LineEnding::Lf, LineEnding::Crlf].into_iter().find(|end| end.apply(&in_text_area) == text);
             prop_assert_eq!(LineEnding::detect(&text), restoring_ending);

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn key_rule_extends_a_viewer_only_under_its_prefix() {
+    fn key_rule_grants_a_viewer_extra_permissions_only_under_the_rule_prefix() {
         let rules = [rule("/app/", true, true, false)];
         let allowed = |action, key: &str| allows_prefix(Role::Viewer, &rules, action, &cluster(1), key.as_bytes());
         assert!(allowed(Action::WriteKeys, "/app/") && allowed(Action::ReadValues, "/app/deep/er"));

@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zoom_uses_the_finest_stored_resolution_and_stays_within_the_history() {
+    fn custom_time_range_uses_the_finest_stored_resolution_and_is_clamped_to_the_history() {
         const NOW: i64 = 100 * 1440;
         // All times are in minutes, relative to now.
         let zoom = |from: i64, to: i64| {

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn console_restore_pauses_an_operation_and_retry_resumes_its_rollback() {
+    fn restoring_a_console_backup_pauses_unfinished_operations() {
         let waiting =
             replay(2, &[(0, K::Started), (0, K::Succeeded), (1, K::Paused), (1, K::Restored)]).expect("legal");
         assert_eq!(

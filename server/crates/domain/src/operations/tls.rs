@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn renewal_is_due_in_the_last_third_of_the_lifetime_if_the_ca_expires_later() {
+    fn renewal_is_due_in_the_last_third_of_the_lifetime_if_the_ca_outlives_the_certificate() {
         let certificate_expiring_at = |end| CertificateInfo {
             not_before: Timestamp(0),
             not_after: Timestamp(end),

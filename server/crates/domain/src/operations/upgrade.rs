@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn upgrade_path_is_validated_and_skips_releases_outside_the_version_range() {
+    fn upgrade_path_must_include_the_required_intermediate_releases_in_order() {
         let (from, to) = (Version::new(3, 5, 33), Version::new(3, 7, 4));
         assert_eq!(upgrade_path(from, &versions("3.5.32 3.6.17"), to), Ok(versions("3.6.17 3.7.4")));
         assert_eq!(upgrade_path(to, &versions("3.6.17"), from), Ok(versions("3.6.17 3.5.33")));

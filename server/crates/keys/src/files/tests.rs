@@ -162,7 +162,7 @@ fn a_truncated_file_is_refused() {
 }
 
 #[test]
-fn exports_are_detected_and_have_no_warnings() {
+fn import_detects_the_format_of_every_exported_file_without_warnings() {
     // The first key is valid base64, and the others need escape sequences.
     let record = |key: &[u8]| KeyRecord { create_revision: Some(JsonU64(2)), ..record(key, b"ZGIx") };
     let records = [record(b"L2Fw"), record(b"C:\\temp\\new"), record(b"/a\n\xff")];
@@ -202,7 +202,7 @@ proptest! {
     }
 
     #[test]
-    fn parsing_arbitrary_input_never_panics(file in proptest::collection::vec(any::<u8>(), 0..200), text in "[\\[\\]{}\",:;=/\\\\'&*<a-cué \r\n-]{0,60}") {
+    fn import_parsers_never_panic_on_arbitrary_input(file in proptest::collection::vec(any::<u8>(), 0..200), text in "[\\[\\]{}\",:;=/\\\\'&*<a-cué \r\n-]{0,60}") {
         for file in [file.as_slice(), text.as_bytes()] {
             for format in ImportFormat::ALL.map(Some).into_iter().chain([None]) {
                 match parse(file, "", ImportOptions { format, ..AUTO }) {

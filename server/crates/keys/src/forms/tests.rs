@@ -82,7 +82,7 @@ fn json_tree_view_has_a_line_for_every_field_and_item() {
 }
 
 #[test]
-fn long_tree_is_truncated_but_counts_all_items() {
+fn tree_view_of_a_long_json_array_is_truncated_but_shows_the_total_item_count() {
     let items = vec!["1"; 6000].join(",");
     let rendered = view(format!("[{items}]").as_bytes(), Some(ValueFormat::Tree), true);
     assert_eq!(rendered.tree.len(), MAX_TREE_LINES);
@@ -158,7 +158,7 @@ fn preview_is_truncated_and_the_full_view_is_not() {
 }
 
 #[test]
-fn text_that_an_edit_would_alter_is_not_editable() {
+fn values_with_binary_data_or_mixed_line_endings_are_not_editable_as_text() {
     let is_text = |value: &[u8]| view(value, None, false).is_text;
     assert!(is_text(b"a\nb\tc") && is_text("שלום 🔑".as_bytes()) && is_text(b""));
     assert!(is_text(b"a\r\nb") && !is_text(b"a\r\nb\n") && !is_text(b"a\rb"));
@@ -241,7 +241,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bytes_can_be_rendered(value in proptest::collection::vec(any::<u8>(), 0..300), from in 0usize..400, length in 0usize..400) {
+    fn arbitrary_bytes_render_in_an_applicable_display_format(value in proptest::collection::vec(any::<u8>(), 0..300), from in 0usize..400, length in 0usize..400) {
         for form in ValueFormat::ALL.map(Some).into_iter().chain([None]) {
             let rendered = view(&value, form, false);
             prop_assert!(rendered.forms.contains(&rendered.form) && rendered.forms.contains(&rendered.detected));

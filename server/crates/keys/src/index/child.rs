@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn leading_separator_does_not_end_a_top_level_folder() {
+    fn top_level_folder_name_includes_the_leading_separator_and_the_first_segment() {
         assert_eq!(name("/service/a", ""), Child::Folder(b"/service/"));
         assert_eq!(name("/", ""), Child::Key);
         assert_eq!(name("//a", ""), Child::Folder(b"//"));
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn key_after_entry_skips_all_keys_in_a_folder() {
+    fn start_key_of_the_next_page_skips_all_keys_in_the_last_listed_folder() {
         assert_eq!(key_after_entry(&Key::raw("/a/b/"), b"/a/", b"/"), Some(b"/a/b0".to_vec()));
         assert_eq!(key_after_entry(&Key::raw("/a/b"), b"/a/", b"/"), Some(b"/a/b\0".to_vec()));
         assert_eq!(key_after_entry(&Key(vec![0xff, 0xff]), b"", b"\xff"), None);

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn revision_gets_the_time_at_which_it_was_received() {
+    fn time_of_a_revision_is_the_time_at_which_the_console_received_it() {
         let mut times = RevisionTimes::new(&[], 10, Timestamp(0));
         times.record(12, Timestamp(5000));
         times.record(13, Timestamp(5500));

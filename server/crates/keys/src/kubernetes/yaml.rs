@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn diff_uses_yaml_unless_different_objects_have_identical_yaml() {
+    fn kubernetes_diff_uses_yaml_and_falls_back_to_hex_if_yaml_hides_the_change() {
         let changed = |from: &[u8], to: &[u8]| -> Vec<String> {
             let lines = diff(from, to).prefer_yaml().lines.into_iter();
             lines.filter(|line| line.change != DiffChange::Same).map(|line| line.text).collect()

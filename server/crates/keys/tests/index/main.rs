@@ -163,7 +163,7 @@ async fn index_is_disabled_if_the_etcd_user_cannot_list_all_keys() {
 }
 
 #[tokio::test]
-async fn etcd_pages_match_index_pages_for_unusual_keys() {
+async fn listing_from_etcd_matches_listing_from_the_index_for_unusual_keys() {
     let cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
     let unusual_keys: [&[u8]; 16] = [

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn service_with_aliases_variable_ports_and_a_health_check_is_edited() {
+    fn service_with_a_yaml_alias_and_a_variable_in_its_port_mapping_can_be_edited() {
         let text = "x-data: &data '--data-dir=/data'\nservices:\n  etcd:\n    volumes: [\"./kv:/data\"]\n    \
                     ports: [\"${ADDRESS}:2379:2379\"]\n    healthcheck:\n      test: etcdctl --user root:hunter2 get a\n    \
                     command:\n      - --name=n1\n      - *data\n";

@@ -113,7 +113,7 @@ fn edit_preserves_quoting_and_other_variables_in_kubespray_and_autobase_files() 
 }
 
 #[test]
-fn pigsty_yaml_has_nested_tls_and_overrides_flags_and_variables() {
+fn pigsty_yaml_config_takes_precedence_over_flags_and_environment_variables() {
     let unit =
         "[Service]\nEnvironment=ETCD_NAME=x HOME=/\nExecStart=/usr/bin/etcd --config-file /e.yml --log-level=info\n";
     let yaml = "---\nname: e1\nauto-compaction-retention: 24h\nenable-v2: no\npeer-transport-security:\n  cert-file: /a\n  \

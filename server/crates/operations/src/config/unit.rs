@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn continued_lines_skip_comments_and_keep_their_offsets() {
+    fn unit_parser_skips_comments_in_continuation_lines_and_keeps_word_offsets() {
         let text = "[Unit]\nExecStart=no\n[Service]\r\nExecStart=a \\\r\n# é \\\r\n  --b=\"c d\" 'e\\\"' \\\n";
         let directives = service_directives(text);
         assert_eq!(directives.len(), 1);

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn key_file_ids_are_distinct_and_deterministic() {
+    fn backup_and_copy_files_of_an_operation_get_distinct_deterministic_ids() {
         let operation = OperationId::from_random([7; 10]);
         let (backup, copied) = (KeyFileRef::Backup.id(&operation), KeyFileRef::Copied.id(&operation));
         assert!(backup.is_ok() && copied.is_ok() && backup != copied);

@@ -300,7 +300,7 @@ fn fault_injection_plans() -> Vec<Plan> {
 }
 
 #[tokio::test]
-async fn successful_run_applies_each_lane_and_logs_each_step_once() {
+async fn successful_operation_applies_the_whole_plan_and_starts_each_step_once() {
     for plan in plans() {
         let fixture = Fixture::new(plan).await;
         assert_eq!(fixture.run(Fault::None, None).await, OperationState::Done);

@@ -111,7 +111,7 @@ mod tests {
     use std::process::Command;
 
     #[test]
-    fn a_replaced_key_keeps_its_mode() {
+    fn replaced_private_key_keeps_its_file_mode_unless_a_reset_is_requested() {
         let dir = tempfile::tempdir().unwrap();
         let (key, source) = (dir.path().join("m.key"), dir.path().join("source"));
         fs::write(&source, "key").unwrap();

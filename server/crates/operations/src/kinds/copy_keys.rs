@@ -132,7 +132,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn rejects_a_copy_onto_itself_and_the_only_if_unchanged_mode() {
+    fn copy_is_rejected_if_the_target_is_the_source_or_the_mode_is_only_if_unchanged() {
         assert!(validate(&params(ImportMode::Skip, Some("/b/"))).is_ok());
         assert!(validate(&params(ImportMode::Skip, None)).is_err());
         assert!(validate(&params(ImportMode::Overwrite, Some("/a/"))).is_err());

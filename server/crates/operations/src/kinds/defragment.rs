@@ -77,7 +77,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn rejects_a_full_disk_a_member_down_and_corruption() {
+    fn defragmentation_is_refused_if_disk_space_is_low_or_a_member_is_down_or_corrupt() {
         assert!(!plan_with(&sample::context(3, &[], &[]), 100 << 20).can_start());
         assert!(!plan_with(&sample::context(3, &[3], &[]), 1 << 30).can_start());
         assert!(!plan_with(&sample::context(3, &[], &["memberID:1 alarm:CORRUPT"]), 1 << 30).can_start());

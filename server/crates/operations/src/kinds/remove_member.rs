@@ -306,7 +306,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn cleanup_task_is_recorded_before_the_host_is_retired() {
+    fn cleanup_task_is_created_before_the_host_cleanup_step_and_closed_at_its_end() {
         let plan = sample_plan();
         let (recorded, retirement) = (&plan.steps[2].lanes[0].actions, &plan.steps[3].lanes[0].actions);
         let Effect::CreateHostTask(cleanup) = &recorded[1].effect else { panic!("{recorded:?}") };

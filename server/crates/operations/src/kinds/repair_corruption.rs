@@ -256,7 +256,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn repair_needs_a_majority_and_a_hash_mismatch_or_alarm() {
+    fn repair_requires_evidence_of_corruption_and_a_majority_with_the_same_hash() {
         let rebuilt = |hashes: &[u32], errors: &[&str]| {
             let plan = plan_for(hashes, errors);
             plan.can_start().then(|| plan.params["members"].to_string())

@@ -312,7 +312,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn revert_needs_matching_saved_data_and_configuration() {
+    fn revert_requires_pre_restore_data_and_config_that_match_the_current_members() {
         let fails = |change: fn(&mut Vec<MemberHost>, &mut Vec<PreRestoreState>)| !plan_with(change).can_start();
         assert!(fails(
             |member_hosts, _| member_hosts[2].inspection.as_mut().expect("found").has_moved_aside_data = false

@@ -234,7 +234,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn trusts_both_cas_before_confirmation_and_restarts_leader_last() {
+    fn ca_rotation_makes_members_trust_both_cas_before_confirmation_and_restarts_the_leader_last() {
         let plan = sample_plan();
         let expected = "create_ca trust_both_lab2 trust_both_lab3 trust_both_lab1 console certificates verify_certificates \
                         activate drop_old_ca_lab2 drop_old_ca_lab3 drop_old_ca_lab1 verify";

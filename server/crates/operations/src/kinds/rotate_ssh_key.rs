@@ -194,7 +194,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn finishing_a_rotation_creates_no_key_and_the_number_of_previous_keys_is_limited() {
+    fn finishing_a_rotation_creates_no_key_and_two_previous_keys_block_a_new_rotation() {
         assert_eq!(keys(&plan_for(true, 2, vec![probe(3, None)])), ["let_in", "shut_out", "forget"]);
         assert_eq!(keys(&plan_for(true, 1, vec![probe(3, Some("off"))])), ["forget"]);
         assert!(plan_for(false, 1, vec![]).can_start());

@@ -216,7 +216,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn login_is_stored_and_registered_before_auth_is_enabled() {
+    fn console_credentials_are_stored_and_registered_before_auth_is_enabled() {
         let plan = sample_plan();
         assert!(plan.can_start() && plan.confirm.is_some());
         assert!(matches!(

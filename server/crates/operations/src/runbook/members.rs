@@ -160,7 +160,7 @@ mod tests {
     use quorate_domain::{HostId, MemberId};
 
     #[test]
-    fn member_changes_are_valid_shell_and_check_the_state_first() {
+    fn membership_change_scripts_are_valid_shell_and_query_the_cluster_state() {
         let login = Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true };
         let url = |port: u16| format!("http://10.77.0.11:{port}");
         let target = MemberTarget {

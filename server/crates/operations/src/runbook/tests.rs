@@ -124,7 +124,7 @@ fn run_failing_script(plan: &Plan, user: &str) -> String {
 }
 
 #[test]
-fn etcdctl_failure_is_not_read_as_removal_or_quorum_loss() {
+fn runbook_stops_if_etcdctl_fails_during_a_member_removal_or_quorum_check() {
     let (name, peer_url, client_url) =
         ("lab1".into(), "http://10.77.0.11:2380".into(), "http://10.77.0.11:2379".into());
     let call = MemberCall::Remove(MemberRef { name, id: Some(MemberId(1)), peer_url, client_url });

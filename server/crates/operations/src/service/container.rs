@@ -264,7 +264,7 @@ docker() {{ echo "docker $*" >>{root}/calls; case $* in ps*) echo id ;; *Policy*
     }
 
     #[test]
-    fn generated_unit_is_disabled_with_a_drop_in() {
+    fn disabling_a_generated_systemd_unit_blocks_it_with_a_drop_in() {
         let (calls, blocked) = run_script("enabled", &[&["disable"]]);
         assert!(calls.contains("systemctl disable etcd.service") && !blocked, "{calls}");
         let (calls, blocked) = run_script("generated", &[&["disable"]]);

@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn fence_drop_in_blocks_the_unit_while_it_exists_and_is_restored_on_rollback() {
+    fn fencing_writes_a_drop_in_that_blocks_the_unit_until_the_drop_in_is_removed() {
         let service = Systemd::service("kv.service");
         let Effect::PutFile { path, content, .. } = service.fence().remove(1).effect else { panic!("no drop-in") };
         assert_eq!(path, "/etc/systemd/system/kv.service.d/quorate-fence.conf");

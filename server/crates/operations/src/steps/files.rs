@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn verify_deletes_a_corrupt_file_with_or_without_openssl() {
+    fn checksum_verification_deletes_a_corrupt_file_with_or_without_openssl() {
         const SHA256_OF_ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("a file");

@@ -205,7 +205,7 @@ mod tests {
     const REPAIR_DPKG: &str = "env DEBIAN_FRONTEND=noninteractive dpkg --force-confold --configure --pending";
 
     #[test]
-    fn apt_installs_a_masked_etcd_at_one_version_and_holds_it() {
+    fn apt_install_masks_the_etcd_unit_first_and_holds_the_packages_at_the_given_version() {
         let work = install(&debian_packages(), VERSION, &EtcdFacts::default(), "tok");
         let expected = [
             "ln --symbolic --force --no-target-directory /dev/null /etc/systemd/system/etcd.service".to_owned(),

@@ -292,7 +292,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn scripts_are_valid_shell_and_cold_copy_includes_the_wal() {
+    fn data_dir_copy_includes_a_separate_wal_directory() {
         for script in [COLD_COPY_SCRIPT, BEST_EFFORT_COPY_SCRIPT, ATOMIC_COPY_SCRIPT, SNAPSHOT_SCRIPT] {
             let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");
             assert!(check.success(), "{script}");
@@ -317,7 +317,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn symlinked_wal_is_copied_instead_of_shared() {
+    fn data_dir_copy_follows_a_symlinked_wal_directory_and_copies_its_files() {
         let dir = tempfile::tempdir().expect("a directory");
         let disk = dir.path().join("disk");
         for path in [dir.path().join("member/snap"), disk.clone()] {
@@ -375,7 +375,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn uses_the_installed_etcd_on_a_noexec_disk() {
+    fn snapshot_script_uses_the_installed_etcd_if_the_unpacked_binary_cannot_be_executed() {
         use std::os::unix::fs::{MetadataExt, PermissionsExt};
         let dir = tempfile::tempdir().expect("a directory");
         let path = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();

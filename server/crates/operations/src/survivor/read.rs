@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn listing_distinguishes_missing_from_unreadable_data() {
+    fn data_dir_listing_distinguishes_missing_from_unreadable_data() {
         let (dir, bin_dir) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
         let path = fake_program(bin_dir.path(), "systemctl", "exit 1");
         let data = dir.path().join("data");
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn listing_reports_an_unmounted_disk_despite_existing_files() {
+    fn data_dir_listing_reports_an_unmounted_disk_even_if_the_mount_point_has_files() {
         let (dir, bin_dir) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
         let parent = dir.path().canonicalize().expect("a path");
         let data = parent.join("data");

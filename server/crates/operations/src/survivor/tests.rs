@@ -48,7 +48,7 @@ async fn write_keys(cluster: &EtcdCluster, keys: usize, bytes: usize) {
 }
 
 #[tokio::test]
-async fn data_dir_of_a_live_or_killed_member_matches_its_status() {
+async fn raft_index_read_from_a_live_or_killed_members_data_dir_matches_its_endpoint_status() {
     for version in ["3.5.16", "3.5.30", "3.4.23"] {
         let mut cluster = EtcdCluster::start_version(version, 1).await;
         write_keys(&cluster, 120, 2000).await;

@@ -305,7 +305,7 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..600), chunk_size in 1_usize..50) {
+        fn wal_parser_does_not_panic_on_arbitrary_bytes(bytes in prop::collection::vec(any::<u8>(), 0..600), chunk_size in 1_usize..50) {
             let _ = read(&bytes, chunk_size);
         }
     }

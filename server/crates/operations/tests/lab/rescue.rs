@@ -57,7 +57,7 @@ async fn assert_recovered(fixture: &LabFixture, survivors: usize, content_before
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rescue_from_one_of_three_keeps_all_keys_and_fences_returning_members() {
+async fn quorum_recovery_from_one_of_three_members_keeps_all_keys_and_fences_returning_members() {
     let (fixture, content_before, params) = cluster_without_quorum(3, 1).await;
     let operation = fixture.start("rescue_cluster", params).await;
     fixture.wait_for_state(&operation, OperationState::Waiting).await;
@@ -92,7 +92,7 @@ async fn rescue_from_one_of_three_keeps_all_keys_and_fences_returning_members() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rescue_pauses_if_the_old_majority_returns_and_loses_no_data() {
+async fn soak_quorum_recovery_pauses_without_data_loss_if_the_old_majority_returns() {
     let (fixture, _, params) = cluster_without_quorum(3, 1).await;
     let operation = fixture.start("rescue_cluster", params).await;
     fixture.wait_for_state(&operation, OperationState::Waiting).await;
@@ -122,7 +122,7 @@ async fn soak_rescue_pauses_if_the_old_majority_returns_and_loses_no_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rescue_from_two_of_five_can_be_rolled_back_or_completed() {
+async fn soak_quorum_recovery_from_two_of_five_members_can_be_rolled_back_or_completed() {
     let (fixture, content_before, params) = cluster_without_quorum(5, 2).await;
     let before =
         fixture.lab.exec(&fixture.lab.hosts()[0], "ls /var/lib/etcd/member; grep token /etc/etcd/etcd.conf").await;
@@ -142,7 +142,7 @@ async fn soak_rescue_from_two_of_five_can_be_rolled_back_or_completed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rescue_recovers_members_blocked_by_a_restore_and_rollback_keeps_them_blocked() {
+async fn soak_quorum_recovery_works_on_members_that_an_unfinished_restore_blocked_from_starting() {
     let fixture = LabFixture::new(3, 3).await;
     for n in 0..20 {
         fixture.etcdctl(&format!("put app/{n} value-{n}")).await;

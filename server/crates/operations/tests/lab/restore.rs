@@ -169,7 +169,7 @@ async fn soak_restore_sets_a_separate_wal_directory_aside_and_rolls_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_new_creates_a_cluster_of_another_size_on_other_hosts() {
+async fn snapshot_can_be_restored_as_a_new_cluster_of_another_size_on_other_hosts() {
     let fixture = LabFixture::new(3, 1).await;
     fixture.etcdctl("put app/3 value-3").await;
     let snapshot = fixture.take_snapshot().await;

@@ -51,7 +51,7 @@ async fn run_runbook(fixture: &LabFixture, plan: &Plan) -> (bool, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn runbook_guard_distinguishes_quorum_no_quorum_and_no_response() {
+async fn runbook_quorum_loss_check_fails_if_the_cluster_has_quorum_or_cannot_be_queried() {
     let fixture = LabFixture::new(3, 3).await;
     let (plan, hosts) = (no_quorum_plan(&fixture), fixture.lab.hosts());
     let (succeeded, stderr) = run_runbook(&fixture, &plan).await;

@@ -301,7 +301,7 @@ end=1
 
     proptest! {
         #[test]
-        fn arbitrary_output_does_not_panic(noise in ".{0,200}", key in "[a-z_]{0,12}") {
+        fn host_facts_parser_does_not_panic_on_arbitrary_text(noise in ".{0,200}", key in "[a-z_]{0,12}") {
             let _ = parse(&format!("machine=x86_64\n{key}={noise}\nlisten={noise}\nproc_tcp={noise}\nend=1"), CLOCK_SAMPLE);
             let _ = parse(&noise, CLOCK_SAMPLE);
         }

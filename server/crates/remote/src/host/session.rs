@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn output_without_the_marker_is_kept_for_the_error_and_is_not_streamed() {
+    async fn output_without_a_start_marker_is_collected_but_not_streamed() {
         let mut sink = |bytes: &[u8]| assert!(bytes.is_empty(), "{bytes:?}");
         let sink: OutputSink<'_> = &mut sink;
         let collected = collect_output(Some(&b"No login\n"[..]), 0, &mut Some(sink)).await.expect("read");

@@ -122,7 +122,7 @@ async fn job_ended_by_a_kill_or_reboot_is_reported_as_lost_and_not_restarted() {
 }
 
 #[tokio::test]
-async fn finds_legacy_jobs_and_keeps_new_jobs_out_of_the_console_data_dir() {
+async fn new_jobs_use_their_own_directory_and_jobs_in_the_legacy_directory_are_still_found() {
     let fixture = LabFixture::new(1).await;
     let (host, lab_host) = (fixture.host(0, "ops").await, fixture.lab_host(0));
     let new = job_spec("new", &["true"]);

@@ -127,7 +127,7 @@ async fn wait_for_error(fixture: &LabFixture, target: Target, expected: &str) ->
 }
 
 #[tokio::test]
-async fn hosts_share_one_jump_connection_and_close_with_it() {
+async fn hosts_share_one_jump_host_connection_and_disconnect_when_the_jump_host_is_removed() {
     let fixture = LabFixture::new(2).await;
     let jump = fixture.target(0, "guest");
     let logins = ["root", "ops", "guest"];

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn anchor_distinguishes_truncation_from_a_rewrite() {
+    fn verification_against_a_saved_head_hash_distinguishes_truncation_from_a_rewrite() {
         let rows = chained_rows(6);
         let head = verify(&rows, 6, None).head;
         assert_eq!(head, anchor(6, &rows[5].hash));
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_invalid_anchors() {
+    fn audit_anchor_parser_rejects_malformed_text() {
         for bad in ["", "v1:", "v2:1:ab", "v1:0:", &format!("v1:x:{}", "a".repeat(64)), &"g".repeat(64)] {
             assert!(bad.parse::<AuditAnchor>().is_err(), "{bad}");
         }

@@ -238,7 +238,7 @@ mod tests {
     use super::files_to_evict;
 
     #[test]
-    fn evicts_oldest_deletable_files_only_if_that_frees_enough() {
+    fn oldest_deletable_files_are_evicted_only_if_that_frees_enough_space() {
         let file = |id: &str, bytes, deletable| (id.to_owned(), bytes, deletable);
         let files = [file("before", 40, false), file("a", 30, true), file("b", 20, true)];
         assert_eq!(files_to_evict(&files, 10, 100), (vec![], 0));

@@ -39,7 +39,7 @@ async fn fixture_with_approvals(rows: &[ApprovalRow]) -> Fixture {
 }
 
 #[tokio::test]
-async fn approval_is_decided_once_and_only_on_commit() {
+async fn only_the_first_committed_decision_on_an_approval_request_is_stored() {
     let f = fixture_with_approvals(&[approval_row(1, "demo")]).await;
     let (id, operation) = (approval_row(1, "demo").request.id, operation_id("op"));
     let approved = ApprovalDecision { operation: Some(&operation), ..decision(ApprovalState::Approved, 50) };

@@ -100,7 +100,7 @@ async fn verification_reports_missing_entries_even_after_later_inserts() {
 }
 
 #[tokio::test]
-async fn anchor_detects_truncation_that_left_no_other_trace() {
+async fn truncation_with_a_reset_sequence_counter_is_detected_only_with_a_saved_head_hash() {
     let f = fixture_with_entries(6).await;
     let (_, head) = f.store.audit_head().await.unwrap().unwrap();
     let mut conn = drop_audit_triggers(&f).await;

@@ -183,7 +183,7 @@ async fn cluster_cannot_be_deleted_during_an_operation() {
 }
 
 #[tokio::test]
-async fn events_are_numbered_and_skipped_for_removed_clusters() {
+async fn events_are_stored_in_order_unless_their_cluster_does_not_exist() {
     let f = Fixture::new().await;
     f.commit(async |tx| tx.insert_cluster(&cluster("demo", &[])).await).await;
     let event = |name: &str, text: &str| NewClusterEvent {

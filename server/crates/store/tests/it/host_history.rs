@@ -64,7 +64,7 @@ async fn history_merges_events_and_operations_and_pages_without_gaps() {
 }
 
 #[tokio::test]
-async fn cluster_related_events_respect_cluster_visibility() {
+async fn host_history_omits_etcd_events_and_operations_of_hidden_clusters() {
     let f = Fixture::new().await;
     let [a] = f.hosts(["lab1"]).await;
     f.commit(async |tx| tx.insert_cluster(&cluster("demo", std::slice::from_ref(&a))).await).await;

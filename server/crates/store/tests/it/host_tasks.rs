@@ -76,7 +76,7 @@ async fn task_created_by_quorum_recovery_fences_the_member() {
 }
 
 #[tokio::test]
-async fn task_links_to_its_finish_removal_operation_and_ignores_other_kinds() {
+async fn host_task_is_linked_only_to_an_operation_of_kind_finish_removal() {
     let f = Fixture::new().await;
     let [host] = f.hosts(["lab1"]).await;
     let pending = new_task("lab1", "tok");
@@ -96,7 +96,7 @@ async fn task_links_to_its_finish_removal_operation_and_ignores_other_kinds() {
 }
 
 #[tokio::test]
-async fn cluster_token_lookup_returns_only_tokens_of_the_clusters_operations_before_the_task() {
+async fn cluster_token_lookup_returns_only_tokens_from_earlier_operations_on_the_same_cluster() {
     let f = Fixture::new().await;
     f.hosts(["lab1"]).await;
     let add_operation = async |name: &str, cluster: &str, params: &str| {
@@ -119,7 +119,7 @@ async fn cluster_token_lookup_returns_only_tokens_of_the_clusters_operations_bef
 }
 
 #[tokio::test]
-async fn task_is_deleted_with_its_host_or_when_the_host_gets_a_member() {
+async fn host_task_is_deleted_when_its_host_is_deleted_or_joins_a_cluster() {
     let f = Fixture::new().await;
     let [a, b, c] = f.hosts(["lab1", "lab2", "lab3"]).await;
     for (host, token) in [("lab1", "t1"), ("lab2", "t22"), ("lab3", "t333")] {

@@ -59,7 +59,7 @@ async fn pasted_ssh_host_keys_are_stored_with_their_host() {
 }
 
 #[test]
-fn stored_trust_without_a_ca_field_is_a_pinned_key() {
+fn stored_host_trust_without_a_ca_field_deserializes_as_trusted_with_no_ca() {
     let old: Trust = serde_json::from_str(r#"{"state":"trusted","keys":[]}"#).unwrap();
     assert_eq!(old, Trust::Trusted { keys: vec![], ca: None });
 }

@@ -10,7 +10,7 @@ fn new_identity(subject: &str, user_name: &str) -> IdentityRow {
 }
 
 #[tokio::test]
-async fn identity_is_unique_and_deleted_with_its_user() {
+async fn sso_identity_is_unique_and_deleted_with_its_user() {
     let f = Fixture::new().await;
     let (anna, otto) = (user("anna").id, user("otto").id);
     let mut tx = f.store.begin().await.unwrap();

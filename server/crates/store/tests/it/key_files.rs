@@ -46,7 +46,7 @@ async fn key_file_is_visible_once_complete_and_its_parts_round_trip() {
 }
 
 #[tokio::test]
-async fn parts_are_encrypted_and_bound_to_their_position() {
+async fn key_file_parts_are_encrypted_and_fail_to_decrypt_under_another_part_number() {
     let f = fixture_with_files().await;
     let mut conn = f.raw().await;
     let ciphertext: Vec<u8> =

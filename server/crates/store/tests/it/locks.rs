@@ -13,7 +13,7 @@ fn expect_lock_conflict(result: Result<(), StoreError>) -> (String, String) {
 }
 
 #[tokio::test]
-async fn two_installs_cannot_share_a_host_or_a_name() {
+async fn two_operations_cannot_lock_the_same_host_or_cluster() {
     let f = Fixture::new().await;
     let [a, b, c] = f.hosts(["lab1", "lab2", "lab3"]).await;
     f.insert_operation(&operation("one", "demo", &[a.clone(), b.clone()])).await;
@@ -135,7 +135,7 @@ async fn unknown_host_cannot_be_locked_and_locked_host_cannot_be_deleted() {
 }
 
 #[tokio::test]
-async fn console_wide_operations_are_exclusive_per_kind() {
+async fn operations_without_a_cluster_or_host_run_one_at_a_time_per_kind() {
     let f = Fixture::new().await;
     let [host] = f.hosts(["a"]).await;
     let without_cluster = |name: &str, kind: &str| {

@@ -23,7 +23,7 @@ async fn register_shared_host(f: &Fixture) -> (HostId, ClusterRecord) {
 }
 
 #[tokio::test]
-async fn shared_host_lists_both_clusters_and_updating_one_keeps_the_host_task_of_the_other() {
+async fn setting_the_members_of_one_cluster_keeps_the_task_of_another_cluster_on_a_shared_host() {
     let f = Fixture::new().await;
     let (id, events_cluster) = register_shared_host(&f).await;
     let (demo, host) = (cluster_id("demo"), f.store.host(&id).await.unwrap().unwrap());

@@ -141,7 +141,7 @@ async fn cluster_allows_one_snapshot_in_progress_and_a_snapshot_finishes_once() 
 }
 
 #[tokio::test]
-async fn snapshot_list_filters_and_pages_past_deleted_rows() {
+async fn snapshot_list_applies_filters_and_paging_continues_after_the_cursor_row_is_deleted() {
     let f = fixture_with_vault().await;
     let mut tx = f.store.begin().await.unwrap();
     for n in 1..=5 {
@@ -213,7 +213,7 @@ async fn failed_snapshot_marked_good_again_is_listed_as_unverified() {
 }
 
 #[tokio::test]
-async fn encrypted_snapshots_are_locked_and_drills_disabled_until_the_decryption_key_is_stored() {
+async fn encrypted_snapshots_and_restore_drills_are_unavailable_until_the_decryption_key_is_stored() {
     let f = fixture_with_vault().await;
     let mut encrypted_vault = vault("sealed", 2);
     encrypted_vault.vault.recipient = Some("age1".into());
@@ -392,7 +392,7 @@ async fn drill_finishes_once_and_the_newest_successful_drill_is_found() {
 }
 
 #[tokio::test]
-async fn drill_leftovers_are_listed_until_cleanup_and_newest_drill_skips_cancelled_drills() {
+async fn cancelled_restore_drill_is_listed_as_needing_cleanup_until_it_is_cleaned_up() {
     let f = fixture_with_vault().await;
     let host = crate::support::host("lab9");
     let drill =

@@ -88,7 +88,7 @@ fn session(id: &str, expires_at: i64) -> SessionRow {
 }
 
 #[tokio::test]
-async fn session_expiry_is_compared_numerically_and_updates_do_not_recreate_deleted_sessions() {
+async fn expired_sessions_are_deleted_and_an_update_does_not_recreate_a_deleted_session() {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&user("anna")).await.unwrap();

@@ -121,7 +121,7 @@ async fn soak_failed_upgrade_of_a_single_member_is_rolled_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_upgrade_runbook_rolls_back_a_failed_member_and_runbooks_then_upgrade_and_downgrade() {
+async fn soak_upgrade_runbook_rolls_back_a_failed_member_and_succeeds_when_run_again() {
     let cluster = LabCluster::adopt_with_test_data(&format!("env-tls+fast+v{ETCD_3_5}"), 3).await;
     cluster.exec_on_all_hosts("echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/etcd/etcd.conf").await;
     let run = async |kind: &str, version: &str| {

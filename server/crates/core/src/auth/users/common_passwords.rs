@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_the_user_name_and_accepts_passphrases() {
+    fn rejects_a_password_containing_the_user_name_and_accepts_passphrases() {
         assert!(check("anna", "my-Anna-tide-lamp").is_err());
         for good in ["tide lamp orbit fig", "kX9#vT2m!qLz", "summer rain on glass roofs", "a2 is a short name ok"] {
             assert_eq!(check("a2b", good), Ok(()), "{good}");

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn attempts_from_an_address_do_not_throttle_other_names() {
+    fn login_attempts_do_not_throttle_other_user_names_from_the_same_address() {
         let throttle = Throttle::default();
         let now = Timestamp(5);
         for n in 0..1000 {
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn distributed_attack_gets_a_few_thousand_guesses_per_week() {
+    fn throttle_limits_a_distributed_attack_to_a_few_thousand_guesses_per_week() {
         let throttle = Throttle::default();
         let mut now = Timestamp(5);
         let guesses = flood_with_guesses(&throttle, &mut now, Timestamp(7 * DAY));
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn code_attempts_are_counted_per_name_and_a_reset_clears_only_earlier_attempts() {
+    fn second_factor_attempts_are_counted_per_user_and_a_reset_clears_only_earlier_attempts() {
         let throttle = Throttle::default();
         let anna = Attempt::Code { name: "anna" };
         let throttled_count = |at: i64| (0..6).filter(|_| throttle.count(anna, Timestamp(at)).is_err()).count();

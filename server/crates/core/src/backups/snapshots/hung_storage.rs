@@ -87,7 +87,7 @@ mod tests {
     use tokio::task::yield_now;
 
     #[tokio::test]
-    async fn hung_disk_fails_the_snapshot_and_suspends_the_vault() {
+    async fn hung_disk_fails_the_snapshot_and_suspends_the_backup_storage() {
         let (_dir, console) = test_console().await;
         let store = &console.store;
         console.start().await.expect("console starts");

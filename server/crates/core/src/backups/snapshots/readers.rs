@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readers_and_deletions_exclude_each_other() {
+    fn snapshot_read_blocks_deletion_by_default_and_deletion_blocks_new_reads() {
         let (readers, id) = (SnapshotLocks::default(), SnapshotId::from_random([1; 10]));
         assert!(readers.start_read(&id) && readers.start_read(&id));
         readers.end_read(&id);

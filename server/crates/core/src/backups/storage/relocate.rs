@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn storage_inside_a_moved_unrecorded_data_directory_is_relocated_but_external_storage_is_not() {
+    async fn only_storage_inside_a_moved_data_dir_is_relocated_if_the_old_path_was_not_recorded() {
         for external in [false, true] {
             let root = tempfile::tempdir().expect("directory");
             let [old, new, mount] = ["old", "new", "mount"].map(|name| root.path().join(name));

@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_outcome_problems_start_with_the_etcd_error() {
+    fn error_for_a_write_with_an_unknown_outcome_starts_with_the_etcd_error() {
         let send_error = EtcdError::Deadline { deadline: Duration::from_secs(5) };
         for error in [unconfirmed_problem(&send_error), unknown_outcome_problem(&send_error)] {
             let CoreError::Problem(problem) = error else { panic!("a problem") };

@@ -140,7 +140,7 @@ fn leader_of_the_newest_term_takes_precedence() {
 }
 
 #[test]
-fn voters_unaware_of_a_new_leader_are_briefly_healthy_except_the_old_leader() {
+fn follower_unaware_of_a_new_leader_counts_as_healthy_only_during_the_grace_period() {
     let mut fixture = ViewFixture::new(3);
     fixture.step(0, &[follows(5, 1), follows(5, 1), follows(5, 1)]);
     fixture.step(250, &[REFUSED, no_leader(5), no_leader(5)]);
@@ -222,7 +222,7 @@ fn lost_quorum_reports_the_reachable_voters() {
 }
 
 #[test]
-fn unreachable_is_not_quorum_loss_unless_the_units_are_stopped() {
+fn unreachable_members_count_as_quorum_loss_only_if_their_systemd_units_are_stopped() {
     let mut fixture = ViewFixture::new(3);
     let view = fixture.step(0, &[REFUSED; 3]);
     assert_eq!(view.health().text, "Unreachable: http://10.0.0.1:2379: connection refused");
@@ -264,7 +264,7 @@ fn alarms_are_deduplicated_and_kept_while_no_member_responds() {
 }
 
 #[test]
-fn units_are_matched_by_host_and_learners_do_not_vote() {
+fn member_gets_the_systemd_unit_state_of_its_host_and_learners_do_not_count_as_voters() {
     let mut fixture = ViewFixture::new(4);
     fixture.members[3].role = MemberRole::Learner;
     let unit = UnitState { active: "active".into(), enabled: true, taken_at: Timestamp(1) };
@@ -307,7 +307,7 @@ fn any_poll_sequence() -> impl Strategy<Value = (u8, Vec<Vec<Option<Option<RaftS
 
 proptest! {
     #[test]
-    fn any_poll_sequence_keeps_all_members_in_the_view_and_their_unreachable_since_time((size, rows) in any_poll_sequence()) {
+    fn cluster_view_keeps_every_member_and_its_unreachable_since_time_for_any_poll_sequence((size, rows) in any_poll_sequence()) {
         let mut fixture = ViewFixture::new(size);
         let mut before: Option<ClusterView> = None;
         for row in rows {

@@ -26,7 +26,7 @@ fn first_poll_produces_no_event() {
 }
 
 #[test]
-fn killed_leader_produces_one_loss_and_one_election() {
+fn leader_failover_reports_member_loss_leader_loss_and_the_new_leader_once_each() {
     let mut fixture = healthy_fixture();
     let lost = events_after(&mut fixture, |s| _ = s.step(250, &[REFUSED, follows(5, 1), follows(5, 1)]));
     assert_eq!(lost, [(K::MemberLost, "m1 became unreachable: connection refused".into())]);

@@ -82,7 +82,7 @@ async fn lagging_subscriber_gets_the_current_state_and_skips_older_cluster_views
 }
 
 #[tokio::test]
-async fn counts_subscribers_and_a_cancelled_stream_stays_closed() {
+async fn subscriber_count_tracks_subscriptions_and_a_cancelled_stream_stays_closed() {
     let fixture = HubFixture::new();
     let end = CancellationToken::new();
     let subscriber_count = fixture.hub.subscriber_count();

@@ -22,7 +22,7 @@ fn task() -> HostTask {
 }
 
 #[test]
-fn host_task_is_due_unless_its_host_is_locked_or_reused_or_a_user_stopped_it() {
+fn host_task_is_not_due_if_stopped_by_a_user_or_if_its_host_is_locked_or_in_another_cluster() {
     let operation = Some(OperationId::from_random([5; 10]));
     assert_eq!(task_state(&task(), &host(), false), TaskState::Due);
     let locked = HostSummary { operation: operation.clone(), cluster: Some(task().cluster), ..host() };

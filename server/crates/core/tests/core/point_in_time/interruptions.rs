@@ -39,7 +39,7 @@ async fn soak_snapshot_build_continues_after_its_request_is_dropped() {
 }
 
 #[tokio::test]
-async fn soak_retention_during_a_build_gives_an_exact_snapshot_or_none() {
+async fn soak_snapshot_build_concurrent_with_retention_is_correct_or_fails_cleanly() {
     let fixture = continuous_backup_fixture().await;
     let expected = fixture.pitr_put_and_wait("/a", "3").await;
     fixture.pitr_put_and_wait("/a", "4").await;

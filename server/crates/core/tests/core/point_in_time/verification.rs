@@ -10,7 +10,7 @@ use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT, VERSION};
 use quorate_testkit::until::until;
 
 #[tokio::test]
-async fn soak_new_console_excludes_a_segment_that_mismatches_an_older_base_snapshot() {
+async fn soak_reinstalled_console_excludes_a_segment_that_does_not_match_an_older_base_snapshot() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("shared");
     let vault = local_vault("shared", &path);
@@ -44,7 +44,7 @@ async fn soak_new_console_excludes_a_segment_that_mismatches_an_older_base_snaps
 }
 
 #[tokio::test]
-async fn soak_new_console_does_not_build_from_an_incomplete_segment_before_maintenance_runs() {
+async fn soak_reinstalled_console_builds_a_correct_snapshot_despite_an_incomplete_segment() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("shared");
     let vault = local_vault("shared", &path);

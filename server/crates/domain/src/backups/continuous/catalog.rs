@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn window_ends_at_a_missing_segment_and_at_a_new_timeline() {
+    fn restore_window_ends_at_a_missing_segment_and_at_a_new_timeline() {
         let recorded_range =
             |n, first, last| RecordedRevisionRange { timeline: timeline(n), first, last, last_at: Timestamp(0) };
         let failed = BaseSnapshot { usable: false, ..base(1, 55, 3) };
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn retention_keeps_the_last_usable_base_before_the_cutoff() {
+    fn retention_keeps_the_last_usable_base_snapshot_before_the_cutoff() {
         let bases = [base(1, 1, 10), base(1, 2, 20), BaseSnapshot { usable: false, ..base(1, 3, 30) }, base(1, 4, 40)];
         assert_eq!([5, 19, 20, 39, 99].map(|cutoff| expired_base_count(&bases, Timestamp(cutoff))), [0, 0, 1, 1, 3]);
     }

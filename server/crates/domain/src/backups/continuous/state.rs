@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn timeline_is_ambiguous_unless_all_later_timelines_started_after_a_compaction() {
+    fn revision_numbers_are_ambiguous_unless_all_later_timelines_were_caused_by_compaction() {
         let windows = [1, 2, 3, 4].map(|n| window(n, 5));
         let ambiguous =
             |state: &RecorderState| [1, 2, 3, 4].map(|n| state.has_ambiguous_revisions(&timeline(n), &windows));
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn restore_window_end_time_advances_only_if_it_reaches_the_last_revision_of_its_timeline() {
+    fn restore_window_is_extended_in_time_only_if_it_includes_the_timelines_last_revision() {
         let mut state = RecorderState::default();
         for (n, at) in [(1, 10), (2, 20), (3, 30)] {
             state.set_position(Some(position(n, at)), false);
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn lag_finding_escalates_to_critical_and_gap_finding_expires() {
+    fn backup_lag_warning_becomes_critical_and_gap_warning_expires_over_time() {
         let gap = Some(LogGap { after: 5, before: 9, found_at: Timestamp(0) });
         let state = RecorderState { gap, ..RecorderState::default() };
         let findings_at = |seconds: i64| -> Vec<(FindingCode, Severity)> {

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rejects_a_zero_or_too_large_bump() {
+    fn rejects_a_zero_or_too_large_revision_bump() {
         let fixed = |number| RevisionBump::Revisions { number: JsonU64(number) };
         assert!(fixed(0).validation_error().is_some() && fixed(u64::MAX).validation_error().is_some());
         assert_eq!(

@@ -141,7 +141,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn retention_keeps_protected_and_newest_snapshots_and_a_larger_policy_never_expires_more(
+        fn retention_never_expires_the_newest_snapshot_or_a_protected_snapshot(
             times in proptest::collection::vec((0_i64..10_000, any::<bool>()), 1..40), last in 0_u32..5, daily in 0_u32..5,
         ) {
             let snapshots: Vec<RetentionCandidate> = times.iter().enumerate().map(|(i, (hours, protected))| RetentionCandidate {

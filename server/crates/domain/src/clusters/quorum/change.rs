@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn allowed_changes_keep_quorum_for_all_clusters_up_to_five() {
+    fn allowed_changes_keep_quorum_for_all_clusters_of_up_to_five_members() {
         let kinds = [(true, true), (true, false), (false, true), (false, false)];
         let mut clusters: Vec<Vec<(bool, bool)>> = vec![Vec::new()];
         for _ in 0..5 {
@@ -324,7 +324,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn allowed_changes_keep_quorum_for_random_clusters_up_to_nine(
+        fn allowed_changes_keep_quorum_for_random_clusters_of_up_to_nine_members(
             members in proptest::collection::vec((any::<bool>(), any::<bool>()), 0..=9),
         ) {
             assert_allowed_changes_keep_quorum(&roster(&members));
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn add_learner_is_refused_with_another_learner_or_with_a_voter_down_before_3_5_30() {
+    fn add_learner_is_refused_if_a_learner_exists_or_if_etcd_before_3_5_30_has_a_voter_down() {
         assert!(
             roster(&[HEALTHY_VOTER, LEARNER])
                 .evaluate(&MembershipChange::AddLearner)

@@ -92,7 +92,7 @@ fn host_name_ranges_expand_to_at_most_1000_hosts() {
 }
 
 #[test]
-fn passwords_appear_in_neither_hosts_nor_errors() {
+fn host_list_parser_omits_passwords_from_parsed_hosts_and_errors() {
     for text in [
         "a ansible_password=hunter2",
         "a ansible_become_pass=x hunter2",

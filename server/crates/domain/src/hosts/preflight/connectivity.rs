@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refused_port_passes_and_filtered_port_fails() {
+    fn port_check_passes_if_the_connection_is_refused_and_fails_if_it_is_filtered() {
         assert_eq!(port_check("a", "b", 2380, PortReachability::Refused).verdict, Verdict::Pass);
         assert_eq!(port_check("a", "b", 2380, PortReachability::Filtered).verdict, Verdict::Fail);
     }

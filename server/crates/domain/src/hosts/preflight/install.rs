@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn warns_if_latency_was_measured_for_another_directory() {
+    fn disk_latency_check_warns_if_the_measured_directory_is_not_the_data_dir() {
         let mut host_facts = facts();
         host_facts.disk =
             Some(DiskLatency { mean_micros: 800, max_micros: 900, writes: 50, dir: "/var/lib/etcd".into() });

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn package_source_needs_the_requested_release() {
+    fn package_install_fails_preflight_if_the_repository_lacks_the_requested_release() {
         let check_with =
             |packages: Option<Packages>| verdict(BinarySource::Package, |facts| facts.packages.clone_from(&packages));
         let offers = |versions: &[&str]| {

@@ -78,7 +78,7 @@ fn diagnose_next_start(change: impl Fn(&mut NextStartConfig)) -> Vec<(Kind, Seve
 }
 
 #[test]
-fn single_member_initial_cluster_is_reported_until_the_running_pod_is_fixed() {
+fn single_member_initial_cluster_is_flagged_while_the_pod_runs_with_cluster_state_new() {
     let kinds = |running_state: &str, next_state: &str| {
         let bootstrap = |state: &str| {
             [("initial-cluster", "m1=http://10.0.0.1:2380"), ("initial-cluster-state", state)]
@@ -113,7 +113,7 @@ fn severity_of_a_pending_change_depends_on_the_setting() {
 }
 
 #[test]
-fn etcd_binary_is_critical_if_missing_a_minor_version_behind_or_two_ahead() {
+fn missing_or_incompatible_etcd_binary_is_diagnosed_as_critical() {
     for (version, expected) in [
         (None, (Kind::Binary, Severity::Critical)),
         (Some(Version::new(3, 5, 30)), (Kind::Binary, Severity::Critical)),
@@ -149,7 +149,7 @@ fn member_failure_is_diagnosed_from_the_last_fatal_log_line_unless_etcd_started_
 }
 
 #[test]
-fn missing_or_foreign_member_data_prevents_a_start_and_has_a_remedy() {
+fn each_data_dir_problem_is_diagnosed_as_preventing_a_start_and_has_a_remedy() {
     for (data, remedy) in [
         (Data::Missing, Remedy::Replace),
         (Data::Present("other".into()), Remedy::Manual),

@@ -235,7 +235,7 @@ fn missing_data_after_a_console_restart_does_not_resolve_alerts_early() {
 }
 
 #[test]
-fn quota_alert_escalates_once_and_is_replaced_by_nospace() {
+fn quota_alert_escalates_once_and_a_nospace_alarm_replaces_the_quota_finding() {
     let mut cluster = SimulatedCluster::new();
     cluster.set_db_size_gib(76, 76);
     cluster.recent.members = vec![RecentMemberMetrics { growth: Some(GIB as f64 / 3600.0), ..empty_member_metrics() }];
@@ -385,7 +385,7 @@ fn outage_offers_the_least_destructive_fix_that_restores_quorum() {
 }
 
 #[test]
-fn fence_and_patch_upgrade_fixes_have_complete_operation_parameters() {
+fn findings_that_suggest_fencing_or_a_patch_upgrade_include_valid_operation_parameters() {
     let params = |change: fn(&mut SimulatedCluster)| {
         let mut cluster = SimulatedCluster::new();
         change(&mut cluster);

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn proposes_a_new_address_only_if_the_old_address_was_lost() {
+    fn relocation_proposes_a_new_address_only_if_the_host_no_longer_has_the_old_address() {
         for (addresses, ssh, listen, expected) in [
             ("10.0.0.1 10.0.0.2", "10.0.0.2", "10.0.0.1", Some("10.0.0.1")),
             ("", "10.0.0.2", "10.0.0.1", Some("10.0.0.1")),
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn member_with_a_host_name_keeps_its_urls_and_gets_new_listeners() {
+    fn relocation_keeps_advertised_urls_that_use_a_host_name_and_updates_the_listen_urls() {
         let (network, old, settings) = (network("10.0.0.2", "db1"), urls("db1"), listening_on("10.0.0.1"));
         assert_eq!(network.propose_urls(&old, None, &settings), Ok(old.clone()));
         let changes = network.changed_settings(&old, &old, &settings).expect("settings");

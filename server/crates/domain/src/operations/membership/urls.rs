@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn peer_and_client_urls_keep_their_own_schemes() {
+    fn url_update_rejects_a_changed_peer_or_client_scheme() {
         let error_fields = |peer_url: &str, client_url: &str| {
             let params = UpdateUrlsParams {
                 cluster: ClusterId::from_random([1; 10]),

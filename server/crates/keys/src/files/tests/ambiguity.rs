@@ -23,7 +23,7 @@ fn each_reason_for_skipping_rows_is_reported() {
 }
 
 #[test]
-fn the_first_key_of_a_table_can_contain_a_space() {
+fn csv_is_detected_even_if_the_first_key_contains_a_space() {
     assert_reads("/my app/a;1\n/b;2\n", AUTO, Csv, &[("/my app/a", "1"), ("/b", "2")], &[]);
     assert_reads("/a: x;y\n/b: x;z\n", AUTO, Yaml, &[("/a", "x;y"), ("/b", "x;z")], &[]);
 }
@@ -36,7 +36,7 @@ fn import_warns_if_a_value_may_contain_an_inline_comment_or_a_line_continuation(
 }
 
 #[test]
-fn decoded_etcdctl_records_are_not_decoded_again() {
+fn etcdctl_json_record_is_base64_decoded_only_if_its_key_is_base64() {
     let record = |key: &str| format!(r#"{{"key":"{key}","create_revision":2,"value":"YQ=="}}"#);
     assert_reads(record("/app/abc"), AUTO, Ndjson, &[("/app/abc", "YQ==")], &[]);
     assert_reads(record("AAE="), AUTO, Etcdctl, &[("\0\u{1}", "a")], &[Ambiguous]);
@@ -52,7 +52,7 @@ fn name_field_is_used_as_the_key_only_if_a_record_has_no_key_field() {
 }
 
 #[test]
-fn v2_listings_report_ttls_and_unlisted_directories() {
+fn import_of_a_v2_listing_warns_about_ignored_ttls_and_missing_directory_contents() {
     let file =
         r#"{"action":"get","node":{"dir":true,"nodes":[{"key":"/a","value":"1","ttl":5},{"key":"/b","dir":true}]}}"#;
     assert_reads(file, AUTO, JsonMap, &[("/a", "1")], &[Ignored, Incomplete]);

@@ -130,7 +130,7 @@ fn env_files_support_quotes_and_comments_but_not_variable_expansion() {
 }
 
 #[test]
-fn properties_follow_the_rules_of_java() {
+fn properties_files_are_parsed_with_java_escapes_and_line_continuations() {
     let file = "! note\na.b = 1\nc: x\\\n   y\nd\\ e\\:f 2\ng=\\u00e9\\ud83d\\udd11\\\\\n";
     assert_reads(file, AUTO, Properties, &[("a.b", "1"), ("c", "xy"), ("d e:f", "2"), ("g", "é🔑\\")], &[]);
     assert_reads(r"a.dir=C:\data", AUTO, Properties, &[("a.dir", "C:data")], &[Backslash]);

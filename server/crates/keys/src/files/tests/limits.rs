@@ -6,7 +6,7 @@ use std::io::Read as _;
 const EXPANSION_ERROR: &str = "expand the file beyond the size limit";
 
 #[test]
-fn aliases_of_a_large_value_are_refused_early() {
+fn many_yaml_aliases_of_a_large_value_are_refused_before_all_are_expanded() {
     let aliases: String = (0..3000).map(|n| format!("- key: /k{n}\n  value: *v\n")).collect();
     let file = format!("- key: /a\n  value: &v {}\n{aliases}", "x".repeat(1_000_000));
     let mut emitted = 0;
@@ -19,7 +19,7 @@ fn aliases_of_a_large_value_are_refused_early() {
 }
 
 #[test]
-fn nested_aliases_are_refused() {
+fn yaml_aliases_that_recurse_or_exceed_the_expansion_limits_are_refused() {
     let levels = |count: usize, node: &str| {
         let level = |n: usize| format!("a{n}: &a{n} {}\n", node.replace('*', &format!("*a{}", n - 1)));
         format!("a0: &a0 {{}}\n{}", (1..count).map(level).collect::<String>())

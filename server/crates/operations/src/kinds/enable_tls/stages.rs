@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn https_is_served_first_and_advertised_last() {
+    fn tls_migration_listens_on_https_before_advertising_the_https_client_url() {
         let config = MemberConfig::from_environment(
             "ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379,unix://s:0\nETCD_ADVERTISE_CLIENT_URLS=http://db1:2379\n\
              ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380\n",

@@ -42,7 +42,7 @@ pub(crate) fn sample_plan() -> Plan {
 }
 
 #[test]
-fn stops_the_removed_member_keeps_data_and_locks_no_cluster() {
+fn plan_disables_the_removed_member_and_keeps_its_data_without_locking_a_cluster() {
     let plan = sample_plan();
     assert!(plan.checks.iter().all(|c| c.verdict == Verdict::Pass), "{:?}", plan.checks);
     assert_eq!((plan.cluster, plan.cluster_name.as_str(), plan.confirm), (None, "", None));
@@ -98,7 +98,7 @@ fn fencing_stops_a_serving_etcd_only_if_it_is_the_excluded_member() {
 }
 
 #[test]
-fn fencing_accepts_only_the_current_or_an_earlier_token_of_the_cluster() {
+fn fencing_requires_the_current_or_an_earlier_initial_cluster_token() {
     let fence = HostTask { fences_member: true, cluster_token: "second".into(), ..task() };
     let params = FinishRemovalParams { task: task().id };
     let plan = |token: &str| {
@@ -111,7 +111,7 @@ fn fencing_accepts_only_the_current_or_an_earlier_token_of_the_cluster() {
 }
 
 #[test]
-fn removes_the_start_block_from_the_removed_members_unit() {
+fn plan_removes_the_drop_in_that_prevents_the_removed_member_from_starting() {
     let plan = |held| {
         plan_for(
             &leftover_state(Some(CONF), true).map(|state| LeftoverInstallation { held, ..state }),

@@ -295,7 +295,7 @@ fn unmet_recovery_preconditions_are_failed_checks() {
 }
 
 #[test]
-fn hold_and_stop_steps_first_verify_that_there_is_no_quorum() {
+fn recovery_verifies_quorum_loss_before_it_blocks_etcd_startup_or_stops_etcd() {
     let (record, mut report) = survivor_report(5, 2);
     report.member_hosts[0].inspection.as_mut().expect("found").etcdutl_version = None;
     let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() });
@@ -437,7 +437,7 @@ fn excluded_member_is_verified_to_be_stopped() {
 }
 
 #[test]
-fn recovery_accepts_start_blocked_hosts_and_rollback_keeps_the_block() {
+fn recovery_accepts_hosts_where_etcd_startup_is_blocked_and_rollback_leaves_it_blocked() {
     let (record, mut report) = survivor_report(3, 2);
     for n in 1..=2u8 {
         report.held.insert(host(n).id);

@@ -98,7 +98,7 @@ fn restores_data_before_starting_members_and_admits_clients_after_confirmation()
 }
 
 #[test]
-fn rollback_blocks_the_unit_before_stopping_and_restarts_last() {
+fn rollback_blocks_etcd_startup_before_stopping_etcd_and_starts_the_old_cluster_last() {
     let plan = sample_plan();
     let undo = |key: &str| serde_json::to_string(&lanes(&plan, key)[0].undo).expect("json");
     let start = undo("start");
@@ -121,7 +121,7 @@ fn unresponsive_cluster_is_restored_without_safety_snapshots() {
 }
 
 #[test]
-fn rollback_keeps_an_earlier_start_block_and_restore_resets_loopback_only_listen_urls() {
+fn restore_reopens_a_loopback_only_member_and_rollback_leaves_its_startup_blocked() {
     let closed = CONF.replace("http://10.77.0.11:2379,http://localhost:2379", "http://127.0.0.1:2379");
     let plan = plan_with(|member_hosts, _, _| {
         let inspection = member_hosts[0].inspection.as_mut().expect("found");

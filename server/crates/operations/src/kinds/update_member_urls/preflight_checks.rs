@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn port_must_be_free_or_used_by_the_member_and_address_must_be_local() {
+    fn url_checks_fail_for_a_port_used_by_another_process_or_a_non_local_address() {
         let result = |name: &str, passes: bool| (name.to_owned(), passes);
         assert_eq!(verdicts("", ""), []);
         assert_eq!(verdicts("http://10.77.0.12:2390", ""), [result("port_2390", true)]);

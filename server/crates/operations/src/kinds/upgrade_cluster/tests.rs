@@ -70,7 +70,7 @@ fn stages_all_releases_first_and_upgrades_the_leader_last() {
 }
 
 #[test]
-fn downgrade_is_enabled_first_and_reversible_until_cleanup() {
+fn plan_enables_the_downgrade_before_restarting_members_and_is_reversible_until_cleanup() {
     let plan = downgrade_plan();
     let expected = "snapshot keep stage_3.6.17 enable_downgrade_3.6 downgrade_lab2_3.6.17 downgrade_lab3_3.6.17 \
         downgrade_lab1_3.6.17 complete_downgrade_3.6 verify record clean_up";

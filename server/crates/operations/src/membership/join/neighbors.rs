@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn binary_of_a_shared_host_is_never_replaced() {
+    fn join_never_replaces_the_binary_on_a_host_that_runs_another_etcd() {
         let params = InstallParams { source: BinarySource::Download, ..InstallParams::new("demo", Vec::new()) };
         let installed = |version| EtcdFacts {
             binary_version: Some(version),

@@ -222,7 +222,7 @@ fn certificate_is_issued_or_reused_with_an_allowed_common_name() {
 }
 
 #[test]
-fn new_member_config_adapts_etcdctl_paths_and_omits_those_of_files_it_will_not_have() {
+fn new_member_config_rewrites_etcdctl_paths_and_omits_paths_to_missing_files() {
     let mut context = sample::context(1, &[]);
     context.members[0].config = Ok(MemberConfig::from_environment(
         "ETCD_NAME=lab1\nETCD_TRUSTED_CA_FILE=/ssl/ca-lab1.pem\nETCDCTL_CACERT=/ssl/ca-lab1.pem\n\

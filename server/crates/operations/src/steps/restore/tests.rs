@@ -96,7 +96,7 @@ fn stopped_check_requires_inactive_unit_free_ports_and_closed_files() {
 }
 
 #[test]
-fn snapshot_transfer_timeout_allows_five_times_as_long_per_byte_as_the_processing_timeout() {
+fn snapshot_timeouts_allow_1_mib_per_second_for_transfer_and_5_for_processing() {
     assert_eq!((processing_timeout_seconds(5 << 30), transfer_timeout_seconds(5 << 30)), (120 + 1024, 60 + 5120));
 }
 

@@ -54,7 +54,7 @@ async fn full_disk_aborts_the_transaction_and_the_store_recovers() {
 }
 
 #[tokio::test]
-async fn writer_survives_a_rollback_by_sqlite() {
+async fn next_write_succeeds_after_sqlite_rolls_back_a_transaction_automatically() {
     let (_dir, store) = open_store().await;
     let mut tx = store.begin().await.unwrap();
     tx.insert_audit(&audit_entry(10)).await.unwrap();

@@ -85,7 +85,7 @@ fn token_is_limited_by_its_role_and_its_owner() {
 }
 
 #[test]
-fn cluster_token_is_limited_by_owner_role_and_clusters() {
+fn cluster_scoped_token_gets_the_lower_of_its_own_and_its_owners_role_in_its_clusters() {
     let clusters = vec![
         assignment(1, ClusterRole::None),
         assignment(2, ClusterRole::Viewer),
@@ -195,7 +195,7 @@ proptest! {
     }
 
     #[test]
-    fn token_allows_the_intersection_of_owner_role_and_clusters(rights in any_rights(), n in 0..6u8, key in "[/a]{0,3}") {
+    fn token_allows_only_actions_that_its_owner_its_role_and_its_cluster_list_all_allow(rights in any_rights(), n in 0..6u8, key in "[/a]{0,3}") {
         let Some(token) = rights.token.clone() else { return Ok(()) };
         let cluster_id = cluster(n);
         let owner = Rights { token: None, ..rights.clone() };

@@ -13,7 +13,7 @@ fn no_quorum_guard(step: &Step) -> (Vec<&str>, &str) {
 }
 
 #[test]
-fn fencing_needs_confirmation_and_no_quorum_among_excluded_members() {
+fn fencing_runs_only_after_confirmation_and_if_the_excluded_members_have_no_quorum() {
     let plan = sample_plan();
     let position = |key: &str| plan.steps.iter().position(|step| step.key == key).expect(key);
     let changes_inventory = |step: &Step| {
@@ -91,7 +91,7 @@ fn unmounted_disk_must_be_mounted_or_its_host_excluded() {
 }
 
 #[test]
-fn data_copy_must_succeed_only_on_the_recovery_source_host() {
+fn failed_data_copy_is_tolerated_except_on_the_recovery_source_host() {
     let (record, report) = survivor_report(5, 2);
     let copy_required_per_host = |source: RecoverySource| -> Vec<bool> {
         let plan = plan_for(

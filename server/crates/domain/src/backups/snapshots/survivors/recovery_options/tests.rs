@@ -95,7 +95,7 @@ fn recent_snapshot_ranks_above_a_stale_member() {
 }
 
 #[test]
-fn newer_database_with_a_damaged_wal_ranks_above_a_stale_wal() {
+fn newer_database_ranks_above_a_stale_member_even_if_its_own_wal_is_damaged() {
     let mut newer = member(2, SurvivorState::Failed, Some((5, 900, 890, 880)));
     let data = newer.data.as_mut().expect("read");
     (data.log_end, data.log_problem) = (WalState::Damaged, "a checksum is wrong".into());
