@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn browser_can_decode_every_type_of_entry() {
+    fn every_timeline_entry_type_is_decoded_from_json() {
         let entries = vec![event(1, 1), operation(OperationState::Stuck, 2), snapshot(SnapshotState::Good)];
         let value = serde_json::to_value(&entries).expect("JSON");
         assert_eq!(json::from_value::<Vec<TimelineEntry>>(value), Some(entries));

@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn pausing_an_operation_is_reported_as_becoming_inactive_only_once() {
+    fn operation_is_reported_as_inactive_only_once_when_it_pauses() {
         let mut run = live_operation(Role::Admin);
         let failed = update_message(O::Stuck, 20, [S::Done, S::Failed], Some(entry(2, 1, K::Failed)));
         assert!(
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn operation_with_a_newer_log_entry_is_ahead_of_an_earlier_copy() {
+    fn operation_copies_are_ordered_by_their_last_log_entry() {
         let (earlier, mut later) = (live_operation(Role::Viewer), live_operation(Role::Viewer));
         assert!(!later.is_ahead_of(&earlier));
         later.detail.log.push(entry(9, 1, K::Succeeded));

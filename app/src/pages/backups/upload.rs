@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stem_strips_file_extensions() {
+    fn file_stem_has_no_extensions() {
         assert_eq!((file_stem("orders.db"), file_stem("orders"), file_stem(".db")), ("orders", "orders", ".db"));
     }
 }

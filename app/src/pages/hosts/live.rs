@@ -156,7 +156,7 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn replace_hosts_updates_reloaded_hosts_and_drops_deleted_hosts() {
+    fn reloading_hosts_updates_their_rows_and_drops_deleted_hosts() {
         let mut host_list = vec![sample::host(1), sample::host(2), sample::host(3)];
         let ids = [sample::host(1).id, sample::host(2).id, sample::host(4).id];
         let renamed = HostSummary { name: "LAB9".into(), ..sample::host(1) };

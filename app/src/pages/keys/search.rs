@@ -394,7 +394,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn search_folder_option_follows_the_browsed_folder_unless_the_option_is_checked() {
+    fn search_scope_follows_the_open_folder_until_the_user_selects_it() {
         let (a, b) = (Key::raw("/a/"), Key::raw("/b/"));
         assert!(should_follow_folder(&a, &b, false) && should_follow_folder(&Key::default(), &a, false));
         assert!(!should_follow_folder(&a, &b, true), "a checked folder stays selected");

@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn page_summary_survives_packing_and_an_oversized_revision_becomes_none() {
+    fn page_summary_round_trips_through_its_packed_form_unless_the_revision_is_too_large() {
         for summary in
             [PageSummary::None, PageSummary::Empty, PageSummary::LastChild(7), PageSummary::LastRevision(u64::MAX >> 2)]
         {

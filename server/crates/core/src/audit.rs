@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn list_of_audit_actions_with_key_names_includes_read_values_but_not_view_hosts() {
+    fn audit_actions_that_contain_key_names_are_listed_for_redaction() {
         let actions = actions_that_name_keys();
         assert!(actions.contains(&"permit.read_values".to_owned()) && actions.contains(&"user.key_rules".to_owned()));
         assert!(!actions.contains(&"permit.view_hosts".to_owned()));

@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn expected_revision_for_a_restore_is_the_keys_latest_or_zero_for_a_deleted_key() {
+    fn restoring_a_version_expects_the_current_mod_revision_or_zero_if_the_key_is_deleted() {
         let (mut last, first) = (sample::key_change("/a", 9), sample::key_change("/a", 7));
         let page = |last| page(vec![last, first.clone()]);
         assert_eq!(expected_revision_for_restore(&page(last.clone())), JsonU64(9));

@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn missed_events_entry_stays_in_order_and_matches_any_filter() {
+    fn missed_events_notice_keeps_its_position_and_is_never_filtered_out() {
         let mut log = WatchLog::default();
         log.append(batch(&[5], ""));
         log.append(batch(&[9], "rev 6 to 8 were compacted"));

@@ -300,7 +300,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn ranges_outside_prefixes_cover_exactly_the_keys_that_match_no_prefix(prefixes in vec(key(), 0..5), key in key()) {
+        fn complement_of_a_prefix_list_covers_exactly_the_keys_without_those_prefixes(prefixes in vec(key(), 0..5), key in key()) {
             let prefixes: Vec<Key> = prefixes.into_iter().map(Key).collect();
             let masked = prefixes.iter().any(|prefix| prefix.is_prefix_of(&key));
             let ranges = ranges_outside(&prefixes);

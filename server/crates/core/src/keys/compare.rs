@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn smaller_key_returns_the_lesser_of_two_keys_and_their_ordering() {
+    fn next_key_to_compare_is_the_smaller_of_both_sides() {
         let smaller = |left: Option<&str>, right: Option<&str>| {
             smaller_key(left.map(str::as_bytes), right.map(str::as_bytes)).map(|(suffix, order)| (suffix.len(), order))
         };

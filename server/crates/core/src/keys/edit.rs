@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn keep_lease_needs_an_existing_key_and_set_lease_needs_an_id() {
+    fn keeping_a_lease_needs_an_existing_key_and_setting_one_needs_a_lease_id() {
         assert_eq!(requested_lease(&put(""), true).expect("kept"), PutLease::Keep);
         assert_eq!(requested_lease(&put(""), false).expect("new"), PutLease::None);
         let set = |lease_id| PutKey { lease: Some(LeaseChoice::Set), lease_id, ..put("") };

@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_tls_configuration_limits_the_operations_of_a_systemd_cluster() {
+    fn systemd_cluster_supports_every_operation_that_applies_to_its_tls_mode() {
         let from_release_0_1_0 =
             Layout { conf: String::new(), unmanaged_reason: "its settings are flags".into(), ..Layout::default() };
         let layouts = [Layout::default(), from_release_0_1_0];

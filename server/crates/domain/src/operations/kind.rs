@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn recovery_token_that_resembles_a_host_id_is_not_a_host_reference() {
+    fn cluster_token_parameter_is_not_mistaken_for_a_host_id() {
         let [a, b, c, name] = [1, 2, 3, 4].map(|n| HostId::from_random([n; 10]));
         let source = json!({"from": "database", "host": c});
         let json = json!({"cluster": ClusterId::from_random([1; 10]), "unfenced": [a], "left_out": [b], "way": source, "token": name});

@@ -188,7 +188,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     #[test]
-    fn connection_refused_by_the_etcd_port_is_not_reported_as_sshd_refusing_the_tunnel() {
+    fn closed_etcd_port_is_not_reported_as_disabled_ssh_forwarding() {
         let prohibited = "lab1: 10.0.0.1:2379: channel 2: open failed: administratively prohibited: open failed";
         assert_eq!(sshd_refusal_reason(prohibited).as_deref(), Some("administratively prohibited"));
         let port_refused = "lab1: 10.0.0.1:2379: channel 2: open failed: connect failed: Connection refused";

@@ -11,7 +11,7 @@ const DIR_VARIABLE: &str = "QUORATE_STORE_CRASH_DIR";
 
 /// The child process of the crash test. It does nothing when run on its own.
 #[tokio::test]
-async fn crashing_child() {
+async fn child_process_aborts_during_a_transaction() {
     let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };
     let dir = Path::new(&dir);
     let _lock = DataDirLock::acquire(dir).unwrap();
@@ -31,7 +31,7 @@ async fn crashing_child() {
 async fn crash_keeps_only_committed_changes_and_releases_the_lock() {
     let dir = tempfile::tempdir().unwrap();
     let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "crash::crashing_child"])
+        .args(["--exact", "crash::child_process_aborts_during_a_transaction"])
         .env(DIR_VARIABLE, dir.path())
         .output()
         .unwrap();

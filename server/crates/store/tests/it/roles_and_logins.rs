@@ -70,7 +70,7 @@ async fn successor_cluster_inherits_roles_and_key_rules() {
 }
 
 #[tokio::test]
-async fn role_inherited_by_cluster_name_never_exceeds_the_console_role() {
+async fn cluster_that_reuses_a_name_inherits_no_role_above_the_users_console_role() {
     let f = Fixture::new().await;
     let [old, same_name_cluster, restored] = ["old", "named", "restored"].map(cluster_id);
     let rule = KeyRule { cluster: Some(old.clone()), prefix: Key::raw("/a"), read: true, write: true, delete: true };

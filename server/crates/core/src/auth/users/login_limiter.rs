@@ -104,7 +104,7 @@ mod tests {
     use futures::FutureExt;
 
     #[tokio::test]
-    async fn network_holding_a_login_slot_blocks_itself_but_few_other_networks() {
+    async fn login_in_progress_delays_logins_from_the_same_network_but_rarely_from_others() {
         let limiter = LoginLimiter::default();
         let first = limiter.acquire("10.0.0.1").await.expect("a slot");
         assert!(limiter.acquire("10.0.0.1").now_or_never().is_none());

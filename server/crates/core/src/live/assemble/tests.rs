@@ -264,7 +264,7 @@ fn alarms_are_deduplicated_and_kept_while_no_member_responds() {
 }
 
 #[test]
-fn member_gets_the_systemd_unit_state_of_its_host_and_learners_do_not_count_as_voters() {
+fn view_shows_each_members_unit_state_and_excludes_learners_from_the_voter_count() {
     let mut fixture = ViewFixture::new(4);
     fixture.members[3].role = MemberRole::Learner;
     let unit = UnitState { active: "active".into(), enabled: true, taken_at: Timestamp(1) };

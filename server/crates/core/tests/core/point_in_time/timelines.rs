@@ -46,7 +46,7 @@ async fn soak_restore_during_a_crash_before_the_first_segment_starts_a_new_timel
 }
 
 #[tokio::test]
-async fn soak_idle_period_stays_restorable_after_recording_stops_and_the_timeline_ends() {
+async fn soak_time_after_the_last_write_stays_restorable_after_recording_stops() {
     let mut fixture = continuous_backup_fixture().await;
     fixture.pitr_put_and_wait("/a", "3").await;
     fixture.clock.advance(HOUR);

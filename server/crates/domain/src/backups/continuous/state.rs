@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn revision_numbers_are_ambiguous_unless_all_later_timelines_were_caused_by_compaction() {
+    fn revision_numbers_can_repeat_after_a_restore_but_not_after_a_compaction_gap() {
         let windows = [1, 2, 3, 4].map(|n| window(n, 5));
         let ambiguous =
             |state: &RecorderState| [1, 2, 3, 4].map(|n| state.has_ambiguous_revisions(&timeline(n), &windows));
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn restore_window_is_extended_in_time_only_if_it_includes_the_timelines_last_revision() {
+    fn idle_time_extends_only_the_restore_window_with_the_latest_revision() {
         let mut state = RecorderState::default();
         for (n, at) in [(1, 10), (2, 20), (3, 30)] {
             state.set_position(Some(position(n, at)), false);

@@ -78,7 +78,7 @@ fn diagnose_next_start(change: impl Fn(&mut NextStartConfig)) -> Vec<(Kind, Seve
 }
 
 #[test]
-fn single_member_initial_cluster_is_flagged_while_the_pod_runs_with_cluster_state_new() {
+fn running_pod_is_flagged_if_a_restart_could_bootstrap_a_single_member_cluster() {
     let kinds = |running_state: &str, next_state: &str| {
         let bootstrap = |state: &str| {
             [("initial-cluster", "m1=http://10.0.0.1:2380"), ("initial-cluster-state", state)]
