@@ -9,6 +9,7 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
 use quorate_domain::monitoring::findings::{Disk, Inspection};
 use quorate_domain::{ClusterId, Timestamp};
 use quorate_remote::Command;
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -24,11 +25,16 @@ const MAX_CONCURRENT_INSPECTIONS: usize = 8;
 /// The maximum number of clusters inspected per run, which limits its duration when many hosts time out. The clusters
 /// that waited longest come first.
 const MAX_CLUSTERS_PER_RUN: usize = 256;
+/// Full inspections are spread over at most this many runs, so that they do not flood sshd and sudo's log.
+const RUNS_PER_FULL_PASS: usize = 100;
+const MIN_FULL_INSPECTIONS_PER_RUN: usize = 2;
 
 /// The latest result for each cluster.
 #[derive(Default)]
 pub(super) struct Inspections {
     clusters: HashMap<ClusterId, InspectionEntry>,
+    /// The clusters whose hosts may have changed since their last full inspection, and when that was noticed.
+    requested: HashMap<ClusterId, Instant>,
     /// The end time of the latest operation that has already triggered an inspection.
     last_handled_operation_end: Timestamp,
 }
@@ -36,7 +42,6 @@ pub(super) struct Inspections {
 struct InspectionEntry {
     result: Arc<Inspection>,
     at: Instant,
-    /// The time of the last full inspection, or `None` if a full inspection is due now.
     last_full_inspection_at: Option<Instant>,
 }
 
@@ -45,17 +50,33 @@ impl Inspections {
         self.clusters.get(cluster).map(|inspected| inspected.result.clone())
     }
 
+    fn last_full_inspection_at(&self, cluster: &ClusterId) -> Option<Instant> {
+        self.clusters.get(cluster)?.last_full_inspection_at
+    }
+
     /// Schedules a full inspection when a user views a cluster, unless one ran in the last minute. The user may just
     /// have changed its hosts.
     pub fn mark_viewed(&mut self, cluster: &ClusterId) {
-        if let Some(inspected) = self.clusters.get_mut(cluster) {
-            inspected.last_full_inspection_at =
-                inspected.last_full_inspection_at.filter(|at| at.elapsed() < DISK_CHECK_INTERVAL);
+        if self.last_full_inspection_at(cluster).is_none_or(|at| at.elapsed() >= DISK_CHECK_INTERVAL) {
+            self.requested.insert(cluster.clone(), Instant::now());
         }
     }
 
-    /// Returns the clusters to inspect now, each with whether a full inspection is due. Drops the entries of removed
-    /// clusters.
+    /// Returns the clusters whose turn for a full inspection has come: the newest requests first, then those that
+    /// waited longest.
+    fn take_full_inspections(&mut self, clusters: &[&ClusterId]) -> Vec<ClusterId> {
+        let is_outdated = |id| self.last_full_inspection_at(id).is_none_or(|at| at.elapsed() >= FULL_CHECK_INTERVAL);
+        let due = clusters.iter().filter(|id| self.requested.contains_key(**id) || is_outdated(id));
+        let mut due: Vec<ClusterId> = due.map(|id| (*id).clone()).collect();
+        due.sort_by_key(|id| (Reverse(self.requested.get(id)), self.last_full_inspection_at(id)));
+        due.truncate(clusters.len().div_ceil(RUNS_PER_FULL_PASS).max(MIN_FULL_INSPECTIONS_PER_RUN));
+        self.requested.retain(|id, _| !due.contains(id) && clusters.contains(&id));
+        due
+    }
+
+    /// Returns the clusters to inspect now, each with whether the inspection is a full one. A cluster's first
+    /// inspection is always full, because a result without certificates and drift would resolve their alerts. Drops
+    /// the entries of removed clusters.
     fn due_clusters(
         &mut self,
         views: Vec<Arc<ClusterView>>,
@@ -63,25 +84,19 @@ impl Inspections {
     ) -> Vec<(Arc<ClusterView>, bool)> {
         for (cluster, at) in operation_ends {
             self.last_handled_operation_end = self.last_handled_operation_end.max(at);
-            if let Some(inspected) = self.clusters.get_mut(&cluster) {
-                inspected.last_full_inspection_at = None;
-            }
+            self.requested.insert(cluster, Instant::now());
         }
         self.clusters = views.iter().filter_map(|view| self.clusters.remove_entry(&view.id)).collect();
+        let full = self.take_full_inspections(&views.iter().map(|view| &view.id).collect::<Vec<_>>());
         let mut due = Vec::new();
         for view in views {
-            let last = self.clusters.get(&view.id);
-            let is_full_inspection =
-                last.and_then(|last| last.last_full_inspection_at).is_none_or(|at| at.elapsed() >= FULL_CHECK_INTERVAL);
-            if is_full_inspection || last.is_some_and(|last| last.at.elapsed() >= DISK_CHECK_INTERVAL) {
-                due.push((last.map(|last| last.at), view, is_full_inspection));
+            let (last_at, is_full) = (self.clusters.get(&view.id).map(|last| last.at), full.contains(&view.id));
+            if is_full || last_at.is_some_and(|at| at.elapsed() >= DISK_CHECK_INTERVAL) {
+                due.push((last_at, view, is_full));
             }
         }
-        due.sort_by_key(|(at, ..)| *at);
-        due.into_iter()
-            .take(MAX_CLUSTERS_PER_RUN)
-            .map(|(_, view, is_full_inspection)| (view, is_full_inspection))
-            .collect()
+        due.sort_by_key(|(at, _, is_full)| (!is_full, *at));
+        due.into_iter().take(MAX_CLUSTERS_PER_RUN).map(|(_, view, is_full)| (view, is_full)).collect()
     }
 }
 
@@ -125,11 +140,8 @@ impl Monitoring {
         }
         let mut inspections = self.inspections();
         let at = Instant::now();
-        let last_full_inspection_at = if is_full_inspection {
-            Some(at)
-        } else {
-            inspections.clusters.get(&record.id).and_then(|last| last.last_full_inspection_at)
-        };
+        let last_full_inspection_at =
+            is_full_inspection.then_some(at).or(inspections.last_full_inspection_at(&record.id));
         inspections
             .clusters
             .insert(record.id, InspectionEntry { result: Arc::new(result), at, last_full_inspection_at });
@@ -173,5 +185,43 @@ impl Monitoring {
                 .collect();
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fleet(size: u8) -> Vec<ClusterId> {
+        (0..size).map(|n| ClusterId::from_random([n; 10])).collect()
+    }
+
+    /// Simulates one run, and returns the clusters that were inspected in full.
+    fn run(inspections: &mut Inspections, fleet: &[ClusterId]) -> Vec<ClusterId> {
+        let full = inspections.take_full_inspections(&fleet.iter().collect::<Vec<_>>());
+        for id in &full {
+            let at = Instant::now();
+            let entry = InspectionEntry { result: Arc::default(), at, last_full_inspection_at: Some(at) };
+            inspections.clusters.insert(id.clone(), entry);
+        }
+        full
+    }
+
+    #[test]
+    fn full_inspections_of_a_large_fleet_are_spread_out_and_reach_each_cluster_once() {
+        let (mut inspections, fleet) = (Inspections::default(), fleet(200));
+        for expected in fleet.chunks(2) {
+            assert_eq!(run(&mut inspections, &fleet), expected);
+        }
+        assert_eq!(run(&mut inspections, &fleet), []);
+    }
+
+    #[test]
+    fn viewed_cluster_is_inspected_first_but_at_most_once_a_minute() {
+        let (mut inspections, fleet) = (Inspections::default(), fleet(10));
+        inspections.mark_viewed(&fleet[9]);
+        assert_eq!(run(&mut inspections, &fleet), [fleet[9].clone(), fleet[0].clone()]);
+        inspections.mark_viewed(&fleet[9]);
+        assert_eq!(run(&mut inspections, &fleet), fleet[1..3]);
     }
 }
