@@ -26,11 +26,11 @@ use quorate_store::{ContinuousBackupRow, Tx};
 use rescan::SharedStorageListing;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 use tokio::sync::{RwLock, mpsc, oneshot};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 const MAX_ACTIVITY_MINUTES: u32 = 7 * 24 * 60;
 /// How long a request waits for the recorder to store the newest revisions.
@@ -74,6 +74,13 @@ struct RecorderSession {
     client: MemberClient,
     /// Flush requests. The recorder answers each one after it has stored all revisions written before the request.
     sync: mpsc::Sender<oneshot::Sender<()>>,
+}
+
+/// Returns the last whole second within `interval`. The tasks of many clusters then run together, and share the cost of
+/// waking the console's threads.
+fn aligned_deadline(interval: Duration) -> Instant {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    *ORIGIN + Duration::from_secs((ORIGIN.elapsed() + interval).as_secs())
 }
 
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {

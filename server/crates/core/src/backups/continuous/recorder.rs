@@ -2,7 +2,7 @@
 //! a cluster that was restored by hand can keep its ID and reuse revision numbers.
 
 use super::segments::LogWriter;
-use super::{RecorderSession, SharedRecorderState, run_blocking};
+use super::{RecorderSession, SharedRecorderState, aligned_deadline, run_blocking};
 use crate::backups::Backups;
 use crate::backups::snapshots::{candidates, locked};
 use crate::error::CoreError;
@@ -18,6 +18,7 @@ use quorate_store::ContinuousBackupRow;
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -136,7 +137,7 @@ impl Recorder {
         locked(&self.shared.status).session = Some(RecorderSession { client: client.clone(), sync });
         let (connected_at, mut request) = (Instant::now(), None::<oneshot::Sender<()>>);
         loop {
-            let due = Instant::now() + FLUSH_INTERVAL;
+            let mut flush_timer = pin!(sleep_until(aligned_deadline(FLUSH_INTERVAL)));
             self.catch_up_and_flush(&mut watch, &client).await?;
             if let Some(request) = request.take() {
                 let _ = request.send(());
@@ -145,14 +146,14 @@ impl Recorder {
             if connected_at.elapsed().as_secs() > MAX_BASE_SNAPSHOT_RETRY_DELAY_SECONDS {
                 self.bases = 0;
             }
-            while request.is_none() && Instant::now() < due {
+            while request.is_none() && Instant::now() < flush_timer.deadline() {
                 let received = tokio::select! {
                     received = watch.next() => received,
                     next = requests.recv() => {
                         request = next;
                         break;
                     }
-                    () = sleep_until(due) => break,
+                    () = &mut flush_timer => break,
                 };
                 self.receive(received, &client).await?;
             }

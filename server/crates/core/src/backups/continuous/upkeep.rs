@@ -1,8 +1,8 @@
 //! Takes base snapshots, verifies the log against them, and applies retention.
 
 use super::recorder::CALL_TIMEOUT;
-use super::run_blocking;
 use super::source::{HistorySource, history_error};
+use super::{aligned_deadline, run_blocking};
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
 use crate::backups::snapshots::{check_budget, locked};
@@ -16,7 +16,7 @@ use quorate_domain::{ClusterId, VaultId};
 use quorate_etcd::MemberClient;
 use quorate_store::{ContinuousBackupRow, VaultRow};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// The delay after a failure. It is long because each attempt can transfer whole snapshots.
@@ -30,7 +30,7 @@ impl Backups {
     /// Runs until the cluster has no continuous backup settings.
     pub(super) async fn run_upkeep(&self, cluster: &ClusterId) {
         loop {
-            sleep(UPKEEP_INTERVAL).await;
+            sleep_until(aligned_deadline(UPKEEP_INTERVAL)).await;
             match Box::pin(self.maintain_continuous_backup(cluster)).await {
                 Ok(true) => {}
                 Ok(false) => return,
