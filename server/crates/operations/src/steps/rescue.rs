@@ -57,7 +57,7 @@ mv -T -- "$2.part" "$2"
 ///
 /// With authentication enabled, a snapshot needs a login that may no longer be valid, so the script falls back to
 /// copying the database file, which is equivalent. Data disks are often mounted noexec; if the uploaded etcd cannot
-/// run, the installed etcd is used.
+/// run, the installed etcd is used. The data is copied while the release is unpacked.
 const SNAPSHOT_SCRIPT: &str = r#"set -eu
 unit=$1 room=$2 from=$3 user=$4 group=$5 limit=$6 socket=$7 etcd=$8
 umask 077
@@ -66,6 +66,13 @@ end
 trap end EXIT
 cd "$room"
 rm -rf -- data bin saved.db saved.db.part
+(
+  mkdir -- data
+  cp --reflink=auto --archive -- "$from/member" data/member
+  if [ -d "$from/wal" ]; then mkdir -p data/member/wal; cp --reflink=auto --archive -- "$from/wal/." data/member/wal/; fi
+  chown -R -- "$user:$group" data
+) &
+copying=$!
 mkdir -m 0755 -- bin
 if [ -e etcd.tar.gz ]; then
   tar --extract --gzip --no-same-owner --strip-components=1 --directory bin --file etcd.tar.gz
@@ -79,10 +86,7 @@ if [ -e etcd.tar.gz ]; then
 fi
 etcdctl=$(PATH=${etcd%/*}:$PATH; command -v etcdctl) || etcdctl=false
 "$etcd" --version | head -n 1
-mkdir -- data
-cp --reflink=auto --archive -- "$from/member" data/member
-if [ -d "$from/wal" ]; then mkdir -p data/member/wal; cp --reflink=auto --archive -- "$from/wal/." data/member/wal/; fi
-chown -R -- "$user:$group" data
+wait "$copying"
 systemd-run --unit="$unit" --service-type=notify --collect --quiet \
   --property=User="$user" --property=Group="$group" --property=WorkingDirectory="$room" --property=UMask=0077 \
   --property=PrivateNetwork=yes --property=NoNewPrivileges=yes --property=Nice=10 \
