@@ -13,7 +13,7 @@ use crate::service::{self, PriorState};
 use crate::steps::binaries::Release;
 use crate::steps::restore::RestoreSpec;
 use futures::future::join_all;
-use quorate_domain::backups::snapshots::RevisionBump;
+use quorate_domain::backups::snapshots::{RevisionBump, SurvivorState};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::hosts::HostSummary;
@@ -61,6 +61,8 @@ impl MemberHost {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HostInspection {
     pub running: bool,
+    /// Whether etcd failed and was restarted automatically, even if systemd has since given up.
+    pub crash_looped: bool,
     pub etcd_version: Option<Version>,
     /// Path of etcdutl, or of an etcdctl that can restore snapshots; empty if there is neither.
     pub etcdutl: String,
@@ -84,8 +86,10 @@ pub(crate) struct HostInspection {
 }
 
 impl HostInspection {
+    /// A crash loop counts as running after it ends too. It can end at any moment, which would change the plan between
+    /// its review and its start.
     pub fn prior_state(&self) -> PriorState {
-        PriorState::new(self.held, self.running)
+        PriorState::new(self.held, self.running || self.crash_looped)
     }
 
     pub fn v2_check(&self, host: &str) -> Option<Check> {
@@ -105,7 +109,7 @@ pub(crate) struct LiveStatus {
     pub responding_voters: Vec<String>,
     /// The highest revision that any member reports.
     pub revision: Option<JsonU64>,
-    /// The error says why there is no confirmed member list.
+    /// The member list and the health of each member, or why they could not be read.
     pub observation: Result<Observation, CallError>,
 }
 
@@ -199,6 +203,7 @@ pub(crate) async fn inspect_host(
     let field = |name: &str| fields.get(name).copied().unwrap_or_default();
     Ok(HostInspection {
         running: status.active,
+        crash_looped: status.presence == SurvivorState::Failed && status.restarts > 0,
         etcd_version: field("etcd").parse().ok(),
         etcdutl: field("etcdutl").to_owned(),
         etcdutl_version: field("etcdutl_version").parse().ok(),

@@ -18,7 +18,8 @@ const MAX_SEGMENT_BYTES: u64 = 256 << 20;
 const MAX_SEGMENTS_TO_READ: usize = 3;
 
 /// Lists the data directory `$1` and the WAL directory `$2`. If a path cannot be read, the error replaces its value.
-/// Mounts are checked last, because accessing a path can trigger an automount.
+/// Mounts are checked last, because accessing a path can trigger an automount. Sizes omit etcd's temporary files, which
+/// come and go in a crash loop and would change the plan's timeouts.
 const LIST_SCRIPT: &str = r#"export LC_ALL=C
 say() { printf '%s\t%s\n' "$1" "$2"; }
 meant() { findmnt --fstab --mountpoint "$1" >/dev/null 2>&1 || systemctl show --property=LoadState "$1" 2>/dev/null | grep -qx LoadState=loaded; }
@@ -30,8 +31,8 @@ else
 fi
 say db "$(stat -c %s -- "$1/member/snap/db" 2>&1)"
 for d in "$1"/aside-*/member; do [ ! -d "$d" ] || say aside "$d"; done
-[ ! -e "$1/member" ] || say bytes "$(du -sbL -- "$1/member" 2>/dev/null | cut -f 1)"
-[ "$2" = "$1/member/wal" ] || [ ! -e "$2" ] || say bytes "$(du -sbL --exclude='aside-*' -- "$2" 2>/dev/null | cut -f 1)"
+[ ! -e "$1/member" ] || say bytes "$(du -sbL --exclude='*.tmp' -- "$1/member" 2>/dev/null | cut -f 1)"
+[ "$2" = "$1/member/wal" ] || [ ! -e "$2" ] || say bytes "$(du -sbL --exclude='aside-*' --exclude='*.tmp' -- "$2" 2>/dev/null | cut -f 1)"
 for d in "$1" "$2"; do
   d=$(readlink -m -- "$d")
   while [ -n "$d" ]; do
@@ -323,6 +324,15 @@ mod tests {
         assert_eq!(list(&data, &path).expect("listed").bytes, 2_684_354_561);
         let path = fake_program(programs.path(), "du", "exit 1");
         assert!(list(&data, &path).expect_err("no size").contains("size of the data"));
+    }
+
+    #[test]
+    fn data_dir_size_omits_the_preallocated_wal_file() {
+        let (dir, programs) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+        let path = fake_program(programs.path(), "systemctl", "exit 1");
+        fs::create_dir_all(dir.path().join("member/wal")).expect("made");
+        fs::write(dir.path().join("member/wal/0.tmp"), vec![0; 1 << 20]).expect("written");
+        assert!(list(dir.path(), &path).expect("listed").bytes < 1 << 20);
     }
 
     #[test]

@@ -15,6 +15,7 @@ pub(crate) const CONF: &str = "name: 'lab1'\ndata-dir: '/var/lib/etcd'\ninitial-
 pub(in crate::kinds) fn inspection(n: u8) -> HostInspection {
     HostInspection {
         running: true,
+        crash_looped: false,
         etcd_version: Some(Version::new(3, 5, 16)),
         etcdutl: "/usr/bin/etcdutl".into(),
         etcdutl_version: Some(Version::new(3, 5, 16)),
@@ -240,4 +241,11 @@ fn etcdutl_is_staged_before_the_outage_only_where_it_is_missing() {
     assert_eq!(lanes(&plan, "etcdutl").len(), 1);
     let removes = |lane: &Lane| serde_json::to_string(&lane.actions).expect("JSON").contains("/.quorate-20261125");
     assert_eq!(lanes(&plan, "note").iter().map(removes).collect::<Vec<_>>(), [false, true, false, false]);
+}
+
+#[test]
+fn rollback_starts_a_member_that_was_in_a_crash_loop_even_if_systemd_gave_up() {
+    let prior_state = |running, crash_looped| HostInspection { running, crash_looped, ..inspection(1) }.prior_state();
+    assert_eq!(prior_state(false, true), prior_state(true, true));
+    assert_eq!(prior_state(false, false), crate::service::PriorState::Stopped);
 }
