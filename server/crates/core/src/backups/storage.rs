@@ -59,7 +59,7 @@ impl Backups {
         let draft = AuditDraft::by(permit.actor(), "vault.create", &row.vault.name);
         draft.detail(&describe_location(&row.vault.location)).write(&mut tx, now).await?;
         tx.commit().await?;
-        self.write_marker_to_new_vault(&row.vault, &storage).await;
+        self.write_marker_to_new_storage(&row.vault, &storage).await;
         Ok(self.vault_row(&row.vault.id).await?.vault)
     }
 
@@ -117,13 +117,13 @@ impl Backups {
         draft.detail(&describe_location(&row.vault.location)).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         if row.vault.snapshots == 0 {
-            self.write_marker_to_new_vault(&row.vault, &storage).await;
+            self.write_marker_to_new_storage(&row.vault, &storage).await;
         }
         Ok(self.vault_row(id).await?.vault)
     }
 
     /// Writes the marker file to a location that a user has just configured and that passed its test.
-    async fn write_marker_to_new_vault(&self, vault: &Vault, storage: &Storage) {
+    async fn write_marker_to_new_storage(&self, vault: &Vault, storage: &Storage) {
         if let Err(error) = self.write_storage_marker(vault, storage).await {
             // The marker is written at the first use instead.
             tracing::warn!(vault = vault.name, error = chain(&error), "cannot write the marker file to backup storage");
@@ -192,7 +192,7 @@ impl Backups {
         AuditDraft::by_console("vault.create", DEFAULT_VAULT_NAME).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         if let Ok(storage) = storage {
-            self.write_marker_to_new_vault(&vault, &storage).await;
+            self.write_marker_to_new_storage(&vault, &storage).await;
         }
         Ok(())
     }
