@@ -55,7 +55,9 @@ async fn cluster_is_installed_and_monitored_through_a_jump_host() {
     let problem =
         env.app.try_post(&format!("/hosts/{id}/facts"), json!({})).await.assert_status(StatusCode::BAD_GATEWAY);
     let title = text(&problem["title"]);
-    assert!(title.contains(&format!("{}: the host key does not match the trusted key", jump_host.name)), "{title}");
+    // The second message applies if a background poll has already recorded the change.
+    let names_jump_host = |reason| title.contains(&format!("{}: the host key {reason}", jump_host.name));
+    assert!(names_jump_host("does not match the trusted key") || names_jump_host("has changed"), "{title}");
     let trust = async |id: &str| text(&env.app.get(&format!("/hosts/{id}")).await["trust"]["state"]);
     until(Duration::from_secs(20), "the jump host's key change is detected", async || {
         trust(&jump_host_id).await == "changed"
