@@ -170,7 +170,8 @@ set_up_member() {
   cat >"$CLIENT/etcdctl" <<END
 #!/bin/sh
 [ ! -e $CLIENT/password ] || export ETCDCTL_USER="root:\$(cat $CLIENT/password)"
-exec $CLIENT/etcdctl.bin --endpoints="\${ENDPOINTS:-$scheme://10.77.0.1$me:2379}" $tls "\$@"
+# The dial timeout covers the login, which goes through Raft. The default of 2 s is too short for an election.
+exec $CLIENT/etcdctl.bin --dial-timeout=15s --endpoints="\${ENDPOINTS:-$scheme://10.77.0.1$me:2379}" $tls "\$@"
 END
   chmod +x "$CLIENT/etcdctl"
   systemctl daemon-reload
