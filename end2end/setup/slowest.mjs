@@ -20,7 +20,7 @@ for (const profile of existsSync("target/nextest") ? readdirSync("target/nextest
 
 // The first lines of a failure, without its colours.
 function plain(message = "") {
-  return message.replace(/\x1b\[[0-9;]*m/g, "").split("\n").filter((line) => line.trim()).slice(0, 6).map((line) => `\n    ${line.slice(0, 200)}`).join("");
+  return message.replace(/\x1b\[[0-9;]*m/g, "").split("\n").filter((line) => line.trim()).slice(0, 12).map((line) => `\n    ${line.slice(0, 200)}`).join("");
 }
 
 function walk(suite, file) {

@@ -40,7 +40,9 @@ test("who guesses is slowed down and told for how long", async ({ page, expected
   await expect(page.getByRole("alert")).toContainText(/Too many attempts; try again in \d+ seconds?/);
 });
 
-test("logs in, sees the clusters page, logs out @phone", async ({ page, console: server }) => {
+test("logs in, sees the clusters page, logs out @phone", async ({ page, console: server, expectedTrouble }) => {
+  // The cluster list reloads on a timer, which can fire between the logout and the login page.
+  expectedTrouble.push(...refusal(401, "/rpc/list_clusters"));
   await logIn(page, server.logins.admin);
   await expectNoSidewaysScroll(page);
   await page.getByRole("button", { name: server.logins.admin.name }).click();
