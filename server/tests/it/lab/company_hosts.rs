@@ -55,13 +55,14 @@ async fn install_restore_and_ssh_key_rotation_work_on_hardened_hosts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_command_suggested_by_a_failed_port_check_opens_the_port() {
     let env = LabEnv::new(2).await;
-    let firewalls = [
-        "systemctl start firewalld && firewall-cmd --zone=work --change-interface=eth0",
-        "systemctl stop firewalld && ufw allow 22/tcp && ufw --force enable",
-    ];
-    for (host, enable) in env.lab.hosts().iter().zip(firewalls) {
+    let firewalls: [(&[&str], &str); 2] = [
         // firewalld needs /etc/protocols, which comes with ufw's dependencies.
-        env.lab.install(host, &["firewalld", "ufw"]).await;
+        (&["firewalld", "ufw"], "systemctl start firewalld && firewall-cmd --zone=work --change-interface=eth0"),
+        // No firewalld here: its package starts it, and stopping it right away leaves its rules in place.
+        (&["ufw"], "ufw allow 22/tcp && ufw --force enable"),
+    ];
+    for (host, (packages, enable)) in env.lab.hosts().iter().zip(firewalls) {
+        env.lab.install(host, packages).await;
         env.lab.exec(host, enable).await;
     }
     let params = env.install_params_with(&json!({"reach": "direct"}));
