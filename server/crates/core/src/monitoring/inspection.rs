@@ -35,6 +35,8 @@ pub(super) struct Inspections {
     clusters: HashMap<ClusterId, InspectionEntry>,
     /// The clusters whose hosts may have changed since their last full inspection, and when that was noticed.
     requested: HashMap<ClusterId, Instant>,
+    /// The clusters that the current run inspects in full.
+    running: Vec<ClusterId>,
     /// The end time of the latest operation that has already triggered an inspection.
     last_handled_operation_end: Timestamp,
 }
@@ -54,10 +56,11 @@ impl Inspections {
         self.clusters.get(cluster)?.last_full_inspection_at
     }
 
-    /// Schedules a full inspection when a user views a cluster, unless one ran in the last minute. The user may just
-    /// have changed its hosts.
+    /// Schedules a full inspection when a user views a cluster, unless one is running or ran in the last minute. The
+    /// user may just have changed its hosts.
     pub fn mark_viewed(&mut self, cluster: &ClusterId) {
-        if self.last_full_inspection_at(cluster).is_none_or(|at| at.elapsed() >= DISK_CHECK_INTERVAL) {
+        let is_outdated = self.last_full_inspection_at(cluster).is_none_or(|at| at.elapsed() >= DISK_CHECK_INTERVAL);
+        if is_outdated && !self.running.contains(cluster) {
             self.requested.insert(cluster.clone(), Instant::now());
         }
     }
@@ -71,6 +74,7 @@ impl Inspections {
         due.sort_by_key(|id| (Reverse(self.requested.get(id)), self.last_full_inspection_at(id)));
         due.truncate(clusters.len().div_ceil(RUNS_PER_FULL_PASS).max(MIN_FULL_INSPECTIONS_PER_RUN));
         self.requested.retain(|id, _| !due.contains(id) && clusters.contains(&id));
+        self.running.clone_from(&due);
         due
     }
 
@@ -223,5 +227,13 @@ mod tests {
         assert_eq!(run(&mut inspections, &fleet), [fleet[9].clone(), fleet[0].clone()]);
         inspections.mark_viewed(&fleet[9]);
         assert_eq!(run(&mut inspections, &fleet), fleet[1..3]);
+    }
+
+    #[test]
+    fn viewing_a_cluster_during_its_full_inspection_does_not_queue_another() {
+        let (mut inspections, fleet) = (Inspections::default(), fleet(1));
+        assert_eq!(inspections.take_full_inspections(&[&fleet[0]]), fleet);
+        inspections.mark_viewed(&fleet[0]);
+        assert!(inspections.requested.is_empty());
     }
 }
