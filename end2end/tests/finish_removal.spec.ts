@@ -69,6 +69,7 @@ test("what a removal leaves on a dead host is shown, and gone once the host is b
   await expect(page.getByRole("status").filter({ hasText: "Creating the plan" })).toBeVisible();
   await expect(page.getByRole("button", { name: "Review the plan" })).toHaveCount(0);
   expect(await (await polled).json()).toEqual({ connecting: [], running: [] });
+  await shotsWideAndNarrow(page, "planning");
   release();
   await expect(plan.getByRole("heading", { level: 2, name: `demo: add ${dead.name}` })).toBeVisible({ timeout: 60_000 });
   await plan.getByRole("button", { name: "Add", exact: true }).click();
