@@ -69,6 +69,28 @@ async function snapshot(cluster, body) {
   return id;
 }
 
+/** Records puts, a lease and a deletion in encrypted segments, and builds a snapshot of the last revision. */
+async function continuousBackup(cluster, vault) {
+  const path = `/clusters/${cluster}/continuous-backup`;
+  const lastRevision = async () => (await api.get(path)).windows[0]?.to_revision;
+  const etcd = (call, body) => fetch(`${etcdUrl}/v3/${call}`, { method: "POST", body: JSON.stringify(body) }).then((response) => response.json());
+  await api.call("PUT", path, { enabled: true, vault });
+  await until("a base snapshot", 60, lastRevision);
+  const first = Number(await lastRevision()) + 1;
+
+  const { ID: lease } = await etcd("lease/grant", { TTL: 86400 });
+  await etcd("kv/put", { key: btoa("/log/leased"), value: btoa("one day"), lease });
+  await etcd("kv/put", { key: btoa("/log/deleted"), value: btoa("deleted") });
+  const { revision } = (await etcd("kv/deleterange", { key: btoa("/log/deleted") })).header;
+  await until("a segment", 60, async () => (await lastRevision()) === revision);
+
+  const { id } = await api.post(`/clusters/${cluster}/point-in-time`, { revision });
+  await until("a verified snapshot", 60, async () => (await api.get(`/snapshots/${id}`)).content);
+  const { content } = await api.get(`/snapshots/${id}`);
+  await api.call("DELETE", `/snapshots/${id}`);
+  return { revision, content, changes: `/clusters/${cluster}/changes?from_revision=${first}&to_revision=${revision}` };
+}
+
 async function importCa(cluster) {
   const [certificate, key] = [`${scratch}/ca.crt`, `${scratch}/ca.key`];
   run("openssl", [
@@ -167,6 +189,7 @@ try {
 
   const vault = await api.post("/vaults", { name: "encrypted", place: { kind: "local", directory: `${directory}/encrypted` }, ...AGE });
   await api.post(`/clusters/${cluster}/schedules`, { vault: vault.id, cron: "0 3 1 1 *", time_zone: "Europe/Berlin", retention: {}, enabled: false });
+  const { changes, ...continuous } = await continuousBackup(cluster, vault.id);
   const [plain, encrypted] = [await snapshot(cluster, {}), await snapshot(cluster, { vault: vault.id })];
 
   await api.call("PUT", `/clusters/${cluster}/two-person-rule`, { on: true, reason: "production" });
@@ -187,7 +210,7 @@ try {
   for (const path of [
     `/audit?limit=200&before=${Number(head.split(":")[1]) + 1}`, "/users", `/users/${viewer}/key-rules`, "/tokens", "/ssh-key", "/hosts", "/vaults", "/snapshots",
     `/clusters/${cluster}/schedules`, `${keys}/undos`, `${keys}/files`, "/console/backups", "/approvals", "/operations", `/operations/${paused}`, `/operations/${install}`,
-    `/clusters/${cluster}/ca`, `/clusters/${cluster}/finding-settings`, `/clusters/${cluster}/defrag-schedule`, "/notification-channels",
+    `/clusters/${cluster}/ca`, `/clusters/${cluster}/finding-settings`, `/clusters/${cluster}/defrag-schedule`, "/notification-channels", changes,
   ]) responses[path] = await api.get(path);
   const points = await metricPoints(cluster);
   delete Object.values(responses)[0].head;
@@ -202,7 +225,8 @@ try {
     etcd_flags: etcdFlags, etcd_url: etcdUrl, cluster, snapshot: plain,
     console_backup: `${directory}/${readdirSync(directory, { recursive: true }).find((file) => /console-[^/]*\.db$/.test(file))}`,
     key_export: keyExport, key_undo: responses[`${keys}/undos`].find((undo) => undo.before).id,
-    paused_import: paused, paused_install: install, approval, ca, webhook, metric_points: points, responses, downloads,
+    paused_import: paused, paused_install: install, approval, ca, webhook, metric_points: points,
+    continuous_backup: continuous, responses, downloads,
   };
   writeFileSync(`${output}/expected.json`, `${JSON.stringify(expected, (name, value) => (NOT_RECORDED.has(name) ? undefined : value), 1)}\n`);
 } finally {

@@ -46,6 +46,8 @@ struct RecordedReleaseData {
     /// The recorded metric history. Each point is `[metric, member, time, value]`.
     #[serde(default)]
     metric_points: Vec<Value>,
+    /// Recorded from release 0.3.0 on.
+    continuous_backup: Option<ContinuousBackup>,
     /// JSON responses by path.
     responses: BTreeMap<String, Value>,
     /// SHA-256 of downloads by path.
@@ -58,6 +60,13 @@ struct Webhook {
     address: String,
     path: String,
     signing_secret: String,
+}
+
+/// The last recorded revision, and the content of the snapshot that the release built for it.
+#[derive(Deserialize)]
+struct ContinuousBackup {
+    revision: String,
+    content: Value,
 }
 
 fn run(command: &mut Command) -> String {
@@ -146,6 +155,17 @@ impl ReleaseFixture {
         let expected =
             self.expected.metric_points.iter().map(|point| json!([point[0], point[1], point[2], point[3].as_f64()]));
         assert_eq!(points, expected.collect::<Vec<_>>());
+    }
+
+    async fn assert_continuous_backup_builds_a_snapshot(&self) {
+        let Some(backup) = &self.expected.continuous_backup else { return };
+        let path = format!("/clusters/{}/point-in-time", self.expected.cluster);
+        let built = self.api.post(&path, json!({"revision": backup.revision})).await;
+
+        let path = format!("/snapshots/{}", built["id"].as_str().unwrap());
+        let content = async || self.api.get(&path).await["content"].take();
+        until(SETTLE_TIMEOUT, "the snapshot is verified", async || !content().await.is_null()).await;
+        assert_json_includes(&content().await, &backup.content, "content");
     }
 
     async fn assert_ca_issues_certificates(&self) {
@@ -246,6 +266,7 @@ async fn the_data_directory_of_every_release_opens_intact() {
         fixture.assert_metric_history_unchanged().await;
         fixture.assert_login_with_second_factor().await;
         fixture.assert_console_backup_restores();
+        fixture.assert_continuous_backup_builds_a_snapshot().await;
         let _etcd = fixture.start_etcd().await;
         fixture.assert_pending_work_completes().await;
         fixture.assert_ca_issues_certificates().await;
