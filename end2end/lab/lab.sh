@@ -11,7 +11,6 @@ MIRROR_PORT=${LAB_MIRROR_PORT:-8000}
 OWNER=${LAB_OWNER:-lab.sh in $LAB}    # who says so in the lock; `make demo` and `make test` name themselves
 OWNER_FILE=/run/quorate-lab.owner
 MAX=9
-MEMDISK=16g                           # only the used part takes memory
 HERE=$(cd "$(dirname "$0")" && pwd)
 CG=$LAB/cg CACHE=$LAB/cache HOSTS=$LAB/hosts
 
@@ -37,8 +36,8 @@ usage: lab.sh COMMAND                      (I, J: host numbers 1..$MAX; host I i
   unplug I           disconnect host I from the network
   slow I MS [LOSS%]  add MS milliseconds of latency in each direction, and optional packet loss
   slowdisk I IOPS    limit write operations per second (0: no limit)
-  memdisk I          move the disk of host I into memory, and reboot the host
-  filldisk I         leave no free space on a disk that is in memory
+  volatile I         give host I a disk of its own, on which 'kill' loses unsynced data, and reboot the host
+  filldisk I         leave no free space on a volatile disk
   ports I N          also accept SSH logins on N ports starting at 3001, to simulate N hosts
   install I PKG..    install Debian packages on host I; the first use downloads and caches them
   layer NAME [I..]   build the layer kubernetes, docker or podman (once), and reboot hosts I with it below their disks
@@ -98,10 +97,10 @@ up() {
 cmd=${1:-help}; [[ $# = 0 ]] || shift
 case $cmd in
   up|setup|check) preconditions ;;
-  down|purge|kill|start|wipe|partition|unplug|heal|slow|slowdisk|memdisk|filldisk|ports|install|layer|pause|resume|status|exec)
+  down|purge|kill|start|wipe|partition|unplug|heal|slow|slowdisk|volatile|filldisk|ports|install|layer|pause|resume|status|exec)
     [[ $(id -u) = 0 ]] || die "'$cmd' needs root, but the user is $(id -un); run it with sudo" ;;
 esac
-case $cmd in up|down|purge|setup|kill|start|wipe|partition|unplug|heal|slow|memdisk) mkdir -p "$LAB"; lock ;; esac
+case $cmd in up|down|purge|setup|kill|start|wipe|partition|unplug|heal|slow|volatile) mkdir -p "$LAB"; lock ;; esac
 case $cmd in
   check) say "all preconditions are met" ;;
   setup) setup 9>&- ;;
@@ -114,7 +113,7 @@ case $cmd in
   env) env_vars ;;
   ssh) nums "${1:-}"; do_ssh "$@" ;;
   exec) nums "${1:-}"; inside "$@" ;;
-  kill) nums "$@"; for i in "$@"; do power_cut "$i"; done ;;
+  kill) nums "$@"; for i in "$@"; do power_cut "$i"; drop_unsynced "$i"; done ;;
   start)
     nums "$@"; network 9>&-
     for i in "$@"; do boot "$i" 9>&-; done
@@ -135,7 +134,7 @@ case $cmd in
   unplug) nums "${1:-}"; ip link set "v$1" down ;;
   slow) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a delay in milliseconds"; slow "$1" "$2" "${3:-0}" 9>&- ;;
   slowdisk) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a number of writes per second"; slowdisk "$1" "$2" ;;
-  memdisk) nums "${1:-}"; memdisk "$1"; boot "$1" 9>&-; unlock; wait_ssh "$1" ;;
+  volatile) nums "${1:-}"; volatile_disk "$1"; boot "$1" 9>&-; unlock; wait_ssh "$1" ;;
   filldisk) nums "${1:-}"; filldisk "$1" ;;
   ports) nums "${1:-}"; [[ ${2:-} =~ ^[1-9][0-9]*$ ]] || die "expected a number of ports"; more_ports "$1" "$2" ;;
   install) nums "${1:-}"; [[ $# -gt 1 ]] || die "missing package name"; install_packages "$@" ;;

@@ -19,6 +19,7 @@ for kind in "$@"; do
       want mmdebstrap mmdebstrap
       want ip iproute2
       want nft nftables
+      have mkfs.xfs || [[ -x /sbin/mkfs.xfs ]] || lacking+=(xfsprogs)
       want python3 python3 ;;
     rpm) want rpm rpm ;;
     shellcheck) want shellcheck shellcheck ;;

@@ -64,7 +64,7 @@ heal() {
   local j
   for j in $(all_hosts); do [[ $1 = "$j" ]] || { wrong_neighbour del "$1" "$j"; wrong_neighbour del "$j" "$1"; }; done
   unslow "$1"
-  ! mountpoint -q "$HOSTS/$1" || mount -o "remount,size=$MEMDISK" "$HOSTS/$1"
+  [[ ! -e $HOSTS/$1/filler ]] || : >"$HOSTS/$1/filler"
 }
 
 slow() { # no netem in this kernel: a small relay between the cable and the bridge holds the frames back
@@ -85,19 +85,25 @@ slowdisk() {
   echo "$dev $2" >"/sys/fs/cgroup/blkio/lab-h$1/blkio.throttle.write_iops_device"
 }
 
-memdisk() { # a file system of its own, so that the host's disk can be full while this machine's is not
-  local d=$HOSTS/$1
+is_volatile() { [[ -e $HOSTS/$1.img ]]; }
+
+volatile_disk() {
   power_cut "$1"
-  umount "$d/root"
-  mv "$d" "$d.old"; mkdir "$d"
-  mount -t tmpfs -o "size=$MEMDISK,mode=0755" "lab$1" "$d"
-  cp -a "$d.old/." "$d"; rm -rf "$d.old"
+  umount "$HOSTS/$1/root"
+  "$HERE/disk.sh" create "$HOSTS/$1"
+  # The journal stays outside: tests read it after a power cut, and its syncs would also save other changes.
+  mkdir -p "$HOSTS/$1.journal"
 }
 
+drop_unsynced() { ! is_volatile "$1" || "$HERE/disk.sh" cut "$HOSTS/$1"; }
+
 filldisk() {
-  mountpoint -q "$HOSTS/$1" || die "run 'memdisk $1' first"
-  # The size cannot go below the usage, which a running host changes.
-  until mount -o "remount,size=$(df --output=used -k "$HOSTS/$1" | tail -1 | xargs)k" "$HOSTS/$1" 2>/dev/null; do sleep 0.05; done
+  local filler=$HOSTS/$1/filler size
+  is_volatile "$1" || die "run 'volatile $1' first"
+  touch "$filler"
+  for size in 4G 256M 16M 1M 64K 4K; do
+    while fallocate --offset "$(stat -c %s "$filler")" --length $size "$filler" 2>/dev/null; do :; done
+  done
 }
 
 # ---------------------------------------------------------------- hosts
@@ -137,9 +143,10 @@ mount_disk() {
 }
 
 boot() {
-  local i=$1 io=/sys/fs/cgroup/blkio/lab-h$1 calls=
+  local i=$1 io=/sys/fs/cgroup/blkio/lab-h$1 calls= journal=
   running "$i" && return
   [[ ! -e $HOSTS/$i/layer ]] || calls="@keyring bpf" # runc needs these system calls
+  ! is_volatile "$i" || journal=$HOSTS/$i.journal
   mount_disk "$i"; cable "$i"; ip link set "v$i" up
   [[ -d /sys/fs/cgroup/blkio ]] && mkdir -p "$io" || io=
   # nspawn gets a private view in which /sys/fs/cgroup is a plain cgroup v2 tree, whatever this machine has there
@@ -151,10 +158,10 @@ boot() {
       rc=0
       systemd-nspawn --quiet --boot --settings=no --register=no --keep-unit --machine="lab$1" --directory="$2" \
         --network-namespace-path="/run/netns/lab$1" --capability=CAP_NET_ADMIN --link-journal=no --resolv-conf=off --timezone=off --console=pipe \
-        ${4:+"--system-call-filter=$4"} || rc=$?
+        ${4:+"--system-call-filter=$4"} ${5:+"--bind=$5:/var/log/journal"} || rc=$?
       [[ $rc = 133 ]]   # "reboot" was called inside
     do :; done
-  ' _ "$i" "$HOSTS/$i/root" "$io" "$calls" >>"$HOSTS/$i/console.log" 2>&1
+  ' _ "$i" "$HOSTS/$i/root" "$io" "$calls" "$journal" >>"$HOSTS/$i/console.log" 2>&1
 }
 
 wait_ssh() { # until a login as an ordinary user works (so boot has gone past nologin)
@@ -179,8 +186,8 @@ remove() {
   uncable "$i" # packet filters that the host set up live in its network namespace
   umount "$HOSTS/$i/root" 2>/dev/null || true
   mountpoint -q "$HOSTS/$i/root" && die "host $i's disk is still in use"
-  ! mountpoint -q "$HOSTS/$i" || { rm -rf "${HOSTS:?}/$i"/*; umount --lazy "$HOSTS/$i"; }
-  rm -rf "${HOSTS:?}/$i"
+  ! is_volatile "$i" || "$HERE/disk.sh" remove "$HOSTS/$i"
+  rm -rf "${HOSTS:?}/$i" "$HOSTS/$i.journal"
   rmdir "/sys/fs/cgroup/blkio/lab-h$i" 2>/dev/null || true
 }
 

@@ -46,6 +46,8 @@ mod packages;
 mod patroni;
 mod playbook_effects;
 mod point_in_time;
+#[cfg(test)]
+mod power_cuts;
 mod read_only;
 mod release_lines;
 mod rescue;
@@ -79,6 +81,7 @@ mod urls;
 
 use crate::support::start_process;
 use quorate_testkit::app::{App, OPERATION_TIMEOUT as TIMEOUT, text};
+use quorate_testkit::disk::VolatileDisk;
 use quorate_testkit::lab::{Lab, LabHost, logins};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -88,7 +91,9 @@ pub(crate) struct LabEnv {
     pub(crate) app: App,
     pub(crate) lab: Lab,
     pub(crate) host_ids: Vec<String>,
-    _dir: TempDir,
+    /// The directory of the console's data: either an ordinary one, or a disk for power cuts.
+    _dir: Option<TempDir>,
+    disk: Option<VolatileDisk>,
 }
 
 impl LabEnv {
@@ -98,11 +103,14 @@ impl LabEnv {
     }
 
     pub(crate) async fn with_login(hosts: usize, login: &str, environment: &[(&str, &str)]) -> Self {
-        let mut env = Self::unauthorized(hosts, environment).await;
-        env.authorize().await;
-        let targets: Vec<_> = env.lab.hosts().iter().map(|host| (host.target(login), host.name.clone())).collect();
-        env.host_ids = env.app.register(&targets).await;
-        env
+        Self::unauthorized(hosts, environment).await.register_hosts(login).await
+    }
+
+    async fn register_hosts(mut self, login: &str) -> Self {
+        self.authorize().await;
+        let targets: Vec<_> = self.lab.hosts().iter().map(|host| (host.target(login), host.name.clone())).collect();
+        self.host_ids = self.app.register(&targets).await;
+        self
     }
 
     /// Reserves hosts that authorize the console's SSH key, and registers none of them.
@@ -116,7 +124,7 @@ impl LabEnv {
     async fn unauthorized(hosts: usize, environment: &[(&str, &str)]) -> Self {
         let lab = Lab::reserve(hosts).await;
         let (dir, app) = start_process(environment).await;
-        Self { app, lab, host_ids: Vec::new(), _dir: dir }
+        Self { app, lab, host_ids: Vec::new(), _dir: Some(dir), disk: None }
     }
 
     async fn authorize(&self) {

@@ -207,12 +207,12 @@ impl Lab {
         self.run_lab_sh_on("ports", host, &[ports.to_string()]).await;
     }
 
-    /// Moves the host's disk into memory, so that it can be filled. Reboots the host.
-    pub async fn use_memory_disk(&self, host: &LabHost) {
-        self.run_lab_sh_on("memdisk", host, &[]).await;
+    /// Gives the host a disk that can be filled, and that loses unsynced data in [`Lab::kill`]. Reboots the host.
+    pub async fn use_volatile_disk(&self, host: &LabHost) {
+        self.run_lab_sh_on("volatile", host, &[]).await;
     }
 
-    /// Leaves no free space on the host. Needs [`Lab::use_memory_disk`].
+    /// Leaves no free space on the host. Needs [`Lab::use_volatile_disk`].
     pub async fn fill_disk(&self, host: &LabHost) {
         self.run_lab_sh_on("filldisk", host, &[]).await;
     }
@@ -328,7 +328,7 @@ fn lab_sh(args: &[&str]) -> Command {
 }
 
 /// One of the lab's scripts with arguments, as root.
-fn script(name: &str, args: &[&str]) -> Command {
+pub(crate) fn script(name: &str, args: &[&str]) -> Command {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../end2end/lab").join(name);
     // The owner of /proc/self is this process's user.
     let is_root = fs::metadata("/proc/self").is_ok_and(|meta| std::os::unix::fs::MetadataExt::uid(&meta) == 0);

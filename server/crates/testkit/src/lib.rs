@@ -2,6 +2,7 @@
 //! not depend on this crate. Nothing here mocks etcd or SSH.
 
 pub mod app;
+pub mod disk;
 pub mod etcd;
 pub mod host_ca;
 pub mod json;

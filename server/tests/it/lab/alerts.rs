@@ -81,7 +81,7 @@ async fn soak_alert_fires_for_a_stopped_member_but_not_for_a_slow_rolling_restar
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_low_disk_space_certificate_expiry_and_drift_produce_findings() {
     let env = LabEnv::new(3).await;
-    env.lab.use_memory_disk(&env.lab.hosts()[0]).await;
+    env.lab.use_volatile_disk(&env.lab.hosts()[0]).await;
     let params = env.install_params_with(&json!({"scheme": "https"}));
     let cluster = LabCluster::install(env, 3, params).await;
     let (lab, app) = (&cluster.env.lab, &cluster.env.app);

@@ -27,7 +27,7 @@ async fn hardened_hosts_env() -> LabEnv {
         assert_eq!(app.post(&format!("/hosts/{id}/facts"), json!({})).await["facts"]["root"], true);
         ids.push(id);
     }
-    LabEnv { app, lab, host_ids: ids, _dir }
+    LabEnv { app, lab, host_ids: ids, _dir, disk: None }
 }
 
 #[tokio::test(flavor = "multi_thread")]

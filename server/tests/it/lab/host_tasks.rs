@@ -81,7 +81,7 @@ async fn soak_deferred_member_cleanup_leaves_an_etcd_with_another_member_name_un
     let host_index = cluster.follower_index().await;
     let dead_host = cluster.host(host_index);
     // A running etcd does not reread its configuration file.
-    cluster.env.lab.exec(dead_host, "sed -i \"s/^name:.*/name: 'another'/\" /etc/etcd/etcd.conf && sync").await;
+    cluster.env.lab.exec(dead_host, "sed -i \"s/^name:.*/name: 'another'/\" /etc/etcd/etcd.conf").await;
     let (path, task) = cluster.power_off_and_remove_member(host_index).await;
     cluster.env.lab.start(dead_host).await;
     let tasks = cluster.env.app.wait_for(&path, |tasks| !tasks[0]["problem"].expect_str().is_empty()).await;

@@ -19,7 +19,7 @@ async fn etcdctl(env: &LabEnv, host: usize, arguments: &str) -> String {
 }
 
 /// Asserts that each member lists all members as healthy, and refuses clients and peers without a certificate.
-async fn assert_mutual_tls(env: &LabEnv) {
+pub(super) async fn assert_mutual_tls(env: &LabEnv) {
     for (index, host) in env.lab.hosts().iter().enumerate() {
         assert_eq!(etcdctl(env, index, "member list").await.lines().count(), env.lab.hosts().len());
         etcdctl(env, index, "endpoint health --cluster").await;

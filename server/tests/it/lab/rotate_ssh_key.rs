@@ -53,7 +53,7 @@ async fn soak_ssh_key_rotation_survives_crashes_and_updates_a_down_host_later() 
         app.trust_host(&id).await;
         ids.push(id);
     }
-    let mut env = LabEnv { app, lab, host_ids: ids, _dir };
+    let mut env = LabEnv { app, lab, host_ids: ids, _dir, disk: None };
 
     let old_key = env.console_public_key().await;
     env.lab.kill(&offline_host).await;

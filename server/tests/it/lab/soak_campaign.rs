@@ -3,13 +3,12 @@
 mod checks;
 
 use super::cluster::LabCluster;
+use super::power_cuts::number_from_env;
 use super::{LabEnv, TIMEOUT};
 use checks::{BackgroundWriter, Outage, now};
-use futures::future::join_all;
-use quorate_testkit::app::{is_active, text};
+use quorate_testkit::app::text;
 use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7};
-use quorate_testkit::lab::{LabHost, logins};
-use quorate_testkit::until::until;
+use quorate_testkit::lab::LabHost;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -19,19 +18,17 @@ use tokio::time::sleep;
 
 const HOST_COUNT: usize = 4;
 const VERSIONS: [&str; 3] = [ETCD_3_5, ETCD_3_6, ETCD_3_7];
-const ENVIRONMENT: [(&str, &str); 2] =
-    [("QUORATE_ETCD_DOWNLOAD_URL", "http://10.77.0.1:8000"), ("QUORATE_REBOOT_WAIT_SECONDS", "60")];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    ConsoleKill,
+    ConsolePowerCut,
     PowerCut,
     Freeze,
     Partition,
     FullDisk,
 }
 
-const FAULTS: [Fault; 5] = [Fault::ConsoleKill, Fault::PowerCut, Fault::Freeze, Fault::Partition, Fault::FullDisk];
+const FAULTS: [Fault; 5] = [Fault::ConsolePowerCut, Fault::PowerCut, Fault::Freeze, Fault::Partition, Fault::FullDisk];
 
 struct RandomFaultTest {
     cluster: LabCluster,
@@ -45,8 +42,7 @@ struct RandomFaultTest {
 
 impl RandomFaultTest {
     async fn start(seed: u64) -> Self {
-        let env = LabEnv::with_login(HOST_COUNT, logins::SUDO, &ENVIRONMENT).await;
-        join_all(env.lab.hosts().iter().map(|host| env.lab.use_memory_disk(host))).await;
+        let env = LabEnv::with_volatile_disks(HOST_COUNT).await;
         let params = env.install_params_with(&json!({"name": "campaign", "version": VERSIONS[0]}));
         let cluster = LabCluster::install(env, 3, params).await;
         let writer = BackgroundWriter::start(cluster.env.lab.hosts());
@@ -92,28 +88,16 @@ impl RandomFaultTest {
         (kind, params)
     }
 
-    /// Waits until a randomly chosen step of the operation has started, plus a random delay.
-    async fn wait_for_random_moment(&mut self, operation: &str) {
-        let (app, path) = (&self.cluster.env.app, format!("/operations/{operation}"));
-        let steps = app.get(&path).await["steps"].as_array().expect("steps").len();
-        // Draw a fraction instead of an index, so that the number of steps does not change the random sequence.
-        let step = self.random.random_range(0..1000) * steps / 1000;
-        until(TIMEOUT, "the step starts", async || {
-            sleep(Duration::from_millis(50)).await;
-            let detail = app.get(&path).await;
-            detail["steps"][step] != "waiting" || !is_active(&detail)
-        })
-        .await;
-        sleep(Duration::from_millis(self.random.random_range(0..400))).await;
-    }
-
     /// Injects a fault and then clears it. Returns the period in which `victim` was unreachable, if the fault causes an
     /// outage.
     async fn inject_fault(&mut self, fault: Fault, victim: &LabHost) -> Option<Outage> {
         let duration = Duration::from_millis(self.random.random_range(6000..10_000));
-        let LabEnv { app, lab, .. } = &mut self.cluster.env;
+        let LabEnv { app, lab, disk, .. } = &mut self.cluster.env;
         match fault {
-            Fault::ConsoleKill => app.kill().await,
+            Fault::ConsolePowerCut => {
+                app.kill().await;
+                disk.as_ref().expect("a volatile disk").cut_power();
+            }
             Fault::PowerCut => lab.kill(victim).await,
             Fault::Freeze => lab.pause(victim).await,
             Fault::Partition => {
@@ -122,13 +106,13 @@ impl RandomFaultTest {
             Fault::FullDisk => lab.fill_disk(victim).await,
         }
         let started_at = now();
-        sleep(if fault == Fault::ConsoleKill { duration / 5 } else { duration }).await;
+        sleep(if fault == Fault::ConsolePowerCut { duration / 5 } else { duration }).await;
         // A write must succeed during the fault. If the console was restarting another member, that member must start
         // again without manual action.
         self.writer.wait_for_next_write("a write during the fault").await;
         let outage = Outage::of_fault(victim, started_at);
         match fault {
-            Fault::ConsoleKill => app.launch().await,
+            Fault::ConsolePowerCut => app.launch().await,
             Fault::PowerCut => lab.start(victim).await,
             Fault::Freeze => lab.resume(victim).await,
             Fault::Partition => lab.heal(victim).await,
@@ -165,8 +149,7 @@ impl RandomFaultTest {
         self.cluster.wait_healthy(self.members.len()).await;
         for index in (0..HOST_COUNT).filter(|index| !self.members.contains(index)) {
             self.cluster.wait_until_host_is_idle(index).await;
-            // Delete the WAL files that a member removal leaves behind. They would fill the in-memory disk in a long
-            // run.
+            // Delete the WAL files that a member removal leaves behind. They would fill the disk in a long run.
             self.cluster.exec(index, "find /var/lib/etcd* -name '*.wal' -delete -o -name '*.tmp' -delete; true").await;
         }
     }
@@ -187,7 +170,7 @@ impl RandomFaultTest {
         eprintln!("round {round}: {kind}, {fault:?} on {}, to etcd {}", victim.name, VERSIONS[self.version_index]);
 
         let operation = self.cluster.env.app.start_operation(kind, params).await;
-        self.wait_for_random_moment(&operation).await;
+        self.cluster.env.wait_for_random_moment(&operation, &mut self.random).await;
         let outage = self.inject_fault(fault, &victim).await;
         let retry_reasons = self.finish_operation(&operation).await;
         self.wait_until_hosts_ready().await;
@@ -205,10 +188,6 @@ impl RandomFaultTest {
         // console deliberately does not repeat.
         fault != Fault::FullDisk && retry_reasons.iter().any(|reason| !reason.contains("not repeated"))
     }
-}
-
-fn number_from_env(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |value| value.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
 }
 
 #[tokio::test(flavor = "multi_thread")]

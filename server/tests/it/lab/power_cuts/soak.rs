@@ -1,0 +1,255 @@
+//! Each operation kind that changes a host loses power twice: at a step that `SEED` selects, and right after its end.
+
+use super::number_from_env;
+use crate::lab::cluster::LabCluster;
+use crate::lab::{LabEnv, TIMEOUT};
+use quorate_domain::operations::OperationKind::{self, *};
+use quorate_testkit::app::text;
+use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, link_etcd_binaries};
+use quorate_testkit::json::{ReplyExt, ValueExt};
+use quorate_testkit::lab::LabHost;
+use quorate_testkit::until::until_some;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use serde_json::{Value, json};
+
+const MEMBERSHIP: &[OperationKind] =
+    &[InstallCluster, RemoveMember, AddMember, ReplaceMember, ShrinkCluster, UninstallCluster, RestoreNew];
+const CONFIGURATION: &[OperationKind] =
+    &[InstallCluster, EditSettings, RollingRestart, RepairDrift, StartMembers, UpdateMemberUrls, RotateSshKey];
+const RELEASES: &[OperationKind] = &[InstallCluster, UpgradeCluster, DowngradeCluster];
+const TLS: &[OperationKind] = &[InstallCluster, EnableTls, RenewCertificates, RotateCa];
+const RECOVERY: &[OperationKind] =
+    &[InstallCluster, RestoreInPlace, ReturnFromRestore, RepairCorruption, RescueCluster, FinishRemoval];
+
+/// These kinds change only etcd's data or the console's.
+const NO_HOST_CHANGES: &[OperationKind] = &[
+    AdoptCluster,
+    Compact,
+    CopyKeys,
+    Defragment,
+    DeleteKeys,
+    ImportKeys,
+    MoveLeader,
+    PromoteMember,
+    ReclaimSpace,
+    SetAuthentication,
+    UndoChanges,
+];
+
+struct Scenario {
+    cluster: LabCluster,
+    random: StdRng,
+    /// The hosts that have power.
+    hosts: Vec<LabHost>,
+    voters: usize,
+    snapshot: Value,
+}
+
+impl Scenario {
+    async fn run(kinds: &[OperationKind]) -> Self {
+        let env = LabEnv::with_volatile_disks(3).await;
+        link_etcd_binaries(env.app.data_dir(), ETCD_3_5);
+        let mut scenario = Self {
+            random: StdRng::seed_from_u64(number_from_env("SEED", 1) * 100 + kinds[kinds.len() - 1] as u64),
+            hosts: env.lab.hosts().to_vec(),
+            cluster: LabCluster { env, id: String::new() },
+            voters: 3,
+            snapshot: Value::Null,
+        };
+
+        for &kind in kinds {
+            eprintln!("{}", kind.name());
+            let operation = scenario.start(kind).await;
+            scenario.finish_with_power_cuts(&operation).await;
+            scenario.verify(kind).await;
+        }
+        scenario
+    }
+
+    /// Creates the situation that `kind` is for, and starts the operation.
+    async fn start(&mut self, kind: OperationKind) -> String {
+        let cluster = &self.cluster;
+        let env = &cluster.env;
+        let install = env.install_params_with(&json!({"version": ETCD_3_5}));
+        let last_member = async || cluster.member_id(cluster.host(2)).await;
+        let damage = async |script: &str| cluster.exec(2, &format!("set -e; {script}; sync -f /")).await;
+
+        let mut params = cluster.params();
+        match kind {
+            InstallCluster => params = install,
+            RestoreNew => params = json!({"snapshot": self.snapshot, "install": install}),
+            RestoreInPlace => params["snapshot"] = self.snapshot.clone(),
+            AddMember => params = cluster.add_member_params(2),
+            RemoveMember => params["member"] = json!(last_member().await),
+            ShrinkCluster => params["voters"] = json!(1),
+            EditSettings => params["settings"] = json!({"quota": "4294967296"}),
+            UpgradeCluster => params["version"] = json!(ETCD_3_6),
+            DowngradeCluster => params["version"] = json!(ETCD_3_5),
+            RotateSshKey => params = json!({}),
+            UpdateMemberUrls => {
+                params["member"] = json!(last_member().await);
+                params["peer_url"] = json!(format!("http://{}:2390", cluster.host(2).address));
+            }
+            RepairDrift => {
+                drop(damage("chown root: /etc/etcd/etcd.conf; rm /etc/systemd/system/etcd.service.d/*").await)
+            }
+            StartMembers => {
+                damage("systemctl stop etcd").await;
+                cluster.wait_for_voters(2, 3).await;
+            }
+            ReplaceMember => {
+                params = cluster.replace_member_params(&last_member().await, 2);
+                damage("systemctl stop etcd; yes | head -c 65536 >/var/lib/etcd/member/snap/db").await;
+                cluster.wait_for_voters(2, 3).await;
+            }
+            RepairCorruption => {
+                let tamper = "LC_ALL=C sed -i s/original/tampered/g /var/lib/etcd/member/snap/db";
+                damage(&format!("systemctl stop etcd; {tamper}; systemctl start etcd")).await;
+                cluster.wait_healthy(3).await;
+            }
+            RescueCluster => {
+                for host in self.hosts.split_off(1) {
+                    env.lab.kill(&host).await;
+                }
+                params["unfenced"] = json!(env.host_ids[1..]);
+            }
+            // The console starts this operation itself, to fence a host that returns after a quorum recovery.
+            FinishRemoval => {
+                self.hosts.push(cluster.host(1).clone());
+                env.lab.start(cluster.host(1)).await;
+                return until_some(TIMEOUT, "fencing starts", async || {
+                    let operations = env.app.get("/operations").await;
+                    operations
+                        .items()
+                        .find(|operation| operation["kind"] == kind.name())
+                        .map(|found| text(&found["id"]))
+                })
+                .await;
+            }
+            _ => {}
+        }
+        env.app.start_operation(kind.name(), params).await
+    }
+
+    async fn finish_with_power_cuts(&mut self, operation: &str) {
+        let env = &mut self.cluster.env;
+        env.wait_for_random_moment(operation, &mut self.random).await;
+        env.cut_power(&self.hosts).await;
+        env.app.launch().await;
+
+        while env.app.wait_until_paused_or_ended(operation, 2 * TIMEOUT).await["summary"]["state"] == "waiting" {
+            env.app.apply_action(operation, "proceed").await;
+        }
+        env.app.wait_and_assert_state(operation, "done").await;
+        env.assert_power_cut_loses_nothing(&self.hosts).await;
+    }
+
+    /// Asserts that only the expected members run, and that they are healthy and have the data. Data that
+    /// the operation replaced must still be on the host.
+    async fn verify(&mut self, kind: OperationKind) {
+        self.voters = match kind {
+            UninstallCluster => 0,
+            ShrinkCluster | RescueCluster => 1,
+            RemoveMember => 2,
+            AddMember | RestoreNew => 3,
+            _ => self.voters,
+        };
+        if self.voters > 0 {
+            self.cluster.id = text(&self.cluster.env.app.get("/clusters").await[0]["id"]);
+            self.cluster.wait_healthy(self.voters).await;
+            if kind == InstallCluster {
+                self.cluster.exec(0, "etcdctl --command-timeout=30s put kept original").await;
+                self.snapshot = self.cluster.take_snapshot().await["id"].take();
+            }
+            let path = format!("/clusters/{}/keys/value/raw?key=kept", self.cluster.id);
+            assert_eq!(self.cluster.env.download(&path).await, b"original");
+        }
+
+        if [UninstallCluster, RestoreInPlace, RescueCluster, FinishRemoval, RemoveMember].contains(&kind) {
+            let host = self.hosts.last().unwrap();
+            self.cluster.env.lab.exec(host, "grep -qar original /var/lib/etcd/aside-*/member").await;
+        }
+
+        let mut started = 0;
+        for host in &self.hosts {
+            let script = "systemctl is-system-running --wait >/dev/null; systemctl is-active etcd; true";
+            started += usize::from(self.cluster.env.lab.exec(host, script).await != "inactive\n");
+        }
+        assert_eq!(started, self.voters);
+    }
+}
+
+#[test]
+fn every_kind_that_changes_a_host_has_a_scenario() {
+    let listed = [MEMBERSHIP, CONFIGURATION, RELEASES, TLS, RECOVERY, NO_HOST_CHANGES].concat();
+    let missing: Vec<_> = OperationKind::ALL.iter().filter(|kind| !listed.contains(kind)).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn membership_changes_survive_power_cuts() {
+    Scenario::run(MEMBERSHIP).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn configuration_changes_survive_power_cuts() {
+    Scenario::run(CONFIGURATION).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgrade_and_downgrade_survive_power_cuts() {
+    Scenario::run(RELEASES).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tls_changes_survive_power_cuts() {
+    Scenario::run(TLS).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_recovery_and_fencing_survive_power_cuts() {
+    Scenario::run(RECOVERY).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_survives_a_power_cut() {
+    let mut scenario = Scenario::run(&[InstallCluster]).await;
+    for kind in [RestoreInPlace, EnableTls] {
+        let operation = scenario.start(kind).await;
+        let env = &mut scenario.cluster.env;
+        env.app.wait_and_assert_state(&operation, "waiting").await;
+        env.app.roll_back(&operation).await;
+
+        env.assert_power_cut_loses_nothing(&scenario.hosts).await;
+        scenario.verify(kind).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn segments_and_key_files_survive_a_power_cut() {
+    let mut cluster = Scenario::run(&[InstallCluster]).await.cluster;
+    let path = format!("/clusters/{}", cluster.id);
+    let backup = format!("{path}/continuous-backup");
+    cluster.put("/continuous-backup", json!({"enabled": true})).await.assert_success();
+    let base = cluster.env.app.wait_for(&backup, |status| status["windows"][0].is_object()).await;
+    let last_revision = |status: &Value| status["windows"][0]["to_revision"].clone();
+    cluster.exec(0, "etcdctl put recorded yes").await;
+
+    let env = &mut cluster.env;
+    let recorded = env.app.wait_for(&backup, |status| last_revision(status) != last_revision(&base)).await;
+    let upload = reqwest::Client::new().post(env.app.url(&format!("/api/v1{path}/keys/files?name=keys.env")));
+    let file: Value = upload.bearer_auth(env.app.token()).body("A=1\n").send().await.unwrap().json().await.unwrap();
+    let file = format!("{path}/keys/files/{}", text(&file["id"]));
+    let content = env.download(&file).await;
+
+    // The hosts stay off, so that the console cannot record the revision again.
+    for host in env.lab.hosts() {
+        env.lab.kill(host).await;
+    }
+    env.assert_power_cut_loses_nothing(&[]).await;
+
+    assert_eq!(env.download(&file).await, content);
+    let built = env.app.post(&format!("{path}/point-in-time"), json!({"revision": last_revision(&recorded)})).await;
+    assert_eq!(built["revision"], last_revision(&recorded));
+}
