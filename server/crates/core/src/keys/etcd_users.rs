@@ -143,6 +143,9 @@ impl Keys {
             EtcdAuthChange::PutUser { password, .. } if etcd.login_user() == Some(name) => password.clone(),
             _ => None,
         };
+
+        // etcd cannot share a transaction with the audit log, so the record comes first.
+        self.audit.record(draft.clone()).await?;
         if let Err(error) = change.send(name, &auth, etcd).await {
             self.audit.record(draft.outcome(AuditOutcome::Failed)).await?;
             if console_password.is_some() && error.may_have_been_applied() {
@@ -160,7 +163,7 @@ impl Keys {
             self.clusters.update_access(&record.id, access, set_console_password).await?;
             self.evict_cluster(&record.id);
         }
-        self.audit.record(draft).await
+        Ok(())
     }
 }
 
