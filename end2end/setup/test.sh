@@ -59,6 +59,7 @@ case $RUN in
     [[ $RUN != soak ]] || phase "packaging tools" packaging_tools
     [[ $RUN != soak ]] || phase "Patroni and PostgreSQL" end2end/setup/tools.sh patroni
     [[ $RUN != soak ]] || phase "Prometheus, Alertmanager and SMTP" end2end/setup/tools.sh alerting
+    [[ $RUN != soak ]] || phase "nginx" end2end/setup/tools.sh nginx
     [[ $RUN != soak ]] || phase "Ansible" end2end/setup/tools.sh ansible
     [[ $RUN != soak ]] || phase "kube-apiserver" end2end/setup/tools.sh kube-apiserver
     [[ $RUN = soak ]] || phase "format and scripts" lint

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tools.sh nextest|deny|nfpm|alerting|ansible|patroni|kube-apiserver|static-pods|containers|node-modules.. - installs the tools that the machine lacks.
+# tools.sh nextest|deny|nfpm|alerting|nginx|ansible|patroni|kube-apiserver|static-pods|containers|node-modules.. - installs the tools that the machine lacks.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
@@ -41,11 +41,10 @@ install_patroni() {
 }
 
 # The tests start their own servers on loopback. The packages' services would listen on all addresses, so they must not start.
-install_alerting() {
+install_servers() {
   local package
-  /usr/bin/python3 -c 'import aiosmtpd' 2>/dev/null || apt_install python3-aiosmtpd
-  for package in prometheus prometheus-alertmanager; do
-    ! have "$package" || continue
+  for package in "$@"; do
+    ! PATH=$PATH:/usr/sbin have "$package" || continue
     as_root systemctl mask --runtime "$package" &>/dev/null || true
     apt_install "$package"
     as_root service "$package" stop &>/dev/null || true
@@ -81,7 +80,10 @@ for tool in "$@"; do
     kube-apiserver) have kube-apiserver || install_kube_apiserver ;;
     static-pods) lab_layer kubernetes ;;
     containers) lab_layer docker; lab_layer podman ;;
-    alerting) install_alerting ;;
+    alerting)
+      /usr/bin/python3 -c 'import aiosmtpd' 2>/dev/null || apt_install python3-aiosmtpd
+      install_servers prometheus prometheus-alertmanager ;;
+    nginx) install_servers nginx ;;
     node-modules) # npm is asked only when the lock file changed, so that a second run needs no network
       if ! cmp -s end2end/package-lock.json end2end/node_modules/.installed-lock; then
         (cd end2end && PLAYWRIGHT_SKIP_BROWSER_DOWNLOAD=1 npm ci --no-audit --no-fund --loglevel=error)

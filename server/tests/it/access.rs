@@ -393,3 +393,18 @@ async fn api_rejects_cookies_and_ui_endpoints_reject_tokens() {
     let events = Client::new().get(app.url("/events")).bearer_auth(&token).send().await.expect("events");
     assert_eq!(events.status(), StatusCode::UNAUTHORIZED);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_login_and_setup_functions_work_without_a_session() {
+    let app = App::with_users().await;
+    let browser = app.browser();
+
+    let mut open = BTreeSet::new();
+    for (path, _) in leptos::server_fn::axum::server_fn_paths() {
+        let name = path.strip_prefix("/rpc/").expect("the login check covers only /rpc");
+        if browser.call(name, json!({})).await != StatusCode::UNAUTHORIZED {
+            open.insert(name);
+        }
+    }
+    assert_eq!(open, BTreeSet::from(["invite", "login", "login_offer", "session", "setup", "setup_needed"]));
+}

@@ -1,5 +1,7 @@
 //! `quorate ctl` against a console with a cluster on loopback.
 
+mod faults;
+
 use crate::support::{Api, App, assert_contains_all, until};
 use quorate_domain::Role;
 use quorate_testkit::etcd::EtcdCluster;
@@ -17,12 +19,16 @@ pub(crate) struct Ctl {
 }
 
 impl Ctl {
-    /// Asserts the exit status, and returns standard output and standard error. Spaces separate the arguments.
-    pub(crate) async fn run(&self, status: i32, args: &str) -> (String, String) {
+    fn command(&self, args: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
         command.arg("ctl").args(args.split(' ')).env_clear().stdin(Stdio::null()).kill_on_drop(true);
-        let output =
-            command.env("QUORATE_URL", &self.url).env("QUORATE_TOKEN", &self.token).output().await.expect("run");
+        command.env("QUORATE_URL", &self.url).env("QUORATE_TOKEN", &self.token);
+        command
+    }
+
+    /// Asserts the exit status, and returns standard output and standard error. Spaces separate the arguments.
+    pub(crate) async fn run(&self, status: i32, args: &str) -> (String, String) {
+        let output = self.command(args).output().await.expect("run");
         let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("UTF-8"));
         assert_eq!(output.status.code(), Some(status), "{args}\n{stdout}\n{stderr}");
         (stdout, stderr)

@@ -3,6 +3,7 @@
 mod access;
 mod approvals;
 mod audit;
+mod audit_failure;
 mod audit_shipping;
 mod certificates;
 mod checklist;
@@ -31,6 +32,8 @@ mod sessions;
 mod sign_on;
 mod sign_on_faults;
 mod sign_on_reauthentication;
+#[cfg(test)]
+mod soak_nginx;
 mod storage;
 mod streams;
 mod support;

@@ -143,7 +143,7 @@ async fn three_way_value_merge_enforces_the_size_limit_and_requires_read_access(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_endpoints_need_no_login_but_metrics_requests_through_a_proxy_need_a_token() {
-    let app = App::with_settings(|settings| settings.trusted_proxy = vec!["127.0.0.1".parse().expect("address")]).await;
+    let app = App::behind_tls_proxy().await;
     app.add_user("viewer", Role::Viewer).await;
     let client = Client::builder().redirect(Policy::none()).build().expect("client");
     for path in ["/healthz", "/readyz"] {
@@ -155,7 +155,11 @@ async fn health_endpoints_need_no_login_but_metrics_requests_through_a_proxy_nee
     assert_eq!(local.status(), StatusCode::OK);
     assert!(local.text().await.expect("text").contains("quorate_http_requests_total"));
     let proxied = || metrics().header("x-forwarded-for", "192.0.2.7");
-    assert_eq!(proxied().send().await.expect("metrics").status(), StatusCode::UNAUTHORIZED);
+    for request in
+        [proxied(), metrics().header("host", "quorate.example.net"), metrics().version(http::Version::HTTP_10)]
+    {
+        assert_eq!(request.send().await.expect("metrics").status(), StatusCode::UNAUTHORIZED);
+    }
     let token = app.token(Role::Viewer, false).await;
     assert_eq!(proxied().bearer_auth(token).send().await.expect("metrics").status(), StatusCode::OK);
 }

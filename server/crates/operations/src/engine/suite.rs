@@ -23,6 +23,7 @@ mod cancel;
 mod database;
 #[path = "../../tests/lab/inventory.rs"]
 mod inventory;
+mod promises;
 mod stop;
 
 /// The lanes that were applied and not rolled back, as (step, location name).

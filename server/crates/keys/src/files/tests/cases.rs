@@ -63,6 +63,7 @@ fn hand_edited_and_converted_files_give_the_expected_keys() {
         ("jq-decoded.json", None),
         ("markdown.md", None),
         ("name-value.json", None),
+        ("shell-quote.env", None),
         ("space-after-comma.csv", Some(Ambiguous)),
         ("space-quoted.csv", None),
         ("v2.json", None),
