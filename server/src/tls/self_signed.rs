@@ -51,7 +51,8 @@ pub(super) fn ensure_certificate(data_dir: &Path, url: &PublicUrl, now: Timestam
         let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temp_path)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&temp_path, &path)
+        fs::rename(&temp_path, &path)?;
+        fs::File::open(path.with_file_name("."))?.sync_all()
     };
     write().map_err(TlsError::file(&path))?;
     Ok(path)

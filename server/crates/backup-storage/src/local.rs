@@ -43,11 +43,16 @@ impl LocalDir {
 
     /// Creates the directory if needed, and checks that other users cannot access it.
     pub(crate) fn prepare(&self) -> Result<(), VaultError> {
+        let missing = self.0.ancestors().take_while(|dir| !dir.exists()).count();
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(&self.0)
             .map_err(|error| VaultError::from_io(&self.0, "create the directory", &error))?;
+
+        for parent in self.0.ancestors().skip(1).take(missing).filter(|parent| parent.exists()) {
+            Self(parent.into()).sync()?;
+        }
         self.check_private_permissions()
     }
 

@@ -88,7 +88,7 @@ pub fn managed_tls_settings() -> Vec<SettingChange<'static>> {
 const BACKUP_SCRIPT: &str = r#"set -eu
 if [ ! -d "$2" ]; then
   install -d -m 0700 "${2%/*}" "$2.part"
-  [ ! -d "$1" ] || { cp -a "$1/." "$2.part/files"; sync -f "$2.part"; }
+  [ ! -d "$1" ] || { cp -a "$1/." "$2.part/files"; find "$2.part" ! -type l -exec sync -- {} +; }
   mv -T "$2.part" "$2"
 fi
 [ -d "$1" ] || install -d -m 0755 "$1""#;

@@ -8,7 +8,7 @@ use crate::context::Planner;
 use crate::effect::{Action, Condition, Effect, LaneLocation, Run};
 use crate::error::{CallError, OperationError};
 use crate::plan::Lane;
-use crate::{render, shell};
+use crate::{durability, render, shell};
 use futures::future::BoxFuture;
 use quorate_domain::operations::StepProgress;
 use quorate_domain::{ClusterId, OperationId};
@@ -131,6 +131,7 @@ impl StepExecutor {
 
     async fn run_once(&self, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
         let LaneWork { unless, actions, actions_to_undo } = work;
+        let started = Instant::now();
         if let Some(condition) = unless
             && self.evaluate(location, condition).await?.is_ok()
         {
@@ -138,13 +139,22 @@ impl StepExecutor {
             for (action_index, action) in actions.iter().enumerate() {
                 self.clear_finished_job(location, &action.effect, action_index).await?;
             }
-            return Ok(());
+            // An interrupted attempt may have done the work without syncing it.
+            return self.sync(location, actions, started).await;
         }
+
         // A running job matters only if there are rollback actions that it could race with.
         if !actions.is_empty() {
             self.wait_for_jobs(location, actions_to_undo).await?;
         }
+
+        let mut synced = 0;
         for (action_index, action) in actions.iter().enumerate() {
+            // A change to the cluster or the inventory relies on the earlier actions, and a wait outlasts a reboot.
+            if !durability::changes_host(action) {
+                self.sync(location, &actions[synced..action_index], started).await?;
+                synced = action_index;
+            }
             if let Some(condition) = &action.unless
                 && self.evaluate(location, condition).await?.is_ok()
             {
@@ -154,7 +164,17 @@ impl StepExecutor {
             }
             self.run_effect_with_retries(location, &action.effect, action_index).await?;
         }
-        Ok(())
+        self.sync(location, &actions[synced..], started).await
+    }
+
+    /// Waits until the changes of `actions` are on the host's disk.
+    async fn sync(&self, location: &LaneLocation, actions: &[Action], started: Instant) -> Result<(), OperationError> {
+        let Some(run) = durability::sync_command(actions, started.elapsed()) else { return Ok(()) };
+        let (name, host) = self.connect_host(location).await?;
+
+        let command = Command::new(run.argv.iter().cloned()).root().deadline(seconds(run.deadline_seconds));
+        let output = host.run(command).await.map_err(|source| OperationError::Host { host: name, source })?;
+        check_exit_status(&run, "sync".into(), output.status, &String::from_utf8_lossy(&output.stderr))
     }
 
     fn print(&self, location: &LaneLocation, line: String) {

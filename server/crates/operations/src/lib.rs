@@ -13,6 +13,7 @@ pub mod context;
 mod diagnosis;
 mod discover;
 mod drift;
+mod durability;
 pub mod effect;
 pub mod engine;
 pub mod error;

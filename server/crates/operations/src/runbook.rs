@@ -1,6 +1,7 @@
 //! Renders a plan as a shell script that runs without the console, with the same effects in the same order. A lab test
 //! runs the script and expects the same end state.
 
+use crate::durability;
 use crate::effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, KeysCall, LaneLocation, Run, SshKeyWork};
 use crate::plan::{Lane, Login, Plan, Step};
 use crate::service;
@@ -10,6 +11,7 @@ use etcdctl::etcdctl_command;
 use quorate_domain::HostId;
 use quorate_domain::operations::{Progress, StepState};
 use std::fmt::Write as _;
+use std::time::Duration;
 
 mod alarms;
 mod auth;
@@ -35,6 +37,10 @@ pub fn render_remaining(plan: &Plan, progress: &Progress) -> String {
     let remaining_steps = &plan.steps[from..];
     let mut out = header(plan);
     out.push_str(&progress_comments(progress, from));
+    if remaining_steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions).any(durability::changes_host)
+    {
+        let _ = writeln!(out, "sync_script={}", quote(durability::SYNC_SCRIPT));
+    }
     out.push_str(&pki::preamble(plan));
     out.push_str(&etcdctl::preamble(plan, remaining_steps));
     for (index, step) in plan.steps.iter().enumerate() {
@@ -129,6 +135,11 @@ fn lane_script(plan: &Plan, lane: &Lane) -> String {
     let mut body = String::new();
     for action in &lane.actions {
         body.push_str(&action_script(&plan.logins, login, action));
+    }
+    if let Some(sync) = durability::sync_command(&lane.actions, Duration::ZERO) {
+        // The header defines the script once, and the remote shell reads it from its input.
+        let argv = [&["/bin/sh".to_owned(), "-s".to_owned()], &sync.argv[4..]].concat();
+        let _ = writeln!(body, "{} <<<\"$sync_script\"", remote_command(login, &argv));
     }
     if lane.rolls_back {
         body = version::with_rollback(plan, login, lane, &body);

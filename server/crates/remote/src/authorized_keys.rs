@@ -28,6 +28,7 @@ lock=
 leave() {
   if [ -n "$new" ]; then rm -f -- "$new"; fi
   if [ "$(readlink -- "$lock")" = "$me" ]; then rm -f -- "$lock"; fi
+  if [ -e "${file-}" ]; then sync -- "$file" "${file%/*}" "$HOME" 2>/dev/null || sync; fi
 }
 trap leave EXIT
 trap 'exit 1' HUP INT TERM

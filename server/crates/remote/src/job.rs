@@ -44,7 +44,7 @@ pub enum JobState {
     Absent,
     Running,
     Exited(JobExit),
-    /// The job was started but left no result, because of a reboot or a kill. Check its effects before starting it
+    /// The job was started but was killed, or the host has rebooted since. Check its effects before starting it
     /// again.
     Lost,
 }
@@ -77,6 +77,7 @@ if [ -e "$dir" ]; then echo already; exit 0; fi
 trap '[ -n "${kept-}" ] || rm -rf -- "$dir"' EXIT
 mkdir -- "$dir"
 printf '%s\0' "$@" >"$dir/args"
+cat /proc/sys/kernel/random/boot_id >"$dir/boot"
 [ "$variables" = false ] || cat >"$dir/env"
 # Made now and written over in place later: a disk that the job fills up must not cost its result.
 echo 255 >"$dir/rc.tmp"
@@ -85,9 +86,9 @@ exec >"$1/out" 2>&1 </dev/null
 cd /
 [ ! -e "$1/env" ] || { . "$1/env"; rm -f -- "$1/env"; }
 xargs -0 -x -a "$1/args" -- /bin/sh -c '"$@"; printf "%03d\n" $? 1<>"$0/rc.tmp"' "$1" timeout -k 10 "$2"
-sync -- "$1/rc.tmp" && mv -- "$1/rc.tmp" "$1/rc"
+mv -- "$1/rc.tmp" "$1/rc"
 END
-sync -- "$dir/args"
+sync -- "$dir/boot"
 systemd-run --unit="$unit" --collect --quiet --no-block -- /bin/sh "$dir/run" "$dir" "$limit" 9>&-
 kept=1
 echo started
@@ -100,6 +101,8 @@ const STATE_SCRIPT: &str = job_script!(
 exec 9>"$base/.lock"
 flock -s 9
 [ -d "$dir" ] || { echo absent; exit 0; }
+# A result from an earlier boot does not count, because the files that the job wrote may be lost.
+if [ -e "$dir/boot" ] && [ "$(cat "$dir/boot")" != "$(cat /proc/sys/kernel/random/boot_id)" ]; then echo lost; exit 0; fi
 if [ ! -e "$dir/rc" ]; then
   case $(systemctl show -p ActiveState -p Job "$1.service") in
     *ActiveState=activ*|*ActiveState=deactiv*|*ActiveState=reload*|*Job=[1-9]*) echo running; exit 0 ;;

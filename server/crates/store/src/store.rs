@@ -157,7 +157,8 @@ impl RowReader for Reader<'_> {
 pub(crate) fn base_options(path: &Path) -> SqliteConnectOptions {
     SqliteConnectOptions::new()
         .filename(path)
-        .synchronous(SqliteSynchronous::Normal)
+        // With `Normal`, SQLite does not sync a commit in WAL mode.
+        .synchronous(SqliteSynchronous::Full)
         .foreign_keys(true)
         .busy_timeout(BUSY_TIMEOUT)
         .disable_statement_logging()

@@ -143,5 +143,7 @@ async fn download(
         return Err(Failure::error(format!("{context}: SHA-256 checksum mismatch")));
     }
     temp_file.as_file().sync_all().map_err(|error| Failure::with_cause(&context, &error))?;
-    temp_file.persist(path).map(|_| ()).map_err(|error| Failure::with_cause(&context, &error.error))
+    temp_file.persist(path).map_err(|error| Failure::with_cause(&context, &error.error))?;
+    let synced = std::fs::File::open(path.with_file_name(".")).and_then(|directory| directory.sync_all());
+    synced.map_err(|error| Failure::with_cause(&context, &error))
 }

@@ -103,7 +103,9 @@ start() {
     systemctl reset-failed "$unit"
     systemctl start --no-block "$unit"
   else
-    unblock disabled && compose up -d --no-deps --no-build "$name"
+    unblock disabled && compose up -d --no-deps --no-build "$name" || exit
+    # The engine does not sync all files of a new container, and their location depends on its storage driver.
+    sync -f "$("$engine" info --format '{{.DockerRootDir}}')"
   fi
 }
 
@@ -159,7 +161,7 @@ case $verb in
     for tool in etcdctl etcdutl etcd; do
       rm -f "$1/$tool"
       for bin in /usr/local/bin /opt/bitnami/etcd/bin /usr/bin; do
-        "$engine" cp "$id:$bin/$tool" "$new/" 2>/dev/null && [ ! -L "$new/$tool" ] && mv "$new/$tool" "$1/" && break
+        "$engine" cp "$id:$bin/$tool" "$new/" 2>/dev/null && [ ! -L "$new/$tool" ] && sync "$new/$tool" && mv "$new/$tool" "$1/" && break
       done
     done
     "$engine" rm -v "$id" >/dev/null

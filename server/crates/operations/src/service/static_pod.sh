@@ -139,7 +139,7 @@ case $verb in
       mkdir "$root" && ctr -n k8s.io images mount --snapshotter "${kind:=overlayfs}" "$2" "$root" || exit
     fi
     for tool in etcdctl etcdutl etcd; do
-      [ ! -e "$root/usr/local/bin/$tool" ] || { cp "$root/usr/local/bin/$tool" "$new/" && mv "$new/$tool" "$1/"; } || break
+      [ ! -e "$root/usr/local/bin/$tool" ] || { cp "$root/usr/local/bin/$tool" "$new/" && sync "$new/$tool" && mv "$new/$tool" "$1/"; } || break
     done
     [ -n "$pid" ] || ctr -n k8s.io images unmount --rm --snapshotter "$kind" "$root"
     rm -rf --one-file-system "$new"

@@ -31,7 +31,7 @@ if [ -n "$2" ]; then
     [ ! -e "$f" ] || cp --reflink=auto --archive -- "$f" "$part/wal/" || [ -n "$4" ] || exit 1
   done
 fi
-sync -f "$part"
+find "$part" ! -type l -exec sync -- {} +
 mv -T -- "$part" "$3"
 du -sh -- "$3"
 "#;

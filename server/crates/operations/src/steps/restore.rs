@@ -32,7 +32,7 @@ const RESTORE_SCRIPT: &str = "set -eu; part=$1 ready=$2 wal=$3 owner=$4; shift 4
                        rm -rf -- \"$part\" ${wal:+\"$wal\"}; \"$@\"; \
                        chown -R -- \"$owner\" \"$part\" ${wal:+\"$wal\"}; \
                        if command -v restorecon >/dev/null 2>&1; then restorecon -R -- \"$part\" ${wal:+\"$wal\"}; fi; \
-                       sync -f \"$part\"; [ -z \"$wal\" ] || sync -f \"$wal\"; mv -T -- \"$part\" \"$ready\"; sync -- \"$(dirname -- \"$ready\")\"";
+                       find \"$part\" ${wal:+\"$wal\"} -exec sync -- {} +; mv -T -- \"$part\" \"$ready\"";
 
 /// Moves the WAL files from $1 to $2. Succeeds if there are none.
 const MOVE_WAL_SCRIPT: &str = "set -eu; [ -d \"$1\" ] || exit 0; \
@@ -153,7 +153,7 @@ impl RestoreSpec<'_> {
     pub fn move_back(&self, earlier_token: &str) -> ReversibleActions {
         let (member, aside) = (format!("{}/member", self.data_dir), format!("{}/aside-{earlier_token}", self.data_dir));
         let mut work = ReversibleActions {
-            actions: vec![rename(&format!("{aside}/member"), &member), require_dir(&member), sync(self.data_dir)],
+            actions: vec![rename(&format!("{aside}/member"), &member), require_dir(&member)],
             undo: vec![rename(&member, &format!("{aside}/member"))],
         };
         if let Some(wal) = self.wal_dir {
@@ -166,7 +166,7 @@ impl RestoreSpec<'_> {
     pub fn move_into_place(&self) -> ReversibleActions {
         let (prepared, member) = (format!("{}/member", self.prepared_dir()), format!("{}/member", self.data_dir));
         let mut work = ReversibleActions {
-            actions: vec![rename(&prepared, &member), require_dir(&member), sync(self.data_dir)],
+            actions: vec![rename(&prepared, &member), require_dir(&member)],
             undo: vec![
                 Action::from(Run::new(["mkdir", "--parents", &self.old_data_dir()])).unless(Condition::absent(&member)),
                 rename(&member, &format!("{}/restored", self.old_data_dir())),
@@ -197,10 +197,6 @@ impl RestoreSpec<'_> {
 /// and etcd would start with no data.
 fn require_dir(path: &str) -> Action {
     Run::new(["test", "-d", path]).into()
-}
-
-fn sync(directory: &str) -> Action {
-    Run::new(["sync", directory]).into()
 }
 
 fn rename(from: &str, to: &str) -> Action {

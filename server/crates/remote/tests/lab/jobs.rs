@@ -111,10 +111,14 @@ async fn job_ended_by_a_kill_or_reboot_is_reported_as_lost_and_not_restarted() {
     stdout_of(&host, Command::new(["systemctl", "kill", "--signal=KILL", &killed.unit]).root()).await;
     let end = host.wait_job(&killed.unit, 30 * SECOND, &mut |_| {}).await.expect("wait");
     assert_eq!(end, JobState::Lost);
+    let finished = job_spec("finished", &["true"]);
+    host.start_job(&finished).await.expect("start");
+    host.wait_job(&finished.unit, 30 * SECOND, &mut |_| {}).await.expect("wait");
     fixture.lab.kill(fixture.lab_host(0)).await;
     fixture.lab.start(fixture.lab_host(0)).await;
     until(30 * SECOND, "the host responds", async || host.run(Command::new(["true"])).await.is_ok()).await;
     assert_eq!(host.job_state(&rebooted.unit).await.expect("job"), JobState::Lost);
+    assert_eq!(host.job_state(&finished.unit).await.expect("job"), JobState::Lost, "its files may be lost");
     assert_eq!(host.start_job(&rebooted).await.expect("start"), JobStartOutcome::AlreadyStarted);
     assert_eq!(host.job_state(&rebooted.unit).await.expect("job"), JobState::Lost);
     host.clear_job(&rebooted.unit).await.expect("clear");

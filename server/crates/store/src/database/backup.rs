@@ -9,7 +9,7 @@ use crate::{Result, Store, StoreError};
 use quorate_domain::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous};
+use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode};
 use sqlx::{Row, SqlitePool};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
@@ -175,7 +175,6 @@ async fn sanitize_and_verify(path: &Path, stamp: &BackupStamp) -> Result<i64> {
 pub(crate) fn standalone_options(path: &Path) -> SqliteConnectOptions {
     base_options(path)
         .journal_mode(SqliteJournalMode::Delete)
-        .synchronous(SqliteSynchronous::Full)
         // Overwrite deleted rows, because the backup leaves this machine.
         .pragma("secure_delete", "ON")
 }

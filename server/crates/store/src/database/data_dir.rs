@@ -83,6 +83,8 @@ pub(crate) fn ensure_database_file(data_dir: &Path) -> Result<PathBuf> {
     let path = data_dir.join(DATABASE_FILE);
     if !path.exists() {
         open_private_file(&path)?;
+        // The directories can be new too. One that cannot be opened was not created by this user.
+        data_dir.ancestors().for_each(|dir| drop(sync(dir)));
     }
     Ok(path)
 }

@@ -181,6 +181,7 @@ fn move_existing_files_aside(data_dir: &Path, key: Option<&MasterKey>, now: Time
     // If the key stays in place, copy it too, because the old database is unusable without it.
     if !existing.contains(&data_dir.join(KEY_FILE)) && data_dir.join(KEY_FILE).exists() {
         fs::copy(data_dir.join(KEY_FILE), aside_dir.join(KEY_FILE))
+            .and_then(|_| fs::File::open(aside_dir.join(KEY_FILE))?.sync_all())
             .map_err(StoreError::io("copying the key to", &aside_dir))?;
     }
     for path in existing {

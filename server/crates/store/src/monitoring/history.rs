@@ -10,7 +10,7 @@ use quorate_domain::monitoring::history::{
     HOURLY_SAMPLE_RETENTION_SECONDS, MINUTE_SAMPLE_RETENTION_SECONDS, Metric, MetricMark, MetricWindow, Sample,
 };
 use quorate_domain::{ClusterId, Timestamp};
-use sqlx::sqlite::{SqliteJournalMode, SqliteRow};
+use sqlx::sqlite::{SqliteJournalMode, SqliteRow, SqliteSynchronous};
 use sqlx::{Executor, Row, SqlitePool};
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
@@ -59,7 +59,9 @@ impl MetricStore {
             .mode(0o600)
             .open(&path)
             .map_err(StoreError::io("opening", &path))?;
-        let pool = single_connection_pool(base_options(&path).journal_mode(SqliteJournalMode::Wal));
+        // Losing the newest samples in a power cut is better than a sync for each batch.
+        let options = base_options(&path).journal_mode(SqliteJournalMode::Wal).synchronous(SqliteSynchronous::Normal);
+        let pool = single_connection_pool(options);
         pool.execute(SCHEMA).await.map_err(|error| StoreError::driver("opening metrics.db", error))?;
         Ok(Self(pool))
     }
