@@ -5,7 +5,7 @@
 
 use crate::api::caller;
 use crate::api::problem::ApiProblem;
-use crate::http::peer::{ClientAddress, client_address};
+use crate::http::peer::client_address;
 use crate::state::AppState;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -30,11 +30,10 @@ pub async fn readyz(State(state): State<AppState>) -> Response {
 
 /// Serves the console's and all clusters' metrics from memory, in the Prometheus text format.
 pub async fn metrics(State(state): State<AppState>, request: Request) -> Result<Response, ApiProblem> {
-    let local = request.extensions().get::<ClientAddress>().is_some_and(|source| source.0.is_loopback());
+    let is_local = state.peer_policy.is_direct_local_request(&request);
     let (headers, source) = (request.headers().clone(), client_address(request.extensions()));
     drop(request);
-    let proxied = headers.contains_key("x-forwarded-for") || headers.contains_key("forwarded");
-    let permit = if local && !proxied {
+    let permit = if is_local {
         None
     } else {
         let actor = caller::authenticate_bearer(&state, &headers, &source).await?;

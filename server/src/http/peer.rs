@@ -5,7 +5,7 @@
 
 use crate::api::problem::ApiProblem;
 use crate::http::cidr::Cidr;
-use crate::http::public_url::PublicUrl;
+use crate::http::public_url::{PublicUrl, is_loopback_name};
 use crate::tls::Peer;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::Next;
@@ -37,6 +37,18 @@ pub struct PeerPolicy {
 impl PeerPolicy {
     fn trusts(&self, address: IpAddr) -> bool {
         self.trusted_proxies.iter().any(|cidr| cidr.contains(address))
+    }
+
+    /// Whether a program on this machine sent the request, other than a reverse proxy.
+    pub(crate) fn is_direct_local_request(&self, request: &Request) -> bool {
+        let Some(ClientAddress(address)) = request.extensions().get::<ClientAddress>().copied() else { return false };
+        let headers = request.headers();
+        let host = headers.get(header::HOST).and_then(|value| value.to_str().ok());
+
+        let is_forwarded = ["x-forwarded-for", "forwarded", "x-real-ip"].iter().any(|name| headers.contains_key(*name));
+        // With only `proxy_pass`, nginx adds no header and sends the console's own address as `Host`.
+        let is_plain_nginx = self.trusts(address) && request.version() == http::Version::HTTP_10;
+        address.is_loopback() && host.is_some_and(is_loopback_name) && !is_forwarded && !is_plain_nginx
     }
 
     /// Returns the client's address: the last forwarded address that is not itself a trusted proxy.

@@ -62,7 +62,7 @@ fn normalize_authority(authority: &str, https: bool) -> String {
     lowercase.strip_suffix(default_port).map_or(lowercase.clone(), str::to_owned)
 }
 
-fn is_loopback_name(host: &str) -> bool {
+pub(crate) fn is_loopback_name(host: &str) -> bool {
     let name = if let Some(rest) = host.strip_prefix('[') {
         match rest.split_once(']') {
             Some((inner, "")) => inner,
