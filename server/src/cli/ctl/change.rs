@@ -80,11 +80,11 @@ impl ChangeArgs {
         let plan: PlanView = client.post("/plans", &json!({"kind": kind.name(), "params": params})).await?;
         let text = describe_plan(&plan, self.verbose);
         if !plan.can_start() {
-            format.show(&plan, &text);
+            format.show(&plan, &text)?;
             return Err(Failure::new(Status::Refused, "A check failed. Nothing was changed."));
         }
         if self.confirm.dry_run {
-            format.show(&plan, &text);
+            format.show(&plan, &text)?;
             return Ok(None);
         }
         // The user must see the plan before the confirmation prompt, even if standard output is redirected.
@@ -103,7 +103,7 @@ impl ChangeArgs {
                 operation::follow(client, format, id, OperationState::Done).await.map(Some)
             }
             StartOutcome::Requested { request } => {
-                format.show(&outcome, &format!("Created approval request {request}"));
+                format.show(&outcome, &format!("Created approval request {request}"))?;
                 Err(Failure::new(Status::AwaitingApproval, "The operation starts when another user approves it."))
             }
             StartOutcome::PlanChanged { .. } => {

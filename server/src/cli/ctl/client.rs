@@ -1,25 +1,34 @@
 //! Authenticated requests to `/api/v1`.
 
 use super::failure::{Failure, Status};
+use super::print;
+use crate::http::public_url::is_loopback_name;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use quorate_domain::{Problem, ProblemKind};
 use reqwest_with_tls::redirect::Policy;
-use reqwest_with_tls::{Certificate, RequestBuilder, Response, Url};
+use reqwest_with_tls::{Certificate, Response, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::path::Path;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than the console's own request timeout, whose error is more specific.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a read is repeated while the console restarts.
+const RETRY_PERIOD: Duration = Duration::from_secs(120);
 
 pub(super) struct Client {
     http: reqwest_with_tls::Client,
     api_base_url: String,
+    /// The environment variable that sets a proxy for the console's URL.
+    proxy_variable: Option<String>,
+    /// Until the console has responded once, a failure probably means a wrong URL, and is not retried.
+    has_responded: AtomicBool,
 }
 
 impl Client {
@@ -58,9 +67,17 @@ impl Client {
             // Plain HTTP must also work on a machine without a trust store.
             builder = builder.tls_certs_only(Vec::<Certificate>::new());
         }
+
+        // A proxy would receive the token, and cannot reach this machine's loopback address.
+        let is_local = url.host_str().is_some_and(is_loopback_name);
+        if is_local {
+            builder = builder.no_proxy();
+        }
+        let proxy_variable = proxy_variable(url.scheme()).filter(|_| !is_local);
+
         let http = builder.build().map_err(|error| Failure::with_cause("Cannot create the HTTP client", &error))?;
         let root = url.as_str().trim_end_matches('/').trim_end_matches("/api/v1");
-        Ok(Self { http, api_base_url: format!("{root}/api/v1") })
+        Ok(Self { http, api_base_url: format!("{root}/api/v1"), proxy_variable, has_responded: AtomicBool::new(false) })
     }
 
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
@@ -69,17 +86,68 @@ impl Client {
 
     pub(super) async fn post<T: DeserializeOwned>(&self, path: &str, body: &Value) -> Result<T, Failure> {
         let request = self.http.post(format!("{}{path}", self.api_base_url)).header(CONTENT_TYPE, "application/json");
-        decode(send(request.body(body.to_string())).await?).await
+        decode(self.check(request.body(body.to_string()).send().await).await?).await
     }
 
     /// Returns a successful response whose body has not been read.
     pub(super) async fn download(&self, path: &str) -> Result<Response, Failure> {
-        send(self.http.get(format!("{}{path}", self.api_base_url))).await
+        let mut failing_since = None;
+        loop {
+            let result = self.http.get(format!("{}{path}", self.api_base_url)).send().await;
+            if !self.has_responded.load(Ordering::Relaxed)
+                || result.as_ref().is_ok_and(|response| !is_gateway_error(response))
+            {
+                return self.check(result).await;
+            }
+
+            let since = failing_since.get_or_insert_with(|| {
+                print::stderr("The console is unavailable. Retrying.");
+                Instant::now()
+            });
+            if since.elapsed() >= RETRY_PERIOD {
+                return self.check(result).await;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn check(&self, result: reqwest_with_tls::Result<Response>) -> Result<Response, Failure> {
+        let unreachable = match result {
+            Err(error) => Failure::with_cause("Cannot reach the console", &error),
+            Ok(response) if is_gateway_error(&response) => Failure::error(format!(
+                "The console is unavailable: {} returned HTTP {}.",
+                response.url(),
+                response.status()
+            )),
+            Ok(response) => {
+                self.has_responded.store(true, Ordering::Relaxed);
+                return require_success(response).await;
+            }
+        };
+
+        Err(match &self.proxy_variable {
+            Some(name) => {
+                unreachable.with_hint(&format!("{name} is set. To connect directly, add the console to no_proxy."))
+            }
+            None => unreachable,
+        })
     }
 }
 
-async fn send(request: RequestBuilder) -> Result<Response, Failure> {
-    let response = request.send().await.map_err(|error| Failure::with_cause("Cannot reach the console", &error))?;
+fn proxy_variable(scheme: &str) -> Option<String> {
+    let names = [format!("{scheme}_proxy"), "all_proxy".to_owned()];
+    let mut names = names.into_iter().flat_map(|name| [name.to_uppercase(), name]);
+    names.find(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()))
+}
+
+/// Whether a proxy reports that the console does not respond. The console's own errors are problem documents.
+fn is_gateway_error(response: &Response) -> bool {
+    let content_type = response.headers().get(CONTENT_TYPE);
+    let is_problem = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/problem+json"));
+    matches!(response.status().as_u16(), 502..=504) && !is_problem
+}
+
+async fn require_success(response: Response) -> Result<Response, Failure> {
     let status = response.status();
     if status.is_success() {
         return Ok(response);

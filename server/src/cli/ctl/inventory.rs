@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 pub(super) async fn run(client: &Client, selector: &Selector) -> Result<(), Failure> {
     let hosts: Vec<HostSummary> = client.get("/hosts").await?;
-    Format::Json.show(&inventory(&selector.clusters(client).await?, &hosts)?, "");
+    Format::Json.show(&inventory(&selector.clusters(client).await?, &hosts)?, "")?;
     Ok(())
 }
 

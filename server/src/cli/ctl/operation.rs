@@ -57,7 +57,7 @@ impl OperationCommand {
                         summary.title.clone(),
                     ]
                 });
-                format.show(&operations, &table(["ID", "STARTED", "STATE", "STEPS", "USER", "TITLE"], rows));
+                format.show(&operations, &table(["ID", "STARTED", "STATE", "STEPS", "USER", "TITLE"], rows))?;
                 return Ok(());
             }
             Self::Show(target) => {
@@ -66,7 +66,7 @@ impl OperationCommand {
                 lines.extend(
                     detail.output.iter().map(|line| format!("[{}] {} {}", line.step + 1, line.host, line.text)),
                 );
-                format.show(&detail, lines.join("\n").trim_end());
+                format.show(&detail, lines.join("\n").trim_end())?;
                 return Ok(());
             }
             Self::Wait(target) => {
@@ -86,7 +86,7 @@ impl OperationCommand {
             return Err(Failure::new(Status::Refused, message));
         }
         if args.confirm.dry_run {
-            format.show(&detail, &format_detail(&detail));
+            format.show(&detail, &format_detail(&detail))?;
             return Ok(());
         }
         print::stderr(&format_detail(&detail));
@@ -150,7 +150,7 @@ pub(super) async fn follow(
         shown_step_states = detail.steps;
         tokio::time::sleep(POLL_INTERVAL).await;
     };
-    format.show(&summary, &format_summary(&summary));
+    format.show(&summary, &format_summary(&summary))?;
     if summary.state == expected_state {
         return Ok(summary);
     }

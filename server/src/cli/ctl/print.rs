@@ -1,8 +1,9 @@
 //! Terminal output. Results go to standard output; progress, questions and errors go to standard error.
 
+use super::failure::Failure;
 use clap::ValueEnum;
 use serde::Serialize;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
@@ -12,13 +13,19 @@ pub(super) enum Format {
 
 impl Format {
     /// Prints a result: either `value` as JSON, or `text`.
-    pub(super) fn show(self, value: &impl Serialize, text: &str) {
+    pub(super) fn show(self, value: &impl Serialize, text: &str) -> Result<(), Failure> {
         let line = match self {
             Self::Text => replace_control_chars(text),
             Self::Json => serde_json::to_string_pretty(value).unwrap_or_default(),
         };
-        // Unlike `println!`, this does not panic when the reader of a pipe exits early.
-        let _ = writeln!(std::io::stdout(), "{line}");
+
+        match writeln!(std::io::stdout(), "{line}") {
+            // A reader such as `head` can exit early.
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+                Err(Failure::with_cause("Cannot write the output", &error))
+            }
+            _ => Ok(()),
+        }
     }
 }
 

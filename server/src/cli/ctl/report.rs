@@ -28,7 +28,7 @@ pub(super) async fn clusters(client: &Client, format: Format, selector: &Selecto
         [view.name.clone(), members, versions.join(","), view.notes.labels.join(","), view.health().text]
     });
     let text = table(["NAME", "MEMBERS", "VERSION", "LABELS", "HEALTH"], rows);
-    format.show(&views.iter().map(with_health).collect::<Vec<_>>(), &text);
+    format.show(&views.iter().map(with_health).collect::<Vec<_>>(), &text)?;
     Ok(())
 }
 
@@ -37,7 +37,7 @@ pub(super) async fn status(client: &Client, format: Format, cluster: &str) -> Re
     let rows = view.members.iter().map(|member| member_row(&view, member));
     let members = table(["MEMBER", "ID", "ROLE", "VERSION", "SIZE", "LAG", "STATUS"], rows);
     let health = view.health();
-    format.show(&with_health(&view), &format!("{}: {}\n\n{members}", view.name, health.text));
+    format.show(&with_health(&view), &format!("{}: {}\n\n{members}", view.name, health.text))?;
     if health.level == HealthLevel::Healthy {
         return Ok(());
     }
@@ -80,6 +80,6 @@ pub(super) async fn findings(client: &Client, format: Format, cluster: Option<&s
             finding.evidence.clone(),
         ]
     });
-    format.show(&statuses, &table(["CLUSTER", "SEVERITY", "CODE", "SUBJECT", "FIX", "EVIDENCE"], rows));
+    format.show(&statuses, &table(["CLUSTER", "SEVERITY", "CODE", "SUBJECT", "FIX", "EVIDENCE"], rows))?;
     Ok(())
 }

@@ -52,7 +52,7 @@ impl SnapshotCommand {
                 snapshot.id.to_string(),
             ]
         });
-        format.show(&snapshots, &table(["NAME", "CLUSTER", "TAKEN", "STATE", "REVISION", "SIZE", "ID"], rows));
+        format.show(&snapshots, &table(["NAME", "CLUSTER", "TAKEN", "STATE", "REVISION", "SIZE", "ID"], rows))?;
         Ok(())
     }
 }
@@ -111,7 +111,7 @@ async fn save(client: &Client, format: Format, cluster: &str, file: Option<&Path
             print::stderr("The file is encrypted. Decrypt it with `age -d`.");
         }
     }
-    format.show(&snapshot, &text);
+    format.show(&snapshot, &text)?;
     Ok(())
 }
 
