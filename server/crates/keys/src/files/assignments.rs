@@ -22,64 +22,93 @@ pub(super) fn parse_env(text: &str, sink: &mut RecordSink<'_>) -> Result<(), Imp
             .map(|(name, rest)| (name.trim(), rest))
             .filter(|(name, _)| !name.is_empty() && !name.contains(char::is_whitespace))
             .ok_or_else(|| ImportError::at(number, "expected NAME=value. Quote values that span several lines."))?;
-        let value = match rest.trim_start().chars().next() {
-            Some(quote @ ('"' | '\'')) => {
-                let resolves_escapes = quote == '"' && !sink.report.literal_backslashes;
-                let text = std::iter::once(&rest.trim_start()[1..]).chain(lines.by_ref().map(|(_, line)| line));
-                let (value, has_unusual_escapes) = read_quoted_value(text, quote, resolves_escapes)
-                    .map_err(|reason| ImportError::at(number, reason))?;
-                if has_unusual_escapes {
-                    warn_about_backslash(number, sink);
-                }
-                value
+        let start = rest.trim_start();
+        let resolves_escapes = !sink.report.literal_backslashes;
+        let value = if start.starts_with(['"', '\'']) || (resolves_escapes && start.starts_with("\\''")) {
+            let text = std::iter::once(start).chain(lines.by_ref().map(|(_, line)| line));
+            let (value, has_unusual_escapes) =
+                read_quoted_value(text, resolves_escapes).map_err(|reason| ImportError::at(number, reason))?;
+            if has_unusual_escapes {
+                warn_about_backslash(number, sink);
             }
-            _ => {
-                let comment = [" #", "\t#"].iter().filter_map(|start| rest.find(start)).min();
-                let value = rest[..comment.unwrap_or(rest.len())].trim();
-                if value.ends_with('\\') && !sink.report.literal_backslashes {
-                    let message = "a trailing backslash was kept. If the value continues on the next line, put the \
-                                   value in double quotes.";
-                    sink.warn(ParseWarningKind::Ambiguous, Some(number), message);
-                }
-                value.to_owned()
+            value
+        } else {
+            let comment = [" #", "\t#"].iter().filter_map(|start| rest.find(start)).min();
+            let value = rest[..comment.unwrap_or(rest.len())].trim();
+            if value.ends_with('\\') && resolves_escapes {
+                let message = "a trailing backslash was kept. If the value continues on the next line, put the \
+                               value in double quotes.";
+                sink.warn(ParseWarningKind::Ambiguous, Some(number), message);
+            } else if value.contains("\\ ")
+                || value.contains("\\'")
+                || (value.ends_with(['"', '\'']) && !value.contains(' '))
+            {
+                let message =
+                    "quotes and backslashes in an unquoted value were kept, although a shell would remove them.";
+                sink.warn(ParseWarningKind::Ambiguous, Some(number), message);
             }
+            value.to_owned()
         };
         sink.pair(number, name, value)?;
     }
     Ok(())
 }
 
-/// Reads up to the closing quote. Also returns whether the value has unusual escapes, as a Windows path does.
+/// Reads a value of adjacent quoted, escaped and plain pieces, as a shell does. Also returns whether the value has
+/// unusual escapes, as a Windows path does.
 fn read_quoted_value<'a>(
     lines: impl Iterator<Item = &'a str>,
-    quote: char,
     resolves_escapes: bool,
 ) -> Result<(String, bool), &'static str> {
-    let (mut value, mut has_unusual_escapes) = (String::new(), false);
+    const UNEXPECTED_TEXT: &str = "unexpected text after the closing quote.";
+    let mut value = String::new();
+    let mut has_unusual_escapes = false;
+    let mut open_quote = None;
+    let mut last_quote = None;
+    let mut after_plain_word = false;
+
     'lines: for line in lines {
         let mut chars = line.chars();
         while let Some(c) = chars.next() {
-            if c == quote {
-                let rest = chars.as_str().trim_start();
-                let is_end_of_value = rest.is_empty() || rest.starts_with('#');
-                return if is_end_of_value {
-                    Ok((value, has_unusual_escapes))
-                } else {
-                    Err("unexpected text after the closing quote.")
-                };
+            match (open_quote, c) {
+                // In `"{"a":1}"` or `'it's'`, the inner quotes lack their escapes. A shell would silently drop them.
+                (None, '"' | '\'') if after_plain_word && last_quote == Some(c) => return Err(UNEXPECTED_TEXT),
+                (None, '"' | '\'') => open_quote = Some(c),
+                (None, '\\') => {
+                    let Some(escaped) = chars.next() else { continue 'lines };
+                    value.push(escaped);
+                    after_plain_word = false;
+                }
+                (None, '#') if !after_plain_word => break,
+                (None, _) if c.is_whitespace() => match chars.as_str().trim_start().chars().next() {
+                    None | Some('#') => break,
+                    Some(_) => return Err(UNEXPECTED_TEXT),
+                },
+                (None, ';' | ',') if chars.as_str().trim().is_empty() => return Err(UNEXPECTED_TEXT),
+                (None, _) => {
+                    value.push(c);
+                    after_plain_word = c.is_alphanumeric();
+                }
+                (Some(quote), _) if c == quote => {
+                    last_quote = open_quote.take();
+                    after_plain_word = false;
+                }
+                (Some('"'), '\\') if resolves_escapes => {
+                    // As in a shell and in systemd, a backslash at the end of a line joins the next line.
+                    let Some(escaped) = chars.next() else { continue 'lines };
+                    has_unusual_escapes |= !matches!(escaped, 'n' | 'r' | '"' | '\\' | '$');
+                    match escaped {
+                        '"' | '\\' | '$' => value.push(escaped),
+                        'n' | 'r' | 't' => value.push(unescape_char(escaped)),
+                        _ => value.extend(['\\', escaped]),
+                    }
+                }
+                (Some(_), _) => value.push(c),
             }
-            if c != '\\' || !resolves_escapes {
-                value.push(c);
-                continue;
-            }
-            // As in a shell and in systemd, a backslash at the end of a line joins the next line.
-            let Some(escaped) = chars.next() else { continue 'lines };
-            has_unusual_escapes |= !matches!(escaped, 'n' | 'r' | '"' | '\\' | '$');
-            match escaped {
-                '"' | '\\' | '$' => value.push(escaped),
-                'n' | 'r' | 't' => value.push(unescape_char(escaped)),
-                _ => value.extend(['\\', escaped]),
-            }
+        }
+
+        if open_quote.is_none() {
+            return Ok((value, has_unusual_escapes));
         }
         value.push('\n');
     }
