@@ -34,15 +34,16 @@ impl Hosts {
     ) -> Result<KeyInstallResult, CoreError> {
         let row = self.host_summary(id).await?;
         let target = self.target(id).await.map_err(|reason| CoreError::conflict(format!("{}: {reason}", row.name)))?;
+
+        let draft = AuditDraft::by(permit.actor(), "host.place_key", &row.name);
+        self.audit.record(draft.clone().detail(&format!("requested for {}", row.user))).await?;
         let result = self.pool()?.install_key(&target, password).await;
         let (detail, outcome) = match &result {
             Ok(KeyInstallResult::Added) => (format!("added for {}", row.user), AuditOutcome::Ok),
             Ok(KeyInstallResult::Present) => (format!("already present for {}", row.user), AuditOutcome::Ok),
             Err(error) => (error.to_string(), AuditOutcome::Failed),
         };
-        self.audit
-            .record(AuditDraft::by(permit.actor(), "host.place_key", &row.name).detail(&detail).outcome(outcome))
-            .await?;
+        self.audit.record(draft.detail(&detail).outcome(outcome)).await?;
         let result = result.map_err(|error| match error {
             RemoteError::PasswordRefused { .. } | RemoteError::Invalid { .. } => {
                 Problem::field("password", error.message_without_host(&row.name))
