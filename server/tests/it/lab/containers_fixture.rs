@@ -254,6 +254,10 @@ impl ContainerCluster {
     }
 
     pub(super) async fn assert_restore_and_recovery_survive_power_loss(&mut self) {
+        let lab = &self.cluster.env.lab;
+        join_all(lab.hosts().iter().map(|host| lab.use_volatile_disk(host))).await;
+        self.assert_healthy().await;
+
         let params = self.prepare_restore().await;
         run_stage("restore", self.run_with_power_loss("restore_in_place", params, 1)).await;
         self.assert_restored().await;
@@ -263,7 +267,7 @@ impl ContainerCluster {
     }
 
     /// Runs an operation, and cuts the power of `host` after its data has been moved aside. If etcd started at that
-    /// point, it would create an empty member.
+    /// point, it would create an empty member. Cuts the power again right after the operation.
     async fn run_with_power_loss(&mut self, kind: &str, params: Value, host: usize) {
         let env = &mut self.cluster.env;
         let plan = env.app.plan(kind, params).await;
@@ -281,5 +285,8 @@ impl ContainerCluster {
         self.cluster.env.app.apply_action(&operation, "retry").await;
         self.wait_and_assert_state(&operation, "waiting").await;
         self.open_to_clients(&operation).await;
+
+        self.cluster.env.lab.kill(self.cluster.host(host)).await;
+        self.cluster.env.lab.start(self.cluster.host(host)).await;
     }
 }

@@ -63,6 +63,12 @@ impl Scenario {
             let operation = scenario.start(kind).await;
             scenario.finish_with_power_cuts(&operation).await;
             scenario.verify(kind).await;
+
+            // Member data is never deleted.
+            if [UninstallCluster, RestoreInPlace, RescueCluster, FinishRemoval, RemoveMember].contains(&kind) {
+                let last = scenario.hosts.len() - 1;
+                scenario.cluster.exec(last, "grep -qar original /var/lib/etcd/aside-*/member").await;
+            }
         }
         scenario
     }
@@ -145,8 +151,7 @@ impl Scenario {
         env.assert_power_cut_loses_nothing(&self.hosts).await;
     }
 
-    /// Asserts that only the expected members run, and that they are healthy and have the data. Data that
-    /// the operation replaced must still be on the host.
+    /// Asserts that only the expected members run, and that they are healthy and have the data.
     async fn verify(&mut self, kind: OperationKind) {
         self.voters = match kind {
             UninstallCluster => 0,
@@ -164,11 +169,6 @@ impl Scenario {
             }
             let path = format!("/clusters/{}/keys/value/raw?key=kept", self.cluster.id);
             assert_eq!(self.cluster.env.download(&path).await, b"original");
-        }
-
-        if [UninstallCluster, RestoreInPlace, RescueCluster, FinishRemoval, RemoveMember].contains(&kind) {
-            let host = self.hosts.last().unwrap();
-            self.cluster.env.lab.exec(host, "grep -qar original /var/lib/etcd/aside-*/member").await;
         }
 
         let mut started = 0;
