@@ -43,8 +43,8 @@ impl Findings {
 }
 
 /// A list key that includes every displayed field, so that only changed findings are rendered again.
-fn render_key(status: &FindingStatus) -> String {
-    format!("{}{}{}{:?}", status.finding.title(), status.finding.evidence, status_label(status).1, status.finding.fix)
+fn render_key(status: &FindingStatus) -> impl std::hash::Hash + use<> {
+    (status.finding.title(), status.finding.evidence.clone(), status_label(status).1, status.finding.fix.clone())
 }
 
 /// Renders links to urgent findings that are shown neither by the header's health badge nor by the page at `path`.

@@ -156,7 +156,7 @@ pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usiz
             on:keydown=keydown
         >
             {spacer(top_spacer_height)}
-            {keyed(rendered, render_key, move |rendered| row_view(label, rendered, handlers.on_click))}
+            {keyed(rendered, RenderedRow::clone, move |rendered| row_view(label, rendered, handlers.on_click))}
             {spacer(bottom_spacer_height)}
         </div>
         <p class="key-full"><bdi>{move || full_name.get()}</bdi></p>
@@ -176,17 +176,12 @@ fn row_id(list: &str, index: usize) -> String {
 }
 
 /// A row's render data. It contains no signals, because scrolling creates and drops many rows.
+/// It is also the list key, so a changed row is recreated.
+#[derive(Clone, Hash)]
 struct RenderedRow {
     row: Row,
     active: bool,
     selected: bool,
-}
-
-/// A list key that includes every displayed field. Changed rows are recreated, not patched.
-fn render_key(rendered: &RenderedRow) -> String {
-    let RenderedRow { row, active, selected } = rendered;
-    let Row { index, kind, name, depth, keys, size, note, position, .. } = row;
-    format!("{index} {active} {selected} {kind:?} {depth} {keys:?} {size:?} {position:?} {note} {name}")
 }
 
 fn row_view(list: &'static str, rendered: &RenderedRow, on_click: Callback<usize>) -> AnyView {

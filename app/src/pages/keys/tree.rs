@@ -38,7 +38,7 @@ struct RowRef {
     depth: usize,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Hash)]
 pub(crate) enum RowKind {
     /// A folder, and whether it is open.
     Folder(bool),
@@ -54,7 +54,7 @@ pub(crate) enum RowKind {
 }
 
 /// A row as it is displayed.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Hash)]
 pub(crate) struct Row {
     /// The row's index in the whole list.
     pub(crate) index: usize,

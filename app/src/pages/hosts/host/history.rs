@@ -50,7 +50,7 @@ pub(super) fn panel(id: HostId, events: RwSignal<Vec<HostEvent>>) -> AnyView {
         let _ = events.try_update(|events| merge(events, older));
         Ok(())
     });
-    let key = |event: &HostEvent| format!("{} {:?}", event.mark, event.state);
+    let key = |event: &HostEvent| (event.mark.clone(), event.state);
     view! {
         <section class="panel" aria-label="History">
             <h2>"History"</h2>
