@@ -11,11 +11,12 @@ use s3s::auth::SimpleAuth;
 use s3s::service::S3ServiceBuilder;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
@@ -59,10 +60,21 @@ fn tls_acceptor(pair: &PemPair) -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config.with_single_cert(vec![certificate], key).expect("a matching key")))
 }
 
+/// How a server responds to delete requests.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Deletes {
+    Allowed,
+    Denied,
+    /// Requests wait until the setting changes.
+    Delayed,
+}
+
 /// An S3 server with one bucket and one key.
 pub struct Server {
     pub address: SocketAddr,
     root: TempDir,
+    requests: Arc<Mutex<Vec<(Method, String)>>>,
+    deletes: watch::Sender<Deletes>,
     task: JoinHandle<()>,
 }
 
@@ -80,9 +92,20 @@ impl Server {
         service.set_auth(SimpleAuth::from_single(ACCESS_KEY_ID, SECRET_ACCESS_KEY));
         let (store, tls) = (service.build(), requirements.tls.as_ref().map(tls_acceptor));
         let requirements = Arc::new(requirements);
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let log = requests.clone();
+        let (deletes, delete_setting) = watch::channel(Deletes::Allowed);
         let service = service_fn(move |request: Request<Incoming>| {
-            let (store, unmet_requirement_error) = (store.clone(), requirements.unmet_requirement_error(&request));
+            log.lock().expect("the log").push((request.method().clone(), request.uri().path().to_owned()));
+            let (store, mut unmet_requirement_error) = (store.clone(), requirements.unmet_requirement_error(&request));
+            let mut delete_setting = delete_setting.clone();
             async move {
+                if request.method() == Method::DELETE {
+                    let setting = delete_setting.wait_for(|setting| *setting != Deletes::Delayed).await;
+                    if setting.is_ok_and(|setting| *setting == Deletes::Denied) {
+                        unmet_requirement_error = Some(("AccessDenied", "Access Denied"));
+                    }
+                }
                 let Some((code, message)) = unmet_requirement_error else {
                     return Service::call(&store, request).await;
                 };
@@ -110,7 +133,17 @@ impl Server {
                 });
             }
         });
-        Self { address, root, task }
+        Self { address, root, requests, deletes, task }
+    }
+
+    /// The methods of all requests so far for objects whose name ends in `suffix`.
+    pub fn requests(&self, suffix: &str) -> Vec<String> {
+        let requests = self.requests.lock().expect("the log");
+        requests.iter().filter(|(_, path)| path.ends_with(suffix)).map(|(method, _)| method.to_string()).collect()
+    }
+
+    pub fn set_deletes(&self, deletes: Deletes) {
+        self.deletes.send_replace(deletes);
     }
 
     /// The directory with the bucket's objects.

@@ -1,6 +1,9 @@
 //! Continuous backup and point-in-time snapshots. Built snapshots are restored with etcdutl and compared with the source.
 
+mod bucket;
 mod interruptions;
+mod large_revisions;
+mod leases;
 mod timelines;
 mod verification;
 
@@ -79,7 +82,7 @@ impl Fixture {
     async fn pitr_enable(&self, vault: Option<VaultId>) {
         let settings = ContinuousBackupSettings { enabled: true, vault, retention_hours: None };
         self.console.backups.set_continuous_backup(&self.permit().await, settings).await.unwrap();
-        self.pitr_wait_for_revision(keyspace_at(&self.etcd.client(0), 0).await.0).await;
+        self.pitr_wait_for_revision(self.revision().await).await;
     }
 
     async fn pitr_status(&self) -> ContinuousBackup {
@@ -441,9 +444,7 @@ async fn soak_encrypted_revision_log_survives_console_database_loss() {
     assert!(segments.iter().all(|path| std::fs::read(path).unwrap().starts_with(b"age-encryption.org")));
 }
 
-#[tokio::test]
-async fn soak_revision_log_in_s3_survives_console_database_loss() {
-    let server = Server::start().await;
+fn s3_vault(server: &Server) -> (NewVault, NewVaultSecrets) {
     let location = VaultLocation::S3 {
         endpoint: format!("http://{}", server.address),
         region: String::new(),
@@ -455,6 +456,12 @@ async fn soak_revision_log_in_s3_survives_console_database_loss() {
         checksums: false,
     };
     let secrets = NewVaultSecrets { secret_access_key: Some(SECRET_ACCESS_KEY.into()), ..Default::default() };
-    let vault = NewVault { name: "far".into(), location, budget: None, recipient: None };
+    (NewVault { name: "far".into(), location, budget: None, recipient: None }, secrets)
+}
+
+#[tokio::test]
+async fn soak_revision_log_in_s3_survives_console_database_loss() {
+    let server = Server::start().await;
+    let (vault, secrets) = s3_vault(&server);
     assert_log_survives_console_database_loss(vault, secrets).await;
 }

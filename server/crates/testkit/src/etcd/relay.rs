@@ -3,11 +3,15 @@
 //! the request.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
+
+/// The start of a request to watch all keys from a revision: `key`, `range_end` and the tag of `start_revision`.
+const WATCH_ALL_KEYS: &[u8] = b"\x0a\x01\x00\x12\x01\x00\x18";
 
 /// A TCP relay in front of a member's client port. Dropping it closes its connections.
 pub struct Relay {
@@ -20,6 +24,7 @@ struct State {
     /// The text that makes the relay drop responses. Cleared once a client has sent it.
     trigger: Mutex<Option<Vec<u8>>>,
     cut: Notify,
+    stall_watch: AtomicBool,
 }
 
 impl Relay {
@@ -40,6 +45,11 @@ impl Relay {
     /// Drops the responses on the next connection that sends `trigger`.
     pub fn drop_response_to(&self, trigger: &str) {
         *self.state.trigger() = Some(trigger.as_bytes().to_vec());
+    }
+
+    /// Makes the next watch of all keys stay open without events, by moving its first key past all others.
+    pub fn stall_next_watch(&self) {
+        self.state.stall_watch.store(true, Ordering::SeqCst);
     }
 
     /// Closes the connection whose responses are being dropped.
@@ -77,6 +87,12 @@ async fn forward(mut client: TcpStream, member: SocketAddr, state: Arc<State>) {
         tokio::select! {
             read = client.read(&mut request) => {
                 let Ok(n @ 1..) = read else { return };
+                if state.stall_watch.load(Ordering::SeqCst)
+                    && let Some(at) = request[..n].windows(WATCH_ALL_KEYS.len()).position(|part| part == WATCH_ALL_KEYS)
+                {
+                    request[at + 2] = 0xff;
+                    state.stall_watch.store(false, Ordering::SeqCst);
+                }
                 // Check before forwarding, because the member may respond immediately.
                 dropping_responses = dropping_responses || state.matches_trigger(&mut tail, &request[..n]);
                 if member.write_all(&request[..n]).await.is_err() {

@@ -8,7 +8,7 @@ use quorate_domain::audit::AuditOutcome;
 use quorate_domain::backups::continuous::PointInTimeRequest;
 use quorate_domain::backups::snapshots::SnapshotOrigin;
 use quorate_domain::json_u64::JsonU64;
-use quorate_etcd::etcd_client::TxnOp;
+use quorate_etcd::etcd_client::{Permission, TxnOp};
 use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT, VERSION};
 use quorate_testkit::until::until_some;
 
@@ -79,7 +79,7 @@ async fn soak_revision_timestamps_never_decrease_when_the_clock_jumps() {
 }
 
 #[tokio::test]
-async fn soak_etcd_role_change_triggers_a_new_base_snapshot() {
+async fn etcd_role_change_triggers_a_new_base_snapshot_but_a_repeated_grant_does_not() {
     let fixture = continuous_backup_fixture().await;
     fixture.pitr_put_and_wait("/a", "3").await;
     let bases = async || {
@@ -87,9 +87,27 @@ async fn soak_etcd_role_change_triggers_a_new_base_snapshot() {
         fixture.store.base_snapshots(&fixture.id).await.unwrap().len()
     };
     assert_eq!(bases().await, 1);
-    fixture.etcd.client(0).add_role("reader").await.unwrap();
-    assert_eq!(bases().await, 2);
-    assert_eq!(bases().await, 2);
+
+    let client = fixture.etcd.client(0);
+    client.add_role("reader").await.unwrap();
+    client.add_user("app", &"first".into()).await.unwrap();
+    for _ in 0..3 {
+        // etcd stores a duplicate if two permissions start at the same key.
+        for permission in [Permission::read("/a"), Permission::read("/a").with_prefix()] {
+            let grant = client.call(SETTLE_TIMEOUT, async move |etcd| {
+                Ok(etcd.auth_client().role_grant_permission("reader", permission).await?)
+            });
+            grant.await.unwrap();
+        }
+        assert_eq!(bases().await, 2);
+    }
+
+    // In etcd's API, a new password looks like a repeated grant.
+    client.set_password("app", &"second".into()).await.unwrap();
+    for _ in 0..2 {
+        fixture.clock.advance(HOUR);
+        assert_eq!(bases().await, 3);
+    }
     fixture.console.stop().await;
 }
 

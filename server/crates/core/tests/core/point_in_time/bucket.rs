@@ -1,0 +1,93 @@
+//! The requests that a continuous backup sends to an encrypted S3 bucket.
+
+use super::{apply_txn, change_range, delete_prefix, s3_vault, segment_files};
+use crate::support::snapshots::IDENTITY;
+use crate::support::{DAY, Fixture};
+use quorate_core::Actor;
+use quorate_domain::keys::Key;
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::s3::{Deletes, Server};
+use quorate_testkit::until::until;
+use serde_json::json;
+use tokio::time::timeout;
+
+const SEGMENTS: &str = ".seg.age";
+const SNAPSHOTS: &str = ".db.age";
+
+/// Records a base snapshot at revision 2, and one segment with revision 3.
+async fn bucket_fixture(server: &Server) -> Fixture {
+    let (mut vault, mut secrets) = s3_vault(server);
+    vault.recipient = Some(quorate_backup_storage::recipient_of_identity(&IDENTITY.into()).unwrap());
+    secrets.identity = Some(IDENTITY.into());
+
+    let fixture = Fixture::with_data(1, 0).await;
+    fixture.pitr_put("/app/a", "2").await;
+    fixture.pitr_enable(Some(fixture.create_vault(vault, secrets).await.unwrap().id)).await;
+    fixture.wait_for_content_verification(&fixture.rows().await[0].id).await;
+    fixture.pitr_put_and_wait("/app/b", "3").await;
+    fixture
+}
+
+#[tokio::test]
+async fn segment_is_written_with_one_request() {
+    let server = Server::start().await;
+    let fixture = bucket_fixture(&server).await;
+    assert_eq!(server.requests(SEGMENTS), ["PUT"]);
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
+async fn review_and_undo_fetch_each_file_once_and_see_later_changes() {
+    let server = Server::start().await;
+    let fixture = bucket_fixture(&server).await;
+    apply_txn(&fixture.etcd.client(0), vec![delete_prefix("/app/")]).await;
+    fixture.pitr_wait_for_revision(4).await;
+    let reads = |suffix| server.requests(suffix).iter().filter(|method| *method == "GET").count();
+    let before = (reads(SNAPSHOTS), reads(SEGMENTS));
+
+    let permit = fixture.permit().await;
+    for key in ["/app/a", "/app/b"] {
+        fixture.console.keys.recorded_change(&permit, &change_range(4, 4), &Key::raw(key), false).await.unwrap();
+        fixture.console.backups.change_summary(&permit, &change_range(4, 4)).await.unwrap();
+    }
+    let params = json!({"cluster": fixture.id, "from_revision": "4", "to_revision": "4", "prefix": "/app/"});
+    let plan = fixture.plan(&Actor::cli(), "undo_changes", params).await.unwrap();
+
+    // Only the log shows that this key changed after the review.
+    fixture.pitr_put_and_wait("/app/a", "5").await;
+    apply_txn(&fixture.etcd.client(0), vec![delete_prefix("/app/a")]).await;
+    fixture.pitr_wait_for_revision(6).await;
+    fixture.start(&Actor::cli(), &plan, "").await.unwrap();
+    until(SETTLE_TIMEOUT, "the key is recreated", async || fixture.get("/app/b").await.is_some()).await;
+
+    assert_eq!(fixture.get("/app/a").await, None);
+    assert_eq!((reads(SNAPSHOTS) - before.0, reads(SEGMENTS) - before.1), (1, 4));
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
+async fn retention_does_not_block_a_build_and_reports_a_refused_deletion() {
+    let server = Server::start().await;
+    let fixture = bucket_fixture(&server).await;
+    let first_base = fixture.rows().await.remove(0);
+    fixture.clock.advance(DAY);
+    fixture.pitr_run_maintenance().await;
+    fixture.pitr_put_and_wait("/app/a", "4").await;
+    fixture.delete_snapshot(&first_base.id, false).await.unwrap();
+
+    server.set_deletes(Deletes::Delayed);
+    let build = async {
+        until(SETTLE_TIMEOUT, "retention runs", async || server.requests(SEGMENTS).contains(&"DELETE".into())).await;
+        timeout(SETTLE_TIMEOUT, fixture.pitr_build(4)).await.expect("the build does not wait").unwrap();
+        server.set_deletes(Deletes::Denied);
+    };
+    tokio::join!(fixture.pitr_run_maintenance(), build);
+    let problem = json!(fixture.pitr_status().await)["maintenance_problem"].to_string();
+    assert!(problem.contains("Cannot delete expired"), "{problem}");
+
+    server.set_deletes(Deletes::Allowed);
+    fixture.pitr_run_maintenance().await;
+    assert_eq!(json!(fixture.pitr_status().await)["maintenance_problem"], "");
+    assert_eq!(segment_files(&server.bucket().join("one")).len(), 1);
+    fixture.console.stop().await;
+}
