@@ -106,10 +106,10 @@ pub(super) struct SnapshotPicker {
 }
 
 impl SnapshotPicker {
-    /// Selects the requested snapshot, or else the newest one.
+    /// Selects the requested snapshot, or else the newest one that was taken from a member.
     pub(super) fn new(snapshots: Vec<Snapshot>, requested: Option<Snapshot>) -> Self {
         let snapshots = offered_snapshots(snapshots, requested.as_ref());
-        let initial = requested.or_else(|| snapshots.first().cloned());
+        let initial = requested.or_else(|| snapshots.iter().find(|snapshot| snapshot.can_be_latest()).cloned());
         let selected = initial.map(|snapshot| snapshot.id.to_string()).unwrap_or_default();
         Self { snapshots: StoredValue::new(snapshots), selected: RwSignal::new(selected) }
     }

@@ -1,5 +1,6 @@
 //! Continuous backup in a real console process. Built snapshots are restored with etcdutl and compared with the source.
 
+use crate::ctl::Ctl;
 use crate::support::start_process;
 use quorate_etcd::{GuardedTxn, MemberClient, Pair, PutLease, Range, RangeEnd, RawCredentials, Write};
 use quorate_testkit::app::{App, OPERATION_TIMEOUT, text};
@@ -222,15 +223,28 @@ async fn soak_continuous_backup_and_point_in_time_restore_work_with_etcd_authent
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_revisions_split_across_watch_fragments_are_recorded_completely() {
+async fn soak_backlog_of_large_values_is_recorded_completely() {
     let mut fixture = ContinuousBackupFixture::start(VERSION, false).await;
     fixture.app.kill().await;
-    // etcd sends this backlog as one response of 72 MB, so the recorder must request fragments. A fragment has five of
-    // these events, and most fragments therefore end inside a revision.
+    // etcd sends this backlog as one response of 72 MB.
     for round in 0..60_u8 {
         commit(&fixture.client, ["/a", "/b", "/c"].map(|key| put(key, vec![round; 400_000])).into()).await;
     }
     fixture.app.launch().await;
     fixture.assert_change_log_is_complete(63, 180).await;
     fixture.assert_restorable(VERSION, &[5, 7, 63]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn latest_never_selects_a_built_snapshot() {
+    let fixture = ContinuousBackupFixture::start(VERSION, false).await;
+    let ContinuousBackupFixture { app, path, .. } = &fixture;
+    let base = format!("/snapshots/{}", text(&app.get("/snapshots").await[0]["id"]));
+    app.post(&format!("{path}/point-in-time"), json!({"revision": "2"})).await;
+    app.try_put(&format!("{path}/continuous-backup"), json!({"enabled": false})).await.assert_success();
+    app.try_delete(&base).await.assert_success();
+
+    let ctl = Ctl { url: app.url(""), token: app.token().to_owned() };
+    let (_, error) = ctl.run(1, "restore orders latest --yes").await;
+    assert!(error.contains("no usable snapshot that was taken from a member"), "{error}");
 }

@@ -67,7 +67,7 @@ impl TimelineEntry {
             (SnapshotState::Taking, _) => ("Snapshot in progress", snapshot.actor.clone()),
             (SnapshotState::Failed, _) => ("Snapshot failed", snapshot.problem.clone()),
             (SnapshotState::Good, SnapshotOrigin::Upload) => ("Snapshot uploaded", summary),
-            (SnapshotState::Good, SnapshotOrigin::PointInTime) => ("Snapshot built", summary),
+            (SnapshotState::Good, SnapshotOrigin::PointInTime { .. }) => ("Snapshot built", summary),
             (SnapshotState::Good, _) => ("Snapshot taken", summary),
         };
         // A snapshot has no modification time. Add 1 ms once it has ended, so that the final state counts as newer.

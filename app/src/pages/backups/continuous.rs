@@ -151,6 +151,9 @@ fn status_messages(status: &ContinuousBackup) -> Vec<(Tone, String)> {
     } else if let Some(at) = status.verified_at {
         messages.push((Tone::Ok, format!("Log verified at {}", format::time(at))));
     }
+    if !status.maintenance_problem.is_empty() {
+        messages.push((Tone::Risk, status.maintenance_problem.clone()));
+    }
     messages
 }
 

@@ -76,7 +76,7 @@ pub(crate) fn origin_cell(snapshot: &Snapshot) -> Cell {
         }
         SnapshotOrigin::Upload => Cell::Text(format!("uploaded by {}", snapshot.actor)),
         SnapshotOrigin::Continuous { .. } => Cell::Text("continuous backup".into()),
-        SnapshotOrigin::PointInTime => Cell::Text(format!("point in time, by {}", snapshot.actor)),
+        SnapshotOrigin::PointInTime { .. } => Cell::Text(format!("point in time, by {}", snapshot.actor)),
     }
 }
 

@@ -15,6 +15,7 @@ use quorate_domain::backups::snapshots::{S3Credentials, VaultLocation};
 use secrecy::SecretString;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::convert::Infallible;
 use std::fmt::Display;
 use std::ops::Range;
 use std::path::Path;
@@ -24,6 +25,8 @@ use tokio::task::spawn_blocking;
 /// A stream of bytes that ends after the first error.
 pub type ByteStream = BoxStream<'static, Result<Bytes, VaultError>>;
 
+/// A larger file is uploaded in parts, so that each request stays short.
+const MAX_SINGLE_PUT_BYTES: usize = 16 * 1024 * 1024;
 const MAX_JSON_BYTES: u64 = 64 * 1024 * 1024;
 
 #[derive(Clone, Default)]
@@ -112,6 +115,15 @@ impl Vault {
         self.identity.is_some()
     }
 
+    /// How many small files to read or delete at once. A request to a bucket mostly waits, whereas a local one needs a
+    /// thread.
+    pub fn concurrency(&self) -> usize {
+        match self.backend {
+            Backend::Local(_) => 8,
+            Backend::S3(_) => 256,
+        }
+    }
+
     /// The disk space of local backup storage, or `None` for a bucket.
     pub async fn disk_space(&self) -> Result<Option<DiskSpace>, VaultError> {
         match &self.backend {
@@ -165,23 +177,46 @@ impl Vault {
         writer.finish().await
     }
 
+    /// Writes a file whose name identifies its content, so the call can be repeated. Returns the stored size. In a bucket,
+    /// a small file takes one request.
+    pub async fn put_bytes(&self, name: &str, bytes: Bytes) -> Result<u64, VaultError> {
+        if matches!(self.backend, Backend::S3(_)) && bytes.len() <= MAX_SINGLE_PUT_BYTES {
+            return self.replace(name, bytes.into()).await;
+        }
+
+        let expected = Some(bytes.len() as u64);
+        match self.put(name, ContentKind::Other, expected, stream::iter([Ok::<_, Infallible>(bytes)])).await {
+            Ok(written) => Ok(written.stored_bytes),
+            // An earlier attempt succeeded, but its result was lost.
+            Err(VaultError::AlreadyExists { .. }) => self.size(name).await,
+            Err(error) => Err(error),
+        }
+    }
+
     /// Atomically writes a value as JSON, replacing any existing file. It is encrypted if the name ends in `.age`.
     pub async fn put_json<T: Serialize + Sync>(&self, name: &str, value: &T) -> Result<(), VaultError> {
+        let bytes = serde_json::to_vec_pretty(value).map_err(|error| encoding_error(name, error))?;
+        self.replace(name, bytes).await.map(drop)
+    }
+
+    /// Returns the stored size.
+    async fn replace(&self, name: &str, mut bytes: Vec<u8>) -> Result<u64, VaultError> {
         check_name(name)?;
-        let to_error = |message: String| VaultError::Local { path: name.to_owned(), message };
-        let mut bytes = serde_json::to_vec_pretty(value).map_err(|error| to_error(error.to_string()))?;
         if names::is_encrypted(name) {
             let recipient = self.recipient.as_ref().ok_or_else(|| VaultError::Setting {
                 field: "recipient",
                 message: format!("Cannot encrypt {name}: the backup storage has no age recipient"),
             })?;
-            bytes = age::encrypt(recipient, &bytes).map_err(|error| to_error(error.to_string()))?;
+            bytes = age::encrypt(recipient, &bytes).map_err(|error| encoding_error(name, error))?;
         }
+
+        let stored_bytes = bytes.len() as u64;
         let owned_name = name.to_owned();
         match &self.backend {
-            Backend::Local(dir) => self.run_blocking(dir, move |dir| dir.replace(&owned_name, &bytes)).await,
-            Backend::S3(bucket) => bucket.replace(name, bytes).await,
+            Backend::Local(dir) => self.run_blocking(dir, move |dir| dir.replace(&owned_name, &bytes)).await?,
+            Backend::S3(bucket) => bucket.replace(name, bytes).await?,
         }
+        Ok(stored_bytes)
     }
 
     /// Reads a JSON file, or returns `None` if it does not exist.
@@ -311,6 +346,10 @@ impl Vault {
         let result = spawn_blocking(move || job(&dir)).await;
         result.unwrap_or_else(|_| Err(VaultError::Source { message: "the console is shutting down".into() }))
     }
+}
+
+fn encoding_error(name: &str, error: impl Display) -> VaultError {
+    VaultError::Local { path: name.to_owned(), message: error.to_string() }
 }
 
 fn clamp(range: Option<Range<u64>>, total: u64) -> Range<u64> {

@@ -104,9 +104,10 @@ impl EtcdError {
         self.is_refused_with("request is too large") || self.is_refused_with("message larger than max")
     }
 
-    /// Whether the response exceeds this client's decoding limit. The text is tonic's.
-    pub(crate) fn is_response_too_large(&self) -> bool {
+    /// Whether the response exceeds this client's decoding limit or etcd's sending limit.
+    pub fn is_response_too_large(&self) -> bool {
         self.is_refused_with("decoded message length too large")
+            || self.is_refused_with("trying to send message larger than max")
     }
 
     /// Whether the lease has expired or never existed.

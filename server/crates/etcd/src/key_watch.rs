@@ -4,6 +4,7 @@
 use crate::client::MemberClient;
 use crate::error::EtcdError;
 use crate::kv::{MAX_RESPONSE_BYTES, Pair, RangeEnd, header_revision};
+use crate::revision_watch::MAX_WATCH_RESPONSE_BYTES;
 use etcd_client::{EventType, WatchOptions, WatchStream};
 use std::time::Duration;
 
@@ -88,7 +89,9 @@ impl MemberClient {
             if range.with_prev_kv {
                 options = options.with_prev_key();
             }
-            let mut client = etcd.watch_client().max_decoding_message_size(MAX_RESPONSE_BYTES);
+            // Without previous values, a mass deletion has many small events, which are the slowest to fragment.
+            let limit = if range.with_prev_kv { MAX_RESPONSE_BYTES } else { MAX_WATCH_RESPONSE_BYTES };
+            let mut client = etcd.watch_client().max_decoding_message_size(limit);
             let mut stream = client.watch(from, Some(options)).await?;
             let first = stream.message().await?;
             let first = first

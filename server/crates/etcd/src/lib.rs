@@ -47,7 +47,7 @@ pub use maintenance::KvHash;
 pub use members::{Consistency, ListedMember, MemberList, bootstrap_member_id};
 pub use permissions::GrantedRange;
 pub use quorate_domain::clusters::{Alarm, alarms};
-pub use revision_watch::{RevisionWatch, WatchedRevision};
+pub use revision_watch::{MAX_WATCH_RESPONSE_BYTES, RevisionWatch, WatchedRevision};
 pub use snapshot::{SnapshotChunk, SnapshotStream};
 pub use status::StatusReply;
 pub use v2::V2Store;

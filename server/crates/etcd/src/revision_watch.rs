@@ -1,16 +1,18 @@
-//! A watch of all keys that delivers only complete revisions. etcd-client does not report whether a response is a
-//! fragment, so this uses the gRPC method directly. The field numbers are those of etcd's `rpc.proto` and `kv.proto`.
+//! A watch of all keys that delivers complete revisions. It uses the gRPC method directly, so that the events of a large
+//! response are not copied. The field numbers are those of etcd's `rpc.proto` and `kv.proto`.
 
 use crate::client::MemberClient;
 use crate::connection::Connection;
 use crate::error::EtcdError;
-use crate::kv::{MAX_RESPONSE_BYTES, Pair};
-use std::mem;
+use crate::kv::Pair;
 use std::time::Duration;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Request, Streaming};
 use tonic_prost::ProstCodec;
+
+/// The usual limit for one watch response. A deletion of a million keys of 250 bytes fits.
+pub const MAX_WATCH_RESPONSE_BYTES: usize = 256 << 20;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct WatchRequest {
@@ -26,8 +28,6 @@ struct CreateRequest {
     range_end: Vec<u8>,
     #[prost(uint64, tag = "3")]
     start_revision: u64,
-    #[prost(bool, tag = "8")]
-    fragment: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -38,8 +38,6 @@ struct WatchResponse {
     compact_revision: i64,
     #[prost(string, tag = "6")]
     cancel_reason: String,
-    #[prost(bool, tag = "7")]
-    fragment: bool,
     #[prost(message, repeated, tag = "11")]
     events: Vec<Event>,
 }
@@ -79,37 +77,34 @@ pub struct WatchedRevision {
 /// Dropping this value cancels the watch.
 pub struct RevisionWatch {
     stream: Streaming<WatchResponse>,
-    /// The last revision of the previous response fragment. It is held back, because the next fragment can contain more
-    /// of its events.
-    incomplete: WatchedRevision,
 }
 
-async fn open(connection: Connection, start: u64, fragment: bool) -> Result<Streaming<WatchResponse>, EtcdError> {
-    let mut grpc = Grpc::new(connection).max_decoding_message_size(MAX_RESPONSE_BYTES);
+async fn open(connection: Connection, start: u64, max_bytes: usize) -> Result<Streaming<WatchResponse>, EtcdError> {
+    let mut grpc = Grpc::new(connection).max_decoding_message_size(max_bytes);
     grpc.ready().await.map_err(|e| EtcdError::unreachable(Box::new(e)))?;
     let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
-    let create = Some(CreateRequest { key: vec![0], range_end: vec![0], start_revision: start, fragment });
+    let create = Some(CreateRequest { key: vec![0], range_end: vec![0], start_revision: start });
     let codec = ProstCodec::<WatchRequest, WatchResponse>::default();
     // etcd continues a watch after the client has closed its side of the stream.
     Ok(grpc.server_streaming(Request::new(WatchRequest { create }), path, codec).await?.into_inner())
 }
 
 impl MemberClient {
-    /// Starts a watch at revision `start`. Without `fragment`, a response over 64 MiB ends the watch. With it, etcd
-    /// needs quadratic time to split a large response.
+    /// Starts a watch at revision `start`. A response over `max_bytes` ends the watch. Fragments are no alternative,
+    /// because etcd needs minutes of CPU time to split a mass deletion.
     pub async fn watch_revisions(
         &self,
         start: u64,
-        fragment: bool,
+        max_bytes: usize,
         deadline: Duration,
     ) -> Result<RevisionWatch, EtcdError> {
-        let stream = self.call_raw(deadline, async move |connection| open(connection, start, fragment).await).await?;
-        Ok(RevisionWatch { stream, incomplete: WatchedRevision::default() })
+        let stream = self.call_raw(deadline, async move |connection| open(connection, start, max_bytes).await).await?;
+        Ok(RevisionWatch { stream })
     }
 }
 
 impl RevisionWatch {
-    /// Waits for a response and returns the revisions that it completes, which can be none. Cancel-safe.
+    /// Waits for a response and returns its revisions, which can be none. Cancel-safe.
     pub async fn next(&mut self) -> Result<Vec<WatchedRevision>, EtcdError> {
         let closed = || EtcdError::watch_canceled("the member closed the watch".into());
         let response = self.stream.message().await?.ok_or_else(closed)?;
@@ -119,19 +114,17 @@ impl RevisionWatch {
                 revision => format!("the history before revision {revision} is compacted"),
             }));
         }
-        let mut complete = Vec::new();
+
+        let mut revisions: Vec<WatchedRevision> = Vec::new();
         for Event { deleted, kv } in response.events {
             let KeyValue { key, create_revision, mod_revision, version, value, lease } = kv.unwrap_or_default();
-            if mod_revision.unsigned_abs() != self.incomplete.number {
-                complete.push(mem::take(&mut self.incomplete));
-                self.incomplete.number = mod_revision.unsigned_abs();
+            let number = mod_revision.unsigned_abs();
+            let event = (Pair { key, value, create_revision, mod_revision, version, lease }, deleted);
+            match revisions.last_mut() {
+                Some(last) if last.number == number => last.events.push(event),
+                _ => revisions.push(WatchedRevision { number, events: vec![event] }),
             }
-            self.incomplete.events.push((Pair { key, value, create_revision, mod_revision, version, lease }, deleted));
         }
-        if !response.fragment {
-            complete.push(mem::take(&mut self.incomplete));
-        }
-        complete.retain(|revision| !revision.events.is_empty());
-        Ok(complete)
+        Ok(revisions)
     }
 }

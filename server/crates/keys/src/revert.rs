@@ -1,9 +1,12 @@
 //! Decides what `undo_changes` does with each key that a range of revisions changed. The plan and the operation share
 //! these rules.
 
+use crate::bulk::{BATCH_BYTES, BATCH_KEYS};
 use crate::files::KeyRecord;
 use quorate_domain::keys::Key;
 use quorate_etcd::Pair;
+use std::io;
+use tokio::sync::mpsc;
 
 /// A key that a range of revisions changed. A missing record means that the key did not exist.
 #[derive(Clone)]
@@ -16,11 +19,45 @@ pub struct KeyChange {
     pub changed_later: bool,
 }
 
+/// The keys that a range of revisions changed, sorted by key. Only a few batches are in memory.
 pub struct KeyChanges {
-    /// Sorted by key.
-    pub keys: Vec<KeyChange>,
+    pub count: u64,
     /// The last revision that was searched for later changes.
     pub last_checked_revision: u64,
+    batches: mpsc::Receiver<io::Result<Vec<KeyChange>>>,
+}
+
+fn read_batch(changes: &mut impl Iterator<Item = io::Result<KeyChange>>) -> io::Result<Vec<KeyChange>> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    while batch.len() < BATCH_KEYS
+        && bytes < BATCH_BYTES
+        && let Some(change) = changes.next().transpose()?
+    {
+        bytes += change.key.0.len();
+        bytes += change.before.iter().chain(&change.after).map(|record| record.value.len()).sum::<usize>();
+        batch.push(change);
+    }
+    Ok(batch)
+}
+
+impl KeyChanges {
+    /// Reads `changes` on a thread that may block.
+    pub fn new(
+        mut changes: impl ExactSizeIterator<Item = io::Result<KeyChange>> + Send + 'static,
+        last_checked_revision: u64,
+    ) -> Self {
+        let count = changes.len() as u64;
+        let (sender, batches) = mpsc::channel(1);
+        tokio::task::spawn_blocking(move || {
+            while changes.len() > 0 && sender.blocking_send(read_batch(&mut changes)).is_ok() {}
+        });
+        Self { count, last_checked_revision, batches }
+    }
+
+    pub async fn next_batch(&mut self) -> Result<Option<Vec<KeyChange>>, String> {
+        self.batches.recv().await.transpose().map_err(|error| format!("cannot read the changed keys: {error}"))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

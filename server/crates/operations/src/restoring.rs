@@ -99,7 +99,9 @@ pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
         ),
     };
     let v2 = snapshot.omits_v2_data.then(|| v2_check(name, "the snapshot does not contain the cluster's v2 keys"));
-    [usable, checksum, content].into_iter().chain(v2).collect()
+    let advice = "Restart the clients that own leased keys after the restore, so that they write the keys again";
+    let leases = snapshot.guessed_ttl_warning().map(|text| Check::new("lease_ttls", name, Verdict::Warn, text, advice));
+    [usable, checksum, content].into_iter().chain(v2).chain(leases).collect()
 }
 
 pub(crate) fn v2_check(subject: &str, finding: &str) -> Check {

@@ -2,18 +2,18 @@
 //! etcd's quota. Memory use grows only with the number of live keys.
 
 use crate::history::{COMPACTION_KEYS, History, KEY_BUCKET, META_BUCKET, Row, row_key};
+use crate::key_table::short_hash;
 use crate::segment::KeyAndLease;
 use crate::{decode, invalid};
 use prost::Message;
 use quorate_bolt::Writer;
+use quorate_domain::backups::continuous::GUESSED_LEASE_TTL_SECONDS;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Seek, Write};
 
 const LEASE_BUCKET: &[u8] = b"lease";
-/// The TTL of a lease that had expired before the recorder could read its TTL.
-const DEFAULT_TTL_SECONDS: i64 = 60;
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// etcd's `leasepb.Lease`, without the remaining TTL.
@@ -23,12 +23,6 @@ pub(crate) struct Lease {
     pub id: i64,
     #[prost(int64, tag = "2")]
     pub ttl: i64,
-}
-
-fn short_hash(bytes: &[u8]) -> [u8; 16] {
-    let mut hash = [0; 16];
-    hash.copy_from_slice(&Sha256::digest(bytes)[..16]);
-    hash
 }
 
 impl History {
@@ -55,10 +49,18 @@ impl History {
         Ok(hashes.into_iter().map(u128::from_be_bytes).fold(0, u128::wrapping_add))
     }
 
-    /// Writes a snapshot of `revision`, with etcd's trailing checksum, to the empty file `out`.
-    pub fn build(&mut self, revision: u64, mut out: &File) -> io::Result<()> {
+    /// Writes a snapshot of `revision`, with etcd's trailing checksum, to the empty file `out`. Returns the number of
+    /// leases whose TTL is in neither the log nor the base snapshot.
+    pub fn build(&mut self, revision: u64, mut out: &File) -> io::Result<usize> {
         let mut writer = Writer::new(BufWriter::with_capacity(BUFFER_BYTES, out))?;
-        let leases = self.write_keys(revision, &mut writer)?;
+        let mut leases = self.write_keys(revision, &mut writer)?;
+        self.spool.scan_leases(revision, |lease, ttl| {
+            if ttl > 0 {
+                leases.entry(lease).and_modify(|known| *known = ttl);
+            }
+        })?;
+
+        let mut guessed_ttls = 0;
         let base = self.base.as_mut().ok_or_else(|| invalid("the base snapshot is missing"))?;
         for bucket in base.buckets().into_iter().filter(|bucket| bucket != KEY_BUCKET) {
             let mut entries = BTreeMap::new();
@@ -69,6 +71,8 @@ impl History {
             if bucket == META_BUCKET {
                 entries.extend(COMPACTION_KEYS.map(|key| (key.to_vec(), row_key(revision, 0, false))));
             } else if bucket == LEASE_BUCKET {
+                let is_in_base = |id: i64| entries.contains_key(&id.to_be_bytes()[..]);
+                guessed_ttls = leases.iter().filter(|(id, ttl)| **ttl == 0 && !is_in_base(**id)).count();
                 entries = lease_entries(&leases, entries);
             }
             for (key, value) in &entries {
@@ -77,13 +81,15 @@ impl History {
             writer.end_bucket(&bucket)?;
         }
         writer.finish()?;
+
         let mut hasher = Sha256::new();
         out.rewind()?;
         io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, out), &mut hasher)?;
-        out.write_all(&hasher.finalize())
+        out.write_all(&hasher.finalize())?;
+        Ok(guessed_ttls)
     }
 
-    /// Writes the `key` bucket. Returns the TTL of each lease that has a live key, or 0 if no TTL was recorded.
+    /// Writes the `key` bucket. Returns each lease that has a live key, with a TTL of 0.
     fn write_keys(&mut self, revision: u64, writer: &mut Writer<BufWriter<&File>>) -> io::Result<BTreeMap<i64, i64>> {
         let mut position = 0_u64;
         let mut live = self.live_rows(revision, |_| {
@@ -97,8 +103,7 @@ impl History {
             if live.next_if_eq(&position).is_some() {
                 let lease = decode::<KeyAndLease>(row.key_value)?.lease;
                 if lease != 0 {
-                    let ttl = leases.entry(lease).or_default();
-                    *ttl = row.lease_ttls.get(&lease).copied().filter(|recorded| *recorded > 0).unwrap_or(*ttl);
+                    leases.insert(lease, 0);
                 }
             } else if row.revision != revision {
                 // Skip rows that are not live, except those of the target revision, such as its tombstones.
@@ -120,7 +125,7 @@ fn lease_entries(ttls: &BTreeMap<i64, i64>, mut base: BTreeMap<Vec<u8>, Vec<u8>>
         let value = match base.remove(&key) {
             _ if ttl > 0 => Lease { id, ttl }.encode_to_vec(),
             Some(stored) => stored,
-            None => Lease { id, ttl: DEFAULT_TTL_SECONDS }.encode_to_vec(),
+            None => Lease { id, ttl: GUESSED_LEASE_TTL_SECONDS }.encode_to_vec(),
         };
         entries.insert(key, value);
     }

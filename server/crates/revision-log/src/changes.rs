@@ -2,16 +2,19 @@
 
 use crate::decode;
 use crate::history::History;
+use crate::key_table::KeyTable;
 use crate::segment::{KeyAndLease, KeyValue};
 use quorate_domain::backups::continuous::{ChangeCount, ChangeSummary, MAX_LISTED_CHANGES};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::io;
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::FileExt;
+use std::vec;
 
-/// The limit for the values that [`History::changed_keys`] holds in memory.
-const MAX_TOTAL_VALUE_BYTES: usize = 1 << 30;
+/// The limit for the rows that [`History::changed_keys`] returns. An undo stores them in the console's database.
+const MAX_TOTAL_ROW_BYTES: u64 = 1 << 30;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ChangedKey {
@@ -31,35 +34,82 @@ impl ChangedKey {
     }
 }
 
-#[derive(Clone, Debug, PartialEq)]
+/// The location of a row in the scratch file.
+#[derive(Clone, Copy, Default)]
+struct StoredRow {
+    offset: u64,
+    bytes: u32,
+    is_put: bool,
+}
+
+#[derive(Default)]
+struct StoredChange {
+    before: StoredRow,
+    after: StoredRow,
+    changed_later: bool,
+}
+
+/// Reads the changed keys from a scratch file, sorted by key.
 pub struct ChangedKeys {
-    /// Sorted by key.
-    pub keys: Vec<ChangedKey>,
+    changes: vec::IntoIter<StoredChange>,
+    rows: File,
     /// The last revision that was searched for later changes.
     pub last_checked_revision: u64,
 }
 
-fn count_change(counts: &mut BTreeMap<Vec<u8>, ChangeCount>, key: &[u8], revision: JsonU64, deleted: bool) {
-    let new = || ChangeCount { first_revision: revision, ..ChangeCount::default() };
-    let count = counts.entry(key.to_vec()).or_insert_with(new);
+impl ChangedKeys {
+    fn read_row(&self, row: StoredRow) -> io::Result<KeyValue> {
+        let mut bytes = vec![0; row.bytes as usize];
+        self.rows.read_exact_at(&mut bytes, row.offset)?;
+        decode(&bytes)
+    }
+
+    fn read(&self, change: &StoredChange) -> io::Result<ChangedKey> {
+        // A tombstone also has the key.
+        let after = self.read_row(change.after)?;
+        Ok(ChangedKey {
+            key: after.key.clone(),
+            before: change.before.is_put.then(|| self.read_row(change.before)).transpose()?,
+            after: change.after.is_put.then_some(after),
+            changed_later: change.changed_later,
+        })
+    }
+}
+
+impl Iterator for ChangedKeys {
+    type Item = io::Result<ChangedKey>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.changes.next().map(|change| self.read(&change))
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.changes.size_hint()
+    }
+}
+
+impl ExactSizeIterator for ChangedKeys {}
+
+fn count_change(counts: &mut KeyTable<ChangeCount>, key: &[u8], revision: JsonU64, deleted: bool) {
+    let count = counts.get_or_default(key);
+    if count.first_revision.0 == 0 {
+        count.first_revision = revision;
+    }
     count.last_revision = revision;
     count.puts.0 += u64::from(!deleted);
     count.deletes.0 += u64::from(deleted);
 }
 
-fn most_changed(counts: BTreeMap<Vec<u8>, ChangeCount>) -> Vec<ChangeCount> {
-    let mut all: Vec<ChangeCount> =
-        counts.into_iter().map(|(key, count)| ChangeCount { key: Key(key), ..count }).collect();
-    all.sort_by_key(|count| Reverse(count.puts.0 + count.deletes.0));
-    all.truncate(MAX_LISTED_CHANGES);
-    all
+fn most_changed(counts: KeyTable<ChangeCount>) -> Vec<ChangeCount> {
+    let busiest = counts.into_sorted(|count| Reverse(count.puts.0 + count.deletes.0)).take(MAX_LISTED_CHANGES);
+    busiest.map(|(key, count)| ChangeCount { key: Key(key), ..count }).collect()
 }
 
 impl History {
     /// Counts the changes under `prefix`.
     pub fn summary(&mut self, from: u64, to: u64, prefix: &[u8]) -> io::Result<ChangeSummary> {
         self.require_revisions(from.saturating_sub(1), to)?;
-        let (mut keys, mut prefixes) = (BTreeMap::new(), BTreeMap::new());
+        let (mut keys, mut prefixes) = (KeyTable::default(), KeyTable::default());
         self.scan(to, |row| {
             if row.revision < from {
                 return Ok(());
@@ -79,48 +129,67 @@ impl History {
             }
             Ok(())
         })?;
+
+        let changed_keys = JsonU64(keys.values().len() as u64);
         Ok(ChangeSummary {
             puts: JsonU64(keys.values().map(|count| count.puts.0).sum()),
             deletes: JsonU64(keys.values().map(|count| count.deletes.0).sum()),
-            changed_keys: JsonU64(keys.len() as u64),
+            changed_keys,
             prefixes: most_changed(prefixes),
             keys: most_changed(keys),
         })
     }
 
-    /// Returns each key that the range changed and that `includes_key` accepts.
+    /// Returns each key that the range changed and that `includes_key` accepts. Later changes are searched up to revision
+    /// `last`. `rows` is an empty scratch file, which keeps the values out of memory.
     pub fn changed_keys(
         &mut self,
-        from: u64,
-        to: u64,
+        (from, to): (u64, u64),
+        last: u64,
+        rows: File,
         includes_key: impl Fn(&[u8]) -> bool,
     ) -> io::Result<ChangedKeys> {
         self.require_revisions(from.saturating_sub(1), to)?;
-        let mut keys = BTreeMap::<Vec<u8>, ChangedKey>::new();
-        self.scan(u64::MAX, |row| {
-            if row.revision >= from {
-                let key = decode::<KeyAndLease>(row.key_value)?.key;
-                if row.revision > to {
-                    keys.entry(key).and_modify(|changed| changed.changed_later = true);
-                } else if includes_key(&key) {
-                    keys.entry(key).or_default();
-                }
+        let last = last.clamp(to, self.last_revision());
+
+        let mut keys = KeyTable::<StoredChange>::default();
+        self.scan(last, |row| {
+            if row.revision < from {
+                return Ok(());
+            }
+            let key = decode::<KeyAndLease>(row.key_value)?.key;
+            if !includes_key(&key) {
+                return Ok(());
+            }
+            if row.revision <= to {
+                keys.get_or_default(&key);
+            } else if let Some(change) = keys.get_mut(&key) {
+                change.changed_later = true;
             }
             Ok(())
         })?;
-        let mut bytes = 0;
+
+        let mut out = BufWriter::new(rows);
+        let mut offset = 0;
         self.scan(to, |row| {
-            let Some(changed) = keys.get_mut(&decode::<KeyAndLease>(row.key_value)?.key) else { return Ok(()) };
-            let slot = if row.revision < from { &mut changed.before } else { &mut changed.after };
-            bytes -= slot.as_ref().map_or(0, |old| old.value.len());
-            *slot = if row.is_delete() { None } else { Some(decode::<KeyValue>(row.key_value)?) };
-            bytes += slot.as_ref().map_or(0, |new| new.value.len());
-            if bytes > MAX_TOTAL_VALUE_BYTES {
-                return Err(io::Error::other("the changed values exceed 1 GiB; select a narrower prefix"));
+            let key = decode::<KeyAndLease>(row.key_value)?.key;
+            if includes_key(&key)
+                && let Some(change) = keys.get_mut(&key)
+            {
+                let bytes = u32::try_from(row.key_value.len()).map_err(io::Error::other)?;
+                let slot = if row.revision < from { &mut change.before } else { &mut change.after };
+                *slot = StoredRow { offset, bytes, is_put: !row.is_delete() };
+                offset += u64::from(bytes);
+                out.write_all(row.key_value)?;
             }
             Ok(())
         })?;
-        let keys = keys.into_iter().map(|(key, changed)| ChangedKey { key, ..changed }).collect();
-        Ok(ChangedKeys { keys, last_checked_revision: self.last_revision() })
+
+        let puts = keys.values().flat_map(|change| [change.before, change.after]).filter(|row| row.is_put);
+        if puts.map(|row| u64::from(row.bytes)).sum::<u64>() > MAX_TOTAL_ROW_BYTES {
+            return Err(io::Error::other("the changed keys and values exceed 1 GiB; select a narrower prefix"));
+        }
+        let changes: Vec<StoredChange> = keys.into_sorted(|_| 0).map(|(_, change)| change).collect();
+        Ok(ChangedKeys { changes: changes.into_iter(), rows: out.into_inner()?, last_checked_revision: last })
     }
 }

@@ -1,12 +1,12 @@
 //! A base snapshot and the segments that follow it, as one sequence of rows of etcd's `key` bucket.
 
-use crate::segment::{Event, Revision, Segment};
-use crate::{decode, invalid};
-use prost::Message;
+use crate::invalid;
+use crate::segment::{Event, Revision, Segment, digest_header};
+use crate::spool::Spool;
 use quorate_bolt::{Reader, parse_revision};
-use std::collections::BTreeMap;
+use sha2::{Digest, Sha256};
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io;
 use std::mem;
 
 pub(crate) const KEY_BUCKET: &[u8] = b"key";
@@ -26,8 +26,6 @@ pub(crate) struct Row<'a> {
     pub revision: u64,
     pub row_key: &'a [u8],
     pub key_value: &'a [u8],
-    /// The lease TTLs that were recorded with the row.
-    pub lease_ttls: &'a BTreeMap<i64, i64>,
 }
 
 impl Row<'_> {
@@ -36,15 +34,13 @@ impl Row<'_> {
     }
 
     fn event(&self) -> Event {
-        Event { deleted: self.is_delete(), key_value: self.key_value.to_vec() }
+        Event { deleted: self.is_delete(), key_value: self.key_value.to_vec().into() }
     }
 }
 
 pub struct History {
     pub(crate) base: Option<Reader<File>>,
-    /// Holds the verified segments, so that each pass reads them locally, one at a time.
-    spool: File,
-    segment_sizes: Vec<usize>,
+    pub(crate) spool: Spool,
     compaction_revision: u64,
     last: u64,
     /// The digest of the last revision; empty if unknown.
@@ -55,14 +51,7 @@ impl History {
     /// Starts after `revision`, without a base snapshot. Such a history supports only [`Self::summary`]. `spool` is an
     /// empty scratch file.
     pub fn after(revision: u64, spool: File) -> Self {
-        Self {
-            base: None,
-            spool,
-            segment_sizes: Vec::new(),
-            compaction_revision: revision,
-            last: revision,
-            digest: Vec::new(),
-        }
+        Self { base: None, spool: Spool::new(spool), compaction_revision: revision, last: revision, digest: Vec::new() }
     }
 
     /// Starts with the history inside the snapshot `base`.
@@ -82,19 +71,22 @@ impl History {
             Ok(true)
         })?;
         let mut history = Self { base: Some(base), ..Self::after(compaction_revision, spool) };
-        let mut last = Revision::default();
+        let mut last = 0;
+        let mut last_events = Vec::new();
         history.scan(u64::MAX, |row| {
-            if row.revision != last.number {
-                last.number = row.revision;
-                last.events.clear();
+            if row.revision != last {
+                last = row.revision;
+                last_events.clear();
             }
-            last.events.push(row.event());
+            last_events.extend_from_slice(&digest_header(row.is_delete(), row.key_value));
+            last_events.extend_from_slice(row.key_value);
             Ok(())
         })?;
-        history.last = last.number.max(compaction_revision).max(1);
+
+        history.last = last.max(compaction_revision).max(1);
         // Compaction can remove some rows of the revision that it compacts to.
-        if last.number > compaction_revision {
-            history.digest = last.digest();
+        if last > compaction_revision {
+            history.digest = Sha256::digest(last_events).to_vec();
         }
         Ok(history)
     }
@@ -109,8 +101,8 @@ impl History {
     }
 
     /// Adds the segment in `file`, which must continue the history. It may overlap the revisions that are present.
-    pub fn append(&mut self, timeline: &str, file: &[u8]) -> io::Result<()> {
-        let mut segment = Segment::from_file(file)?;
+    pub fn append(&mut self, timeline: &str, file: Vec<u8>) -> io::Result<()> {
+        let mut segment = Segment::from_bytes(&file.into())?;
         if segment.timeline != timeline {
             return Err(invalid("the segment belongs to another timeline"));
         }
@@ -124,10 +116,7 @@ impl History {
         if !previous.is_empty() && !self.digest.is_empty() && previous != self.digest {
             return Err(invalid(format!("the segment continues another history after revision {}", self.last)));
         }
-        let bytes = segment.encode_to_vec();
-        self.spool.seek(SeekFrom::End(0))?;
-        self.spool.write_all(&bytes)?;
-        self.segment_sizes.push(bytes.len());
+        self.spool.append(&segment)?;
         (self.last, self.digest) = (last.number, last.digest());
         Ok(())
     }
@@ -149,32 +138,15 @@ impl History {
     /// Visits all rows up to revision `to`, in order.
     pub(crate) fn scan(&mut self, to: u64, mut visit: impl FnMut(&Row<'_>) -> io::Result<()>) -> io::Result<()> {
         if let Some(base) = &mut self.base {
-            let no_ttls = BTreeMap::new();
             base.scan(KEY_BUCKET, |row_key, key_value| {
                 let revision = parse_revision(row_key).ok_or_else(|| invalid("a row has an invalid revision"))?;
                 if revision <= to {
-                    visit(&Row { revision, row_key, key_value, lease_ttls: &no_ttls })?;
+                    visit(&Row { revision, row_key, key_value })?;
                 }
                 Ok(revision <= to)
             })?;
         }
-        self.spool.rewind()?;
-        let mut buffer = Vec::new();
-        for bytes in &self.segment_sizes {
-            buffer.resize(*bytes, 0);
-            self.spool.read_exact(&mut buffer)?;
-            let Segment { revisions, lease_ttls, .. } = decode::<Segment>(&buffer)?;
-            for Revision { number: revision, events, .. } in revisions {
-                if revision > to {
-                    return Ok(());
-                }
-                for (index, Event { deleted, key_value }) in events.iter().enumerate() {
-                    let row_key = row_key(revision, index, *deleted);
-                    visit(&Row { revision, row_key: &row_key, key_value, lease_ttls: &lease_ttls })?;
-                }
-            }
-        }
-        Ok(())
+        self.spool.scan(to, visit)
     }
 
     /// Passes each revision from `from` on to `emit`, without a receipt time.

@@ -5,7 +5,9 @@
 mod build;
 mod changes;
 mod history;
+mod key_table;
 mod segment;
+mod spool;
 #[cfg(test)]
 mod tests;
 

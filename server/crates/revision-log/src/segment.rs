@@ -2,6 +2,7 @@
 
 use crate::{decode, invalid};
 use prost::Message;
+use prost::bytes::Bytes;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::io;
@@ -41,17 +42,17 @@ pub struct Event {
     #[prost(bool, tag = "1")]
     pub deleted: bool,
     /// The encoded [`KeyValue`], exactly as etcd stores it. For a delete, it has only the key.
-    #[prost(bytes = "vec", tag = "2")]
-    pub key_value: Vec<u8>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key_value: Bytes,
 }
 
 impl Event {
     pub fn put(key_value: &KeyValue) -> Self {
-        Self { deleted: false, key_value: key_value.encode_to_vec() }
+        Self { deleted: false, key_value: key_value.encode_to_vec().into() }
     }
 
     pub fn delete(key: Vec<u8>) -> Self {
-        Self { deleted: true, key_value: KeyValue { key, ..KeyValue::default() }.encode_to_vec() }
+        Self { deleted: true, key_value: KeyValue { key, ..KeyValue::default() }.encode_to_vec().into() }
     }
 
     /// The ID of the key's lease, if it has one.
@@ -71,13 +72,19 @@ pub struct Revision {
     pub events: Vec<Event>,
 }
 
+/// The bytes that precede an event's `key_value` in the digest of its revision.
+pub(crate) fn digest_header(deleted: bool, key_value: &[u8]) -> [u8; 9] {
+    let mut header = [u8::from(deleted); 9];
+    header[1..].copy_from_slice(&(key_value.len() as u64).to_be_bytes());
+    header
+}
+
 impl Revision {
     /// Identifies the revision's events. Two histories can use one revision number for different events.
     pub fn digest(&self) -> Vec<u8> {
         let mut hasher = Sha256::new();
         for event in &self.events {
-            hasher.update([u8::from(event.deleted)]);
-            hasher.update((event.key_value.len() as u64).to_be_bytes());
+            hasher.update(digest_header(event.deleted, &event.key_value));
             hasher.update(&event.key_value);
         }
         hasher.finalize().to_vec()
@@ -108,6 +115,11 @@ impl Segment {
 
     /// Verifies and decodes a file. The result has at least one revision.
     pub fn from_file(file: &[u8]) -> io::Result<Self> {
+        Self::from_bytes(&Bytes::copy_from_slice(file))
+    }
+
+    /// Like [`Self::from_file`], but the events share the memory of `file`.
+    pub(crate) fn from_bytes(file: &Bytes) -> io::Result<Self> {
         let Some((version, rest)) = file.strip_prefix(MAGIC).and_then(|rest| rest.split_first()) else {
             return Err(invalid("the file is not a log segment"));
         };
@@ -119,7 +131,7 @@ impl Segment {
         if Sha256::digest(&file[..file.len() - CHECKSUM_BYTES])[..] != checksum[..] {
             return Err(invalid("the checksum does not match"));
         }
-        let segment: Self = decode(body)?;
+        let segment = Self::decode(file.slice_ref(body)).map_err(|error| invalid(error.to_string()))?;
         let consecutive =
             segment.revisions.windows(2).all(|pair| pair[1].number.checked_sub(pair[0].number) == Some(1));
         if segment.revisions.is_empty() || !consecutive {

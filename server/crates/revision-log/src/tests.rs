@@ -57,7 +57,7 @@ fn history_from_snapshot(to: u64, meta: &[(&str, Vec<u8>)]) -> io::Result<Histor
 fn history_with_segments() -> History {
     let mut history = history_from_snapshot(3, &[]).unwrap();
     for (from, to) in [(2, 2), (3, 5), (5, 6), (7, 7)] {
-        history.append(TIMELINE, &segment(from, to).to_file()).unwrap();
+        history.append(TIMELINE, segment(from, to).to_file()).unwrap();
     }
     history
 }
@@ -110,7 +110,7 @@ fn any_damage_to_a_segment_is_detected() {
 
 #[test]
 fn segment_with_missing_revisions_or_from_another_timeline_is_rejected() {
-    let append = |segment: Segment| history_from_snapshot(3, &[]).unwrap().append(TIMELINE, &segment.to_file());
+    let append = |segment: Segment| history_from_snapshot(3, &[]).unwrap().append(TIMELINE, segment.to_file());
     assert_fails(append(segment(6, 7)), "revisions 4 to 5 are missing");
     assert_fails(append(Segment { timeline: "tl-b".into(), ..segment(4, 5) }), "another timeline");
     assert_fails(append(Segment { previous_digest: vec![1], ..segment(4, 5) }), "another history");
@@ -158,6 +158,7 @@ fn rebuilt_database_has_only_leases_attached_to_existing_keys() {
     assert_eq!(leases(4), [(7, 15), (8, 300)]);
     assert!(leases(5).is_empty());
     assert_eq!(leases(6), [(9, 60)]);
+    assert_eq!([4, 6].map(|revision| history_with_segments().build(revision, &tempfile().unwrap()).unwrap()), [0, 1]);
 }
 
 #[test]
@@ -165,7 +166,7 @@ fn unavailable_revisions_and_unknown_storage_versions_are_refused() {
     assert_fails(build(&mut history_with_segments(), 8), "revision 8 is missing");
     let mut compacting = history_from_snapshot(7, &[("scheduledCompactRev", row_key(5, 0, false))]).unwrap();
     assert_fails(build(&mut compacting, 4), "revision 4 is compacted");
-    assert_fails(compacting.changed_keys(5, 6, |_| true), "revision 4 is compacted");
+    assert_fails(compacting.changed_keys((5, 6), 7, tempfile().unwrap(), |_| true), "revision 4 is compacted");
     assert_fails(history_from_snapshot(7, &[("storageVersion", b"3.8.0".to_vec())]), "storage version 3.8.0");
 }
 
@@ -179,8 +180,10 @@ fn revision_log_and_snapshot_history_report_the_same_changes() {
         assert_eq!(prefixes, ["/a/", "/b/"]);
         assert_eq!(keys, ["/a/1", "/b/1", "/a/2"]);
 
-        let changed = history.changed_keys(5, 6, |_| true).unwrap();
-        let found: Vec<(Option<i64>, i64, bool)> = (changed.keys.iter())
+        let mut changed = history.changed_keys((5, 6), 9, tempfile().unwrap(), |_| true).unwrap();
+        let found: Vec<(Option<i64>, i64, bool)> = changed
+            .by_ref()
+            .map(Result::unwrap)
             .map(|key| {
                 (key.before.as_ref().map(|before| before.mod_revision), key.end_mod_revision(), key.changed_later)
             })

@@ -71,14 +71,16 @@ async fn list(client: &Client, cluster: Option<&ClusterView>) -> Result<Vec<Snap
     }
 }
 
-/// Finds a snapshot by name or ID. `latest` is the newest snapshot of `cluster` that the console can restore.
+/// Finds a snapshot by name or ID. `latest` is the newest usable snapshot that was taken from `cluster`.
 pub(super) async fn find(client: &Client, cluster: Option<&ClusterView>, name: &str) -> Result<SnapshotId, Failure> {
     if name == "latest" {
         let view =
             cluster.ok_or_else(|| Failure::new(Status::Usage, "`latest` needs a cluster. Name the snapshot."))?;
-        let usable = |found: &Snapshot| found.state == SnapshotState::Good && !found.locked && !found.rejected_by_etcd;
-        let newest = list(client, cluster).await?.into_iter().find(usable).map(|snapshot| snapshot.id);
-        return newest.ok_or_else(|| Failure::error(format!("Cluster {} has no usable snapshot.", view.name)));
+        let newest = list(client, cluster).await?.into_iter().find(Snapshot::can_be_latest);
+        return newest.map(|snapshot| snapshot.id).ok_or_else(|| {
+            Failure::error(format!("Cluster {} has no usable snapshot that was taken from a member.", view.name))
+                .with_hint("To restore an uploaded or built snapshot, use its name.")
+        });
     }
     let mut snapshots = list(client, None).await?;
     snapshots.retain(|snapshot| snapshot.name == name || snapshot.id.as_str() == name);

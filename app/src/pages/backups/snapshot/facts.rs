@@ -70,11 +70,11 @@ fn etcd_checksum_status(snapshot: &Snapshot) -> &'static str {
     }
 }
 
-/// Warnings for a restore from this snapshot: alarms that were active when it was taken, and omitted v2 data.
+/// Warnings for a restore from this snapshot: active alarms, omitted v2 data and guessed lease TTLs.
 fn restore_warnings(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let alarm = |name| format!("Taken during a {name} alarm. The restore plan shows how the alarm is cleared.");
     let v2 = snapshot.omits_v2_data.then(|| V2_DATA_WARNING.to_owned());
-    snapshot.alarms.iter().flatten().map(alarm).chain(v2)
+    snapshot.alarms.iter().flatten().map(alarm).chain(v2).chain(snapshot.guessed_ttl_warning())
 }
 
 /// Renders the snapshot's checksums, key count and warnings.

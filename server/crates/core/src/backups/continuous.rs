@@ -1,10 +1,13 @@
 //! Continuous backup. Each configured cluster has one task, which rebuilds the catalog from backup storage (`rescan`),
-//! and then records revisions (`recorder`) and maintains the base snapshots (`upkeep`). `restore` builds snapshots and
-//! change lists from the sources that `source` finds.
+//! and then records revisions (`recorder`) and maintains the base snapshots (`upkeep`, `retention`). `restore` builds
+//! snapshots, and `changes` builds change lists, from the sources that `source` finds.
 
+mod changes;
+mod lease_ttls;
 mod recorder;
 mod rescan;
 mod restore;
+mod retention;
 mod segments;
 mod source;
 mod upkeep;
@@ -20,11 +23,11 @@ use quorate_domain::backups::continuous::{
 };
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::findings::Finding;
-use quorate_domain::{ClusterId, Problem, Timestamp, VaultId};
+use quorate_domain::{ClusterId, Problem, SnapshotId, Timestamp, VaultId};
 use quorate_etcd::MemberClient;
 use quorate_store::{ContinuousBackupRow, Tx};
 use rescan::SharedStorageListing;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
@@ -50,8 +53,10 @@ struct SharedRecorderState {
     status: Mutex<RecorderStatus>,
     task: tokio::sync::Mutex<Option<JoinHandle<Option<()>>>>,
     upkeep: tokio::sync::Mutex<()>,
-    /// Locked for reading while files are fetched, and for writing while retention deletes files.
+    retention: tokio::sync::Mutex<()>,
+    /// Locked for reading while files are fetched. Retention waits for these readers before it deletes files.
     files: RwLock<()>,
+    history: tokio::sync::Mutex<Option<changes::CachedHistory>>,
 }
 
 #[derive(Clone, Default)]
@@ -61,10 +66,13 @@ struct RecorderStatus {
     /// All writes before this time are in backup storage.
     synced_at: Option<Timestamp>,
     problem: String,
+    maintenance_problem: String,
+    /// The base snapshots that match the log, until the upkeep stores that result.
+    matching_bases: BTreeSet<SnapshotId>,
     /// A copy of the stored state, so that evaluating findings needs no query.
     state: RecorderState,
     session: Option<RecorderSession>,
-    /// Whether a new base snapshot is needed, because no existing one can restore the last recorded revision.
+    /// Whether a new base snapshot is needed, as when no existing one can restore the last recorded revision.
     needs_base: bool,
 }
 
@@ -191,6 +199,7 @@ impl Backups {
             windows,
             log_bytes: JsonU64(log_bytes),
             problem: status.problem,
+            maintenance_problem: status.maintenance_problem,
             verified_at: row.state.verified_at,
             verification_problem: row.state.verification_problem,
         })

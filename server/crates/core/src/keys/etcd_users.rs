@@ -155,6 +155,10 @@ impl Keys {
             }
             return Err(etcd_auth_problem(&client, error));
         }
+        // Continuous backup cannot see a new password in etcd's API.
+        if matches!(change, EtcdAuthChange::PutUser { password: Some(_), .. }) {
+            self.backups.request_base_snapshot(&record.id);
+        }
         if let (Some(password), Some(access)) = (console_password, &record.access) {
             let set_console_password = move |credentials: &mut RawCredentials| {
                 credentials.password = password;

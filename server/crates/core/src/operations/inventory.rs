@@ -274,13 +274,16 @@ impl SnapshotStore for ConsoleInventory {
         let record = |KeyValue { key, value, create_revision, mod_revision, version, lease }: KeyValue| {
             KeyRecord::from(Pair { key, value, create_revision, mod_revision, version, lease })
         };
-        let keys = changed.keys.into_iter().map(|change| KeyChange {
-            key: Key(change.key),
-            before: change.before.map(record),
-            after: change.after.map(record),
-            changed_later: change.changed_later,
+        let last_checked_revision = changed.last_checked_revision;
+        let keys = changed.map(move |change| {
+            change.map(|change| KeyChange {
+                key: Key(change.key),
+                before: change.before.map(record),
+                after: change.after.map(record),
+                changed_later: change.changed_later,
+            })
         });
-        Ok(KeyChanges { keys: keys.collect(), last_checked_revision: changed.last_checked_revision })
+        Ok(KeyChanges::new(keys, last_checked_revision))
     }
 
     async fn backup_storage_problem(&self) -> Option<String> {

@@ -174,7 +174,7 @@ async fn accidental_change_is_found_and_the_state_before_it_is_restored() {
     assert_eq!(summary.prefixes.iter().map(|count| count.key.to_string()).collect::<Vec<_>>(), ["/app/", "/other/"]);
     let accident = change_range(5, 5);
     let changed = backups.changed_keys(&fixture.id, &accident).await.unwrap();
-    assert_eq!(changed.keys.iter().map(|key| key.changed_later).collect::<Vec<_>>(), [true, false]);
+    assert_eq!(changed.map(|key| key.unwrap().changed_later).collect::<Vec<_>>(), [true, false]);
     let (keys, key) = (&fixture.console.keys, Key::raw("/app/a"));
     let change = keys.recorded_change(&fixture.permit().await, &accident, &key, false).await.unwrap();
     assert_eq!((change.before.unwrap().meta.mod_revision.0, change.after), (4, None));
@@ -202,8 +202,8 @@ async fn soak_earlier_revision_is_rebuilt_from_a_snapshot_without_continuous_bac
     fixture.pitr_assert_restore_matches(&mut EtcdCluster::start(1).await, VERSION, &wanted).await;
     fixture.wait_for_content_verification(&fixture.pitr_build(3).await.unwrap().id).await;
     assert!(fixture.pitr_build(2).await.unwrap_err().title.contains("revision 2 is compacted"));
-    let changed = fixture.console.backups.changed_keys(&fixture.id, &change_range(4, 4)).await.unwrap();
-    assert_eq!(changed.keys[0].before.as_ref().unwrap().value, b"2");
+    let mut changed = fixture.console.backups.changed_keys(&fixture.id, &change_range(4, 4)).await.unwrap();
+    assert_eq!(changed.next().unwrap().unwrap().before.unwrap().value, b"2");
     fixture.console.stop().await;
 }
 

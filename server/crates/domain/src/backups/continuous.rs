@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 
 pub const DEFAULT_RETENTION_HOURS: u32 = 72;
 pub const MAX_RETENTION_HOURS: u32 = 366 * 24;
+/// The TTL of a lease in a built snapshot if its real TTL was not recorded.
+pub const GUESSED_LEASE_TTL_SECONDS: i64 = 60;
 /// The maximum number of prefixes, and of keys, in a [`ChangeSummary`].
 pub const MAX_LISTED_CHANGES: usize = 200;
 
@@ -59,6 +61,9 @@ pub struct ContinuousBackup {
     pub verified_at: Option<Timestamp>,
     /// Why the log failed verification; otherwise empty.
     pub verification_problem: String,
+    /// Why the last attempt to take a base snapshot, verify the log or apply retention failed; otherwise empty.
+    #[serde(default)]
+    pub maintenance_problem: String,
 }
 
 /// A range in which every revision can be restored.

@@ -26,9 +26,11 @@ pub use survivors::{
 };
 pub use vault::{NewVault, S3Credentials, Vault, VaultLocation};
 
+use crate::backups::continuous::GUESSED_LEASE_TTL_SECONDS;
 use crate::etcd::version::Version;
 use crate::ids::{ClusterId, DrillId, HostId, OperationId, ScheduleId, SnapshotId, TimelineId, VaultId};
 use crate::json_u64::JsonU64;
+use crate::plural::pluralize;
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -90,13 +92,17 @@ pub enum SnapshotOrigin {
         timeline: TimelineId,
     },
     /// Built for an earlier revision, from another snapshot and the log of a continuous backup.
-    PointInTime,
+    PointInTime {
+        /// The number of leases that got a TTL of 60 seconds, because their TTL was not recorded; absent if unknown.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        guessed_lease_ttls: Option<u32>,
+    },
 }
 
 impl SnapshotOrigin {
     /// Whether the snapshot was taken from a running member, and so has the cluster's data at its start time.
     pub fn is_from_member(&self) -> bool {
-        !matches!(self, Self::Upload | Self::PointInTime)
+        !matches!(self, Self::Upload | Self::PointInTime { .. })
     }
 }
 
@@ -204,6 +210,21 @@ impl Snapshot {
     /// Returns the reason why the snapshot cannot be restored, if any.
     pub fn unusable_reason(&self) -> Option<String> {
         self.unreadable_reason().or_else(|| self.rejected_by_etcd.then(|| self.problem.clone()))
+    }
+
+    /// Whether a restore may select the snapshot as the latest. A new uploaded or built snapshot can have old data.
+    pub fn can_be_latest(&self) -> bool {
+        self.origin.is_from_member() && self.unusable_reason().is_none()
+    }
+
+    /// Returns a warning if the snapshot was built with guessed lease TTLs.
+    pub fn guessed_ttl_warning(&self) -> Option<String> {
+        let SnapshotOrigin::PointInTime { guessed_lease_ttls: Some(count @ 1..) } = self.origin else { return None };
+        let leases = pluralize(u64::from(count), "lease");
+        Some(format!(
+            "The TTL of {leases} was not recorded. After a restore, the attached keys expire in \
+             {GUESSED_LEASE_TTL_SECONDS} seconds unless a client renews the lease."
+        ))
     }
 
     /// Returns the etcd version for display: `3.5.16`, or `3.6` if only the minor version is known.

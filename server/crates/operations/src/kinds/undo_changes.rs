@@ -10,13 +10,16 @@ use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::keys::{KUBERNETES_PREFIX, Key, UndoChangesParams};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::operations::{OperationKind, format_thousands};
-use quorate_keys::bulk::{BATCH_KEYS, read_existing};
+use quorate_keys::bulk::read_existing;
 use quorate_keys::files::KeyRecord;
 use quorate_keys::revert::RevertAction;
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
 
 const KIND: OperationKind = OperationKind::UndoChanges;
+/// Shorter than the server's request timeout, whose error would not say that the history is still being fetched.
+const MAX_PREVIEW_TIME: Duration = Duration::from_secs(80);
 
 #[derive(Default)]
 struct UndoPreview {
@@ -73,15 +76,20 @@ async fn preview(
     record: &ClusterRecord,
     params: &UndoChangesParams,
 ) -> Result<UndoPreview, CallError> {
+    let deadline = Instant::now() + MAX_PREVIEW_TIME;
     let client = planner.any_voter_client(&ClusterTarget::from(record), PROBE_TIMEOUT).await?;
-    let changes = planner.snapshots.changed_keys(&record.id, &params.range()).await?;
+    let Ok(changes) = timeout_at(deadline, planner.snapshots.changed_keys(&record.id, &params.range())).await else {
+        return Err("the console is still fetching the history from backup storage; review the plan again".into());
+    };
+    let mut changes = changes?;
+
     let mut preview = UndoPreview {
-        keys: changes.keys.len() as u64,
+        keys: changes.count,
         last_checked_revision: changes.last_checked_revision,
         ..UndoPreview::default()
     };
-    let deadline = Instant::now() + MAX_SCAN_TIME;
-    for batch in changes.keys.chunks(BATCH_KEYS) {
+    let deadline = deadline.min(Instant::now() + MAX_SCAN_TIME);
+    while let Some(batch) = changes.next_batch().await? {
         let keys: Vec<KeyRecord> = batch.iter().map(|change| change.key_record()).collect();
         let existing = read_existing(&client, &keys, REQUEST_TIMEOUT).await?;
         for change in batch {

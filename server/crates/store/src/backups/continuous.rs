@@ -254,6 +254,16 @@ impl Tx {
         Ok(())
     }
 
+    /// Excludes the segments that end at or before revision `to` from restores, so that their files can be deleted.
+    pub async fn expire_log_segments(&mut self, cluster: &ClusterId, timeline: &TimelineId, to: u64) -> Result<()> {
+        let query = sqlx::query(
+            "UPDATE log_segments SET state = 'expired'
+             WHERE cluster = ? AND timeline = ? AND last_revision <= ? AND state <> 'expired'",
+        );
+        self.execute(query.bind(cluster.as_str()).bind(timeline.as_str()).bind(to_i64(to)), WRITE_ACTION).await?;
+        Ok(())
+    }
+
     /// Includes the unreadable segments in restores again. Returns whether there were any.
     pub async fn reset_unreadable_log_segments(&mut self, cluster: &ClusterId) -> Result<bool> {
         let query = sqlx::query("UPDATE log_segments SET state = 'good' WHERE cluster = ? AND state = 'unreadable'");

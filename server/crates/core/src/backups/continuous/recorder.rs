@@ -12,7 +12,7 @@ use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ClusterId, Problem, ProblemKind, VaultId};
-use quorate_etcd::{EtcdError, MemberClient, Pair, Range, RevisionWatch, WatchedRevision};
+use quorate_etcd::{EtcdError, MAX_WATCH_RESPONSE_BYTES, MemberClient, Pair, Range, RevisionWatch, WatchedRevision};
 use quorate_revision_log::{Event, KeyValue, Revision};
 use quorate_store::ContinuousBackupRow;
 use std::convert::Infallible;
@@ -22,12 +22,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a watch may deliver nothing although the cluster has newer revisions.
+/// How long a watch may deliver nothing although the cluster has newer revisions. The time doubles after each stall,
+/// because a large response can need longer on a slow network.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_STALL_TIMEOUT: Duration = Duration::from_secs(960);
 /// The largest backlog, in revisions, that is read through the watch. etcd's time to send a backlog grows quadratically
 /// with its size, and etcd delays writes meanwhile.
 const MAX_WATCH_BACKLOG_REVISIONS: u64 = 10_000;
@@ -47,8 +49,9 @@ struct Recorder {
     history_confirmed: bool,
     /// Whether the cluster's history differs from the log, so that a new timeline is needed.
     history_diverged: bool,
-    /// Whether to ask etcd to split large watch responses. Set if the last watch failed before its first revision.
-    fragment_responses: bool,
+    /// Whether a watch response exceeded the size limit. Every watch that starts before its end would fail too.
+    has_oversized_response: bool,
+    stall_timeout: Duration,
     /// Counts of failed connections and of base snapshots since recording last worked. They determine the retry delay.
     connection_failures: u32,
     bases: u32,
@@ -88,7 +91,8 @@ impl Backups {
             log: LogWriter::new(self.clone(), row.cluster.clone(), row.vault.clone()),
             history_confirmed: false,
             history_diverged: false,
-            fragment_responses: false,
+            has_oversized_response: false,
+            stall_timeout: STALL_TIMEOUT,
             connection_failures: 0,
             bases: 0,
         };
@@ -128,11 +132,8 @@ impl Recorder {
         if !self.try_resume_timeline(&client).await? {
             self.start_timeline(&client).await?;
         }
-        self.history_confirmed = false;
-        let mut watch = client
-            .watch_revisions(self.revision(), self.fragment_responses, CALL_TIMEOUT)
-            .await
-            .map_err(recording_error)?;
+
+        let mut watch = self.start_watch(&client).await?;
         let (sync, mut requests) = mpsc::channel::<oneshot::Sender<()>>(FLUSH_REQUEST_QUEUE_CAPACITY);
         locked(&self.shared.status).session = Some(RecorderSession { client: client.clone(), sync });
         let (connected_at, mut request) = (Instant::now(), None::<oneshot::Sender<()>>);
@@ -143,6 +144,8 @@ impl Recorder {
                 let _ = request.send(());
             }
             self.connection_failures = 0;
+            self.has_oversized_response = false;
+            self.stall_timeout = STALL_TIMEOUT;
             if connected_at.elapsed().as_secs() > MAX_BASE_SNAPSHOT_RETRY_DELAY_SECONDS {
                 self.bases = 0;
             }
@@ -158,6 +161,18 @@ impl Recorder {
                 self.receive(received, &client).await?;
             }
         }
+    }
+
+    async fn start_watch(&mut self, client: &MemberClient) -> Result<RevisionWatch, CoreError> {
+        let (start, max_bytes) = match (self.has_oversized_response, self.history_confirmed) {
+            // A snapshot has just supplied the last revision, which may be the oversized one.
+            (true, true) => (self.revision() + 1, MAX_WATCH_RESPONSE_BYTES),
+            // No snapshot was readable, so only the watch can prevent a gap.
+            (true, false) => (self.revision(), usize::MAX),
+            (false, _) => (self.revision(), MAX_WATCH_RESPONSE_BYTES),
+        };
+        self.history_confirmed = start > self.revision();
+        client.watch_revisions(start, max_bytes, CALL_TIMEOUT).await.map_err(recording_error)
     }
 
     /// Stores the revisions received so far, because the cluster may never be reachable again. If this write fails,
@@ -189,8 +204,13 @@ impl Recorder {
         let (target, _) = current_revision(client).await?;
         let mut due = Instant::now() + FLUSH_INTERVAL;
         while self.revision() < target || self.awaits_last_recorded_revision() {
-            let Ok(received) = timeout_at(Instant::now() + STALL_TIMEOUT, watch.next()).await else {
-                self.history_diverged = self.awaits_last_recorded_revision();
+            let Ok(received) = timeout(self.stall_timeout, watch.next()).await else {
+                self.stall_timeout = MAX_STALL_TIMEOUT.min(self.stall_timeout * 2);
+                // A stall says nothing about the history. The exception is an idle cluster that is compacted to the last
+                // revision, whose deletions etcd may never send again. A new timeline then leaves no gap.
+                let last = self.revision();
+                self.history_diverged = current_revision(client).await?.0 == last
+                    && client.is_compacted_to(JsonU64(last), CALL_TIMEOUT).await.map_err(recording_error)?;
                 return Err(recording_error(format!("the watch stalled at revision {}", self.revision())));
             };
             self.receive(received, client).await?;
@@ -211,10 +231,7 @@ impl Recorder {
         received: Result<Vec<WatchedRevision>, EtcdError>,
         client: &MemberClient,
     ) -> Result<(), CoreError> {
-        if received.is_err() {
-            // A response that exceeds the size limit fails every watch that starts before it.
-            self.fragment_responses = !self.history_confirmed;
-        }
+        self.has_oversized_response |= received.as_ref().is_err_and(EtcdError::is_response_too_large);
         for revision in received.map_err(recording_error)? {
             self.append_revision(to_revision(revision), client).await?;
         }
@@ -258,10 +275,12 @@ impl Recorder {
             let Some(digest) = self.base_digest(&position).await else { return Ok(false) };
             self.log.position = Some(RecorderPosition { digest, ..position.clone() });
         }
-        if backlog > MAX_WATCH_BACKLOG_REVISIONS {
+
+        let is_far_behind = backlog > MAX_WATCH_BACKLOG_REVISIONS;
+        if is_far_behind || self.has_oversized_response {
             let vault = self.service.vault_row(&self.vault).await?.vault;
             if vault.recipient.is_some() && !vault.has_identity {
-                return Ok(false);
+                return Ok(!is_far_behind);
             }
             self.backfill_log_from_snapshot(&position, client).await?;
         }

@@ -1,4 +1,4 @@
-//! Builds a snapshot of any revision, and lists the changes of a range of revisions.
+//! Builds a snapshot of any revision.
 
 use super::run_blocking;
 use super::source::{HistorySource, history_error};
@@ -8,11 +8,9 @@ use crate::backups::Backups;
 use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
 use quorate_domain::audit::AuditOutcome;
-use quorate_domain::backups::continuous::{ChangeRange, ChangeSummary, PointInTimeRequest};
-use quorate_domain::backups::snapshots::Snapshot;
-use quorate_domain::keys::Key;
+use quorate_domain::backups::continuous::PointInTimeRequest;
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin};
 use quorate_domain::{ClusterId, Problem, ProblemKind};
-use quorate_revision_log::{ChangedKey, ChangedKeys};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -62,11 +60,13 @@ impl Backups {
         let vault = self.vault_row(request.vault.as_ref().unwrap_or(&source.base.vault)).await?;
         let mut history = self.open_history(cluster, &source, None, revision).await?;
         let file = self.scratch_file()?;
-        let built = run_blocking(move || history.build(revision, &file).map(|()| file)).await;
-        let file = built.map_err(|error| history_error(&source.base, &error))?;
+        let built = run_blocking(move || history.build(revision, &file).map(|guessed| (file, guessed))).await;
+        let (file, guessed) = built.map_err(|error| history_error(&source.base, &error))?;
+
+        let origin = SnapshotOrigin::PointInTime { guessed_lease_ttls: u32::try_from(guessed).ok() };
         let detail = format!("revision {revision}, from {}", source.base.name);
         let draft = move |name: &str| AuditDraft::by(actor, BUILD_ACTION, name).detail(&detail);
-        self.store_built_snapshot(vault, &source.base, file, actor.label(), draft).await
+        self.store_built_snapshot(vault, &source.base, file, (actor.label(), origin), draft).await
     }
 
     async fn find_point_in_time_source(
@@ -89,56 +89,5 @@ impl Backups {
         let source =
             self.find_source(cluster, (revision, revision), timeline.as_ref(), request.snapshot.as_ref()).await?;
         Ok((source, revision))
-    }
-
-    /// Counts the changes of a range by prefix and by key.
-    pub async fn change_summary(
-        &self,
-        permit: &Permit<act::ReadSnapshots>,
-        range: &ChangeRange,
-    ) -> Result<ChangeSummary, CoreError> {
-        // Revision 1 has no changes, and no log starts before it.
-        let (cluster, from, to) = (permit.cluster()?, range.from_revision.0.max(2), range.to_revision.0);
-        let source = self.find_range_source(cluster, range).await?;
-        let mut history = self.open_history(cluster, &source, Some(from - 1), to).await?;
-        let prefix = range.prefix.clone().unwrap_or_default();
-        let summary = run_blocking(move || history.summary(from, to, &prefix.0)).await;
-        summary.map_err(|error| history_error(&source.base, &error))
-    }
-
-    /// Returns each key that the range changed, with its rows before and after, and whether it changed later. The
-    /// result has unmasked values, so the caller must check that the user may read snapshots.
-    pub async fn changed_keys(&self, cluster: &ClusterId, range: &ChangeRange) -> Result<ChangedKeys, CoreError> {
-        let (source, prefix) =
-            (self.find_range_source(cluster, range).await?, range.prefix.clone().unwrap_or_default());
-        let mut history = self.open_history(cluster, &source, None, source.last).await?;
-        let (from, to) = (range.from_revision.0, range.to_revision.0);
-        let changed = run_blocking(move || history.changed_keys(from, to, |key| prefix.is_prefix_of(key))).await;
-        changed.map_err(|error| history_error(&source.base, &error))
-    }
-
-    /// Returns one key before and after the range, or `None` if the range did not change it.
-    pub(crate) async fn changed_key(
-        &self,
-        cluster: &ClusterId,
-        range: &ChangeRange,
-        key: Key,
-    ) -> Result<Option<ChangedKey>, CoreError> {
-        let (source, from, to) =
-            (self.find_range_source(cluster, range).await?, range.from_revision.0, range.to_revision.0);
-        let mut history = self.open_history(cluster, &source, None, to).await?;
-        let changed = run_blocking(move || history.changed_keys(from, to, |other| other == key.as_bytes())).await;
-        Ok(changed.map_err(|error| history_error(&source.base, &error))?.keys.pop())
-    }
-
-    async fn find_range_source(&self, cluster: &ClusterId, range: &ChangeRange) -> Result<HistorySource, CoreError> {
-        self.clusters.load_cluster_record(cluster).await?;
-        let (from, to) = (range.from_revision.0, range.to_revision.0);
-        if !(1..=to).contains(&from) {
-            return Err(Problem::field("from_revision", "Enter a revision from 1 to `to_revision`").into());
-        }
-        self.wait_for_recorder_flush(cluster).await;
-        // Revision 1 is the empty database.
-        self.find_source(cluster, ((from - 1).max(1), to), range.timeline.as_ref(), range.snapshot.as_ref()).await
     }
 }

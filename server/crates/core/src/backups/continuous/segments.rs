@@ -1,28 +1,26 @@
 //! Collects revisions into segments, and stores and reads segment files.
 
+use super::lease_ttls::LeaseTtls;
 use crate::backups::Backups;
 use crate::backups::snapshots::{check_budget, locked};
 use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use bytes::Bytes;
-use futures::{TryStreamExt, stream};
-use quorate_backup_storage::{ContentKind, Vault as Storage, VaultError};
+use futures::TryStreamExt;
+use quorate_backup_storage::{Vault as Storage, VaultError};
 use quorate_domain::backups::continuous::{RecorderPosition, SegmentInfo};
 use quorate_domain::backups::snapshots::Vault;
 use quorate_domain::{ClusterId, Timestamp, VaultId};
 use quorate_etcd::MemberClient;
 use quorate_revision_log::{Revision, Segment};
-use std::convert::Infallible;
 use std::mem;
 use std::time::Duration;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 const MAX_SEGMENT_BYTES: usize = 8 << 20;
 const STORAGE_TIMEOUT: Duration = Duration::from_secs(120);
-const LEASE_TTL_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// The maximum number of concurrent TTL requests. Further leases get the default TTL, so that recording keeps up.
-const MAX_CONCURRENT_LEASE_TTL_REQUESTS: usize = 256;
+/// Extends the timeout for a large segment, which would otherwise fail on each attempt.
+const MIN_UPLOAD_BYTES_PER_SECOND: u64 = 256 << 10;
 
 /// Appends revisions to the log of one cluster.
 pub(super) struct LogWriter {
@@ -36,7 +34,7 @@ pub(super) struct LogWriter {
     saved_position: Option<RecorderPosition>,
     pending_segment: Segment,
     pending_bytes: usize,
-    lease_ttl_requests: JoinSet<(i64, i64)>,
+    lease_ttls: LeaseTtls,
     /// A finished segment that is not in the catalog yet. A failed upload is repeated with the same name and content.
     finished_segment: Option<(SegmentInfo, Bytes)>,
 }
@@ -53,7 +51,7 @@ impl LogWriter {
             position,
             pending_segment: Segment::default(),
             pending_bytes: 0,
-            lease_ttl_requests: JoinSet::new(),
+            lease_ttls: LeaseTtls::default(),
             finished_segment: None,
         }
     }
@@ -75,27 +73,11 @@ impl LogWriter {
             (self.pending_segment.timeline, self.pending_segment.previous_digest) =
                 (position.timeline.to_string(), previous_digest);
         }
-        while let Some(reply) = self.lease_ttl_requests.try_join_next() {
-            self.pending_segment.lease_ttls.extend(reply.ok());
-        }
+
         for event in &revision.events {
             self.pending_bytes += event.key_value.len();
-            // A watch does not report lease grants, so the TTL must be queried while the lease exists.
-            if let Some(lease) = event.lease()
-                && self.lease_ttl_requests.len() < MAX_CONCURRENT_LEASE_TTL_REQUESTS
-                && !self.pending_segment.lease_ttls.contains_key(&lease)
-            {
-                self.pending_segment.lease_ttls.insert(lease, 0);
-                let client = client.clone();
-                self.lease_ttl_requests.spawn(async move {
-                    (
-                        lease,
-                        client
-                            .lease(lease, false, LEASE_TTL_REQUEST_TIMEOUT)
-                            .await
-                            .map_or(0, |reply| reply.granted.max(0)),
-                    )
-                });
+            if let Some(lease) = event.lease() {
+                self.lease_ttls.add(lease, client).await;
             }
         }
         self.pending_segment.revisions.push(revision);
@@ -123,9 +105,7 @@ impl LogWriter {
     }
 
     async fn finish_pending_segment(&mut self) {
-        while let Some(reply) = self.lease_ttl_requests.join_next().await {
-            self.pending_segment.lease_ttls.extend(reply.ok());
-        }
+        self.pending_segment.lease_ttls = mem::take(&mut self.lease_ttls).finish(&self.service, &self.cluster).await;
         let segment = mem::take(&mut self.pending_segment);
         self.pending_bytes = 0;
         let (Some(first), Some(last), Some(position)) =
@@ -164,7 +144,8 @@ impl LogWriter {
         };
         info.encrypted = storage.encrypts();
         let name = info.name();
-        let written = timeout(STORAGE_TIMEOUT, self.service.write_segment(&row.vault, &storage, &name, file)).await;
+        let limit = STORAGE_TIMEOUT + Duration::from_secs(bytes / MIN_UPLOAD_BYTES_PER_SECOND);
+        let written = timeout(limit, self.service.write_segment(&row.vault, &storage, &name, file)).await;
         info.bytes =
             written.map_err(|_| CoreError::conflict(format!("Cannot write {name}: the request timed out")))??;
         self.storage = Some((row.vault, storage));
@@ -184,13 +165,7 @@ impl Backups {
     /// Returns the size of the stored file.
     async fn write_segment(&self, vault: &Vault, storage: &Storage, name: &str, file: Bytes) -> Result<u64, CoreError> {
         self.require_available_vault(vault, storage).await?;
-        let expected = Some(file.len() as u64);
-        match storage.put(name, ContentKind::Other, expected, stream::iter([Ok::<_, Infallible>(file)])).await {
-            Ok(written) => Ok(written.stored_bytes),
-            // An earlier attempt succeeded, but its result was lost.
-            Err(VaultError::AlreadyExists { .. }) => storage.size(name).await.map_err(storage_error_to_problem),
-            Err(error) => Err(storage_error_to_problem(error)),
-        }
+        storage.put_bytes(name, file).await.map_err(storage_error_to_problem)
     }
 
     /// Removes segments from the windows and reports `problem`. A new base snapshot makes later revisions restorable.

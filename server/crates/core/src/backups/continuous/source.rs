@@ -6,7 +6,6 @@ use super::segments::read_segment;
 use crate::backups::Backups;
 use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
-use futures::{StreamExt, stream};
 use quorate_backup_storage::{Vault as Storage, VaultError};
 use quorate_domain::backups::continuous::{BaseSnapshot, RestoreWindow, SegmentInfo, snapshot_index_for_revision};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, SnapshotState};
@@ -14,11 +13,13 @@ use quorate_domain::ids::TimelineId;
 use quorate_domain::{ClusterId, Problem, ProblemKind, SnapshotId, Timestamp};
 use quorate_revision_log::{History, Segment};
 use quorate_store::SnapshotFilter;
+use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
 
-const CONCURRENT_READS: usize = 4;
+/// Limits the memory of the segments that are fetched at once.
+const READ_AHEAD_BYTES: u64 = 32 << 20;
 const MAX_SNAPSHOTS_SEARCHED: u32 = 1000;
 const MAX_LISTED_WINDOWS: usize = 5;
 
@@ -101,7 +102,8 @@ impl Backups {
         let filter = SnapshotFilter { cluster: Some(cluster.clone()), state, ..SnapshotFilter::default() };
         let mut snapshots = self.store.snapshots(&filter, MAX_SNAPSHOTS_SEARCHED).await?;
         // A snapshot that the console built from the log is compacted, so it has no earlier revisions.
-        snapshots.retain(|row| row.unusable_reason().is_none() && row.origin != SnapshotOrigin::PointInTime);
+        snapshots
+            .retain(|row| row.unusable_reason().is_none() && !matches!(row.origin, SnapshotOrigin::PointInTime { .. }));
         snapshots.retain(|row| {
             timeline.is_none() || BaseSnapshot::of(row).is_some_and(|base| Some(&base.timeline) == timeline)
         });
@@ -164,33 +166,51 @@ impl Backups {
         Ok((revision.max(first).min(last), window.timeline.clone()))
     }
 
-    /// Fetches the source up to revision `to`. With `log_after`, fetches only the log after that revision if possible.
+    /// Fetches the source up to revision `to`. With a `start`, fetches only the segments that follow it.
     pub(super) async fn open_history(
         &self,
         cluster: &ClusterId,
         source: &HistorySource,
-        log_after: Option<u64>,
+        start: Option<History>,
         to: u64,
     ) -> Result<History, CoreError> {
         let shared = self.shared(cluster);
         let _reading = shared.files.read().await;
-        let Some(timeline) = &source.timeline else { return self.open_snapshot_history(&source.base.id).await };
-        let mut history = match log_after {
-            Some(revision) => History::after(revision, self.scratch_file()?),
+        let mut history = match start {
+            Some(history) => history,
             None => self.open_snapshot_history(&source.base.id).await?,
         };
+
+        let Some(timeline) = &source.timeline else { return Ok(history) };
         let segments = self.store.log_segments(cluster, timeline, history.last_revision(), to).await?;
+        if segments.is_empty() {
+            return Ok(history);
+        }
+
         let storage = self.open_log_storage(source).await?;
-        let reads: Vec<_> = segments.iter().map(|info| read_segment(storage.clone(), info.name())).collect();
-        let mut reads = stream::iter(reads).buffered(CONCURRENT_READS).boxed();
+        let mut unread = segments.iter();
+        let mut reads = VecDeque::new();
+        let mut bytes_ahead = 0;
         for info in &segments {
             // The history ends at a gap. A caller that needs later revisions gets an error from it.
             if info.first > history.last_revision() + 1 {
                 break;
             }
-            let Some(read) = reads.next().await else { break };
-            let (file, timeline) = (self.check_segment_read(cluster, info, read).await?, timeline.to_string());
-            history = match run_blocking(move || history.append(&timeline, &file).map(|()| history)).await {
+
+            while reads.len() < storage.concurrency()
+                && bytes_ahead < READ_AHEAD_BYTES
+                && let Some(next) = unread.next()
+            {
+                bytes_ahead += next.bytes;
+                reads.push_back(tokio::spawn(read_segment(storage.clone(), next.name())));
+            }
+            let Some(read) = reads.pop_front() else { break };
+            let read = read.await.map_err(|error| CoreError::internal_with_source("cannot read a segment", error))?;
+            bytes_ahead -= info.bytes;
+
+            let file = self.check_segment_read(cluster, info, read).await?;
+            let timeline = timeline.to_string();
+            history = match run_blocking(move || history.append(&timeline, file).map(|()| history)).await {
                 Ok(extended_history) => extended_history,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     return Err(self.exclude_bad_segment(cluster, info, error.to_string()).await);

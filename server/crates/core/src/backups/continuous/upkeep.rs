@@ -3,28 +3,58 @@
 use super::recorder::CALL_TIMEOUT;
 use super::source::{HistorySource, history_error};
 use super::{aligned_deadline, run_blocking};
-use crate::audit::AuditDraft;
 use crate::backups::Backups;
-use crate::backups::snapshots::{check_budget, locked};
-use crate::backups::storage::storage_error_to_problem;
+use crate::backups::snapshots::locked;
 use crate::error::{CoreError, chain};
-use quorate_domain::backups::continuous::{BaseSnapshot, expired_base_count};
-use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
+use quorate_domain::backups::continuous::{BaseSnapshot, RecorderState};
+use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::ids::TimelineId;
-use quorate_domain::{ClusterId, VaultId};
+use quorate_domain::{ClusterId, Problem, VaultId};
 use quorate_etcd::MemberClient;
-use quorate_store::{ContinuousBackupRow, VaultRow};
+use quorate_store::ContinuousBackupRow;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{sleep, sleep_until};
 
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
-/// The delay after a failure. It is long because each attempt can transfer whole snapshots.
+/// The delay after a failed base snapshot or verification. It is long because each
+/// attempt can transfer whole snapshots.
 const RETRY_DELAY: Duration = Duration::from_secs(600);
-const HOUR_MILLIS: i64 = 3_600_000;
+pub(super) const HOUR_MILLIS: i64 = 3_600_000;
 const BASE_INTERVAL_HOURS: u32 = 24;
 /// A base snapshot is due when the log after it exceeds both this size and four times the snapshot's size.
 const MIN_LOG_BYTES_PER_BASE: u64 = 1 << 30;
+
+/// Returns a digest of etcd's users, roles and permissions. It ignores the duplicates that a repeated grant can add.
+async fn auth_digest(client: &MemberClient) -> Option<String> {
+    let auth = Box::pin(client.auth_state()).await.ok()?;
+    let users: Vec<_> = auth.users.iter().map(|user| (&user.name, &user.roles)).collect();
+    let mut roles = Vec::new();
+    for role in &auth.roles {
+        let permissions: BTreeSet<_> =
+            role.permissions.iter().map(|grant| (grant.range(), grant.access as u8)).collect();
+        roles.push((&role.name, permissions));
+    }
+    Some(hex::encode(Sha256::digest(serde_json::to_vec(&(auth.enabled, users, roles)).ok()?)))
+}
+
+/// Whether users or roles need a new base snapshot, because a watch does not report their changes.
+async fn has_auth_changed(client: &MemberClient, state: &RecorderState, base_age_millis: i64) -> bool {
+    let Ok(revision) = client.auth_revision(CALL_TIMEOUT).await else { return false };
+    if state.auth_revision == Some(revision) {
+        return false;
+    }
+
+    // A repeated grant and a new password both raise the revision without a visible change. Such changes share one base
+    // snapshot per hour.
+    base_age_millis >= HOUR_MILLIS || auth_digest(client).await.is_some_and(|digest| Some(digest) != state.auth_digest)
+}
+
+fn describe_failure(action: &str, result: Result<(), CoreError>) -> Option<String> {
+    result.err().map(|error| format!("Cannot {action}: {}.", Problem::from(error).title.trim_end_matches('.')))
+}
 
 impl Backups {
     /// Runs until the cluster has no continuous backup settings.
@@ -48,18 +78,33 @@ impl Backups {
         let shared = self.shared(cluster);
         let _running = shared.upkeep.lock().await;
         let Some(row) = self.store.continuous_backup(cluster).await? else { return Ok(false) };
+
         // One failing step must not prevent the others: retention can free the space that a snapshot needs.
-        let base_result = self.take_base_snapshot_if_due(&row).await;
-        let verified = self.verify_log(cluster).await;
-        let bases = self.bases(cluster).await?;
-        let cutoff = self.now().plus_millis(-i64::from(row.retention_hours) * HOUR_MILLIS);
-        self.delete_bases(cluster, &bases, expired_base_count(&bases, cutoff)).await?;
-        base_result.and(verified).map(|()| true)
+        let base = describe_failure("take a base snapshot", self.take_base_snapshot_if_due(&row).await);
+        let verification = describe_failure("verify the log", self.verify_log(cluster).await);
+        let retention = describe_failure("delete expired backup files", self.apply_log_retention(&row).await);
+
+        // Retention is cheap to repeat, so its failure does not delay the next pass.
+        let needs_delay = base.is_some() || verification.is_some();
+        let problem = [base, verification, retention].into_iter().flatten().collect::<Vec<_>>().join(" ");
+        let previous = std::mem::replace(&mut locked(&shared.status).maintenance_problem, problem.clone());
+        if needs_delay {
+            return Err(CoreError::conflict(problem));
+        }
+        if !problem.is_empty() && previous.is_empty() {
+            tracing::warn!(%cluster, problem, "cannot apply the retention of a continuous backup");
+        }
+        Ok(true)
+    }
+
+    /// Makes the next upkeep pass take a base snapshot, if the cluster is recorded.
+    pub(crate) fn request_base_snapshot(&self, cluster: &ClusterId) {
+        locked(&self.shared(cluster).status).needs_base = true;
     }
 
     async fn take_base_snapshot_if_due(&self, row: &ContinuousBackupRow) -> Result<(), CoreError> {
         let status = self.recorder_status(&row.cluster);
-        let (Some(session), Some(position)) = (status.session, status.state.position) else { return Ok(()) };
+        let (Some(session), Some(position)) = (status.session, &status.state.position) else { return Ok(()) };
         let snapshots = self.store.base_snapshots(&row.cluster).await?;
         let newest = snapshots.iter().rev().find_map(|snapshot| {
             let base = BaseSnapshot::of(snapshot).filter(|base| base.usable && base.timeline == position.timeline)?;
@@ -71,9 +116,7 @@ impl Backups {
             let budget = self.vault_row(&row.vault).await?.vault.budget.map_or(u64::MAX, |budget| budget.0);
             let log_limit = snapshot.bytes.0.saturating_mul(4).max(MIN_LOG_BYTES_PER_BASE).min(budget / 4);
             let is_log_too_large = self.store.log_bytes(&row.cluster, &base.timeline, base.revision).await? > log_limit;
-            // A watch does not report changes to users and roles, so only a new base snapshot captures them.
-            let auth_revision = session.client.auth_revision(CALL_TIMEOUT).await.ok();
-            let auth_changed = auth_revision.is_some() && auth_revision != status.state.auth_revision;
+            let auth_changed = has_auth_changed(&session.client, &status.state, self.now().0 - base.at.0).await;
             if !(is_old || is_log_too_large || auth_changed || self.was_upgraded(&row.cluster, snapshot)) {
                 return Ok(());
             }
@@ -99,6 +142,8 @@ impl Backups {
         client: &MemberClient,
     ) -> Result<Snapshot, CoreError> {
         let auth_revision = client.auth_revision(CALL_TIMEOUT).await.ok();
+        let auth_digest = auth_digest(client).await;
+
         let view = self.clusters.latest_view(cluster)?;
         let bytes = view.members.iter().filter_map(|member| Some(member.status.as_ref()?.db_size.0)).max();
         let vault = self.prune_log_to_fit_budget(cluster, vault, bytes.unwrap_or_default()).await?;
@@ -106,7 +151,11 @@ impl Backups {
         if snapshot.is_good() {
             locked(&self.shared(cluster).status).needs_base = false;
             let tx = self.store.begin().await?;
-            self.commit_recorder_state(tx, cluster, |state| state.auth_revision = auth_revision).await?;
+            self.commit_recorder_state(tx, cluster, |state| {
+                state.auth_revision = auth_revision;
+                state.auth_digest = auth_digest;
+            })
+            .await?;
         }
         Ok(snapshot)
     }
@@ -128,6 +177,7 @@ impl Backups {
                         }
                     })
                     .await?;
+                    locked(&self.shared(cluster).status).matching_bases.remove(&base.id);
                 }
                 // An unreadable base snapshot must not prevent the verification of later ones.
                 Err(error) => (result, intact) = (Err(error), false),
@@ -190,13 +240,25 @@ impl Backups {
         if !is_complete {
             return Ok(None);
         }
+
         let _verifying = self.recorders.verifying.lock().await;
+        // A request or the upkeep may have compared them meanwhile.
+        let status = self.recorder_status(cluster);
+        if status.matching_bases.contains(&next.id) {
+            return Ok(Some(true));
+        }
+        if status.state.compared_base.as_ref() == Some(&next.id) {
+            return Ok(None);
+        }
+
         let source = HistorySource { base, timeline: Some(timeline.clone()), last: revision };
         let mut recorded = self.open_history(cluster, &source, None, revision).await?;
         let mut actual = self.open_snapshot_history(&next.id).await?;
         let matches = run_blocking(move || Ok(recorded.fingerprint(revision)? == actual.fingerprint(revision)?));
         let matches = matches.await.map_err(|error| history_error(&source.base, &error))?;
-        if !matches {
+        if matches {
+            locked(&self.shared(cluster).status).matching_bases.insert(next.id.clone());
+        } else {
             let problem = format!(
                 "The log from revision {} to {revision} does not match the snapshot of revision {revision}. These \
                  revisions are not restored from the log. Check the members' consistency, and upgrade etcd to the \
@@ -207,69 +269,5 @@ impl Backups {
             self.exclude_segments(cluster, &segments, true, problem).await?;
         }
         Ok(Some(matches))
-    }
-
-    /// Deletes the cluster's oldest base snapshots and segments until `bytes` fit in the budget. The newest usable base
-    /// snapshot is kept, so the space can still be insufficient. Returns the backup storage with its current usage.
-    pub(super) async fn prune_log_to_fit_budget(
-        &self,
-        cluster: &ClusterId,
-        vault: &VaultId,
-        bytes: u64,
-    ) -> Result<VaultRow, CoreError> {
-        let mut row = self.vault_row(vault).await?;
-        if check_budget(&row.vault, bytes).is_ok() {
-            return Ok(row);
-        }
-        let bases = self.bases(cluster).await?;
-        for count in (1..bases.len()).filter(|count| bases[*count].usable).collect::<Vec<usize>>() {
-            self.delete_bases(cluster, &bases, count).await?;
-            row = self.vault_row(vault).await?;
-            if check_budget(&row.vault, bytes).is_ok() {
-                break;
-            }
-        }
-        Ok(row)
-    }
-
-    /// Deletes the first `count` of `bases`, and the segments that no remaining base snapshot needs.
-    async fn delete_bases(&self, cluster: &ClusterId, bases: &[BaseSnapshot], count: usize) -> Result<(), CoreError> {
-        let shared = self.shared(cluster);
-        let _deleting = shared.files.write().await;
-        for base in &bases[..count] {
-            if let Some(row) = self.store.snapshot(&base.id).await?
-                && !row.protected
-                && row.state != SnapshotState::Taking
-            {
-                let draft = AuditDraft::by_console("snapshot.delete", &row.name).detail("expired in continuous backup");
-                self.delete_snapshot_and_files(&row, Some(draft)).await?;
-            }
-        }
-        // Read the timelines before the base snapshots. A base snapshot is stored before its timeline's segments, so
-        // `remaining` then includes the base snapshot of a timeline that has just started.
-        let timelines = self.store.log_segment_timelines(cluster).await?;
-        let mut remaining = self.bases(cluster).await?;
-        remaining.retain(|base| bases[..count].iter().all(|expired| expired.id != base.id));
-        for timeline in timelines {
-            let oldest = remaining.iter().filter(|base| base.timeline == timeline).map(|base| base.revision).min();
-            self.delete_segments(cluster, &timeline, oldest.unwrap_or(u64::MAX)).await?;
-        }
-        Ok(())
-    }
-
-    async fn delete_segments(&self, cluster: &ClusterId, timeline: &TimelineId, to: u64) -> Result<(), CoreError> {
-        let segments = self.store.log_segments_up_to(cluster, timeline, to).await?;
-        // All segments of a timeline are in one backup storage.
-        let Some((vault, _)) = segments.first() else { return Ok(()) };
-        let row = self.vault_row(vault).await?;
-        let storage = self.open_storage(&row).await?;
-        self.require_available_vault(&row.vault, &storage).await?;
-        for (_, segment) in &segments {
-            storage.delete(&segment.name()).await.map_err(storage_error_to_problem)?;
-            let mut tx = self.store.begin().await?;
-            tx.delete_log_segment(cluster, segment).await?;
-            tx.commit().await?;
-        }
-        Ok(())
     }
 }

@@ -103,7 +103,7 @@ impl Backups {
         row: VaultRow,
         base: &Snapshot,
         mut file: File,
-        actor: String,
+        started_by: (String, SnapshotOrigin),
         draft: impl FnOnce(&str) -> AuditDraft,
     ) -> Result<Snapshot, CoreError> {
         let size = file.rewind().and_then(|()| file.metadata());
@@ -111,7 +111,6 @@ impl Backups {
         budget::check_budget(&row.vault, bytes)?;
         let storage = self.open_storage(&row).await?;
         self.require_available_vault(&row.vault, &storage).await?;
-        let started_by = (actor, SnapshotOrigin::PointInTime);
         let new_record =
             self.new_snapshot_record(&row.vault, base.cluster_name.clone(), self.clock.now(), started_by).await?;
         let snapshot = Snapshot {

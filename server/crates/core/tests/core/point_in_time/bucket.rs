@@ -82,12 +82,12 @@ async fn retention_does_not_block_a_build_and_reports_a_refused_deletion() {
         server.set_deletes(Deletes::Denied);
     };
     tokio::join!(fixture.pitr_run_maintenance(), build);
-    let problem = json!(fixture.pitr_status().await)["maintenance_problem"].to_string();
+    let problem = fixture.pitr_status().await.maintenance_problem;
     assert!(problem.contains("Cannot delete expired"), "{problem}");
 
     server.set_deletes(Deletes::Allowed);
     fixture.pitr_run_maintenance().await;
-    assert_eq!(json!(fixture.pitr_status().await)["maintenance_problem"], "");
+    assert_eq!(fixture.pitr_status().await.maintenance_problem, "");
     assert_eq!(segment_files(&server.bucket().join("one")).len(), 1);
     fixture.console.stop().await;
 }

@@ -25,7 +25,11 @@ async fn soak_snapshot_build_continues_after_its_request_is_dropped() {
     fixture.pitr_put_and_wait("/a", "3").await;
     abandon_build(&fixture, 3).await;
     let built = until_some(SETTLE_TIMEOUT, "the snapshot is stored", async || {
-        fixture.rows().await.into_iter().find(|row| row.origin == SnapshotOrigin::PointInTime && row.is_good())
+        fixture
+            .rows()
+            .await
+            .into_iter()
+            .find(|row| matches!(row.origin, SnapshotOrigin::PointInTime { .. }) && row.is_good())
     });
     assert_eq!(built.await.revision, Some(JsonU64(3)));
 
@@ -54,7 +58,9 @@ async fn soak_snapshot_build_concurrent_with_retention_is_correct_or_fails_clean
             restore(&mut target, VERSION, &fixture.vault_dir().join(&built.name), &[]).await;
             assert_eq!(keyspace_at(&target.client(0), 0).await, expected);
         }
-        Err(_) => assert!(fixture.rows().await.iter().all(|row| row.origin != SnapshotOrigin::PointInTime)),
+        Err(_) => {
+            assert!(fixture.rows().await.iter().all(|row| !matches!(row.origin, SnapshotOrigin::PointInTime { .. })))
+        }
     }
     // The remaining base snapshot has the revision in its history.
     fixture.pitr_assert_restore_matches(&mut target, VERSION, &expected).await;

@@ -33,6 +33,7 @@ async fn burst_of_leases_keeps_its_ttls_and_a_guessed_ttl_is_reported() {
         assert_eq!(restored.lease(lease, false, SETTLE_TIMEOUT).await.unwrap().granted, TTL);
     }
     assert_eq!(json!(built.origin), json!({"from": "point_in_time", "guessed_lease_ttls": 1}));
+    assert!(built.guessed_ttl_warning().unwrap().contains("1 lease was"));
 }
 
 #[tokio::test]

@@ -54,6 +54,8 @@ pub struct RecorderState {
     pub gap: Option<LogGap>,
     /// etcd's auth revision before the newest base snapshot.
     pub auth_revision: Option<u64>,
+    /// A digest of the users, roles and permissions at that revision.
+    pub auth_digest: Option<String>,
     /// The last base snapshot that was compared with the log.
     pub compared_base: Option<SnapshotId>,
     pub verified_at: Option<Timestamp>,

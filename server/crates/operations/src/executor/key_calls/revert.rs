@@ -7,7 +7,6 @@ use crate::effect::KeyFileRef;
 use crate::error::{CallError, OperationError};
 use quorate_domain::backups::continuous::ChangeRange;
 use quorate_domain::operations::format_thousands;
-use quorate_keys::bulk::BATCH_KEYS;
 use quorate_keys::files::KeyRecord;
 use quorate_keys::revert::RevertAction;
 use std::collections::BTreeMap;
@@ -27,14 +26,14 @@ impl BulkRun<'_> {
         let executor = self.executor;
         let cluster =
             executor.task.cluster.as_ref().ok_or_else(|| CallError::from("the operation has no cluster ID"))?;
-        let changes = executor.planner.snapshots.changed_keys(cluster, range).await?;
-        self.tally.total = changes.keys.len() as u64;
+        let mut changes = executor.planner.snapshots.changed_keys(cluster, range).await?;
+        self.tally.total = changes.count;
         let mut counts = BTreeMap::<RevertAction, u64>::new();
-        for batch in changes.keys.chunks(BATCH_KEYS) {
+        while let Some(batch) = changes.next_batch().await.map_err(CallError::from)? {
             self.check_cancelled().await?;
             let keys: Vec<KeyRecord> = batch.iter().map(|change| change.key_record()).collect();
             let existing = self.read_existing(&keys).await?;
-            for change in batch {
+            for change in &batch {
                 let action = change.decide(existing.get(change.key.as_bytes()), include_leased);
                 *counts.entry(action).or_default() += 1;
                 if !action.is_write() {

@@ -270,7 +270,9 @@ impl RecoveryContext<'_> {
                 let age = format_age(self.now.since(at));
                 format!("Everything written in the {age} since {} is lost{lost_revisions_text}.", at.to_utc_text())
             }
-            (None, Some(revision)) if snapshot.origin == crate::backups::snapshots::SnapshotOrigin::PointInTime => {
+            (None, Some(revision))
+                if matches!(snapshot.origin, crate::backups::snapshots::SnapshotOrigin::PointInTime { .. }) =>
+            {
                 format!("Everything written after revision {revision} is lost{lost_revisions_text}.")
             }
             (None, Some(revision)) => {

@@ -1,0 +1,108 @@
+//! Deletes the base snapshots and segments that exceed the retention period or the storage's size limit.
+
+use super::upkeep::HOUR_MILLIS;
+use crate::audit::AuditDraft;
+use crate::backups::Backups;
+use crate::backups::snapshots::check_budget;
+use crate::backups::storage::storage_error_to_problem;
+use crate::error::CoreError;
+use futures::future::try_join_all;
+use quorate_domain::backups::continuous::{BaseSnapshot, expired_base_count};
+use quorate_domain::backups::snapshots::SnapshotState;
+use quorate_domain::ids::TimelineId;
+use quorate_domain::{ClusterId, VaultId};
+use quorate_store::{ContinuousBackupRow, VaultRow};
+
+/// Lower than the limit for reads, because the retention of many clusters can run at once.
+const MAX_CONCURRENT_DELETES: usize = 32;
+
+impl Backups {
+    pub(super) async fn apply_log_retention(&self, row: &ContinuousBackupRow) -> Result<(), CoreError> {
+        let bases = self.bases(&row.cluster).await?;
+        let cutoff = self.now().plus_millis(-i64::from(row.retention_hours) * HOUR_MILLIS);
+        self.delete_bases(&row.cluster, &bases, expired_base_count(&bases, cutoff)).await
+    }
+
+    /// Deletes the cluster's oldest base snapshots and segments until `bytes` fit in the budget. The newest usable base
+    /// snapshot is kept, so the space can still be insufficient. Returns the backup storage with its current usage.
+    pub(super) async fn prune_log_to_fit_budget(
+        &self,
+        cluster: &ClusterId,
+        vault: &VaultId,
+        bytes: u64,
+    ) -> Result<VaultRow, CoreError> {
+        let mut row = self.vault_row(vault).await?;
+        if check_budget(&row.vault, bytes).is_ok() {
+            return Ok(row);
+        }
+        let bases = self.bases(cluster).await?;
+        for count in (1..bases.len()).filter(|count| bases[*count].usable).collect::<Vec<usize>>() {
+            self.delete_bases(cluster, &bases, count).await?;
+            row = self.vault_row(vault).await?;
+            if check_budget(&row.vault, bytes).is_ok() {
+                break;
+            }
+        }
+        Ok(row)
+    }
+
+    /// Deletes the first `count` of `bases`, and the segments that no remaining base snapshot needs.
+    async fn delete_bases(&self, cluster: &ClusterId, bases: &[BaseSnapshot], count: usize) -> Result<(), CoreError> {
+        let shared = self.shared(cluster);
+        let _deleting = shared.retention.lock().await;
+        for base in &bases[..count] {
+            if let Some(row) = self.store.snapshot(&base.id).await?
+                && !row.protected
+                && row.state != SnapshotState::Taking
+            {
+                // A deletion that the storage refuses is audited only once.
+                let mut tx = self.store.begin().await?;
+                let is_first_attempt = !tx.is_deleting_snapshot(&row.id).await?;
+                tx.rollback().await?;
+
+                drop(shared.files.write().await);
+                let draft = AuditDraft::by_console("snapshot.delete", &row.name).detail("expired in continuous backup");
+                self.delete_snapshot_and_files(&row, is_first_attempt.then_some(draft)).await?;
+            }
+        }
+
+        // Read the timelines before the base snapshots. A base snapshot is stored before its timeline's segments, so
+        // `remaining` then includes the base snapshot of a timeline that has just started.
+        let timelines = self.store.log_segment_timelines(cluster).await?;
+        let mut remaining = self.bases(cluster).await?;
+        remaining.retain(|base| bases[..count].iter().all(|expired| expired.id != base.id));
+        for timeline in timelines {
+            let oldest = remaining.iter().filter(|base| base.timeline == timeline).map(|base| base.revision).min();
+            self.delete_segments(cluster, &timeline, oldest.unwrap_or(u64::MAX)).await?;
+        }
+        Ok(())
+    }
+
+    async fn delete_segments(&self, cluster: &ClusterId, timeline: &TimelineId, to: u64) -> Result<(), CoreError> {
+        let segments = self.store.log_segments_up_to(cluster, timeline, to).await?;
+        // All segments of a timeline are in one backup storage.
+        let Some((vault, _)) = segments.first() else { return Ok(()) };
+        let row = self.vault_row(vault).await?;
+        let storage = self.open_storage(&row).await?;
+        self.require_available_vault(&row.vault, &storage).await?;
+
+        // New readers ignore expired segments, so only the current readers must finish.
+        let mut tx = self.store.begin().await?;
+        tx.expire_log_segments(cluster, timeline, to).await?;
+        tx.commit().await?;
+        drop(self.shared(cluster).files.write().await);
+
+        for batch in segments.chunks(storage.concurrency().min(MAX_CONCURRENT_DELETES)) {
+            let names: Vec<String> = batch.iter().map(|(_, segment)| segment.name()).collect();
+            let deletions: Vec<_> = names.iter().map(|name| storage.delete(name)).collect();
+            try_join_all(deletions).await.map_err(storage_error_to_problem)?;
+
+            let mut tx = self.store.begin().await?;
+            for (_, segment) in batch {
+                tx.delete_log_segment(cluster, segment).await?;
+            }
+            tx.commit().await?;
+        }
+        Ok(())
+    }
+}
