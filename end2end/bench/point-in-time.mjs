@@ -1,15 +1,17 @@
-// point-in-time: the cost of recording under load and in an idle fleet, and the time and memory of building a snapshot from the log.
-// PARTS=record,build,fleet selects parts. docs/benchmarks.md describes the method and the variables.
+// point-in-time: the cost of recording under load and in an idle fleet, and the time and memory of builds and undos.
+// PARTS=record,build,bucket,mass,fleet selects parts. docs/benchmarks.md describes the method and the variables.
 
 import { spawn } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { setTimeout as pause } from "node:timers/promises";
 import { median, report } from "../lib/bench.mjs";
+import { startBucket } from "../lib/bucket.mjs";
 import { Api, addUser, createToken, newPassword, startConsole, until } from "../lib/console.mjs";
 import { etcdBinaries, benchTools, startEtcd } from "../lib/etcd.mjs";
 import { MIRROR } from "../lib/lab.mjs";
 import { cpuSeconds } from "../lib/process.mjs";
+import { splitSegment } from "../lib/segments.mjs";
 
 /** @typedef {{etcd: {client: string}, api: Api, pid: number, restart: () => Promise<void>}} Site */
 
@@ -19,7 +21,9 @@ const RATE = setting("RATE", 1000), SECONDS = setting("LOAD_SECONDS", 30), ROUND
 const REVISIONS = setting("REVISIONS", 1_000_000), FACTOR = setting("FACTOR", 10), REPLAYED = setting("REPLAYED", 20_000);
 const LIVE_KEYS = Math.min(setting("LIVE_KEYS", 100_000), REVISIONS);
 const CLUSTERS = setting("CLUSTERS", 200), IDLE_SECONDS = setting("IDLE_SECONDS", 60);
-const PARTS = (process.env.PARTS ?? "record,build,fleet").split(",");
+const SEGMENTS = setting("SEGMENTS", 8640), LATENCY_MS = setting("LATENCY_MS", 100);
+const DELETED_KEYS = setting("DELETED_KEYS", 500_000), KEY_BYTES = setting("KEY_BYTES", 140);
+const PARTS = (process.env.PARTS ?? "record,build,bucket,mass,fleet").split(",");
 const NO_FSYNC = ["--unsafe-no-fsync"];
 const tool = benchTools(process.env.PROFILE ?? "release");
 
@@ -124,9 +128,10 @@ function verified({ api }, id) {
  * Enables recording and returns the first base snapshot.
  * @param {Site} site
  * @param {string} id
+ * @param {string} [vault]
  */
-async function enable(site, id) {
-  await site.api.call("PUT", `/clusters/${id}/continuous-backup`, { enabled: true });
+async function enable(site, id, vault) {
+  await site.api.call("PUT", `/clusters/${id}/continuous-backup`, { enabled: true, vault });
   await recorded(site, id);
   return (await verified(site, id))[0];
 }
@@ -238,6 +243,98 @@ async function buildRows(site, id) {
 }
 
 /**
+ * Deletes the keys under `/folder/`, and returns the parameters that undo the deletion.
+ * @param {Site} site
+ * @param {string} cluster
+ * @param {string} folder
+ */
+async function deleteFolder(site, cluster, folder) {
+  const revision = String(await callKv(site, "deleterange", { key: btoa(`/${folder}/`), range_end: btoa(`/${folder}0`) }));
+  return { cluster, from_revision: revision, to_revision: revision, prefix: `/${folder}/` };
+}
+
+/**
+ * Restarts the console, so that it has no cached history, and waits until it records again.
+ * @param {Site} site
+ * @param {string} id
+ */
+async function restartRecording(site, id) {
+  await site.restart();
+  await callKv(site, "put", { key: btoa("/restarted") });
+  await recorded(site, id);
+}
+
+/**
+ * @param {Site} site
+ * @param {string} id
+ */
+async function bucketRows(site, id) {
+  const { objects, requests, place } = await startBucket(LATENCY_MS);
+  const segments = () => [...objects].filter(([name]) => name.endsWith(".seg"));
+  const segmentRequests = () => requests.filter(({ name }) => name.endsWith(".seg"));
+  await callKv(site, "put", { key: btoa("/lost/key"), value: btoa("1") });
+  await enable(site, id, (await site.api.post("/vaults", { name: "bucket", place, secret_access_key: "bench" })).id);
+
+  await tool("seed", site.etcd.client, 10 * SEGMENTS, 1000, 10);
+  const params = await deleteFolder(site, id, "lost");
+  await recorded(site, id);
+  const writes = segmentRequests().filter(({ method }) => method !== "GET").length / segments().length;
+
+  for (const [name, file] of segments()) {
+    objects.delete(name);
+    for (const part of splitSegment(name, file)) objects.set(part.name, part.file);
+  }
+  await restartRecording(site, id);
+
+  requests.length = 0;
+  const started = performance.now();
+  await site.api.post("/plans", { kind: "undo_changes", params });
+  const seconds = (performance.now() - started) / 1000;
+
+  await site.api.get(`/clusters/${id}/changes/value?from_revision=${params.from_revision}&to_revision=${params.to_revision}&key=/lost/key`);
+  await site.api.run("undo_changes", params);
+  const reads = segmentRequests().filter(({ method }) => method === "GET").length / segments().length;
+  return [
+    { name: "S3 writes per segment", unit: "", value: writes, goal: 1 },
+    { name: `undo plan, ${SEGMENTS} segments, ${LATENCY_MS} ms per request`, unit: "s", value: seconds, goal: 15 },
+    { name: "S3 reads per segment, from the plan to the undo's end", unit: "", value: reads, goal: 1 },
+  ];
+}
+
+/**
+ * @param {Site} site
+ * @param {string} id
+ */
+async function massDeletionRows(site, id) {
+  const value = btoa("v".repeat(100));
+  for (let first = 0; first < DELETED_KEYS; first += 100) {
+    const keys = Array.from({ length: Math.min(100, DELETED_KEYS - first) }, (_, n) => `/mass/${first + n}-`.padEnd(KEY_BYTES, "k"));
+    await callKv(site, "txn", { success: keys.map((key) => ({ request_put: { key: btoa(key), value } })) });
+  }
+  await enable(site, id);
+
+  const params = await deleteFolder(site, id, "mass");
+  const deletedAt = performance.now();
+  await recorded(site, id);
+  const seconds = (performance.now() - deletedAt) / 1000;
+
+  // A new process cannot reuse the memory that recording needed. With a later revision, it does not receive the deletion again.
+  await callKv(site, "put", { key: btoa("/later") });
+  await recorded(site, id);
+  await restartRecording(site, id);
+  // Resets the peak to the current resident memory.
+  writeFileSync(`/proc/${site.pid}/clear_refs`, "5");
+  const before = peakMemory(site.pid);
+  const { output } = await site.api.run("undo_changes", params, { seconds: 1200 });
+  const added = peakMemory(site.pid) - before;
+  if (!output.some(({ text }) => text.replace(/\W/g, "") === `keys${DELETED_KEYS}reverted`)) throw new Error(`the undo is incomplete: ${JSON.stringify(output)}`);
+  return [
+    { name: `deletion of ${DELETED_KEYS} keys recorded without a gap`, unit: "s", value: seconds, goal: 15 },
+    { name: `added memory, undo of ${DELETED_KEYS} keys`, unit: "MB", value: added, goal: 200 },
+  ];
+}
+
+/**
  * Returns the console's CPU use in percent of a core.
  * @param {Site} site
  */
@@ -268,5 +365,7 @@ async function fleetRows(site, ids) {
 const rows = [];
 if (PARTS.includes("record")) rows.push(...(await recordRows()));
 if (PARTS.includes("build")) rows.push(...(await withSite({ size: 1, flags: NO_FSYNC }, (site, [id]) => buildRows(site, id))));
+if (PARTS.includes("bucket")) rows.push(...(await withSite({ size: 1, flags: NO_FSYNC }, (site, [id]) => bucketRows(site, id))));
+if (PARTS.includes("mass")) rows.push(...(await withSite({ size: 1, flags: NO_FSYNC }, (site, [id]) => massDeletionRows(site, id))));
 if (PARTS.includes("fleet")) rows.push(...(await withSite({ size: 3, flags: NO_FSYNC, clusters: CLUSTERS }, fleetRows)));
 report("point-in-time", rows);
