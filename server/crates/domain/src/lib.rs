@@ -23,6 +23,7 @@ pub mod operations;
 pub mod pki;
 pub mod plural;
 pub mod problem;
+pub mod redaction;
 pub mod shell;
 pub mod time;
 
