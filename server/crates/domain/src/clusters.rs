@@ -17,7 +17,6 @@ pub mod listeners;
 pub mod live;
 pub mod patroni;
 pub mod quorum;
-pub mod redaction;
 pub mod space;
 pub mod zones;
 

@@ -1,13 +1,29 @@
-//! The visible form of text from a host.
+//! The visible form of text from a host. A file shows only what is known to be harmless. Free text cannot be described
+//! by an allow-list, so it loses the forms in which programs print credentials. Both use the names in `names`.
 
+mod command;
+mod file;
+pub mod key_data;
+mod layout;
 mod message;
 mod names;
+#[cfg(test)]
+mod tests;
 
+pub use file::{RedactedChange, redact_file};
 pub use message::redact_message;
 pub use names::{is_public_name, suggests_secret};
 
 /// The placeholder for text that is not shown.
 pub const HIDDEN: &str = "<hidden>";
+
+/// Replaces the runbook in a plan view that an earlier release stored with private text.
+pub const REMOVED_RUNBOOK: &str = "echo 'This runbook was removed because it could contain passwords' >&2; exit 1\n";
+
+/// Returns the visible form of the value of a setting or variable.
+pub fn redact_setting(name: &str, value: &str) -> String {
+    if value.is_empty() || is_public_name(name) { redact_message(value) } else { HIDDEN.to_owned() }
+}
 
 /// Whether `word` is in the space-separated `list`.
 fn is_listed(list: &str, word: &str) -> bool {

@@ -10,7 +10,6 @@ mod edit;
 mod env_file;
 mod inline;
 mod manifest;
-mod passwords;
 mod read;
 mod resolve;
 mod secrets;
@@ -60,7 +59,7 @@ pub struct ConfigFile {
     pub path: String,
     /// The path by which systemd or etcd opens the file.
     pub loaded_as: String,
-    /// The file's text. It can contain secrets; see [`MemberConfig::public_text`].
+    /// The file's text. It can contain secrets, so it is shown only through `domain::redaction`.
     pub text: String,
     pub ownership: Ownership,
     pub role: FileRole,

@@ -15,6 +15,7 @@ use quorate_domain::clusters::config::{
 };
 use quorate_domain::etcd::conf::{DROP_IN_CONTENT, DROP_IN_PATH, UNIT};
 use quorate_domain::etcd::version::Version;
+use quorate_domain::redaction::{redact_file, redact_setting};
 use quorate_remote::{Command, Host, facts};
 use std::time::Duration;
 
@@ -135,7 +136,8 @@ impl DriftInspection {
             files: config
                 .zip(service.as_ref().ok())
                 .map_or_else(Vec::new, |(c, service)| self.files(member, c, service)),
-            ignored_settings: config.map_or_else(Vec::new, |config| config.ignored().to_vec()),
+            ignored_settings: config
+                .map_or_else(Vec::new, |config| config.ignored().iter().map(|setting| redact_file(setting)).collect()),
             drift: match service {
                 Ok(service) if layout.check_controllable().is_ok() => self.drift(member, service),
                 _ => Vec::new(),
@@ -148,15 +150,14 @@ impl DriftInspection {
         let repaired_config = self.repaired_config(member, config).unwrap_or_else(|_| config.clone());
         let to_report = |file: &ConfigFile| {
             let before = config.files().iter().find(|before| before.path == file.path);
-            let text = before.map_or_else(String::new, |before| config.public_text(before));
+            let text = before.map_or("", |before| before.text.as_str());
             let installed = service.installed.iter().find(|installed| installed.path == file.path);
-            let after =
-                installed.map_or_else(|| repaired_config.public_text(file), |installed| installed.expected.into());
+            let after = installed.map_or(file.text.as_str(), |installed| installed.expected);
             ObservedFile {
                 path: file.path.clone(),
                 ownership: format_ownership(&before.unwrap_or(file).ownership),
-                diff: if after == text { Vec::new() } else { render::diff(&text, &after) },
-                text,
+                diff: if after == text { Vec::new() } else { render::diff(text, after) },
+                text: redact_file(text),
             }
         };
         let mut files: Vec<ObservedFile> = repaired_config.files().iter().map(to_report).collect();
@@ -172,7 +173,7 @@ impl DriftInspection {
             repairable,
         };
         let mut drift = match &member.config {
-            Ok(config) => self.differences(member, config),
+            Ok(config) => self.differences(member, config).into_iter().map(redact_drift).collect(),
             Err(reason) => vec![item("file", &reason.to_string(), "a readable configuration", false)],
         };
         for file in &actual.installed {
@@ -197,6 +198,12 @@ impl DriftInspection {
         }
         drift
     }
+}
+
+fn redact_drift(drift: Drift) -> Drift {
+    let found = redact_setting(&drift.subject, &drift.found);
+    let expected = redact_setting(&drift.subject, &drift.expected);
+    Drift { found, expected, ..drift }
 }
 
 fn format_ownership(Ownership { owner, group, mode }: &Ownership) -> String {

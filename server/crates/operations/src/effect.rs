@@ -1,7 +1,7 @@
 //! The effects and conditions that plans consist of; `executor` runs them.
 //!
-//! They are serializable, self-contained and free of secrets, so a stored plan can be displayed, printed and resumed by
-//! another process.
+//! They are serializable and self-contained, so a stored plan can be displayed, printed and resumed by another process.
+//! Only the text of a `PutFile` can contain secrets. It is shown redacted and stored encrypted.
 
 mod auth;
 mod cluster_update;

@@ -15,6 +15,7 @@ use quorate_domain::backups::snapshots::SurvivorSummary;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::operations::{LogKind, OperationParams, OperationState, Progress, StepState};
+use quorate_domain::redaction::redact_message;
 use quorate_domain::{ClusterId, OperationId, SnapshotId};
 use quorate_store::{NewOperation, OperationRow, Store, StoreError};
 use std::collections::HashSet;
@@ -108,6 +109,9 @@ impl Engine {
         self.0.planner.check_capability(kind, &mut plan).await?;
         self.0.planner.add_patroni_warnings(kind, &mut plan).await;
         self.0.planner.add_managed_by_note(&mut plan).await?;
+
+        // A check can quote an error from a host.
+        plan.checks.iter_mut().for_each(|check| check.message = redact_message(&check.message));
         Ok(plan)
     }
 

@@ -20,6 +20,7 @@ mod alarm_calls;
 mod auth_calls;
 mod etcd_calls;
 mod failure;
+mod hidden_values;
 mod jobs;
 mod key_calls;
 mod line_buffer;
@@ -194,8 +195,10 @@ impl StepExecutor {
         match effect {
             Effect::Run(run) if run.job => self.run_job(location, run, action_index).await,
             Effect::Run(run) => self.run_command(location, run).await,
-            Effect::PutFile { path, owner, group, mode, content, .. } => {
+            Effect::PutFile { path, owner, group, mode, content, before } => {
                 let (name, host) = self.connect_host(location).await?;
+                let content = hidden_values::refresh(&host, path, before.as_deref(), content).await;
+                let content = content.map_err(|source| OperationError::Host { host: name.clone(), source })?;
                 let file = PutFile { path, owner, group, mode: *mode, content: content.as_bytes() };
                 host.put_file(&file).await.map_err(|source| OperationError::Host { host: name, source })?;
                 self.print(location, format!("wrote {path} ({owner}:{group} {mode:04o}, {} bytes)", content.len()));

@@ -11,6 +11,9 @@ use quorate_domain::{ClusterId, HostId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+/// Releases up to 0.3.0 wrote a file with private values under this suffix, and then completed it on the host.
+pub(crate) const LEGACY_STAGED_SUFFIX: &str = ".quorate-edit";
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lane {
     #[serde(rename = "place")]

@@ -1,10 +1,11 @@
-//! Renders a plan for review, from the same data that the executor runs. Nothing is added or hidden.
+//! Renders a plan for review, from the same data that the executor runs. Files appear in their visible form.
 
 use crate::effect::{Action, AuthCall, Condition, Effect, LaneLocation, SnapshotWork, downgrade_etcdctl_args};
 use crate::plan::{Lane, Plan, Step};
 use crate::{runbook, shell};
 use quorate_domain::operations::plan::{DiffChange, DiffLine, EffectView, PlanStep, PlanView};
 use quorate_domain::plural::pluralize;
+use quorate_domain::redaction::RedactedChange;
 use similar::{ChangeTag, TextDiff};
 
 pub fn plan_view(plan: &Plan) -> PlanView {
@@ -192,8 +193,11 @@ pub fn describe_condition(condition: &Condition) -> String {
     }
 }
 
+/// The visible form of a change to a file. A line whose hidden value changes is still marked as changed.
 pub fn diff(before: &str, after: &str) -> Vec<DiffLine> {
-    TextDiff::from_lines(before, after)
+    // `from_lines` would also split at a lone carriage return, unlike the redaction.
+    let [before, after] = [before, after].map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
+    let mut lines = TextDiff::from_slices(&before, &after)
         .iter_all_changes()
         .map(|change| DiffLine {
             change: match change.tag() {
@@ -203,7 +207,10 @@ pub fn diff(before: &str, after: &str) -> Vec<DiffLine> {
             },
             text: change.value().trim_end_matches('\n').to_owned(),
         })
-        .collect()
+        .collect();
+
+    RedactedChange::redact_diff(&mut lines);
+    lines
 }
 
 /// Returns the host name for output lines; empty for the cluster and the console.

@@ -6,16 +6,19 @@ use crate::effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, KeysC
 use crate::plan::{Lane, Login, Plan, Step};
 use crate::service;
 use crate::shell::{command_line, quote};
+use crate::steps::files::Ownership;
 use crate::steps::retire::Retirement;
 use etcdctl::etcdctl_command;
 use quorate_domain::HostId;
 use quorate_domain::operations::{Progress, StepState};
+use quorate_domain::redaction::RedactedChange;
 use std::fmt::Write as _;
 use std::time::Duration;
 
 mod alarms;
 mod auth;
 mod etcdctl;
+mod files;
 mod members;
 mod pki;
 mod remaining;
@@ -41,6 +44,7 @@ pub fn render_remaining(plan: &Plan, progress: &Progress) -> String {
     {
         let _ = writeln!(out, "sync_script={}", quote(durability::SYNC_SCRIPT));
     }
+    out.push_str(&files::preamble(remaining_steps));
     out.push_str(&pki::preamble(plan));
     out.push_str(&etcdctl::preamble(plan, remaining_steps));
     for (index, step) in plan.steps.iter().enumerate() {
@@ -180,18 +184,9 @@ fn run_effect_script(login: &Login, run: &Run) -> String {
 fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> String {
     let command = match &action.effect {
         Effect::Run(run) => run_effect_script(login, run),
-        Effect::PutFile { path, owner, group, mode, content, .. } => {
-            let mode = format!("{mode:04o}");
-            let dir = path.rsplit_once('/').map_or("/", |(dir, _)| dir);
-            let put = remote_command_from_args(
-                login,
-                &["install", "-o", owner, "-g", group, "-m", &mode, "/dev/stdin", path],
-            );
-            format!(
-                "{} </dev/null\n{put} {}",
-                remote_command_from_args(login, &["mkdir", "-p", dir]),
-                here_document(content)
-            )
+        Effect::PutFile { path, owner, group, mode, content, before } => {
+            let change = RedactedChange::new(before.as_deref().unwrap_or_default(), content);
+            files::put(login, path, &Ownership::new(owner, group, *mode), &change)
         }
         Effect::PushArchive { version, arch, sha256, base_url, path } => {
             let archive = format!("{}.tar.gz", version.archive_stem(*arch));

@@ -17,6 +17,7 @@ use crate::waits::Wait;
 use quorate_domain::HostId;
 use quorate_domain::hosts::{Elevation, HostKey};
 use quorate_domain::operations::planning::SshWaitKind;
+use quorate_domain::redaction::redact_message;
 use secrecy::{ExposeSecret, SecretString};
 use std::future::Future;
 use std::sync::Arc;
@@ -90,11 +91,13 @@ impl Host {
         &self.target.user
     }
 
-    /// Removes the host's sudo password from command output before it is displayed or stored.
+    /// Removes the host's sudo password and other credentials from command output before it is displayed or stored.
     pub fn redact(&self, text: String) -> String {
         match &self.target.sudo_password {
-            Some(secret) if text.contains(secret.expose_secret()) => text.replace(secret.expose_secret(), "•••"),
-            _ => text,
+            Some(secret) if text.contains(secret.expose_secret()) => {
+                redact_message(&text.replace(secret.expose_secret(), "•••"))
+            }
+            _ => redact_message(&text),
         }
     }
 

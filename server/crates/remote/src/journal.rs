@@ -3,6 +3,7 @@
 use crate::command::Command;
 use crate::error::RemoteError;
 use crate::host::Host;
+use quorate_domain::redaction::redact_message;
 use serde::Deserialize;
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub struct JournalEntry {
     pub micros: u64,
     /// syslog's priority, 0 (emergency) to 7 (debug).
     pub priority: u8,
-    /// Invalid UTF-8 is replaced.
+    /// The message without credentials. Invalid UTF-8 is replaced.
     pub message: String,
 }
 
@@ -96,7 +97,12 @@ fn parse_entry(raw: RawEntry) -> Option<JournalEntry> {
         Message::None => String::new(),
     };
     let priority = raw.priority.and_then(|p| p.parse().ok()).unwrap_or(6);
-    Some(JournalEntry { cursor: raw.cursor, micros: raw.micros.parse().ok()?, priority, message })
+    Some(JournalEntry {
+        cursor: raw.cursor,
+        micros: raw.micros.parse().ok()?,
+        priority,
+        message: redact_message(&message),
+    })
 }
 
 #[cfg(test)]

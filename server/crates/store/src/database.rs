@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod cells;
 pub(crate) mod data_dir;
+mod host_text;
 pub(crate) mod migrations;
 pub(crate) mod prune;
 pub(crate) mod restore;

@@ -53,6 +53,7 @@ pub use keys::undo::{PreviousValue, UndoRecord};
 pub use monitoring::history::{METRICS_DATABASE_FILE, MetricStore};
 pub use operations::approvals::{ApprovalDecision, ApprovalRow};
 pub use operations::output::{MAX_LINE_BYTES, MAX_STEP_OUTPUT_BYTES, NewOutputLine};
+pub use operations::private_plans::redact_plan_files;
 pub use operations::{NewOperation, OperationRow};
 pub use pki::CertificateName;
 pub use secrets::CLUSTER_ACCESS_PURPOSE;

@@ -1,19 +1,20 @@
 //! Operations and their exclusive locks on clusters and hosts. Unique indexes allow one unfinished operation
 //! per cluster (by ID and by name) and per host, and a conflict names the holder. Operations that lock neither are
 //! limited to one per kind. On a host with members of several clusters, a lock can cover only one member.
-//! Plans are opaque to this crate.
 
 pub(crate) mod approvals;
 pub(crate) mod defrag_schedules;
 mod lists;
 mod log;
 pub(crate) mod output;
+pub(crate) mod private_plans;
 
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::operations::{OperationKind, OperationState, Progress};
+use quorate_domain::redaction::HIDDEN;
 use quorate_domain::{ClusterId, HostId, OperationId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
@@ -74,6 +75,7 @@ pub struct OperationRow {
     /// The cluster's name. Empty if the operation has no cluster.
     pub cluster_name: String,
     pub actor: String,
+    /// The plan with redacted files. Only [`Store::operation`] returns a plan that can be run.
     pub plan_json: String,
     pub view_json: String,
     pub step_count: u32,
@@ -155,7 +157,13 @@ impl Store {
     }
 
     pub async fn operation(&self, id: &OperationId) -> Result<Option<OperationRow>> {
-        fetch_by_id(&mut self.reader(), id).await
+        let Some(mut row) = fetch_by_id(&mut self.reader(), id).await? else { return Ok(None) };
+        if row.plan_json.contains(HIDDEN)
+            && let Some(plan) = self.private_plan(id.as_str()).await?
+        {
+            row.plan_json = plan;
+        }
+        Ok(Some(row))
     }
 
     pub async fn operation_state(&self, id: &OperationId) -> Result<Option<OperationState>> {
@@ -240,6 +248,7 @@ impl Tx {
     }
 
     async fn insert_operation_inner(&mut self, new: &NewOperation) -> Result<()> {
+        let redacted_plan = private_plans::edit_json(&new.plan_json, private_plans::redact_plan_files);
         let query = sqlx::query(
             "INSERT INTO operations (id, kind, kind_version, class, title, cluster, cluster_name, actor, approved_by, plan_json,
                  view_json, step_count, state, started_at, updated_at)
@@ -254,13 +263,17 @@ impl Tx {
         .bind(new.cluster_name.as_str())
         .bind(new.actor.as_str())
         .bind(new.approved_by.as_str())
-        .bind(new.plan_json.as_str())
+        .bind(redacted_plan.as_deref().unwrap_or(&new.plan_json))
         .bind(new.view_json.as_str())
         .bind(new.step_count)
         .bind(OperationState::Running.as_str())
         .bind(new.started_at.0)
         .bind(new.started_at.0);
         self.execute(query, "creating an operation").await?;
+        if redacted_plan.is_some() {
+            self.insert_private_plan(new.id.as_str(), &new.plan_json).await?;
+        }
+
         for host in &new.hosts {
             let scope = lock_scope(self, host, &new.kind, new.cluster.as_ref()).await?;
             let query = sqlx::query("INSERT INTO operation_hosts (operation, host, scope) VALUES (?, ?, ?)");

@@ -81,7 +81,6 @@ impl Store {
                 return Err(error);
             }
         };
-        drop(lock);
 
         let readers = SqlitePoolOptions::new()
             .max_connections(MAX_READERS)
@@ -90,7 +89,12 @@ impl Store {
             .acquire_timeout(ACQUIRE_TIMEOUT)
             .max_lifetime(None)
             .connect_lazy_with(base_options(&path).pragma("query_only", "ON"));
-        Ok(Self(Arc::new(Inner { path, cipher: Arc::new(cipher), readers, writer })))
+        let store = Self(Arc::new(Inner { path, cipher: Arc::new(cipher), readers, writer }));
+        if run_migrations {
+            Box::pin(store.clean_host_text()).await?;
+        }
+        drop(lock);
+        Ok(store)
     }
 
     /// Starts a transaction, waiting up to 10 s for the single writer connection before failing with `Busy`. A task

@@ -8,8 +8,9 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::future::join_all;
 use quorate_domain::Timestamp;
-use quorate_domain::clusters::{ClusterMemberRecord, redaction};
+use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::monitoring::history::MetricRange;
+use quorate_domain::redaction::{key_data, redact_file, redact_message};
 use quorate_remote::JournalStart;
 use serde::Serialize;
 use std::io;
@@ -70,7 +71,7 @@ impl Console {
             for (path, text) in config.files {
                 let path: Vec<String> =
                     path.split('/').filter(|name| !name.is_empty()).map(safe_path_component).collect();
-                parts.push((format!("{directory}/{}", path.join("/")), Ok(redaction::redact_config_text(&text))));
+                parts.push((format!("{directory}/{}", path.join("/")), Ok(redact_file(&text))));
             }
             if !config.problem.is_empty() {
                 parts.push((directory, Err(config.problem)));
@@ -94,7 +95,7 @@ impl Console {
         let entries = read.unwrap_or_else(|_| Err("the connection to the host timed out".to_owned()))?;
         let messages: Vec<&str> = entries.iter().map(|entry| entry.message.as_str()).collect();
         let mut text = String::new();
-        for (entry, line) in entries.iter().zip(redaction::redact_log_lines(&messages)) {
+        for (entry, line) in entries.iter().zip(key_data::redact_log_lines(&messages)) {
             let at = Timestamp(i64::try_from(entry.micros / 1000).unwrap_or(i64::MAX));
             text.push_str(&format!("{} {line}\n", at.to_rfc3339()));
         }
@@ -105,7 +106,7 @@ impl Console {
 fn json_entry(path: &str, content: Result<impl Serialize, CoreError>) -> BundleEntry {
     let text = content.map_err(|error| chain(&error)).and_then(|content| {
         let mut value = serde_json::to_value(content).map_err(|error| error.to_string())?;
-        redaction::document(&mut value);
+        key_data::document(&mut value);
         Ok(format!("{value:#}\n"))
     });
     (path.to_owned(), text)
@@ -113,7 +114,7 @@ fn json_entry(path: &str, content: Result<impl Serialize, CoreError>) -> BundleE
 
 fn readme(title: &str, parts: &[BundleEntry]) -> String {
     let problems = parts.iter().filter_map(|(path, content)| Some(format!("{path}: {}", content.as_ref().err()?)));
-    let problems = redaction::redact_config_text(&problems.collect::<Vec<_>>().join("\n"));
+    let problems = problems.map(|problem| redact_message(&problem) + "\n").collect::<String>();
     let result = if problems.is_empty() { "All parts were read.\n" } else { "These parts could not be read:\n" };
     format!(
         "{title}\n\nKey names, key values and credentials were removed. The bundle contains host names, addresses and \

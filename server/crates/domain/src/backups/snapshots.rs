@@ -269,9 +269,26 @@ pub struct MemberFiles {
     /// The member's name.
     pub member: String,
     /// Path and content of each file. `problem` names files that could not be read.
+    #[cfg_attr(not(target_arch = "wasm32"), serde(with = "redacted_files"))]
     pub files: Vec<(String, String)>,
     /// Read errors; empty if all files were read.
     pub problem: String,
+}
+
+/// Redacts the files when they are stored, and also when they are read, because earlier releases stored more.
+#[cfg(not(target_arch = "wasm32"))]
+mod redacted_files {
+    use crate::redaction::redact_file;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub fn serialize<S: Serializer>(files: &[(String, String)], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(files.iter().map(|(path, text)| (path, redact_file(text))))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<(String, String)>, D::Error> {
+        let files = Vec::<(String, String)>::deserialize(deserializer)?;
+        Ok(files.into_iter().map(|(path, text)| (path, redact_file(&text))).collect())
+    }
 }
 
 /// The manifest and configuration files stored next to a snapshot.

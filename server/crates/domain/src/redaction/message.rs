@@ -28,8 +28,10 @@ pub fn redact_message(text: &str) -> String {
     // systemd quotes a rejected assignment with all of its lines, and then names the file.
     let mut in_assignment = false;
     let redact = |line: &str| {
-        let visible = if in_assignment { HIDDEN.to_owned() } else { redact_line(line) };
-        in_assignment |= line.contains("environment assignment '") && visible != line;
+        // The tail of a log can begin in the middle of such a message.
+        let ends_assignment = line.split_once("': /").is_some_and(|(value, _)| !value.contains(['\'', '`']));
+        let visible = if in_assignment || ends_assignment { HIDDEN.to_owned() } else { redact_line(line) };
+        in_assignment |= line.contains("environment assignment '") && !line.ends_with(HIDDEN);
         in_assignment &= !line.contains("': /");
         visible
     };

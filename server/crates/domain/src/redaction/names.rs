@@ -32,6 +32,11 @@ pub fn suggests_secret(name: &str) -> bool {
     SECRET_SUFFIXES.split(' ').any(|suffix| lowercase.ends_with(suffix)) && !is_public_name(name)
 }
 
+/// Whether a variable holds a part of a command line, such as `DAEMON_ARGS`.
+pub(super) fn holds_flags(name: &str) -> bool {
+    is_variable(name) && name.rsplit('_').next().is_some_and(|suffix| is_listed("ARGS FLAGS OPTIONS OPTS", suffix))
+}
+
 pub(super) fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || "_-.".contains(c)
 }

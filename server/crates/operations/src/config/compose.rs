@@ -188,6 +188,7 @@ pub(super) fn resolve(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_domain::redaction::redact_file;
 
     #[test]
     fn compose_environment_and_command_are_edited_in_place_and_displayed_without_secrets() {
@@ -212,7 +213,7 @@ mod tests {
                 |config: &MemberConfig, value: &str| config.with(&[("snapshot-count", Some(value.into()))]).unwrap();
             let edited = set(&set(&config, "5"), "6");
             assert_eq!(edited.with(&[("snapshot-count", None)]).unwrap().files(), config.files(), "{settings}");
-            assert!(!edited.public_text(edited.main_file()).contains("hunter2"));
+            assert!(!redact_file(&edited.main_file().text).contains("hunter2"));
         }
     }
 
@@ -279,7 +280,7 @@ mod tests {
         let config = project(text, &[("/opt/.env", "ADDRESS=10.0.0.1\n")]).unwrap();
         let open = config.with(&[("snapshot-count", Some("5".into()))]).unwrap();
         let closed = open.with_loopback_port(2379).unwrap();
-        let shown = closed.public_text(&closed.files()[0]);
+        let shown = redact_file(&closed.files()[0].text);
         assert!(
             shown.contains("      - --snapshot-count=5\n") && shown.contains("[\"127.0.0.1:2379:2379\"]"),
             "{shown}"

@@ -3,7 +3,7 @@
 //! Settings keep the container's paths. [`MemberConfig::path`] translates them through the mounts.
 
 use super::resolve::{Context, ResolveError, ResolvedConfig, flag_to_variable, is_setting, lookup_files, not_found};
-use super::{ConfigFile, FileRole, MemberConfig, command, inline, secrets, text, unit, yaml};
+use super::{ConfigFile, FileRole, MemberConfig, command, inline, text, unit, yaml};
 use quorate_domain::clusters::Container;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -288,34 +288,6 @@ pub(super) fn edits(file: &ConfigFile, name: &str, value: Option<&str>) -> Vec<S
     edits
 }
 
-/// The private values in a Compose file, or in the options of `run`. Each range extends to the end of its line.
-pub(super) fn sensitive_value_ranges(file: &ConfigFile) -> Vec<Range<usize>> {
-    let is_compose = file.role == FileRole::Compose;
-    let is_private = |name: &str| {
-        let is_variable = name.len() > 2 && text::is_variable(name) && name == name.to_uppercase();
-        let is_secret = name.to_lowercase().contains("password") || name.contains("PASS") || name.contains("SECRET");
-        // Redact as little as possible: a redacted line cannot be edited, and a unit often has all settings on one
-        // line.
-        (is_secret && text::is_variable(name)) || (is_compose && is_variable && secrets::is_private(name, ""))
-    };
-    // In `ETCD_INITIAL_CLUSTER=NODE1=…`, the member's name is not a variable.
-    let separators = if is_compose { " \t\"'[#" } else { " \t\"'=" };
-    let value = |(at, line): (usize, &str)| {
-        let mut delimiters = line.match_indices(['=', ':']).map(|(index, _)| index);
-        let index = delimiters.find(|index| {
-            let name = line[..*index].trim_end_matches(['"', '\'']).rsplit(|c: char| separators.contains(c)).next();
-            name.is_some_and(is_private)
-        });
-        // Health checks and the project's other services pass credentials as options.
-        let options = ["--user", "--password", "--requirepass"].into_iter().filter(|_| is_compose);
-        let starts = options.filter_map(|option| Some(line.find(option)? + option.len()));
-        let start = starts.chain(index.map(|index| index + 1)).min()?;
-        Some(at + start..at + line.len())
-    };
-    let has_variables = |(_, line): &(usize, &str)| is_compose || line.contains("-e ") || line.contains("--env");
-    text::lines(&file.text).filter(has_variables).filter_map(value).collect()
-}
-
 impl MemberConfig {
     /// The container that runs etcd, except for a static pod.
     pub fn container(&self) -> Option<&Container> {
@@ -343,7 +315,6 @@ impl MemberConfig {
                 let edited = text::splice(&file.text, at..at + word.len(), &local);
                 if let Ok(after) = self.with_files(self.with_file_text(file, edited))
                     && after.publishes_on_loopback_only(port) == Some(true)
-                    && after.hidden_lines() == self.hidden_lines()
                 {
                     return Ok(after);
                 }
@@ -386,7 +357,8 @@ mod tests {
         assert!(edited.files()[1].text.contains("-e ETCD_SNAPSHOT_COUNT=5 --env ETCD_NAME=n2 image"));
         assert_eq!(config.with_loopback_port(2379).unwrap().publishes_on_loopback_only(2379), Some(true));
         let with_password = generated(&unit.replace("--rm", "--env ROOT_PASSWORD=x"));
-        assert!(with_password.with(&[("name", Some("n2".into()))]).is_err());
+        let edited = with_password.with(&[("name", Some("n2".into()))]).unwrap();
+        assert!(edited.files()[1].text.contains("ROOT_PASSWORD=x"));
     }
 
     #[test]

@@ -74,7 +74,6 @@ impl MemberConfig {
             *after.settings() == expected
                 && after.conflicts().iter().all(|conflict| self.conflicts().contains(conflict))
                 && after.resolved.container == self.resolved.container
-                && after.hidden_lines() == self.hidden_lines()
         });
         let after = verified.ok_or_else(|| {
             format!("cannot change {name} in {} without affecting other settings. Change it manually", main.path)
@@ -145,16 +144,12 @@ impl MemberConfig {
         sources.map(|source| if source.is_flag { 1 } else { -1 }).sum::<i32>() > 0
     }
 
-    /// Returns the override drop-in with an editable copy of a packaged unit's `ExecStart=`. Returns `None` for a
-    /// container command that contains a password: a plan redacts such lines and the host restores them from the old
-    /// file, which is impossible for a new file.
+    /// Returns the override drop-in with an editable copy of a packaged unit's `ExecStart=`.
     pub(super) fn override_with_exec_start(&self) -> Option<ConfigFile> {
         self.file(&self.resolved.command_file).filter(|file| file.packaged)?;
         let file = self.override_file();
         let text = unit::append(&file.text, &format!("ExecStart=\n{}", self.resolved.command));
-        let exec_start_override = ConfigFile { text, ..file };
-        (self.container().is_none() || container::sensitive_value_ranges(&exec_start_override).is_empty())
-            .then_some(exec_start_override)
+        Some(ConfigFile { text, ..file })
     }
 
     /// The editable occurrences of `names`, last first.

@@ -1,7 +1,6 @@
 //! Tests of reading and editing the layouts of common packages and playbooks.
 
 use super::*;
-use crate::effect::Effect;
 
 const PACKAGED_UNIT_PATH: &str = "/usr/lib/systemd/system/etcd.service";
 const LOCAL_UNIT_PATH: &str = "/etc/systemd/system/etcd.service";
@@ -171,45 +170,17 @@ fn values_cannot_inject_commands_or_specifiers() {
 }
 
 #[test]
-fn secret_environment_variables_are_omitted_from_plan_actions_and_preserved_on_disk() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let path = directory.path().join("etcd.env").display().to_string();
-    let text = "#TOKEN=s3cret\nETCDCTL_USER=root:s3cret\r\nETCD_NAME=a\nexport KEY='s3cret\n\ns3cret'\nETCD_X_PASSWORD=s3cret\n";
-    std::fs::write(&path, text).expect("written");
-    let unit = format!("[Service]\nEnvironment=ETCD_A=1 DSN=s3cret\nEnvironmentFile={path}\nExecStart=/bin/etcd\n");
-    let before = member(&[(LOCAL_UNIT_PATH, &unit), (&path, text)]);
-    let after = before.with(&[("name", Some("b".into())), ("a", Some("2".into()))]).expect("the changes apply");
-    let portable: Vec<String> = after.files().iter().map(|file| after.portable_text(file)).collect();
-    let debug_text = format!("{:?} {portable:?} {:?}", after.write(&before, "tok"), after.settings());
-    assert!(!debug_text.contains("s3cret"), "{debug_text}");
-    assert_eq!(before.private_variables(), ["DSN", "ETCDCTL_USER", "ETCD_X_PASSWORD"]);
-    // Run the actions twice, as after a crash.
-    for action in [after.overwrite(&before), after.overwrite(&before)].concat() {
-        match action.effect {
-            Effect::PutFile { path: staged, content, .. } if staged.starts_with(&path) => {
-                std::fs::write(staged, content).expect("written");
-            }
-            Effect::Run(run) if run.argv.last() == Some(&path) => {
-                assert!(
-                    std::process::Command::new(&run.argv[0]).args(&run.argv[1..]).status().expect("runs").success()
-                );
-            }
-            other => panic!("only the environment file changes: {other:?}"),
-        }
-    }
-    assert_eq!(std::fs::read_to_string(&path).expect("read"), text.replace("NAME=a", "NAME=b") + "ETCD_A=2\r\n");
-}
+fn credentials_are_not_copied_to_another_host() {
+    let text = "ETCDCTL_USER=root:s3cret\r\nETCD_NAME=a\nexport KEY='s3cret\n\ns3cret'\nETCD_X_PASSWORD=s3cret\n";
+    let unit = "[Service]\nEnvironment=ETCD_A=1 DSN=s3cret\nEnvironmentFile=/e\nExecStart=/bin/etcd\n";
+    let config = member(&[(LOCAL_UNIT_PATH, unit), ("/e", text)]);
 
-#[test]
-fn discovery_password_is_omitted_from_displayed_planned_and_copied_config() {
-    let unit = "[Service]\nExecStart=/bin/etcd \\\n  --discovery-password=s3cret \\\n  --name=a\n";
-    for before in [MemberConfig::from_yaml("discovery-password: s3cret\nname: a\n"), member(&[(LOCAL_UNIT_PATH, unit)])]
-    {
-        let after = before.with(&[("name", Some("b".into()))]).expect("the change applies");
-        let texts: Vec<_> = after.files().iter().map(|f| (after.public_text(f), after.portable_text(f))).collect();
-        let shown = format!("{:?} {texts:?}", after.write(&before, "tok"));
-        assert!(!shown.contains("s3cret") && shown.contains(".quorate-edit"), "{shown}");
-    }
+    let portable: String = config.files().iter().map(|file| config.portable_text(file)).collect();
+    assert!(!portable.contains("s3cret") && portable.contains("ETCD_A=1"), "{portable}");
+    assert_eq!(config.private_variables(), ["DSN", "ETCDCTL_USER", "ETCD_X_PASSWORD"]);
+
+    let yaml = MemberConfig::from_yaml("discovery-password: s3cret\ninitial-cluster-token: a\n");
+    assert_eq!(Vec::from_iter(yaml.private_settings()), ["discovery-password"]);
 }
 
 #[test]

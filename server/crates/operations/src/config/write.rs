@@ -5,17 +5,6 @@ use crate::effect::{Action, Condition, Effect, Run};
 use crate::service::{static_pod, systemd};
 use crate::steps::{ReversibleActions, files, undo_dir};
 
-/// Replaces the file `$1` with `$1.quorate-edit`. Each line that ends in `<hidden>` is replaced with the next line of
-/// the old file that starts with the same text.
-const MERGE_SCRIPT: &str = r#"set -eu
-trap 'rm -f -- "$1.quorate-new" "$1.quorate-edit"' EXIT
-cp --archive -- "$1" "$1.quorate-new"
-OLD=$1 awk '!sub(/<hidden>$/, "") { print; next }
-{ while ((getline line < ENVIRON["OLD"]) > 0) if (substr(line, 1, length($0)) == $0) { print line; next }
-  print ENVIRON["OLD"] " has changed: " $0 " not found" > "/dev/stderr"; exit 1 }' "$1.quorate-edit" >"$1.quorate-new"
-sync -- "$1.quorate-new"
-mv -T -- "$1.quorate-new" "$1""#;
-
 /// The path of the marker file that an operation writes instead of a backup when it creates `path`.
 pub(super) fn absent_marker_path(path: &str, token: &str) -> String {
     format!("{}.absent", files::backup_path(path, token))
@@ -52,11 +41,11 @@ impl MemberConfig {
                     // the manifest at the next planned restart.
                     let copy = ConfigFile { path: static_pod::PENDING_MANIFEST.into(), ..file.clone() };
                     let edit = ReversibleActions::run(static_pod::run(&["edit"]));
-                    let mut work = edit.clone().then(back_up(&copy)).then(self.put(&copy, old, before));
+                    let mut work = edit.clone().then(back_up(&copy)).then(put(&copy, old));
                     work.undo.splice(..0, edit.actions);
                     return work;
                 }
-                actions = actions.then(back_up(file)).then(self.put(file, old, before));
+                actions = actions.then(back_up(file)).then(put(file, old));
                 reload |= file.is_unit();
             }
         }
@@ -67,32 +56,23 @@ impl MemberConfig {
         if reload { systemd::with_daemon_reload(actions) } else { actions }
     }
 
-    fn put(&self, file: &ConfigFile, old: Option<&ConfigFile>, previous: &Self) -> ReversibleActions {
-        let before = old.map(|old| previous.staged_text(old, &old.text));
-        let put = |path: &str, content: String| {
-            let files::Ownership { owner, group, mode } = file.ownership.clone();
-            Action::from(Effect::PutFile { path: path.into(), owner, group, mode, content, before: before.clone() })
-        };
-        let redacted_text = self.staged_text(file, old.map_or("", |old| old.text.as_str()));
-        let staged_path = format!("{}.quorate-edit", file.path);
-        let (actions, undo) = if before.is_none() {
-            let directory = Run::new(["mkdir", "--parents", "--mode=0755", text::directory(&file.path)]);
-            (vec![directory.into(), put(&file.path, self.portable_text(file))], Vec::new())
-        } else if redacted_text == file.text {
-            (vec![put(&file.path, redacted_text)], Vec::new())
-        } else {
-            let merge = Run::new(["/bin/sh", "-c", MERGE_SCRIPT, "sh", &file.path]);
-            (vec![put(&staged_path, redacted_text), merge.into()], vec![Run::new(["rm", "-f", &staged_path]).into()])
-        };
-        ReversibleActions { actions, undo }
-    }
-
     #[must_use]
     pub fn with_main_ownership(mut self, ownership: &files::Ownership) -> Self {
         let main = self.main_file().path.clone();
         self.files.iter_mut().filter(|file| file.path == main).for_each(|file| file.ownership = ownership.clone());
         self
     }
+}
+
+fn put(file: &ConfigFile, old: Option<&ConfigFile>) -> ReversibleActions {
+    let mut actions = Vec::new();
+    if old.is_none() {
+        actions.push(Run::new(["mkdir", "--parents", "--mode=0755", text::directory(&file.path)]).into());
+    }
+
+    let ConfigFile { path, text: content, ownership: files::Ownership { owner, group, mode }, .. } = file.clone();
+    actions.push(Effect::PutFile { path, owner, group, mode, content, before: old.map(|old| old.text.clone()) }.into());
+    ReversibleActions { actions, undo: Vec::new() }
 }
 
 /// Records that `file` did not exist. The rollback removes it.

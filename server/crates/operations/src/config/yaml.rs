@@ -1,6 +1,7 @@
 //! etcd's YAML configuration file. A YAML library reads it. Edits are made line by line, to keep comments and order.
 
 use super::text::{double_quoted, insert_line, is_plain, lines, newline, splice};
+use quorate_domain::redaction::redact_message;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use yaml_serde::Value;
@@ -37,7 +38,8 @@ fn nested_key(name: &str) -> Option<(&'static str, &'static str)> {
 /// The settings by flag name. Empty values are included.
 pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     // Parse into a map, because `Value` rejects a repeated key. etcd uses the last occurrence.
-    let top_level: Option<BTreeMap<String, Value>> = yaml_serde::from_str(text).map_err(|error| error.to_string())?;
+    let top_level: Option<BTreeMap<String, Value>> =
+        yaml_serde::from_str(text).map_err(|error| redact_message(&error.to_string()))?;
     let top_level = top_level.unwrap_or_default();
     // etcd ignores a TLS setting outside its section.
     let flat = top_level.iter().filter(|(key, _)| {

@@ -12,6 +12,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 use quorate_domain::OperationId;
 use quorate_domain::operations::OperationState;
+use quorate_domain::redaction::redact_message;
 use quorate_store::{NewOutputLine, OperationRow};
 use std::fmt;
 use std::sync::Arc;
@@ -44,6 +45,8 @@ impl Engine {
         let environment = self.0.planner.environment.clone();
         let sender = writer.sender();
         let sink: OutputSink = Arc::new(move |host, text, progress| {
+            // A line that starts with a prompt is a command of the plan. Every other line can quote a host.
+            let text = if text.starts_with("$ ") { text } else { redact_message(&text) };
             // Ignore a send error. The writer outlives the lanes, so only a line sent after the step ends can be lost.
             let _ = sender.send(NewOutputLine {
                 step: step_index(step),
@@ -114,6 +117,6 @@ impl Engine {
 }
 
 fn error_with_location(location: &LaneLocation, error: &OperationError) -> String {
-    let text = error.to_string();
+    let text = redact_message(&error.to_string());
     if text.starts_with(location.name()) { text } else { format!("{}: {text}", location.name()) }
 }

@@ -1,16 +1,24 @@
 //! The digest of a plan. It covers the kind, parameters, effects, rollback actions and check verdicts, but no
 //! measurement and no title or message, so that rewording does not invalidate a review.
 
-use super::{Plan, Step};
+use super::{LEGACY_STAGED_SUFFIX, Plan, Step};
 use crate::effect::{Condition, Effect};
+use crate::render;
 use crate::steps::{HOST_DIR, LEGACY_HOST_DIR};
-use quorate_domain::operations::plan::{Confirmation, EffectView, PlanStep, Verdict};
+use quorate_domain::operations::plan::{Confirmation, DiffChange, EffectView, PlanStep, PlanView, Verdict};
+use quorate_domain::redaction::REMOVED_RUNBOOK;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 impl Plan {
-    /// The plan's SHA-256 digest in hex.
+    /// The plan's SHA-256 digest in hex. It omits hidden values, or a viewer could test guesses of a password against it.
     pub fn digest(&self) -> String {
+        let mut steps = self.steps_without_wording();
+        quorate_store::redact_plan_files(&mut steps);
+        self.digest_with_steps(&steps)
+    }
+
+    fn steps_without_wording(&self) -> Value {
         let mut steps = self.steps_without_restart_guards();
         for step in &mut steps {
             step.title.clear();
@@ -18,12 +26,20 @@ impl Plan {
                 step.confirmation.take().map(|_| Confirmation { label: String::new(), prompt: String::new() });
             guard_messages(step).for_each(String::clear);
         }
-        self.digest_with_steps(&json!(steps))
+        json!(steps)
     }
 
     /// Whether this is the plan that was reviewed as `reviewed` and had the digest `digest`.
-    pub fn matches_review(&self, digest: &str, reviewed: &[PlanStep]) -> bool {
-        self.digest() == digest || self.digest_of_0_1_0(reviewed) == digest
+    pub fn matches_review(&self, digest: &str, reviewed: &PlanView) -> bool {
+        if self.digest() == digest || self.digest_of_0_1_0(&reviewed.steps) == digest {
+            return true;
+        }
+
+        // Releases up to 0.3.0 hashed the complete files, or files with other placeholders. The latter digest cannot
+        // be calculated again, so the plan is compared with what the reviewer saw.
+        reviewed.runbook == REMOVED_RUNBOOK
+            && (self.digest_with_steps(&self.steps_without_wording()) == digest
+                || reviewed_content(&render::plan_view(self)) == reviewed_content(reviewed))
     }
 
     /// The digest as release 0.1.0 calculated it. That release also hashed titles and messages, which are taken from
@@ -76,6 +92,26 @@ impl Plan {
     }
 }
 
+/// What a review shows, without wording and without the way in which a release writes hidden values.
+fn reviewed_content(view: &PlanView) -> Value {
+    let comparable = |effect: &EffectView| match effect {
+        EffectView::Run { command, .. } if command.contains(LEGACY_STAGED_SUFFIX) => None,
+        EffectView::Record { description } => Some(json!(description.split("; otherwise: ").next())),
+        EffectView::PutFile { host, path, ownership, diff } => {
+            let changed = diff.iter().filter(|line| line.change != DiffChange::Same);
+            Some(json!([host, path.trim_end_matches(LEGACY_STAGED_SUFFIX), ownership, Vec::from_iter(changed)]))
+        }
+        other => Some(json!(other)),
+    };
+    let effects = |effects: &[EffectView]| effects.iter().filter_map(comparable).collect::<Vec<_>>();
+    let steps: Vec<_> =
+        view.steps.iter().map(|step| (&step.key, effects(&step.effects), effects(&step.undo))).collect();
+
+    let unpassed = view.checks.iter().filter(|check| check.verdict != Verdict::Pass);
+    let verdicts: Vec<_> = unpassed.map(|check| (&check.name, &check.subject, check.verdict)).collect();
+    json!([view.kind, view.params, steps, verdicts, view.point_of_no_return])
+}
+
 /// The messages of a step's guards, in the order of the review page: the actions of all lanes, then their rollback
 /// actions.
 fn guard_messages(step: &mut Step) -> impl Iterator<Item = &mut String> {
@@ -109,7 +145,7 @@ mod tests {
     use super::*;
     use crate::effect::Run;
     use crate::kinds::quorum_recovery::tests::sample_plan;
-    use crate::render;
+    use crate::steps::files::{self, Ownership};
 
     fn reworded_plan(mut plan: Plan) -> Plan {
         for step in &mut plan.steps {
@@ -118,6 +154,30 @@ mod tests {
             guard_messages(step).for_each(|message| message.push('!'));
         }
         plan
+    }
+
+    fn plan_that_writes(path: &str, name: &str, password: &str) -> Plan {
+        let text = format!("ETCD_NAME={name}\nDSN={password}\n");
+        let mut plan = crate::plan::tests::sample();
+        plan.steps[0].lanes[0].actions = files::put(path, &Ownership::new("a", "a", 0o600), &text, None, "tok").actions;
+        plan
+    }
+
+    #[test]
+    fn digest_covers_settings_but_cannot_confirm_a_guessed_password() {
+        let digest = plan_that_writes("/e", "a", "one").digest();
+        assert_eq!(plan_that_writes("/e", "a", "two").digest(), digest);
+        assert_ne!(plan_that_writes("/e", "b", "one").digest(), digest);
+    }
+
+    #[test]
+    fn plan_reviewed_with_a_staged_file_matches_only_the_same_change() {
+        let mut released = plan_that_writes("/e.quorate-edit", "a", "<hidden>");
+        released.steps[0].lanes[0].undo.push(Run::new(["rm", "-f", "/e.quorate-edit"]).into());
+        let review = PlanView { runbook: REMOVED_RUNBOOK.into(), ..render::plan_view(&released) };
+
+        assert!(plan_that_writes("/e", "a", "one").matches_review(&review.digest, &review));
+        assert!(!plan_that_writes("/e", "b", "one").matches_review(&review.digest, &review));
     }
 
     #[test]
@@ -132,7 +192,7 @@ mod tests {
         let steps = steps.replace(r#""update_cluster":{"members""#, r#""record_members":{"members""#);
         let steps = steps.replace(r#""update_cluster":{"token""#, r#""record_token":{"token""#);
         let digest = released.digest_with_steps(&serde_json::from_str(&steps).expect("JSON"));
-        let review = render::plan_view(&released).steps;
+        let review = render::plan_view(&released);
         let mut plan = reworded_plan(released);
         assert!(plan.matches_review(&digest, &review));
         plan.steps[0].lanes[0].actions.push(Run::new(["true"]).into());

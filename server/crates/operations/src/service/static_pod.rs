@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::SurvivorState;
 use quorate_domain::clusters::UnitState;
+use quorate_domain::redaction::redact_message;
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use std::time::Duration;
 
@@ -43,7 +44,12 @@ pub(super) fn parse_container_log_line(line: &str) -> Option<JournalEntry> {
     };
     let offset = sum_time_fields(&zone[1..]) * if zone.starts_with('-') { -60.0 } else { 60.0 };
     let micros = Timestamp::from_utc_date(date)?.0 * 1000 + ((sum_time_fields(clock) - offset) * 1e6) as i64;
-    Some(JournalEntry { cursor: time.into(), micros: micros.unsigned_abs(), priority: 6, message: message.into() })
+    Some(JournalEntry {
+        cursor: time.into(),
+        micros: micros.unsigned_abs(),
+        priority: 6,
+        message: redact_message(message),
+    })
 }
 
 pub(crate) struct StaticPod;

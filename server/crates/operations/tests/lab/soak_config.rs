@@ -152,7 +152,9 @@ async fn parsed_config_matches_the_running_process_and_rollback_restores_the_fil
                 let after = before.with(&changes).expect(case);
                 let lane =
                     Lane::new(LaneLocation::Host { id: id.clone(), name: name.clone() }, after.write(&before, "tok"));
-                assert!(!format!("{lane:?}").contains("s3cret"), "{lane:?}");
+                let mut stored = serde_json::json!(lane);
+                quorate_store::redact_plan_files(&mut stored);
+                assert!(!stored.to_string().contains("s3cret"), "{stored}");
                 // The second run is a step that resumes after a crash.
                 for _ in 0..2 {
                     planner.run(&step_context, &lane.location, LaneWork::forward(&lane)).await.expect(case);

@@ -6,6 +6,7 @@ use quorate_domain::Timestamp;
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::hosts::{EtcdFacts, HostFacts, PortInUse};
 use quorate_domain::json_u64::JsonU64;
+use quorate_domain::redaction::redact_file;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
@@ -137,9 +138,10 @@ fn merge_drop_ins<'a>(reported: &'a str, on_disk: impl Iterator<Item = &'a str>)
     paths
 }
 
+/// Facts are stored and shown, so they have only the visible form of a file.
 fn decode_content(encoded: Option<&str>) -> Option<String> {
     let bytes = BASE64_STANDARD.decode(encoded?).ok()?;
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+    Some(redact_file(&String::from_utf8_lossy(&bytes)))
 }
 
 /// Parses a line of `ss -Hltnp`: `LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:(("sshd",pid=1,fd=3))`.

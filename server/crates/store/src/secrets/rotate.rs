@@ -12,6 +12,7 @@ use crate::database::cells::RowExt;
 use crate::database::data_dir::{self, DATABASE_FILE, KEY_FILE};
 use crate::database::tx::{Query, RowReader};
 use crate::keys::{files, undo};
+use crate::operations::private_plans;
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::{Cipher, EncryptionContext};
 use crate::store::KEY_CHECK_CONTEXT;
@@ -144,7 +145,8 @@ macro_rules! table {
     };
 }
 
-const ENCRYPTED_TABLES: [EncryptedTable; 7] = [
+const ENCRYPTED_TABLES: [EncryptedTable; 8] = [
+    table!("operation_plans", "operation", |row| Ok((row.cell("operation")?, private_plans::PURPOSE.into()))),
     table!("secrets", "id, purpose", |row| Ok((row.cell("id")?, row.cell("purpose")?))),
     table!("sealed_settings", "name", |row| Ok((row.cell("name")?, settings::PURPOSE.into()))),
     table!("key_undo", "id", |row| Ok((row.cell("id")?, undo::PURPOSE.into()))),

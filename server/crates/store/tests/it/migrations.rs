@@ -340,3 +340,45 @@ async fn invalid_database_file_is_reported_as_corrupt() {
     let error = Store::open(dir.path(), key).await.unwrap_err();
     assert!(matches!(error, StoreError::Corrupt { .. }), "{error:?}");
 }
+
+/// Host text as release 0.3.0 stored it. The deleted output stays in free pages.
+const ROWS_WITH_PASSWORDS: &str = r#"
+    INSERT INTO hosts (id, name, address, port, login, elevation, trust, contact, facts, created_at)
+        VALUES ('h-aaaa', 'lab1', '10.77.0.11', 22, 'root', 'root', '{}', '{}', '{"etcd":{"conf":"A=s3cret"}}', 1);
+    INSERT INTO operations (id, kind, kind_version, class, title, cluster_name, actor, plan_json, view_json,
+        step_count, state, reason, started_at, updated_at)
+        SELECT column1, 'edit_settings', 1, 'dangerous', 'Edit', 'demo', 'anna',
+            '{"steps":[{"put_file":{"before":null,"content":"ETCD_USER=s3cret"}}]}',
+            '{"runbook":"s3cret","steps":[{"effects":[{"diff":[{"change":"same","text":"ETCD_USER=s3cret"}]}]}]}',
+            1, column2, 'http://a:s3cret@b', 1, 1 FROM (VALUES ('op-aaaa', 'stuck'), ('op-bbbb', 'done'));
+    INSERT INTO approvals (id, cluster, cluster_name, kind, class, title, digest, params, view, user, requested_by,
+        reason, requested_at, expires_at, state)
+        SELECT 'ap-aaaa', 'c-aaaa', 'demo', kind, class, title, '', '{}', view_json, 'u-aaaa', actor, '', 1, 2, 'open'
+        FROM operations LIMIT 1;
+    INSERT INTO operation_log VALUES ('op-aaaa', 1, 1, 0, 'failed', 'http://a:s3cret@b');
+    INSERT INTO operation_output (operation, seq, at, step, host, text) VALUES
+        ('op-aaaa', 1, 1, 0, 'lab1', 'Ignoring invalid environment assignment ''export KEY=s3cret'),
+        ('op-aaaa', 2, 1, 0, 'lab1', 's3cret'),
+        ('op-aaaa', 4, 1, 0, 'lab1', 's3cret'': /etc/default/etcd'),
+        ('op-aaaa', 3, 1, 0, 'lab1', replace(hex(zeroblob(50000)), '00', 's3cret'));
+    DELETE FROM operation_output WHERE seq = 3;
+"#;
+
+#[tokio::test]
+async fn migration_erases_stored_passwords_and_keeps_a_paused_plan_through_a_key_rotation() {
+    let (dir, store) = migrated_store(39, ROWS_WITH_PASSWORDS).await;
+    for file in std::fs::read_dir(dir.path()).unwrap() {
+        let path = file.unwrap().path();
+        assert!(!String::from_utf8_lossy(&std::fs::read(&path).unwrap()).contains("s3cret"), "{path:?}");
+    }
+
+    store.close().await;
+    quorate_store::rotate_master_key(dir.path(), None, "anna", Timestamp(5)).await.unwrap();
+    let store = open(dir.path()).await;
+    for (id, value) in [("op-aaaa", "ETCD_USER=s3cret"), ("op-bbbb", "ETCD_USER=<hidden>")] {
+        assert!(store.operation(&id.parse().unwrap()).await.unwrap().unwrap().plan_json.contains(value));
+    }
+
+    let mut conn = raw(store.path()).await;
+    assert!(sqlx::query("UPDATE operation_log SET detail = ''").execute(&mut conn).await.is_err());
+}

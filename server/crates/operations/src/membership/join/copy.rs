@@ -60,6 +60,7 @@ impl Template {
         ];
         changes.extend(existing_cluster_settings(initial_cluster));
         changes.extend(config.discovery().into_iter().map(|name| (name, None)));
+        changes.extend(config.private_settings().map(|name| (name, None)));
         for name in LISTENER_SETTINGS {
             changes.extend(config.get(name).map(|urls| (name, Some(translation.listeners(urls)))));
         }

@@ -1,32 +1,17 @@
-//! Removes key names, key values and credentials from text that leaves the console in a support bundle.
+//! Removes key names and key values, in addition to credentials, from text that leaves the console in a support bundle.
 //!
 //! A key or value can contain any delimiter, so its end cannot be found. A structured field is therefore hidden as a
 //! whole, and plain text is cut at the first sign of sensitive content.
 
+use super::{HIDDEN, redact_message};
 use serde_json::Value;
 
-const HIDDEN: &str = "<hidden>";
 /// A longer plain-text line is hidden together with the line after it. journald splits a line at 48 KiB, and the later
 /// parts lack the markers that would identify sensitive content.
 const MAX_LINE_BYTES: usize = 32 << 10;
 
-/// Lowercase text after which etcd, systemd or a command line can have a credential.
-const CREDENTIAL_MARKERS: [&str; 12] = [
-    "password:",
-    "password=",
-    "password\"",
-    "-password ",
-    "--user ",
-    "--user=",
-    "secret=",
-    "auth token",
-    "deleting token",
-    "token is ",
-    "environment assignment",
-    "environment variable ",
-];
-/// Lowercase text after which a message can quote a key, a value or a token.
-const DATA_MARKERS: [&str; 17] = [
+/// Lowercase text after which a message can quote a key or a value.
+const DATA_MARKERS: [&str; 15] = [
     "request \"",
     "request\"",
     "request=",
@@ -42,39 +27,21 @@ const DATA_MARKERS: [&str; 17] = [
     "range-end",
     "value:",
     "value=",
-    "token=",
-    "token\"",
 ];
 /// A structured log field is hidden if its name contains one of these words.
-const SENSITIVE_FIELD_NAME_PARTS: [&str; 16] = [
-    "args",
-    "compare",
-    "detail",
-    "entry",
-    "environment",
-    "key",
-    "pass",
-    "perm",
-    "prefix",
-    "range",
-    "request",
-    "secret",
-    "steps",
-    "token",
-    "txn",
-    "value",
-];
+const SENSITIVE_FIELD_NAME_PARTS: [&str; 11] =
+    ["compare", "detail", "entry", "key", "perm", "prefix", "range", "request", "steps", "txn", "value"];
 
 /// Redacts consecutive journal messages, and returns one line for each.
 pub fn redact_log_lines(messages: &[&str]) -> Vec<String> {
     let is_long = |message: &&str| message.len() > MAX_LINE_BYTES;
-    let redact = |(index, message): (usize, &&str)| match serde_json::from_str::<Value>(message) {
+    let redact = |(index, message): (usize, &&str)| match serde_json::from_str::<Value>(&redact_message(message)) {
         Ok(mut line) if line.get("msg").is_some() => {
             redact_json(&mut line, is_sensitive_field);
             line.to_string()
         }
         _ if is_long(message) || messages[..index].last().is_some_and(is_long) => HIDDEN.to_owned(),
-        _ => redact_message(message),
+        _ => hide_after_marker(message),
     };
     messages.iter().enumerate().map(redact).collect()
 }
@@ -82,15 +49,6 @@ pub fn redact_log_lines(messages: &[&str]) -> Vec<String> {
 /// Redacts the strings in one of the console's own documents, which can quote a log line.
 pub fn document(value: &mut Value) {
     redact_json(value, |_| false);
-}
-
-/// Redacts credentials in commands, comments and URLs of a configuration file.
-pub fn redact_config_text(text: &str) -> String {
-    text.lines().map(|line| hide_after_marker(line, &[&CREDENTIAL_MARKERS]) + "\n").collect()
-}
-
-fn redact_message(text: &str) -> String {
-    hide_after_marker(text, &[&CREDENTIAL_MARKERS, &DATA_MARKERS])
 }
 
 fn is_sensitive_field(name: &str) -> bool {
@@ -102,7 +60,7 @@ fn is_sensitive_field(name: &str) -> bool {
 
 fn redact_json(value: &mut Value, is_sensitive: fn(&str) -> bool) {
     match value {
-        Value::String(text) => *text = redact_message(text),
+        Value::String(text) => *text = hide_after_marker(text),
         Value::Array(items) => items.iter_mut().for_each(|item| redact_json(item, is_sensitive)),
         Value::Object(fields) => {
             // Numbers are counts and sizes, such as `request size`.
@@ -118,25 +76,15 @@ fn redact_json(value: &mut Value, is_sensitive: fn(&str) -> bool) {
     }
 }
 
-/// Hides everything after the first marker, and the credentials in URLs.
-fn hide_after_marker(text: &str, markers: &[&[&str]]) -> String {
+/// Hides credentials, and everything after the first marker.
+fn hide_after_marker(text: &str) -> String {
+    let text = redact_message(text);
     let lowercase = text.to_ascii_lowercase();
-    let ends = markers.iter().copied().flatten().filter_map(|marker| Some(lowercase.find(*marker)? + marker.len()));
+    let ends = DATA_MARKERS.iter().filter_map(|marker| Some(lowercase.find(marker)? + marker.len()));
     match ends.min().filter(|end| *end < text.len()) {
-        Some(end) => without_url_credentials(&text[..end]) + HIDDEN,
-        None => without_url_credentials(text),
+        Some(end) => format!("{}{HIDDEN}", &text[..end]),
+        None => text,
     }
-}
-
-fn without_url_credentials(text: &str) -> String {
-    let hide = |(index, part): (usize, &str)| {
-        let authority = part.split(['/', ' ']).next().unwrap_or_default();
-        match authority.rfind('@').filter(|_| index > 0) {
-            Some(at) => format!("{HIDDEN}{}", &part[at..]),
-            None => part.to_owned(),
-        }
-    };
-    text.split("://").enumerate().map(hide).collect::<Vec<_>>().join("://")
 }
 
 #[cfg(test)]
@@ -170,11 +118,5 @@ mod tests {
     fn log_redaction_hides_an_overlong_line_and_its_continuation() {
         let long = "x".repeat(48 << 10);
         assert_eq!(redact_log_lines(&[long.as_str(), "s3cret", "next"]), [HIDDEN, HIDDEN, "next"]);
-    }
-
-    #[test]
-    fn config_redaction_keeps_settings_and_hides_credentials() {
-        let text = "key-file: /a.key\nExecStartPost=etcdctl --user root:s3cret put a b\n";
-        assert_eq!(redact_config_text(text), "key-file: /a.key\nExecStartPost=etcdctl --user <hidden>\n");
     }
 }
