@@ -395,16 +395,60 @@ async fn api_rejects_cookies_and_ui_endpoints_reject_tokens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_login_and_setup_functions_work_without_a_session() {
+async fn only_the_login_functions_answer_without_a_session() {
     let app = App::with_users().await;
     let browser = app.browser();
 
     let mut open = BTreeSet::new();
     for (path, _) in leptos::server_fn::axum::server_fn_paths() {
-        let name = path.strip_prefix("/rpc/").expect("the login check covers only /rpc");
+        let name = path.trim_start_matches("/rpc/");
         if browser.call(name, json!({})).await != StatusCode::UNAUTHORIZED {
             open.insert(name);
         }
     }
-    assert_eq!(open, BTreeSet::from(["invite", "login", "login_offer", "session", "setup", "setup_needed"]));
+    assert_eq!(open, BTreeSet::from(["login", "login_offer", "setup", "invite", "setup_needed", "session"]));
+}
+
+/// Sends the table's requests to a real cluster and user. Requests for other objects fail, and are not covered.
+#[tokio::test(flavor = "multi_thread")]
+async fn accepted_changes_have_an_audit_record() {
+    let fixture = crate::keys::ClusterFixture::new(1).await;
+    let (cluster, user) = (&fixture.cluster, fixture.app.user_id("viewer").await);
+    let head = async || fixture.admin.get("/audit?limit=1").await;
+    let mut changes: Vec<_> = access_table().into_iter().filter(|row| row.method != Method::GET).collect();
+    changes.sort_by_key(|row| (row.method == Method::DELETE, row.path.ends_with("-none")));
+
+    let mut audited = Vec::new();
+    let mut unaudited = Vec::new();
+    for row in changes {
+        let path = row.path.replace("/clusters/c-none", &format!("/clusters/{cluster}"));
+        let path = path.replace("/u-none", &format!("/{user}"));
+        let before = head().await;
+        let request = fixture.admin.request(row.method, &path).json(&row.body.unwrap_or_default());
+        if request.send().await.expect(row.id).status().is_success() {
+            if head().await == before { &mut unaudited } else { &mut audited }.push(row.id);
+        }
+    }
+
+    // These only read, except for the last three, for which the table requests the state that already exists.
+    let exempt = "check_cluster_consistency compare_key_values compare_keys diagnose_cluster merge_key_values \
+        scan_key_sizes search_keys cancel_host_sweep set_cluster_roles set_key_rules";
+    unaudited.retain(|id| !exempt.split(' ').any(|exempt| exempt == *id));
+    assert!(unaudited.is_empty(), "{unaudited:?}; audited: {audited:?}");
+    assert!(audited.contains(&"put_key") && audited.contains(&"forget_cluster"), "{audited:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operation_does_not_start_with_the_digest_of_another_plan() {
+    let fixture = crate::keys::ClusterFixture::new(1).await;
+    let mut plans = Vec::new();
+    for key in ["/reviewed/", "/other/"] {
+        fixture.send(Role::Admin, Method::PUT, "/keys/value", &json!({"key": key, "seen": "0", "value": "x"})).await;
+        plans.push(fixture.admin.plan("delete_keys", json!({"cluster": fixture.cluster, "prefix": key})).await);
+    }
+
+    for (reviewed, expected) in plans.iter().zip([StatusCode::CONFLICT, StatusCode::ACCEPTED]) {
+        let start = json!({"kind": "delete_keys", "params": plans[1]["params"], "digest": reviewed["digest"]});
+        assert_eq!(fixture.admin.try_post("/operations", start).await.0, expected);
+    }
 }

@@ -38,5 +38,5 @@ async fn download_uses_the_ssh_users_proxy_and_redacts_the_proxy_password() {
     let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
     env.app.wait_done(&operation, TIMEOUT).await;
     let output = env.app.get(&format!("/operations/{operation}/output")).await.to_string();
-    assert!(output.contains("proxy: http://***@127.0.0.1:9") && !output.contains("proxy-password"), "{output}");
+    assert!(output.contains("proxy: http://<hidden>@127.0.0.1:9") && !output.contains("proxy-password"), "{output}");
 }

@@ -1,6 +1,9 @@
 //! Secret leak test on a real host: an install uses a stored sudo password, which must not appear in any output or
 //! file.
 
+mod crawl;
+mod host_text;
+
 use super::{LabEnv, TIMEOUT};
 use crate::support::{collect_stream, open_event_stream, read_files};
 use quorate_testkit::app::{ADMIN, App, PASSWORD, text};
