@@ -238,6 +238,7 @@ pub struct Planner {
     pub key_files: Arc<dyn KeyFileStore>,
     pub environment: Arc<dyn Environment>,
     pub pool: HostPool,
+    pub(crate) trials: crate::diagnosis::Trials,
 }
 
 impl Planner {
@@ -261,6 +262,7 @@ impl Planner {
             key_files: inventory.clone(),
             environment: inventory,
             pool,
+            trials: Default::default(),
         }
     }
 }

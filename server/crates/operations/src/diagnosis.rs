@@ -1,15 +1,17 @@
-//! Inspects the hosts of a cluster's members, and applies the rules of `domain::monitoring::diagnosis`. Changes nothing.
+//! Inspects the hosts of a cluster's members, and applies the rules of `domain::monitoring::diagnosis`. Changes no member.
 
 mod probe;
 #[cfg(test)]
 pub(crate) mod sample;
 mod stop_check;
+mod trial;
 
 pub(crate) use probe::LOG_LINES;
+pub(crate) use trial::Trials;
 
 use crate::config::MemberConfig;
 use crate::context::Planner;
-use crate::effect::{ClusterTarget, MemberTarget};
+use crate::effect::{ClusterTarget, MemberTarget, StartChange};
 use crate::error::CallError;
 use futures::future::join_all;
 use probe::RepairFacts;
@@ -18,11 +20,11 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::monitoring::diagnosis::{
-    Cause, CauseKind, Data, Diagnosis, ExpectedMemberState, MemberDiagnosis, MemberInspection, Remedy, causes,
+    Cause, CauseKind, Data, Diagnosis, ExpectedMemberState, LogLine, MemberDiagnosis, MemberInspection, Remedy, causes,
 };
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::EtcdError;
-use quorate_remote::Host;
+use quorate_remote::{Host, JournalEntry};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -65,8 +67,16 @@ impl Planner {
         let is_healthy = |name: &String| view.members.iter().any(|member| member.name == *name && member.is_healthy());
         let down = record.members.iter().map(|member| member.name.clone()).filter(|name| !is_healthy(name)).collect();
         let symptoms = Symptoms { down, cluster_id: view.cluster_id_hex.clone() };
-        let (members, console) =
+        let (mut members, console) =
             tokio::join!(self.inspect_members(record, &symptoms), self.check_console_login(record, view));
+
+        // An operation changes the files on purpose, and runs its own trials.
+        let unchanged = StartChange::default();
+        let candidates = members.iter_mut().filter(|_| view.operation.is_none());
+        let trials: Vec<_> =
+            candidates.map(|member| self.trials.judge(member, &unchanged, trial::Reuse::All)).collect();
+        join_all(trials).await;
+
         Diagnosis { taken_at, members: members.into_iter().map(|member| member.diagnosis).collect(), console }
     }
 
@@ -88,7 +98,8 @@ impl Planner {
     }
 
     async fn inspect_host(&self, member: &ClusterMemberRecord, down: bool) -> HostResult {
-        let failed_diagnosis = |problem: String| MemberDiagnosis { problem, ..MemberDiagnosis::default() };
+        let failed_diagnosis =
+            |problem: String| MemberDiagnosis { problem: quotable(&problem), ..MemberDiagnosis::default() };
         let summary = self.host_of(member).await.map_err(|error| failed_diagnosis(error.to_string()))?;
         let summary = summary.ok_or_else(|| failed_diagnosis("its host is not registered".into()))?;
         member.layout.check_controllable().map_err(failed_diagnosis)?;
@@ -214,6 +225,15 @@ impl Planner {
         let advice = "Enter the current user and password under Actions → Connection";
         Some(Cause::manual(CauseKind::Login, error.to_string(), advice))
     }
+}
+
+/// Removes secrets from a host's log line or error. All such text passes through here before a rule can quote it.
+fn quotable(text: &str) -> String {
+    quorate_domain::redaction::redact_message(text)
+}
+
+pub(crate) fn log_lines(entries: &[JournalEntry]) -> Vec<LogLine> {
+    entries.iter().map(|entry| LogLine { priority: entry.priority, text: quotable(&entry.message) }).collect()
 }
 
 fn is_login_error(error: &EtcdError) -> bool {

@@ -298,6 +298,15 @@ pub struct NewCluster {
     pub managed_by: String,
 }
 
+/// The changes that an operation makes to a member before it restarts the member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartChange {
+    /// `None` removes a setting.
+    pub settings: std::collections::BTreeMap<String, Option<String>>,
+    /// The path of a staged etcd.
+    pub binary: Option<String>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
@@ -373,6 +382,8 @@ pub enum Condition {
         tolerated: Vec<CauseKind>,
         /// The member's configuration files, for the runbook's simpler check.
         files: Vec<String>,
+        #[serde(default, skip_serializing_if = "StartChange::is_empty")]
+        change: StartChange,
     },
 }
 

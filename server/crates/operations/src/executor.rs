@@ -343,8 +343,9 @@ impl StepExecutor {
             Condition::Version { cluster, state } => {
                 return Ok(self.check_version(cluster, state).await?.map_err(CallError::from));
             }
-            Condition::WouldRestart { cluster, member, tolerated, .. } => {
-                return Box::pin(self.planner.check_survives_restart(cluster, member, tolerated)).await;
+            Condition::WouldRestart { cluster, member, tolerated, change, .. } => {
+                let verdict = Box::pin(self.planner.check_survives_restart(cluster, member, tolerated, change)).await?;
+                return Ok(verdict.map(|warning| warning.into_iter().for_each(|line| self.print(location, line))));
             }
             Condition::CanStop { cluster, member } => return Ok(self.check_can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision } => {

@@ -20,6 +20,8 @@ pub(crate) struct QuorumProbe {
     pub majority: Option<String>,
     /// The member list of the most up-to-date member that responds.
     pub members: Option<MemberList>,
+    /// The members that each run a cluster of their own, if there are several.
+    pub standalone: Vec<String>,
 }
 
 struct MemberResponse {
@@ -42,7 +44,9 @@ impl Planner {
         };
         let responses =
             join_all(cluster.members.iter().map(|member| timeout(contact_timeout(member), contact(member)))).await;
-        let responses: Vec<MemberResponse> = responses.into_iter().flatten().flatten().collect();
+        let mut responses: Vec<MemberResponse> = responses.into_iter().flatten().flatten().collect();
+        let standalone = standalone_members(&responses).await;
+        responses.retain(|response| !standalone.contains(&response.member.name));
 
         let newest = responses.iter().filter_map(|r| Some((r.status.as_ref().ok()?, &r.client)));
         let newest = newest.filter(|(s, _)| !s.is_learner).max_by_key(|(s, _)| s.status.raft_applied);
@@ -53,7 +57,7 @@ impl Planner {
         // Skip the linearizable request for a leaderless minority, because it could only time out.
         let leaderless = |r: &MemberResponse| r.status.as_ref().is_ok_and(|s| s.status.leader.is_none());
         if responses.len() < quorum(cluster.members.len()) && responses.iter().all(leaderless) {
-            return QuorumProbe { majority: None, members };
+            return QuorumProbe { majority: None, members, standalone };
         }
         let responding =
             ClusterTarget { members: responses.into_iter().map(|r| r.member).collect(), ..cluster.clone() };
@@ -70,6 +74,23 @@ impl Planner {
                 error.has_quorum.then(|| format!("a majority of the members is still responding: {}", error.message))
             }
         };
-        QuorumProbe { majority, members }
+        QuorumProbe { majority, members, standalone }
     }
+}
+
+/// Finds members that were restored separately. Each has quorum alone, which is not the quorum of their common cluster.
+/// A single such member may be the result of a manual recovery, so it counts as the cluster.
+async fn standalone_members(responses: &[MemberResponse]) -> Vec<String> {
+    let mut names = Vec::new();
+    for MemberResponse { member, client, status } in responses {
+        if status.as_ref().is_ok_and(|reply| reply.status.leader == Some(reply.member_id))
+            && client
+                .members(Consistency::Serializable, REQUEST_TIMEOUT)
+                .await
+                .is_ok_and(|list| list.members.len() == 1)
+        {
+            names.push(member.name.clone());
+        }
+    }
+    if names.len() > 1 { names } else { Vec::new() }
 }

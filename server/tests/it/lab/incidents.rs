@@ -1,6 +1,8 @@
 //! Tests that findings alone are enough to repair a cluster. Each case breaks a cluster, expects a finding that names
 //! the cause, runs the offered fix, and then verifies the cluster with etcdctl after a power cycle of all hosts.
 
+mod next_start;
+
 use super::cluster::LabCluster;
 use super::{LabEnv, TIMEOUT};
 use futures::future::join_all;
@@ -16,9 +18,10 @@ const YAML_LAYOUT: &str = "yaml+fast";
 const TLS_LAYOUT: &str = "env-tls+fast";
 
 /// Shell code that precedes each script. It defines `$conf`, `$data`, `$bin` and `restart`, which restarts etcd without
-/// waiting for it to start.
+/// waiting for it to start. `drop_in` writes its arguments as the `[Service]` lines of a drop-in.
 const SCRIPT_PRELUDE: &str = r#"set -eu
 restart() { systemctl stop etcd; systemctl start --no-block etcd; }
+drop_in() { d=/etc/systemd/system/etcd.service.d; mkdir -p $d; printf '%s\n' '[Service]' "$@" >$d/test.conf; systemctl daemon-reload; }
 conf=$(ls /etc/etcd/etcd.conf* | head -n 1) bin=$(PATH=/usr/local/bin:/usr/bin command -v etcd || true)
 data=$(dirname "$(find /var/lib/etcd -type d -name member -not -path '*aside*' | head -n 1)")
 "#;
@@ -79,6 +82,29 @@ incidents! {
         evidence: "serves another cluster",
         fix: "replace_member",
         ..MEMBER_DOWN
+    };
+    soak_members_that_were_each_restored_with_defaults_are_recovered: Incident {
+        fault: "/root/client/etcdctl snapshot save /tmp/db; systemctl stop etcd; mv $data/member /tmp/old
+                etcdutl snapshot restore /tmp/db --data-dir /tmp/new; mv /tmp/new/member $data; chown -R etcd: $data
+                systemctl start etcd",
+        evidence: "serves another cluster",
+        fix: "rescue_cluster",
+        ..NO_QUORUM
+    };
+    soak_members_that_were_each_restored_with_their_own_url_are_recovered: Incident {
+        fault: "/root/client/etcdctl snapshot save /tmp/db; systemctl stop etcd; mv $data/member /tmp/old
+                url=$(sed -n 's/^listen-peer-urls: //p' $conf)
+                etcdutl snapshot restore /tmp/db --data-dir /tmp/new --initial-cluster default=$url --initial-advertise-peer-urls $url
+                mv /tmp/new/member $data; chown -R etcd: $data; systemctl start etcd",
+        evidence: "serves another cluster",
+        fix: "rescue_cluster",
+        ..NO_QUORUM
+    };
+    soak_finding_names_the_drop_in_that_sets_a_harmful_setting: Incident {
+        layout: TLS_LAYOUT,
+        fault: "drop_in Environment=ETCD_FORCE_NEW_CLUSTER=true",
+        evidence: "force-new-cluster is set in /etc/systemd/system/etcd.service.d/test.conf",
+        ..UNSAFE_RESTART
     };
     soak_older_binary_is_replaced_while_the_member_runs: Incident {
         layout: "yaml+fast+v3.6.17",

@@ -89,6 +89,10 @@ async fn soak_a_setting_that_etcd_rejects_is_rolled_back_on_the_first_member() {
         }
         count
     };
+    // A host that cannot run a trial start learns of the error only from the restart.
+    for host in lab.hosts() {
+        lab.fake_program(host, "unshare", "exit 1").await;
+    }
     let params =
         edit_flags_params(&cluster, json!({"cipher-suites": "NO_SUCH_CIPHER", "auth-token": "no-such-provider"}));
     let operation = app.run_until("stuck", "edit_settings", params).await;

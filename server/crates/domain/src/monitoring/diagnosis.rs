@@ -3,15 +3,18 @@
 //! `operations` inspects the hosts, and `rules` turns each inspection into causes. Findings, the safety check before a
 //! member is stopped, and repairs all use these causes, so they cannot disagree.
 
+mod failure;
 mod inspection;
 mod log;
 mod rules;
+mod trial;
 
 pub use inspection::{
-    ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,
+    ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig, UnitFailure,
 };
-pub use log::{fatal_line, reports_damaged_database};
+pub use log::{LogLine, exit_reason, fatal_line, reports_damaged_database};
 pub use rules::{ExpectedMemberState, causes};
+pub use trial::Trial;
 
 use crate::etcd::version::Version;
 use crate::monitoring::findings::Severity;
@@ -51,7 +54,7 @@ pub enum CauseKind {
     Address,
     /// Another process uses one of etcd's ports.
     PortInUse,
-    /// The unit is disabled, masked or held.
+    /// The unit is disabled, masked or held, or fails before it runs etcd.
     Unit,
     /// The member cannot connect to its peers.
     PeerNetwork,
@@ -63,6 +66,8 @@ pub enum CauseKind {
     Stopped,
     /// No rule recognizes the failure. The evidence quotes etcd's log.
     Unknown,
+    /// The inspection could not decide whether the member would start.
+    Unverified,
 }
 
 /// A change on a member's host that removes a cause.
@@ -117,6 +122,13 @@ impl Cause {
     /// Creates a critical cause that needs a manual fix.
     pub fn manual(kind: CauseKind, evidence: impl Into<String>, advice: impl Into<String>) -> Self {
         Self { advice: advice.into(), ..Self::new(kind, evidence, Remedy::Manual) }
+    }
+
+    /// Creates the cause of an inspection that could not decide.
+    pub fn unverified(reason: &str) -> Self {
+        let evidence = format!("its next start could not be verified: {reason}");
+        let advice = "Check the member's configuration before you restart it";
+        Self::manual(CauseKind::Unverified, evidence, advice).with_severity(Severity::Advice)
     }
 
     fn with_severity(self, severity: Severity) -> Self {

@@ -20,40 +20,7 @@ const BLOCKING_DROP_INS: [&str; 3] = ["quorate-hold.conf", "quorate-disabled.con
 
 /// Prints configuration files as NUL-terminated fields, five for each file. `$1` is the mode: `unit`, `pattern` or
 /// `paths`. In `unit` mode, six fields about the host come first.
-const READ_FILES_SCRIPT: &str = r#"export LC_ALL=C
-mode=$1; shift
-packaged() {
-  case $mode:$1 in
-    unit:/usr/lib/* | unit:/lib/* | unit:/run/*) ;;
-    unit:*quorate*.conf) false ;;
-    unit:*) if command -v dpkg-query; then dpkg-query --search "$1"; else rpm --query --file "$1"; fi ;;
-    *) false ;;
-  esac >/dev/null 2>&1
-}
-show() {
-  for path; do
-    [ -f "$path" ] || continue
-    real=$(realpath -- "$path")
-    printf '%s\0' "$path" "$real" "$(stat --format='%U %G %a' -- "$real")" "$(packaged "$real" && echo yes)"
-    tr -d '\000' <"$real" || exit
-    printf '\0'
-  done
-}
-case $mode in
-  unit)
-    properties=$(systemctl show --property=FragmentPath,DropInPaths,User -- "$1") || exit
-    property() { printf '%s\n' "$properties" | sed -n "s/^$1=//p"; }
-    user=$(property User)
-    printf '%s\0' "$(uname -n)" "$(cat /etc/machine-id)" "$(id -gn -- "${user:-root}")" \
-      "$(getent passwd -- "${user:-root}" | cut -d: -f6)" \
-      "$(PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin; command -v etcd)" \
-      "$(systemctl --version 2>/dev/null | sed -n '1s/^systemd \([0-9]*\).*/\1/p')"
-    # systemd lists a new drop-in only after a reload.
-    show "$(property FragmentPath)" "/etc/systemd/system/$1.d/"*.conf $(property DropInPaths) ;;
-  pattern) IFS=; show $1 "${2:-}" "${3:-}" ;;
-  paths) show "$@" ;;
-esac
-"#;
+const READ_FILES_SCRIPT: &str = include_str!("read.sh");
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {

@@ -1,5 +1,8 @@
 //! Derives a member's effective settings from its files, by the precedence rules of systemd and etcd.
 
+mod launch;
+mod sandbox;
+
 use super::{
     ConfigFile, FileRole, MemberConfig, command, compose, container, env_file, inline, manifest, secrets, text, unit,
     yaml,
@@ -49,6 +52,12 @@ pub(super) struct ResolvedConfig {
     /// The image of a static pod.
     pub image: Option<String>,
     pub container: Option<Box<container::ContainerSpec>>,
+    pub sandbox: sandbox::Sandbox,
+    /// etcd's arguments, and the variables that affect it.
+    pub arguments: Vec<String>,
+    pub variables: BTreeMap<String, String>,
+    /// The path of the YAML file in the unit's sandbox.
+    pub yaml_path: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +95,8 @@ pub(super) fn is_setting(variable: &str) -> bool {
 struct ServiceSection {
     /// The last value of each single-valued directive.
     values: BTreeMap<String, String>,
+    /// The words of each directive in [`sandbox::LIST_DIRECTIVES`].
+    lists: BTreeMap<String, Vec<String>>,
     /// Name, value and file, in order of increasing precedence.
     environment: Vec<(String, String, String)>,
     environment_files: Vec<String>,
@@ -118,7 +129,10 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     };
 
     let mut variables = BTreeMap::from([("USER".to_owned(), user.clone()), ("HOME".to_owned(), context.home.clone())]);
+    variables.insert("CREDENTIALS_DIRECTORY".into(), format!("/run/credentials/{name}"));
     for (variable, key, base) in [
+        ("RUNTIME_DIRECTORY", "RuntimeDirectory", "/run"),
+        ("LOGS_DIRECTORY", "LogsDirectory", "/var/log"),
         ("STATE_DIRECTORY", "StateDirectory", "/var/lib"),
         ("CONFIGURATION_DIRECTORY", "ConfigurationDirectory", "/etc"),
     ] {
@@ -142,17 +156,22 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     let invocation = command::parse(service.command.clone(), &variables).map_err(|reason| {
         ResolveError::Unsupported(format!("cannot determine etcd's settings: ExecStart of {name} {reason}"))
     })?;
+    let as_written = command::find_program(service.command.clone(), &variables, |name| name.starts_with("etcd"));
+    resolved.sandbox = sandbox::Sandbox::of(&service);
     resolved.inline = invocation.flags.keys().chain(invocation.assignments.keys()).cloned().collect();
     variables.extend(invocation.assignments);
     for variable in ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"] {
         resolved.etcdctl_files.extend(variables.remove_entry(variable).filter(|(_, path)| !path.is_empty()));
     }
+    variables.retain(|variable, _| launch::affects_etcd(variable));
+    let environment = variables.clone();
     variables.retain(|variable, _| is_setting(variable));
     let mut flags = invocation.flags;
     let config_paths = [flags.remove("config-file"), variables.remove("ETCD_CONFIG_FILE")];
     match config_paths.into_iter().flatten().find(|path| !path.is_empty()) {
         Some(path) => {
             let path = text::absolute(&working_directory, &path);
+            let path = resolved.sandbox.host_path(resolved.yaml_path.insert(path));
             let file = lookup_files(&files, &context, FileRole::Yaml, &path)?.pop().ok_or_else(|| not_found(&path))?;
             resolved.settings = yaml::parse(&file.text)
                 .map_err(|reason| ResolveError::Invalid(format!("{path} is not valid YAML: {reason}")))?;
@@ -162,6 +181,8 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
         None => resolved.merge_variables_and_flags(variables, flags, &files),
     }
     resolved.settings.retain(|_, value| !value.is_empty());
+    resolved.arguments = as_written.map(|(.., arguments)| arguments).unwrap_or_default();
+    resolved.variables = environment;
 
     let binary = match invocation.program.as_str() {
         "etcd" if !context.etcd.is_empty() => context.etcd.clone(),
@@ -196,6 +217,10 @@ fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut R
                     service.command = words.collect();
                     resolved.command = file.text[directive.lines].trim().to_owned();
                     resolved.command_file.clone_from(&file.path);
+                }
+                key if sandbox::LIST_DIRECTIVES.contains(&key) => {
+                    let list = service.lists.entry(key.to_owned()).or_default();
+                    if value.is_empty() { list.clear() } else { list.extend(words) }
                 }
                 _ => {
                     service.values.insert(directive.key, value);
@@ -263,6 +288,8 @@ impl ResolvedConfig {
         flags: BTreeMap<String, String>,
         files: &[ConfigFile],
     ) {
+        self.arguments = launch::as_arguments(&flags);
+        self.variables.clone_from(&variables);
         self.conflicts = flags.keys().filter(|flag| variables.contains_key(&flag_to_variable(flag))).cloned().collect();
         for (variable, value) in variables {
             let name = variable_to_flag(&variable);

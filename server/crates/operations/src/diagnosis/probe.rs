@@ -1,31 +1,38 @@
 //! Inspects one member on its host for a diagnosis.
 
+mod output;
+
+use super::trial::{RunningMember, files_in, is_log_file};
+use super::{log_lines, quotable};
 use crate::certificates::{TlsFiles, TlsSide};
 use crate::config::{FileRole, MemberConfig, ReadError, process_settings};
 use crate::error::CallError;
 use crate::restoring::settings;
 use crate::service::{self, ServiceStatus};
 use crate::survivor::{self, DataDirState};
+use output::ProbeOutput;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::{SurvivorState, WalState};
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::clusters::config::Settings;
-use quorate_domain::etcd::version::{Arch, Version};
+use quorate_domain::etcd::version::Arch;
 use quorate_domain::monitoring::diagnosis::{
-    ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,
+    ConfigError, Data, DataFileStatus, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,
 };
 use quorate_domain::names::split_url;
 use quorate_remote::{Command, Host, JournalStart};
 use serde_json::Value;
 use std::time::Duration;
 
-const PROBE_SCRIPT: &str = include_str!("probe.sh");
+const PROBE_SCRIPT: &str = concat!(include_str!("member.sh"), include_str!("probe.sh"));
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The number of log lines to read: enough for a panic with its stack trace, and the start that follows it.
 pub(crate) const LOG_LINES: u32 = 200;
 /// The uptime in seconds after which a process counts as stable. If the unit keeps failing, a younger process is about
 /// to exit again.
-const MIN_STABLE_UPTIME_SECONDS: u64 = 5;
+const MIN_STABLE_UPTIME_SECONDS: f64 = 5.0;
+/// A log file that is this many seconds older than the journal is from an earlier start.
+const MAX_LOG_FILE_LAG_SECONDS: f64 = 10.0;
 
 /// The settings that etcd logs at startup in the format of its configuration.
 const LOGGED_SETTINGS: [&str; 6] = [
@@ -48,7 +55,7 @@ while [ $# -gt 0 ]; do
   shift 3
 done; wait"#;
 
-/// The facts about a host that only a repair needs.
+/// The facts about a host that only a repair or a restart needs.
 #[derive(Default)]
 pub(crate) struct RepairFacts {
     pub arch: Option<Arch>,
@@ -57,27 +64,9 @@ pub(crate) struct RepairFacts {
     pub selinux: bool,
     /// The process ID, if etcd is running.
     pub pid: Option<u32>,
-}
-
-/// The output of `probe.sh`.
-struct ProbeOutput(Vec<(String, String)>);
-
-impl ProbeOutput {
-    fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(name, _)| name == key).map(|(_, value)| value.as_str())
-    }
-
-    fn get<'a>(&'a self, key: &'a str) -> &'a str {
-        self.all(key).next().unwrap_or_default()
-    }
-
-    fn number(&self, key: &str) -> Option<u64> {
-        self.get(key).parse().ok()
-    }
-
-    fn version(&self, key: &str) -> Option<Version> {
-        self.get(key).lines().find_map(|line| line.strip_prefix("etcd Version: ")?.trim().parse().ok())
-    }
+    /// Whether the service manager reports etcd as ready.
+    pub is_ready: bool,
+    pub running: Option<RunningMember>,
 }
 
 /// Inspects a member. The log and the data are read only if the member is `down` or not running.
@@ -89,63 +78,81 @@ pub(super) async fn read(
 ) -> Result<(Option<MemberConfig>, RepairFacts, MemberInspection), CallError> {
     let service = service::of(&member.layout);
     let (config, status) = tokio::join!(MemberConfig::try_read_layout(host, &member.layout), service.status(host));
+    let mut unverified = None;
     let (status, config) = match config {
         Ok(config) => (status?, Ok(config)),
-        Err(ReadError::Files(reason)) => (status?, Err(ConfigError::Invalid(reason))),
-        Err(ReadError::Unsupported(_)) => (status?, Err(ConfigError::Unsupported)),
+        Err(ReadError::Files(reason)) => (status?, Err(ConfigError::Invalid(quotable(&reason)))),
+        Err(ReadError::Unsupported(reason)) => {
+            unverified = Some(quotable(&reason));
+            (status?, Err(ConfigError::Unsupported))
+        }
         Err(error) => return Err(error.into()),
     };
-    let arguments = arguments(member, config.as_ref().ok(), &status);
-    let command = Command::script(PROBE_SCRIPT, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
+
     let read_tls = async {
         let config = config
             .as_ref()
             .ok()
             .filter(|config| uses_tls(config, "listen-client-urls") || uses_tls(config, "listen-peer-urls"))?;
-        Some(TlsFiles::read(host, config).await)
+        Some(TlsFiles::read(host, &config.outside_sandbox()).await)
     };
-    let (output, tls) = tokio::join!(host.run_ok(command.root().deadline(PROBE_TIMEOUT)), read_tls);
-    let probe_output =
-        output?.text().split('\0').filter_map(|record| record.split_once('=')).map(to_owned_pair).collect();
-    let probe_output = ProbeOutput(probe_output);
+    let (output, tls) = tokio::join!(host.run_ok(command(member, config.as_ref().ok(), &status)), read_tls);
+    let probe_output = ProbeOutput::parse(&output?.text());
 
-    let uptime_seconds = probe_output
-        .number("age")
-        .filter(|uptime_seconds| status.ready || status.restarts == 0 || *uptime_seconds >= MIN_STABLE_UPTIME_SECONDS);
+    let pid: Option<u32> = probe_output.get("pid").parse().ok();
+    let uptime = probe_output.uptime_seconds().unwrap_or(f64::MAX);
+    let is_running = pid.is_some() && (status.ready || status.restarts == 0 || uptime >= MIN_STABLE_UPTIME_SECONDS);
+    if is_running && probe_output.has("access_unknown") {
+        unverified.get_or_insert_with(|| "setpriv or nsenter cannot run a command as the unit's user".into());
+    } else if !is_running && status.ready {
+        unverified.get_or_insert_with(|| "the service is active, but no process has an etcd database open".into());
+    }
+
     let mut log = Vec::new();
-    if down || uptime_seconds.is_none() {
+    if down || !is_running {
         log = service.logs(host, &JournalStart::Last(LOG_LINES)).await?;
     }
-    let started_at =
-        uptime_seconds.zip(probe_output.number("now")).map(|(uptime_seconds, now)| now.saturating_sub(uptime_seconds));
-    let last_start_or_log_time = started_at.or(log.last().map(|entry| entry.micros / 1_000_000)).unwrap_or(u64::MAX);
-    let changed = probe_output
-        .all("modified")
-        .filter_map(|time| time.parse::<u64>().ok())
-        .any(|time| time >= last_start_or_log_time);
+    let last_logged = log.last().map(|entry| entry.micros as f64 / 1e6);
+    let started = is_running.then(|| probe_output.get("now").parse().unwrap_or(0.0) - uptime);
+    let last_start_or_failure = started.or(last_logged).unwrap_or(f64::MAX);
+    let files = config.as_ref().map(files).unwrap_or_default();
+    let mut changes =
+        files.iter().filter(|[kind, ..]| kind != "log").filter_map(|[_, path, _]| probe_output.changed_at(path));
+    let changed = changes.any(|time| time >= last_start_or_failure);
+
     let (tls, tls_error) = match tls {
-        Some(Err(CallError::Message(error))) => (TlsFiles::default(), Some(error)),
+        Some(Err(CallError::Message(error))) => (TlsFiles::default(), Some(quotable(&error))),
         tls => (tls.transpose()?.unwrap_or_default(), None),
     };
     let next = config.as_ref().map(|config| {
         let next = next_start_config(config, &probe_output, &tls, changed, now);
         // An unreadable file is reported as a separate cause, so do not also report it as a TLS error.
-        let tls_error = tls_error.filter(|_| next.unreadable_files.is_empty());
+        // systemd's credentials exist only while the unit runs.
+        let tls_error =
+            tls_error.filter(|error| next.unreadable_files.is_empty() && !error.contains("/run/credentials/"));
         NextStartConfig { tls_problem: tls_error.or(next.tls_problem), ..next }
     });
+
     let mut inspection = MemberInspection {
         unit: member.layout.unit.clone(),
         state: status.presence,
         disabled: status.disabled,
         masked: status.masked,
         hold: status.held.then(|| service.hold_path()),
-        running: uptime_seconds.map(|_| process(&probe_output)),
+        running: is_running.then(|| process(&probe_output)),
         next: next.map_err(Clone::clone),
-        addresses: probe_output.get("addresses").lines().filter_map(|address| address.parse().ok()).collect(),
-        listeners: probe_output.get("listeners").lines().filter_map(parse_listener).collect(),
-        disk: disk(&probe_output),
+        addresses: probe_output.addresses(),
+        // The engine's proxy listens for a running container.
+        listeners: match is_running && member.layout.is_containerized() {
+            true => Vec::new(),
+            false => probe_output.listeners(pid.unwrap_or(status.pid)),
+        },
+        disk: probe_output.disk(),
         data: None,
-        log: log.into_iter().map(|entry| entry.message).collect(),
+        log: log_lines(&log),
+        file_log: probe_output.file_log(last_logged.unwrap_or(0.0) - MAX_LOG_FILE_LAG_SECONDS),
+        failure: probe_output.unit_failure(),
+        unverified,
         unreachable_peers: Vec::new(),
     };
     match (&mut inspection.running, &config) {
@@ -157,15 +164,19 @@ pub(super) async fn read(
         }
         // A member that is starting may not have written its data yet.
         (None, Ok(config)) if status.presence != SurvivorState::Running || status.restarts > 0 => {
-            inspection.data = data(host, member, config).await;
+            inspection.data = data(host, member, &config.outside_sandbox()).await;
         }
         _ => {}
     }
+
+    let running = pid.zip(inspection.running.as_ref()).zip(config.as_ref().ok());
     let facts = RepairFacts {
         arch: Arch::from_uname(probe_output.get("machine")),
         tools: probe_output.all("tool").map(str::to_owned).collect(),
-        selinux: !probe_output.get("selinux").is_empty(),
-        pid: probe_output.get("pid").parse().ok(),
+        selinux: probe_output.has("selinux"),
+        pid,
+        is_ready: status.ready,
+        running: running.map(|((pid, process), config)| running_member(pid, process, config, &probe_output, changed)),
     };
     Ok((config.ok(), facts, inspection))
 }
@@ -178,30 +189,79 @@ fn uses_tls(config: &MemberConfig, urls: &str) -> bool {
     config.get(urls).is_some_and(|urls| urls.contains("https:"))
 }
 
-fn arguments(member: &ClusterMemberRecord, config: Option<&MemberConfig>, status: &ServiceStatus) -> Vec<String> {
-    let pid = status.pid.to_string();
+fn command(member: &ClusterMemberRecord, config: Option<&MemberConfig>, status: &ServiceStatus) -> Command {
+    let command = Command::script(PROBE_SCRIPT, &[]).root().deadline(PROBE_TIMEOUT);
+    let unit = member.layout.unit.as_str();
     let Some(config) = config else {
-        let data_dir = if member.data_dir.is_empty() { "/" } else { &member.data_dir };
-        return [&pid, "root", "root", "/bin/false", data_dir, data_dir].map(str::to_owned).into();
+        let data = if member.data_dir.is_empty() { "/" } else { &member.data_dir };
+        let command = command.args(["none", &status.pid.to_string(), "root", "root", "", unit, "/bin/false"]);
+        return command.args(["data", data, data, "wal", data, data]).stdin("\n");
     };
-    let data_dir = settings::data_dir(config);
-    let wal_dir = survivor::wal_dir_of(&data_dir, settings::wal_dir(config).as_deref());
-    // Probe a container's files as root, because a container reaches its mounts even if its user has no access to their
-    // parent directories on the host.
-    let probe_account = |name: &str| if config.container().is_some() { "root" } else { name }.to_owned();
-    let mut arguments =
-        vec![pid, probe_account(&config.user), probe_account(&config.group), config.binary.clone(), data_dir, wal_dir];
-    for file in config.files() {
-        arguments.push(format!("{}:{}", if file.role == FileRole::Yaml { "file" } else { "unit" }, file.path));
-    }
+
+    let outside = config.outside_sandbox();
+    let wal_dir = |config| survivor::wal_dir_of(&settings::data_dir(config), settings::wal_dir(config).as_deref());
+    command
+        .args(config.identity_arguments(status.pid))
+        .args([unit, &outside.binary])
+        .args(["data", &settings::data_dir(&outside), &settings::data_dir(config)])
+        .args(["wal", &wal_dir(&outside), &wal_dir(config)])
+        .args(files(config).concat())
+        .stdin(format!("{}\n", config.variable("ETCD_UNSUPPORTED_ARCH").unwrap_or_default()))
+}
+
+/// The files that the next start uses, as the triples of `probe.sh`.
+fn files(config: &MemberConfig) -> Vec<[String; 3]> {
+    let entry = |kind: &str, path: &str| {
+        let on_host = config.host_path(path).filter(|_| !config.is_calculated(path))?;
+        Some([kind.to_owned(), on_host, config.unit_path(path)])
+    };
+
+    let manager_files = config.files().iter().filter(|file| file.role != FileRole::Yaml);
+    let mut files: Vec<_> = manager_files.map(|file| ["watch", &file.path, &file.path].map(str::to_owned)).collect();
+    files.extend(config.yaml_paths().map(|(on_host, in_unit)| ["file", on_host, in_unit].map(str::to_owned)));
+    files.extend(named_files(config).into_iter().filter_map(|path| entry("watch", path)));
+
     for setting in TLS_SETTINGS {
         // etcd does not open the files of a port without TLS.
         let urls = if setting.starts_with("peer-") { "listen-peer-urls" } else { "listen-client-urls" };
-        let path = config.path(setting).filter(|_| uses_tls(config, urls));
-        let entry = path.map(|path| format!("{}:{path}", if setting.ends_with("key-file") { "key" } else { "file" }));
-        arguments.extend(entry);
+        let kind = if setting.ends_with("key-file") { "key" } else { "file" };
+        files.extend(config.get(setting).filter(|_| uses_tls(config, urls)).and_then(|path| entry(kind, path)));
     }
-    arguments
+
+    let outputs = config.get("log-outputs").into_iter().flat_map(|outputs| outputs.split(','));
+    let logs = outputs.filter(|output| is_log_file(output) && !output.starts_with("/dev/"));
+    files.extend(logs.filter_map(|path| entry("log", path.trim_start_matches("file://"))));
+    files
+}
+
+fn named_files(config: &MemberConfig) -> Vec<&str> {
+    config.settings().iter().flat_map(|(name, value)| files_in(name, value)).collect()
+}
+
+fn running_member(
+    pid: u32,
+    process: &EtcdProcess,
+    config: &MemberConfig,
+    probe_output: &ProbeOutput,
+    changed: bool,
+) -> RunningMember {
+    let mut paths: Vec<String> = named_files(config).into_iter().filter_map(|path| config.host_path(path)).collect();
+    // A container's binary changes only with its definition.
+    let has_own_binary = !config.is_containerized();
+    paths.extend(has_own_binary.then(|| config.outside_sandbox().binary));
+    let changes: Vec<Option<f64>> = paths.iter().map(|path| probe_output.changed_at(path)).collect();
+
+    let differs = changed
+        || changes.contains(&None)
+        || process.settings != *config.settings()
+        || (has_own_binary && !probe_output.has("same_binary"));
+    RunningMember {
+        pid,
+        settings: process.settings.clone(),
+        differs,
+        file_changes: format!("{changes:?}"),
+        new_mount: probe_output.all("new_mount").next().map(str::to_owned),
+    }
 }
 
 fn process(probe_output: &ProbeOutput) -> EtcdProcess {
@@ -209,11 +269,12 @@ fn process(probe_output: &ProbeOutput) -> EtcdProcess {
     let settings = process_settings(&arguments, &probe_output.0.iter().cloned().collect(), None);
     let db = probe_output.get("db");
     EtcdProcess {
-        version: probe_output.version("running"),
+        version: probe_output.version(if probe_output.has("same_binary") { "installed" } else { "running" }),
         all_settings_known: !settings.contains_key("config-file"),
         settings,
         data_dir: db.rsplit_once("/member/snap/db").map(|(directory, _)| directory.to_owned()).unwrap_or_default(),
         data_file: match probe_output.get("same_db") {
+            "yes" if probe_output.get("same_wal") == "no" => DataFileStatus::DifferentWal,
             "yes" => DataFileStatus::Same,
             _ if db.ends_with("(deleted)") => DataFileStatus::Deleted,
             _ => DataFileStatus::Different,
@@ -254,13 +315,9 @@ fn next_start_config(
     let mut unreadable_files: Vec<(String, FileReadError)> = unreadable.collect();
     unreadable_files.sort_by(|a, b| a.0.cmp(&b.0));
     unreadable_files.dedup();
-    // Without a running process, the probe does not know the unit's supplementary groups, which may grant access.
-    // Report only missing files in that case.
-    if probe_output.get("pid").is_empty()
-        && config.files().iter().any(|file| file.text.contains("SupplementaryGroups="))
-    {
-        unreadable_files.retain(|(_, read_error)| *read_error == FileReadError::Missing);
-    }
+    // With rotation, etcd opens its log only to write, and ignores a failure. systemd creates a `LogsDirectory=`.
+    let needs_log = config.get("enable-log-rotation").is_none_or(|value| value == "false")
+        && !config.files().iter().any(|file| file.text.contains("LogsDirectory=") || file.text.contains("mkdir"));
     // A unit that runs `chown` corrects the owner itself, so a wrong owner is not reported.
     let sets_owner = config.files().iter().any(|file| file.text.contains("chown"));
     let inaccessible = probe_output.get("inaccessible").split_once(' ').filter(|_| !sets_owner);
@@ -272,8 +329,8 @@ fn next_start_config(
         Some((file.path.clone(), file.cas.iter().max_by_key(|ca| ca.not_after)?.clone()))
     };
     NextStartConfig {
-        file: config.main_file().path.clone(),
-        settings: config.settings().clone(),
+        is_user_unknown: probe_output.has("unknown_user"),
+        unwritable_log: probe_output.all("unwritable_log").find(|_| needs_log).map(str::to_owned),
         conflicts: config.conflicts().to_vec(),
         changed,
         user: config.user.clone(),
@@ -291,25 +348,19 @@ fn next_start_config(
         authorities: tls.trust.iter().filter_map(newest_ca).collect(),
         tls_problem: untrusted_peer_pair
             .map(|(ca, _)| format!("its peer certificate is not signed by a CA in {}", ca.path)),
+        ..settings_with_files(config)
     }
 }
 
-/// Parses a line of `ss -Hltnp`.
-fn parse_listener(line: &str) -> Option<(String, u16, String)> {
-    let (address, port) = line.split_whitespace().nth(3)?.rsplit_once(':')?;
-    let process = line.split('"').nth(1).unwrap_or("another process");
-    Some((address.trim_matches(['[', ']']).to_owned(), port.parse().ok()?, process.to_owned()))
-}
-
-fn disk(probe_output: &ProbeOutput) -> Option<Disk> {
-    let file = |line: &str| line.split_once(' ').and_then(|(size, path)| Some((path.to_owned(), size.parse().ok()?)));
-    Some(Disk {
-        mount_point: probe_output.get("mount").to_owned(),
-        free: probe_output.number("free")?,
-        out_of_inodes: probe_output.number("inodes") == Some(0),
-        read_only: !probe_output.get("read_only").is_empty(),
-        largest: probe_output.get("largest").lines().filter_map(file).collect(),
-    })
+/// The part of the next start that the configuration files alone determine.
+pub(super) fn settings_with_files(config: &MemberConfig) -> NextStartConfig {
+    NextStartConfig {
+        file: config.main_file().path.clone(),
+        is_yaml: config.main_file().role == FileRole::Yaml,
+        setting_files: config.setting_files(),
+        settings: config.settings().clone(),
+        ..NextStartConfig::default()
+    }
 }
 
 async fn data(host: &Host, member: &ClusterMemberRecord, config: &MemberConfig) -> Option<Data> {

@@ -1,87 +1,134 @@
 #!/bin/sh
 # Prints NUL-terminated key=value records about a member's process and its next start. Changes nothing.
-# Arguments: main PID, user, group, binary, data directory, WAL directory; then entries `unit:PATH` (read by the
-# service manager), `file:PATH` (read by etcd) and `key:PATH` (the key of the preceding file).
-export LC_ALL=C
+# Follows member.sh. Arguments: the unit and the binary, then triples of a kind, a path on the host and the same path in
+# the unit. The first two triples are the data and WAL directories. The other kinds are `watch` (only its change time
+# matters), `file` (etcd must read it), `key` (the key of the preceding file) and `log` (etcd appends to it).
+# Input: the unit's value of ETCD_UNSUPPORTED_ARCH, without which etcd does not run on some architectures.
+# shellcheck disable=SC2154,SC3013,SC2016 # See member.sh. Quoted scripts expand their own arguments.
 say() { printf '%s=%s\000' "$1" "$2"; }
-pid=$1 user=$2 group=$3 binary=$4 data=$5 wal=$6
-shift 6
+unit=$1 binary=$2 data=$4 unit_data=$5 wal=$7 unit_wal=$8
+shift 8
+read -r ETCD_UNSUPPORTED_ARCH
+export ETCD_UNSUPPORTED_ARCH
+nl='
+'
 
-# A shell can be the unit's main process.
-if [ "$pid" != 0 ] && [ "$(cat "/proc/$pid/comm" 2>/dev/null)" != etcd ]; then
-  child=$(grep -ls "^PPid:[[:space:]]*$pid\$" /proc/[0-9]*/status | cut -d/ -f3 | head -n 1)
-  pid=${child:-$pid}
-fi
-groups=--init-groups
-for fd in "/proc/$pid/fd/"*; do
-  # Prefer the current database: after a defragmentation, the replaced file stays open for a moment.
-  case $(readlink "$fd") in
-    */member/snap/db) db=$fd ;;
-    */member/snap/db\ \(deleted\)) db=${db:-$fd} ;;
-  esac
-done
-if [ -n "${db:-}" ]; then
+# etcd is the process that has a database open. Shells and other wrappers can be above it.
+find_etcd() {
+  for process; do
+    while read -r fd target; do
+      case $target in
+        */member/snap/db) db=$fd db_path=$target ;;
+        # After a defragmentation, the replaced file stays open for a moment.
+        */member/snap/db\ \(deleted\)) db=${db:-$fd} db_path=${db_path:-$target} ;;
+        *.wal) [ "$same_wal" = yes ] || [ "$fd" -ef "$wal/${target##*/}" ] && same_wal=yes || same_wal=no ;;
+      esac
+    done <<END
+$(find "/proc/$process/fd" -lname '/*' -printf '%p %l\n')
+END
+    [ -z "$db" ] || { pid=$process && return; }
+    # shellcheck disable=SC2046 # A list of PIDs.
+    find_etcd $(grep -ls "^PPid:[[:space:]]*$process\$" /proc/[0-9]*/status | cut -d/ -f3) && return
+  done
+  return 1
+}
+
+db='' db_path='' same_wal=''
+say now "$(date +%s.%N)"
+if [ "$pid" != 0 ] && find_etcd "$pid"; then
   say pid "$pid"
-  say age $(($(cut -d. -f1 /proc/uptime) - $(sed 's/.*) //' "/proc/$pid/stat" | cut -d' ' -f20) / 100))
-  say db "$(readlink "$db")"
-  [ "$(stat -Lc %d:%i "$db")" != "$(stat -Lc %d:%i -- "$data/member/snap/db")" ] || say same_db yes
+  say db "$db_path"
+  say same_wal "$same_wal"
+  [ ! "$db" -ef "$data/member/snap/db" ] || say same_db yes
+  # The start of a new process is the present on the clock of etcd's start. In an LXC guest, /proc/uptime is not.
+  say starts "$(cat "/proc/$pid/stat" /proc/self/stat)"
   sed -z '1d; s/^/argument=/' "/proc/$pid/cmdline"
   sed -zn '/^ETCD_/p' "/proc/$pid/environ"
-  # The unit can add groups.
-  list=$(sed -n 's/^Groups:[[:space:]]*//p' "/proc/$pid/status" | xargs | tr ' ' ,)
-  [ -z "$list" ] || groups=--groups=$list
+else
+  pid=0
 fi 2>/dev/null
 
-if setpriv --reuid="$user" --regid="$group" "$groups" true 2>/dev/null; then
-  as_user() { setpriv --reuid="$user" --regid="$group" "$groups" "$@"; }
-else
-  as_user() { "$@"; }
+if ! impersonate 2>/dev/null; then
+  say access_unknown yes
+  case $sandbox:$user in dynamic:* | *:[0-9]*) ;; *) id -- "$user" >/dev/null 2>&1 || say unknown_user yes ;; esac
 fi
-[ -z "${db:-}" ] || say running "$(as_user timeout 5 "/proc/$pid/exe" --version </dev/null 2>/dev/null)"
-say installed "$(as_user timeout 5 "$binary" --version </dev/null 2>/dev/null)"
+
+version() { $as_user timeout 5 "$1" --version </dev/null 2>/dev/null; }
+say installed "$(version "$binary")"
+if [ "/proc/$pid/exe" -ef "$binary" ]; then
+  say same_binary yes
+elif [ "$pid" != 0 ]; then
+  say running "$(version /proc/self/fd/8 8<"/proc/$pid/exe")"
+fi
 for tool in etcd etcdctl etcdutl; do [ ! -e "${binary%/*}/$tool" ] || say tool $tool; done
 ! command -v restorecon >/dev/null || say selinux yes
 say machine "$(uname -m)"
 
+# A symbolic link and its target can each change.
+say changes "$(exec 2>/dev/null; stat -c '%.3Z %n' -- "$binary" "$@"; stat -Lc '%.3Z %n' -- "$binary" "$@")"
+
+refusals=''
+[ -z "$as_member" ] || refusals=$($as_member sh -c '
+  for path in "$1" "$1/member" "$1/member/snap" "$1/member/snap/db" "$2" "$2"/*.wal; do
+    [ -r "$path" ] && [ -w "$path" ] || printf "%s\n" "$path"
+  done
+  shift 2
+  while [ $# -gt 0 ]; do
+    if [ "$1" != log ]; then [ -r "$3" ]; elif [ -e "$3" ]; then [ -w "$3" ]; else [ -w "${3%/*}/" ]; fi || printf "%s\n" "$3"
+    shift 3
+  done' sh "$unit_data" "$unit_wal" "$@")
+refused() { case $nl$refusals$nl in *"$nl$1$nl"*) ;; *) false ;; esac; }
+
 for path in "$data" "$data/member" "$data/member/snap" "$data/member/snap/db" "$wal" "$wal"/*.wal; do
+  case $path in "$wal" | "$wal"/*) inner=$unit_wal${path#"$wal"} ;; *) inner=$unit_data${path#"$data"} ;; esac
   # etcd deletes old WAL segments, so test the existence last.
-  if ! as_user test -r "$path" -a -w "$path" && [ -e "$path" ]; then
+  if refused "$inner" && [ -e "$path" ]; then
     say inaccessible "$(stat -Lc %U -- "$path") $path"
     break
   fi
 done
 
-say now "$(date +%s)"
-for entry; do
-  path=${entry#*:}
-  say modified "$(stat -Lc %Y -- "$path" 2>/dev/null)"
-  if [ "${entry%%:*}" = unit ]; then
+path='' compared=''
+while [ $# -gt 0 ]; do
+  previous=$path kind=$1 path=$2 inner=$3
+  shift 3
+  if [ -n "$as_member" ] && [ "$path" != "$inner" ] && [ -e "$path" ] && [ ! "$path" -ef "/proc/$pid/root$inner" ] && [ ! -L "$path" ]; then
+    say new_mount "$inner"
+  elif [ "$kind" = watch ]; then
     continue
+  elif [ "$kind" = log ]; then
+    # systemd can create the directory at the start, and a failed start reports the file itself.
+    [ "$pid" = 0 ] || ! refused "$inner" || say unwritable_log "$path"
+    [ "$pid" != 0 ] || [ ! -f "$path" ] || say log "$path$nl$($as_user tail -n 50 -- "$path" 2>/dev/null)"
   elif [ ! -s "$path" ]; then
-    say missing "$path"
-  elif as_user test -r "$path"; then
-    if [ "${entry%%:*}" = key ] && public=$(openssl x509 -in "${previous:-}" -noout -pubkey 2>/dev/null) &&
-      private=$(openssl pkey -in "$path" -passin pass: -pubout 2>/dev/null) && [ "$public" != "$private" ]; then
-      say mismatch "$previous
-$path"
-    fi
-  elif as_user test -e "$path" && [ "$(stat -Lc %u -- "$path")" = 0 ]; then
-    say denied "$path"
-  else
-    say restricted "$path"
+    # systemd provides credentials only while the unit runs.
+    case $path in /run/credentials/*) [ "$pid" = 0 ] || say new_mount "$path" ;; *) say missing "$path" ;; esac
+  elif refused "$inner"; then
+    if $as_member test -e "$inner" && [ "$(stat -Lc %u -- "$path")" = 0 ]; then say denied "$path"; else say restricted "$path"; fi
+  elif [ "$kind" = key ] && [ "$compared" != "$previous$nl$path" ]; then
+    compared=$previous$nl$path
+    public=$(openssl x509 -in "$previous" -noout -pubkey) && private=$(openssl pkey -in "$path" -passin pass: -pubout) &&
+      [ "$public" != "$private" ] && say mismatch "$compared"
   fi
-  previous=$path
-done
+done 2>/dev/null
 
-[ "$(cat /proc/sys/net/ipv4/ip_nonlocal_bind)" = 1 ] || say addresses "$(ip -o address | awk '{ sub("/.*", "", $4); print $4 }')"
-say listeners "$(ss -Hltnp | grep -v "pid=$pid,")"
+if [ "$pid" = 0 ] && [ -n "$unit" ]; then
+  say unit "$(systemctl show --property=Result,ExecStartPre -- "$unit")"
+  say required "$(systemctl show --property=Requires,Requisite,BindsTo --value -- "$unit" |
+    sed 's/\\\\/\\/g' | xargs -r systemctl show --property=Id,ActiveState --)"
+fi 2>/dev/null
 
-while [ ! -e "$data" ]; do data=$(dirname "$data"); done
+[ "$(cat /proc/sys/net/ipv4/ip_nonlocal_bind)" = 1 ] || say addresses "$(ip -o address)"
+say listeners "$(ss -Hltnp)"
+
+while [ ! -e "$data/" ] && [ "$data" != "${data%/*}" ]; do data=${data%/*}; done
 mount=$(stat -c %m -- "$data/.")
-free=$(($(stat -f -c '%a*%S' -- "$data/.")))
+read -r blocks size inodes free_inodes <<END
+$(stat -f -c '%a %S %c %d' -- "$data/.")
+END
 say mount "$mount"
-say free $free
-[ "$(stat -f -c %c -- "$data/.")" = 0 ] || say inodes "$(stat -f -c %d -- "$data/.")"
-test -w "$data" || say read_only yes
-[ $free -gt 67108864 ] ||
+say free $((blocks * size))
+[ "$inodes" = 0 ] || say inodes "$free_inodes"
+[ -w "$data/" ] || say read_only yes
+[ $((blocks * size)) -gt 67108864 ] ||
   say largest "$(timeout 3 find "$mount" -xdev -type f -size +1M -printf '%s %p\n' 2>/dev/null | sort -rn | head -n 3)"

@@ -1,12 +1,15 @@
 //! No operation restarts a member that would not come back as the same member. The check runs in the plan, and again
 //! before each restart.
 
+use super::trial::Reuse;
 use super::{InspectedMember, Symptoms};
+use crate::config::MemberConfig;
 use crate::context::Planner;
-use crate::effect::{Action, Condition, Effect, LaneLocation};
+use crate::effect::{Action, Condition, Effect, LaneLocation, StartChange};
 use crate::error::{CallError, OperationError, PlanError};
 use crate::plan::{Lane, Plan};
 use crate::service;
+use futures::future::join_all;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::monitoring::diagnosis::{Cause, CauseKind};
@@ -28,13 +31,96 @@ fn tolerated_causes(kind: OperationKind) -> Vec<CauseKind> {
     }
 }
 
+impl StartChange {
+    pub(crate) fn between(before: &MemberConfig, after: &MemberConfig, binary: Option<String>) -> Self {
+        let names = before.settings().keys().chain(after.settings().keys());
+        let changed = names.filter(|name| before.get(name) != after.get(name));
+        Self { settings: changed.map(|name| (name.clone(), after.get(name).map(str::to_owned))).collect(), binary }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.settings.is_empty() && self.binary.is_none()
+    }
+
+    /// A guard that tries this change on `member`. [`Planner::check_restarts`] completes it.
+    pub(crate) fn guard(self, cluster: &ClusterId, member: &str) -> Action {
+        // A retry writes the files as they were planned, which would undo a correction in them.
+        let advice = match self.settings.is_empty() {
+            true => "Fix the cause, then retry",
+            false => "Fix the cause. If it is a setting, roll back and plan again; otherwise retry",
+        };
+        let condition = Condition::WouldRestart {
+            cluster: cluster.clone(),
+            member: member.to_owned(),
+            tolerated: Vec::new(),
+            files: Vec::new(),
+            change: self,
+        };
+        Effect::Guard { condition, otherwise: format!("{member} would not come back from a restart. {advice}") }.into()
+    }
+}
+
+/// The change that `effect` tries, if it is a guard for the member `name`.
+fn tried_change<'a>(effect: &'a Effect, name: &str) -> Option<&'a StartChange> {
+    match effect {
+        Effect::Guard { condition: Condition::WouldRestart { member, change, .. }, .. } if member == name => {
+            Some(change)
+        }
+        _ => None,
+    }
+}
+
 impl InspectedMember {
     /// Why the member must not be restarted. A member that is already stopped loses nothing by a failed start.
     fn restart_blocker(&self, tolerated: &[CauseKind]) -> Option<&Cause> {
-        let blocks_restart = |cause: &&Cause| {
-            cause.kind == CauseKind::HarmfulSetting || cause.kind == CauseKind::DataLost || self.diagnosis.running
-        };
+        let is_running = self.diagnosis.running || self.host.as_ref().is_some_and(|host| host.facts.is_ready);
+        let blocks_restart =
+            |cause: &&Cause| is_running || matches!(cause.kind, CauseKind::HarmfulSetting | CauseKind::DataLost);
         self.diagnosis.blockers().filter(blocks_restart).find(|cause| !tolerated.contains(&cause.kind))
+    }
+
+    /// Why the inspection could not decide whether the member would come back.
+    fn doubt(&self) -> Option<Cause> {
+        match self.host {
+            Some(_) => self.diagnosis.causes.iter().find(|cause| cause.kind == CauseKind::Unverified).cloned(),
+            None => Some(Cause::unverified(&self.diagnosis.problem)),
+        }
+    }
+
+    fn next_start_check(&self, tolerated: &[CauseKind]) -> Option<Check> {
+        let name = &self.record.name;
+        let Some(cause) = self.restart_blocker(tolerated) else {
+            return self
+                .doubt()
+                .map(|cause| Check::new("next_start", name, Verdict::Warn, cause.evidence, cause.advice));
+        };
+
+        let message = format!("the member would not come back from a restart: {}", cause.evidence);
+        let advice = match cause.advice.as_str() {
+            "" => "Run the fix that the finding on the cluster's overview offers",
+            advice => advice,
+        };
+        Some(Check::new("next_start", name, Verdict::Fail, message, advice))
+    }
+
+    fn guard_lane(&self, lane: &mut Lane, cluster: &ClusterId, kind: OperationKind) {
+        let name = &self.record.name;
+        let has_guard = lane.actions.iter().any(|action| tried_change(&action.effect, name).is_some());
+        if !has_guard && restarts(lane, &self.record, kind) {
+            // The guard goes first in the lane, because rolling back a lane that has begun also restarts the member.
+            lane.actions.insert(0, StartChange::default().guard(cluster, name));
+        }
+
+        let config = self.host.as_ref().and_then(|host| host.config.as_ref());
+        for action in &mut lane.actions {
+            if let Effect::Guard { condition: Condition::WouldRestart { member, tolerated, files, .. }, .. } =
+                &mut action.effect
+                && member == name
+            {
+                *tolerated = tolerated_causes(kind);
+                *files = config.iter().flat_map(|config| config.files()).map(|file| file.path.clone()).collect();
+            }
+        }
     }
 }
 
@@ -60,53 +146,50 @@ impl Planner {
         if !record.members.iter().any(|member| is_restarted(plan, member)) {
             return Ok(());
         }
-        let tolerated = tolerated_causes(kind);
+
+        let mut members = self.inspect_members(&record, &Symptoms::default()).await;
+        members.retain(|member| is_restarted(plan, &member.record));
+        let mut trials = Vec::new();
+        for member in &mut members {
+            // A new binary is not staged yet, so try the start that a rollback needs.
+            let change = plan.effects().find_map(|effect| tried_change(effect, &member.record.name));
+            let change = change.filter(|change| change.binary.is_none()).cloned().unwrap_or_default();
+            trials.push(async move { self.trials.judge(member, &change, Reuse::Passed).await });
+        }
+        join_all(trials).await;
+
         // An upgrade's rollback starts the installed binary, so it must be usable before the operation begins.
-        let tolerated_at_planning: Vec<CauseKind> =
-            tolerated.iter().copied().filter(|kind| *kind != CauseKind::Binary).collect();
-        for member in self.inspect_members(&record, &Symptoms::default()).await {
-            let (Some(host), true) = (&member.host, is_restarted(plan, &member.record)) else { continue };
-            let name = &member.record.name;
-            if let Some(cause) = member.restart_blocker(&tolerated_at_planning) {
-                let message = format!("the member would not come back from a restart: {}", cause.evidence);
-                let advice = match cause.advice.as_str() {
-                    "" => "Run the fix that the finding on the cluster's overview offers",
-                    advice => advice,
-                };
-                plan.checks.push(Check::new("next_start", name, Verdict::Fail, message, advice));
-            }
-            let files = host.config.iter().flat_map(|config| config.files()).map(|file| file.path.clone()).collect();
-            let condition = Condition::WouldRestart {
-                cluster: id.clone(),
-                member: name.clone(),
-                tolerated: tolerated.clone(),
-                files,
-            };
-            let otherwise = format!("{name} would not come back from a restart. Fix the cause, then retry");
-            let guard = Action::from(Effect::Guard { condition, otherwise });
-            let lanes = plan.steps.iter_mut().flat_map(|step| &mut step.lanes);
-            // The guard goes first in the lane, because rolling back a lane that has begun also restarts the member.
-            lanes
-                .filter(|lane| restarts(lane, &member.record, kind))
-                .for_each(|lane| lane.actions.insert(0, guard.clone()));
+        let mut tolerated = tolerated_causes(kind);
+        tolerated.retain(|kind| *kind != CauseKind::Binary);
+        for member in &members {
+            plan.checks.extend(member.next_start_check(&tolerated));
+            plan.steps.iter_mut().flat_map(|step| &mut step.lanes).for_each(|lane| member.guard_lane(lane, &id, kind));
         }
         Ok(())
     }
 
-    /// Evaluates [`Condition::WouldRestart`].
+    /// Evaluates [`Condition::WouldRestart`]. If that cannot be decided, it holds with a warning.
     pub(crate) async fn check_survives_restart(
         &self,
         id: &ClusterId,
         name: &str,
         tolerated: &[CauseKind],
-    ) -> Result<Result<(), CallError>, OperationError> {
-        let Some(mut record) = self.clusters.cluster(id).await? else { return Ok(Ok(())) };
+        change: &StartChange,
+    ) -> Result<Result<Option<String>, CallError>, OperationError> {
+        let Some(mut record) = self.clusters.cluster(id).await? else { return Ok(Ok(None)) };
         record.members.retain(|member| member.name == name);
-        let Some(member) = self.inspect_members(&record, &Symptoms::default()).await.pop() else { return Ok(Ok(())) };
+        let Some(mut member) = self.inspect_members(&record, &Symptoms::default()).await.pop() else {
+            return Ok(Ok(None));
+        };
         if member.host.is_none() {
             // The executor repeats the guard while the host reboots.
             return Err(OperationError::MemberDown(format!("{name}: {}", member.diagnosis.problem).into()));
         }
-        Ok(member.restart_blocker(tolerated).map_or(Ok(()), |cause| Err(cause.evidence.clone().into())))
+
+        self.trials.judge(&mut member, change, Reuse::Passed).await;
+        Ok(match member.restart_blocker(tolerated) {
+            Some(cause) => Err(cause.evidence.clone().into()),
+            None => Ok(member.doubt().map(|cause| format!("{name}: {}", cause.evidence))),
+        })
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::config::{FileRole, MemberConfig, SettingChange};
 use crate::context::Planner;
-use crate::effect::ClusterUpdate;
+use crate::effect::{ClusterUpdate, StartChange};
 use crate::error::PlanError;
 use crate::membership::{self, PlanningContext};
 use crate::plan::{Lane, Plan, Step};
@@ -61,7 +61,7 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
             Ok(config) => changes_for_member(&member.name(), config, &params.settings, context.version())?,
             Err(_) => changes.clone(),
         };
-        // Only etcd can validate some values in `settings.flags`, so they are written to one member at a time.
+        // A trial start cannot show how `settings.flags` affect the peers, so they are written to one member at a time.
         let step = if params.settings.flags.is_empty() {
             membership::settings_lane(member, &member_changes, "write_settings", &params.token).map(|lane| {
                 let location = lane.as_ref().map(|lane| lane.location.clone());
@@ -78,7 +78,10 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
         };
         match step {
             Ok(None) => {}
-            Ok(Some(step)) => {
+            Ok(Some(mut step)) => {
+                let settings = member_changes.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+                let trial = StartChange { settings, binary: None }.guard(&context.record.id, &member.name());
+                step.lanes[0].actions.insert(0, trial);
                 restarts.push(step);
                 plan.hosts.extend(member.host.as_ref().map(|host| host.id.clone()));
                 plan.checks.push(membership::restart_check(context, member));

@@ -60,6 +60,10 @@ impl StagingDir {
         Run::new(["rm", "-rf", &self.root]).into()
     }
 
+    pub fn etcd(&self, version: Version) -> String {
+        format!("{}/etcd", self.directory(Some(version)))
+    }
+
     pub fn etcdutl(&self, version: Version) -> String {
         format!("{}/etcdutl", self.directory(Some(version)))
     }

@@ -1,9 +1,11 @@
 //! The result of inspecting a member's host: the running etcd process, and the configuration of its next start.
 
+use super::LogLine;
 use crate::backups::snapshots::SurvivorState;
 use crate::clusters::config::Settings;
 use crate::etcd::version::Version;
 use crate::pki::CertificateInfo;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,15 +20,31 @@ pub struct MemberInspection {
     pub next: Result<NextStartConfig, ConfigError>,
     /// The host's addresses. Empty if they are unknown, or if the host may listen on any address.
     pub addresses: Vec<IpAddr>,
-    /// The listening sockets of other processes: address, port and process name.
+    /// The listening sockets of other processes that could be in etcd's way: address, port and process name.
     pub listeners: Vec<(String, u16, String)>,
     pub disk: Option<Disk>,
     /// The member's data on disk. Read only if etcd is not running.
     pub data: Option<Data>,
     /// The last log lines, oldest first. Read only if the member is down.
-    pub log: Vec<String>,
+    pub log: Vec<LogLine>,
+    /// The last lines of the file in `log-outputs`, if the last start wrote to it.
+    pub file_log: Vec<LogLine>,
+    pub failure: UnitFailure,
+    /// Why a part of the inspection was not possible.
+    pub unverified: Option<String>,
     /// The running peers whose peer port the host cannot connect to. Probed only if the member is down.
     pub unreachable_peers: Vec<String>,
+}
+
+/// systemd's account of a unit whose etcd is not running.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UnitFailure {
+    /// The unit's `Result`, such as `success` or `oom-kill`; empty without a unit.
+    pub result: String,
+    /// The program of the `ExecStartPre=` that failed.
+    pub failed_command: Option<String>,
+    /// The required units that are not active.
+    pub missing_units: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +72,8 @@ pub struct EtcdProcess {
 pub enum DataFileStatus {
     #[default]
     Same,
+    /// The database is the same, but the WAL is not.
+    DifferentWal,
     Different,
     Deleted,
 }
@@ -62,12 +82,18 @@ pub enum DataFileStatus {
 pub struct NextStartConfig {
     /// The file that holds most of the settings.
     pub file: String,
+    pub is_yaml: bool,
+    /// The file that sets each setting.
+    pub setting_files: BTreeMap<String, String>,
     pub settings: Settings,
     /// The settings that are set both by a command-line flag and by an environment variable.
     pub conflicts: Vec<String>,
     /// Whether a configuration or TLS file is newer than the last start or failure.
     pub changed: bool,
     pub user: String,
+    pub is_user_unknown: bool,
+    /// A file in `log-outputs` that etcd cannot open.
+    pub unwritable_log: Option<String>,
     pub binary: String,
     /// The version of the etcd binary; `None` if the binary does not run.
     pub version: Option<Version>,
@@ -83,6 +109,12 @@ pub struct NextStartConfig {
     pub authorities: Vec<(String, CertificateInfo)>,
     /// A certificate cannot be parsed, or the peer CA file does not trust the member's own peer certificate.
     pub tls_problem: Option<String>,
+}
+
+impl NextStartConfig {
+    pub(super) fn file_of(&self, setting: &str) -> &str {
+        self.setting_files.get(setting).unwrap_or(&self.file)
+    }
 }
 
 /// Why a file cannot be read.

@@ -5,11 +5,15 @@ use serde_json::Value;
 const MAX_QUOTE_CHARS: usize = 300;
 
 /// Phrases in log lines without a level that mean that etcd exited or that systemd could not run it.
-const FATAL_PHRASES: [&str; 8] = [
+const FATAL_PHRASES: [&str; 12] = [
     "panic: ",
     "fatal error: ",
     "flag provided but not defined",
+    "flag needs an argument",
+    "bad flag syntax",
     "invalid value ",
+    "invalid boolean value ",
+    "unexpected error setting up ",
     "error verifying flags",
     "failed to verify flags",
     "Failed at step ",
@@ -34,27 +38,53 @@ const WAL_DAMAGE_PHRASES: [&str; 7] = [
     "failed to find database snapshot file",
     "is out of range [lastIndex",
     "wal: file not found",
-    "wal: max entry size limit exceeded",
-    "failed initial corruption check",
+    "max entry size limit exceeded",
+    "found data inconsistency with peers",
 ];
 
+/// A line of a member's log, without secrets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogLine {
+    /// The journal's priority, from 0 (emergency) to 7 (debug). etcd 3.4 puts its log level only here.
+    pub priority: u8,
+    pub text: String,
+}
+
+impl From<String> for LogLine {
+    fn from(text: String) -> Self {
+        Self { priority: 6, text }
+    }
+}
+
 /// Returns the fatal log line of the last failed start, if there is one.
-pub fn fatal_line(log: &[String]) -> Option<String> {
+pub fn fatal_line(log: &[LogLine]) -> Option<String> {
     // The newest start can still be in progress, so the search continues to the start before it.
     let mut starts = 0;
-    let recent = log.iter().rev().take_while(|line| {
+    let recent = log.iter().rev().take_while(|LogLine { text: line, .. }| {
         starts += usize::from(line.starts_with("Starting ") || line.starts_with("Started "));
         starts < 2 && !line.contains("ready to serve client requests")
     });
     let is_fatal = |(level, text): &(String, String)| {
         matches!(level.as_str(), "fatal" | "panic") || FATAL_PHRASES.iter().any(|phrase| text.contains(phrase))
     };
-    recent.map(|line| parse_line(line)).find(is_fatal).map(|(_, text)| text)
+    recent.map(parse_line).find(is_fatal).map(|(_, text)| text)
+}
+
+/// The error in the complete output of an etcd that has exited.
+pub fn exit_reason(output: &[LogLine]) -> Option<String> {
+    let is_message = |(level, text): &(String, String)| !text.is_empty() && level != "info";
+    fatal_line(output).or_else(|| output.iter().rev().map(parse_line).find(is_message).map(|(_, text)| text))
+}
+
+/// Whether systemd gave up the last start because of another unit.
+pub(super) fn ends_with_failed_dependency(log: &[LogLine]) -> bool {
+    let mut since_last_start = log.iter().rev().take_while(|line| !line.text.starts_with("Start"));
+    since_last_start.any(|line| line.text.starts_with("Dependency failed for "))
 }
 
 /// The newest warning or error.
-pub(super) fn last_warning(log: &[String]) -> Option<String> {
-    let mut lines = log.iter().rev().map(|line| parse_line(line));
+pub(super) fn last_warning(log: &[LogLine]) -> Option<String> {
+    let mut lines = log.iter().rev().map(parse_line);
     // Skip warnings about slow requests, because they contain key names.
     lines
         .find(|(level, text)| matches!(level.as_str(), "warn" | "error") && !text.contains("request"))
@@ -70,11 +100,24 @@ pub(super) fn reports_damaged_data(line: &str) -> bool {
 }
 
 /// The level of a line, and its message with the `error` field.
-fn parse_line(line: &str) -> (String, String) {
-    let json: Value = serde_json::from_str(line).unwrap_or_default();
-    let text = match (json["msg"].as_str(), json["error"].as_str()) {
-        (Some(message), Some(error)) => format!("{message}: {error}"),
-        (message, _) => message.unwrap_or(line).to_owned(),
+fn parse_line(line: &LogLine) -> (String, String) {
+    // The console format has a time, a level, a caller, a message and JSON fields.
+    let columns: Vec<&str> = line.text.splitn(5, '\t').collect();
+    let json: Value = serde_json::from_str(columns.last().unwrap_or(&"")).unwrap_or_default();
+    // Outside the journal, etcd 3.4 writes a time, the level's initial, a bar and the message.
+    let capnslog = line.text.split_once(" | ").and_then(|(head, message)| Some((head.rsplit_once(' ')?.1, message)));
+
+    let (level, message) = match (json["msg"].as_str(), columns.as_slice(), capnslog) {
+        (Some(message), ..) => (json["level"].as_str().unwrap_or_default(), message),
+        (_, [_, level, _, message, ..], _) => (*level, *message),
+        (.., Some(("C", message))) => ("fatal", message),
+        (.., Some(("E" | "W", message))) => ("warn", message),
+        (.., Some(("N" | "I", message))) => ("info", message),
+        _ if line.priority <= 2 => ("fatal", line.text.as_str()),
+        _ if line.priority <= 4 => ("warn", line.text.as_str()),
+        _ => ("", line.text.as_str()),
     };
-    (json["level"].as_str().unwrap_or_default().to_owned(), text.trim().chars().take(MAX_QUOTE_CHARS).collect())
+
+    let text = json["error"].as_str().map_or_else(|| message.to_owned(), |error| format!("{message}: {error}"));
+    (level.to_owned(), text.trim().chars().take(MAX_QUOTE_CHARS).collect())
 }

@@ -3,9 +3,8 @@
 use super::inspection::{
     ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,
 };
-use super::{Cause, CauseKind as Kind, Remedy, Repair, log};
+use super::{Cause, CauseKind as Kind, Remedy, Repair, failure};
 use crate::Timestamp;
-use crate::backups::snapshots::SurvivorState;
 use crate::clusters::config::Settings;
 use crate::clusters::{ClusterMemberRecord, is_local_url};
 use crate::etcd::version::Version;
@@ -18,17 +17,6 @@ use std::net::IpAddr;
 
 /// etcd preallocates a WAL segment of this size when it starts.
 const MIN_FREE_BYTES: u64 = 64 << 20;
-
-/// Log errors whose cause another rule checks directly on the host. If that rule finds nothing, the error is outdated.
-const ERRORS_WITH_HOST_CHECKS: [&str; 7] = [
-    "no space left on device",
-    "read-only file system",
-    "address already in use",
-    "cannot assign requested address",
-    "permission denied",
-    "no such file or directory",
-    "Failed at step EXEC",
-];
 
 /// Advice for a member that belongs to another cluster. The member is not simply replaced, because it may be the last
 /// one with the original data.
@@ -64,6 +52,7 @@ pub fn causes(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Ve
         }
     }));
     causes.extend(unit_cause(host));
+    causes.extend(host.unverified.as_deref().map(Cause::unverified));
     match &host.next {
         Err(ConfigError::Unsupported) => {}
         Err(_) if host.masked => {}
@@ -88,7 +77,7 @@ pub fn causes(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Ve
         }
     }
     if !expected.healthy && causes.iter().all(|cause| !cause.prevents_start()) {
-        causes.insert(0, unexplained_failure_cause(host));
+        causes.insert(0, failure::cause(host));
     }
     causes.sort_by_key(|cause| Reverse(cause.severity));
     causes
@@ -115,13 +104,27 @@ fn setting_causes(next: &NextStartConfig) -> Vec<Cause> {
     let mut causes = Vec::new();
     let is_true = |value: &String| matches!(value.to_lowercase().as_str(), "true" | "t" | "1" | "yes" | "on");
     if next.settings.get("force-new-cluster").is_some_and(is_true) {
-        let evidence = format!("force-new-cluster is set in {}, so a start evicts all other members", next.file);
+        let file = next.file_of("force-new-cluster");
+        let evidence = format!("force-new-cluster is set in {file}, so a start evicts all other members");
         causes.push(repair(Kind::HarmfulSetting, evidence, Repair::Setting("force-new-cluster", None)));
     }
     if !next.conflicts.is_empty() {
-        let evidence =
-            format!("etcd rejects a setting that is both a flag and a variable: {}", next.conflicts.join(", "));
+        let flags: Vec<String> =
+            next.conflicts.iter().map(|name| format!("--{name} in {}", next.file_of(name))).collect();
+        let evidence = format!("etcd rejects a setting that is both a flag and a variable: {}", flags.join(", "));
         causes.push(Cause::manual(Kind::InvalidConfiguration, evidence, "Remove the flag or the variable"));
+    }
+    if next.is_user_unknown {
+        let evidence = format!("the unit's user {} does not exist", next.user);
+        causes.push(Cause::manual(
+            Kind::InvalidConfiguration,
+            evidence,
+            "Create the user, or correct User= in the unit",
+        ));
+    }
+    if let Some(path) = &next.unwritable_log {
+        let evidence = format!("etcd cannot write to {path} (log-outputs is set in {})", next.file_of("log-outputs"));
+        causes.push(Cause::manual(Kind::InvalidConfiguration, evidence, "Correct the setting or the file's directory"));
     }
     causes
 }
@@ -192,12 +195,18 @@ fn disk(disk: &Disk) -> Option<Cause> {
 fn data_cause(host: &MemberInspection, next: &NextStartConfig, expected: &ExpectedMemberState<'_>) -> Option<Cause> {
     let configured = &next.data_dir;
     let wrong_data_dir_cause = |actual: &String| {
-        let evidence = format!("its data is in {actual}, but {} sets data-dir to {configured}", next.file);
+        let evidence =
+            format!("its data is in {actual}, but {} sets data-dir to {configured}", next.file_of("data-dir"));
         repair(Kind::DataDirectory, evidence, Repair::Setting("data-dir", Some(actual.clone())))
     };
     if let Some(running) = &host.running {
         return match running.data_file {
             DataFileStatus::Same => None,
+            DataFileStatus::DifferentWal => Some(Cause::manual(
+                Kind::InvalidConfiguration,
+                format!("its WAL is not where wal-dir in {} expects it", next.file_of("wal-dir")),
+                "Set wal-dir to the directory that etcd has open",
+            )),
             DataFileStatus::Different if *configured != expected.member.data_dir => {
                 Some(wrong_data_dir_cause(&running.data_dir))
             }
@@ -288,7 +297,7 @@ fn listener_causes(host: &MemberInspection, next: &NextStartConfig, expected: &E
             continue;
         }
         let current = host.running.as_ref().and_then(|running| running.settings.get(setting));
-        let evidence = format!("{setting} in {} does not serve {url}", next.file);
+        let evidence = format!("{setting} in {} does not serve {url}", next.file_of(setting));
         match current.filter(|current| listeners_accept(current, url)) {
             _ if listeners_accept(list, url) => {}
             Some(current) => {
@@ -302,6 +311,12 @@ fn listener_causes(host: &MemberInspection, next: &NextStartConfig, expected: &E
             None => {}
         }
         causes.extend(list.split(',').find_map(|url| bind_failure_cause(host, url.trim())));
+    }
+    // A container's other listeners can be on its own network.
+    if !expected.member.layout.is_containerized() {
+        let lists =
+            ["listen-metrics-urls", "listen-client-http-urls"].into_iter().filter_map(|name| next.settings.get(name));
+        causes.extend(lists.flat_map(|list| list.split(',')).find_map(|url| bind_failure_cause(host, url.trim())));
     }
     causes.dedup();
     causes
@@ -333,8 +348,7 @@ fn bind_failure_cause(host: &MemberInspection, url: &str) -> Option<Cause> {
     }
     let overlaps = |other: &str| other == address || is_wildcard(other) || is_wildcard(&address);
     let (.., process) = host.listeners.iter().find(|(other, other_port, _)| *other_port == port && overlaps(other))?;
-    let cause = Cause::manual(Kind::PortInUse, format!("{process} is using port {port}"), "Stop that process");
-    host.running.is_none().then_some(cause)
+    Some(Cause::manual(Kind::PortInUse, format!("{process} is using port {port}"), "Stop that process"))
 }
 
 /// Reports differences between the running member and its next start, because any such change can break a restart.
@@ -366,31 +380,6 @@ fn pending_change_cause(running: &EtcdProcess, next: &NextStartConfig) -> Option
         }
     }
     let evidence = format!("its next start changes {}", changes.join(", "));
-    let advice = "Revert the change, or restart the member now to verify it";
+    let advice = "Revert the change, or restart the member to apply it";
     (!changes.is_empty()).then(|| Cause::manual(Kind::PendingChange, evidence, advice).with_severity(severity))
-}
-
-/// Explains a member that is down although no rule found a fault on its host.
-fn unexplained_failure_cause(host: &MemberInspection) -> Cause {
-    let warning = |cause: Cause| cause.with_severity(Severity::Warning);
-    if host.running.is_some() && !host.unreachable_peers.is_empty() {
-        let evidence = format!("etcd is running, but cannot connect to {}", host.unreachable_peers.join(", "));
-        return warning(Cause::manual(Kind::PeerNetwork, evidence, "Check the firewalls and routes between the hosts"));
-    }
-    if host.running.is_some() {
-        let quote = log::last_warning(&host.log).map(|line| format!(". Its last warning is “{line}”"));
-        let advice = "Check its log, and the network path from the console";
-        return warning(Cause::manual(Kind::Unknown, format!("etcd is running{}", quote.unwrap_or_default()), advice));
-    }
-    let fatal = log::fatal_line(&host.log).filter(|_| host.state != SurvivorState::Stopped);
-    let changed = host.next.as_ref().is_ok_and(|next| next.changed);
-    match fatal {
-        Some(line) if log::reports_damaged_data(&line) => {
-            Cause::new(Kind::DataDamaged, format!("its data is damaged: “{line}”"), Remedy::Replace)
-        }
-        Some(line) if !changed && !ERRORS_WITH_HOST_CHECKS.iter().any(|error| line.contains(error)) => {
-            Cause::manual(Kind::Unknown, format!("etcd exits with “{line}”"), "Correct this error on the host")
-        }
-        _ => warning(Cause::new(Kind::Stopped, "etcd is stopped", Remedy::Start)),
-    }
 }

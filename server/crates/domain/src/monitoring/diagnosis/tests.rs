@@ -35,12 +35,15 @@ fn healthy_host() -> MemberInspection {
         disk: Some(Disk { free: 1 << 30, ..Disk::default() }),
         data: None,
         log: Vec::new(),
+        file_log: Vec::new(),
+        failure: UnitFailure::default(),
+        unverified: None,
         unreachable_peers: Vec::new(),
     }
 }
 
 fn failed_host(log: &[&str]) -> MemberInspection {
-    let log = log.iter().map(|line| (*line).to_owned()).collect();
+    let log = log.iter().map(|line| (*line).to_owned().into()).collect();
     let data = Some(Data::Present("c1".into()));
     MemberInspection { state: SurvivorState::Failed, running: None, data, log, ..healthy_host() }
 }
@@ -133,11 +136,13 @@ fn member_failure_is_diagnosed_from_the_last_fatal_log_line_unless_etcd_started_
     for (log, kind, evidence) in [
         (&["Starting etcd", unknown_error, "Starting etcd"][..], Kind::Unknown, "“discovery failed: something new”"),
         (&["Starting etcd", panic, "goroutine 1 [running]:"], Kind::DataDamaged, panic),
-        (&["Starting etcd", full], Kind::Stopped, "etcd is stopped"),
+        (&["Starting etcd", full], Kind::Unknown, "may have been fixed"),
+        (&["2026-01-02 03:04:05.6 C | etcdmain: a1 found data inconsistency with peers"], Kind::DataDamaged, "peers"),
+        (&["03:04\tfatal\tetcd.go:1\tfailed\t{\"error\": \"why\"}", "main.main"], Kind::Unknown, "“failed: why”"),
         (
             &[unknown_error, "Starting etcd", "ready to serve client requests", "killed"],
-            Kind::Stopped,
-            "etcd is stopped",
+            Kind::Unknown,
+            "without logging an error",
         ),
     ] {
         let causes = diagnose(&failed_host(log));

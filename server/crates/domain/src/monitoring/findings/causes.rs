@@ -26,10 +26,14 @@ fn restart_hazard_finding(member: &MemberView, diagnosis: &MemberDiagnosis) -> O
     // member has started since, so the inspection is outdated.
     let causes =
         diagnosis.causes.iter().filter(|cause| diagnosis.running && cause.kind != CauseKind::CertificateExpired);
-    let causes: Vec<&Cause> = causes.collect();
+    // A member that can never be verified would have a permanent finding. Plans warn about it instead.
+    let causes: Vec<&Cause> =
+        causes.filter(|cause| cause.kind != CauseKind::Unverified || cause.severity != Severity::Advice).collect();
     let (worst, name) = (*causes.first()?, &diagnosis.member);
     let (code, opening_clause) = match worst.kind {
-        CauseKind::PendingChange => (Code::PendingChange, format!("{name} differs from its files")),
+        CauseKind::PendingChange | CauseKind::Unverified => {
+            (Code::PendingChange, format!("{name} differs from its files"))
+        }
         _ => (Code::UnsafeRestart, format!("{name} is working, but a restart or reboot is not safe")),
     };
     let finding = Finding::new(code, worst.severity, format_causes(&opening_clause, &causes)).with_subject(name);
@@ -93,10 +97,14 @@ pub(super) fn diagnosed_outage_finding(summary: &Finding, view: &ClusterView, di
         return summary.clone().with_fix_needing_input(Kind::RescueCluster);
     }
     let mut causes: Vec<&Cause> = voters.iter().flat_map(|voter| &voter.causes).chain(&diagnosis.console).collect();
-    causes.sort_by_key(|cause| (!cause.prevents_start(), cause.kind == CauseKind::Unknown));
+    causes.sort_by_key(|cause| {
+        (!cause.prevents_start(), cause.kind == CauseKind::Unverified, cause.kind == CauseKind::Unknown)
+    });
     // A running member without a fault is only waiting for quorum, so it is not reported unless all voters are running.
     let all_up = voters.iter().all(|voter| voter.is_up());
-    let is_waiting = |voter: &MemberDiagnosis| voter.causes.iter().all(|cause| cause.kind == CauseKind::Unknown);
+    let is_waiting = |voter: &MemberDiagnosis| {
+        voter.causes.iter().all(|cause| matches!(cause.kind, CauseKind::Unknown | CauseKind::Unverified))
+    };
     let mut evidence = vec![summary.evidence.clone()];
     evidence.extend(diagnosis.console.iter().map(|cause| format_causes("The console cannot connect", &[cause])));
     for voter in voters.iter().filter(|voter| all_up || !voter.running || !is_waiting(voter)) {

@@ -156,6 +156,11 @@ pub(super) fn no_quorum_check(params: &RescueParams, report: &SurvivorReport) ->
             let advice = "Check that operation first. Rolling it back, if possible, restores the previous state";
             Check::new("no_quorum", "", Verdict::Warn, message, advice)
         }
+        None if !report.standalone.is_empty() => {
+            let message = format!("{} each run a separate cluster", report.standalone.join(" and "));
+            let advice = "Only the recovery source's keys are kept. Check which member your clients have written to";
+            Check::new("no_quorum", "", Verdict::Warn, message, advice)
+        }
         Some(advice) => Check::new("no_quorum", "", Verdict::Fail, "quorum can be restored without a recovery", advice),
         None => Check::new("no_quorum", "", Verdict::Pass, "the reachable members cannot form a quorum", ""),
     }

@@ -3,7 +3,7 @@
 
 use super::voters;
 use crate::context::Planner;
-use crate::diagnosis::LOG_LINES;
+use crate::diagnosis::{LOG_LINES, log_lines};
 use crate::effect::ClusterTarget;
 use crate::error::{CallError, PlanError};
 use crate::membership::{self, host_of};
@@ -53,6 +53,8 @@ pub(super) struct SurvivorReport {
     pub held: BTreeSet<HostId>,
     /// A majority responds, so no recovery is needed.
     pub has_quorum: bool,
+    /// The members that each run a cluster of their own.
+    pub standalone: Vec<String>,
     /// How etcd's member list differs from the inventory.
     pub membership: MembershipDifference,
     /// Usable snapshots, in the order in which they are offered.
@@ -73,6 +75,9 @@ impl SurvivorReport {
             {
                 survivor.state = SurvivorState::Failed;
             }
+        }
+        for survivor in survivors.iter_mut().filter(|survivor| self.standalone.contains(&survivor.member)) {
+            survivor.state = SurvivorState::Failed;
         }
         restart_advice(&survivors, &self.membership, excluded)
     }
@@ -157,7 +162,9 @@ pub(super) async fn inspect_survivors(
         survivors.push(survivor);
     }
     rank_survivors(&mut survivors);
-    let membership = voters::difference(planner, record, probe.members, &survivors, &member_hosts).await;
+    let mut original_members = survivors.clone();
+    original_members.retain(|survivor| !probe.standalone.contains(&survivor.member));
+    let membership = voters::difference(planner, record, probe.members, &original_members, &member_hosts).await;
     Ok(SurvivorReport {
         cluster: record.id.clone(),
         member_hosts,
@@ -166,6 +173,7 @@ pub(super) async fn inspect_survivors(
         networks,
         held,
         has_quorum: probe.majority.is_some(),
+        standalone: probe.standalone,
         membership,
         snapshots: planner.snapshots.usable_snapshots(&record.id).await?,
         marks: planner.clusters.revision_samples(&record.id).await?,
@@ -310,7 +318,7 @@ async fn read_status_and_data(
         && data.log_end != WalState::Damaged
         && let Ok(log) = service.logs(&host, &JournalStart::Last(LOG_LINES)).await
     {
-        let fatal = fatal_line(&log.into_iter().map(|entry| entry.message).collect::<Vec<_>>());
+        let fatal = fatal_line(&log_lines(&log));
         let damage = fatal.filter(|line| reports_damaged_database(line));
         data.db_problem = damage.map(|line| format!("etcd failed to open it: {line}")).unwrap_or_default();
     }

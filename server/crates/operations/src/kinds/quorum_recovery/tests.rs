@@ -61,6 +61,7 @@ fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
         networks: Default::default(),
         held,
         has_quorum: false,
+        standalone: Vec::new(),
         membership: Default::default(),
         snapshots,
         marks,

@@ -3,7 +3,9 @@
 use super::nodes::Node;
 use super::releases::{Releases, pins, versions_to_stage};
 use crate::config::{MemberConfig, SettingChange};
-use crate::effect::{Action, ClusterTarget, ClusterUpdate, Effect, SnapshotWork, VersionState, minor_version};
+use crate::effect::{
+    Action, ClusterTarget, ClusterUpdate, Effect, SnapshotWork, StartChange, VersionState, minor_version,
+};
 use crate::membership::{self, PlanningContext};
 use crate::plan::{Lane, Plan, Step};
 use crate::steps::staging::StagingDir;
@@ -282,6 +284,16 @@ impl StepBuilder<'_> {
             changes.extend(v2.settings());
         }
         let config = planned.config.with(&changes)?;
+
+        // Each member also tries a release when it is staged, before the first member stops.
+        let trial = |current: &MemberConfig| {
+            StartChange::between(current, &config, Some(planned.stage.etcd(to))).guard(&self.context.record.id, &name)
+        };
+        let staging = self.plan.steps.iter_mut().filter(|step| step.key == format!("stage_{to}"));
+        for lane in staging.flat_map(|step| &mut step.lanes).filter(|lane| lane.location == planned.node.location) {
+            lane.actions.push(trial(planned.node.config));
+        }
+
         // Use a token per release, so that each release has its own backups of the replaced files.
         let token = format!("{}-{to}", self.token);
         let (marker, not_started) = start_marker(&token, "upgrade");
@@ -314,7 +326,8 @@ impl StepBuilder<'_> {
         let before_undo = before.iter().map(|action| action.clone().unless(down.clone()));
         let before_undo: Vec<Action> = before_undo.chain(reversibility_guard).collect();
         let actions = ReversibleActions {
-            actions: [before, marker.actions, files.actions, restart.clone(), verify].concat(),
+            actions: [vec![trial(&planned.config)], before, marker.actions, files.actions, restart.clone(), verify]
+                .concat(),
             undo: [before_undo, files.undo, restart, marker.undo].concat(),
         };
         let lane = Lane {

@@ -1,0 +1,77 @@
+//! Explains a member that is down although no rule found a fault on its host.
+
+use super::{Cause, CauseKind as Kind, MemberInspection, Remedy, log, trial};
+use crate::backups::snapshots::SurvivorState;
+use crate::monitoring::findings::Severity;
+
+/// Log errors whose cause another rule checks directly on the host. If that rule finds nothing, the error is outdated.
+const ERRORS_WITH_HOST_CHECKS: [&str; 7] = [
+    "no space left on device",
+    "read-only file system",
+    "address already in use",
+    "cannot assign requested address",
+    "permission denied",
+    "no such file or directory",
+    "Failed at step EXEC",
+];
+
+pub(super) fn cause(host: &MemberInspection) -> Cause {
+    match host.running {
+        Some(_) => running_cause(host).with_severity(Severity::Warning),
+        None => unit_failure_cause(host).unwrap_or_else(|| exit_cause(host)),
+    }
+}
+
+fn running_cause(host: &MemberInspection) -> Cause {
+    if !host.unreachable_peers.is_empty() {
+        let evidence = format!("etcd is running, but cannot connect to {}", host.unreachable_peers.join(", "));
+        return Cause::manual(Kind::PeerNetwork, evidence, "Check the firewalls and routes between the hosts");
+    }
+
+    let quote = log::last_warning(&host.log).map(|line| format!(". Its last warning is “{line}”"));
+    let advice = "Check its log, and the network path from the console";
+    Cause::manual(Kind::Unknown, format!("etcd is running{}", quote.unwrap_or_default()), advice)
+}
+
+/// Reports a start that failed before systemd ran etcd. Only another start shows whether the fault is gone, so the cause
+/// does not block one.
+fn unit_failure_cause(host: &MemberInspection) -> Option<Cause> {
+    let unit = &host.unit;
+    let evidence = if log::ends_with_failed_dependency(&host.log) && !host.failure.missing_units.is_empty() {
+        format!("{unit} requires {}, which did not start", host.failure.missing_units.join(" and "))
+    } else {
+        let program = host.failure.failed_command.as_ref().filter(|_| host.state == SurvivorState::Failed)?;
+        format!("the ExecStartPre command {program} of {unit} fails")
+    };
+    let advice = "Correct this error on the host, then start the member";
+    Some(Cause::manual(Kind::Unit, evidence, advice).with_severity(Severity::Warning))
+}
+
+fn exit_cause(host: &MemberInspection) -> Cause {
+    let start = |kind, evidence: String| Cause::new(kind, evidence, Remedy::Start).with_severity(Severity::Warning);
+    let next = host.next.as_ref().ok();
+    let fatal = log::fatal_line(&host.log).or_else(|| log::fatal_line(&host.file_log));
+
+    let Some(line) = fatal else {
+        return match (host.state, host.failure.result.as_str()) {
+            (SurvivorState::Failed, "") => start(Kind::Unknown, "etcd has exited without logging an error".into()),
+            (SurvivorState::Failed, result) if result != "success" => {
+                start(Kind::Unknown, format!("{} has failed with the result “{result}”", host.unit))
+            }
+            _ => start(Kind::Stopped, "etcd is stopped".into()),
+        };
+    };
+
+    if host.state == SurvivorState::Stopped {
+        start(Kind::Stopped, format!("etcd is stopped. Its last start failed with “{line}”"))
+    } else if log::reports_damaged_data(&line) {
+        Cause::new(Kind::DataDamaged, format!("its data is damaged: “{line}”"), Remedy::Replace)
+    } else if next.is_some_and(|next| next.changed) || ERRORS_WITH_HOST_CHECKS.iter().any(|error| line.contains(error))
+    {
+        start(Kind::Unknown, format!("etcd failed with “{line}”, which may have been fixed since"))
+    } else {
+        let source = next.and_then(|next| trial::source_of(&line, next, None)).map(|source| format!(" ({source})"));
+        let evidence = format!("etcd exits with “{line}”{}", source.unwrap_or_default());
+        Cause::manual(Kind::Unknown, evidence, "Correct this error on the host")
+    }
+}

@@ -1,0 +1,107 @@
+//! Parses the output of `probe.sh`.
+
+use crate::diagnosis::quotable;
+use quorate_domain::etcd::version::Version;
+use quorate_domain::monitoring::diagnosis::{Disk, LogLine, UnitFailure};
+use std::net::IpAddr;
+
+/// The unit of the start time in `/proc/PID/stat`.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+pub(super) struct ProbeOutput(pub Vec<(String, String)>);
+
+impl ProbeOutput {
+    pub fn parse(text: &str) -> Self {
+        Self(text.split('\0').filter_map(|record| record.split_once('=')).map(super::to_owned_pair).collect())
+    }
+
+    pub fn has(&self, key: &str) -> bool {
+        !self.get(key).is_empty()
+    }
+
+    pub fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(name, _)| name == key).map(|(_, value)| value.as_str())
+    }
+
+    pub fn get<'a>(&'a self, key: &'a str) -> &'a str {
+        self.all(key).next().unwrap_or_default()
+    }
+
+    pub fn number(&self, key: &str) -> Option<u64> {
+        self.get(key).parse().ok()
+    }
+
+    pub fn version(&self, key: &str) -> Option<Version> {
+        self.get(key).lines().find_map(|line| line.strip_prefix("etcd Version: ")?.trim().parse().ok())
+    }
+
+    pub fn uptime_seconds(&self) -> Option<f64> {
+        let start = |stat: &str| stat.rsplit_once(") ")?.1.split(' ').nth(19)?.parse::<f64>().ok();
+        let (etcd, probe) = self.get("starts").split_once('\n')?;
+        Some((start(probe)? - start(etcd)?) / TICKS_PER_SECOND)
+    }
+
+    /// When a file last changed, in seconds since the epoch. Unlike the modification time, no copy preserves this time.
+    pub fn changed_at(&self, path: &str) -> Option<f64> {
+        let entries = self.get("changes").lines().filter_map(|line| line.split_once(' '));
+        entries.filter(|(_, name)| *name == path).filter_map(|(time, _)| time.parse().ok()).reduce(f64::max)
+    }
+
+    pub fn addresses(&self) -> Vec<IpAddr> {
+        let address = |line: &str| line.split_whitespace().nth(3)?.split('/').next()?.parse().ok();
+        self.get("addresses").lines().filter_map(address).collect()
+    }
+
+    /// The listeners on the ports that the process `pid` does not listen on itself.
+    pub fn listeners(&self, pid: u32) -> Vec<(String, u16, String)> {
+        // A socket without a known owner could belong to that process.
+        let lines = self.get("listeners").lines().filter(|line| pid == 0 || line.contains("pid="));
+        let own = lines.clone().filter(|line| line.contains(&format!("pid={pid},")));
+        let own_ports: Vec<u16> = own.filter_map(parse_listener).map(|(_, port, _)| port).collect();
+        lines.filter_map(parse_listener).filter(|(_, port, _)| !own_ports.contains(port)).collect()
+    }
+
+    /// The end of a log file that has changed after the time `since`.
+    pub fn file_log(&self, since: f64) -> Vec<LogLine> {
+        let mut logs = self.all("log").filter_map(|log| log.split_once('\n'));
+        let (_, text) = logs.find(|(path, _)| self.changed_at(path) >= Some(since)).unwrap_or_default();
+        text.lines().map(|line| quotable(line).into()).collect()
+    }
+
+    pub fn unit_failure(&self) -> UnitFailure {
+        // Only the program is reported, because its arguments can contain secrets.
+        let commands = properties(self.get("unit"), "ExecStartPre={ path=");
+        let mut failed =
+            commands.filter(|command| command.contains("; ignore_errors=no") && !command.contains("; status=0"));
+
+        let required = self.get("required").split("\n\n").filter(|unit| !unit.contains("ActiveState=active"));
+        UnitFailure {
+            result: properties(self.get("unit"), "Result=").collect(),
+            failed_command: failed.find_map(|command| command.split(" ;").next()).map(str::to_owned),
+            missing_units: required.flat_map(|unit| properties(unit, "Id=")).map(str::to_owned).collect(),
+        }
+    }
+
+    pub fn disk(&self) -> Option<Disk> {
+        let file =
+            |line: &str| line.split_once(' ').and_then(|(size, path)| Some((path.to_owned(), size.parse().ok()?)));
+        Some(Disk {
+            mount_point: self.get("mount").to_owned(),
+            free: self.number("free")?,
+            out_of_inodes: self.number("inodes") == Some(0),
+            read_only: self.has("read_only"),
+            largest: self.get("largest").lines().filter_map(file).collect(),
+        })
+    }
+}
+
+fn properties<'a>(text: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+    text.lines().filter_map(move |line| line.strip_prefix(prefix))
+}
+
+/// Parses a line of `ss -Hltnp`.
+fn parse_listener(line: &str) -> Option<(String, u16, String)> {
+    let (address, port) = line.split_whitespace().nth(3)?.rsplit_once(':')?;
+    let process = line.split('"').nth(1).unwrap_or("another process");
+    Some((address.trim_matches(['[', ']']).to_owned(), port.parse().ok()?, process.to_owned()))
+}

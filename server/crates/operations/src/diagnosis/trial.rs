@@ -1,0 +1,137 @@
+//! Lets etcd judge a running member's next start, in a trial start without the member's network and data.
+
+mod overrides;
+
+pub(super) use overrides::{files_in, is_log_file};
+
+use super::{InspectedMember, quotable};
+use crate::config::{MemberConfig, SettingChange};
+use crate::effect::StartChange;
+use quorate_domain::HostId;
+use quorate_domain::clusters::config::Settings;
+use quorate_domain::monitoring::diagnosis::{LogLine, Trial, exit_reason};
+use quorate_remote::{Command, Host};
+use sha2::{Digest, Sha256};
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+const SCRIPT: &str = concat!(include_str!("member.sh"), include_str!("trial.sh"));
+const TIMEOUT: Duration = Duration::from_secs(45);
+const REJECTED_STATUS: i32 = 3;
+const RESULTS_PER_HOST: usize = 16;
+
+/// The facts about a running member that a trial needs.
+pub(crate) struct RunningMember {
+    pub pid: u32,
+    /// The known settings of the process.
+    pub settings: Settings,
+    /// Whether the next start may differ from the process.
+    pub differs: bool,
+    /// The change times of the binary and of the files that settings name.
+    pub file_changes: String,
+    /// A path that the unit will mount, but that the process does not see.
+    pub new_mount: Option<String>,
+}
+
+/// Which earlier results replace an identical trial.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reuse {
+    All,
+    /// An operation is refused only on a new result, in case something else on the host was fixed.
+    Passed,
+}
+
+type Results = HashMap<HostId, VecDeque<([u8; 32], Trial)>>;
+
+/// The latest results on each host, by the digest of the trial's inputs.
+#[derive(Clone, Default)]
+pub(crate) struct Trials(Arc<Mutex<Results>>);
+
+impl Trials {
+    /// Tries the member's next start with `change`, if it differs from the running process, and adds the result to the
+    /// member's diagnosis.
+    pub(super) async fn judge(&self, member: &mut InspectedMember, change: &StartChange, reuse: Reuse) {
+        let Some(host) = &member.host else { return };
+        let (Some(connection), Some(config), Some(running)) = (&host.connection, &host.config, &host.facts.running)
+        else {
+            return;
+        };
+        if (!running.differs && change.is_empty()) || member.diagnosis.explains_failed_trial() {
+            return;
+        }
+
+        let changes: Vec<SettingChange> =
+            change.settings.iter().map(|(name, value)| (name.as_str(), value.clone())).collect();
+        let changed = config.with(&changes);
+        let attempt = async {
+            let config = changed.as_ref()?;
+            let (command, digest) = command(config, running, change.binary.as_deref())?;
+            let earlier = self.find(&host.summary.id, digest);
+            if let Some(trial) = earlier.filter(|trial| reuse == Reuse::All || *trial == Trial::Passed) {
+                return Ok(trial);
+            }
+
+            let trial = run(connection, config, command).await?;
+            self.insert(&host.summary.id, digest, trial.clone());
+            Ok::<_, String>(trial)
+        };
+        let trial = Box::pin(attempt).await.unwrap_or_else(|reason| Trial::Undecided(quotable(&reason)));
+
+        let config = changed.as_ref().unwrap_or(config);
+        member.diagnosis.add_trial(&trial, &super::probe::settings_with_files(config), &running.settings);
+    }
+
+    fn results(&self) -> MutexGuard<'_, Results> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn find(&self, host: &HostId, digest: [u8; 32]) -> Option<Trial> {
+        self.results().get(host)?.iter().find(|(other, _)| *other == digest).map(|(_, trial)| trial.clone())
+    }
+
+    fn insert(&self, host: &HostId, digest: [u8; 32], trial: Trial) {
+        let mut results = self.results();
+        let results = results.entry(host.clone()).or_default();
+        results.push_front((digest, trial));
+        results.truncate(RESULTS_PER_HOST);
+    }
+}
+
+/// The command of a trial, and the digest of everything that its result depends on.
+fn command(
+    config: &MemberConfig,
+    running: &RunningMember,
+    binary: Option<&str>,
+) -> Result<(Command, [u8; 32]), String> {
+    if let Some(path) = &running.new_mount {
+        return Err(format!("the unit mounts {path} only at its next start"));
+    }
+    let (input, addresses) = overrides::input(config, &running.settings, running.pid)?;
+
+    let mut arguments = Vec::from(config.identity_arguments(running.pid));
+    arguments.push(binary.map_or_else(|| config.outside_sandbox().binary, str::to_owned));
+    arguments.extend(addresses.iter().map(ToString::to_string));
+    let digest = Sha256::digest(format!("{arguments:?}{input}{}", running.file_changes)).into();
+
+    // The settings are input, because sudo logs the arguments.
+    let command = Command::new(["unshare", "--net", "/bin/sh", "-c", SCRIPT, "trial"]).args(arguments).stdin(input);
+    Ok((command.root().deadline(TIMEOUT), digest))
+}
+
+/// Runs a trial. The error says why it decided nothing.
+async fn run(host: &Host, config: &MemberConfig, command: Command) -> Result<Trial, String> {
+    config.cache_tools(host).await.map_err(|error| format!("cannot read etcd's image: {error}"))?;
+    let output = host.run(command).await.map_err(|error| error.to_string())?;
+
+    match output.status {
+        0 => Ok(Trial::Passed),
+        REJECTED_STATUS => {
+            let log: Vec<LogLine> = output.text().lines().map(|line| quotable(line).into()).collect();
+            exit_reason(&log).map(Trial::Rejected).ok_or_else(|| "etcd exited without an error message".into())
+        }
+        status => {
+            Err(output.error_text().lines().last().map_or_else(|| format!("exit status {status}"), str::to_owned))
+        }
+    }
+}
