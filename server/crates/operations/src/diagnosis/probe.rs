@@ -2,7 +2,7 @@
 
 mod output;
 
-use super::trial::{RunningMember, files_in, is_log_file};
+use super::trial::{RunningMember, files_in, log_files};
 use super::{log_lines, quotable};
 use crate::certificates::{TlsFiles, TlsSide};
 use crate::config::{FileRole, MemberConfig, ReadError, process_settings};
@@ -228,9 +228,7 @@ fn files(config: &MemberConfig) -> Vec<[String; 3]> {
         files.extend(config.get(setting).filter(|_| uses_tls(config, urls)).and_then(|path| entry(kind, path)));
     }
 
-    let outputs = config.get("log-outputs").into_iter().flat_map(|outputs| outputs.split(','));
-    let logs = outputs.filter(|output| is_log_file(output) && !output.starts_with("/dev/"));
-    files.extend(logs.filter_map(|path| entry("log", path.trim_start_matches("file://"))));
+    files.extend(log_files(config).filter_map(|path| entry("log", path)));
     files
 }
 
@@ -251,7 +249,9 @@ fn running_member(
     paths.extend(has_own_binary.then(|| config.outside_sandbox().binary));
     let changes: Vec<Option<f64>> = paths.iter().map(|path| probe_output.changed_at(path)).collect();
 
+    let unwritable_log = probe_output.has("unwritable_log");
     let differs = changed
+        || unwritable_log
         || changes.contains(&None)
         || process.settings != *config.settings()
         || (has_own_binary && !probe_output.has("same_binary"));
@@ -259,7 +259,7 @@ fn running_member(
         pid,
         settings: process.settings.clone(),
         differs,
-        file_changes: format!("{changes:?}"),
+        file_changes: format!("{changes:?} {unwritable_log}"),
         new_mount: probe_output.all("new_mount").next().map(str::to_owned),
     }
 }
@@ -315,9 +315,6 @@ fn next_start_config(
     let mut unreadable_files: Vec<(String, FileReadError)> = unreadable.collect();
     unreadable_files.sort_by(|a, b| a.0.cmp(&b.0));
     unreadable_files.dedup();
-    // With rotation, etcd opens its log only to write, and ignores a failure. systemd creates a `LogsDirectory=`.
-    let needs_log = config.get("enable-log-rotation").is_none_or(|value| value == "false")
-        && !config.files().iter().any(|file| file.text.contains("LogsDirectory=") || file.text.contains("mkdir"));
     // A unit that runs `chown` corrects the owner itself, so a wrong owner is not reported.
     let sets_owner = config.files().iter().any(|file| file.text.contains("chown"));
     let inaccessible = probe_output.get("inaccessible").split_once(' ').filter(|_| !sets_owner);
@@ -330,7 +327,6 @@ fn next_start_config(
     };
     NextStartConfig {
         is_user_unknown: probe_output.has("unknown_user"),
-        unwritable_log: probe_output.all("unwritable_log").find(|_| needs_log).map(str::to_owned),
         conflicts: config.conflicts().to_vec(),
         changed,
         user: config.user.clone(),

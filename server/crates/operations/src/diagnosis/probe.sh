@@ -97,8 +97,7 @@ while [ $# -gt 0 ]; do
   elif [ "$kind" = watch ]; then
     continue
   elif [ "$kind" = log ]; then
-    # systemd can create the directory at the start, and a failed start reports the file itself.
-    [ "$pid" = 0 ] || ! refused "$inner" || say unwritable_log "$path"
+    ! refused "$inner" || say unwritable_log "$path"
     [ "$pid" != 0 ] || [ ! -f "$path" ] || say log "$path$nl$($as_user tail -n 50 -- "$path" 2>/dev/null)"
   elif [ ! -s "$path" ]; then
     # systemd provides credentials only while the unit runs.

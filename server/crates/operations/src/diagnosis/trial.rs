@@ -2,7 +2,7 @@
 
 mod overrides;
 
-pub(super) use overrides::{files_in, is_log_file};
+pub(super) use overrides::{files_in, log_files};
 
 use super::{InspectedMember, quotable};
 use crate::config::{MemberConfig, SettingChange};
@@ -28,7 +28,7 @@ pub(crate) struct RunningMember {
     pub settings: Settings,
     /// Whether the next start may differ from the process.
     pub differs: bool,
-    /// The change times of the binary and of the files that settings name.
+    /// The change times of the binary and of the files that settings name, and the access to the log file.
     pub file_changes: String,
     /// A path that the unit will mount, but that the process does not see.
     pub new_mount: Option<String>,

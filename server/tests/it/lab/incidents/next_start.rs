@@ -190,7 +190,10 @@ async fn soak_member_on_a_host_with_its_own_uptime_is_checked() {
         .await;
     assert_mentions(&cluster.restart_checks().await, &["\"fail\"", "is owned by root"]);
 
-    cluster.shell("chown -R etcd: $data; echo 'wal-dir: /var/lib/etcd/other' >>$conf").await;
+    cluster.shell(r"chown -R etcd: $data; printf 'log-level: error\nelection-timeout: 200\n' >>$conf").await;
+    assert_mentions(&cluster.restart_checks().await, &["\"fail\"", "election-timeout is set in"]);
+
+    cluster.shell("echo 'wal-dir: /var/lib/etcd/other' >>$conf").await;
     assert_mentions(&cluster.restart_checks().await, &["\"fail\"", "wal-dir in /etc/etcd/etcd.conf.yaml"]);
 }
 

@@ -92,8 +92,6 @@ pub struct NextStartConfig {
     pub changed: bool,
     pub user: String,
     pub is_user_unknown: bool,
-    /// A file in `log-outputs` that etcd cannot open.
-    pub unwritable_log: Option<String>,
     pub binary: String,
     /// The version of the etcd binary; `None` if the binary does not run.
     pub version: Option<Version>,

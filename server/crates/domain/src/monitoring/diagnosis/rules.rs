@@ -122,10 +122,6 @@ fn setting_causes(next: &NextStartConfig) -> Vec<Cause> {
             "Create the user, or correct User= in the unit",
         ));
     }
-    if let Some(path) = &next.unwritable_log {
-        let evidence = format!("etcd cannot write to {path} (log-outputs is set in {})", next.file_of("log-outputs"));
-        causes.push(Cause::manual(Kind::InvalidConfiguration, evidence, "Correct the setting or the file's directory"));
-    }
     causes
 }
 

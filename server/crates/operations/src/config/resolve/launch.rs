@@ -98,6 +98,7 @@ fn override_yaml(text: &str, overrides: &[SettingChange]) -> Option<String> {
     let overrides: Vec<&SettingChange> = overrides.iter().filter(|(name, _)| !is_mistyped(name)).collect();
 
     let edit = |text: String| {
+        let text = overrides.iter().fold(text, |text, (name, _)| yaml::edit(&text, name, None));
         let text = overrides.iter().fold(text, |text, (name, value)| yaml::edit(&text, name, value.as_deref()));
         let settings = yaml::parse(&text).ok()?;
         overrides.iter().all(|(name, value)| settings.get(*name) == value.as_ref()).then_some(text)

@@ -28,11 +28,13 @@ pub(super) fn input(config: &MemberConfig, running: &Settings, pid: u32) -> Resu
     let addresses = addresses.filter(|address| !address.is_loopback() && !address.is_unspecified()).collect();
 
     let mut input = String::new();
-    for (run, overrides) in [("validate", validate), ("serve", serve)] {
+    for (run, overrides, tests) in
+        [("validate", validate, log_file_tests(config, pid)), ("serve", serve, String::new())]
+    {
         let overrides: Vec<SettingChange> = overrides.into_iter().collect();
         let program = format!("{SCRATCH}/quorate-trial");
         let (script, yaml) = config.launch(&program, &format!("{SCRATCH}/{run}.yaml"), &overrides)?;
-        input += &format!("{run}={}\n{run}_yaml={}\n", quote(&script), quote(&yaml));
+        input += &format!("{run}={}\n{run}_yaml={}\n", quote(&(tests + &script)), quote(&yaml));
     }
     Ok((input, addresses))
 }
@@ -47,12 +49,14 @@ fn validation_overrides<'a>(config: &'a MemberConfig, running: &Settings, pid: u
 
         if name.starts_with("log-output") {
             value = redirect_log(&value);
+        } else if name == "log-level" && ["error", "dpanic", "panic", "fatal"].contains(&value.to_lowercase().as_str())
+        {
+            // etcd logs an invalid setting as a warning.
+            value = "warn".into();
         } else if config.is_containerized() {
-            // The trial runs outside the container.
-            let locate = |item: &str| {
-                let Some(path) = files_in(name, item).pop() else { return item.to_owned() };
-                let mounted = config.container().and_then(|_| config.host_path(path));
-                item.replace(path, &mounted.unwrap_or_else(|| format!("/proc/{pid}/root{}", config.unit_path(path))))
+            let locate = |item: &str| match files_in(name, item).pop() {
+                Some(path) => item.replace(path, &trial_path(config, pid, path)),
+                None => item.to_owned(),
             };
             value = value.split(',').map(locate).collect::<Vec<_>>().join(",");
         }
@@ -102,6 +106,32 @@ fn serving_overrides<'a>(config: &'a MemberConfig, mut overrides: Overrides<'a>)
     overrides
 }
 
+/// Where the trial finds a file of the member. It runs inside a unit's sandbox, but outside a container.
+fn trial_path(config: &MemberConfig, pid: u32, path: &str) -> String {
+    if !config.is_containerized() {
+        return config.unit_path(path);
+    }
+    let mounted = config.container().and_then(|_| config.host_path(path));
+    mounted.unwrap_or_else(|| format!("/proc/{pid}/root{}", config.unit_path(path)))
+}
+
+/// Shell code that fails if etcd could not open the real log files, which the trial must not write to.
+fn log_file_tests(config: &MemberConfig, pid: u32) -> String {
+    // With rotation, etcd ignores that error. A unit can also create the directory at its start.
+    if config.get("enable-log-rotation").is_some_and(|value| value != "false")
+        || config.files().iter().any(|file| file.text.contains("LogsDirectory=") || file.text.contains("mkdir"))
+    {
+        return String::new();
+    }
+
+    let test = r#"if [ -e "$log" ]; then [ -w "$log" ]; else [ -w "${log%/*}/" ]; fi"#;
+    let line = |path: &str| {
+        let error = quote(&format!("log-outputs: cannot write to {path}"));
+        format!("log={}; {test} || {{ echo {error}; exit 1; }}\n", quote(&trial_path(config, pid, path)))
+    };
+    log_files(config).map(line).collect()
+}
+
 /// Keeps the number of log files, which etcd validates for log rotation, and adds standard error.
 fn redirect_log(outputs: &str) -> String {
     let outputs: Vec<&str> = outputs.split(',').collect();
@@ -118,7 +148,14 @@ fn redirect_log(outputs: &str) -> String {
     Vec::from_iter(outputs).join(",")
 }
 
-pub(in crate::diagnosis) fn is_log_file(output: &str) -> bool {
+pub(in crate::diagnosis) fn log_files(config: &MemberConfig) -> impl Iterator<Item = &str> {
+    let outputs = config.get("log-outputs").into_iter().flat_map(|outputs| outputs.split(','));
+    let files =
+        outputs.filter(|output| is_log_file(output) && !output.starts_with("/dev/") && !config.is_calculated(output));
+    files.map(|path| path.trim_start_matches("file://"))
+}
+
+fn is_log_file(output: &str) -> bool {
     !STANDARD_OUTPUTS.contains(&output) && output != "systemd/journal"
 }
 
