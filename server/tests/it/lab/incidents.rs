@@ -87,6 +87,7 @@ incidents! {
         fault: "/root/client/etcdctl snapshot save /tmp/db; systemctl stop etcd; mv $data/member /tmp/old
                 etcdutl snapshot restore /tmp/db --data-dir /tmp/new; mv /tmp/new/member $data; chown -R etcd: $data
                 systemctl start etcd",
+        code: "unreachable",
         evidence: "serves another cluster",
         fix: "rescue_cluster",
         ..NO_QUORUM
@@ -96,6 +97,7 @@ incidents! {
                 url=$(sed -n 's/^listen-peer-urls: //p' $conf)
                 etcdutl snapshot restore /tmp/db --data-dir /tmp/new --initial-cluster default=$url --initial-advertise-peer-urls $url
                 mv /tmp/new/member $data; chown -R etcd: $data; systemctl start etcd",
+        code: "unreachable",
         evidence: "serves another cluster",
         fix: "rescue_cluster",
         ..NO_QUORUM

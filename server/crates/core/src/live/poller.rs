@@ -552,7 +552,9 @@ fn min_applied_index(applied: u64, view: &ClusterView) -> u64 {
 fn cluster_id_changed(members: &[PolledMember], cluster_id: Option<u64>) -> bool {
     let Some(known_id) = cluster_id else { return false };
     let voters: Vec<&PolledMember> = members.iter().filter(|s| s.config.role == MemberRole::Voter).collect();
-    let reported_id = |member: &&PolledMember| member.probe.as_ref()?.outcome.as_ref().ok().map(|r| r.cluster_id);
-    let new_ids: Vec<u64> = voters.iter().filter_map(reported_id).filter(|&id| id != known_id && id != 0).collect();
+    let replies = voters.iter().filter_map(|member| member.probe.as_ref()?.outcome.as_ref().ok());
+    // Members that were each restored alone with etcd's defaults have the same cluster ID, but also the same member ID.
+    let identities: std::collections::BTreeSet<_> = replies.map(|reply| (reply.cluster_id, reply.member_id)).collect();
+    let new_ids: Vec<u64> = identities.iter().map(|(id, _)| *id).filter(|&id| id != known_id && id != 0).collect();
     new_ids.iter().any(|id| new_ids.iter().filter(|o| *o == id).count() * 2 > voters.len())
 }

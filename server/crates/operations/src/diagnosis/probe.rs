@@ -258,6 +258,7 @@ fn running_member(
     RunningMember {
         pid,
         settings: process.settings.clone(),
+        is_3_4: probe_output.version("installed").is_some_and(|version| version.major_minor() == (3, 4)),
         differs,
         file_changes: format!("{changes:?} {unwritable_log}"),
         new_mount: probe_output.all("new_mount").next().map(str::to_owned),

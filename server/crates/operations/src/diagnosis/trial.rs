@@ -26,6 +26,8 @@ pub(crate) struct RunningMember {
     pub pid: u32,
     /// The known settings of the process.
     pub settings: Settings,
+    /// Whether the installed binary is etcd 3.4.
+    pub is_3_4: bool,
     /// Whether the next start may differ from the process.
     pub differs: bool,
     /// The change times of the binary and of the files that settings name, and the access to the log file.
@@ -107,7 +109,8 @@ fn command(
     if let Some(path) = &running.new_mount {
         return Err(format!("the unit mounts {path} only at its next start"));
     }
-    let (input, addresses) = overrides::input(config, &running.settings, running.pid)?;
+    let uses_capnslog = running.is_3_4 && binary.is_none() && config.get("logger") != Some("zap");
+    let (input, addresses) = overrides::input(config, &running.settings, running.pid, uses_capnslog)?;
 
     let mut arguments = Vec::from(config.identity_arguments(running.pid));
     arguments.push(binary.map_or_else(|| config.outside_sandbox().binary, str::to_owned));

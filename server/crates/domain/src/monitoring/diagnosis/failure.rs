@@ -50,7 +50,8 @@ fn unit_failure_cause(host: &MemberInspection) -> Option<Cause> {
 fn exit_cause(host: &MemberInspection) -> Cause {
     let start = |kind, evidence: String| Cause::new(kind, evidence, Remedy::Start).with_severity(Severity::Warning);
     let next = host.next.as_ref().ok();
-    let fatal = log::fatal_line(&host.log).or_else(|| log::fatal_line(&host.file_log));
+    // The journal can still end with the error of a start before the log moved to a file.
+    let fatal = log::fatal_line(&host.file_log).or_else(|| log::fatal_line(&host.log));
 
     let Some(line) = fatal else {
         return match (host.state, host.failure.result.as_str()) {

@@ -18,8 +18,15 @@ const STANDARD_OUTPUTS: [&str; 3] = ["default", "stdout", "stderr"];
 type Overrides<'a> = BTreeMap<&'a str, Option<String>>;
 
 /// The input of `trial.sh`, and the addresses that etcd listens on. `running` has the settings of the process `pid`.
-pub(super) fn input(config: &MemberConfig, running: &Settings, pid: u32) -> Result<(String, BTreeSet<IpAddr>), String> {
-    let validate = validation_overrides(config, running, pid)?;
+pub(super) fn input(
+    config: &MemberConfig,
+    running: &Settings,
+    pid: u32,
+    uses_capnslog: bool,
+) -> Result<(String, BTreeSet<IpAddr>), String> {
+    let mut validate = validation_overrides(config, running, pid)?;
+    // The default logger of etcd 3.4 rejects every output that would need a redirection.
+    validate.retain(|name, _| !(uses_capnslog && name.starts_with("log-output")));
     let serve = serving_overrides(config, validate.clone());
 
     let listeners = serve.iter().filter(|(name, _)| name.starts_with("listen-"));
@@ -135,7 +142,9 @@ fn log_file_tests(config: &MemberConfig, pid: u32) -> String {
 /// Keeps the number of log files, which etcd validates for log rotation, and adds standard error.
 fn redirect_log(outputs: &str) -> String {
     let outputs: Vec<&str> = outputs.split(',').collect();
-    if outputs.iter().all(|output| STANDARD_OUTPUTS.contains(output)) {
+    // etcd rejects the journal together with another output.
+    let is_rejected = outputs.len() > 1 && outputs.contains(&"systemd/journal");
+    if is_rejected || outputs.iter().all(|output| STANDARD_OUTPUTS.contains(output)) {
         return outputs.join(",");
     }
 
@@ -185,10 +194,10 @@ mod tests {
                  DAEMON_ARGS=-data-dir /real --log-outputs=/real.log --snapshot-count many --data-dir=/real\n",
             ),
         ] {
-            let (input, _) = input(&config, &Settings::new(), 1).unwrap();
+            let (input, _) = input(&config, &Settings::new(), 1, false).unwrap();
             let (_, serve) = input.split_once("\nserve=").unwrap();
             assert!(!serve.contains("real") && serve.contains("many"), "{serve}");
         }
-        assert!(input(&MemberConfig::from_yaml("WAL-dir: /real\n"), &Settings::new(), 1).is_err());
+        assert!(input(&MemberConfig::from_yaml("WAL-dir: /real\n"), &Settings::new(), 1, false).is_err());
     }
 }
