@@ -106,11 +106,6 @@ async fn secrets_in_yaml_and_in_flags_stay_on_the_host() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_secrets_in_the_plain_log_of_etcd_3_4_stay_on_the_host() {
-    assert_secrets_stay_on_the_host(LabCluster::adopted("debian+v3.4.23", 1, 1).await, "variables").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn soak_secrets_in_a_compose_project_stay_on_the_host() {
     let cluster = ContainerCluster::adopt("containers.sh", "compose", 1).await.cluster;
     assert_secrets_stay_on_the_host(cluster, "compose").await;

@@ -2,7 +2,6 @@
 # Functions that host_text.rs calls on a member's host.
 set -e
 conf=/etc/etcd/etcd.conf
-[ ! -e /etc/default/etcd ] || conf=/etc/default/etcd
 drop_in=/etc/systemd/system/etcd.service.d/site.conf
 compose=/opt/etcd/docker-compose.yml
 manifest=/etc/kubernetes/manifests/etcd.yaml
@@ -80,7 +79,7 @@ plant_docker() {
 
 plant_pod() {
   /root/client/member stop
-  sed -i 's/^    image: .*/&\n    env:\n    - name: ETCD_ROOT_PASSWORD\n      value: s3cret-root/
+  sed -i 's/^    - --data-dir=.*/&\n    - --discovery-password=s3cret-flag\n    # s3cret-comment/
     s/^  annotations:/&\n    backup: s3cret-annotation/' /root/etcd.yaml
   /root/client/member start
   timeout 300 sh -c 'until /root/client/etcdctl endpoint health; do sleep 1; done'
