@@ -278,7 +278,9 @@ pub(crate) mod tests {
         let report = inspection.member(2);
         assert_eq!(report.drift.iter().map(|d| d.subject.as_str()).collect::<Vec<_>>(), ["quota-backend-bytes"]);
         assert_eq!(report.files[0].path, "/etc/default/etcd");
-        for json in [serde_json::to_string(&report), serde_json::to_string(&plan_for(&inspection))] {
+        for json in
+            [serde_json::to_string(&report), serde_json::to_string(&crate::render::plan_view(&plan_for(&inspection)))]
+        {
             let json = json.expect("JSON");
             assert!(json.contains("ETCD_QUOTA_BACKEND_BYTES=2147483648") && !json.contains("hunter2"), "{json}");
         }
