@@ -25,6 +25,8 @@ const SEGMENTS = setting("SEGMENTS", 8640), LATENCY_MS = setting("LATENCY_MS", 1
 const DELETED_KEYS = setting("DELETED_KEYS", 500_000), KEY_BYTES = setting("KEY_BYTES", 140);
 const PARTS = (process.env.PARTS ?? "record,build,bucket,mass,fleet").split(",");
 const NO_FSYNC = ["--unsafe-no-fsync"];
+// etcd's request timeout grows with the election timeout. A mass deletion can exceed the default of 7 seconds.
+const LONG_REQUESTS = [...NO_FSYNC, "--election-timeout=30000"];
 const tool = benchTools(process.env.PROFILE ?? "release");
 
 /**
@@ -287,9 +289,10 @@ async function bucketRows(site, id) {
   await restartRecording(site, id);
 
   requests.length = 0;
-  const started = performance.now();
+  const started = performance.now(), cpuBefore = cpuSeconds(site.pid);
   await site.api.post("/plans", { kind: "undo_changes", params });
   const seconds = (performance.now() - started) / 1000;
+  console.log(`point-in-time: the undo plan used ${(cpuSeconds(site.pid) - cpuBefore).toFixed(1)} CPU seconds`);
 
   await site.api.get(`/clusters/${id}/changes/value?from_revision=${params.from_revision}&to_revision=${params.to_revision}&key=/lost/key`);
   await site.api.run("undo_changes", params);
@@ -317,6 +320,7 @@ async function massDeletionRows(site, id) {
   const deletedAt = performance.now();
   await recorded(site, id);
   const seconds = (performance.now() - deletedAt) / 1000;
+  console.log(`point-in-time: recorded the deletion in ${seconds.toFixed(1)} s, with a peak of ${peakMemory(site.pid).toFixed(0)} MB`);
 
   // A new process cannot reuse the memory that recording needed. With a later revision, it does not receive the deletion again.
   await callKv(site, "put", { key: btoa("/later") });
@@ -325,7 +329,8 @@ async function massDeletionRows(site, id) {
   // Resets the peak to the current resident memory.
   writeFileSync(`/proc/${site.pid}/clear_refs`, "5");
   const before = peakMemory(site.pid);
-  const { output } = await site.api.run("undo_changes", params, { seconds: 1200 });
+  const onStep = (step) => console.log(`point-in-time: ${step}: ${(peakMemory(site.pid) - before).toFixed(0)} MB added so far`);
+  const { output } = await site.api.run("undo_changes", params, { seconds: 1200, onStep });
   const added = peakMemory(site.pid) - before;
   if (!output.some(({ text }) => text.replace(/\W/g, "") === `keys${DELETED_KEYS}reverted`)) throw new Error(`the undo is incomplete: ${JSON.stringify(output)}`);
   return [
@@ -366,6 +371,6 @@ const rows = [];
 if (PARTS.includes("record")) rows.push(...(await recordRows()));
 if (PARTS.includes("build")) rows.push(...(await withSite({ size: 1, flags: NO_FSYNC }, (site, [id]) => buildRows(site, id))));
 if (PARTS.includes("bucket")) rows.push(...(await withSite({ size: 1, flags: NO_FSYNC }, (site, [id]) => bucketRows(site, id))));
-if (PARTS.includes("mass")) rows.push(...(await withSite({ size: 1, flags: NO_FSYNC }, (site, [id]) => massDeletionRows(site, id))));
+if (PARTS.includes("mass")) rows.push(...(await withSite({ size: 1, flags: LONG_REQUESTS }, (site, [id]) => massDeletionRows(site, id))));
 if (PARTS.includes("fleet")) rows.push(...(await withSite({ size: 3, flags: NO_FSYNC, clusters: CLUSTERS }, fleetRows)));
 report("point-in-time", rows);

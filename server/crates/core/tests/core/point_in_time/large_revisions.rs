@@ -2,7 +2,7 @@
 
 use super::{apply_txn, change_range, continuous_backup_fixture, delete_prefix};
 use crate::support::Fixture;
-use quorate_etcd::etcd_client::TxnOp;
+use quorate_etcd::etcd_client::{Txn, TxnOp};
 use quorate_testkit::etcd::{ETCD_3_7, EtcdCluster, link_etcd_binaries};
 use quorate_testkit::until::until;
 use std::time::Duration;
@@ -25,7 +25,10 @@ async fn record_mass_deletion(keys: u64, key_bytes: usize) -> usize {
     fixture.pitr_enable(None).await;
     let base = fixture.revision().await;
 
-    apply_txn(&client, vec![delete_prefix("/mass/")]).await;
+    // The deletion can outlast etcd's own request timeout, and is still applied.
+    let txn = Txn::new().and_then(vec![delete_prefix("/mass/")]);
+    let deleted = client.call(RECORDING_TIMEOUT, async move |etcd| Ok(etcd.kv_client().txn(txn).await?)).await;
+    assert!(deleted.err().is_none_or(|error| error.may_have_been_applied()));
     until(RECORDING_TIMEOUT, "the deletion is recorded", async || fixture.pitr_windows().await == [(base, base + 1)])
         .await;
     fixture.pitr_put_and_wait("/later", "1").await;
