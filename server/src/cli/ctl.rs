@@ -69,7 +69,7 @@ enum CtlCommand {
     /// Replace the data of a cluster with a snapshot
     Restore {
         cluster: String,
-        /// Name or ID of the snapshot, or `latest` for the newest usable snapshot of the cluster
+        /// Name or ID of the snapshot, or `latest` for the newest usable snapshot taken from a member
         snapshot: String,
         #[command(flatten)]
         change: ChangeArgs,

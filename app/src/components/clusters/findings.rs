@@ -58,9 +58,10 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
         C::BackupFailed | C::BackupOverdue | C::DrillFailed | C::DrillOverdue | C::NoBackup => {
             (routes::cluster_backups(cluster?), "View snapshots")
         }
-        C::ContinuousBackupLag | C::ContinuousBackupGap | C::ContinuousBackupInvalid => {
-            (routes::cluster_backups(cluster?), "View continuous backup")
-        }
+        C::ContinuousBackupLag
+        | C::ContinuousBackupGap
+        | C::ContinuousBackupInvalid
+        | C::ContinuousBackupMaintenance => (routes::cluster_backups(cluster?), "View continuous backup"),
         C::CertificateExpiry => (routes::cluster_security(cluster?), "View certificates"),
         C::FrequentElections | C::QuotaUsage | C::SlowFsync | C::SlowCommit | C::SlowPeers => {
             (routes::cluster_metrics(cluster?), "View charts")

@@ -52,7 +52,10 @@ pub fn section_for_finding(code: FindingCode) -> &'static str {
         C::BackupFailed => "backups#take-a-snapshot",
         C::BackupOverdue | C::NoBackup => "backups#schedules-and-retention",
         C::DrillFailed | C::DrillOverdue => "backups#restore-drills",
-        C::ContinuousBackupLag | C::ContinuousBackupGap | C::ContinuousBackupInvalid => "point-in-time",
+        C::ContinuousBackupLag
+        | C::ContinuousBackupGap
+        | C::ContinuousBackupInvalid
+        | C::ContinuousBackupMaintenance => "point-in-time",
         C::NotRestorable => "clusters#available-operations",
         C::Fragmentation => "maintenance#defragment",
         C::Drift => "clusters#change-settings",

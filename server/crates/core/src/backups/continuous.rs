@@ -22,7 +22,7 @@ use quorate_domain::backups::continuous::{
     MinuteActivity, RecorderState, RestoreWindow, windows,
 };
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::monitoring::findings::Finding;
+use quorate_domain::monitoring::findings::{Finding, FindingCode, Severity};
 use quorate_domain::{ClusterId, Problem, SnapshotId, Timestamp, VaultId};
 use quorate_etcd::MemberClient;
 use quorate_store::{ContinuousBackupRow, Tx};
@@ -218,7 +218,13 @@ impl Backups {
         let Some(shared) = locked(&self.recorders.clusters).get(cluster).cloned() else { return Vec::new() };
         let status = locked(&shared.status);
         let Some(started_at) = status.started_at else { return Vec::new() };
-        status.state.findings(status.synced_at.unwrap_or(started_at), &status.problem, now)
+
+        let mut findings = status.state.findings(status.synced_at.unwrap_or(started_at), &status.problem, now);
+        if !status.maintenance_problem.is_empty() {
+            let evidence = status.maintenance_problem.as_str();
+            findings.push(Finding::new(FindingCode::ContinuousBackupMaintenance, Severity::Warning, evidence));
+        }
+        findings
     }
 
     pub(crate) async fn start_continuous_backups(&self) -> Result<(), CoreError> {

@@ -99,6 +99,7 @@ codes! {
     ContinuousBackupLag = "continuous_backup_lag", "Continuous backup lag";
     ContinuousBackupGap = "continuous_backup_gap", "Gap in continuous backup";
     ContinuousBackupInvalid = "continuous_backup_invalid", "Continuous backup failed verification";
+    ContinuousBackupMaintenance = "continuous_backup_maintenance", "Continuous backup maintenance failed";
     NotRestorable = "not_restorable", "Restore not available";
     ZoneRisk = "zone_risk", "Quorum depends on one zone";
     NoBackup = "no_backup", "No snapshot schedule";

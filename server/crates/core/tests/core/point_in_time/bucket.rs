@@ -5,6 +5,7 @@ use crate::support::snapshots::IDENTITY;
 use crate::support::{DAY, Fixture};
 use quorate_core::Actor;
 use quorate_domain::keys::Key;
+use quorate_domain::monitoring::findings::FindingCode;
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::s3::{Deletes, Server};
 use quorate_testkit::until::until;
@@ -84,6 +85,7 @@ async fn retention_does_not_block_a_build_and_reports_a_refused_deletion() {
     tokio::join!(fixture.pitr_run_maintenance(), build);
     let problem = fixture.pitr_status().await.maintenance_problem;
     assert!(problem.contains("Cannot delete expired"), "{problem}");
+    fixture.pitr_wait_for_finding(FindingCode::ContinuousBackupMaintenance).await;
 
     server.set_deletes(Deletes::Allowed);
     fixture.pitr_run_maintenance().await;

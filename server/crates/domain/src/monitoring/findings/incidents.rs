@@ -26,6 +26,8 @@ fn alert_delays(code: Code) -> (u64, u64) {
         // The user who started the operation may be about to retry it.
         Code::OperationPaused => (30, 10),
         Code::JobStopped | Code::ChannelFailing => (120, 60),
+        // The alert delay outlasts one retry.
+        Code::ContinuousBackupMaintenance => (900, 90),
         Code::ConsoleBackupFailed => (3, 3),
         Code::SlowFsync | Code::SlowCommit | Code::SlowPeers => (300, 300),
         // The alert delay leaves time to finish setting up a cluster that was just adopted.

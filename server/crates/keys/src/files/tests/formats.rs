@@ -127,7 +127,7 @@ fn env_files_support_quotes_and_comments_but_not_variable_expansion() {
     assert_reads(r#"DIR="C:\temp""#, LITERAL_BACKSLASHES, Env, &[("DIR", r"C:\temp")], &[]);
     assert_refused("A=1\nsecret\n", "Line 2: expected NAME=value");
     for value in [r#""{"secret":1}""#, "'secret' word", "'secret';"] {
-        assert_refused(&format!("A=1\nB={value}\n"), "Line 2: unexpected text after the closing quote");
+        assert_refused(format!("A=1\nB={value}\n"), "Line 2: unexpected text after the closing quote");
     }
     assert_refused("A=1\nB=\"secret\n", "Line 2: the value has no closing quote");
 }
