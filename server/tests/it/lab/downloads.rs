@@ -20,7 +20,7 @@ async fn plan_reports_each_host_that_cannot_download_the_release() {
     let failed: Vec<&Value> = checks.iter().filter(|check| check["verdict"] == "fail").collect();
     let [check] = failed.as_slice() else { panic!("{failed:?}") };
     assert_eq!((text(&check["name"]), text(&check["subject"])), ("download".to_owned(), hosts[1].name.clone()));
-    assert!(text(&check["answer"]).ends_with("Unsupported proxy syntax in 'http://***@p:x'"), "{check}");
+    assert!(text(&check["answer"]).ends_with("Unsupported proxy syntax in 'http://<hidden>@p:x'"), "{check}");
     assert!(text(&check["advice"]).contains("push"), "{check}");
 }
 

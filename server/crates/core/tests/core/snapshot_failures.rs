@@ -111,9 +111,15 @@ fn small_disk_dir() -> Option<PathBuf> {
 }
 
 /// Runs only as a child process: a console with backup storage on a 120 MiB disk that other programs also write to.
-#[tokio::test]
-async fn child_process_snapshot_and_upload_fail_on_a_full_disk() {
+#[test]
+fn child_process_snapshot_and_upload_fail_on_a_full_disk() {
     let Some(folder) = small_disk_dir() else { return };
+    // By default, 61 tasks run between two polls of the test, which can be enough for the whole transfer.
+    let runtime = tokio::runtime::Builder::new_current_thread().event_interval(1).enable_all().build().unwrap();
+    runtime.block_on(snapshot_and_upload_fail_on_a_full_disk(folder));
+}
+
+async fn snapshot_and_upload_fail_on_a_full_disk(folder: PathBuf) {
     let fixture = Fixture::with_data(1, LARGE_DB_MIB).await;
     let (manage, small) = (fixture.global_permit().await, local_vault("small", &folder));
     let vault = fixture.console.backups.create_vault(&manage, small, Default::default()).await.unwrap();
@@ -129,7 +135,15 @@ async fn child_process_snapshot_and_upload_fail_on_a_full_disk() {
     fs::remove_file(folder.with_file_name("others")).unwrap();
     let started = fixture.console.backups.take_snapshot(&fixture.permit().await, Some(&vault.id)).await.unwrap();
     let part = folder.join(format!("{}.part", started.name));
-    until(SETTLE_TIMEOUT, "the partial file exists", async || part.exists()).await;
+    let transfer_starts = async {
+        while !part.exists() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        () = transfer_starts => {}
+        ended = fixture.wait_for_snapshot(&started.id) => panic!("the snapshot ended too early: {ended:?}"),
+    }
     let mut filler = fs::File::create(folder.with_file_name("others")).unwrap();
     let mebibyte = vec![1; 1 << 20];
     while filler.write_all(&mebibyte).is_ok() {}
