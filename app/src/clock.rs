@@ -77,7 +77,7 @@ pub(crate) fn browser_now() -> i64 {
 
 #[cfg(feature = "ssr")]
 fn server_now() -> Timestamp {
-    use_context::<crate::session::RequestContext>().map_or(Timestamp(0), |context| context.console.now())
+    use_context::<std::sync::Arc<dyn crate::rpc::Backend>>().map_or(Timestamp(0), |backend| backend.now())
 }
 
 #[cfg(not(feature = "ssr"))]

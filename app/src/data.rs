@@ -4,7 +4,6 @@
 //! type.
 
 use crate::error::AppError;
-use crate::json;
 use crate::rpc::decode_error;
 use leptos::prelude::*;
 use leptos::tachys::view::any_view::IntoAny;
@@ -42,7 +41,7 @@ impl Payload {
     fn get<T: DeserializeOwned + Clone + 'static>(&self) -> Option<T> {
         match self {
             Self::Value { value, .. } => value.downcast_ref::<T>().cloned(),
-            Self::Json(text) => json::parse(text).and_then(json::from_value),
+            Self::Json(text) => serde_json::from_str(text).ok(),
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The error message is meant for users. The underlying cause is logged where it occurs and is not included.
 
-use crate::json;
+use leptos::server_fn::codec::JsonEncoding;
 use leptos::server_fn::error::{FromServerFnError, ServerFnErrorErr};
 use quorate_domain::{Problem, ProblemKind};
 use serde::{Deserialize, Serialize};
@@ -28,21 +28,10 @@ impl From<Problem> for AppError {
     }
 }
 
-#[cfg(feature = "ssr")]
-impl From<quorate_core::error::CoreError> for AppError {
-    fn from(error: quorate_core::error::CoreError) -> Self {
-        Problem::from(error).into()
-    }
-}
-
-/// Sets the HTTP status from the problem instead of a generic 500, also for pages that fail to load. A form posted
-/// without wasm is exempt, because it is redirected to its page with the problem in the URL.
+/// Gives a page that fails to load the HTTP status of its problem.
 #[cfg(feature = "ssr")]
 fn set_response_status(kind: ProblemKind) {
     let response = leptos::prelude::use_context::<leptos_axum::ResponseOptions>();
-    if crate::session::is_native_form_post() {
-        return;
-    }
     if let (Some(response), Ok(status)) = (response, http::StatusCode::from_u16(kind.status())) {
         response.set_status(status);
     }
@@ -52,7 +41,7 @@ fn set_response_status(kind: ProblemKind) {
 fn set_response_status(_kind: ProblemKind) {}
 
 impl FromServerFnError for AppError {
-    type Encoder = json::CompactJsonEncoding;
+    type Encoder = JsonEncoding;
 
     fn from_server_fn_error(error: ServerFnErrorErr) -> Self {
         use ServerFnErrorErr as E;
@@ -61,7 +50,6 @@ impl FromServerFnError for AppError {
                 .with_detail("Check your network connection and that the console is running, then retry."),
             E::Deserialization(_) => Problem::new(ProblemKind::Internal, "Unexpected response from the console")
                 .with_detail("Reload the page. It may be out of date."),
-            E::Args(_) | E::MissingArg(_) => Problem::new(ProblemKind::Invalid, "Invalid request"),
             _ => Problem::new(ProblemKind::Internal, "Internal error").with_detail("See the console log for details."),
         };
         problem.into()

@@ -1,7 +1,7 @@
 //! Quorate's web UI, rendered on the server and hydrated in the browser. This file has the route table.
 //!
-//! Every page is complete HTML before the wasm loads (`SsrMode::Async`). Pages get data only through `rpc`, which calls
-//! `quorate_core::Console`. HTTP, cookies and headers belong to the server crate.
+//! Every page is complete HTML before the wasm loads (`SsrMode::Async`). Pages get data only through `rpc`, which the
+//! server implements. HTTP, cookies and headers belong to the server crate.
 
 #![recursion_limit = "256"]
 
@@ -10,14 +10,13 @@ mod components;
 mod data;
 pub mod error;
 pub mod format;
-mod json;
 mod kinds;
 mod live;
 mod navigate;
 mod pages;
 mod parts;
-mod routes;
-mod rpc;
+pub mod routes;
+pub mod rpc;
 #[cfg(test)]
 mod sample;
 pub mod session;
@@ -29,7 +28,6 @@ mod zone;
 pub use parts::WasmPartFiles;
 #[cfg(feature = "hydrate")]
 pub use parts::hydrate;
-pub use routes::{path_after_login, safe_redirect_path};
 
 use components::layout::Toasts;
 use components::layout::shell::AppShell;

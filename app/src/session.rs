@@ -1,7 +1,4 @@
-//! The caller's identity: the request context on the server and the session state in the page.
-//!
-//! Server functions get the actor only from `RequestContext`. `Session::can` only hides controls; the server enforces
-//! permissions itself. Cookies are handled in the server crate, behind `CookieSessionOps`.
+//! The session state in the page. `Session::can` only hides controls; the server enforces permissions itself.
 
 use crate::rpc;
 use leptos::prelude::*;
@@ -10,9 +7,6 @@ use quorate_domain::auth::users::SessionInfo;
 use quorate_domain::{Action, ClusterId, Rights, Role, Scope};
 use serde::{Deserialize, Serialize};
 use std::fmt;
-
-#[cfg(feature = "ssr")]
-pub use request::*;
 
 /// A secret sent from a form to the server. `Debug` redacts it, and it never appears in a response.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -157,108 +151,10 @@ impl Session {
 
 #[cfg(feature = "ssr")]
 fn initial_session() -> Option<SessionInfo> {
-    use_context::<RequestContext>()?.actor.map(|actor| actor.session_info())
+    use_context::<std::sync::Arc<dyn rpc::Backend>>()?.session_info()
 }
 
 #[cfg(not(feature = "ssr"))]
 fn initial_session() -> Option<SessionInfo> {
     None
-}
-
-#[cfg(feature = "ssr")]
-mod request {
-    use crate::error::AppError;
-    use leptos::prelude::*;
-    use quorate_core::actor::Actor;
-    use quorate_core::{AuthenticatedUser, Console, KnownBrowser, LoginOutcome, PendingLogin};
-    use quorate_domain::auth::users::LoginStep;
-    use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp};
-    use std::sync::Arc;
-
-    /// The cookie session operations that server functions need.
-    #[async_trait::async_trait]
-    pub trait CookieSessionOps: Send + Sync {
-        /// Starts a session under a new ID.
-        async fn log_in(&self, user: AuthenticatedUser) -> Result<(), Problem>;
-        /// Stores a login that still needs its second factor, under a new session ID.
-        async fn set_pending_login(&self, pending: PendingLogin) -> Result<(), Problem>;
-        /// Returns the login that is waiting for its second factor, if any.
-        fn pending_login(&self) -> Option<PendingLogin>;
-        /// Returns the error from this browser's last single sign-on attempt.
-        async fn sso_error(&self) -> Result<Option<Problem>, Problem>;
-        /// Returns the record of an earlier login from this browser.
-        async fn known_browser(&self) -> Result<Option<KnownBrowser>, Problem>;
-        /// Returns the ID under which this session appears in session lists.
-        fn public_id(&self) -> Option<SessionId>;
-        async fn log_out(&self) -> Result<(), Problem>;
-        /// Records when the reauthentication expires, and rotates the session ID.
-        async fn set_reauthenticated(&self, until: Timestamp) -> Result<(), Problem>;
-    }
-
-    /// The request context that the server provides to pages and server functions.
-    #[derive(Clone)]
-    pub struct RequestContext {
-        pub console: Console,
-        /// The caller, or `None` before login.
-        pub actor: Option<Actor>,
-        pub session: Arc<dyn CookieSessionOps>,
-        /// The client's address, for rate limiting and the audit log.
-        pub source: String,
-    }
-
-    impl RequestContext {
-        /// Stores the outcome of a password check as either a session or a pending login.
-        pub(crate) async fn apply_login(&self, outcome: LoginOutcome) -> Result<LoginStep, AppError> {
-            let step = outcome.step();
-            match outcome {
-                LoginOutcome::Complete(user) => self.session.log_in(user).await?,
-                LoginOutcome::Pending(pending) => self.session.set_pending_login(pending).await?,
-            }
-            Ok(step)
-        }
-
-        /// Returns the pending login, or `Unauthenticated` if there is none.
-        pub(crate) fn pending_login(&self) -> Result<PendingLogin, AppError> {
-            let timed_out = || Problem::new(ProblemKind::Unauthenticated, "Login timed out. Log in again");
-            Ok(self.session.pending_login().ok_or_else(timed_out)?)
-        }
-    }
-
-    /// Makes `context` available to pages and server functions.
-    pub fn provide(context: RequestContext) {
-        provide_context(context);
-    }
-
-    /// Returns the context of the current request.
-    pub(crate) fn request() -> Result<RequestContext, AppError> {
-        use_context()
-            .ok_or_else(|| Problem::new(ProblemKind::Internal, "Internal error: missing request context").into())
-    }
-
-    /// Returns the console and the caller, or `Unauthenticated` without a session.
-    pub(crate) fn caller() -> Result<(Console, Actor), AppError> {
-        let context = request()?;
-        let actor = context.actor.ok_or_else(|| {
-            AppError::from(Problem::new(
-                ProblemKind::Unauthenticated,
-                "You are not logged in, or your session has ended",
-            ))
-        })?;
-        Ok((context.console, actor))
-    }
-
-    /// Whether this request is a native form post, sent without wasm.
-    pub(crate) fn is_native_form_post() -> bool {
-        use_context::<http::request::Parts>().is_some_and(|parts| {
-            let accept = parts.headers.get(http::header::ACCEPT).and_then(|accept| accept.to_str().ok());
-            parts.method == http::Method::POST && accept.is_some_and(|accept| accept.contains("text/html"))
-        })
-    }
-
-    /// Redirects a native form post to `path`. With wasm, the page navigates by itself.
-    pub(crate) fn redirect_if_form_post(path: &str) {
-        if is_native_form_post() {
-            leptos_axum::redirect(path);
-        }
-    }
 }

@@ -155,7 +155,7 @@ fn load_cluster_and_hosts() -> PageData<(ClusterView, Vec<HostSummary>)> {
 fn running_versions(cluster: &ClusterView) -> Vec<Version> {
     let mut versions: Vec<Version> =
         cluster.members.iter().filter_map(|member| member.status.as_ref()?.version.parse().ok()).collect();
-    crate::sorting::sort_by_key(&mut versions, |version| *version);
+    versions.sort();
     versions.dedup();
     versions
 }

@@ -15,7 +15,24 @@ die() { echo "quorate: $*" >&2; exit 1; }
 have() { command -v "$1" >/dev/null 2>&1; }
 is_root() { [[ $(id -u) = 0 ]]; }
 
-lint_while_compiling() { export RUSTC_WORKSPACE_WRAPPER=$TOP/end2end/setup/clippy-rustc.sh; }
+# A rust-toolchain.toml would make rustup download this version even where it is installed under another name, such as "stable".
+RUST_VERSION=1.95.0
+pin_toolchain() {
+  [[ -z ${RUSTUP_TOOLCHAIN:-} && $(rustc --version 2>/dev/null) != "rustc $RUST_VERSION "* ]] || return 0
+  if have rustup && { [[ $(rustup toolchain list) = *"$RUST_VERSION"-* ]] ||
+    rustup toolchain install "$RUST_VERSION" --no-self-update --profile minimal --component clippy,rustfmt >&2; }; then
+    export RUSTUP_TOOLCHAIN=$RUST_VERSION
+  else
+    say "cannot install Rust $RUST_VERSION; using $(rustc --version), whose lints can differ"
+  fi
+}
+
+lint_while_compiling() {
+  if clippy-driver --version &>/dev/null; then export RUSTC_WORKSPACE_WRAPPER=$TOP/end2end/setup/clippy-rustc.sh; fi
+}
+
+# Selecting these packages gives any other package the features that it has in a build of the whole workspace.
+ALL_FEATURES=(-p quorate-all-features -p quorate-bundle)
 
 # Runs a command as root without ever asking for a password.
 as_root() { if is_root; then "$@"; else sudo -n -- "$@"; fi; }
@@ -55,4 +72,11 @@ lab_is_free_for() {
 lab_up() { # lab_up OWNER N
   # shellcheck disable=SC2046
   lab "$1" up $([[ -z ${LAB_TAKE:-} ]] || echo --take) "$2"
+}
+
+# Provides etcd to the tests that need no hosts: from the lab's cache, or else from a mirror that needs no root.
+etcd_releases_without_lab() {
+  local newest=cache/mirror/v3.7.4/SHA256SUMS
+  [[ -e $LAB_DIR/$newest ]] || QUORATE_LAB_DIR=$TOP/target/lab
+  [[ -e $QUORATE_LAB_DIR/$newest ]] || LAB_DIR=$QUORATE_LAB_DIR "$LAB_SH" mirror
 }

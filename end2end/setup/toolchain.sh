@@ -7,16 +7,7 @@ set -euo pipefail
 
 TARGET=wasm32-unknown-unknown
 OURS=quorate-wasm # the name under which rustup knows Debian's toolchain
-source_of() { echo "$(rustc ${1:+"$1"} --print sysroot)/lib/rustlib/src/rust/library/std"; }
 has_target() { local root; root=$(rustc ${1:++$1} --print sysroot 2>/dev/null) && ls "$root/lib/rustlib/$TARGET/lib/"libstd-*.rlib &>/dev/null; }
-
-# toolchain.sh source +TOOLCHAIN: whether the standard library's source is there, for a build of its own; fetched where rustup can.
-if [[ ${1:-} = source ]]; then
-  [[ -d $(source_of "$2") ]] && exit
-  [[ -z $2 ]] && have rustup && timeout "${QUORATE_RUSTUP_SECONDS:-120}" rustup component add rust-src >&2 && [[ -d $(source_of "$2") ]] && exit
-  say "rust-src is not available; the WebAssembly files will be about 10% larger"
-  exit 1
-fi
 
 if [[ ${QUORATE_WASM:-} != debian ]]; then
   if has_target ""; then exit; fi

@@ -13,6 +13,7 @@ mod manual;
 mod metrics;
 pub mod pages;
 pub mod router;
+mod rpc;
 pub mod serve;
 pub mod session;
 pub mod settings;

@@ -51,6 +51,7 @@ const ENROL_PAGE: &str = "/login/enrol";
 pub fn build(state: &AppState) -> Router {
     let https = state.peer_policy.public_url.is_https();
     let browser_routes = pages::router(state)
+        .merge(crate::rpc::router(state))
         .merge(transfers::router(state))
         .merge(sign_on::router(state))
         .merge(manual::router())

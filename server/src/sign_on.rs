@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::{Router, routing};
 use http::request::Parts;
 use http::{StatusCode, header};
-use quorate_app::{path_after_login, safe_redirect_path};
+use quorate_app::routes::{path_after_login, safe_redirect_path};
 use quorate_core::{Actor, LoginOutcome, OidcAttempt, OidcCallback, OidcOutcome};
 use quorate_domain::Problem;
 use serde::Deserialize;

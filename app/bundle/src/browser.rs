@@ -4,7 +4,7 @@
 //! Leptos' `HydrationScripts` loads the JavaScript module and the main wasm file by name.
 
 use crate::assets::Asset;
-use crate::{OUTPUT_NAME, dead_code, parts};
+use crate::{OUTPUT_NAME, parts};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::Path;
@@ -14,7 +14,7 @@ use wasm_bindgen_cli_support::Bindgen;
 pub fn generate_bindings(wasm: &Path) -> Result<Vec<Asset>> {
     ensure!(wasm.exists(), "{} is missing: build quorate-frontend for wasm32-unknown-unknown first", wasm.display());
     let compiled = fs::read(wasm).with_context(|| format!("reading {}", wasm.display()))?;
-    let parts = parts::split(&dead_code::strip_dead_code(&compiled, wasm)?)?;
+    let parts = parts::split(&compiled)?;
     let mut output = Bindgen::new()
         .input_bytes(OUTPUT_NAME, parts.main_module)
         .out_name(OUTPUT_NAME)

@@ -8,7 +8,6 @@
 
 mod assets;
 mod browser;
-mod dead_code;
 mod parts;
 mod stamp;
 mod style;

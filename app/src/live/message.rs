@@ -1,13 +1,7 @@
 //! Decodes stream messages.
-//!
-//! The decoder is hand-written because serde buffers internally tagged enums, which compiles a second deserializer for
-//! every nested type. A test checks that the decoder matches serde's decoding of `LiveMessage`.
 
-use crate::json;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{ClusterView, delta};
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 /// Turns the events of one stream into messages. It keeps the last view of each cluster, which deltas refer to.
 #[derive(Default)]
@@ -21,51 +15,13 @@ impl Decoder {
             delta::apply(view, text);
             return Some(LiveMessage::Cluster { view: Box::new(view.clone()) });
         }
-        let message = parse(text)?;
+        let message = serde_json::from_str(text).ok()?;
         if let LiveMessage::Cluster { view } = &message {
             self.0.retain(|existing| existing.id != view.id);
             self.0.push((**view).clone());
         }
         Some(message)
     }
-}
-
-/// Returns `None` if `text` is invalid or has an unknown message type.
-fn parse(text: &str) -> Option<LiveMessage> {
-    let mut value = json::parse(text)?;
-    let kind = value.get("type")?.as_str()?.to_owned();
-    let value = &mut value;
-    Some(match kind.as_str() {
-        "hello" => LiveMessage::Hello { version: take_field(value, "version")? },
-        "cluster" => LiveMessage::Cluster { view: Box::new(take_field(value, "view")?) },
-        "cluster_gone" => LiveMessage::ClusterGone { cluster: take_field(value, "cluster")? },
-        "cluster_event" => LiveMessage::ClusterEvent { event: take_field(value, "event")? },
-        "operation" => LiveMessage::Operation {
-            summary: take_field(value, "summary")?,
-            steps: take_field(value, "steps")?,
-            entry: take_field(value, "entry")?,
-        },
-        "output" => {
-            LiveMessage::Output { operation: take_field(value, "operation")?, lines: take_field(value, "lines")? }
-        }
-        "journal" => {
-            LiveMessage::Journal { cluster: take_field(value, "cluster")?, journal: take_field(value, "journal")? }
-        }
-        "keys" => LiveMessage::Keys { cluster: take_field(value, "cluster")?, news: take_field(value, "news")? },
-        "approval" => LiveMessage::Approval { request: take_field(value, "request")? },
-        "host_changed" => LiveMessage::HostChanged { host: take_field(value, "host")? },
-        "host_sweep" => LiveMessage::HostSweep { sweep: take_field(value, "sweep")? },
-        "snapshot" => LiveMessage::Snapshot { snapshot: Box::new(take_field(value, "snapshot")?) },
-        "snapshot_gone" => LiveMessage::SnapshotGone { snapshot: take_field(value, "snapshot")? },
-        "console_backups" => LiveMessage::ConsoleBackups,
-        "findings" => LiveMessage::Findings,
-        "goodbye" => LiveMessage::Goodbye { reason: take_field(value, "reason")? },
-        _ => return None,
-    })
-}
-
-fn take_field<T: DeserializeOwned>(value: &mut Value, name: &str) -> Option<T> {
-    json::from_value(value.get_mut(name).map(Value::take).unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -174,11 +130,11 @@ mod tests {
     }
 
     #[test]
-    fn decodes_every_message_like_serde() {
+    fn decodes_every_message_and_ignores_unknown_types() {
+        let parse = |text: &str| Decoder::default().decode("message", text);
         for message in sample_messages() {
             let text = serde_json::to_string(&message).expect("json");
             assert_eq!(parse(&text).as_ref(), Some(&message), "{text}");
-            assert_eq!(serde_json::from_str::<LiveMessage>(&text).expect("serde"), message);
         }
         assert_eq!(parse("{\"type\":\"from_the_future\"}"), None);
         assert_eq!(parse("nonsense"), None);

@@ -115,10 +115,10 @@ fn status_table() -> AnyView {
     let rows = memo(move || {
         let now = clock.now();
         let mut clusters = live.clusters();
-        crate::sorting::sort_by_key(&mut clusters, |view| view.name.clone());
+        clusters.sort_by_key(|view| view.name.clone());
         let with_health = clusters.into_iter().filter_map(|view| Some((live.backups().get(&view.id)?, view)));
         let mut entries: Vec<(ClusterView, BackupHealth)> = with_health.map(|(health, view)| (view, health)).collect();
-        crate::sorting::sort_by_key(&mut entries, |(_, health)| !health.needs_attention());
+        entries.sort_by_key(|(_, health)| !health.needs_attention());
         entries.iter().map(|(view, health)| row(view, health, now)).collect::<Vec<_>>()
     });
     let empty = ("No clusters yet", "Install or adopt a cluster to manage its backups here.");

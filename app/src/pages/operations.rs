@@ -69,8 +69,8 @@ fn started_by_text(operation: &OperationSummary) -> String {
 }
 
 /// Sorts unfinished operations first, then the newest.
-fn sort_operations(operations: &mut Vec<OperationSummary>) {
-    crate::sorting::sort_by_key(operations, |o| (!o.state.is_unfinished(), std::cmp::Reverse(o.started_at)));
+fn sort_operations(operations: &mut [OperationSummary]) {
+    operations.sort_by_key(|o| (!o.state.is_unfinished(), std::cmp::Reverse(o.started_at)));
 }
 
 /// Inserts an operation or replaces an older version of it. Returns whether the list changed.

@@ -1,15 +1,9 @@
 //! The progress of a plan that is being created.
 
-#[cfg(feature = "ssr")]
-use super::prelude::*;
-use super::wire::Wire;
-use crate::error::AppError;
-use leptos::prelude::*;
+use super::wire::calls;
 use quorate_domain::operations::planning::PendingPlanningHosts;
 
-/// Returns the hosts that the caller's latest plan request is waiting for.
-#[server(prefix = "/rpc", endpoint = "planning_progress", protocol = Wire)]
-pub(crate) async fn planning_progress() -> Result<PendingPlanningHosts, AppError> {
-    let (console, permit) = authorize::<act::ViewHosts>().await?;
-    Ok(console.operations.planning_waits(&permit))
+calls! {
+    /// Returns the hosts that the caller's latest plan request is waiting for.
+    fn planning_progress() -> PendingPlanningHosts;
 }

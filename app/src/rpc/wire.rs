@@ -1,102 +1,95 @@
-//! The protocol of server functions: JSON over POST in both directions, with a `Problem` as the error body. Native form
-//! posts are also accepted, so that login works without wasm.
-//!
-//! Only argument serialization and response deserialization are generic. Leptos' `Http` protocol is compiled for each
-//! function, at 4 KiB of wasm apiece.
+//! The protocol of calls: JSON over POST in both directions, with a `Problem` as the error body. Native form posts are
+//! also accepted, so that login works without wasm.
+
+#[cfg(not(feature = "ssr"))]
+mod browser;
+#[cfg(feature = "ssr")]
+mod server;
+
+#[cfg(not(feature = "ssr"))]
+pub(super) use browser::post;
+#[cfg(feature = "ssr")]
+pub use server::{Endpoint, RequestBody};
+#[cfg(feature = "ssr")]
+pub(super) use server::{backend, encode};
 
 use crate::error::AppError;
-use crate::json;
-use leptos::prelude::window;
-use leptos::server_fn::client::Client;
-use leptos::server_fn::codec::{Json, PostUrl};
 use leptos::server_fn::error::{FromServerFnError, ServerFnErrorErr};
-use leptos::server_fn::request::Req;
-use leptos::server_fn::server::Server;
-use leptos::server_fn::{Http, Protocol};
-use send_wrapper::SendWrapper;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
-use std::future::Future;
-use std::pin::Pin;
-use wasm_bindgen::{JsCast, JsValue};
-use wasm_bindgen_futures::JsFuture;
 
-pub(crate) struct Wire;
+/// Declares calls, as `fn name(arguments) -> Output;`. The endpoint is `/rpc/name`, unless `= "other"` follows the output.
+///
+/// Each call becomes an async function for pages, a method of the trait `Calls` for the server, and an [`Endpoint`].
+/// All serialization is compiled here, so that a change in the server does not compile it again.
+macro_rules! calls {
+    (@path $name:ident) => { concat!("/rpc/", stringify!($name)) };
+    (@path $name:ident $endpoint:literal) => { concat!("/rpc/", $endpoint) };
+    ($(
+        $(#[$doc:meta])*
+        fn $name:ident($($(#[$serde:meta])* $arg:ident: $type:ty),* $(,)?) -> $output:ty $(= $endpoint:literal)?;
+    )*) => {
+        $(
+            $(#[$doc])*
+            #[cfg(not(feature = "ssr"))]
+            pub async fn $name($($arg: $type),*) -> Result<$output, crate::error::AppError> {
+                #[derive(serde::Serialize)]
+                struct Input { $($arg: $type),* }
 
-type ResponseFuture = Pin<Box<dyn Future<Output = Result<Value, AppError>> + Send>>;
+                let body = serde_json::to_string(&Input { $($arg),* });
+                let (ok, text) = super::wire::post(calls!(@path $name $($endpoint)?), body).await?;
+                super::decode_response(ok, &text)
+            }
 
-impl<I, O, C, S> Protocol<I, O, C, S, AppError> for Wire
-where
-    I: Serialize + Send,
-    O: DeserializeOwned + Send,
-    C: Client<AppError>,
-    S: Server<AppError>,
-    S::Request: Req<AppError, AppError, AppError> + Send,
-    Http<Json, Json>: Protocol<I, O, C, S, AppError>,
-    Http<PostUrl, Json>: Protocol<I, O, C, S, AppError>,
-{
-    const METHOD: http::Method = http::Method::POST;
+            $(#[$doc])*
+            #[cfg(feature = "ssr")]
+            pub async fn $name($($arg: $type),*) -> Result<$output, crate::error::AppError> {
+                let backend = super::wire::backend()?;
+                Ok(Calls::$name(&*backend, $($arg),*).await?)
+            }
+        )*
 
-    async fn run_server<F, Fut>(request: S::Request, server_fn: F) -> Result<S::Response, AppError>
-    where
-        F: Fn(I) -> Fut + Send,
-        Fut: Future<Output = Result<O, AppError>> + Send,
-    {
-        let is_form = request.to_content_type().is_some_and(|kind| kind.contains("x-www-form-urlencoded"));
-        if is_form {
-            <Http<PostUrl, Json> as Protocol<I, O, C, S, AppError>>::run_server(request, server_fn).await
-        } else {
-            <Http<Json, Json> as Protocol<I, O, C, S, AppError>>::run_server(request, server_fn).await
+        #[cfg(feature = "ssr")]
+        #[async_trait::async_trait]
+        pub trait Calls {
+            $(
+                $(#[$doc])*
+                async fn $name(&self, $($arg: $type),*) -> Result<$output, quorate_domain::Problem>;
+            )*
         }
-    }
 
-    async fn run_client(path: &str, input: I) -> Result<O, AppError> {
-        let body = serde_json::to_string(&input)
-            .map_err(|error| to_app_error(ServerFnErrorErr::Serialization(error.to_string())))?;
-        let response = post(path.to_owned(), body).await?;
-        json::from_value(response).ok_or_else(decode_error)
-    }
+        #[cfg(feature = "ssr")]
+        pub(super) static ENDPOINTS: &[super::Endpoint] = &[$(
+            super::Endpoint {
+                path: calls!(@path $name $($endpoint)?),
+                start: |backend, body| {
+                    #[derive(serde::Deserialize)]
+                    struct Input { $($(#[$serde])* $arg: $type),* }
+
+                    let Input { $($arg),* } = body.decode()?;
+                    Some(super::wire::encode(Calls::$name(backend, $($arg),*)))
+                },
+            },
+        )*];
+    };
 }
 
-fn to_app_error(error: ServerFnErrorErr) -> AppError {
-    AppError::from_server_fn_error(error)
-}
+pub(super) use calls;
 
 /// The error for a response that this page cannot decode.
 pub(crate) fn decode_error() -> AppError {
-    to_app_error(ServerFnErrorErr::Deserialization(String::new()))
+    AppError::from_server_fn_error(ServerFnErrorErr::Deserialization(String::new()))
 }
 
 /// The error for a request that got no response.
 pub(crate) fn network_error() -> AppError {
-    to_app_error(ServerFnErrorErr::Request(String::new()))
+    AppError::from_server_fn_error(ServerFnErrorErr::Request(String::new()))
 }
 
 /// Decodes a response body as `T` if `ok` is true, and as a `Problem` otherwise.
 pub(crate) fn decode_response<T: DeserializeOwned>(ok: bool, text: &str) -> Result<T, AppError> {
-    json::from_value(parse_response(ok, text)?).ok_or_else(decode_error)
-}
-
-fn parse_response(ok: bool, text: &str) -> Result<Value, AppError> {
-    let value = json::parse(text).ok_or_else(decode_error)?;
-    if ok { Ok(value) } else { Err(AppError(json::from_value(value).ok_or_else(decode_error)?)) }
-}
-
-/// Sends a request and parses the response as JSON.
-fn post(path: String, body: String) -> ResponseFuture {
-    Box::pin(SendWrapper::new(async move {
-        let to_network_error = |_: JsValue| network_error();
-        let init = web_sys::RequestInit::new();
-        init.set_method("POST");
-        init.set_body(&body.into());
-        let headers = web_sys::Headers::new().map_err(to_network_error)?;
-        headers.set("content-type", "application/json").map_err(to_network_error)?;
-        init.set_headers(&headers);
-        let response =
-            JsFuture::from(window().fetch_with_str_and_init(&path, &init)).await.map_err(to_network_error)?;
-        let response: web_sys::Response = response.dyn_into().map_err(to_network_error)?;
-        let text = JsFuture::from(response.text().map_err(to_network_error)?).await.map_err(to_network_error)?;
-        parse_response(response.ok(), &text.as_string().ok_or_else(decode_error)?)
-    }))
+    if ok {
+        serde_json::from_str(text).map_err(|_| decode_error())
+    } else {
+        Err(serde_json::from_str(text).unwrap_or_else(|_| decode_error()))
+    }
 }

@@ -47,7 +47,7 @@ fn target_versions(kind: OperationKind, running: &[Version]) -> Vec<Version> {
             && running.iter().any(|version| version != target)
     };
     let mut target_versions: Vec<Version> = OFFERED_VERSIONS.into_iter().filter(is_valid_target).collect();
-    crate::sorting::sort_by_key(&mut target_versions, |target| std::cmp::Reverse(*target));
+    target_versions.sort_by_key(|target| std::cmp::Reverse(*target));
     target_versions
 }
 

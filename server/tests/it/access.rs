@@ -400,7 +400,7 @@ async fn only_the_login_functions_answer_without_a_session() {
     let browser = app.browser();
 
     let mut open = BTreeSet::new();
-    for (path, _) in leptos::server_fn::axum::server_fn_paths() {
+    for path in quorate_app::rpc::endpoints().iter().map(|endpoint| endpoint.path) {
         let name = path.trim_start_matches("/rpc/");
         if browser.call(name, json!({})).await != StatusCode::UNAUTHORIZED {
             open.insert(name);

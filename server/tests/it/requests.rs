@@ -209,3 +209,19 @@ async fn assets_are_revalidated_with_one_etag_per_encoding() {
     let post_response = Client::new().post(app.url(icon)).send().await.expect("response");
     assert_eq!(post_response.status(), StatusCode::METHOD_NOT_ALLOWED);
 }
+
+#[tokio::test]
+async fn rpc_accepts_typed_arguments_in_a_form_and_rejects_a_malformed_body() {
+    let app = App::with_users().await;
+    let browser = app.browser();
+    let post = |name: &str| browser.client.post(app.url(&format!("/rpc/{name}")));
+    post("login").form(&[("name", "admin"), ("password", crate::support::PASSWORD)]).send().await.unwrap();
+
+    let page = post("list_clusters").form(&[("filter", "1"), ("page", "1")]).send().await.unwrap();
+    assert_eq!(page.json::<serde_json::Value>().await.unwrap()["page"], 1);
+
+    for body in ["", "{}", r#"{"filter": "", "page": 1} {}"#] {
+        let response = post("list_clusters").body(body).send().await.unwrap();
+        assert_eq!(response.status(), quorate_domain::ProblemKind::Invalid.status(), "{body}");
+    }
+}

@@ -42,7 +42,7 @@ pub(crate) fn health_cell(view: &ClusterView, stale_since: Option<Timestamp>, no
 pub(crate) fn versions_text(view: &ClusterView) -> String {
     let mut versions_text: Vec<&str> =
         view.members.iter().filter_map(|m| m.status.as_ref()).map(|s| s.version.as_str()).collect();
-    sorting::sort_by(&mut versions_text, |a, b| sorting::natural_cmp(b, a));
+    versions_text.sort_by(|a, b| sorting::natural_cmp(b, a));
     versions_text.dedup();
     versions_text.join(", ")
 }

@@ -3,7 +3,7 @@
 use crate::components::display::{Tone, time};
 use crate::components::keyed;
 use crate::data::BoxedView;
-use crate::{format, routes, sorting};
+use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, SnapshotState};
@@ -16,7 +16,7 @@ pub(crate) const MAX_ENTRIES: u32 = 200;
 
 /// An event, an operation or a snapshot in a cluster's timeline.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct TimelineEntry {
+pub struct TimelineEntry {
     /// The ID of the operation or the snapshot, or the sequence number of the event.
     pub(crate) id: String,
     at: Timestamp,
@@ -49,7 +49,7 @@ impl TimelineEntry {
         }
     }
 
-    pub(crate) fn operation(operation: &OperationSummary) -> Self {
+    pub fn operation(operation: &OperationSummary) -> Self {
         Self {
             id: operation.id.to_string(),
             at: operation.started_at,
@@ -61,7 +61,7 @@ impl TimelineEntry {
         }
     }
 
-    pub(crate) fn snapshot(snapshot: &Snapshot) -> Self {
+    pub fn snapshot(snapshot: &Snapshot) -> Self {
         let summary = format!("{} · {}", format::bytes(snapshot.bytes.0), snapshot.actor);
         let (text, detail) = match (snapshot.state, &snapshot.origin) {
             (SnapshotState::Taking, _) => ("Snapshot in progress", snapshot.actor.clone()),
@@ -106,8 +106,8 @@ pub(crate) fn tone(kind: ClusterEventKind) -> Tone {
 }
 
 /// Returns the latest `limit` entries, newest first.
-pub(crate) fn newest_entries(mut entries: Vec<TimelineEntry>, limit: u32) -> Vec<TimelineEntry> {
-    sorting::sort_by(&mut entries, |a, b| (b.at, &b.id).cmp(&(a.at, &a.id)));
+pub fn newest_entries(mut entries: Vec<TimelineEntry>, limit: u32) -> Vec<TimelineEntry> {
+    entries.sort_by(|a, b| (b.at, &b.id).cmp(&(a.at, &a.id)));
     entries.truncate(limit as usize);
     entries
 }
@@ -159,7 +159,7 @@ pub(crate) fn timeline_item(tone: Tone, text: AnyView, at: Timestamp) -> AnyView
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{json, sample};
+    use crate::sample;
     use quorate_domain::ClusterId;
 
     fn event(seq: i64, at: i64) -> TimelineEntry {
@@ -199,6 +199,6 @@ mod tests {
     fn every_timeline_entry_type_is_decoded_from_json() {
         let entries = vec![event(1, 1), operation(OperationState::Stuck, 2), snapshot(SnapshotState::Good)];
         let value = serde_json::to_value(&entries).expect("JSON");
-        assert_eq!(json::from_value::<Vec<TimelineEntry>>(value), Some(entries));
+        assert_eq!(serde_json::from_value::<Vec<TimelineEntry>>(value).ok(), Some(entries));
     }
 }

@@ -66,7 +66,7 @@ fn visible_keys(rows: &[Row], sort: Sort, filter: &str) -> Vec<String> {
     let terms: Vec<String> = filter.to_lowercase().split_whitespace().map(str::to_owned).collect();
     let mut visible: Vec<&Row> = rows.iter().filter(|row| terms.is_empty() || row.matches(&terms)).collect();
     if let Some((column, descending)) = sort {
-        crate::sorting::sort_by(&mut visible, |a, b| {
+        visible.sort_by(|a, b| {
             let order = match (a.cells.get(column), b.cells.get(column)) {
                 (Some(a), Some(b)) => a.compare(b),
                 _ => Ordering::Equal,

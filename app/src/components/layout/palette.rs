@@ -34,7 +34,7 @@ fn matching_entries(entries: &[PaletteEntry], query: &str) -> Vec<PaletteEntry> 
             query.split_whitespace().all(|word| text.contains(word))
         })
         .collect();
-    crate::sorting::sort_by_key(&mut results, |entry| !entry.label.to_lowercase().starts_with(query.trim()));
+    results.sort_by_key(|entry| !entry.label.to_lowercase().starts_with(query.trim()));
     results.into_iter().take(12).cloned().collect()
 }
 

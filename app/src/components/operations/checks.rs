@@ -11,7 +11,7 @@ use quorate_domain::operations::plan::{Check, Verdict};
 /// Sorts by descending severity. The sort is stable.
 pub(crate) fn sort_by_severity(checks: &[Check]) -> Vec<Check> {
     let mut sorted = checks.to_vec();
-    crate::sorting::sort_by_key(&mut sorted, |check| std::cmp::Reverse(check.verdict));
+    sorted.sort_by_key(|check| std::cmp::Reverse(check.verdict));
     sorted
 }
 

@@ -17,16 +17,19 @@ use crate::session::SecretInput;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::server::ServerActionError;
-use leptos::server_fn::ServerFn;
 use leptos::server_fn::error::ServerFnUrlError;
 use leptos_meta::Title;
 use leptos_router::hooks::use_query_map;
 use quorate_domain::Problem;
 
+const LOGIN_ACTION: &str = "/rpc/login";
+const SETUP_ACTION: &str = "/rpc/setup";
+const INVITE_ACTION: &str = "/rpc/invite";
+
 #[component]
 pub(crate) fn Login() -> AnyView {
     let (name, password) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
-    let task = task_with_form_error(rpc::access::LogIn::PATH);
+    let task = task_with_form_error(LOGIN_ACTION);
     let next = redirect_path();
     let submit = move || {
         let (name, next) = (name.get_untracked(), next.get_untracked());
@@ -38,7 +41,7 @@ pub(crate) fn Login() -> AnyView {
         });
     };
     let login_options = PageData::new(rpc::access::login_options);
-    form_card("Log in", rpc::access::LogIn::PATH, submit, view! {
+    form_card("Log in", LOGIN_ACTION, submit, view! {
         {load(login_options, move |login_options| sso_login_section(login_options, next))}
         <Field label="Name" name="name" autocomplete="username" value=name error=task.field_error("name")/>
         <Field label="Password" name="password" kind="password" autocomplete="current-password" value=password error=task.field_error("password")/>
@@ -96,7 +99,7 @@ pub(crate) fn Reauthentication() -> AnyView {
 #[component]
 pub(crate) fn Setup() -> AnyView {
     let (code, name, password) = (code_from_url_fragment(), RwSignal::new(String::new()), RwSignal::new(String::new()));
-    let task = task_with_form_error(rpc::access::RedeemSetup::PATH);
+    let task = task_with_form_error(SETUP_ACTION);
     let submit = move || {
         let name = name.get_untracked();
         let (code, password) = (SecretInput::new(code.get_untracked()), SecretInput::new(password.get_untracked()));
@@ -106,7 +109,7 @@ pub(crate) fn Setup() -> AnyView {
             Ok(())
         });
     };
-    form_card("Set up this console", rpc::access::RedeemSetup::PATH, submit, view! {
+    form_card("Set up this console", SETUP_ACTION, submit, view! {
         {setup_step_indicator(0)}
         <Field label="One-time code" name="code" mono=true value=code error=task.field_error("code") hint="Printed in the terminal, or saved in the file named there. Expires after 30 minutes."/>
         <Field label="Name" name="name" autocomplete="username" value=name error=task.field_error("name") hint="Login name of the first admin."/>
@@ -120,7 +123,7 @@ pub(crate) fn Setup() -> AnyView {
 #[component]
 pub(crate) fn Invite() -> AnyView {
     let (code, password) = (code_from_url_fragment(), RwSignal::new(String::new()));
-    let task = task_with_form_error(rpc::access::RedeemInvite::PATH);
+    let task = task_with_form_error(INVITE_ACTION);
     let submit = move || {
         let (code, password) = (SecretInput::new(code.get_untracked()), SecretInput::new(password.get_untracked()));
         task.run(move || async move {
@@ -129,7 +132,7 @@ pub(crate) fn Invite() -> AnyView {
             Ok(())
         });
     };
-    form_card("Choose your password", rpc::access::RedeemInvite::PATH, submit, view! {
+    form_card("Choose your password", INVITE_ACTION, submit, view! {
         <Field label="One-time code" name="code" mono=true value=code error=task.field_error("code") hint="From the admin who invited you."/>
         <Field label="Password" name="password" kind="password" autocomplete="new-password" value=password error=task.field_error("password") hint="At least 12 characters. A passphrase is recommended."/>
         <ProblemBox problem=task.general_error()/>

@@ -48,7 +48,7 @@ fn host_rows(list: &HostList) -> Vec<Row> {
 fn skipped_rows(list: &HostList) -> Vec<Row> {
     let mut lines = list.skipped.clone();
     lines.extend(list.errors.iter().map(|(line, error)| (*line, format!("Error: {error}"))));
-    crate::sorting::sort_by(&mut lines, |a, b| a.0.cmp(&b.0));
+    lines.sort_by_key(|line| line.0);
     let rows = lines.into_iter().enumerate();
     rows.map(|(index, (line, reason))| text_row(index, vec![line.to_string(), reason])).collect()
 }

@@ -45,7 +45,7 @@ fn count_failed_checks<'a>(hosts: impl Iterator<Item = &'a EvaluatedHost>) -> Ve
             None => counts.push((name.clone(), 1)),
         }
     }
-    crate::sorting::sort_by_key(&mut counts, |(_, count)| std::cmp::Reverse(*count));
+    counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     counts
 }
 
@@ -64,7 +64,7 @@ fn failed_check_label(name: &str) -> String {
 fn label_keys(hosts: &[HostSummary]) -> Vec<String> {
     let mut keys: Vec<String> =
         hosts.iter().flat_map(|host| &host.labels).filter_map(|label| label_key(label)).map(str::to_owned).collect();
-    crate::sorting::sort_by_key(&mut keys, Clone::clone);
+    keys.sort();
     keys.dedup();
     keys
 }
@@ -81,9 +81,7 @@ fn groups(hosts: &[EvaluatedHost], group_by: &str) -> RowGroups {
     }
     // Use the table's natural sort order: rack=2 before rack=10.
     let cell = |label: Option<&str>| Cell::text_or_dash(label.unwrap_or_default());
-    crate::sorting::sort_by(&mut groups, |(a, _), (b, _)| {
-        a.is_none().cmp(&b.is_none()).then_with(|| cell(*a).compare(&cell(*b)))
-    });
+    groups.sort_by(|(a, _), (b, _)| a.is_none().cmp(&b.is_none()).then_with(|| cell(*a).compare(&cell(*b))));
     let title = |label: Option<&str>, hosts: &[&EvaluatedHost]| {
         let not_ready = hosts.iter().filter(|evaluated| !evaluated.failed_checks.is_empty()).count();
         let not_ready = if not_ready == 0 { String::new() } else { format!(", {not_ready} not ready") };

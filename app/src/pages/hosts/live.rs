@@ -122,7 +122,7 @@ pub(crate) fn reload_hosts(host_list: RwSignal<Vec<HostSummary>>, ids: Vec<HostI
 fn replace_hosts(host_list: &mut Vec<HostSummary>, ids: &[HostId], loaded: Vec<HostSummary>) {
     host_list.retain(|host| !ids.contains(&host.id));
     host_list.extend(loaded);
-    crate::sorting::sort_by_key(host_list, |host| host.name.to_lowercase());
+    host_list.sort_by_key(|host| host.name.to_lowercase());
 }
 
 /// A list key that includes every displayed field, so that a card or row is rendered again when any of them changes.

@@ -71,7 +71,7 @@ pub(super) fn evaluate_hosts(hosts: &[HostSummary]) -> Vec<EvaluatedHost> {
         EvaluatedHost { host: host.clone(), tone, text, failed_checks: host_problem_names(host, &checks) }
     };
     let mut evaluated: Vec<EvaluatedHost> = hosts.iter().map(evaluate_host).collect();
-    crate::sorting::sort_by_key(&mut evaluated, |evaluated| std::cmp::Reverse(evaluated.tone));
+    evaluated.sort_by_key(|evaluated| std::cmp::Reverse(evaluated.tone));
     evaluated
 }
 

@@ -62,9 +62,7 @@ fn row(request: &ApprovalRequest) -> Row {
 fn upsert(requests: &mut Vec<ApprovalRequest>, updated: ApprovalRequest) {
     requests.retain(|existing| existing.id != updated.id);
     requests.push(updated);
-    crate::sorting::sort_by_key(requests, |request| {
-        (request.state != ApprovalState::Open, std::cmp::Reverse(request.requested_at))
-    });
+    requests.sort_by_key(|request| (request.state != ApprovalState::Open, std::cmp::Reverse(request.requested_at)));
 }
 
 /// Returns a signal with the requests of one cluster, or of all clusters, that follows live updates.

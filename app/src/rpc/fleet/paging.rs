@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// Returns the page number and clusters of the requested page, or of the nearest page that exists. `views` must be
 /// sorted by name.
-pub(crate) fn select_page(
+pub fn select_page(
     mut views: Vec<Arc<ClusterView>>,
     backups: &HashMap<ClusterId, BackupHealth>,
     sort: Sort,

@@ -10,6 +10,7 @@ use futures::TryStreamExt;
 use std::path::Path;
 use tokio::task::spawn_blocking;
 
+#[quorate_macros::boxed_futures]
 impl Vault {
     /// Downloads, decrypts and verifies a file, and replaces `to` with it (mode 0600). After an error, `to` is
     /// unchanged.

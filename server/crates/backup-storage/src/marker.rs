@@ -13,6 +13,7 @@ fn marker_name(vault: &VaultId) -> String {
     format!("{MARKER_PREFIX}{vault}")
 }
 
+#[quorate_macros::boxed_futures]
 impl Vault {
     pub async fn write_marker(&self, vault: &VaultId) -> Result<(), VaultError> {
         let name = marker_name(vault);

@@ -7,6 +7,7 @@ use crate::vault::{Backend, Vault};
 use futures::TryStreamExt;
 use rand::RngCore;
 
+#[quorate_macros::boxed_futures]
 impl Vault {
     /// Creates the directory of local backup storage if needed, then writes, reads, lists and deletes a test file. An
     /// unresponsive object store fails within a few seconds.

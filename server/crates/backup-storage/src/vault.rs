@@ -73,6 +73,7 @@ impl std::fmt::Debug for Vault {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Vault {
     /// Creates the handle without any I/O. New snapshots are encrypted for `recipient`, if given. The error for an
     /// invalid setting names its field.

@@ -74,6 +74,7 @@ impl std::fmt::Debug for Writer {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Writer {
     pub(crate) fn new(name: String, kind: ContentKind, sink: Box<dyn Sink>, recipient: Option<Recipient>) -> Self {
         let (commands, command_receiver) = mpsc::channel(QUEUE_DEPTH);

@@ -37,6 +37,7 @@ pub struct AuditDraft {
     detail: String,
 }
 
+#[quorate_macros::boxed_futures]
 impl AuditDraft {
     /// Creates a record with the outcome `Ok`. `action` has the form `noun.verb`.
     pub fn by(actor: &Actor, action: &str, object: &str) -> Self {
@@ -93,6 +94,7 @@ area! {
     state { unauthenticated: unauthenticated::AuditRateLimiter }
 }
 
+#[quorate_macros::boxed_futures]
 impl Audit {
     pub(crate) async fn record_denial(&self, actor: &Actor, action: &str, object: &str, reason: &str) {
         let draft = AuditDraft::by(actor, action, object).outcome(AuditOutcome::Denied).detail(reason);

@@ -34,6 +34,7 @@ area! {
     state { link_cache: LinkCache }
 }
 
+#[quorate_macros::boxed_futures]
 impl Clusters {
     /// Returns the latest polled view of a cluster.
     pub(crate) fn latest_view(&self, cluster: &ClusterId) -> Result<Arc<ClusterView>, CoreError> {
@@ -160,6 +161,7 @@ impl OutputSource for Clusters {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Clusters {
     /// Subscribes a browser tab to live updates: the full state first, then changes. The stream ends when `end` is
     /// cancelled.

@@ -18,7 +18,7 @@ use crate::backups::Backups;
 use crate::clock::Clock;
 use crate::clusters::Clusters;
 use crate::config::Config;
-use crate::context::{Context, OpenedSnapshots};
+use crate::context::{Context, Opaque, OpenedSnapshots};
 use crate::error::CoreError;
 use crate::history::History;
 use crate::hosts::Hosts;
@@ -54,17 +54,18 @@ pub struct Console {
     pub monitoring: Monitoring,
     pub notifications: Notifications,
     pub(crate) jobs: Jobs,
-    context: Arc<Context>,
+    context: Opaque<Context>,
 }
 
 impl Deref for Console {
     type Target = Context;
 
     fn deref(&self) -> &Context {
-        &self.context
+        (*self.context).borrow()
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Console {
     /// Creates a console that uses only the database until [`Self::start`], so that a CLI command can run while a
     /// server is running.
@@ -164,9 +165,12 @@ impl Console {
         self.operations.start_approval_expiry_job(jobs);
         self.notifications.start_delivery_job(jobs);
         self.monitoring.start_jobs();
-        jobs.every("prune", PRUNE_INTERVAL, &self.context, |context| async move {
-            Ok(context.store.prune(context.now()).await?)
-        });
+        jobs.every(
+            "prune",
+            PRUNE_INTERVAL,
+            self,
+            |console| async move { Ok(console.store.prune(console.now()).await?) },
+        );
     }
 
     /// Closes SSH connections and stops the pollers; running operations resume at the next start.

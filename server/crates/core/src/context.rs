@@ -75,13 +75,16 @@ pub(crate) trait OpenedSnapshots: Send + Sync {
     fn touch(&self, id: &ClusterId);
 }
 
+/// An `Arc<T>` behind a trait object, so that rustc proves `Send` for a future that holds it without visiting all of `T`.
+pub(crate) type Opaque<T> = Arc<dyn std::borrow::Borrow<T> + Send + Sync>;
+
 /// Defines a service area, such as `Auth`: a cheaply cloned handle to state that is private to the area's module.
 /// `self.store` and the other fields of [`Context`] are available through `Deref`.
 macro_rules! area {
     ($(#[$doc:meta])* $name:ident { $($dependency:ident: $of:ty),* $(,)? } state { $($field:ident: $type:ty),* $(,)? }) => {
         $(#[$doc])*
         #[derive(Clone)]
-        pub struct $name(std::sync::Arc<State>);
+        pub struct $name(crate::context::Opaque<State>);
 
         /// The dependencies and the state of this area.
         pub struct State {
@@ -101,7 +104,7 @@ macro_rules! area {
             type Target = State;
 
             fn deref(&self) -> &State {
-                &self.0
+                (*self.0).borrow()
             }
         }
 

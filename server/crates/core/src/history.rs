@@ -21,6 +21,7 @@ area! {
     state { file: OnceCell<MetricStore> }
 }
 
+#[quorate_macros::boxed_futures]
 impl History {
     /// The metrics of the permit's cluster, with its elections and operations.
     pub async fn metrics(

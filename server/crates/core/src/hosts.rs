@@ -55,6 +55,7 @@ area! {
     state { tasks: tasks::HostTasks, pool: OnceLock<HostPool> }
 }
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     pub(crate) fn set_pool(&self, pool: HostPool) -> Result<(), CoreError> {
         init_component(&self.pool, pool)

@@ -1,5 +1,6 @@
 //! The supervisor of background jobs. A job that fails or panics runs again at its next tick.
 
+use crate::clock::Clock;
 use crate::context::Context;
 use crate::error::{CoreError, chain};
 use futures::FutureExt;
@@ -9,6 +10,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
 /// A run counts as stalled after this time, or after the job's period if that is longer.
@@ -24,7 +26,8 @@ pub(crate) struct LastRun {
 /// Runs jobs until the console stops.
 #[derive(Clone)]
 pub(crate) struct Jobs {
-    context: Arc<Context>,
+    clock: Arc<dyn Clock>,
+    stop: CancellationToken,
     last_runs: Arc<Mutex<BTreeMap<String, LastRun>>>,
     /// For each job that is running, when it counts as stalled.
     deadlines: Arc<Mutex<BTreeMap<String, Instant>>>,
@@ -32,7 +35,12 @@ pub(crate) struct Jobs {
 
 impl Jobs {
     pub fn new(context: Arc<Context>) -> Self {
-        Self { context, last_runs: Arc::default(), deadlines: Arc::default() }
+        Self {
+            clock: context.clock.clone(),
+            stop: context.stop.clone(),
+            last_runs: Arc::default(),
+            deadlines: Arc::default(),
+        }
     }
 
     /// Runs `run` now and then every `period`, each time with a clone of `state`. Runs of one job never overlap.
@@ -74,11 +82,11 @@ impl Jobs {
                     }
                 };
                 jobs.deadlines().remove(&name);
-                let last = LastRun { ended: jobs.context.now(), succeeded };
+                let last = LastRun { ended: jobs.clock.now(), succeeded };
                 jobs.last_runs.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), last);
             }
         };
-        tokio::spawn(self.context.stop.clone().run_until_cancelled_owned(repeat.instrument(span)));
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(repeat.boxed().instrument(span)));
     }
 
     fn deadlines(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {

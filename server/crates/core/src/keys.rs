@@ -69,6 +69,7 @@ struct KeyCaches {
     indexes: IdleCache<IndexMaintainer>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Drops the connections, permissions and index of a cluster.
     pub(crate) fn evict_cluster(&self, cluster: &ClusterId) {

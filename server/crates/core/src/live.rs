@@ -114,6 +114,7 @@ struct PollerHandle {
     stop: CancellationToken,
 }
 
+#[quorate_macros::boxed_futures]
 impl ClusterMonitor {
     /// Starts with no clusters. `version` is the console's version, which is sent to every tab.
     pub fn new(

@@ -46,6 +46,7 @@ area! {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Monitoring {
     pub(crate) fn start_jobs(&self) {
         self.jobs.every("backup_status", BACKUP_STATUS_INTERVAL, self, |service| async move {

@@ -25,6 +25,7 @@ area! {
     state { workers: Mutex<delivery::Workers>, retry_now: Notify, http: OnceLock<reqwest::Client> }
 }
 
+#[quorate_macros::boxed_futures]
 impl Notifications {
     /// Lists all notification channels, sorted by name.
     pub async fn channels(&self, _permit: &Permit<act::ManageNotifications>) -> Result<Vec<Channel>, CoreError> {

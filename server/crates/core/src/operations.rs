@@ -76,6 +76,7 @@ area! {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     /// Creates the engine. It resumes no operation until its `recover` is called.
     pub(crate) fn start_engine(&self) -> Result<(), CoreError> {

@@ -39,6 +39,7 @@ async fn parse_uploaded_key_pair(certificate: String, key: String, passphrase: S
     Ok(blocking(move || KeyPair::read(certificate.as_bytes(), key.as_bytes(), &passphrase)).await??)
 }
 
+#[quorate_macros::boxed_futures]
 impl Pki {
     /// Returns the stored CAs and certificates of a cluster, without private keys. The cluster need not be registered
     /// yet.

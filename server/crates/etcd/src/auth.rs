@@ -18,6 +18,7 @@ impl Access {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// The user that this client logs in as, or `None` if it has no login.
     pub fn login_user(&self) -> Option<&str> {

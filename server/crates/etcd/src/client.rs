@@ -46,6 +46,7 @@ struct ConnectionState {
     token: Option<HeaderValue>,
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// Creates a client that connects on its first call. Must be called within a Tokio runtime. Fails only with
     /// [`EtcdError::BadUrl`].

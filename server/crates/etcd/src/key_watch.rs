@@ -56,6 +56,7 @@ pub struct KeyWatch {
     fragmented: bool,
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// Starts a watch. The deadline applies only to its creation.
     pub async fn watch(&self, range: &WatchRange, deadline: Duration) -> Result<KeyWatch, WatchEnd> {
@@ -108,6 +109,7 @@ impl MemberClient {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl KeyWatch {
     /// Waits for the next batch of events. Cancel-safe. After an error, the watch has ended.
     pub async fn next(&mut self) -> Result<WatchBatch, WatchEnd> {

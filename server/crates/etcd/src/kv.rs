@@ -169,6 +169,7 @@ fn range_reply(mut response: GetResponse) -> Result<RangeReply, EtcdError> {
     })
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// Reads a range. Callers can check the error with [`EtcdError::is_compacted`].
     pub async fn range(&self, range: &Range, deadline: Duration) -> Result<RangeReply, EtcdError> {

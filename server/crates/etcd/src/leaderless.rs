@@ -11,6 +11,7 @@ use std::future::{pending, ready};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// Like [`Self::status`], but reads `/metrics` instead if the member has no leader and therefore cannot log the
     /// client in. Such a reply has 0 as its cluster ID and Raft term, which the metrics do not contain.

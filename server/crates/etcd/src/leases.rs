@@ -17,6 +17,7 @@ pub struct LeaseReply {
     pub keys: Vec<Vec<u8>>,
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     pub async fn leases(&self, deadline: Duration) -> Result<Vec<i64>, EtcdError> {
         self.call(deadline, async |etcd| {

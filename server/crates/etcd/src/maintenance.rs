@@ -17,6 +17,7 @@ pub struct KvHash {
     pub revision: JsonU64,
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// Hashes this member's history up to `revision`, or up to its current revision. This reads the whole database.
     pub async fn hash_kv(&self, revision: Option<JsonU64>, deadline: Duration) -> Result<KvHash, EtcdError> {

@@ -13,6 +13,7 @@ const UNHEALTHY_CLUSTER_ERROR: &str = "unhealthy cluster";
 /// etcd's error for a learner that has less than 90% of the leader's log.
 const LEARNER_NOT_IN_SYNC_ERROR: &str = "in sync with leader";
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// Adds a learner through this voter. After a lost response, the learner may still have been added.
     pub async fn add_learner(&self, peer_url: &str, deadline: Duration) -> Result<(), EtcdError> {

@@ -31,6 +31,7 @@ impl Default for PatroniConfig {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// The Patroni clusters in `/service/` and `namespaces`, and in all other namespaces if the keyspace is small.
     pub async fn patroni_scopes(

@@ -37,6 +37,7 @@ impl GrantedRange {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// The ranges that this client's user may access. `None` means unrestricted: there is no user, authentication is
     /// disabled, or the user has the `root` role.

@@ -89,6 +89,7 @@ async fn open(connection: Connection, start: u64, max_bytes: usize) -> Result<St
     Ok(grpc.server_streaming(Request::new(WatchRequest { create }), path, codec).await?.into_inner())
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// Starts a watch at revision `start`. A response over `max_bytes` ends the watch. Fragments are no alternative,
     /// because etcd needs minutes of CPU time to split a mass deletion.
@@ -103,6 +104,7 @@ impl MemberClient {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl RevisionWatch {
     /// Waits for a response and returns its revisions, which can be none. Cancel-safe.
     pub async fn next(&mut self) -> Result<Vec<WatchedRevision>, EtcdError> {

@@ -8,6 +8,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, Signatur
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+#[quorate_macros::boxed_futures]
 impl MemberEndpoint {
     /// The certificate chain that this client or peer URL serves, in PEM. The chain is not verified, so no request is
     /// sent on the connection.

@@ -28,6 +28,7 @@ pub struct SnapshotChunk {
     pub remaining: u64,
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// Starts a snapshot of this member's database. The deadline applies until the first bytes arrive. With
     /// authentication, the user needs the `root` role.
@@ -43,6 +44,7 @@ impl MemberClient {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl SnapshotStream {
     /// Returns the next chunk, or `None` after the last. Cancel-safe. A truncated stream fails with `Malformed`.
     pub async fn next(&mut self, deadline: Duration) -> Result<Option<SnapshotChunk>, EtcdError> {

@@ -33,6 +33,7 @@ impl V2Node {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// The v2 store, or `None` if the v2 API is disabled, requires a login, or returns too much data.
     pub async fn v2_store(&self, deadline: Duration) -> Option<V2Store> {

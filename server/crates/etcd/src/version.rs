@@ -20,6 +20,7 @@ pub struct Versions {
     pub storage: Option<Version>,
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberClient {
     /// The member's versions. Needs neither a login nor quorum.
     pub async fn versions(&self, deadline: Duration) -> Result<Versions, EtcdError> {

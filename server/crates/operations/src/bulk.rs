@@ -66,6 +66,7 @@ pub(crate) enum RecordOrigin {
     Range(ClusterTarget, Key, u64, Key),
 }
 
+#[quorate_macros::boxed_futures]
 impl Planner {
     /// Returns a client for a responding voter, preferably one that has a leader. A partitioned member responds too,
     /// but cannot serve reads or writes.

@@ -34,6 +34,7 @@ impl From<EtcdError> for HashFailure {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Planner {
     /// Compares the hashes of all voting members. Changes nothing.
     ///

@@ -60,6 +60,7 @@ pub(crate) struct InspectedHost {
 /// The result of a host inspection. If the host cannot be inspected, the error is the member's diagnosis.
 type HostResult = Result<(InspectedHost, MemberInspection), MemberDiagnosis>;
 
+#[quorate_macros::boxed_futures]
 impl Planner {
     /// Finds the causes of the symptoms in `view`, and the members that would fail to restart.
     pub async fn diagnose(&self, record: &ClusterRecord, view: &ClusterView) -> Diagnosis {

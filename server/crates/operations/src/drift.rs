@@ -49,6 +49,7 @@ pub(crate) struct DriftInspection {
     reverted_quota: Option<u64>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Planner {
     /// Returns the configuration and drift of every member. An unreachable host is reported in its member's entry, not
     /// as an error.
@@ -64,6 +65,7 @@ impl Planner {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl DriftInspection {
     pub async fn inspect(planner: &Planner, cluster: &ClusterId) -> Result<Self, PlanError> {
         let context = PlanningContext::inspect(planner, cluster).await?;

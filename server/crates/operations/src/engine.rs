@@ -68,6 +68,7 @@ enum PassOutcome {
     Idle,
 }
 
+#[quorate_macros::boxed_futures]
 impl Engine {
     /// Crash tests set `entries_until_abort` to abort the process after that many log entries.
     pub fn new(

@@ -109,6 +109,7 @@ pub fn retry_delay(attempt: u32) -> Duration {
     Duration::from_millis(500 << attempt)
 }
 
+#[quorate_macros::boxed_futures]
 impl StepExecutor {
     /// Runs a lane's actions. After a connection failure it starts again from the first action, because all actions are
     /// idempotent.

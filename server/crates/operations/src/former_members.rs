@@ -38,6 +38,7 @@ fn collect(value: &Value, members: &mut Vec<MemberTarget>) {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Planner {
     /// Whether an etcd server responds at the client URL of a former member of `record`.
     pub async fn serves_etcd(&self, record: &ClusterRecord, member: &MemberTarget) -> Result<bool, CallError> {

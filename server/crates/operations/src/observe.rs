@@ -75,6 +75,7 @@ struct MemberResponse {
     wrong_password: bool,
 }
 
+#[quorate_macros::boxed_futures]
 impl Planner {
     pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, CallError> {
         // Records from release 0.1.0 can contain a wildcard address, which `client_url` replaces.

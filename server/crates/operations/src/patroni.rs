@@ -17,6 +17,7 @@ use tokio::time::timeout;
 /// The timeout for connecting to a member and reading the Patroni keys.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
+#[quorate_macros::boxed_futures]
 impl Planner {
     /// The Patroni scopes that store their state in a cluster, from the first member that responds.
     pub async fn patroni_scopes(&self, cluster: &ClusterId) -> Result<Vec<PatroniScope>, PlanError> {

@@ -26,6 +26,7 @@ pub(crate) fn is_single_line(secret: &SecretString) -> bool {
     text.len() <= MAX_SECRET_BYTES && !text.contains(['\n', '\r', '\0'])
 }
 
+#[quorate_macros::boxed_futures]
 impl Askpass {
     /// Makes `secret` available in `directory`, which must be private (0700). Fails with `Invalid` if the path contains
     /// shell metacharacters.

@@ -118,6 +118,7 @@ pub(crate) fn algorithm_and_key(key: &ConsoleKey) -> String {
     key.public_key_line().split_whitespace().take(2).collect::<Vec<_>>().join(" ")
 }
 
+#[quorate_macros::boxed_futures]
 impl HostPool {
     /// Tests whether `target` accepts the console key `key` or its ECDSA key, using a separate short-lived connection.
     /// Fails with `AuthRefused` if it does not.

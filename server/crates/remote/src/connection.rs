@@ -92,6 +92,7 @@ impl std::fmt::Debug for SharedConnection {
 /// The timeout for a login: the TCP connection, the banner, the key exchange and authentication.
 const LOGIN_DEADLINE: Duration = Duration::from_secs(CONNECT_TIMEOUT_SECONDS + 5);
 
+#[quorate_macros::boxed_futures]
 impl Connection {
     /// Logs in to `target`, through `jump` if it has a jump host. Cancelling kills ssh.
     pub async fn open(

@@ -85,6 +85,7 @@ impl StagingDir {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Host {
     /// Writes a file, replacing any existing file atomically. After an error, the old file is unchanged. Cancelling
     /// leaves at most a directory in `/var/tmp`.

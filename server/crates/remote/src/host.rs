@@ -51,6 +51,7 @@ struct ConnectionSlot {
     failed: Option<(Instant, RemoteError)>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Host {
     pub(crate) fn new(runtime: SshRuntime, target: Target, via: Option<Arc<Host>>) -> Self {
         let tunnels = Tunnels::new(runtime.tunnels.clone());

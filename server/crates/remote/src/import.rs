@@ -66,6 +66,7 @@ impl Session for KeyReceiver {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl HostPool {
     /// Decrypts and parses a private key in any format that OpenSSH reads. `comment` becomes the comment of its public
     /// key.

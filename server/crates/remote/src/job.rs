@@ -170,6 +170,7 @@ const STILL_RUNNING_STATUS: i32 = 45;
 const MAX_UNREACHABLE_TIME: Duration = Duration::from_secs(60);
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(300);
 
+#[quorate_macros::boxed_futures]
 impl Host {
     /// Starts a job unless it was started before. After `Deadline` or `ConnectionLost`, use [`Self::job_state`] to
     /// learn whether it started.

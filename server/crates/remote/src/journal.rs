@@ -36,6 +36,7 @@ const TRUNCATE_SCRIPT: &str = r#"most=$1; shift; exec 3>&1
 status=$({ { "$@"; echo $? >&4; } | head -c "$most" >&3; } 4>&1)
 [ "$status" = 0 ] || [ "$status" = 141 ] || exit "$status""#;
 
+#[quorate_macros::boxed_futures]
 impl Host {
     /// Returns up to 1 MiB of entries of `unit` (such as `etcd.service`), oldest first. If more match, `Last` returns
     /// the newest and `After` the oldest, so that the next read can continue.

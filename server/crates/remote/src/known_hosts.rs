@@ -44,6 +44,7 @@ pub struct KnownHosts {
     lines: Vec<KnownHostsLine>,
 }
 
+#[quorate_macros::boxed_futures]
 impl KnownHosts {
     /// Parses the lines, skipping blank lines and comments. The error has the number and reason of each invalid line.
     pub fn parse(text: &str) -> Result<Self, Vec<(usize, &'static str)>> {

@@ -38,6 +38,7 @@ struct PoolState {
     _agents: [Agent; 2],
 }
 
+#[quorate_macros::boxed_futures]
 impl HostPool {
     /// Creates `runtime_dir`, closes connections left by an earlier console and starts the agents. `key` is the
     /// console's own key. The path may have at most 64 bytes of letters, digits and `/ . _ -`. Must run inside a Tokio

@@ -99,6 +99,7 @@ impl Drop for Tunnels {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Host {
     /// Returns a local Unix socket that forwards to `remote_host:remote_port` as seen from the host. Repeated calls
     /// return the same path. The tunnel lasts until the host is removed or the pool is closed.

@@ -71,6 +71,7 @@ async fn newest_entry(db: &mut impl RowReader) -> Result<Option<(i64, Option<Str
     db.optional(query, READ_ACTION).await?.map(|row| Ok((row.cell("seq")?, row.cell("hash")?))).transpose()
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// A page of entries before `before`, or the latest page, newest first.
     pub async fn audit_page(&self, before: Option<i64>, limit: u32) -> Result<Vec<AuditEvent>> {
@@ -113,6 +114,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     /// Appends an entry and returns its sequence number. If this fails, the transaction must not be committed.
     pub async fn insert_audit(&mut self, new: &NewAuditEntry) -> Result<i64> {

@@ -10,6 +10,7 @@ const DISMISSED_SETTING: &str = "checklist_dismissed";
 /// ID, which invalidates the confirmation.
 const SAVED_KEY_SETTING: &str = "saved_master_key_id";
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// The setup checklist, or `None` if it was dismissed. The query only checks that rows exist, because the cluster
     /// list page waits for the result.
@@ -36,6 +37,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn dismiss_checklist(&mut self) -> Result<()> {
         self.set_setting(DISMISSED_SETTING, &true).await

@@ -62,6 +62,7 @@ fn select_by_name(name: &str) -> Query {
     select!("WHERE name = ?").bind(name)
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// All clusters, sorted by name. Members are in installation order.
     pub async fn clusters(&self) -> Result<Vec<ClusterRecord>> {
@@ -84,6 +85,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn clusters(&mut self) -> Result<Vec<ClusterRecord>> {
         fetch_all(self).await

@@ -77,6 +77,7 @@ fn password_purpose(host: &HostId) -> String {
     format!("sudo password of {host}")
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// All hosts, sorted by name. Fails with `Corrupt` if a later release wrote facts that this release cannot read.
     pub async fn hosts(&self) -> Result<Vec<HostSummary>> {
@@ -96,6 +97,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn hosts(&mut self) -> Result<Vec<HostSummary>> {
         fetch_all(self).await

@@ -42,6 +42,7 @@ fn channel_not_found(id: &ChannelId) -> StoreError {
     StoreError::not_found("notification channel", id)
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     pub async fn channels(&self) -> Result<Vec<Channel>> {
         self.reader().all(select!("ORDER BY name"), READ_ACTION).await?.iter().map(channel_from_row).collect()
@@ -72,6 +73,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     /// Creates or updates a channel, and replaces its secrets with `secret` under `secret_id`. Fails with `Conflict` on
     /// `name`.

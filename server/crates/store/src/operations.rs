@@ -145,6 +145,7 @@ async fn fetch_by_id(db: &mut impl RowReader, id: &OperationId) -> Result<Option
         .transpose()
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// The unfinished operations whose locks on `host` block an operation of `kind` on `cluster`.
     pub async fn blocking_lock_holders(
@@ -172,6 +173,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn operation(&mut self, id: &OperationId) -> Result<Option<OperationRow>> {
         fetch_by_id(self, id).await

@@ -52,6 +52,7 @@ fn select_certificate(cluster: &ClusterId, name: &CertificateName) -> (Query, St
     (query.bind(cluster.as_str()).bind(name.text()), row_id(cluster.as_str(), &name.text()))
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// The certificates of a cluster in PEM, without their keys.
     pub async fn certificates(&self, cluster: &ClusterId) -> Result<Vec<(CertificateName, String)>> {
@@ -79,6 +80,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     /// A certificate with its decrypted key, as this transaction sees it.
     pub async fn certificate_with_key(

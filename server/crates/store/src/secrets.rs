@@ -27,6 +27,7 @@ pub(crate) fn encrypted_from_row(row: &SqliteRow) -> Result<EncryptedValue> {
     Ok(EncryptedValue { key_id: row.cell("key_id")?, bytes: row.cell("sealed")? })
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// Decrypts a secret. Fails with `Decrypt` if it was modified, or encrypted for another purpose or row.
     pub async fn secret(&self, id: &SecretId, purpose: &str) -> Result<Option<SecretString>> {
@@ -37,6 +38,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn secret(&mut self, id: &SecretId, purpose: &str) -> Result<Option<SecretString>> {
         match self.optional(select_secret(id), "reading a secret").await? {

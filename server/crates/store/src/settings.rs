@@ -27,6 +27,7 @@ async fn fetch_plain_setting<T: DeserializeOwned>(db: &mut impl RowReader, name:
     row.map(|row| row.json("value")).transpose()
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// A setting, or `None` if it was never set. Fails with `Corrupt` if it does not deserialize as `T`.
     pub async fn setting<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
@@ -42,6 +43,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn setting<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>> {
         fetch_plain_setting(self, name).await

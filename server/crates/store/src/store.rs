@@ -43,6 +43,7 @@ impl fmt::Debug for Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// Opens, creates or migrates the database in `data_dir`, and verifies `key`. Nothing is written if this fails with
     /// `KeyWrong` or `NewerSchema`.

@@ -20,6 +20,7 @@ pub struct Binaries {
     directory: PathBuf,
 }
 
+#[quorate_macros::boxed_futures]
 impl Binaries {
     pub fn in_directory(version: Version, directory: impl Into<PathBuf>) -> Self {
         Self { version, directory: directory.into() }

@@ -71,6 +71,7 @@ pub struct HostScratchDir {
     name: String,
 }
 
+#[quorate_macros::boxed_futures]
 impl HostScratchDir {
     /// Refers to the scratch directory `name` on `host`. `name` may contain letters, digits and `-`.
     pub fn new(host: Arc<Host>, name: &str) -> Self {

@@ -40,6 +40,7 @@ pub struct TempEtcd {
     scratch_dir: ScratchDir,
 }
 
+#[quorate_macros::boxed_futures]
 impl TempEtcd {
     /// Restores the file at [`ScratchDir::database`] and starts etcd. After an error or cancellation, the scratch
     /// directory is removed.

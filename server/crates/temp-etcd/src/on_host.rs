@@ -107,6 +107,7 @@ pub struct HostTempEtcd {
     _lease_renewer: JoinSet<()>,
 }
 
+#[quorate_macros::boxed_futures]
 impl HostTempEtcd {
     /// Uploads a database and the release archive, restores the database and starts etcd. The unit stops by itself
     /// after `time_limit`. `has_checksum` and `access` are as in [`crate::TempEtcd::restore`].

@@ -30,6 +30,7 @@ pub struct ScratchDir {
     path: PathBuf,
 }
 
+#[quorate_macros::boxed_futures]
 impl ScratchDir {
     pub fn new(parent: &Path) -> Result<Self, TempEtcdError> {
         let mut builder = DirBuilder::new();

@@ -132,7 +132,7 @@ async fn public_interface_is_backward_compatible_with_every_release() {
     current.extend(
         quorate_domain::operations::OperationKind::ALL.iter().map(|kind| format!("operation kind {}", kind.name())),
     );
-    current.extend(leptos::server_fn::axum::server_fn_paths().map(|(path, method)| format!("{method} {path}")));
+    current.extend(quorate_app::rpc::endpoints().iter().map(|endpoint| format!("POST {}", endpoint.path)));
     current.extend(config_key_facts());
     current.extend(makefile_target_facts());
     current.extend(non_openapi_route_facts(&fixture.app).await);

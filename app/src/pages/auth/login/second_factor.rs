@@ -13,14 +13,14 @@ use crate::pages::navigate_with_reload;
 use crate::session::SecretInput;
 use crate::{routes, rpc};
 use leptos::prelude::*;
-use leptos::server_fn::ServerFn;
 use quorate_domain::auth::users::{RecoveryCodes, TotpEnrolment};
 
 /// The page that asks for the second factor's code.
 #[component]
 pub(crate) fn SecondFactorCode() -> AnyView {
     let code = RwSignal::new(String::new());
-    let task = task_with_form_error(rpc::account::FinishLogin::PATH);
+    let action = "/rpc/finish_login";
+    let task = task_with_form_error(action);
     let next = redirect_path();
     let submit = move || {
         let (next, code) = (next.get_untracked(), SecretInput::new(code.get_untracked()));
@@ -30,7 +30,7 @@ pub(crate) fn SecondFactorCode() -> AnyView {
             Ok(())
         });
     };
-    form_card("Two-factor authentication", rpc::account::FinishLogin::PATH, submit, view! {
+    form_card("Two-factor authentication", action, submit, view! {
         <Field label="Code" name="code" autocomplete="one-time-code" mono=true value=code error=task.field_error("code") hint=CODE_HINT/>
         <input type="hidden" name="next" value=move || next.get()/>
         <ProblemBox problem=task.general_error()/>

@@ -37,7 +37,7 @@ fn position(event: &HostEvent) -> Option<HistoryCursor> {
 pub(super) fn merge(events: &mut Vec<HostEvent>, incoming: Vec<HostEvent>) {
     events.retain(|existing| incoming.iter().all(|event| event.mark != existing.mark));
     events.extend(incoming);
-    crate::sorting::sort_by_key(events, |event| std::cmp::Reverse(position(event)));
+    events.sort_by_key(|event| std::cmp::Reverse(position(event)));
 }
 
 pub(super) fn panel(id: HostId, events: RwSignal<Vec<HostEvent>>) -> AnyView {

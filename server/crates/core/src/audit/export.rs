@@ -55,6 +55,7 @@ impl FromStr for AuditFormat {
 /// The chunks of an export, in order. After an error, the file is incomplete.
 pub type AuditExportStream = ReceiverStream<io::Result<Vec<u8>>>;
 
+#[quorate_macros::boxed_futures]
 impl Audit {
     /// Starts an export of the records that match `filter`. Chunks are generated as the stream is read.
     pub async fn export_audit(

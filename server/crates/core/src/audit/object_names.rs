@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 /// The maximum length of a list of key names. The list shares a 400-character field with other text.
 const MAX_KEY_LIST_CHARS: usize = 280;
 
+#[quorate_macros::boxed_futures]
 impl Audit {
     /// Formats a cluster and key as `prod /app/mode`, or as `prod` if the key is empty (all keys).
     pub(crate) async fn format_key_object(&self, cluster: &ClusterId, key: &Key) -> Result<String, CoreError> {

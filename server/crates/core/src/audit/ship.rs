@@ -27,6 +27,7 @@ enum SinkClient {
     Webhook(reqwest::Client),
 }
 
+#[quorate_macros::boxed_futures]
 impl Audit {
     /// Starts one forwarding job per sink, so that a failing sink does not delay the others.
     pub(crate) fn start_forwarding_jobs(&self, jobs: &Jobs) {

@@ -49,6 +49,7 @@ impl AuditRateLimiter {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Audit {
     pub(crate) async fn record_unauthenticated(&self, mut draft: AuditDraft) -> Result<(), CoreError> {
         let Some(dropped) = self.unauthenticated.take(self.clock.now()) else { return Ok(()) };

@@ -9,6 +9,7 @@ use crate::permit::{
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Scope, SnapshotId};
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     /// Maps the scope of an opened snapshot to the scope of its cluster, and resets the snapshot's idle timeout.
     fn opened_snapshot_scope(&self, scope: &Scope) -> Option<Scope> {

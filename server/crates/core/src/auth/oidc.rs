@@ -38,6 +38,7 @@ const SETTING_KEY: &str = "oidc";
 /// The path of the redirect URI, relative to the console's URL.
 pub const CALLBACK_PATH: &str = "/login/oidc/callback";
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     pub async fn oidc(&self, _permit: &Permit<act::ViewUsers>) -> Result<Oidc, CoreError> {
         let has_secret = self.store.encrypted_setting(SETTING_KEY).await?.is_some();

@@ -22,6 +22,7 @@ const RECOVERY_CODE_COUNT: usize = 10;
 const POLICY_SETTING: &str = "login_policy";
 const WRONG_CODE_MESSAGE: &str = "The code is incorrect or was already used; wait for the next code";
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     /// Completes a pending login with a TOTP code or a recovery code. Returns `Unauthenticated` if the user must enter
     /// the password again.

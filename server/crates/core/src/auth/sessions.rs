@@ -72,6 +72,7 @@ impl LoginOutcome {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     pub(crate) fn start_session_expiry_job(&self, jobs: &Jobs) {
         jobs.every("session_expiry", SESSION_EXPIRY_INTERVAL, self, |service| async move {

@@ -15,6 +15,7 @@ use secrecy::{ExposeSecret, SecretString};
 
 pub const CODE_TTL_MILLIS: i64 = 30 * 60 * 1000;
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     /// Returns whether the console has no users yet, apart from service accounts.
     pub async fn setup_needed(&self) -> Result<bool, CoreError> {

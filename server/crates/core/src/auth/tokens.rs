@@ -73,6 +73,7 @@ struct PresentedToken {
     inactive: Option<InactiveReason>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     /// Returns the human user who is responsible for an actor. For a service account, this is the user who created the
     /// token. Returns `None` for the CLI and for service account tokens that the CLI created.

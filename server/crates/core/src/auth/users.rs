@@ -40,6 +40,7 @@ pub(crate) struct LoginState {
     pub(crate) enrollment_windows: EnrollmentWindows,
 }
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     /// Lists all users, sorted by name.
     pub async fn users(&self, _permit: &Permit<act::ViewUsers>) -> Result<Vec<UserSummary>, CoreError> {

@@ -36,6 +36,7 @@ struct ScheduledRun {
     next: Option<Timestamp>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     pub(crate) fn start_console_backup_job(&self, jobs: &Jobs) {
         jobs.every(

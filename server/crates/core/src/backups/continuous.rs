@@ -95,6 +95,7 @@ async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + 
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     pub async fn continuous_backup(&self, permit: &Permit<act::ViewSnapshots>) -> Result<ContinuousBackup, CoreError> {
         self.continuous_status(permit.cluster()?).await

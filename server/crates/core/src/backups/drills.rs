@@ -40,6 +40,7 @@ struct RestoredContent {
     recovery_time: Duration,
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     pub(crate) fn start_drill_job(&self, jobs: &Jobs) {
         jobs.every("drill", POLL_INTERVAL, self, |service| async move { service.start_due_drills().await });

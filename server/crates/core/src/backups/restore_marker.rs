@@ -15,6 +15,7 @@ pub(crate) struct RestoreMarker {
     pub host_tasks: Vec<HostTaskId>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Returns the console backup that this database was restored from, if any.
     pub(crate) async fn restored(&self) -> Result<Option<ConsoleRestore>, CoreError> {

@@ -74,6 +74,7 @@ pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Lists the visible snapshots that match `filter`, newest first.
     pub async fn snapshots(

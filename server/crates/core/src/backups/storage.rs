@@ -30,6 +30,7 @@ pub struct NewVaultSecrets {
     pub identity: Option<SecretString>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// All backup storage locations, oldest first.
     pub async fn vaults(&self, _permit: &Permit<act::ViewSnapshots>) -> Result<Vec<Vault>, CoreError> {

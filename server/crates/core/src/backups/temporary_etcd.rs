@@ -89,6 +89,7 @@ pub(crate) enum TempEtcdStage {
     Restoring,
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Spawns a task that starts a temporary etcd; shutdown waits for it briefly.
     pub(crate) fn spawn_temp_etcd_task(

@@ -11,6 +11,7 @@ use quorate_etcd::{Access, RawCredentials};
 use quorate_operations::CallError;
 use quorate_store::CLUSTER_ACCESS_PURPOSE;
 
+#[quorate_macros::boxed_futures]
 impl Clusters {
     /// Encrypts and stores the credentials of a cluster that is about to be adopted. Returns their ID for the plan.
     pub async fn store_credentials(

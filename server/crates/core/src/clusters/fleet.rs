@@ -13,6 +13,7 @@ use quorate_domain::{ClusterId, HostId, Problem, ProblemKind};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+#[quorate_macros::boxed_futures]
 impl Clusters {
     /// Returns the latest views of the clusters that match a filter.
     pub async fn filtered_fleet(

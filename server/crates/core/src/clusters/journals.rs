@@ -27,6 +27,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The number of batches that are buffered for a slow browser tab.
 const BUFFERED_BATCHES: usize = 4;
 
+#[quorate_macros::boxed_futures]
 impl Clusters {
     /// Returns the last `lines` journal lines (at most 5000) of each member, or only of `member`. With `after`, a
     /// cursor from an earlier response for that member, returns the newer lines instead. Read errors are reported per

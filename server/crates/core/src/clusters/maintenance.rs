@@ -17,6 +17,7 @@ fn describe_window(maintenance: &Maintenance) -> String {
     format!("{} to {}: {reason}", from.to_utc_text(), until.to_utc_text())
 }
 
+#[quorate_macros::boxed_futures]
 impl Clusters {
     pub(crate) fn start_maintenance_expiry_job(&self, jobs: &Jobs) {
         jobs.every("maintenance_expiry", EXPIRY_CHECK_INTERVAL, self, |service| async move {

@@ -14,6 +14,7 @@ const UNIT_STATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Limits the number of concurrent SSH commands and database queries in one run.
 const MAX_CONCURRENT_CLUSTERS: usize = 64;
 
+#[quorate_macros::boxed_futures]
 impl Clusters {
     pub(crate) fn start_unit_state_job(&self, jobs: &Jobs) {
         jobs.every("unit_state", CHECK_INTERVAL, self, |service| async move {

@@ -6,6 +6,7 @@ use quorate_domain::{ClusterId, SecretId};
 use quorate_etcd::RawCredentials;
 use quorate_store::CLUSTER_ACCESS_PURPOSE;
 
+#[quorate_macros::boxed_futures]
 impl Clusters {
     /// Changes or creates the credentials `id` of `cluster`, and reconnects its poller. Other clusters that were
     /// adopted with the same credentials keep an unchanged copy.

@@ -6,6 +6,7 @@ use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::checklist::Checklist;
 
+#[quorate_macros::boxed_futures]
 impl Console {
     /// Returns the setup checklist, or `None` if it is complete or was dismissed.
     pub async fn checklist(&self, _permit: &Permit<act::ManageHosts>) -> Result<Option<Checklist>, CoreError> {

@@ -10,6 +10,7 @@ use quorate_domain::backups::snapshots::BackupHealth;
 /// because the query would be too slow.
 const MAX_QUERIED_CLUSTERS: usize = 100;
 
+#[quorate_macros::boxed_futures]
 impl Console {
     /// Returns the backup status of the visible clusters. In a large fleet, it can be a few seconds old.
     pub async fn fleet_backups(

@@ -34,6 +34,7 @@ pub struct RestoreReport {
     pub host_tasks: usize,
 }
 
+#[quorate_macros::boxed_futures]
 impl Console {
     /// Makes a restored database safe to run: pauses unfinished operations, holds host tasks for review, recalculates
     /// schedules and ends all sessions. Returns `None` if the database was not restored from a backup.

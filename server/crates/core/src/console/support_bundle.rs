@@ -31,6 +31,7 @@ pub struct SupportBundle {
 /// A path in the archive, and its content or the reason why it could not be read.
 type BundleEntry = (String, Result<String, String>);
 
+#[quorate_macros::boxed_futures]
 impl Console {
     /// Builds the support bundle of the permits' cluster. The bundle contains logs and configuration, so it also
     /// requires the permit for reading those from hosts.

@@ -19,6 +19,7 @@ use std::collections::HashSet;
 
 const MAX_HOSTS_PER_REQUEST: usize = 100;
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Registers hosts, all or none. `sudo_password` is stored for the hosts that need one. Host keys are fetched in
     /// the background and compared with the pasted known_hosts `lines`, if any.

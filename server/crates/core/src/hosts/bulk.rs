@@ -12,6 +12,7 @@ use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::{HostId, Problem};
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Lists the hosts that match a filter, sorted by name.
     pub async fn filtered_hosts(

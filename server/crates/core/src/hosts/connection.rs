@@ -25,6 +25,7 @@ pub(super) fn untrusted_reason(row: &HostSummary) -> Option<&'static str> {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Returns the SSH target for a host, if the host and all its jump hosts are trusted.
     pub(crate) async fn target(&self, id: &HostId) -> Result<Target, CallError> {

@@ -23,6 +23,7 @@ use tokio::time::timeout;
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_PINGED_HOSTS: usize = 16;
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Logs in to a trusted host once with a password, and adds the console's public key to the user's authorized_keys.
     /// The password is not stored.

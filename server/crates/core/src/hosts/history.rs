@@ -12,6 +12,7 @@ use quorate_store::{NewHostEvent, Tx};
 
 const MAX_EVENTS: u32 = 200;
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Lists a host's events and operations, newest first. `before` is a cursor from [`HostEvent::mark`].
     pub async fn host_events(

@@ -15,6 +15,7 @@ use quorate_remote::host_key;
 use quorate_remote::known_hosts::KnownHostsLine;
 use quorate_store::{HostCaRow, Tx};
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Lists all CAs, sorted by name, each with the hosts that are trusted through it.
     pub async fn host_cas(&self, _permit: &Permit<act::ManageHosts>) -> Result<Vec<HostCa>, CoreError> {

@@ -5,6 +5,7 @@ use crate::hosts::Hosts;
 use quorate_domain::HostId;
 use quorate_domain::backups::snapshots::Schedule;
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Fails while a drill is running on the host.
     pub(crate) async fn ensure_no_running_drill(&self, host: &HostId, name: &str) -> Result<(), CoreError> {

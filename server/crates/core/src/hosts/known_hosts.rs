@@ -41,6 +41,7 @@ fn invalid_lines_error(lines: Vec<(usize, String)>) -> CoreError {
     known_hosts_error(messages.join(". "))
 }
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Parses `lines` and matches them to `rows`. Empty input gives an empty result. Fails if a line is invalid or no
     /// line applies.

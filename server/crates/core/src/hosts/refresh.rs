@@ -8,6 +8,7 @@ use quorate_domain::hosts::HostFacts;
 use quorate_domain::operations::OperationSummary;
 use quorate_domain::{HostId, Timestamp};
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Probes the operation's hosts in the background. Unlike a host check, this writes nothing to the hosts, because
     /// the next operation may already be running. A failure is only logged: operations often end with a host that is

@@ -14,6 +14,7 @@ use std::time::Duration;
 /// the result.
 const RELEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Returns the offered versions, each with whether the source at `base` has it. An empty `base` means the
     /// configured source. The official source has all versions and is not queried. Dropping the future cancels the

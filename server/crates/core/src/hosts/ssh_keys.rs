@@ -25,6 +25,7 @@ pub struct NewSshKey {
     pub passphrase: Option<SecretString>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Lists all SSH keys, sorted by name, including the keys that each agent currently offers.
     pub async fn ssh_keys(&self, _permit: &Permit<act::ViewHosts>) -> Result<Vec<SshKey>, CoreError> {

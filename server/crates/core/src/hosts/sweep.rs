@@ -78,6 +78,7 @@ impl BulkCheckState {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Starts a sweep of the selected hosts, or adds them to the running sweep. Returns the current progress; updates
     /// are published.

@@ -29,6 +29,7 @@ pub(super) struct KeyScan {
     pub failure: Option<String>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     pub(super) fn scan_keys_in_background(&self, id: HostId) {
         let service = self.clone();

@@ -28,6 +28,7 @@ const INDEX_BUILD_WAIT: Duration = Duration::from_secs(1);
 const INDEX_CATCH_UP_WAIT: Duration = Duration::from_millis(500);
 const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     pub(crate) fn start_idle_eviction_job(&self, jobs: &Jobs) {
         jobs.every("idle_index", EVICTION_INTERVAL, self, |service| async move {

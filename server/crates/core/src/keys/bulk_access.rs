@@ -39,6 +39,7 @@ pub(crate) fn key_locations(kind: &str, params: &Value) -> Option<Vec<KeyLocatio
     })
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Builds the audit record that names the keys that operation `id` changes, or `None` if it changes no keys.
     /// `start_draft` is the record of the operation's start, which names no keys.

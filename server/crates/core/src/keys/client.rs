@@ -112,6 +112,7 @@ fn voters_by_preference(view: &ClusterView, avoid: Option<MemberId>) -> Vec<&Mem
     voters
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     pub(super) async fn key_source_name(&self, cluster: &ClusterId) -> Result<String, CoreError> {
         match self.opened.source(cluster) {

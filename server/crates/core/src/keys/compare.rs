@@ -65,6 +65,7 @@ impl ComparisonSide<'_> {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Compares the keys under the permits' prefixes, one page per call. Fails with `Conflict` for a compacted
     /// revision.

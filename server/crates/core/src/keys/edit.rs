@@ -29,6 +29,7 @@ pub enum MovePermit {
     Rename(Permit<act::DeleteKeys>),
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Writes the permit's key if it still has the expected mod revision. The write continues if the caller cancels.
     ///

@@ -95,6 +95,7 @@ fn roles_not_in<'a>(roles: &'a [String], others: &[String]) -> Vec<&'a String> {
     roles.iter().filter(|role| !others.contains(role)).collect()
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// The users and roles of the permit's cluster.
     ///

@@ -45,6 +45,7 @@ pub struct Export {
     pub parts: ReceiverStream<io::Result<Vec<u8>>>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Starts exporting the keys under the permit's prefix. Further pages are read as the stream is consumed. Fails
     /// with `Conflict` for a compacted revision.

@@ -33,6 +33,7 @@ const UNFINISHED_RETENTION_MILLIS: i64 = 60 * 60 * 1000;
 const CHANNEL_CAPACITY: usize = 4;
 const MAX_NAME_CHARS: usize = 120;
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Parses an upload and stores its records for the permit's cluster.
     ///

@@ -26,6 +26,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const ACCESS_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 const QUEUED_MESSAGES: usize = 4;
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Streams future changes under the permit's prefix to `stream`, replacing its previous key watch. If the cluster
     /// is unreachable, the stream reports that and the watch is retried.

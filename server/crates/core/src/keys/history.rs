@@ -67,6 +67,7 @@ impl HistoryEntry {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Returns a page of the key's history, newest first. Masked values are included only on request, which is audited.
     pub async fn key_history(

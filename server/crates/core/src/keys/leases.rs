@@ -28,6 +28,7 @@ const MAX_KEYS_IN_DETAIL: usize = 1000;
 /// The maximum TTL that etcd accepts (`lease.MaxLeaseTTL`), in seconds.
 const MAX_LEASE_TTL_SECONDS: i64 = 9_000_000_000;
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Lists the leases after `after`, ordered by ID, each with its TTL and up to 20 keys. `limit` is capped at 500,
     /// and 0 means 100.

@@ -23,6 +23,7 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_RETRIES: usize = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Reads the permit's key from every member, including learners, and reports whether they agree. An unreachable
     /// member is listed in the result and is not an error.

@@ -181,6 +181,7 @@ impl OpenedSnapshots for OpenedSnapshotRegistry {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Starts opening a snapshot in the background and returns its status. An already open snapshot is reused.
     ///

@@ -28,6 +28,7 @@ const MAX_TIME_PER_CALL: Duration = Duration::from_secs(3);
 /// The maximum size of the keys and values in one preview call, checked after each part of the file.
 const MAX_BYTES_PER_CALL: usize = 4 << 20;
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Previews as much of an import as fits in a few seconds, and returns a cursor for the rest. Fails with `NotFound`
     /// if the file has expired or belongs to another cluster.

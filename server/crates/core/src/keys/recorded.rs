@@ -25,6 +25,7 @@ fn value(row: Option<&KeyValue>) -> &[u8] {
     row.map(|row| row.value.as_slice()).unwrap_or_default()
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// A masked value is returned only with `reveal`, which is audited.
     pub async fn recorded_change(

@@ -9,6 +9,7 @@ use quorate_domain::keys::{Key, KeySearch};
 use quorate_domain::{ClusterId, Timestamp};
 use quorate_keys::{IndexMaintainer, RevisionCutoff, VisibleKeys, changed_since};
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Returns the cluster's revision over time: hourly for old data, per minute for the last few days, and more
     /// densely for the last hour.

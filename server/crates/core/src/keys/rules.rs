@@ -36,6 +36,7 @@ impl EtcdGrantCache {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Returns the keys on which `actor` may perform `action`, limited to those that the console's etcd user can read.
     ///

@@ -9,6 +9,7 @@ use crate::permit::{Permit, act};
 use quorate_domain::keys::{Key, KeySettings};
 use quorate_domain::{Action, ClusterId, Problem};
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Returns the cluster's key settings. A user with restricted key access sees only the masks that overlap the keys
     /// visible to that user.

@@ -51,6 +51,7 @@ impl RecordFilter {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Lists the stored key exports of the permit's cluster, newest first.
     pub async fn key_files(&self, permit: &Permit<act::WriteKeys>) -> Result<Vec<KeyFile>, CoreError> {

@@ -21,6 +21,7 @@ const MAX_SCANNED_UNDOS: u32 = 5000;
 /// How long a change can be in progress. Longer than the timeouts for sending it and determining its outcome.
 const MAX_IN_FLIGHT_MILLIS: u64 = 60_000;
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Lists the newest 200 undoable changes to keys that the actor may see. A revision of 0 means that the outcome of
     /// the change is unknown.

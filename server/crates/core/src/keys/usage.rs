@@ -10,6 +10,7 @@ use std::time::Duration;
 /// The time limit of a usage scan. It bounds the load on etcd and is well below the HTTP request timeout.
 const USAGE_SCAN_TIME_LIMIT: Duration = Duration::from_secs(30);
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Returns the largest and most written prefixes among the keys that the caller can see. Returns no values.
     pub async fn key_usage(&self, permit: &Permit<act::ViewKeys>) -> Result<KeyUsage, CoreError> {

@@ -31,6 +31,7 @@ struct DisplayOptions {
     masked: bool,
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Returns the value of the permit's key, formatted for display. Fails with `Conflict` if the revision is
     /// compacted.

@@ -246,6 +246,7 @@ struct OutputCursor {
     needs_replay: bool,
 }
 
+#[quorate_macros::boxed_futures]
 impl LiveSubscription {
     pub(super) fn new(hub: Arc<Hub>, end: CancellationToken) -> Self {
         hub.subscriber_count.send_modify(|n| *n += 1);

@@ -24,6 +24,7 @@ pub(super) struct MemberLink {
     last_probe: Mutex<Instant>,
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberLink {
     pub fn new(address: MemberAddress, record: Arc<ClusterRecord>, endpoints: Arc<dyn EndpointResolver>) -> Self {
         Self { address, record, endpoints, connection: Mutex::default(), last_probe: Mutex::new(Instant::now()) }

@@ -125,6 +125,7 @@ enum PollResult {
     Members { applied: u64, list: Result<MemberList, String> },
 }
 
+#[quorate_macros::boxed_futures]
 impl Poller {
     pub fn new(
         record: ClusterRecord,

@@ -27,6 +27,7 @@ pub(super) struct EventRecorder {
     stop: CancellationToken,
 }
 
+#[quorate_macros::boxed_futures]
 impl EventRecorder {
     pub fn new(sink: Arc<dyn EventSink>, hub: Arc<Hub>, stop: CancellationToken) -> Self {
         Self { sink, hub, stop }

@@ -107,6 +107,7 @@ impl Diagnoses {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Monitoring {
     pub(super) fn diagnoses(&self) -> MutexGuard<'_, Diagnoses> {
         self.diagnoses.lock().unwrap_or_else(PoisonError::into_inner)

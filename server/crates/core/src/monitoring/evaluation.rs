@@ -25,6 +25,7 @@ pub(super) struct Evaluator {
     incidents: HashMap<Option<ClusterId>, Incidents>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Monitoring {
     pub(super) async fn evaluator(&self) -> Result<MutexGuard<'_, Evaluator>, CoreError> {
         let mut evaluator = self.evaluator.lock().await;

@@ -16,6 +16,7 @@ const PROBE_AFTER_REMOVAL_MILLIS: i64 = 30 * 86_400_000;
 const PROBE_INTERVAL_MILLIS: u64 = 60_000;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
+#[quorate_macros::boxed_futures]
 impl Monitoring {
     /// The endpoints of the cluster's former members. A result in `previous` is reused for one minute.
     pub(super) async fn former_endpoints(

@@ -104,6 +104,7 @@ impl Inspections {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Monitoring {
     pub(super) async fn inspect_due_clusters(&self) -> Result<(), CoreError> {
         let last_handled_end = self.inspections().last_handled_operation_end;

@@ -62,6 +62,7 @@ pub(super) fn recipients(channel: &Channel) -> Vec<String> {
     if channel.kind == ChannelKind::Smtp { channel.settings.to.clone() } else { vec![String::new()] }
 }
 
+#[quorate_macros::boxed_futures]
 impl Notifications {
     pub(crate) fn start_delivery_job(&self, jobs: &Jobs) {
         jobs.every("notifications", POLL_INTERVAL, self, |service| async move { service.start_workers().await });

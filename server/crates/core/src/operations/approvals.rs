@@ -42,6 +42,7 @@ pub(crate) struct ApprovalContext<'a> {
     approver_access: &'a UserAccess,
 }
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     /// Lists the requests of one cluster or of all clusters: open requests first, then newest first.
     pub async fn approvals(

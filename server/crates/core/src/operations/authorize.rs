@@ -9,6 +9,7 @@ use quorate_domain::operations::ReferencedResources;
 use quorate_domain::{Action, ClusterId, HostId, Problem, ProblemKind, Scope};
 use serde_json::Value;
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     /// Rejects parameters that refer to a host or snapshot that the actor may not use. A snapshot of a hidden cluster
     /// is reported as not found.

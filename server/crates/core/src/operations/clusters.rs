@@ -12,6 +12,7 @@ use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{ClusterId, Problem, ProblemKind, Scope, SnapshotId};
 use quorate_store::StoreError;
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     /// Reads the configuration of each member from its host, and reports any drift.
     pub async fn configurations(&self, permit: &Permit<act::CheckHosts>) -> Result<Vec<MemberConfig>, CoreError> {

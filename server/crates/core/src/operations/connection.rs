@@ -21,6 +21,7 @@ use tokio::time::timeout;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     /// Which kinds of operations can run on the permit's cluster.
     pub async fn capabilities(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<Capability>, CoreError> {

@@ -6,6 +6,7 @@ use crate::permit::{Permit, act};
 use quorate_domain::clusters::space::ConsistencyReport;
 use quorate_operations::effect::ClusterTarget;
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     /// Compares the hashes of the cluster's voting members. It changes nothing, but every member reads its whole
     /// database.

@@ -46,6 +46,7 @@ fn decide_defrag_run(settings: &DefragSettings, view: &ClusterView, due: Timesta
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     pub(crate) fn start_defrag_schedule_job(&self, jobs: &Jobs) {
         // Delay the first check, so that each cluster has been polled by then.

@@ -100,6 +100,7 @@ fn blocking_reason(plan: &Plan) -> Option<String> {
     Some(format!("{}. {}", check.message, check.advice))
 }
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     pub(crate) fn start_host_task_job(&self, jobs: &Jobs) {
         jobs.every("host_task", POLL_INTERVAL, self, |service| async move { service.run_due_host_tasks().await });

@@ -39,6 +39,7 @@ impl EngineEvents for ProgressPublisher {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     /// Publishes all unfinished operations at startup, including paused ones.
     pub(crate) async fn publish_unfinished_operations(&self) -> Result<(), CoreError> {

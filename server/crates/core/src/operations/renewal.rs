@@ -22,6 +22,7 @@ const RENEWAL_COOLDOWN_MILLIS: u64 = 24 * 3_600_000;
 /// How many of the cluster's latest operations are searched for a recent renewal.
 const MAX_OPERATIONS_SEARCHED: u32 = 10;
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     pub(crate) fn start_renewal_job(&self, jobs: &Jobs) {
         let run = |service: Self| async move { service.renew_due_certificates().await };

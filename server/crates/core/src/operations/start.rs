@@ -34,6 +34,7 @@ pub(crate) struct AuthorizedStart<'a> {
     pub(crate) started_by: StartedBy<'a>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     /// Starts a reviewed plan. If the plan has changed since the review, starts nothing and returns the new plan. If
     /// the two-person rule covers the plan, creates an approval request instead.

@@ -15,6 +15,7 @@ use std::time::Duration;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(4);
 
+#[quorate_macros::boxed_futures]
 impl Pki {
     /// Lists the certificates on each member's client and peer port, the console's client certificate, and the CAs. An
     /// unreachable port is listed with its error.

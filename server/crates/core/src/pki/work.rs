@@ -10,6 +10,7 @@ use quorate_operations::effect::Issuer;
 use quorate_pki::{Authority, KeyPair, KeyType, bundle, check_dates, inspect, inspect_each};
 use quorate_store::CertificateName;
 
+#[quorate_macros::boxed_futures]
 impl Pki {
     pub(crate) async fn member_certificate(
         &self,

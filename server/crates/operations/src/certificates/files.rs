@@ -59,6 +59,7 @@ for file; do
   echo
 done"#;
 
+#[quorate_macros::boxed_futures]
 impl TlsFiles {
     /// Reads the certificates that `config` names, in one round trip.
     pub async fn read(host: &Host, config: &MemberConfig) -> Result<Self, CallError> {

@@ -42,6 +42,7 @@ impl From<ReadError> for CallError {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl MemberConfig {
     /// Reads the configuration of the member with this layout.
     pub async fn read_layout(host: &Host, layout: &Layout) -> Result<Self, CallError> {

@@ -165,6 +165,7 @@ async fn resolve_host_names(planner: &Planner, peer: Option<&HostSummary>, urls:
     addresses
 }
 
+#[quorate_macros::boxed_futures]
 impl Planner {
     /// The layout and the data directory of the member with these peer and client URLs on `host`.
     pub async fn discover_member(&self, host: &HostSummary, urls: &[String]) -> Result<(Layout, String), CallError> {

@@ -8,6 +8,7 @@ use quorate_domain::OperationId;
 use quorate_domain::operations::{LogEntry, LogKind, OperationAction, Progress, available_actions};
 use quorate_store::{OperationRow, Tx};
 
+#[quorate_macros::boxed_futures]
 impl Engine {
     /// Appends a user action to the log within `tx`. After the commit, call `publish_action` and `resume`. An operation
     /// that this console cannot run can only be finished manually.

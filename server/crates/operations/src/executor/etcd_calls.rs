@@ -13,6 +13,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// length.
 const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
+#[quorate_macros::boxed_futures]
 impl StepExecutor {
     /// Checks that exactly the planned members are in the cluster and have started, and that all except `down` follow
     /// the same leader.

@@ -69,6 +69,7 @@ pub(super) struct TlsSurvey {
     pub now: Timestamp,
 }
 
+#[quorate_macros::boxed_futures]
 impl TlsSurvey {
     /// Reads the hosts over SSH. If etcd does not respond, the members are taken from the inventory.
     pub async fn inspect(planner: &Planner, id: &ClusterId) -> Result<Self, PlanError> {

@@ -109,6 +109,7 @@ impl ClusterMember {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl PlanningContext {
     pub async fn inspect(planner: &Planner, id: &ClusterId) -> Result<Self, PlanError> {
         let record = load_record(planner, id).await?;

@@ -21,6 +21,7 @@ pub(crate) struct ContainerService {
     unit: String,
 }
 
+#[quorate_macros::boxed_futures]
 impl ContainerService {
     pub fn new(container: &Container, unit: &str) -> Self {
         Self { container: container.clone(), unit: unit.to_owned() }

@@ -16,6 +16,7 @@ pub struct AuditCursor {
     pub failing_since: Option<Timestamp>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// The cursor of `sink`, or the default if nothing was sent to it yet.
     pub async fn audit_cursor(&self, sink: &str) -> Result<AuditCursor> {
@@ -32,6 +33,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn set_audit_cursor(&mut self, sink: &str, cursor: &AuditCursor) -> Result<()> {
         let query = sqlx::query(

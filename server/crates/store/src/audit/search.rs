@@ -63,6 +63,7 @@ fn bind_filter(query: Query, filter: &AuditFilter, redaction: Option<&AuditRedac
         .bind(redaction.and_then(|redaction| redaction.only_user.clone())))
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// A page of matching entries before `before`, or the latest page, newest first.
     pub async fn search_audit(

@@ -29,6 +29,7 @@ fn select_by_user(user: &UserId) -> Query {
     sqlx::query("SELECT cluster, role FROM cluster_roles WHERE user = ? ORDER BY cluster").bind(user.as_str())
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     pub async fn cluster_roles(&self, user: &UserId) -> Result<Vec<RoleAssignment>> {
         self.reader().all(select_by_user(user), READ_ACTION).await?.iter().map(role_from_row).collect()
@@ -44,6 +45,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// The clusters that had this name and are no longer registered, newest first.
     pub async fn former_clusters_named(&self, name: &str) -> Result<Vec<ClusterId>> {
@@ -61,6 +63,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     /// Copies the cluster roles, key rules and key settings of `from` to `successor`, without overwriting existing
     /// entries. [`RoleInheritance::RestrictionsOnly`] omits anything that exceeds a user's console role.

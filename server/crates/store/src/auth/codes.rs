@@ -25,6 +25,7 @@ pub struct OneTimeCodeRow {
     pub expires_at: Timestamp,
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn insert_code(&mut self, code: &OneTimeCodeRow) -> Result<()> {
         let query = sqlx::query("INSERT INTO codes (hash, purpose, user, expires_at) VALUES (?, ?, ?, ?)")

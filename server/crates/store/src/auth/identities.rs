@@ -31,6 +31,7 @@ fn select_by_user(user: &UserId) -> Query {
     sqlx::query("SELECT issuer, subject, user, at FROM identities WHERE user = ?").bind(user.as_str())
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     pub async fn identity_by_user(&self, user: &UserId) -> Result<Option<IdentityRow>> {
         self.reader().optional(select_by_user(user), READ_ACTION).await?.as_ref().map(identity_from_row).transpose()
@@ -42,6 +43,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn identity_by_user(&mut self, user: &UserId) -> Result<Option<IdentityRow>> {
         self.optional(select_by_user(user), READ_ACTION).await?.as_ref().map(identity_from_row).transpose()

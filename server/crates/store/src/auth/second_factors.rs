@@ -46,6 +46,7 @@ fn second_factor_from_row(row: &SqliteRow, key: SecretString) -> Result<SecondFa
     })
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// A user's second factor, even if it is unconfirmed.
     pub async fn second_factor(&self, user: &UserId) -> Result<Option<SecondFactorRow>> {
@@ -69,6 +70,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn second_factor(&mut self, user: &UserId) -> Result<Option<SecondFactorRow>> {
         match self.optional(select_by_user(user), READ_ACTION).await? {

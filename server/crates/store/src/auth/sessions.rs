@@ -49,6 +49,7 @@ fn id_hash(id: &str) -> String {
     hex::encode(Sha256::digest(id.as_bytes()))
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// Finds a session by its secret ID, even if it has expired.
     pub async fn session(&self, id: &str) -> Result<Option<SessionRow>> {
@@ -88,6 +89,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn insert_session(&mut self, session: &SessionRow) -> Result<()> {
         let query = sqlx::query(

@@ -72,6 +72,7 @@ fn token_from_row(row: &SqliteRow) -> Result<TokenRow> {
     })
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// All tokens, including revoked ones, oldest first.
     pub async fn tokens(&self) -> Result<Vec<TokenRow>> {
@@ -101,6 +102,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn insert_token(&mut self, token: &TokenRow) -> Result<()> {
         let query = sqlx::query(

@@ -71,6 +71,7 @@ fn select_by_name(name: &str) -> Query {
     select!("WHERE name = ?").bind(name)
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// All users, sorted by name.
     pub async fn users(&self) -> Result<Vec<UserRow>> {
@@ -87,6 +88,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn users(&mut self) -> Result<Vec<UserRow>> {
         fetch_all(self).await

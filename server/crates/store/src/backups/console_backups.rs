@@ -43,6 +43,7 @@ async fn fetch_all(db: &mut impl RowReader, query: Query) -> Result<Vec<ConsoleB
     db.all(query, READ_ACTION).await?.iter().map(backup_from_row).collect()
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// The latest backups, newest first.
     pub async fn console_backups(&self, limit: u32) -> Result<Vec<ConsoleBackup>> {
@@ -86,6 +87,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn insert_console_backup(&mut self, new: &ConsoleBackup) -> Result<()> {
         let query = sqlx::query(

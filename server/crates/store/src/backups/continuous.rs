@@ -64,6 +64,7 @@ async fn fetch(db: &mut impl RowReader, cluster: &ClusterId) -> Result<Option<Co
     db.optional(query, READ_ACTION).await?.as_ref().map(continuous_backup_from_row).transpose()
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     pub async fn continuous_backup(&self, cluster: &ClusterId) -> Result<Option<ContinuousBackupRow>> {
         fetch(&mut self.reader(), cluster).await
@@ -196,6 +197,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn continuous_backup(&mut self, cluster: &ClusterId) -> Result<Option<ContinuousBackupRow>> {
         fetch(self, cluster).await

@@ -61,6 +61,7 @@ pub(crate) async fn newest_per_cluster(db: &mut impl RowReader, successful_only:
     db.all(query.bind(successful_only), READ_ACTION).await?.iter().map(drill_from_row).collect()
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     pub async fn drill_was_restarted(&self, id: &DrillId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM drills WHERE restarted AND id = ?").bind(id.as_str());
@@ -110,6 +111,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn insert_drill(&mut self, new: &Drill) -> Result<()> {
         let query = sqlx::query(

@@ -40,6 +40,7 @@ async fn fetch_all(db: &mut impl RowReader, query: Query) -> Result<Vec<Schedule
     db.all(query, READ_ACTION).await?.iter().map(schedule_from_row).collect()
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// All schedules, oldest first.
     pub async fn schedules(&self) -> Result<Vec<Schedule>> {
@@ -57,6 +58,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn insert_schedule(&mut self, new: &Schedule) -> Result<()> {
         let query = sqlx::query(

@@ -105,6 +105,7 @@ pub(crate) async fn newest_per_cluster(db: &mut impl RowReader, good_only: bool)
     fetch_all(db, query.bind(good_only)).await
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// At most `limit` snapshots, newest first.
     pub async fn snapshots(&self, filter: &SnapshotFilter, limit: u32) -> Result<Vec<Snapshot>> {
@@ -188,6 +189,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn snapshot(&mut self, id: &SnapshotId) -> Result<Option<Snapshot>> {
         fetch_optional(self, select!("WHERE id = ?").bind(id.as_str())).await

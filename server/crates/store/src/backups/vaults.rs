@@ -70,6 +70,7 @@ async fn fetch_by_id(db: &mut impl RowReader, id: &VaultId) -> Result<Option<Vau
         .transpose()
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// All backup storage locations, oldest first.
     pub async fn vaults(&self) -> Result<Vec<VaultRow>> {
@@ -88,6 +89,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn vaults(&mut self) -> Result<Vec<VaultRow>> {
         self.all(select!("ORDER BY v.at, v.rowid"), READ_ACTION).await?.iter().map(vault_from_row).collect()

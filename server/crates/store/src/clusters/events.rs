@@ -27,6 +27,7 @@ fn event_from_row(row: &SqliteRow) -> Result<ClusterEvent> {
     })
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// A page of a cluster's events before `before`, or the latest page, newest first.
     pub async fn cluster_events(
@@ -64,6 +65,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     /// Stores an event. Fails with `NotFound` if the cluster is not registered.
     pub async fn insert_cluster_event(&mut self, new: &NewClusterEvent) -> Result<ClusterEvent> {

@@ -65,6 +65,7 @@ async fn fetch_filters(db: &mut impl RowReader, user: &UserId) -> Result<Vec<Sav
     db.all(query, "reading saved filters").await?.iter().map(read).collect()
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// A cluster's notes. Empty if it has none or does not exist.
     pub async fn cluster_notes(&self, id: &ClusterId) -> Result<ClusterNotes> {
@@ -99,6 +100,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn cluster_notes(&mut self, id: &ClusterId) -> Result<ClusterNotes> {
         cluster_notes(self, id).await

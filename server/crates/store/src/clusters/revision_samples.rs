@@ -11,6 +11,7 @@ pub const REVISION_SAMPLE_RETENTION_DAYS: i64 = 90;
 /// After this many days, only the last revision sample of each hour is kept.
 pub const REVISION_DOWNSAMPLE_AFTER_DAYS: i64 = 2;
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// All revision samples of a cluster, oldest first.
     pub async fn revision_samples(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>> {
@@ -24,6 +25,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn insert_revision_sample(
         &mut self,

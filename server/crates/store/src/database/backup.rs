@@ -83,6 +83,7 @@ impl Drop for PartialBackup {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// Creates and verifies a backup in the data directory, without blocking readers or writers. No file remains after
     /// an error.

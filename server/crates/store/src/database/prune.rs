@@ -33,6 +33,7 @@ pub struct PruneCounts {
     pub failed_snapshots: u64,
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// Deletes old data and returns the space to the file system. Safe to cancel: the next call continues the work.
     pub async fn prune(&self, now: Timestamp) -> Result<PruneCounts> {

@@ -29,6 +29,7 @@ pub struct StagedBackup {
 /// The directory that the previous files were moved to, if there were any.
 pub type ReplacedDir = Option<PathBuf>;
 
+#[quorate_macros::boxed_futures]
 impl StagedBackup {
     /// Stages a backup and verifies its checksum. This blocks, and the caller must hold the data directory's lock. No
     /// files remain after an error.

@@ -33,6 +33,7 @@ pub struct Tx {
     aborted: bool,
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub(crate) async fn begin(conn: PoolConnection<Sqlite>, cipher: Arc<Cipher>) -> Result<Self> {
         let mut tx = Self { conn, cipher, aborted: false };

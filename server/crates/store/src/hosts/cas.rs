@@ -60,6 +60,7 @@ async fn fetch_pasted_keys(db: &mut impl RowReader, host: &HostId) -> Result<Pas
     row.map_or_else(|| Ok(PastedHostKeys::default()), |row| row.json("pasted_keys"))
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     pub async fn host_cas(&self) -> Result<Vec<HostCaRow>> {
         fetch_all(&mut self.reader()).await
@@ -76,6 +77,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn host_cas(&mut self) -> Result<Vec<HostCaRow>> {
         fetch_all(self).await

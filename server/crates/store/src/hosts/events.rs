@@ -32,6 +32,7 @@ fn event_from_row(row: &SqliteRow) -> Result<HostEvent> {
     })
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// A page of a host's events and operations before `before`, newest first. Entries of hidden clusters are omitted.
     pub async fn host_history(
@@ -67,6 +68,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     /// Stores a host event. An event about etcd is assigned to the host's cluster, or else to the cluster of its latest
     /// operation.

@@ -56,6 +56,7 @@ fn secret_purpose(key: &SshKeyId) -> String {
     format!("ssh key {key}")
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     pub async fn ssh_keys(&self) -> Result<Vec<SshKeyRow>> {
         self.reader().all(select!("ORDER BY name"), READ_ACTION).await?.iter().map(key_from_row).collect()
@@ -76,6 +77,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     /// Adds a key. `private_key` is the private key of an imported key. Fails with `Conflict` on `name`.
     pub async fn insert_ssh_key(

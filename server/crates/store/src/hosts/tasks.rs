@@ -52,6 +52,7 @@ async fn fetch_by_id(db: &mut impl RowReader, id: &HostTaskId) -> Result<Option<
     db.optional(select!("WHERE t.id = ?").bind(id.as_str()), READ_ACTION).await?.as_ref().map(task_from_row).transpose()
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// All tasks, oldest first.
     pub async fn host_tasks(&self) -> Result<Vec<HostTask>> {
@@ -93,6 +94,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn host_task(&mut self, id: &HostTaskId) -> Result<Option<HostTask>> {
         fetch_by_id(self, id).await

@@ -104,6 +104,7 @@ fn files_to_evict(files: &[(String, u64, bool)], bytes: u64, quota: u64) -> (Vec
     if excess > 0 { (Vec::new(), excess) } else { (evicted, 0) }
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// The files of a cluster that are available at `now`, newest first.
     pub async fn key_files(&self, cluster: &ClusterId, now: Timestamp, limit: u32) -> Result<Vec<KeyFile>> {
@@ -128,6 +129,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     /// Deletes a cluster's oldest uploads until `bytes` more fit within `quota`. If that is impossible, deletes nothing
     /// and returns the shortfall in bytes.

@@ -32,6 +32,7 @@ fn select_settings(cluster: &ClusterId) -> Query {
     sqlx::query("SELECT settings FROM key_settings WHERE cluster = ?").bind(cluster.as_str())
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// A user's rules, in order. Empty if the user has none or does not exist.
     pub async fn key_rules(&self, user: &UserId) -> Result<Vec<KeyRule>> {
@@ -45,6 +46,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn key_rules(&mut self, user: &UserId) -> Result<Vec<KeyRule>> {
         fetch_rules(self, user).await

@@ -67,6 +67,7 @@ fn undo_from_row(row: &SqliteRow) -> Result<KeyUndo> {
     })
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// A cluster's unexpired undo records, newest first.
     pub async fn key_undos(&self, cluster: &ClusterId, now: Timestamp, limit: u32) -> Result<Vec<KeyUndo>> {
@@ -91,6 +92,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn insert_key_undo(&mut self, cluster: &ClusterId, new: &KeyUndo, value: &[u8]) -> Result<()> {
         let encrypted =

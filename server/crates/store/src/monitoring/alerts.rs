@@ -22,6 +22,7 @@ fn alert_from_row(row: &SqliteRow) -> Result<Alert> {
     })
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// All alerts that have not resolved, oldest first.
     pub async fn firing_alerts(&self) -> Result<Vec<Alert>> {
@@ -75,6 +76,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     /// Inserts the alert if its ID is 0, and otherwise updates its finding and resolution. Returns the ID.
     pub async fn save_alert(&mut self, alert: &Alert) -> Result<i64> {

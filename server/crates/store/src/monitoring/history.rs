@@ -48,6 +48,7 @@ macro_rules! downsample {
 #[derive(Debug)]
 pub struct MetricStore(SqlitePool);
 
+#[quorate_macros::boxed_futures]
 impl MetricStore {
     pub async fn open(data_dir: &Path) -> Result<Self> {
         data_dir::prepare(data_dir)?;
@@ -137,6 +138,7 @@ fn sample_from_row(row: &SqliteRow) -> sqlx::Result<Sample> {
     Ok(Sample { at: Timestamp(row.try_get::<i64, _>(0)? * 1000), member: row.try_get(1)?, values })
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// The latest 200 elections and operations of a cluster in the window, newest first.
     pub async fn metric_marks(&self, cluster: &ClusterId, window: MetricWindow) -> Result<Vec<MetricMark>> {

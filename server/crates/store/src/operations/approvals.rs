@@ -79,6 +79,7 @@ fn select_by_id(id: &ApprovalId) -> Query {
     select!(", params, view, token", "WHERE id = ?").bind(id.as_str())
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     pub async fn approval(&self, id: &ApprovalId) -> Result<Option<ApprovalRow>> {
         self.reader()
@@ -129,6 +130,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn approval(&mut self, id: &ApprovalId) -> Result<Option<ApprovalRow>> {
         self.optional(select_by_id(id), READ_ACTION).await?.as_ref().map(request_with_plan_from_row).transpose()

@@ -18,6 +18,7 @@ fn schedule_from_row(row: &SqliteRow) -> Result<DefragSchedule> {
     })
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     pub async fn defrag_schedule(&self, cluster: &ClusterId) -> Result<Option<DefragSchedule>> {
         let query = sqlx::query("SELECT * FROM defrag_schedules WHERE cluster = ?").bind(cluster.as_str());
@@ -31,6 +32,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     /// Creates or changes a schedule, and keeps its last run.
     pub async fn set_defrag_schedule(

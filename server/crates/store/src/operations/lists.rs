@@ -50,6 +50,7 @@ fn bind_page(query: Query, limit: u32, before: Option<i64>, cluster: Option<&Clu
     query.bind(before.unwrap_or(i64::MAX)).bind(cluster.map(ClusterId::as_str)).bind(limit)
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// A page of the operations of one cluster or of all clusters, newest first. `before` is an `OperationRow::seq`.
     pub async fn operations(

@@ -30,6 +30,7 @@ async fn fetch_entries(db: &mut impl RowReader, id: &OperationId) -> Result<Vec<
     db.all(query.bind(id.as_str()), "reading an operation log").await?.iter().map(entry_from_row).collect()
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// An operation's log, oldest first. Empty if the operation does not exist.
     pub async fn log(&self, id: &OperationId) -> Result<Vec<LogEntry>> {
@@ -37,6 +38,7 @@ impl Store {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Tx {
     pub async fn log(&mut self, id: &OperationId) -> Result<Vec<LogEntry>> {
         fetch_entries(self, id).await

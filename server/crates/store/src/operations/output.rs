@@ -43,6 +43,7 @@ fn line_from_row(row: &SqliteRow) -> Result<OutputLine> {
     })
 }
 
+#[quorate_macros::boxed_futures]
 impl Store {
     /// The lines after `after_seq` (0 for all), oldest first.
     pub async fn output(&self, id: &OperationId, after_seq: i64, limit: u32) -> Result<Vec<OutputLine>> {

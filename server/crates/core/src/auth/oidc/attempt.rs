@@ -92,6 +92,7 @@ pub enum OidcOutcome {
     Reauthenticated(Timestamp),
 }
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     /// Starts a login, or a re-authentication if `reauthenticating` is set. `next` is the page to redirect to
     /// afterwards.

@@ -11,6 +11,7 @@ use quorate_domain::auth::users::{UserState, check_user_name};
 use quorate_domain::{Problem, ProblemKind, Role};
 use quorate_store::{IdentityRow, Tx, UserRow};
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     /// Finds or creates the user for this identity and applies the role from its groups. Sets `user_name` once an
     /// existing user is found, so that the caller can audit a failure.

@@ -12,6 +12,7 @@ use quorate_domain::{SessionId, UserId};
 
 const MAX_USER_AGENT_CHARS: usize = 60;
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     /// Lists the actor's sessions, most recently used first. `current` is the session that makes the request.
     pub async fn own_sessions(

@@ -14,6 +14,7 @@ use quorate_store::{RoleInheritance, Tx};
 
 const MAX_CLUSTER_ROLES: usize = 500;
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     pub async fn cluster_roles(
         &self,
@@ -69,6 +70,7 @@ impl Auth {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     /// Returns the clusters whose roles are inherited by the new cluster that `plan` creates: the cluster of the source
     /// snapshot, and earlier clusters with the same name.

@@ -8,6 +8,7 @@ use quorate_domain::auth::users::{UserKind, UserState, UserSummary, check_user_n
 use quorate_domain::{Problem, Role};
 use quorate_store::UserRow;
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     /// Creates a service account. Creating an admin requires re-authentication.
     pub async fn add_service_account(

@@ -41,6 +41,7 @@ impl KnownBrowser {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     pub async fn remember_browser(&self, login: &AuthenticatedUser) -> Result<String, CoreError> {
         let (id, at) = (URL_SAFE_NO_PAD.encode(random::bytes::<12>()), self.clock.now());

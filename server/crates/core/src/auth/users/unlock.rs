@@ -16,6 +16,7 @@ const UNLOCK_DURATION_MILLIS: i64 = 10 * 60 * 1000;
 
 type UnlockTimes = BTreeMap<UserId, Timestamp>;
 
+#[quorate_macros::boxed_futures]
 impl Auth {
     /// Lifts the login rate limit for a user for the next ten minutes.
     pub async fn unlock_user(&self, permit: &Permit<act::ManageUsers>, user: &UserId) -> Result<(), CoreError> {

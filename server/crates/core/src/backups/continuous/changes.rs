@@ -54,6 +54,7 @@ async fn drop_history_when_idle(shared: Arc<SharedRecorderState>) {
     shared.history.lock().await.take_if(|cached| cached.used_at.elapsed() >= CACHE_IDLE_TIME);
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Counts the changes of a range by prefix and by key.
     pub async fn change_summary(

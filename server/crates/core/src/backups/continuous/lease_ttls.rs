@@ -24,6 +24,7 @@ pub(super) struct LeaseTtls {
     unanswered: Vec<i64>,
 }
 
+#[quorate_macros::boxed_futures]
 impl LeaseTtls {
     /// Starts the query for a lease, unless the segment already has it. Waits while too many requests are running.
     pub async fn add(&mut self, lease: i64, client: &MemberClient) {

@@ -80,6 +80,7 @@ pub(super) async fn current_revision(client: &MemberClient) -> Result<(u64, Stri
     Ok((reply.revision.unsigned_abs(), format!("{:x}", reply.cluster_id)))
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Records until the future is dropped.
     pub(super) async fn run_recorder(&self, row: &ContinuousBackupRow) {

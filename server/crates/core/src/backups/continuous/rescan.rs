@@ -24,6 +24,7 @@ fn contains_file(files: &[VaultEntry], name: &str) -> bool {
     files.binary_search_by(|file| file.name.as_str().cmp(name)).is_ok()
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     pub(super) async fn rescan(
         &self,

@@ -19,6 +19,7 @@ const BUILD_ACTION: &str = "snapshot.build";
 /// Shorter than the server's request timeout, whose error would not say that the build continues.
 const SNAPSHOT_BUILD_WAIT_TIMEOUT: Duration = Duration::from_secs(85);
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Builds a snapshot of the requested revision or time, and returns when it is stored. Its content is verified
     /// later, like that of any snapshot. The build outlasts the request; the audit log then has its result.

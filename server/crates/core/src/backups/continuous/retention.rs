@@ -16,6 +16,7 @@ use quorate_store::{ContinuousBackupRow, VaultRow};
 /// Lower than the limit for reads, because the retention of many clusters can run at once.
 const MAX_CONCURRENT_DELETES: usize = 32;
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     pub(super) async fn apply_log_retention(&self, row: &ContinuousBackupRow) -> Result<(), CoreError> {
         let bases = self.bases(&row.cluster).await?;

@@ -39,6 +39,7 @@ pub(super) struct LogWriter {
     finished_segment: Option<(SegmentInfo, Bytes)>,
 }
 
+#[quorate_macros::boxed_futures]
 impl LogWriter {
     pub fn new(service: Backups, cluster: ClusterId, vault: VaultId) -> Self {
         let position = service.recorder_status(&cluster).state.position;
@@ -161,6 +162,7 @@ pub(super) async fn read_segment(storage: Storage, name: String) -> Result<Vec<u
     Ok(file)
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Returns the size of the stored file.
     async fn write_segment(&self, vault: &Vault, storage: &Storage, name: &str, file: Bytes) -> Result<u64, CoreError> {

@@ -62,6 +62,7 @@ fn ambiguous_revision_error(revision: u64, field: &str, source: &str) -> CoreErr
     Problem::field(field, message).into()
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Returns the source that has the keys at revision `from` and all changes up to `to`.
     pub(super) async fn find_source(

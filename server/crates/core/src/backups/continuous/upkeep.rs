@@ -56,6 +56,7 @@ fn describe_failure(action: &str, result: Result<(), CoreError>) -> Option<Strin
     result.err().map(|error| format!("Cannot {action}: {}.", Problem::from(error).title.trim_end_matches('.')))
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Runs until the cluster has no continuous backup settings.
     pub(super) async fn run_upkeep(&self, cluster: &ClusterId) {

@@ -47,6 +47,7 @@ fn drill_timeout(bytes: u64) -> Duration {
     BASE_TIMEOUT + Duration::from_secs(bytes / MIN_TRANSFER_BYTES_PER_SECOND)
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     pub(crate) fn start_drill_cleanup_job(&self, jobs: &Jobs) {
         jobs.every("drill_cleanup", CLEANUP_INTERVAL, self, |service| async move {

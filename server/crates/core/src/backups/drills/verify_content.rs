@@ -30,6 +30,7 @@ fn retry_delay(attempts: u32) -> Duration {
     INITIAL_RETRY_DELAY.saturating_mul(1 << attempts.saturating_sub(1).min(16)).min(MAX_RETRY_DELAY)
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     pub(crate) fn queue_content_check(&self, id: &SnapshotId) {
         if !self.is_running() {

@@ -61,6 +61,7 @@ pub(super) async fn delete_snapshot_files_if_owned(
     storage.delete_bundle(name).await
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Creates the record for a new snapshot, with an unused name and no cluster.
     pub(super) async fn new_snapshot_record(

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     pub(crate) async fn collect_member_config_files(&self, record: &ClusterRecord) -> Vec<MemberFiles> {
         join_all(record.members.iter().map(|member| async move {

@@ -38,6 +38,7 @@ pub struct Download {
     read_guard: Arc<SnapshotReadGuard>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Download {
     /// The file name, which ends in `.age` if the file is encrypted.
     pub fn name(&self) -> &str {
@@ -79,6 +80,7 @@ impl Download {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     pub async fn download_snapshot(
         &self,

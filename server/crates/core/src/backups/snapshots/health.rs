@@ -7,6 +7,7 @@ use quorate_domain::backups::snapshots::{BackupHealth, Drill, Schedule, Snapshot
 use quorate_store::BackupStatusRows;
 use std::collections::HashMap;
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     pub(crate) async fn all_backup_healths(&self) -> Result<Vec<(ClusterId, BackupHealth)>, CoreError> {
         let rows = self.store.backup_status_rows().await?;

@@ -20,6 +20,7 @@ pub(super) fn stall_timeout(bytes: u64) -> Duration {
     BASE_STALL_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND)
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Waits for a snapshot task, and fails if local storage stalls. S3 requests have their own deadlines.
     pub(super) async fn wait_unless_stalled(

@@ -23,6 +23,7 @@ impl Drop for VerificationGuard {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Starts verifying a failed snapshot in the background; it becomes good again if it is intact. Returns the
     /// in-progress record. The result is published to open pages.

@@ -19,6 +19,7 @@ fn current_revision(view: &ClusterView) -> Option<JsonU64> {
     reachable.filter_map(|member| Some(member.status.as_ref()?.revision)).max().filter(|revision| revision.0 > 0)
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     pub(crate) fn start_revision_sample_job(&self, jobs: &Jobs) {
         jobs.every_with_initial_delay(

@@ -20,6 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_MEMBER_WAIT_MILLIS: u64 = 10 * 60_000;
 const PREVIEW_RUNS: usize = 3;
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     pub(crate) fn start_snapshot_schedule_job(&self, jobs: &Jobs) {
         jobs.every(

@@ -29,6 +29,7 @@ impl Drop for WriteSuspensionGuard {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Suspends writes to a backup storage location until the guard is dropped.
     pub(super) fn suspend_vault(&self, vault: &VaultId) -> Result<WriteSuspensionGuard, CoreError> {

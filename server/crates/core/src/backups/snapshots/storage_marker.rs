@@ -34,6 +34,7 @@ fn vault_missing_problem(vault: &Vault) -> Problem {
     )
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Returns whether the location contains this backup storage, based on its marker file or the manifests of its
     /// snapshots.

@@ -49,6 +49,7 @@ pub(super) enum SnapshotFailure {
     Failed(String),
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Opens a snapshot stream from the first of `members` that sends data. Nothing is written to the backup storage
     /// yet.

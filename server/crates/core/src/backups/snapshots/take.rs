@@ -85,6 +85,7 @@ struct SnapshotJob {
     snapshot: Snapshot,
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Starts a snapshot of the permit's cluster and returns its record. Progress is published to open pages.
     ///

@@ -52,6 +52,7 @@ struct UploadJob {
     draft: AuditDraft,
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Stores an uploaded database, decompressing it if necessary, and returns when the snapshot is good. Its content
     /// is verified later. Dropping the future does not cancel the upload; the end of `body` ends it.

@@ -28,6 +28,7 @@ impl OverlapCheck {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Rejects a location that equals, contains or is inside another backup storage location.
     pub(super) async fn check_no_overlap(&self, new: &Vault) -> Result<OverlapCheck, CoreError> {

@@ -19,6 +19,7 @@ const DATA_DIRECTORIES_SETTING: &str = "data_directories";
 /// The timeout for checking a storage path, so that a hung network mount does not block startup.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
+#[quorate_macros::boxed_futures]
 impl Backups {
     /// Updates the stored paths of backup storage after the data directory has moved. Runs at startup, before any
     /// storage is used.

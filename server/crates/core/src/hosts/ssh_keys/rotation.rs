@@ -47,6 +47,7 @@ fn key_error(error: RemoteError) -> CoreError {
     CoreError::internal_with_source("cannot read the console's SSH key", error)
 }
 
+#[quorate_macros::boxed_futures]
 impl Hosts {
     /// Returns the console's key, and generates it at the first start.
     pub(crate) async fn console_ssh_key(&self) -> Result<ConsoleKey, CoreError> {

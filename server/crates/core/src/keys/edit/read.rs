@@ -33,6 +33,7 @@ impl From<KeyReadError> for CoreError {
     }
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Reads a range. Retries on another member if the member is unreachable or has no leader.
     pub(in crate::keys) async fn read_range(

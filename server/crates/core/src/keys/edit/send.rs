@@ -59,6 +59,7 @@ enum SendOutcome {
     Unknown(CoreError),
 }
 
+#[quorate_macros::boxed_futures]
 impl Keys {
     /// Audits and sends a change, and returns its outcome. Runs to completion even if the caller cancels, so that the
     /// outcome is always recorded.

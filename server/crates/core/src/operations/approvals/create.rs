@@ -27,6 +27,7 @@ pub(super) struct NewApprovalRequest<'a> {
     pub(super) view: String,
 }
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     /// Requests approval to start `plan`. An identical open request is reused.
     pub(crate) async fn request_approval(

@@ -24,6 +24,7 @@ pub(crate) struct UserAccess {
     pub(super) actor: Actor,
 }
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     /// Fails, and audits the denial, if `actor` may not approve the request.
     pub(super) async fn check_approver(&self, actor: &Actor, row: &ApprovalRow) -> Result<(), CoreError> {

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     pub(crate) fn start_approval_expiry_job(&self, jobs: &Jobs) {
         jobs.every("approval_expiry", EXPIRY_CHECK_INTERVAL, self, |service| async move {

@@ -21,6 +21,7 @@ use quorate_store::{NewClusterEvent, Tx};
 /// The reason given for requests that are voided when the rule is disabled.
 const VOID_REASON: &str = "the two-person rule was disabled";
 
+#[quorate_macros::boxed_futures]
 impl Operations {
     /// Enables the rule for the permit's cluster, or creates an approval request to disable it. Enabling returns
     /// `Conflict` if no other user could approve requests.

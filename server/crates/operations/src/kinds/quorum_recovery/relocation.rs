@@ -88,6 +88,7 @@ fn urls_of(member: &ClusterMemberRecord) -> MemberUrls {
     MemberUrls { member: member.name.clone(), peer_url: member.peer_url.clone(), client_url: member.client_url.clone() }
 }
 
+#[quorate_macros::boxed_futures]
 impl Relocation {
     /// Plans a replacement for each certificate that is not valid for its member's new URLs.
     pub async fn plan_certificates(&mut self, planner: &Planner, params: &RescueParams, report: &SurvivorReport) {

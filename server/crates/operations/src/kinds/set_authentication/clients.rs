@@ -19,6 +19,7 @@ pub(super) struct DetectedClients {
     kubernetes: bool,
 }
 
+#[quorate_macros::boxed_futures]
 impl DetectedClients {
     pub async fn read(client: &MemberClient, namespaces: &[String]) -> Result<Self, EtcdError> {
         let patroni = client.patroni_clusters(namespaces, REQUEST_TIMEOUT).await?;

@@ -48,6 +48,7 @@ pub(super) struct Template {
     pub ownership: BTreeMap<String, Ownership>,
 }
 
+#[quorate_macros::boxed_futures]
 impl Template {
     /// Reads a remaining member, preferably a healthy one with the cluster's usual ports.
     pub async fn read(context: &PlanningContext, without: &[MemberId]) -> Result<Self, CallError> {

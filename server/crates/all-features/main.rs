@@ -1,0 +1,1 @@
+//! Cargo requires a target. Only the manifest of this package is used.

@@ -1,0 +1,21 @@
+//! The audit log.
+
+use super::RequestContext;
+use async_trait::async_trait;
+use quorate_app::rpc::audit::Calls;
+use quorate_core::act;
+use quorate_domain::Problem;
+use quorate_domain::audit::{AuditFilter, AuditPage, AuditVerdict};
+
+#[async_trait]
+impl Calls for RequestContext {
+    async fn audit(&self, filter: AuditFilter, before: Option<i64>) -> Result<AuditPage, Problem> {
+        let permit = self.authorize::<act::ViewAudit>().await?;
+        Ok(self.console.audit.search_audit(&permit, &filter, before, 100).await?)
+    }
+
+    async fn verify_audit(&self, anchor: String) -> Result<AuditVerdict, Problem> {
+        let permit = self.authorize::<act::ViewAudit>().await?;
+        Ok(self.console.audit.verify_audit(&permit, &anchor).await?)
+    }
+}

@@ -1,0 +1,32 @@
+//! Backups of the console's own database.
+
+use super::RequestContext;
+use async_trait::async_trait;
+use quorate_app::rpc::console::{Calls, ConsoleBackupsPage};
+use quorate_core::act;
+use quorate_domain::backups::console_backup;
+use quorate_domain::{Problem, VaultId};
+
+#[async_trait]
+impl Calls for RequestContext {
+    async fn console_backups(&self) -> Result<ConsoleBackupsPage, Problem> {
+        let permit = self.authorize::<act::ViewSnapshots>().await?;
+        Ok(ConsoleBackupsPage {
+            backups: self.console.backups.console_backups(&permit).await?,
+            vaults: self.console.backups.vaults(&permit).await?,
+        })
+    }
+
+    async fn back_up_console(&self, vault: Option<VaultId>) -> Result<console_backup::ConsoleBackup, Problem> {
+        let permit = self.authorize::<act::ManageSnapshots>().await?;
+        Ok(self.console.backups.back_up_console(&permit, vault.as_ref()).await?)
+    }
+
+    async fn set_console_schedule(
+        &self,
+        given: console_backup::NewConsoleSchedule,
+    ) -> Result<console_backup::ConsoleSchedule, Problem> {
+        let permit = self.authorize::<act::ManageSnapshots>().await?;
+        Ok(self.console.backups.set_console_schedule(&permit, given).await?)
+    }
+}

@@ -1,0 +1,52 @@
+//! Findings and their settings.
+
+use super::RequestContext;
+use async_trait::async_trait;
+use quorate_app::rpc::findings::Calls;
+use quorate_core::act;
+use quorate_domain::monitoring::findings::{FindingCode, FindingStatus, FleetFindings, Thresholds};
+use quorate_domain::{ClusterId, Problem, Scope};
+
+#[async_trait]
+impl Calls for RequestContext {
+    async fn fleet_findings(&self) -> Result<FleetFindings, Problem> {
+        let permit = self.authorize::<act::ViewClusters>().await?;
+        Ok(self.console.monitoring.fleet_findings(&permit))
+    }
+
+    async fn cluster_findings(&self, id: ClusterId) -> Result<Vec<FindingStatus>, Problem> {
+        let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+        Ok(self.console.monitoring.cluster_findings(&permit).unwrap_or_default())
+    }
+
+    async fn dismiss_finding(&self, id: ClusterId, code: FindingCode, dismissed: bool) -> Result<(), Problem> {
+        let permit = self.authorize_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
+        let changed = self.console.monitoring.change_settings(&permit, |settings| {
+            settings.dismissed.retain(|existing| *existing != code);
+            settings.dismissed.extend(dismissed.then_some(code));
+        });
+        changed.await?;
+        Ok(())
+    }
+
+    async fn cluster_thresholds(&self, id: ClusterId) -> Result<(Thresholds, String), Problem> {
+        let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+        let settings = self.console.monitoring.settings(&permit).await?;
+        Ok((settings.thresholds, settings.metrics_url))
+    }
+
+    async fn set_thresholds(&self, id: ClusterId, values: Thresholds, metrics_url: String) -> Result<(), Problem> {
+        let permit = self.authorize_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
+        self.console
+            .monitoring
+            .change_settings(&permit, |settings| (settings.thresholds, settings.metrics_url) = (values, metrics_url))
+            .await?;
+        Ok(())
+    }
+
+    async fn diagnose_cluster(&self, id: ClusterId) -> Result<Vec<FindingStatus>, Problem> {
+        let permit = self.authorize_in::<act::CheckHosts>(Scope::Cluster(id.clone())).await?;
+        self.console.monitoring.diagnose(&permit).await?;
+        self.cluster_findings(id).await
+    }
+}

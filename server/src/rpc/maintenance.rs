@@ -1,0 +1,38 @@
+//! Data and actions of the Maintenance tab.
+
+use super::RequestContext;
+use async_trait::async_trait;
+use quorate_app::rpc::maintenance::Calls;
+use quorate_core::act;
+use quorate_domain::clusters::space::ConsistencyReport;
+use quorate_domain::keys::KeyUsage;
+use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
+use quorate_domain::{ClusterId, Problem, Scope};
+
+#[async_trait]
+impl Calls for RequestContext {
+    async fn get_key_usage(&self, id: ClusterId) -> Result<KeyUsage, Problem> {
+        let permit = self.authorize_in::<act::ViewKeys>(Scope::Cluster(id)).await?;
+        Ok(self.console.keys.key_usage(&permit).await?)
+    }
+
+    async fn consistency_check(&self, id: ClusterId) -> Result<ConsistencyReport, Problem> {
+        let permit = self.authorize_in::<act::RunGuarded>(Scope::Cluster(id)).await?;
+        Ok(self.console.operations.consistency_check(&permit).await?)
+    }
+
+    async fn get_defrag_schedule(&self, id: ClusterId) -> Result<Option<DefragSchedule>, Problem> {
+        let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+        Ok(self.console.operations.defrag_schedule(&permit).await?)
+    }
+
+    async fn set_defrag_schedule(&self, id: ClusterId, settings: DefragSettings) -> Result<DefragSchedule, Problem> {
+        let permit = self.authorize_in::<act::RunGuarded>(Scope::Cluster(id)).await?;
+        Ok(self.console.operations.set_defrag_schedule(&permit, settings).await?)
+    }
+
+    async fn delete_defrag_schedule(&self, id: ClusterId) -> Result<(), Problem> {
+        let permit = self.authorize_in::<act::RunGuarded>(Scope::Cluster(id)).await?;
+        Ok(self.console.operations.delete_defrag_schedule(&permit).await?)
+    }
+}

@@ -1,0 +1,44 @@
+//! Plans and operations.
+
+use super::RequestContext;
+use async_trait::async_trait;
+use quorate_app::rpc::operations::{Calls, StartResult};
+use quorate_core::act;
+use quorate_domain::operations::plan::{PlanRequest, PlanView, StartOutcome, StartRequest};
+use quorate_domain::operations::{OperationAction, OperationDetail, OperationSummary};
+use quorate_domain::{ClusterId, OperationId, Problem};
+
+#[async_trait]
+impl Calls for RequestContext {
+    async fn plan(&self, plan: PlanRequest) -> Result<PlanView, Problem> {
+        let actor = self.actor()?;
+        let permit = self.console.operations.permit_run(actor, &plan.kind, &plan.params).await?;
+        Ok(self.console.operations.plan(&permit, plan).await?)
+    }
+
+    async fn start(&self, start: StartRequest) -> Result<StartResult, Problem> {
+        let actor = self.actor()?;
+        let permit = self.console.operations.permit_run(actor, &start.kind, &start.params).await?;
+        Ok(match self.console.operations.start(&permit, start).await? {
+            StartOutcome::Started { operation } => StartResult { operation: Some(operation), ..StartResult::default() },
+            StartOutcome::Requested { request } => StartResult { request: Some(request), ..StartResult::default() },
+            StartOutcome::PlanChanged { plan } => StartResult { changed: Some(*plan), ..StartResult::default() },
+        })
+    }
+
+    async fn operations(&self, cluster: Option<ClusterId>) -> Result<Vec<OperationSummary>, Problem> {
+        let permit = self.authorize::<act::ViewOperations>().await?;
+        Ok(self.console.operations.operations(&permit, cluster, None, quorate_core::operations::MAX_LISTED).await?)
+    }
+
+    async fn operation(&self, id: OperationId) -> Result<OperationDetail, Problem> {
+        let actor = self.actor()?;
+        let permit = self.console.auth.permit_operation::<act::ViewOperations>(actor, &id).await?;
+        Ok(self.console.operations.operation(&permit, &id).await?)
+    }
+
+    async fn apply_action(&self, id: OperationId, choice: OperationAction) -> Result<OperationSummary, Problem> {
+        let actor = self.actor()?;
+        Ok(self.console.operations.apply_action(actor, &id, choice).await?)
+    }
+}

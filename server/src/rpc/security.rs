@@ -1,0 +1,113 @@
+//! Certificates, etcd users and roles of a cluster.
+
+use super::RequestContext;
+use async_trait::async_trait;
+use quorate_app::rpc::security::Calls;
+use quorate_app::session::SecretInput;
+use quorate_core::act;
+use quorate_core::keys::EtcdAuthChange;
+use quorate_domain::etcd::auth::{EtcdAuth, EtcdPermission};
+use quorate_domain::pki::{
+    CertificateStatus, ClientCertificate, ClusterPki, ImportCa, MemberCertificate, NewClientCertificate,
+};
+use quorate_domain::{ClusterId, Problem, Scope};
+use secrecy::ExposeSecret;
+
+#[async_trait]
+impl Calls for RequestContext {
+    async fn certificates(&self, id: ClusterId) -> Result<Vec<CertificateStatus>, Problem> {
+        let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+        Ok(self.console.pki.certificates(&permit).await?)
+    }
+
+    async fn stored_pki(&self, id: ClusterId) -> Result<ClusterPki, Problem> {
+        let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+        Ok(self.console.pki.cluster_pki(&permit).await?)
+    }
+
+    async fn import_cluster_ca(
+        &self,
+        id: ClusterId,
+        certificate: String,
+        key: SecretInput,
+        passphrase: SecretInput,
+        rotation: bool,
+    ) -> Result<ClusterPki, Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        let [key, passphrase] = [key, passphrase].map(|input| input.into_secret().expose_secret().to_owned());
+        Ok(self.console.pki.import_ca(&permit, ImportCa { certificate, key, passphrase, rotation }).await?)
+    }
+
+    async fn supply_certificate(
+        &self,
+        id: ClusterId,
+        member: String,
+        certificate: String,
+        key: SecretInput,
+        passphrase: SecretInput,
+    ) -> Result<ClusterPki, Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        let [key, passphrase] = [key, passphrase].map(|input| input.into_secret().expose_secret().to_owned());
+        Ok(self
+            .console
+            .pki
+            .supply_certificate(&permit, &member, MemberCertificate { certificate, key, passphrase })
+            .await?)
+    }
+
+    async fn delete_supplied_certificate(&self, id: ClusterId, member: String) -> Result<ClusterPki, Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        Ok(self.console.pki.delete_supplied_certificate(&permit, &member).await?)
+    }
+
+    async fn set_auto_renew(&self, id: ClusterId, enabled: bool) -> Result<ClusterPki, Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        Ok(self.console.pki.set_auto_renew(&permit, enabled).await?)
+    }
+
+    async fn issue_client_certificate(
+        &self,
+        id: ClusterId,
+        wanted: NewClientCertificate,
+    ) -> Result<ClientCertificate, Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        Ok(self.console.pki.issue_client_certificate(&permit, wanted).await?)
+    }
+
+    async fn etcd_users(&self, id: ClusterId) -> Result<EtcdAuth, Problem> {
+        let permit = self.authorize_in::<act::ManageKeys>(Scope::Cluster(id)).await?;
+        Ok(self.console.keys.etcd_auth(&permit).await?)
+    }
+
+    async fn put_etcd_user(
+        &self,
+        id: ClusterId,
+        name: String,
+        password: Option<SecretInput>,
+        roles: Vec<String>,
+    ) -> Result<(), Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        let change = EtcdAuthChange::PutUser { password: password.map(SecretInput::into_secret), roles: Some(roles) };
+        Ok(self.console.keys.change_etcd_auth(&permit, name, change).await?)
+    }
+
+    async fn delete_etcd_user(&self, id: ClusterId, name: String) -> Result<(), Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        Ok(self.console.keys.change_etcd_auth(&permit, name, EtcdAuthChange::DeleteUser).await?)
+    }
+
+    async fn put_etcd_role(
+        &self,
+        id: ClusterId,
+        name: String,
+        permissions: Vec<EtcdPermission>,
+    ) -> Result<(), Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        Ok(self.console.keys.change_etcd_auth(&permit, name, EtcdAuthChange::PutRole(permissions)).await?)
+    }
+
+    async fn delete_etcd_role(&self, id: ClusterId, name: String) -> Result<(), Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        Ok(self.console.keys.change_etcd_auth(&permit, name, EtcdAuthChange::DeleteRole).await?)
+    }
+}
