@@ -48,9 +48,9 @@ test("a leader without power: new leader, silent member, member back", async ({ 
     await expect(page.getByRole("region", { name: "Findings" })).toContainText(`Member down: ${lost.name}`);
     await page.bringToFront();
     await expect(map.getByRole("img")).toHaveAccessibleName(new RegExp(`${lost.name}: Unreachable`));
-    // After a power cut, etcd can take minutes to report the link as down.
-    await expect(links.filter({ hasText: lost.name })).toHaveText([/ (Down|Unknown)/, / (Down|Unknown)/]);
+    await expect(links.filter({ hasText: lost.name })).toHaveText([/ Down/, / Down/]);
     await expect(links.filter({ hasNotText: lost.name })).toHaveText([/ Up/]);
+    await expect(map.locator(".map-link.tone-bad")).toHaveCount(2);
     await shotsWideAndNarrow(page, "cluster-at-risk");
 
     const attention = fleet.getByRole("region", { name: "Needs attention" });

@@ -26,11 +26,10 @@ async fn soak_cluster_map_shows_a_network_partition_and_the_zones_needed_for_quo
     let hosts = env.lab.hosts();
     let isolated = map["members"].find_by("name", &hosts[2].name)["id"].clone();
     env.lab.partition(&hosts[2], &[&hosts[0], &hosts[1]]).await;
-    until(Duration::from_secs(30), "only the links of the isolated member are not up", async || {
+    until(Duration::from_secs(30), "only the links of the isolated member are down", async || {
         let map = env.app.get(&path).await;
         let is_cut = |link: &Value| link["from"] == isolated || link["to"] == isolated;
-        map["links"].items().any(|link| link["state"] == "down")
-            && map["links"].items().all(|link| is_cut(link) != (link["state"] == "up"))
+        map["links"].items().all(|link| link["state"] == if is_cut(link) { "down" } else { "up" })
     })
     .await;
 

@@ -127,9 +127,7 @@ async fn soak_invalid_manifest_and_unknown_flag_are_diagnosed() {
 
     test.exec_with_helpers(1, "edit '$a spec: ['; await '! pgrep -x etcd'").await;
     run_stage("invalid YAML", test.wait_for_finding_with_evidence("YAML")).await;
-    // A failure logged in the same second as the edit is ignored as outdated, so wait for a later failure.
-    let fault = r"edit '$d; s/^    - etcd$/&\n    - --no-such-flag=1/'; sleep 1; touch /root/edited
-        await 'find /var/log/pods -type f -newer /root/edited | xargs -r cat | grep no-such-flag'";
+    let fault = r"edit '$d; s/^    - etcd$/&\n    - --no-such-flag=1/'; await 'grep -r no-such-flag /var/log/pods'";
     test.exec_with_helpers(1, fault).await;
     run_stage("unknown flag", test.wait_for_finding_with_evidence("no-such-flag")).await;
     let journal = test.cluster.get(&format!("/journals?member={}", test.cluster.host(1).name)).await;

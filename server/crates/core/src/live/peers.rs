@@ -7,12 +7,14 @@ use std::collections::BTreeMap;
 const ACTIVE_PEERS_METRIC: &str = "etcd_network_active_peers{";
 const RTT_SUM_METRIC: &str = "etcd_network_peer_round_trip_time_seconds_sum{";
 const RTT_COUNT_METRIC: &str = "etcd_network_peer_round_trip_time_seconds_count{";
+const RECEIVED_METRIC: &str = "etcd_network_peer_received_bytes_total{From=\"";
 
 /// A member's metrics about its peers at one moment.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PeerReading {
     local: Option<MemberId>,
     peers: BTreeMap<MemberId, Peer>,
+    received_bytes: BTreeMap<MemberId, f64>,
 }
 
 /// The connection state and round-trip totals for one peer. etcd creates the `active` gauge at the first connection,
@@ -26,11 +28,21 @@ struct Peer {
 
 impl PeerReading {
     pub fn parse(text: &str) -> Self {
-        let mut reading = Self::default();
+        let received = |line: &str| {
+            let (peer, bytes) = line.strip_prefix(RECEIVED_METRIC)?.split_once("\"} ")?;
+            Some((peer.parse().ok()?, bytes.parse().ok()?))
+        };
+
+        let mut reading = Self { received_bytes: text.lines().filter_map(received).collect(), ..Self::default() };
         for line in text.lines() {
             reading.parse_line(line);
         }
         reading
+    }
+
+    /// Whether the member has received a Raft message from `peer` since the `earlier` reading.
+    pub fn has_received_since(&self, earlier: &Self, peer: MemberId) -> bool {
+        self.received_bytes.get(&peer) != earlier.received_bytes.get(&peer)
     }
 
     /// Adds a line. Returns `None` if the line is not about a peer.
