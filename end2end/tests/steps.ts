@@ -7,10 +7,13 @@ import type { Login } from "./fixtures";
 
 const SHOTS = "../target/playwright/shots";
 const AXE = readFileSync(`${TOP}end2end/node_modules/axe-core/axe.min.js`, "utf8");
+const ALL_RULES = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"];
+// Use of color, and contrast: the only results that the color scheme can change.
+const COLOR_RULES = ["wcag141", "wcag143"];
 declare const axe: typeof Axe;
 
 /** Fails on any axe violation of the page as it is now; the page fixture asks it once more at the end of each test. */
-export async function expectAccessible(page: Page) {
+export async function expectAccessible(page: Page, tags = ALL_RULES) {
   // After a full navigation, a heading can be visible before the rest of the document and its stylesheet have loaded.
   await page.waitForLoadState();
   // Colours in the middle of a transition are nobody's contrast.
@@ -21,7 +24,6 @@ export async function expectAccessible(page: Page) {
     .map((animation) => animation.finished.catch(() => undefined))));
   // Loading axe costs as much as running it, so each document gets it once.
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(`${AXE};undefined`);
-  const tags = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"];
   const violations = await page.evaluate(async (tags) => {
     // The sticky bar covers whatever is at the bottom of the window, which axe would report as a target that is too small.
     const bar = document.querySelector<HTMLElement>(".review-run");
@@ -110,7 +112,7 @@ export async function shots(page: Page, name: string, mask: Locator[] = []) {
   await page.evaluate(() => window.scrollTo(0, 0));
   for (const colorScheme of ["light", "dark"] as const) {
     await page.emulateMedia({ colorScheme });
-    await expectAccessible(page);
+    await expectAccessible(page, colorScheme === "dark" ? COLOR_RULES : ALL_RULES);
     if (process.env.SHOTS) await page.screenshot({ path: `${SHOTS}/${name}-${page.viewportSize()!.width}-${colorScheme}.png`, fullPage: true, mask });
   }
   await page.emulateMedia({ colorScheme: null });

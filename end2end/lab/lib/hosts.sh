@@ -122,7 +122,7 @@ create() {
     chown -R --reference="$r/$u" "$r/$u/.ssh"
   done
   # Tests make hosts by the hundred: RSA keys of the default size and the default key exchange took a quarter of their processor time.
-  for h in ed25519:256 ecdsa:256 rsa:2048; do
+  for h in ed25519:256 ecdsa:256 rsa:1024; do
     rm -f "$r/etc/ssh/ssh_host_${h%:*}_key"
     ssh-keygen -q -N "" -t "${h%:*}" -b "${h#*:}" -f "$r/etc/ssh/ssh_host_${h%:*}_key"
   done

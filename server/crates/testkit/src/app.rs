@@ -304,15 +304,15 @@ impl App {
 
     /// Waits until an operation pauses or ends, and returns its details.
     pub async fn wait_until_paused_or_ended(&self, operation: &str, deadline: Duration) -> Value {
-        let mut detail = Value::Null;
-        until(deadline, "the operation pauses or ends", async || {
-            // Each response renders the whole plan, so polling without a delay would occupy a core in a debug build.
-            tokio::time::sleep(Duration::from_millis(150)).await;
-            detail = self.get(&format!("/operations/{operation}")).await;
-            !is_active(&detail)
+        until_some(deadline, "the operation pauses or ends", async || {
+            // The details contain the whole plan, so polling them would occupy a core in a debug build.
+            let newest = self.get("/operations?limit=1").await;
+            if newest[0]["id"] == operation && is_active(&json!({"summary": newest[0]})) {
+                return None;
+            }
+            Some(self.get(&format!("/operations/{operation}")).await).filter(|detail| !is_active(detail))
         })
-        .await;
-        detail
+        .await
     }
 
     /// Waits for an operation to finish, and asserts that it succeeded.

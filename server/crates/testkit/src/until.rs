@@ -4,7 +4,8 @@
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Polls `check` until it returns true. Panics with `description` at the deadline.
 pub async fn until(timeout: Duration, description: &str, mut check: impl AsyncFnMut() -> bool) {
@@ -13,12 +14,16 @@ pub async fn until(timeout: Duration, description: &str, mut check: impl AsyncFn
 
 /// Polls `check` until it returns a value. Panics with `description` at the deadline.
 pub async fn until_some<T>(timeout: Duration, description: &str, mut check: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline_at = Instant::now() + timeout;
+    let started = Instant::now();
     loop {
+        let checked = Instant::now();
         if let Some(value) = check().await {
             return value;
         }
-        assert!(Instant::now() < deadline_at, "{description}: not within {timeout:?}");
-        sleep(POLL_INTERVAL).await;
+        assert!(started.elapsed() < timeout, "{description}: not within {timeout:?}");
+
+        // In a long wait, an expensive check must not take the CPU from the work that it waits for.
+        let interval = (checked.elapsed() * 20).min(started.elapsed() / 4);
+        sleep(interval.clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
     }
 }

@@ -21,7 +21,7 @@ impl LabCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn add_member_restore_and_quorum_recovery_succeed_back_to_back() {
+async fn soak_add_member_restore_and_quorum_recovery_succeed_back_to_back() {
     let env = LabEnv::new(2).await;
     let mut params = env.install_params("demo");
     params["members"].as_array_mut().expect("members").truncate(1);

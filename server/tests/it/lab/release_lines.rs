@@ -68,12 +68,12 @@ async fn check_main_features(version: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_is_installed_restored_recovered_and_adopted_on_etcd_3_5() {
+async fn soak_cluster_is_installed_restored_recovered_and_adopted_on_etcd_3_5() {
     check_main_features(ETCD_3_5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_is_installed_restored_recovered_and_adopted_on_etcd_3_6() {
+async fn soak_cluster_is_installed_restored_recovered_and_adopted_on_etcd_3_6() {
     check_main_features(ETCD_3_6).await;
 }
 

@@ -36,7 +36,7 @@ impl LabCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn single_member_with_an_unstarted_voter_is_recovered_even_if_stopping_etcd_hangs() {
+async fn soak_single_member_with_an_unstarted_voter_is_recovered_even_if_stopping_etcd_hangs() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     cluster.exec(0, "etcdctl put app/3 value-3").await;
     // Make `systemctl stop` hang: etcd ignores SIGWINCH, and the stop has no timeout.

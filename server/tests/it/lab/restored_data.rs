@@ -30,7 +30,7 @@ fn warning_text(plan: &Value, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_of_a_cluster_that_was_never_written_to_is_restored() {
+async fn soak_a_snapshot_of_a_cluster_that_was_never_written_to_is_restored() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     // Wipe the member's data, because the install's test write has already increased the revision.
     let reset = "systemctl stop etcd && rm -r /var/lib/etcd/member \
@@ -48,7 +48,7 @@ async fn a_snapshot_of_a_cluster_that_was_never_written_to_is_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_warns_of_a_nospace_alarm_in_the_snapshot_and_clears_it_before_admitting_clients() {
+async fn soak_restore_warns_of_a_nospace_alarm_in_the_snapshot_and_clears_it_before_admitting_clients() {
     let cluster = cluster_with_quota(1, 1, SMALL_QUOTA_BYTES).await;
     let app = &cluster.env.app;
     fill_to_nospace(&cluster, "big").await;

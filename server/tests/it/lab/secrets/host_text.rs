@@ -101,7 +101,7 @@ async fn secrets_in_an_environment_file_and_a_unit_stay_on_the_host() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn secrets_in_yaml_and_in_flags_stay_on_the_host() {
+async fn soak_secrets_in_yaml_and_in_flags_stay_on_the_host() {
     assert_secrets_stay_on_the_host(LabCluster::adopted("any-address", 1, 1).await, "yaml").await;
 }
 
