@@ -53,21 +53,16 @@ install_servers() {
   done
 }
 
-# Debian has no package of it. Only this program is kept from the conda-forge package.
 install_kube_apiserver() {
-  local prefix
-  have micromamba || die "kube-apiserver not found; put it on PATH, or install micromamba to get it from conda-forge"
-  say "installing kube-apiserver"
-  prefix=$(mktemp -d)
-  micromamba create --quiet --yes --no-deps --prefix "$prefix/env" --override-channels --channel conda-forge kubernetes-server=1.34
-  install -D "$prefix/env/bin/kube-apiserver" "$GO_TOOLS/kube-apiserver"
-  rm -rf "$prefix"
+  lab_layer kubernetes
+  local programs=("$LAB_DIR"/cache/kubernetes-*/kube-apiserver)
+  install -D "${programs[-1]}" "$GO_TOOLS/kube-apiserver"
 }
 
-# PATH is passed on because sudo resets it, and the layer of Kubernetes needs micromamba.
+# PATH is passed on because sudo resets it, and the layer of Kubernetes prefers micromamba.
 lab_layer() {
   as_root env LAB_DIR="$LAB_DIR" "$LAB_SH" setup
-  as_root env LAB_DIR="$LAB_DIR" PATH="$PATH:/usr/sbin:/sbin" "$LAB_SH" layer "$1"
+  as_root env LAB_DIR="$LAB_DIR" PATH="$PATH:/usr/sbin:/sbin" KUBERNETES_UPSTREAM="${KUBERNETES_UPSTREAM:-}" "$LAB_SH" layer "$1"
 }
 
 for tool in "$@"; do

@@ -4,17 +4,34 @@
 
 KUBERNETES=1.34.3
 KUBERNETES_PROGRAMS=(kubelet kubeadm kubectl kube-apiserver kube-controller-manager kube-scheduler)
+KUBERNETES_UPSTREAM=${KUBERNETES_UPSTREAM:-https://dl.k8s.io}
+# Of kubernetes-server-linux-amd64.tar.gz, as published in Kubernetes' CHANGELOG-1.34.md.
+KUBERNETES_SHA512=6dacc62cf3def4873c680bd308fa88eb0ee857e4ca4e19723921172f7e6d4f7f774ea7742d59fa051807856896affb4fe86e55fc2612e2c3f729e5e10cde3200
 IMAGE_ETCD=3.6.17
 
+kubernetes_from_conda() { # kubernetes_from_conda PREFIX
+  command -v micromamba >/dev/null &&
+    micromamba create --quiet --yes --no-deps --root-prefix "$work/mamba" --prefix "$1" --override-channels --channel conda-forge \
+      kubernetes-{server,node,client}="$KUBERNETES" >&2
+}
+
+kubernetes_from_upstream() { # kubernetes_from_upstream PREFIX
+  local archive=$work/kubernetes.tar.gz url=$KUBERNETES_UPSTREAM/v$KUBERNETES/kubernetes-server-linux-amd64.tar.gz
+  curl -fsSL --connect-timeout 30 -o "$archive" "$url" || return
+  sha512sum --status -c <<<"$KUBERNETES_SHA512  $archive" || die "$url does not match its pinned checksum"
+
+  mkdir -p "$1"
+  tar -C "$1" --strip-components=2 --no-same-owner -xzf "$archive" "${KUBERNETES_PROGRAMS[@]/#/kubernetes/server/bin/}"
+}
+
 fetch_kubernetes() { # fetch_kubernetes DIR
-  local program missing=() prefix=$work/conda
+  local program missing=() prefix=$work/kubernetes
   for program in "${KUBERNETES_PROGRAMS[@]}"; do [[ -x $1/$program ]] || missing+=("$program"); done
   ((${#missing[@]})) || return 0
-  local advice="or put these programs of Kubernetes $KUBERNETES in $1: ${missing[*]}"
-  command -v micromamba >/dev/null || die "cannot get Kubernetes: Debian has no package. Install micromamba to get it from conda-forge, $advice"
+
   say "fetching Kubernetes $KUBERNETES"
-  micromamba create --quiet --yes --no-deps --root-prefix "$work/mamba" --prefix "$prefix" --override-channels --channel conda-forge \
-    kubernetes-{server,node,client}="$KUBERNETES" >&2 || die "cannot get Kubernetes: allow access to conda-forge, $advice"
+  kubernetes_from_conda "$prefix" || kubernetes_from_upstream "$prefix" ||
+    die "cannot get Kubernetes $KUBERNETES: allow access to $KUBERNETES_UPSTREAM, or put these programs in $1: ${missing[*]}"
   install -D -t "$1" "${missing[@]/#/$prefix/bin/}"
 }
 
