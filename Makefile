@@ -14,7 +14,7 @@ export SHARD
 HOSTS ?= 3
 LAB := $(shell [ "$$(id -u)" = 0 ] || echo sudo -n) env LAB_DIR=$(or $(LAB_DIR),/var/lib/quorate-lab) end2end/lab/lab.sh
 
-.PHONY: help run demo demo-down screenshots test check test-unit soak soak-install bench build dist lint audit lab-up lab-down clean
+.PHONY: help run demo demo-down screenshots test check test-unit test-crate soak soak-install release-check bench build dist lint audit lab-up lab-down clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
@@ -40,11 +40,17 @@ check: ## Check formatting, lint, and run the tests that need no hosts
 test-unit: ## Run the tests that need neither hosts nor root
 	exec end2end/setup/test.sh test-unit "$$FILTER"
 
+test-crate: ## Build and run only the tests of one crate that need no hosts (CRATE=core; KIND=unit or integration)
+	exec end2end/setup/test-crate.sh "$$CRATE" "$$FILTER"
+
 soak: ## Run the long tests (FILTER=restore selects one area, SHARD=1/4 one of four parts)
 	exec end2end/setup/test.sh soak "$$FILTER"
 
 soak-install: ## Test `cargo install --git` on the last commit
 	exec end2end/setup/test.sh soak-install
+
+release-check: ## Audit the dependencies, build the packages, and run the package and browser tests on them
+	exec end2end/setup/test.sh release-check "$$FILTER"
 
 bench: ## Run all benchmarks, or one with BENCH=name, and save the results in target/bench
 	exec end2end/bench/bench.sh $(BENCH)

@@ -1,5 +1,5 @@
 #!/bin/bash
-# git-install.sh - installs the last commit with `cargo install --git`, outside the checkout, and prints the binary's path.
+# git-install.sh - installs the last commit with `cargo install --git`, outside the checkout.
 set -euo pipefail
 # shellcheck source=end2end/setup/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -11,4 +11,3 @@ revision=$(git rev-parse HEAD)
 unset RUSTC_WORKSPACE_WRAPPER CARGO_BUILD_BUILD_DIR
 cd /
 RUSTFLAGS="--cfg erase_components" cargo ${toolchain:+"$toolchain"} install --git "file://$TOP" --rev "$revision" quorate --locked --root "$root" --target-dir "$root/target" >&2
-echo "$root/bin/quorate"

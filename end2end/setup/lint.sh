@@ -3,8 +3,10 @@
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 end2end/setup/packages.sh build
+pin_toolchain
 cargo fmt --all --check
 end2end/setup/lint-scripts.sh
+end2end/setup/lint-manifests.sh
 cargo clippy --all-targets --quiet -- -D warnings
 wasm=$(end2end/setup/toolchain.sh)
 # shellcheck disable=SC2086

@@ -1,5 +1,5 @@
 #!/bin/bash
-# test.sh test|check|test-unit|soak|soak-install [FILTER] - the make targets that run tests. Installs what they need. See docs/testing.md.
+# test.sh test|check|test-unit|soak|soak-install|release-check [FILTER] - the make targets that run tests. Installs what they need. See docs/testing.md.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . end2end/setup/phases.sh
@@ -24,6 +24,7 @@ packaging_tools() {
 lint() {
   cargo fmt --all --check
   end2end/setup/lint-scripts.sh
+  end2end/setup/lint-manifests.sh
 }
 
 # A filter may match only Rust tests or only browser tests. The closing report fails if it matches neither.
@@ -36,16 +37,25 @@ browser_hosts() {
   lab_up "$OWNER" $((3 * ${WORKERS:-2}))
 }
 
+packaged_hosts() {
+  lab_up "$OWNER" $((3 * ${WORKERS:-2}))
+  lab "$OWNER" mirror
+}
+
+unpack_binary() {
+  rm -rf target/packaged
+  mkdir target/packaged
+  tar -C target/packaged --strip-components=1 -xzf target/dist/*.tar.gz
+}
+
+pin_toolchain
 lint_while_compiling
 case $RUN in
   check|test-unit)
     only_one "$RUN"
     start_run
     phase "test tools" tools node
-    if [[ ! -e $LAB_DIR/cache/mirror/v3.7.4/SHA256SUMS ]]; then # etcd for the tests that need it, without a lab
-      QUORATE_LAB_DIR=$TOP/target/lab
-      phase "etcd releases" env LAB_DIR="$QUORATE_LAB_DIR" "$LAB_SH" mirror
-    fi
+    etcd_releases_without_lab
     [[ $RUN = test-unit ]] || phase "format and scripts" lint
     phase "build and clippy" end2end/setup/build.sh tests
     phase "Rust tests without hosts" rust_tests unit ;;
@@ -61,12 +71,12 @@ case $RUN in
     [[ $RUN != soak ]] || phase "Prometheus, Alertmanager and SMTP" end2end/setup/tools.sh alerting
     [[ $RUN != soak ]] || phase "nginx" end2end/setup/tools.sh nginx
     [[ $RUN != soak ]] || phase "Ansible" end2end/setup/tools.sh ansible
-    [[ $RUN != soak ]] || phase "kube-apiserver" end2end/setup/tools.sh kube-apiserver
     [[ $RUN = soak ]] || phase "format and scripts" lint
     phase "build and clippy" end2end/setup/build.sh tests
     phase "hosts" lab_up "$OWNER" "$HOSTS"
     phase "etcd releases" lab "$OWNER" mirror
     phase "kubelet and images" end2end/setup/tools.sh static-pods
+    [[ $RUN != soak ]] || phase "kube-apiserver" end2end/setup/tools.sh kube-apiserver
     [[ $RUN != soak ]] || phase "Docker and Podman" end2end/setup/tools.sh containers
     phase "Rust tests" rust_tests "$suite"
     phase "fresh hosts" browser_hosts
@@ -78,9 +88,22 @@ case $RUN in
     start_run
     phase "test tools" tools lab headless
     phase "packaging tools" packaging_tools
-    phase "build and clippy" end2end/setup/build.sh tests
     phase "cargo install" end2end/setup/git-install.sh
-    phase "fresh hosts" browser_hosts
+    export QUORATE_BIN=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/git-install/bin/quorate
+    phase "hosts" packaged_hosts
     phase "browser tests" browser_tests install ;;
+  release-check)
+    need_root "make $RUN" ""
+    only_one "$RUN"
+    lab_is_free_for "$OWNER"
+    start_run
+    phase "test tools" tools lab headless
+    phase "packaging tools" packaging_tools
+    phase "audit" make audit
+    phase "packages" make dist
+    phase "packaged binary" unpack_binary
+    export QUORATE_BIN=$TOP/target/packaged/quorate QUORATE_DIST=$TOP/target/dist
+    phase "hosts" packaged_hosts
+    phase "package and browser tests" browser_tests release ;;
   *) die "test.sh: unknown target $RUN" ;;
 esac
