@@ -86,7 +86,8 @@ async fn soak_low_disk_space_certificate_expiry_and_drift_produce_findings() {
     let cluster = LabCluster::install(env, 3, params).await;
     let (lab, app) = (&cluster.env.lab, &cluster.env.app);
     let host = &lab.hosts()[0];
-    lab.exec(host, "systemctl disable etcd").await;
+    // A disk with 20 GiB free is never low.
+    lab.exec(host, "fallocate -l $(($(stat -fc '%a * %S' /) - (10 << 30))) /filler; systemctl disable etcd").await;
     let thresholds = json!({"thresholds": {"disk_free_percent": 100, "certificate_days": 3650}});
     let path = format!("/clusters/{}/finding-settings", cluster.id);
     app.request(reqwest::Method::PUT, &path, Some(thresholds)).await.assert_success();
