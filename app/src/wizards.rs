@@ -9,6 +9,7 @@ pub(crate) mod change_member;
 pub(crate) mod copy_keys;
 pub(crate) mod delete_keys;
 pub(crate) mod edit_settings;
+mod host_options;
 pub(crate) mod import_keys;
 pub(crate) mod install_cluster;
 mod planning;

@@ -13,6 +13,7 @@ styles:
   compose   Docker Compose; variables in /opt/etcd/docker-compose.yml; a named volume
   docker    etcd.service runs 'docker run'; flags; data in /srv/etcd
   podman    etcd.service runs 'podman run'; variables in /opt/etcd/etcd.env; data in /srv/etcd
+On Debian 13, docker-layouts and podman-layouts start no member. They install the engine, and copy containers/ to /opt/layouts.
 END
   exit 2
 }
@@ -29,9 +30,9 @@ put_unit() { # put_unit I AFTER LINE..
     put "$1" /etc/systemd/system/etcd.service
 }
 
-# A host's disk is an overlay already, and its network settings are read-only.
+# A host's disk is an overlay already.
 prepare_docker() {
-  put "$1" /etc/docker/daemon.json <<<'{"storage-driver": "vfs", "bridge": "none", "iptables": false, "ip-forward": false, "ip-masq": false}'
+  put "$1" /etc/docker/daemon.json <<<'{"storage-driver": "vfs"}'
   "$HERE/lab.sh" layer docker "$1"
   on "$1" 'systemctl start docker && docker load -q -i /opt/lab/etcd.tar'
 }
@@ -41,6 +42,13 @@ prepare_podman() {
   put "$1" /etc/containers/containers.conf <<<$'[containers]\npids_limit = 0\ndefault_ulimits = ["nofile=1024:1024", "nproc=4096:4096"]'
   "$HERE/lab.sh" layer podman "$1"
   on "$1" podman load -q -i /opt/lab/etcd.tar
+}
+
+prepare_bridges() {
+  local file
+  for file in "$HERE"/containers/*; do put "$1" "/opt/layouts/${file##*/}" <"$file"; done
+  "prepare_$engine" "$1"
+  [[ $engine != docker ]] || on "$1" sh /opt/layouts/images.sh
 }
 
 start_member() {
@@ -72,7 +80,7 @@ END
     podman)
       prepare_podman "$1"
       variables "$1" | put "$1" /opt/etcd/etcd.env
-      # Quadlet needs Podman 4.4, which is newer than Debian's. These are the options that it would use.
+      # Quadlet needs Podman 4.4, which is newer than Debian 12's. These are the options that it would use.
       put_unit "$1" network.target Type=notify NotifyAccess=all Delegate=yes KillMode=mixed 'ExecStop=/usr/bin/podman rm -f -i etcd' \
         "ExecStart=/usr/bin/podman run -d --rm --replace --name etcd --cgroups=split --sdnotify=conmon --net host --env-file /opt/etcd/etcd.env -v /srv/etcd:/etcd-data $IMAGE" ;;
   esac
@@ -83,6 +91,11 @@ END
 [[ $# -ge 2 ]] || usage
 IFS=, read -ra styles <<<"$1"
 hosts=("${@:2}")
+if [[ $1 =~ ^(docker|podman)-layouts$ ]]; then
+  engine=${BASH_REMATCH[1]}
+  each prepare_bridges
+  exit
+fi
 ((${#styles[@]} == 1 || ${#styles[@]} == ${#hosts[@]})) || usage
 declare -A style_of
 for n in "${!hosts[@]}"; do

@@ -32,7 +32,7 @@ set -euo pipefail
 cd \$(mktemp -d)
 curl -fsSLO $LAB_MIRROR/v$V/etcd-v$V-linux-amd64.tar.gz
 curl -fsSL $LAB_MIRROR/v$V/SHA256SUMS | grep -F etcd-v$V-linux-amd64.tar.gz | sha256sum -c --quiet
-tar xzf etcd-v$V-linux-amd64.tar.gz
+/opt/lab/bin/tar xzf etcd-v$V-linux-amd64.tar.gz
 install -o root -g root -m 0755 etcd-v$V-linux-amd64/etcd* /usr/bin/
 id etcd &>/dev/null || useradd --system --home-dir /var/lib/etcd --shell /usr/sbin/nologin etcd
 mkdir -p /etc/etcd

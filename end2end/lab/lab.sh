@@ -42,6 +42,8 @@ usage: lab.sh COMMAND                      (I, J: host numbers 1..$MAX; host I i
   install I PKG..    install Debian packages on host I; the first use downloads and caches them
   layer NAME [I..]   build the layer kubernetes, docker or podman (once), and reboot hosts I with it below their disks
   heal I             undo partition, unplug, slow and filldisk for host I
+  forwarding I       allow SSH forwarding, as a jump host needs
+  debian13 I..       like wipe, but with Debian 13
   env                print the addresses, key, user names and mirror URL as shell variables
 environment: LAB_DIR (default /var/lib/quorate-lab), LAB_OWNER, LAB_MIRROR_PORT, LAB_ARCHIVE (a Debian archive, if apt has no bookworm)
 END
@@ -63,6 +65,7 @@ for fd in /proc/$$/fd/*; do fd=${fd##*/}; ((fd <= 2 || fd == 255)) || eval "exec
 
 . "$HERE/lib/setup.sh"
 . "$HERE/lib/hosts.sh"
+. "$HERE/lib/hardening.sh"
 . "$HERE/lib/layers.sh"
 
 take_all_down() {
@@ -97,7 +100,7 @@ up() {
 cmd=${1:-help}; [[ $# = 0 ]] || shift
 case $cmd in
   up|setup|check) preconditions ;;
-  down|purge|kill|start|wipe|partition|unplug|heal|slow|slowdisk|volatile|filldisk|ports|install|layer|pause|resume|status|exec)
+  down|purge|kill|start|wipe|partition|unplug|heal|slow|slowdisk|volatile|filldisk|ports|install|layer|forwarding|debian13|pause|resume|status|exec)
     [[ $(id -u) = 0 ]] || die "'$cmd' needs root, but the user is $(id -un); run it with sudo" ;;
 esac
 case $cmd in up|down|purge|setup|kill|start|wipe|partition|unplug|heal|slow|volatile) mkdir -p "$LAB"; lock ;; esac
@@ -131,14 +134,20 @@ case $cmd in
     for j in ${*:-$(all_hosts)}; do
       nums "$j"; [[ $i = "$j" ]] || { wrong_neighbour add "$i" "$j"; wrong_neighbour add "$j" "$i"; }
     done ;;
+  forwarding) nums "${1:-}"; allow_forwarding "$1" ;;
+  debian13)
+    nums "$@"; use_suite trixie
+    (flock 8; make_base) 8>"$CACHE/base.lock"
+    lock; for i in "$@"; do remove "$i"; create "$i"; boot "$i" 9>&-; done
+    unlock; for i in "$@"; do wait_ssh "$i"; done ;;
   unplug) nums "${1:-}"; ip link set "v$1" down ;;
   slow) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a delay in milliseconds"; slow "$1" "$2" "${3:-0}" 9>&- ;;
   slowdisk) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a number of writes per second"; slowdisk "$1" "$2" ;;
   volatile) nums "${1:-}"; volatile_disk "$1"; boot "$1" 9>&-; unlock; wait_ssh "$1" ;;
   filldisk) nums "${1:-}"; filldisk "$1" ;;
   ports) nums "${1:-}"; [[ ${2:-} =~ ^[1-9][0-9]*$ ]] || die "expected a number of ports"; more_ports "$1" "$2" ;;
-  install) nums "${1:-}"; [[ $# -gt 1 ]] || die "missing package name"; install_packages "$@" ;;
-  layer) build_layer "${1:-}"; shift; [[ $# = 0 ]] || { nums "$@"; attach_layer "$@"; } ;;
+  install) nums "${1:-}"; [[ $# -gt 1 ]] || die "missing package name"; use_suite_of "$1"; install_packages "$@" ;;
+  layer) [[ $# -lt 2 ]] || use_suite_of "$2"; build_layer "${1:-}"; shift; [[ $# = 0 ]] || { nums "$@"; attach_layer "$@"; } ;;
   heal)
     nums "${1:-}"; heal "$1"
     ! running "$1" || ip link set "v$1" up ;;

@@ -19,7 +19,7 @@ for n in "${members[@]}"; do
     archive=etcd-v\$v-linux-amd64.tar.gz
     curl -fsSLO $LAB_MIRROR/v\$v/\$archive
     curl -fsSL $LAB_MIRROR/v\$v/SHA256SUMS | grep -F \$archive | sha256sum -c --quiet
-    tar xzf \$archive
+    /opt/lab/bin/tar xzf \$archive
   done" & pids+=($!)
 done
 for pid in "${pids[@]}"; do wait "$pid"; done

@@ -6,6 +6,7 @@ use crate::components::hosts::host_choice::{HostPicker, reusable_hosts};
 use crate::data::{BoxedView, memo};
 use crate::format;
 use crate::pages::load_page;
+use crate::wizards::host_options::HostOptions;
 use crate::wizards::{
     BinarySourceFields, form_or_review, load_cluster_and_hosts, plan_request, planning, query_param, request_plan,
     trim_member, wizard_form,
@@ -31,6 +32,7 @@ struct AddMemberForm {
     voters: usize,
     picker: HostPicker,
     source: BinarySourceFields,
+    options: HostOptions,
     learner: RwSignal<bool>,
     restart: RwSignal<bool>,
     task: RequestTask,
@@ -51,6 +53,7 @@ fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_id: &str) -> AnyView
         voters: view.members.iter().filter(|m| m.role == MemberRole::Voter).count(),
         picker: HostPicker::new(hosts, task, usize::MAX, reusable_hosts).with_automatic_names(),
         source: BinarySourceFields::for_new_members(),
+        options: HostOptions::default(),
         learner: RwSignal::new(false),
         restart: RwSignal::new(false),
         task,
@@ -84,6 +87,9 @@ impl AddMemberForm {
         AddMemberParams {
             members: self.picker.members.with_untracked(|m| m.iter().map(trim_member).collect()),
             source: self.source.source(),
+            open_firewall: self.options.open_firewall.get_untracked(),
+            client_networks: self.options.client_networks(),
+            allow_selinux_enforcing: self.options.allow_selinux_enforcing.get_untracked(),
             download_url: self.source.download_url(),
             leave_as_learner: self.learner.get_untracked(),
             restart_others: self.restart.get_untracked(),
@@ -130,6 +136,7 @@ fn form_view(form: AddMemberForm, plan: RwSignal<Option<PlanView>>, cluster: &st
             <p class="muted">"Each new member copies the version, settings and layout of an existing member. It joins as a learner and is \
              promoted when it has caught up."</p>
             {form.source.view(task)}
+            {form.options.view(task)}
             <CheckBox label="Leave as learner" name="learner" value=form.learner/>
             <CheckBox label="Restart the other members afterwards, one at a time" name="restart" value=form.restart/>
         </section>

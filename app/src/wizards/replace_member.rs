@@ -4,6 +4,7 @@ use crate::components::RequestTask;
 use crate::components::display::{problem_page, titled_panel};
 use crate::components::hosts::host_choice::{HostPicker, reusable_hosts};
 use crate::pages::{load_page, not_found_error, path_param};
+use crate::wizards::host_options::HostOptions;
 use crate::wizards::{
     BinarySourceFields, form_or_review, load_cluster_and_hosts, plan_request, plan_signal, request_plan, trim_member,
     wizard_form,
@@ -36,6 +37,7 @@ struct ReplaceForm {
     member: MemberId,
     picker: HostPicker,
     source: BinarySourceFields,
+    options: HostOptions,
     task: RequestTask,
 }
 
@@ -53,6 +55,7 @@ fn wizard(
         member: member.id,
         picker: HostPicker::new(hosts, task, 1, reusable_hosts).with_automatic_names(),
         source: BinarySourceFields::for_new_members(),
+        options: HostOptions::default(),
         task,
     };
     let name = member.name.clone();
@@ -68,6 +71,9 @@ impl ReplaceForm {
             member: self.member,
             replacement: selected.ok_or_else(missing)?,
             source: self.source.source(),
+            open_firewall: self.options.open_firewall.get_untracked(),
+            client_networks: self.options.client_networks(),
+            allow_selinux_enforcing: self.options.allow_selinux_enforcing.get_untracked(),
             download_url: self.source.download_url(),
             token: String::new(),
         };
@@ -85,7 +91,7 @@ fn form_view(form: ReplaceForm, plan: RwSignal<Option<PlanView>>, name: &str) ->
              it has caught up."</p>
             {form.picker.view("Host of the new member")}
         </section>
-        {titled_panel("etcd", form.source.view(task))}
+        {titled_panel("etcd", (form.source.view(task), form.options.view(task)).into_any())}
     };
     wizard_form(task, fields.into_any(), move || request_plan(task, form.request(), plan))
 }

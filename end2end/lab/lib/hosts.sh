@@ -130,6 +130,7 @@ create() {
   touch "$LAB/known_hosts"
   sed -i "/^$(ip_of "$i") /d" "$LAB/known_hosts"
   for h in "$r"/etc/ssh/ssh_host_*_key.pub; do echo "$(ip_of "$i") $(cut -d' ' -f1,2 "$h")"; done >>"$LAB/known_hosts"
+  harden "$r"
   touch "$d/created"
 }
 
@@ -152,6 +153,7 @@ boot() {
   # nspawn gets a private view in which /sys/fs/cgroup is a plain cgroup v2 tree, whatever this machine has there
   in_cgroup "h$i" unshare -m --propagation slave bash -ec '
     [[ -z $3 ]] || echo $$ >"$3/cgroup.procs"
+    [[ -z $4 ]] || export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network # for container bridges
     umount -R /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup
     mkdir -p /run/systemd/nspawn; mount -t tmpfs none /run/systemd/nspawn
     while
@@ -193,7 +195,11 @@ remove() {
 
 uncable() { ip link del "v$1" 2>/dev/null || true; ip netns del "lab$1" 2>/dev/null || true; }
 
-do_ssh() { local i=$1; shift; ssh -F "$LAB/ssh_config" -o ConnectTimeout=5 -l "${LAB_USER:-root}" "lab$i" "$@"; }
+do_ssh() {
+  local i=$1; shift
+  [[ $# = 0 || ${LAB_USER:-root} != root ]] || set -- "PATH=\$PATH:$LAB_BIN;" "$@"
+  ssh -F "$LAB/ssh_config" -o ConnectTimeout=5 -l "${LAB_USER:-root}" "lab$i" "$@"
+}
 
 status() {
   local i s n e cut
@@ -214,7 +220,7 @@ status() {
 inside() {
   local i=$1 p; shift
   p=$(head -1 "$CG/lab/h$i/payload/init.scope/cgroup.procs")
-  nsenter -t "$p" -m -u -i -n -p -- "$@"
+  PATH=$PATH:$LAB_BIN nsenter -t "$p" -m -u -i -n -p -- "$@"
 }
 
 more_ports() { # an sshd listens on 16 sockets at most

@@ -65,7 +65,8 @@ etcd_image() { # etcd_image FILE NAME; also leaves etcdctl and etcdutl in /opt/l
 }
 
 layer_docker() {
-  layer_packages docker.io docker-compose
+  # Debian 12 has Compose 1, and Debian 13 has Compose 2.
+  if [[ $SUITE = bookworm ]]; then layer_packages docker.io docker-compose; else layer_packages docker.io docker-cli docker-compose busybox-static; fi
   etcd_image "$work/layer/opt/lab/etcd.tar" localhost/etcd:lab
 }
 

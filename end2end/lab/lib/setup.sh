@@ -1,14 +1,15 @@
 # setup.sh - what a lab needs before its first host: preconditions, an owner, packages, the base image, the etcd mirror.
 # Sourced by lab.sh, which has the variables. Nothing here names an archive: apt's own configuration does, at run time.
 
-SUITE=bookworm                      # what the hosts run
 ETCD_SUITES="bookworm trixie forky" # where etcd binaries come from (3.4.23, 3.5.16, a newer 3.5)
 ETCD_WANTED=3.5.16                  # setup fails without this one
 ETCD_UPSTREAM=https://github.com/etcd-io/etcd/releases/download
 DISK_WANTED=6                       # GiB: the cache and nine hosts with etcd
 BASE_PACKAGES=systemd-sysv,dbus,libpam-systemd,openssh-server,sudo,ca-certificates,curl,iproute2,iputils-ping,procps,nftables,tcsh
 # A base made from another list lies beside this one, so hosts that run keep theirs.
-BASE=$CACHE/base-$(echo "$SUITE $BASE_PACKAGES" | sha256sum | cut -c1-8)
+use_suite() { SUITE=$1 BASE=$CACHE/base-$(echo "$1 $BASE_PACKAGES" | sha256sum | cut -c1-8); }
+use_suite_of() { use_suite "$(sed -n 's/^VERSION_CODENAME=//p' "$HOSTS/$1/root/usr/lib/os-release")"; }
+use_suite bookworm
 
 mirror_ready() { [[ -e $CACHE/mirror/v$ETCD_WANTED/SHA256SUMS && -e $CACHE/mirror/apt/Packages ]]; }
 
@@ -51,7 +52,7 @@ own() { # own TAKE: note in /run that this lab is ours; a foreign one is named a
 # ---------------------------------------------------------------- packages, base image, mirror
 
 archive() { # the archive's address as this machine's apt knows it
-  local find=(apt-get indextargets --format "\$(REPO_URI)" "Created-By: Packages" "Release: $SUITE") uri
+  local find=(apt-get indextargets --format "\$(REPO_URI)" "Created-By: Packages" "Release: bookworm") uri
   [[ -z ${LAB_ARCHIVE:-} ]] || { echo "$LAB_ARCHIVE"; return; }
   uri=$("${find[@]}" 2>/dev/null | head -1)
   [[ $uri ]] || { apt-get update -qq >&2 || true; uri=$("${find[@]}" 2>/dev/null | head -1); }

@@ -29,6 +29,9 @@ pub(in crate::wizards) struct InstallDraft {
     pub(super) snapshot_count: String,
     pub(super) daily_backup: bool,
     pub(super) tls: bool,
+    pub(super) open_firewall: bool,
+    pub(super) client_networks: Vec<String>,
+    pub(super) allow_selinux_enforcing: bool,
 }
 
 impl InstallDraft {
@@ -53,6 +56,9 @@ impl InstallDraft {
             snapshot_count: String::new(),
             daily_backup: true,
             tls: true,
+            open_firewall: false,
+            client_networks: Vec::new(),
+            allow_selinux_enforcing: false,
         }
     }
 
@@ -67,6 +73,8 @@ impl InstallDraft {
         }
         params.source = wizards::parse_binary_source(&self.source);
         params.reach = wizards::parse_connection_mode(&self.connection_mode);
+        (params.open_firewall, params.allow_selinux_enforcing) = (self.open_firewall, self.allow_selinux_enforcing);
+        params.client_networks.clone_from(&self.client_networks);
         params.daily_backup = self.daily_backup;
         params.scheme = if self.tls { Scheme::Https } else { Scheme::Http };
         self.download_url.trim().clone_into(&mut params.download_url);

@@ -9,6 +9,7 @@ use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, l
 use crate::components::hosts::host_choice::HostPicker;
 use crate::data::BoxedView;
 use crate::routes;
+use crate::wizards::host_options::HostOptions;
 use crate::wizards::{BinarySourceFields, connection_mode_options};
 use leptos::prelude::*;
 use quorate_domain::hosts::HostSummary;
@@ -20,6 +21,7 @@ pub(in crate::wizards) struct InstallForm {
     pub(in crate::wizards) version: RwSignal<String>,
     pub(super) offer: InstallableVersions,
     source: BinarySourceFields,
+    options: HostOptions,
     data_dir: RwSignal<String>,
     client_port: RwSignal<String>,
     peer_port: RwSignal<String>,
@@ -46,6 +48,7 @@ impl InstallForm {
             version,
             offer: InstallableVersions::track(source, picker, version),
             source,
+            options: HostOptions::default(),
             data_dir: RwSignal::new(defaults.data_dir),
             client_port: RwSignal::new(defaults.client_port),
             peer_port: RwSignal::new(defaults.peer_port),
@@ -69,6 +72,9 @@ impl InstallForm {
             members: self.picker.members.get_untracked(),
             version: self.version.get_untracked(),
             source: self.source.source.get_untracked(),
+            open_firewall: self.options.open_firewall.get_untracked(),
+            client_networks: self.options.client_networks(),
+            allow_selinux_enforcing: self.options.allow_selinux_enforcing.get_untracked(),
             download_url: self.source.download_url.get_untracked(),
             data_dir: self.data_dir.get_untracked(),
             client_port: self.client_port.get_untracked(),
@@ -108,6 +114,7 @@ pub(in crate::wizards) fn view(form: InstallForm, header: AnyView, submit: Callb
             <section class="panel" aria-label="etcd">
                 <h2>"etcd"</h2>
                 {form.source.view(task)}
+                {form.options.view(task)}
                 {version_picker(form)}
             </section>
             {security_fields(form)}

@@ -17,7 +17,7 @@ use crate::hosts::Hosts;
 use crate::live::{EndpointResolver, EventSink, LiveSubscription, MemberAddress, NewEvent, OutputSource};
 use crate::permit::{Permit, act};
 use quorate_domain::clusters::listeners::{is_reachable_only_locally, resolve_listener_url};
-use quorate_domain::clusters::{ClusterEvent, ClusterRecord, ClusterView, ConnectionMode, client_url};
+use quorate_domain::clusters::{ClusterEvent, ClusterRecord, ClusterView, ConnectionMode, Layout, client_url};
 use quorate_domain::operations::OutputLine;
 use quorate_domain::{ClusterId, OperationId, Timestamp};
 use quorate_etcd::{Access, MemberEndpoint};
@@ -100,6 +100,10 @@ impl Clusters {
     }
 }
 
+fn container_of<'a>(cluster: &'a ClusterRecord, member: &MemberAddress) -> Option<&'a Layout> {
+    cluster.members.iter().find(|recorded| recorded.name == member.name)?.layout.if_reached_in_container()
+}
+
 /// Resolves member endpoints for the poller.
 #[async_trait::async_trait]
 impl EndpointResolver for Clusters {
@@ -107,6 +111,7 @@ impl EndpointResolver for Clusters {
         let recorded = cluster.members.iter().find(|recorded| recorded.name == member.name);
         let peer_urls = recorded.map(|recorded| std::slice::from_ref(&recorded.peer_url)).unwrap_or_default();
         let url = client_url(&member.client_urls, peer_urls, recorded.map(|recorded| recorded.client_url.as_str()));
+        let url = recorded.and_then(|recorded| recorded.fixed_client_url()).or(url);
         let mut url = url.ok_or("the member has not started yet and has no client URL")?;
         // Use HTTPS if the stored client URL does. The last member list can predate the switch to TLS and still have
         // the HTTP URL, and a new list can be read only over TLS.
@@ -115,7 +120,8 @@ impl EndpointResolver for Clusters {
             url = secure;
         }
         let host = member.host.as_ref().map(|host| self.hosts.connected(host));
-        let via = quorate_operations::route::transport(cluster.reach, &url, host).await?;
+        let via =
+            quorate_operations::route::transport(cluster.reach, &url, container_of(cluster, member), host).await?;
         let access = match &cluster.access {
             Some(id) => self.load_credentials(id).await?,
             None => Access::default(),
@@ -133,7 +139,7 @@ impl EndpointResolver for Clusters {
         let url = resolve_listener_url(listener, &client.url);
         let mode = if is_reachable_only_locally(&url, &client.url) { ConnectionMode::Ssh } else { cluster.reach };
         let host = member.host.as_ref().map(|host| self.hosts.connected(host));
-        let via = quorate_operations::route::transport(mode, &url, host).await?;
+        let via = quorate_operations::route::transport(mode, &url, container_of(cluster, member), host).await?;
         Ok(MemberEndpoint { url, via, access: client.access })
     }
 }

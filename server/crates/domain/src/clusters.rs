@@ -24,7 +24,7 @@ pub use alarm::{Alarm, CORRUPT, NOSPACE, alarms};
 pub use capabilities::{Capability, capabilities, capability, capability_checks};
 pub use client_url::{client_url, is_local_url};
 pub use health::{Health, HealthLevel, HealthReason};
-pub use layout::{Container, DEFAULT_UNIT, Layout, Manager};
+pub use layout::{ClientRoute, Container, DEFAULT_UNIT, Layout, Manager};
 
 use crate::clusters::fleet::{ClusterNotes, MaintenancePhase};
 use crate::clusters::quorum::{MemberState, Roster, Tolerance};
@@ -412,6 +412,13 @@ impl ClusterMemberRecord {
     /// nothing.
     pub fn uses_unit_or_data_dir(&self, host: &HostId, layout: &Layout, data_dir: &str) -> bool {
         let same = |own: &str, other: &str| !own.is_empty() && own.trim_end_matches('/') == other.trim_end_matches('/');
-        self.host.as_ref() == Some(host) && (same(&self.layout.unit, &layout.unit) || same(&self.data_dir, data_dir))
+        let same_container = layout.container.is_some() && self.layout.container == layout.container;
+        self.host.as_ref() == Some(host)
+            && (same(&self.layout.unit, &layout.unit) || same(&self.data_dir, data_dir) || same_container)
+    }
+
+    /// The client URL to use whatever the member advertises.
+    pub fn fixed_client_url(&self) -> Option<String> {
+        self.layout.route.map(|_| self.client_url.clone())
     }
 }

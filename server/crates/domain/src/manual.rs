@@ -19,7 +19,12 @@ pub const CHECK_SECTIONS: &[(&str, &[&str])] = &[
     ("disaster-recovery#revision-bump", &["bump"]),
     ("etcd-users#clients-that-lose-access", &["patroni_login", "patroni_version"]),
     ("etcd-users#the-consoles-user", &["console_user"]),
-    ("hosts#requirements", &["arch", "bin_free", "clock", "data_free", "disk_latency", "memory", "selinux", "systemd"]),
+    (
+        "hosts#requirements",
+        &["arch", "bin_free", "clock", "data_free", "disk_latency", "memory", "requirements", "systemd"],
+    ),
+    ("hosts#selinux", &["selinux"]),
+    ("hosts#firewalls", &["firewall"]),
     ("maintenance#check-consistency", &["consistency"]),
     ("troubleshooting#a-plan-refuses-to-restart-a-member", &["next_start"]),
     ("upgrades#settings", &["removed_settings"]),
@@ -56,6 +61,7 @@ pub fn section_for_finding(code: FindingCode) -> &'static str {
         | C::ContinuousBackupGap
         | C::ContinuousBackupInvalid
         | C::ContinuousBackupMaintenance => "point-in-time",
+        C::EphemeralData => "containers#data-without-a-volume",
         C::NotRestorable => "clusters#available-operations",
         C::Fragmentation => "maintenance#defragment",
         C::Drift => "clusters#change-settings",

@@ -94,9 +94,14 @@ pub fn check_address(address: &str) -> Result<(), String> {
 /// Checks a login name on a host: up to 64 characters of the POSIX portable set.
 pub fn check_login_name(user: &str) -> Result<(), String> {
     let ok = (1..=64).contains(&user.len())
-        && !user.starts_with(['-', '.'])
-        && user.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
-    if ok { Ok(()) } else { Err("Use a login name such as root or first.last: letters, digits and . _ -".into()) }
+        && !user.starts_with(['-', '.', '@'])
+        && !user.ends_with('@')
+        && user.chars().all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c));
+    if ok {
+        Ok(())
+    } else {
+        Err("Use a login name such as root or first.last@domain: letters, digits and . _ - @".into())
+    }
 }
 
 /// An SSH destination: `user@address:port`.
@@ -119,7 +124,7 @@ impl SshTarget {
             Some(_) => return Err("Only ssh:// URLs are supported, such as ssh://ops@10.0.0.11:22".into()),
             None => line,
         };
-        let (user, rest) = line.split_once('@').unwrap_or(("root", line));
+        let (user, rest) = line.rsplit_once('@').unwrap_or(("root", line));
         check_login_name(user)?;
         let (address, port) = split_port(rest)?;
         check_address(address)?;

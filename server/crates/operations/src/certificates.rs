@@ -83,23 +83,9 @@ pub fn managed_tls_settings() -> Vec<SettingChange<'static>> {
     .collect()
 }
 
-/// Backs up the directory `$1` to `$2`, and creates `$1` if it is missing. The backup is empty if the directory did not
-/// exist.
-const BACKUP_SCRIPT: &str = r#"set -eu
-if [ ! -d "$2" ]; then
-  install -d -m 0700 "${2%/*}" "$2.part"
-  [ ! -d "$1" ] || { cp -a "$1/." "$2.part/files"; find "$2.part" ! -type l -exec sync -- {} +; }
-  mv -T "$2.part" "$2"
-fi
-[ -d "$1" ] || install -d -m 0755 "$1""#;
+const BACKUP_SCRIPT: &str = include_str!("certificates/back_up.sh");
 
-/// Restores the directory `$1` from the backup `$2`. The remaining arguments are the written files, which are removed
-/// first.
-const RESTORE_SCRIPT: &str = r#"set -eu
-dir=$1 copy=$2; shift 2
-[ -d "$copy" ] || exit 0
-rm -f "$@"
-if [ -d "$copy/files" ]; then cp -a "$copy/files/." "$dir"; elif [ -d "$dir" ]; then rmdir --ignore-fail-on-non-empty "$dir"; fi"#;
+const RESTORE_SCRIPT: &str = include_str!("certificates/restore.sh");
 
 /// Writes the files of [`managed_tls_settings`] from the current CA, for the member `name` that runs as `user`.
 /// The rollback restores the directory, which can hold files of an earlier installation.

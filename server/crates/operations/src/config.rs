@@ -10,6 +10,7 @@ mod edit;
 mod env_file;
 mod inline;
 mod manifest;
+mod quadlet;
 mod read;
 mod resolve;
 mod secrets;
@@ -76,6 +77,11 @@ impl ConfigFile {
 
     fn is_unit(&self) -> bool {
         matches!(self.role, FileRole::Unit | FileRole::DropIn)
+    }
+
+    /// Whether Podman generates the unit from this file. It has the role of a drop-in.
+    fn is_quadlet(&self) -> bool {
+        self.loaded_as.ends_with(".container") || self.loaded_as.contains(".container.d/")
     }
 
     fn name(&self) -> &str {

@@ -134,7 +134,10 @@ impl DriftInspection {
             name: member.name(),
             host: member.host.as_ref().map(|host| host.id.clone()),
             problem: service.as_ref().err().map(String::from).unwrap_or_default(),
-            unmanaged_reason: layout.check_controllable().err().unwrap_or_default(),
+            unmanaged_reason: match layout.is_plain_container() {
+                true => layout.unmanaged_reason.clone(),
+                false => layout.check_controllable().err().unwrap_or_default(),
+            },
             files: config
                 .zip(service.as_ref().ok())
                 .map_or_else(Vec::new, |(c, service)| self.files(member, c, service)),
@@ -176,6 +179,7 @@ impl DriftInspection {
         };
         let mut drift = match &member.config {
             Ok(config) => self.differences(member, config).into_iter().map(redact_drift).collect(),
+            Err(_) if member.layout().is_plain_container() => Vec::new(),
             Err(reason) => vec![item("file", &reason.to_string(), "a readable configuration", false)],
         };
         for file in &actual.installed {

@@ -128,12 +128,16 @@ pub struct MemberTarget {
     /// connection mode.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub loopback: bool,
+    /// The member is reached in the network of this layout's container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container: Option<Box<Layout>>,
 }
 
 impl From<&ClusterMemberRecord> for MemberTarget {
     fn from(record: &ClusterMemberRecord) -> Self {
         let ClusterMemberRecord { name, host, client_url, peer_url, .. } = record.clone();
-        Self { name, host, client_url, peer_url, loopback: false }
+        let container = record.layout.if_reached_in_container().cloned().map(Box::new);
+        Self { name, host, client_url, peer_url, loopback: false, container }
     }
 }
 

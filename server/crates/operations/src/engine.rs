@@ -108,6 +108,9 @@ impl Engine {
         Box::pin(self.0.planner.check_restarts(kind, &mut plan)).await?;
         Box::pin(self.0.planner.add_shared_file_checks(kind, &mut plan)).await?;
         self.0.planner.check_capability(kind, &mut plan).await?;
+        self.0.planner.add_firewall_steps(&mut plan).await?;
+        self.0.planner.check_needs(&mut plan).await;
+        crate::runbook::add_container_logins(&mut plan);
         self.0.planner.add_patroni_warnings(kind, &mut plan).await;
         self.0.planner.add_managed_by_note(&mut plan).await?;
 

@@ -299,7 +299,7 @@ impl StepExecutor {
 
     async fn run_command(&self, location: &LaneLocation, run: &Run) -> Result<(), OperationError> {
         let (name, host) = self.connect_host(location).await?;
-        let command_line = shell::command_line(&run.argv);
+        let command_line = shell::summary(&run.argv);
         self.print(location, format!("$ {command_line}"));
         let mut command = Command::new(run.argv.iter().cloned()).root().deadline(seconds(run.deadline_seconds));
         if let Some(stdin) = &run.stdin {
@@ -360,7 +360,7 @@ impl StepExecutor {
         Ok(if output.status == 0 && stdout.contains(expected) {
             Ok(())
         } else {
-            Err(format!("{} exited with status {}", shell::command_line(argv), output.status).into())
+            Err(format!("{} exited with status {}", shell::summary(argv), output.status).into())
         })
     }
 

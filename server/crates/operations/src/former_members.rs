@@ -44,7 +44,8 @@ impl Planner {
     pub async fn serves_etcd(&self, record: &ClusterRecord, member: &MemberTarget) -> Result<bool, CallError> {
         let host = member.host.clone();
         let host = host.map(|id| async move { self.connect(&id, &member.name).await.map_err(CallError::from) });
-        let via = Box::pin(route::transport(record.reach, &member.client_url, host)).await?;
+        let via =
+            Box::pin(route::transport(record.reach, &member.client_url, member.container.as_deref(), host)).await?;
         // The server is unknown, so it must not receive the cluster's password.
         let access = match &record.access {
             Some(id) => self.secrets.credentials(id).await?.with_login_of(&Access::default()),

@@ -87,7 +87,7 @@ impl Planner {
         let host = member.host.clone();
         let host = host.map(|id| async move { self.connect(&id, &member.name).await.map_err(CallError::from) });
         // Boxed, because the SSH login would otherwise be part of the future of every caller.
-        let via = Box::pin(route::transport(connection_mode, &dial_url, host)).await?;
+        let via = Box::pin(route::transport(connection_mode, &dial_url, member.container.as_deref(), host)).await?;
         let access = match &cluster.access {
             Some(id) => self.secrets.credentials(id).await?,
             None => Access::default(),
@@ -252,6 +252,7 @@ pub(crate) fn advertised_target(listed: &ListedMember) -> MemberTarget {
         client_url: client_url(&listed.client_urls, &listed.peer_urls, None).unwrap_or_default(),
         peer_url: listed.peer_urls.first().cloned().unwrap_or_default(),
         loopback: false,
+        container: None,
     }
 }
 

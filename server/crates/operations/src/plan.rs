@@ -105,6 +105,9 @@ pub struct Login {
     pub destination: String,
     pub port: u16,
     pub sudo: bool,
+    /// The command prefix that enters the network of the member's container, and the member's URL in it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container: Option<(Vec<String>, String)>,
 }
 
 impl Plan {
@@ -148,6 +151,12 @@ impl Plan {
         self.checks.iter().all(|c| c.verdict != Verdict::Fail)
     }
 
+    /// Inserts a step that can be rolled back.
+    pub(crate) fn insert_step(&mut self, index: usize, step: Step) {
+        self.steps.insert(index, step);
+        self.point_of_no_return.iter_mut().filter(|point| **point as usize >= index).for_each(|point| *point += 1);
+    }
+
     pub fn effects(&self) -> impl Iterator<Item = &Effect> {
         self.steps.iter().flat_map(|s| &s.lanes).flat_map(|l| &l.actions).map(|a| &a.effect)
     }
@@ -170,7 +179,7 @@ pub(crate) mod tests {
             checks: vec![Check::new("clock", "lab1", Verdict::Pass, "3 ms", "")],
             expected_seconds: 1,
             class: OperationClass::Dangerous,
-            logins: vec![(host, Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true })],
+            logins: vec![(host, Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true, container: None })],
             ..Plan::new(OperationKind::Compact, "Sample".into(), serde_json::json!({"name": "demo"}))
         }
     }

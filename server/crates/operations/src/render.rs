@@ -158,8 +158,8 @@ fn snapshot_view(work: &SnapshotWork, host: String) -> EffectView {
 
 pub fn describe_condition(condition: &Condition) -> String {
     match condition {
-        Condition::Succeeds { argv } => format!("{} succeeds", shell::command_line(argv)),
-        Condition::Prints { argv, text } => format!("{} prints “{}”", shell::command_line(argv), text.trim()),
+        Condition::Succeeds { argv } => format!("{} succeeds", shell::summary(argv)),
+        Condition::Prints { argv, text } => format!("{} prints “{}”", shell::summary(argv), text.trim()),
         Condition::MembersAgree { cluster, down } if down.is_empty() => match cluster.members.len() {
             1 => format!("the only member of {} is healthy and is the leader", cluster.name),
             count => format!("all {count} members of {} are healthy and agree on a leader", cluster.name),

@@ -2,10 +2,11 @@
 //! a tunnel, TLS still verifies the host name in the URL.
 
 use crate::error::CallError;
-use quorate_domain::clusters::ConnectionMode;
+use crate::service::container::ContainerService;
+use quorate_domain::clusters::{ConnectionMode, Layout};
 use quorate_domain::names::{is_loopback, split_url};
 use quorate_etcd::EndpointTransport;
-use quorate_remote::{Command, Host};
+use quorate_remote::{Command, Host, TunnelTarget};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,14 +21,22 @@ const OWN_ADDRESS_SCRIPT: &str =
     r#"case $(getent ahosts "$1" | head -n 1) in 127.*) set -- $SSH_CONNECTION; echo "$3" ;; esac"#;
 
 /// Chooses the transport for `url`. `host` connects to the member's host, and is awaited only if a tunnel is needed.
+/// With a `container`, the port is in that container's network.
 ///
 /// A direct connection falls back to the tunnel only for a name that the console cannot resolve. A blocked port is
 /// reported instead of bypassed, because it can block clients too.
 pub async fn transport(
     connection_mode: ConnectionMode,
     url: &str,
+    container: Option<&Layout>,
     host: Option<impl Future<Output = Result<Arc<Host>, CallError>>>,
 ) -> Result<EndpointTransport, CallError> {
+    if let Some(service) = container.and_then(ContainerService::of) {
+        let target = TunnelTarget::Namespace { find_pid: service.run(&["pid"]).argv, port: split_url(url)?.1 };
+        let host = host.ok_or("the container's host is not registered")?.await?;
+        return Ok(EndpointTransport::Unix(host.tunnel_to(target).await?));
+    }
+
     let (host, (address, port)) = match (connection_mode, host, split_url(url)) {
         (ConnectionMode::Ssh, None, _) => return Err("no registered host for the SSH tunnel".into()),
         (ConnectionMode::Ssh, Some(host), authority) => (host, authority?),
@@ -40,6 +49,13 @@ pub async fn transport(
     let host = host.await?;
     let destination = tunnel_destination(&host, &address).await;
     host.tunnel(&destination, port).await.map(EndpointTransport::Unix).map_err(CallError::from)
+}
+
+/// The console's address on its route to the IP address `to`. Sends no packet.
+pub(crate) fn source_address(to: &str) -> Option<String> {
+    let socket = std::net::UdpSocket::bind(if to.contains(':') { "[::]:0" } else { "0.0.0.0:0" }).ok()?;
+    socket.connect((to.parse::<IpAddr>().ok()?, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip().to_string())
 }
 
 pub(crate) async fn is_resolvable(address: &str) -> bool {

@@ -4,7 +4,7 @@
 use crate::durability;
 use crate::effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, KeysCall, LaneLocation, Run, SshKeyWork};
 use crate::plan::{Lane, Login, Plan, Step};
-use crate::service;
+use crate::service::{self, container::ContainerService};
 use crate::shell::{command_line, quote};
 use crate::steps::files::Ownership;
 use crate::steps::retire::Retirement;
@@ -60,6 +60,17 @@ pub fn render_remaining(plan: &Plan, progress: &Progress) -> String {
     }
     out.push_str("\nstep done\n");
     out
+}
+
+/// Lets etcdctl reach the members that the console reaches in their container's network.
+pub(crate) fn add_container_logins(plan: &mut Plan) {
+    let clusters = plan.steps.iter().flat_map(|step| &step.lanes).flat_map(crate::needs::clusters_queried_by_lane);
+    for member in clusters.flat_map(|cluster| &cluster.members) {
+        let Some(service) = member.container.as_deref().and_then(ContainerService::of) else { continue };
+        for (_, login) in plan.logins.iter_mut().filter(|(host, _)| member.host.as_ref() == Some(host)) {
+            login.container.get_or_insert_with(|| (service.run(&["enter"]).argv, member.client_url.clone()));
+        }
+    }
 }
 
 fn header(plan: &Plan) -> String {

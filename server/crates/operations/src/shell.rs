@@ -3,6 +3,12 @@
 
 pub use quorate_domain::shell::quote;
 
+/// The command line for a message, with `<script>` in place of a script of several lines.
+pub fn summary(argv: &[String]) -> String {
+    let word = |word: &String| if word.contains('\n') { "<script>".to_owned() } else { quote(word).to_string() };
+    argv.iter().map(word).collect::<Vec<_>>().join(" ")
+}
+
 pub fn command_line(argv: &[String]) -> String {
     argv.iter().map(|a| quote(a)).collect::<Vec<_>>().join(" ")
 }

@@ -15,101 +15,11 @@ use crate::target::{Login, Target};
 use quorate_domain::hosts::KeyInstallResult;
 use std::slice;
 
-/// The common start of the scripts that add and remove keys. The shell function `alone` locks `$file` across hosts with
-/// a symlink that names the holder; creating a symlink is atomic, also on NFS. A lock older than 15 s is stale and is
-/// taken over. If the directory is not writable, the file cannot be replaced either, so it is written without a lock.
-macro_rules! script_prelude {
-    () => {
-        r#"set -eu
-umask 077
-me=$$.$(uname -n).$(date +%s)
-new=
-lock=
-leave() {
-  if [ -n "$new" ]; then rm -f -- "$new"; fi
-  if [ "$(readlink -- "$lock")" = "$me" ]; then rm -f -- "$lock"; fi
-  if [ -e "${file-}" ]; then sync -- "$file" "${file%/*}" "$HOME" 2>/dev/null || sync; fi
-}
-trap leave EXIT
-trap 'exit 1' HUP INT TERM
-alone() {
-  lock=$file.quorate
-  holder=none
-  until ln -s -- "$me" "$lock" 2>/dev/null; do
-    seen=$(readlink -- "$lock") || :
-    if [ "$seen" = "$me" ] || [ ! -w "${file%/*}" ]; then return; fi
-    now=$(date +%s)
-    if [ "$seen" != "$holder" ]; then
-      holder=$seen
-      since=$now
-    elif [ $((now - since)) -ge 15 ]; then
-      # Others may take it over in the same moment: whose link stays is seen above.
-      ln -sfn -- "$me" "$lock" || return 0
-      sleep 1
-    fi
-    sleep 0.1 2>/dev/null || sleep 1
-  done
-}
-"#
-    };
-}
+pub(crate) const ADD_KEY_SCRIPT: &str =
+    concat!(include_str!("authorized_keys/lock.sh"), include_str!("authorized_keys/add.sh"));
 
-/// Adds a key. `$1` is the full line and `$2` its algorithm and key. Further arguments are keys, in the same form as
-/// `$2`, whose options the new line inherits. The last output line is `added` or `present`.
-pub(crate) const ADD_KEY_SCRIPT: &str = concat!(
-    script_prelude!(),
-    r#"file=$HOME/.ssh/authorized_keys
-present() {
-  if [ -e "$file" ] && grep -v '^[[:space:]]*#' "$file" | grep -qF -- "$1"; then
-    echo present
-    exit
-  fi
-}
-install -d -m 700 -- "$HOME/.ssh"
-present "$2"
-touch -- "$file"
-chmod 600 -- "$file"
-file=$(readlink -f -- "$file")
-alone
-present "$2"
-line=$1
-shift 2
-for like in "$@"; do
-  found=$(grep -v '^[[:space:]]*#' "$file" | grep -F -- "$like" | head -n 1)
-  if [ -n "$found" ]; then
-    line=${found%%"$like"*}$line
-    break
-  fi
-done
-if [ -n "$(tail -c 1 -- "$file")" ]; then echo >>"$file"; fi
-printf '%s\n' "$line" >>"$file"
-if command -v restorecon >/dev/null 2>&1; then restorecon -R -- "$HOME/.ssh" || :; fi
-echo added
-"#
-);
-
-/// Removes every line that contains one of the arguments, each an algorithm and key.
-const REMOVE_KEYS_SCRIPT: &str = concat!(
-    script_prelude!(),
-    r#"file=$HOME/.ssh/authorized_keys
-[ -e "$file" ] || exit 0
-file=$(readlink -f -- "$file")
-alone
-for key in "$@"; do
-  grep -qF -- "$key" "$file" || continue
-  if [ ! -w "$file" ]; then
-    echo "cannot write $file: permission denied" >&2
-    exit 1
-  fi
-  new=$(mktemp -- "$file.XXXXXX")
-  cp -p -- "$file" "$new"
-  grep -vF -- "$key" "$file" >"$new" || [ $? -eq 1 ]
-  sync -- "$new" 2>/dev/null || sync
-  mv -f -- "$new" "$file"
-done
-if command -v restorecon >/dev/null 2>&1; then restorecon -R -- "$HOME/.ssh" || :; fi
-"#
-);
+const REMOVE_KEYS_SCRIPT: &str =
+    concat!(include_str!("authorized_keys/lock.sh"), include_str!("authorized_keys/remove.sh"));
 
 const READ_KEYS_SCRIPT: &str = r#"grep -v '^[[:space:]]*#' "$HOME/.ssh/authorized_keys""#;
 

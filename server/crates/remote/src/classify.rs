@@ -74,7 +74,8 @@ pub(crate) fn jump_channel_failure(
         [] => None,
         [reason] if reason.contains("prohibited") => {
             let to = format!("{}:{}", url_host(&target.address), target.port);
-            let refused = RemoteError::Forward { host: via.name.clone(), to, detail: reason.clone() };
+            let detail = format!("{reason}. A jump host needs AllowTcpForwarding, without DisableForwarding");
+            let refused = RemoteError::Forward { host: via.name.clone(), to, detail };
             Some(refused.via_jump_host(&target.name, &via.name))
         }
         [reason] => Some(connect_failure(target, reason, connect_timeout)),

@@ -70,6 +70,8 @@ pub(crate) struct Connection {
     session: Session,
     directory: PathBuf,
     forward_count: AtomicU32,
+    /// They belong to this connection, so that none outlives a failure that a command has noticed.
+    pub relay_connections: tokio::sync::Mutex<Vec<SharedConnection>>,
 }
 
 /// A counted reference that `openssh` can borrow the session from.
@@ -121,7 +123,12 @@ impl Connection {
             return Err(connect_error(target, &log, jump_log, Duration::from_secs(CONNECT_TIMEOUT_SECONDS)));
         }
         let path = dir.to_path_buf();
-        Ok(Self { session: Session::new_native_mux(directory), directory: path, forward_count: AtomicU32::new(0) })
+        Ok(Self {
+            session: Session::new_native_mux(directory),
+            directory: path,
+            forward_count: AtomicU32::new(0),
+            relay_connections: Default::default(),
+        })
     }
 
     /// Whether the control socket still exists. ssh removes it on exit.
@@ -161,11 +168,6 @@ impl Connection {
             }
         }
         reasons
-    }
-
-    pub fn last_log_line_with(&self, needle: &str) -> Option<String> {
-        let log = fs::read_to_string(self.directory.join("log")).ok()?;
-        log.lines().rev().find(|line| line.contains(needle)).map(|line| line.trim().to_owned())
     }
 }
 

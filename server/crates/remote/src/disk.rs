@@ -9,23 +9,7 @@ use std::time::Duration;
 
 const LATENCY_PROBE_WRITES: u32 = 50;
 
-/// `$1` is the directory and `$2` the number of writes. Like etcd's WAL, the file is preallocated and then receives
-/// small sequential synced writes. dd times each write itself, so its start-up is excluded.
-const PROBE_SCRIPT: &str = r#"for comm in /proc/[0-9]*/comm; do
-  read -r name <"$comm" && [ "$name" = etcd ] && { echo etcd; exit 0; }
-done 2>/dev/null
-at=$1
-while [ ! -d "$at" ] && [ "$at" != / ]; do at=${at%/*}; at=${at:-/}; done
-file=$(mktemp -- "$at/.quorate-probe.XXXXXX") || exit 1
-trap 'rm -f -- "$file"' EXIT
-trap 'exit 143' HUP INT TERM
-dd if=/dev/zero of="$file" bs=2048 count="$2" conv=fsync status=none || exit 1
-n=0
-while [ $n -lt "$2" ]; do
-  dd if=/dev/zero of="$file" bs=2048 count=1 seek=$n conv=notrunc oflag=dsync 2>&1 | tail -n1
-  n=$((n + 1))
-done
-"#;
+const PROBE_SCRIPT: &str = include_str!("disk/probe.sh");
 
 /// Times 50 synced writes of 2 KiB in the file system of `dir`. Returns `None` if etcd is running on the host.
 pub async fn measure(host: &Host, dir: &str) -> Result<Option<DiskLatency>, RemoteError> {

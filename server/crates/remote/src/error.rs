@@ -97,7 +97,7 @@ pub enum RemoteError {
         status: i32,
         stderr: String,
     },
-    #[error("{host}: cannot open a tunnel to {to}: {detail}; check AllowTcpForwarding in the host's sshd_config")]
+    #[error("{host}: cannot open a tunnel to {to}: {detail}")]
     Forward { host: String, to: String, detail: String },
     /// A job's unit is gone and left no result. The caller must check whether the job finished.
     #[error(

@@ -44,18 +44,7 @@ pub struct FileContent {
     pub truncated: bool,
 }
 
-/// Installs a file atomically: `$1` source, `$2` owner, `$3` group, `$4` mode, `$5` path, `$6` expected size. The size
-/// check detects a truncated transfer.
-const INSTALL_SCRIPT: &str = r#"set -eu
-umask 077
-trap 'rm -f -- "$5.quorate-new"' EXIT
-trap 'exit 143' HUP INT TERM
-install -o "$2" -g "$3" -m "$4" -T -- "$1" "$5.quorate-new"
-[ "$(stat -c %s -- "$5.quorate-new")" = "$6" ] || { echo "the transfer was truncated" >&2; exit 1; }
-sync -- "$5.quorate-new"
-mv -T -- "$5.quorate-new" "$5"
-if command -v restorecon >/dev/null 2>&1; then restorecon -- "$5"; fi
-"#;
+const INSTALL_SCRIPT: &str = include_str!("files/install.sh");
 
 /// Writes stdin to the path `$1`, which must not exist. SFTP is not used, because a login banner corrupts its stream.
 const UPLOAD_SCRIPT: &str = r#"umask 077; set -C; exec cat >"$1""#;

@@ -1,29 +1,26 @@
-//! The command that opens a port in a host's firewall. The console shows it and never changes a firewall itself.
+//! Detects a host's firewall, and advises how to open a port in it.
 
 use crate::command::Command;
 use crate::host::Host;
 use quorate_domain::operations::plan::{Check, Verdict};
 
-/// Detects the active firewall. `$1` is an address or name of the host. Prints `ufw`, or `firewalld` and the zone that
-/// filters traffic to that address.
-const PROBE_SCRIPT: &str = r#"if firewall-cmd --state >/dev/null 2>&1; then
-  address=$(getent ahosts "$1" | { read -r address rest; echo "${address:-$1}"; })
-  device=$(ip -o addr show to "$address" 2>/dev/null | { read -r index device rest; echo "$device"; })
-  zone=$(firewall-cmd --get-zone-of-interface="$device" 2>/dev/null) || zone=$(firewall-cmd --get-default-zone)
-  echo "firewalld $zone"
-elif ufw status 2>/dev/null | grep -qx 'Status: active'; then
-  echo ufw
-fi
-"#;
+const PROBE_SCRIPT: &str = include_str!("firewall/detect.sh");
+
+/// Returns `ufw`, or `firewalld` and the zone of the host's `address`. Empty if neither is active.
+pub async fn detect(host: &Host, address: &str) -> Result<String, crate::RemoteError> {
+    Ok(host.run_ok(Command::script(PROBE_SCRIPT, &[address]).root()).await?.text().trim().to_owned())
+}
 
 /// Adds the command that opens `port` to a port check that did not pass, if firewalld or ufw is active on `host`.
 /// `host` is the destination of the failed connection and `address` is the address that was tried.
 pub async fn add_open_port_advice(check: Check, host: Option<&Host>, address: &str, port: u16) -> Check {
     let Some(host) = host.filter(|_| check.verdict != Verdict::Pass) else { return check };
-    let Ok(output) = host.run_ok(Command::script(PROBE_SCRIPT, &[address]).root()).await else { return check };
-    match open_port_command(output.text().trim(), port) {
+    match open_port_command(&detect(host, address).await.unwrap_or_default(), port) {
         Some((firewall, command)) => {
-            let advice = format!("{firewall} is active on {}. To open the port, run as root: {command}", host.name());
+            let advice = format!(
+                "{firewall} is active on {}. Select Open the firewall (open_firewall), or run as root: {command}",
+                host.name()
+            );
             Check { advice, ..check }
         }
         None => check,

@@ -1,7 +1,8 @@
 //! Runs commands on a host.
 //!
 //! Each host has one connection, which is opened on demand and reopened after a failure. At most 8 sessions run at
-//! once, because sshd's default `MaxSessions` is 10. A command is retried only if it certainly did not start.
+//! once, because sshd's default `MaxSessions` is 10. Under a lower limit, a command waits for a free session. A command
+//! is retried only if it certainly did not start.
 
 mod session;
 
@@ -9,6 +10,7 @@ use crate::classify;
 use crate::command::{Command, Input, Output, wrap};
 use crate::connection::{Connection, SharedConnection, SshRuntime};
 use crate::error::RemoteError;
+use crate::refusals::Refusals;
 use crate::root_shell::{RootShellError, RootShells};
 use crate::scan::{scan_keys, scan_via_jump_host, verify_host_key};
 use crate::target::Target;
@@ -36,6 +38,7 @@ pub struct Host {
     via: Option<Arc<Host>>,
     runtime: SshRuntime,
     connection: Mutex<ConnectionSlot>,
+    refusals: Mutex<Refusals>,
     session_permits: Semaphore,
     /// Set once sudo has refused a command because of `requiretty`.
     sudo_needs_terminal: AtomicBool,
@@ -63,6 +66,7 @@ impl Host {
             via,
             runtime,
             connection,
+            refusals: Mutex::default(),
             session_permits,
             sudo_needs_terminal,
             sudo_rejected_password,
@@ -161,7 +165,14 @@ impl Host {
     }
 
     /// Logs in. A `HostKeyChanged` error includes the keys that the host offers now.
-    async fn open(&self) -> Result<Connection, RemoteError> {
+    pub(crate) async fn open(&self) -> Result<Connection, RemoteError> {
+        self.refusals.lock().await.check(Instant::now())?;
+        let opened = self.log_in().await;
+        self.refusals.lock().await.record(opened.as_ref().err(), Instant::now());
+        opened
+    }
+
+    async fn log_in(&self) -> Result<Connection, RemoteError> {
         let mut retried = false;
         loop {
             let jump = self.jump_connection().await?;

@@ -49,122 +49,13 @@ pub enum JobState {
     Lost,
 }
 
-/// A script for the job `$1`, with `$base` and `$dir` set. A job started by Quorate 0.1.0 stays in that version's
-/// directory.
-macro_rules! job_script {
-    ($script:literal) => {
-        concat!(
-            "base=/var/lib/quorate/jobs\n",
-            "[ -d \"$base/$1\" ] || base=/var/lib/quorate-host/jobs\n",
-            "dir=$base/$1\n",
-            $script
-        )
-    };
-}
+const START_SCRIPT: &str = concat!(include_str!("job/locate.sh"), include_str!("job/start.sh"));
 
-/// Starts a job. `$1` is the unit, `$2` the timeout in seconds, and `$3` is `true` if stdin sets environment variables.
-/// The command follows. The job's arguments are not on the unit's command line, because systemd would expand `$` in
-/// them.
-const START_SCRIPT: &str = job_script!(
-    r#"set -eu
-umask 077
-unit=$1 limit=$2 variables=$3
-shift 3
-mkdir -p -- "$base"
-exec 9>"$base/.lock"
-flock 9
-if [ -e "$dir" ]; then echo already; exit 0; fi
-trap '[ -n "${kept-}" ] || rm -rf -- "$dir"' EXIT
-mkdir -- "$dir"
-printf '%s\0' "$@" >"$dir/args"
-cat /proc/sys/kernel/random/boot_id >"$dir/boot"
-[ "$variables" = false ] || cat >"$dir/env"
-# Made now and written over in place later: a disk that the job fills up must not cost its result.
-echo 255 >"$dir/rc.tmp"
-cat >"$dir/run" <<'END'
-exec >"$1/out" 2>&1 </dev/null
-cd /
-[ ! -e "$1/env" ] || { . "$1/env"; rm -f -- "$1/env"; }
-xargs -0 -x -a "$1/args" -- /bin/sh -c '"$@"; printf "%03d\n" $? 1<>"$0/rc.tmp"' "$1" timeout -k 10 "$2"
-mv -- "$1/rc.tmp" "$1/rc"
-END
-sync -- "$dir/boot"
-systemd-run --unit="$unit" --collect --quiet --no-block -- /bin/sh "$dir/run" "$dir" "$limit" 9>&-
-kept=1
-echo started
-"#
-);
+const STATE_SCRIPT: &str = concat!(include_str!("job/locate.sh"), include_str!("job/state.sh"));
 
-/// `$1` is the unit. Prints the state on the first line, followed by the end of the job's output.
-const STATE_SCRIPT: &str = job_script!(
-    r#"[ -d "$base" ] || { echo absent; exit 0; }
-exec 9>"$base/.lock"
-flock -s 9
-[ -d "$dir" ] || { echo absent; exit 0; }
-# A result from an earlier boot does not count, because the files that the job wrote may be lost.
-if [ -e "$dir/boot" ] && [ "$(cat "$dir/boot")" != "$(cat /proc/sys/kernel/random/boot_id)" ]; then echo lost; exit 0; fi
-if [ ! -e "$dir/rc" ]; then
-  case $(systemctl show -p ActiveState -p Job "$1.service") in
-    *ActiveState=activ*|*ActiveState=deactiv*|*ActiveState=reload*|*Job=[1-9]*) echo running; exit 0 ;;
-  esac
-  [ -e "$dir/rc" ] || { echo lost; exit 0; }
-fi
-read -r rc <"$dir/rc"
-echo "exited $rc"
-tail -c 65536 -- "$dir/out" 2>/dev/null
-exit 0
-"#
-);
+const FOLLOW_SCRIPT: &str = concat!(include_str!("job/locate.sh"), include_str!("job/follow.sh"));
 
-/// `$1` is the unit and `$2` the number of bytes already read. Streams new output. The last line of stderr is the
-/// state.
-const FOLLOW_SCRIPT: &str = job_script!(
-    r#"seen=$2 n=0
-[ -d "$dir" ] || { echo absent >&2; exit 0; }
-while :; do
-  end=
-  if [ -e "$dir/rc" ]; then
-    read -r rc <"$dir/rc"
-    end="exited $rc"
-  elif [ $((n % 20)) = 19 ]; then
-    case $(systemctl show -p ActiveState -p Job "$1.service") in
-      *ActiveState=activ*|*ActiveState=deactiv*|*ActiveState=reload*|*Job=[1-9]*) ;;
-      *) [ -e "$dir/rc" ] && continue; end=lost ;;
-    esac
-  fi
-  if [ -e "$dir/out" ]; then
-    size=$(stat -c %s -- "$dir/out")
-    if [ "$size" -gt "$seen" ]; then
-      tail -c +$((seen + 1)) -- "$dir/out" | head -c $((size - seen))
-      seen=$size
-    fi
-  fi
-  [ -z "$end" ] || { echo "$end" >&2; exit 0; }
-  n=$((n + 1))
-  if [ $n -lt 40 ]; then sleep 0.02; else sleep 0.1; fi
-done
-"#
-);
-
-/// `$1` is the unit. Removes the directory of a job that is not running.
-const CLEAR_SCRIPT: &str = job_script!(
-    r#"[ -d "$base" ] || exit 0
-exec 9>"$base/.lock"
-flock 9
-n=0
-while :; do
-  case $(systemctl show -p ActiveState -p Job "$1.service") in
-    *ActiveState=activ*|*ActiveState=deactiv*|*ActiveState=reload*|*Job=[1-9]*) ;;
-    *) break ;;
-  esac
-  # It wrote its result and is about to end; systemd sees that a moment later.
-  [ -s "$base/$1/rc" ] && [ $n -lt 1000 ] || exit 45
-  n=$((n + 1))
-  sleep 0.01
-done
-rm -rf -- "$base/$1"
-"#
-);
+const CLEAR_SCRIPT: &str = concat!(include_str!("job/locate.sh"), include_str!("job/clear.sh"));
 const STILL_RUNNING_STATUS: i32 = 45;
 
 const MAX_UNREACHABLE_TIME: Duration = Duration::from_secs(60);

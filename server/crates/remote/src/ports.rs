@@ -8,26 +8,7 @@ use quorate_domain::hosts::PortReachability;
 use quorate_domain::names::check_address;
 use std::time::Duration;
 
-/// Connects to all `host port` argument pairs in parallel, and prints `index status output` for each pair.
-const PROBE_SCRIPT: &str = r#"n=0
-try() {
-  if command -v bash >/dev/null 2>&1; then
-    text=$(timeout 2 bash -c 'exec 3<>"/dev/tcp/$0/$1"' "$2" "$3" 2>&1)
-    status=$?
-  else
-    text=$(curl -sS --connect-timeout 2 --max-time 2 "telnet://$2:$3" </dev/null 2>&1)
-    status=$?
-    [ $status = 0 ] || status=1$status
-  fi
-  printf '%s %s %s\n' "$1" "$status" "$(printf %s "$text" | tr '\n' ' ')"
-}
-while [ $# -ge 2 ]; do
-  try "$n" "$1" "$2" &
-  n=$((n + 1))
-  shift 2
-done
-wait
-"#;
+const PROBE_SCRIPT: &str = include_str!("ports/probe.sh");
 
 /// Tests all targets from `host` in parallel. The results are in the order of `targets`.
 pub async fn probe(host: &Host, targets: &[(String, u16)]) -> Result<Vec<PortReachability>, RemoteError> {

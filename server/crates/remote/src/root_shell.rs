@@ -17,31 +17,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
-/// Reads and runs commands. A request is a line `MARK LIMIT ARGUMENTS BYTES`, then one line per argument (with `\\` and
-/// an escaped `n` for a backslash and a newline), then the input bytes. Completion is reported as the line `MARK
-/// STATUS` on stdout and the line `MARK` on stderr.
-///
-/// Input before the line `begin` is ignored, because sudo leaves the password unread if its rules do not require a
-/// password.
-const COMMAND_LOOP_SCRIPT: &str = r#"while IFS= read -r line && [ "$line" != begin ]; do :; done
-while read -r mark limit args bytes; do
-  set --
-  while [ "$args" -gt 0 ]; do
-    IFS= read -r arg || exit
-    case $arg in *\\*) arg=$(printf '%b.' "$arg"); arg=${arg%.} ;; esac
-    set -- "$@" "$arg"
-    args=$((args - 1))
-  done
-  if [ "$bytes" -gt 0 ]; then
-    head -c "$bytes" | { timeout -k 2 "$limit" "$@"; status=$?; cat >/dev/null; exit "$status"; }
-  else
-    timeout -k 2 "$limit" "$@" </dev/null
-  fi
-  status=$?
-  printf '\n%s %d\n' "$mark" "$status"
-  printf '\n%s\n' "$mark" >&2
-done
-"#;
+const COMMAND_LOOP_SCRIPT: &str = include_str!("root_shell/loop.sh");
 
 /// The timeout for starting a shell. sudo may resolve names first, which takes seconds on a host with a broken
 /// resolver.

@@ -229,7 +229,7 @@ fn pinned_algorithms(target: &Target) -> Result<String, RemoteError> {
 }
 
 fn checked_value(text: &str) -> Result<&str, RemoteError> {
-    let is_allowed_char = |c: char| c.is_ascii_alphanumeric() || "._:-".contains(c);
+    let is_allowed_char = |c: char| c.is_ascii_alphanumeric() || "._:-@".contains(c);
     if !text.is_empty() && text.chars().all(is_allowed_char) && !text.starts_with('-') {
         Ok(text)
     } else {

@@ -11,28 +11,38 @@ use openssh::{ForwardType, Socket};
 use std::collections::HashMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fmt, fs, io};
-use tokio::io::copy_bidirectional;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(20);
+/// sshd's reason if its configuration does not allow a forward.
+const PROHIBITED: &str = "administratively prohibited";
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-enum TunnelTarget {
+pub enum TunnelTarget {
     Port(String, u16),
+    /// A Unix socket that the login user may connect to. It needs SSH forwarding.
     Socket(String),
+    /// A port in the network namespace of a process. The root command `find_pid` prints its PID, for each connection.
+    Namespace {
+        find_pid: Vec<String>,
+        port: u16,
+    },
 }
 
 impl TunnelTarget {
-    fn socket(&self) -> Socket<'_> {
+    /// `None` if sshd cannot forward to this target.
+    fn socket(&self) -> Option<Socket<'_>> {
         match self {
-            Self::Port(host, port) => Socket::new(host.as_str(), *port),
-            Self::Socket(path) => Socket::from(Path::new(path)),
+            Self::Port(host, port) => Some(Socket::new(host.as_str(), *port)),
+            Self::Socket(path) => Some(Socket::from(Path::new(path))),
+            Self::Namespace { .. } => None,
         }
     }
 }
@@ -42,6 +52,7 @@ impl fmt::Display for TunnelTarget {
         match self {
             Self::Port(host, port) => write!(f, "{host}:{port}"),
             Self::Socket(path) => f.write_str(path),
+            Self::Namespace { port, .. } => write!(f, "port {port}"),
         }
     }
 }
@@ -70,6 +81,7 @@ impl Tunnel {
 struct TunnelState {
     /// The socket that ssh forwards, and the connection that it belongs to.
     forward: tokio::sync::Mutex<Option<(SharedConnection, PathBuf)>>,
+    uses_relay: AtomicBool,
     last_error: Mutex<Option<String>>,
 }
 
@@ -109,32 +121,26 @@ impl Host {
         self.tunnel_to(TunnelTarget::Port(remote_host.to_owned(), remote_port)).await
     }
 
-    /// Like [`Self::tunnel`], for a Unix socket on the host that the login user may connect to. It can also be closed
-    /// with [`Host::close_tunnel_to_socket`].
-    pub async fn tunnel_to_socket(self: &Arc<Self>, remote_path: &str) -> Result<PathBuf, RemoteError> {
-        self.tunnel_to(TunnelTarget::Socket(remote_path.to_owned())).await
-    }
-
-    pub async fn close_tunnel_to_socket(&self, remote_path: &str) {
-        let target = TunnelTarget::Socket(remote_path.to_owned());
+    pub async fn close_tunnel(&self, target: TunnelTarget) {
         let closed = self.tunnels.lock().remove(&target);
         let Some(tunnel) = closed else { return };
         tunnel.close();
         let forward = tunnel.state.forward.lock().await.take();
-        if let Some((connection, path)) = forward {
+        if let Some(((connection, path), remote)) = forward.zip(target.socket()) {
             // Errors are ignored, because a broken connection has no forwards left.
             let local = Socket::from(path.as_path());
-            let closing = connection.close_port_forward(ForwardType::Local, local, target.socket());
+            let closing = connection.close_port_forward(ForwardType::Local, local, remote);
             let _ = timeout(FORWARD_TIMEOUT, closing).await;
         }
     }
 
-    async fn tunnel_to(self: &Arc<Self>, target: TunnelTarget) -> Result<PathBuf, RemoteError> {
+    /// Like [`Self::tunnel`], for any target.
+    pub async fn tunnel_to(self: &Arc<Self>, target: TunnelTarget) -> Result<PathBuf, RemoteError> {
         if let Some(tunnel) = self.tunnels.lock().get(&target) {
             return Ok(tunnel.path.clone());
         }
         let state = Arc::new(TunnelState::default());
-        self.ensure_forward(&state, &target).await?;
+        self.connect().await?;
         let mut open = self.tunnels.lock();
         if let Some(tunnel) = open.get(&target) {
             return Ok(tunnel.path.clone());
@@ -148,10 +154,13 @@ impl Host {
         let (shared_state, to) = (state.clone(), target.clone());
         let task = tokio::spawn(async move {
             loop {
-                let stream = next_connection(&listener).await;
+                let mut stream = next_connection(&listener).await;
                 let Some(host) = host.upgrade() else { return };
                 let (state, to) = (shared_state.clone(), to.clone());
-                tokio::spawn(async move { host.relay(stream, &state, &to).await });
+                tokio::spawn(async move {
+                    let result = host.serve(&mut stream, &state, &to).await;
+                    state.set_last_error(result.err().map(|error| error.to_string()));
+                });
             }
         });
         open.insert(target, Tunnel { path: path.clone(), state, task });
@@ -163,46 +172,82 @@ impl Host {
         self.last_tunnel_error(&TunnelTarget::Port(remote_host.to_owned(), remote_port))
     }
 
-    pub fn last_socket_tunnel_error(&self, remote_path: &str) -> Option<String> {
-        self.last_tunnel_error(&TunnelTarget::Socket(remote_path.to_owned()))
-    }
-
-    fn last_tunnel_error(&self, target: &TunnelTarget) -> Option<String> {
+    pub fn last_tunnel_error(&self, target: &TunnelTarget) -> Option<String> {
         let open = self.tunnels.lock();
         let tunnel = open.get(target)?;
         tunnel.state.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    async fn relay(&self, mut local: UnixStream, state: &TunnelState, to: &TunnelTarget) {
-        let remote = match timeout(FORWARD_TIMEOUT, self.dial(state, to)).await {
-            Ok(Ok(remote)) => remote,
-            Ok(Err(error)) => return state.set_last_error(Some(error.to_string())),
-            Err(_) => return state.set_last_error(Some(format!("{}: the SSH tunnel timed out", self.name()))),
-        };
-        let (connection, mut remote) = remote;
-        match copy_bidirectional(&mut local, &mut remote).await {
-            Ok((_, 0)) => {
-                let reason = connection
-                    .0
-                    .last_log_line_with("open failed")
-                    .unwrap_or_else(|| "connection closed without a response".into());
-                state.set_last_error(Some(format!("{}: {to}: {reason}", self.name())));
+    /// Serves one connection, through a relay if sshd does not forward it.
+    async fn serve(&self, local: &mut UnixStream, state: &TunnelState, to: &TunnelTarget) -> Result<(), RemoteError> {
+        let mut unsent = Vec::new();
+        if to.socket().is_some() && !state.uses_relay.load(Ordering::Relaxed) {
+            match self.forward(local, state, to, &mut unsent).await {
+                Err(RemoteError::Forward { detail, .. }) if detail.contains(PROHIBITED) => {}
+                result => return result,
             }
-            _ => state.set_last_error(None),
         }
+
+        let relay = async {
+            match to {
+                TunnelTarget::Port(address, port) => self.relay_to(address, *port).await,
+                TunnelTarget::Namespace { find_pid, port } => self.relay_into(find_pid, *port).await,
+                TunnelTarget::Socket(_) => Err(self.forward_error(to, PROHIBITED)),
+            }
+        };
+        let relay = self.with_timeout(FORWARD_TIMEOUT, "SSH tunnel", relay).await;
+        state.uses_relay.store(relay.is_ok(), Ordering::Relaxed);
+        relay?.carry(&unsent, local).await;
+        Ok(())
     }
 
-    /// Connects to the forwarded socket, and sets up the forward again if the SSH connection was replaced.
+    /// ssh reports a refusal only by closing the connection, so `sent` keeps the bytes before the first response.
+    async fn forward(
+        &self,
+        local: &mut UnixStream,
+        state: &TunnelState,
+        to: &TunnelTarget,
+        sent: &mut Vec<u8>,
+    ) -> Result<(), RemoteError> {
+        let (connection, log_offset, mut remote) =
+            self.with_timeout(FORWARD_TIMEOUT, "SSH tunnel", self.dial(state, to)).await?;
+
+        let mut response = Vec::new();
+        loop {
+            sent.reserve(8 << 10);
+            tokio::select! {
+                read = local.read_buf(sent) => match read {
+                    Ok(count @ 1..) => _ = remote.write_all(&sent[sent.len() - count..]).await,
+                    _ => return Ok(()),
+                },
+                _ = remote.read_buf(&mut response) => break,
+            }
+        }
+
+        if response.is_empty() {
+            let reasons = connection.0.channel_errors_since(log_offset).join("; ");
+            let reason = if reasons.is_empty() { "connection closed without a response" } else { &reasons };
+            return Err(self.forward_error(to, reason));
+        }
+        if local.write_all(&response).await.is_ok() {
+            let _ = copy_bidirectional(local, &mut remote).await;
+        }
+        Ok(())
+    }
+
+    /// Connects to the forwarded socket, and sets up the forward again if the SSH connection was replaced. Also
+    /// returns the length of ssh's log before the connection.
     async fn dial(
         &self,
         state: &TunnelState,
         to: &TunnelTarget,
-    ) -> Result<(SharedConnection, UnixStream), RemoteError> {
+    ) -> Result<(SharedConnection, u64, UnixStream), RemoteError> {
         let mut retried = false;
         loop {
             let (connection, path) = self.ensure_forward(state, to).await?;
+            let log_offset = connection.0.log_length();
             match UnixStream::connect(&path).await {
-                Ok(stream) => return Ok((connection, stream)),
+                Ok(stream) => return Ok((connection, log_offset, stream)),
                 Err(error) => {
                     *state.forward.lock().await = None;
                     if retried {
@@ -228,7 +273,8 @@ impl Host {
                 return Ok((current.clone(), path.clone()));
             }
             let path = connection.0.next_forward_path();
-            let (local, remote) = (Socket::from(path.as_path()), to.socket());
+            let local = Socket::from(path.as_path());
+            let remote = to.socket().ok_or_else(|| self.forward_error(to, PROHIBITED))?;
             match connection.request_port_forward(ForwardType::Local, local, remote).await {
                 Ok(()) => {
                     *forward = Some((connection.clone(), path.clone()));
@@ -243,7 +289,7 @@ impl Host {
         }
     }
 
-    fn forward_error(&self, to: &TunnelTarget, detail: impl std::fmt::Display) -> RemoteError {
+    pub(crate) fn forward_error(&self, to: impl fmt::Display, detail: impl std::fmt::Display) -> RemoteError {
         let (host, to) = (self.name().to_owned(), to.to_string());
         RemoteError::Forward { host, to, detail: detail.to_string() }
     }

@@ -30,7 +30,7 @@ macro_rules! select {
         sqlx::query(concat!(
             "SELECT id, name, address, port, login, jump, login_key, labels, elevation, sudo_secret, trust, contact, facts, created_at,
                  (SELECT json_group_array(c.id ORDER BY c.created_at, c.id)
-                     FROM cluster_members m JOIN clusters c ON c.id = m.cluster WHERE m.host = hosts.id) AS clusters,
+                     FROM clusters c WHERE c.id IN (SELECT cluster FROM cluster_members WHERE host = hosts.id)) AS clusters,
                  (SELECT operation FROM operation_hosts WHERE host = hosts.id AND held = 1) AS operation
              FROM hosts ",
             $tail

@@ -7,53 +7,18 @@
 use crate::error::TempEtcdError;
 use crate::local::MEMBER_NAME;
 use quorate_domain::etcd::version::Arch;
-use quorate_remote::{Command, Host, RemoteError};
+use quorate_remote::{Command, Host, RemoteError, TunnelTarget};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Prints the architecture, the free space for each directory, and whether systemd is running. `$1` is the scratch
-/// directory and `$2` the upload directory.
-const INSPECT_SCRIPT: &str = r#"free() {
-  at=$1
-  while [ ! -d "$at" ]; do at=${at%/*}; at=${at:-/}; done
-  stat -f -c '%a %S' -- "$at"
-}
-uname -m
-free "$1"
-free "$2"
-if [ -d /run/systemd/system ] && command -v systemd-run >/dev/null 2>&1; then echo systemd; else echo none; fi
-"#;
+const INSPECT_SCRIPT: &str = include_str!("scripts/inspect.sh");
 
-/// Creates the scratch directory `$1` and the upload directory `$2`, which the SSH user `$3` owns.
-const CREATE_SCRIPT: &str = r#"set -eu
-umask 077
-mkdir -p -- "$1"
-mkdir -- "$2"
-chown -- "$3:" "$2"
-"#;
+const CREATE_SCRIPT: &str = include_str!("scripts/create.sh");
 
-/// Moves the upload `$1` to `$3` in the scratch directory, after checking that it has the expected size `$2`.
-const ACCEPT_UPLOAD_SCRIPT: &str = r#"set -eu
-[ -f "$1" ] && [ ! -L "$1" ] && [ "$(stat -c %s -- "$1")" = "$2" ] || { echo 'the upload is incomplete' >&2; exit 1; }
-mv -T -- "$1" "$3"
-chown -- 0:0 "$3"
-chmod -- 0600 "$3"
-"#;
+const ACCEPT_UPLOAD_SCRIPT: &str = include_str!("scripts/accept_upload.sh");
 
-/// Stops the unit `$1`, then removes the directories in the remaining arguments.
-const CLEANUP_SCRIPT: &str = r#"set -eu
-unit=$1
-shift
-# 5: there is no such unit.
-systemctl stop "$unit" 2>/dev/null || [ $? = 5 ]
-systemctl reset-failed "$unit" 2>/dev/null || :
-case $(systemctl show -p ActiveState "$unit") in
-  *=active|*=activating|*=deactivating|*=reloading) echo "$unit is still running" >&2; exit 1 ;;
-esac
-rm -rf -- "$@"
-rmdir -- "${1%/*}" 2>/dev/null || :
-"#;
+const CLEANUP_SCRIPT: &str = include_str!("scripts/clean_up.sh");
 
 const DRILLS_DIR: &str = "/var/lib/quorate-host/drills";
 /// The directory in which Quorate 0.1.0 ran restore drills. An interrupted drill may have left files there.
@@ -105,9 +70,17 @@ impl HostScratchDir {
         Ok(())
     }
 
+    /// The client port in the unit's private network.
+    pub(crate) fn isolated_port(&self) -> TunnelTarget {
+        let find_pid = ["systemctl", "show", "--property=MainPID", "--value", &self.unit()].map(str::to_owned);
+        TunnelTarget::Namespace { find_pid: find_pid.into(), port: 2379 }
+    }
+
     /// Stops the temporary etcd and removes all of its files. After an error, some may remain.
     pub async fn clean_up(&self) -> Result<(), TempEtcdError> {
-        self.host.close_tunnel_to_socket(&self.socket()).await;
+        self.host.close_tunnel(TunnelTarget::Socket(self.socket())).await;
+        self.host.close_tunnel(self.isolated_port()).await;
+
         let unit = format!("{}.service", self.unit());
         let legacy_dir = format!("{LEGACY_DRILLS_DIR}/{}", self.name);
         let command = Command::script(

@@ -11,77 +11,17 @@ use crate::local::{MEMBER_NAME, error_line, etcd_arguments, exit_message, probe_
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::{Access, EtcdError, MemberClient, MemberEndpoint};
-use quorate_remote::Command;
 use quorate_remote::releases::Release;
+use quorate_remote::{Command, TunnelTarget};
 use std::path::Path;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-/// Starts the temporary etcd as a transient systemd unit. `$1` is the scratch directory, `$2` the unit, `$3` the time
-/// limit in seconds and `$4` the archive's SHA-256. The other arguments go to the unit's script. No argument contains
-/// anything that systemd would expand.
-const START_SCRIPT: &str = r#"set -eu
-umask 077
-room=$1 unit=$2 limit=$3 sum=$4
-shift 4
-echo "$sum  $room/etcd.tar.gz" | sha256sum --check --strict --quiet - >&2
-cat >"$room/run" <<'END'
-set -eu
-umask 077
-room=$1 sockets=$2 name=$3 sealed=$4
-shift 4
-cd "$room"
-exec >log 2>&1 </dev/null
-mkdir bin
-tar --extract --gzip --no-same-owner --strip-components=1 --directory bin --file etcd.tar.gz
-rm -f etcd.tar.gz
-restorer=bin/etcdutl
-[ -x "$restorer" ] || restorer=bin/etcdctl
-skip=--skip-hash-check
-[ "$sealed" = no ] || skip=
-ETCDCTL_API=3 "$restorer" snapshot restore snapshot.db --data-dir=data --name="$name" \
-  --initial-cluster="$name=unix://$name:2" --initial-advertise-peer-urls="unix://$name:2" $skip
-rm -f snapshot.db
-: >restored
-cd "$sockets"
-exec "$room/bin/etcd" --data-dir="$room/data" "$@"
-END
-systemd-run --unit="$unit" --collect --quiet --no-block \
-  --description='Quorate restore drill' \
-  --property=RuntimeMaxSec="$limit" --property=KillSignal=SIGKILL --property=TimeoutStopSec=60 \
-  --property=ExecStopPost="/bin/rm -rf $room/data $room/bin $room/snapshot.db $room/etcd.tar.gz" \
-  --property=RuntimeDirectory="$unit" --property=RuntimeDirectoryMode=0711 \
-  --property=PrivateNetwork=yes --property=NoNewPrivileges=yes --property=CapabilityBoundingSet= \
-  --property=ProtectSystem=strict --property=ReadWritePaths="$room" --property=ProtectHome=yes \
-  --property=CPUWeight=10 --property=IOWeight=10 --property=IOSchedulingClass=idle --property=Nice=19 \
-  --property=OOMScoreAdjust=1000 \
-  -- /bin/sh "$room/run" "$room" "$@"
-"#;
+const START_SCRIPT: &str = include_str!("scripts/start.sh");
+const RUN_SCRIPT: &str = concat!(include_str!("../../remote/src/releases/unpack.sh"), include_str!("scripts/run.sh"));
 
-/// Waits for the socket, and prints `up`, `waits`, or the phase in which the unit exited followed by its log. `$1` is
-/// the scratch directory, `$2` the unit, `$3` the socket, `$4` the SSH user and `$5` the number of polls.
-const WAIT_SCRIPT: &str = r#"n=0
-while [ $n -lt "$5" ]; do
-  if [ -S "$3" ]; then
-    chown -- "$4:" "$3" && echo up
-    exit
-  fi
-  if [ $((n % 5)) = 4 ]; then
-    case $(systemctl show -p ActiveState -p Job "$2.service") in
-      *ActiveState=activ*|*Job=[1-9]*) ;;
-      *)
-        if [ -e "$1/restored" ]; then echo started; else echo restoring; fi
-        tail -c 4096 -- "$1/log" 2>/dev/null
-        exit 0
-        ;;
-    esac
-  fi
-  n=$((n + 1))
-  sleep 0.1
-done
-echo waits
-"#;
+const WAIT_SCRIPT: &str = include_str!("scripts/wait.sh");
 
 const POLLS_PER_WAIT: &str = "100";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
@@ -125,8 +65,8 @@ impl HostTempEtcd {
         scratch_dir.upload(database, "snapshot.db", time_limit).await?;
         start(scratch_dir, archive, has_checksum, time_limit).await?;
         let socket = scratch_dir.socket();
-        wait_for_socket(scratch_dir, &socket, archive.version, Instant::now() + time_limit).await?;
-        let local_socket = scratch_dir.host().tunnel_to_socket(&socket).await?;
+        let target = wait_for_socket(scratch_dir, &socket, archive.version, Instant::now() + time_limit).await?;
+        let local_socket = scratch_dir.host().tunnel_to(target).await?;
         let endpoint = MemberEndpoint::unix("http://localhost", local_socket).with_access(access.without_tls());
         let (client, revision) = wait_until_ready(scratch_dir, &endpoint, archive.version).await?;
         let mut lease_renewer = JoinSet::new();
@@ -154,8 +94,16 @@ async fn start(
     let (path, unit, seconds) = (scratch_dir.path(), scratch_dir.unit(), time_limit.as_secs().max(1).to_string());
     let (socket_dir_path, has_checksum) = (scratch_dir.socket_dir(), if has_checksum { "yes" } else { "no" });
     let (client, peer) = (format!("unix://{MEMBER_NAME}:1"), format!("unix://{MEMBER_NAME}:2"));
-    let script_args =
-        [path.as_str(), &unit, &seconds, &archive.release.sha256, &socket_dir_path, MEMBER_NAME, has_checksum];
+    let script_args = [
+        path.as_str(),
+        &unit,
+        &seconds,
+        &archive.release.sha256,
+        RUN_SCRIPT,
+        &socket_dir_path,
+        MEMBER_NAME,
+        has_checksum,
+    ];
     let start = Command::script(START_SCRIPT, &script_args).args(etcd_arguments(&client, &peer));
     scratch_dir.host().run_ok(start.root().deadline(COMMAND_TIMEOUT)).await?;
     Ok(())
@@ -166,7 +114,7 @@ async fn wait_for_socket(
     socket: &str,
     version: Version,
     deadline: Instant,
-) -> Result<(), TempEtcdError> {
+) -> Result<TunnelTarget, TempEtcdError> {
     let (path, unit, login) = (scratch_dir.path(), scratch_dir.unit(), scratch_dir.host().login());
     loop {
         let wait =
@@ -175,7 +123,8 @@ async fn wait_for_socket(
         let text = output.text();
         let (state, log) = text.split_once('\n').unwrap_or((text.trim(), ""));
         match state {
-            "up" => return Ok(()),
+            "isolated" => return Ok(scratch_dir.isolated_port()),
+            "up" => return Ok(TunnelTarget::Socket(socket.into())),
             "waits" if Instant::now() < deadline => {}
             "waits" => return Err(TempEtcdError::NotReady { version, reason: "timed out".into() }),
             // No error was logged, so the process was probably killed. The unit sets `OOMScoreAdjust=1000`, so the OOM
@@ -203,7 +152,7 @@ async fn wait_until_ready(
             Err(source) if source.is_auth_error() => return Err(TempEtcdError::Login { source }),
             Err(error) if deadline <= Instant::now() => return Err(not_ready(error)),
             Err(_) => {
-                let tunnel_problem = scratch_dir.host().last_socket_tunnel_error(&scratch_dir.socket());
+                let tunnel_problem = scratch_dir.host().last_tunnel_error(&TunnelTarget::Socket(scratch_dir.socket()));
                 if tunnel_problem.is_some_and(|problem| problem.contains("prohibited")) {
                     let host = scratch_dir.host().name().to_owned();
                     return Err(TempEtcdError::UnsuitableHost { host, reason: FORWARDING_DISABLED_MESSAGE.into() });

@@ -145,6 +145,17 @@ impl Lab {
         child.wait_with_output().await.expect("lab.sh ends")
     }
 
+    /// Allows SSH forwarding, as a jump host needs.
+    pub async fn allow_forwarding(&self, host: &LabHost) {
+        self.run_lab_sh_on("forwarding", host, &[]).await;
+    }
+
+    /// Replaces the host with a new one that runs Debian 13.
+    pub async fn use_debian_13(&self, host: &LabHost) {
+        self.run_lab_sh_on("debian13", host, &[]).await;
+        self.mark_used(host);
+    }
+
     /// Replaces a program such as `uname`, `getenforce` or `date` with a shell script, to simulate facts that lab hosts
     /// cannot have.
     pub async fn fake_program(&self, host: &LabHost, name: &str, script: &str) {

@@ -10,8 +10,8 @@ use quorate_testkit::until::until;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
-/// A fake `tar` that waits for a file, so that a drill blocks after its files were transferred.
-const BLOCKING_TAR: &str = "while [ ! -e /var/tmp/go-on ]; do sleep 0.05; done\nexec /usr/bin/tar \"$@\"";
+/// A fake `gzip` that waits for a file, so that a drill blocks after its files were transferred.
+const BLOCKING_GZIP: &str = "while [ ! -e /var/tmp/go-on ]; do sleep 0.05; done\nexec /usr/bin/gzip \"$@\"";
 /// A script that lists all files and units that a drill can create on a host.
 const LIST_DRILL_ARTIFACTS: &str = "ls -d /var/lib/quorate-host/drills /var/tmp/quorate-* /run/quorate-drill-* 2>/dev/null; \
                    systemctl list-units --all --plain --no-legend 'quorate-drill-*'; true";
@@ -54,11 +54,11 @@ impl LabCluster {
 
     /// Starts a drill that blocks midway on this host.
     async fn start_blocked_drill(&self, snapshot: &Value, index: usize) -> String {
-        self.env.lab.fake_program(self.host(index), "tar", BLOCKING_TAR).await;
+        self.env.lab.fake_program(self.host(index), "gzip", BLOCKING_GZIP).await;
         let id = self.start_drill(snapshot, index).await;
-        // The target directory of `tar` is created just before `tar` runs.
+        // The directory for the programs is created just before they are unpacked.
         let probe = format!("test -d /var/lib/quorate-host/drills/{id}/bin && echo there || true");
-        until(TIMEOUT, "the drill blocks in tar", async || self.exec(index, &probe).await == "there\n").await;
+        until(TIMEOUT, "the drill blocks in gzip", async || self.exec(index, &probe).await == "there\n").await;
         id
     }
 

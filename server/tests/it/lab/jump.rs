@@ -23,6 +23,7 @@ pub(super) async fn block_traffic_from_console(lab: &Lab, host: &LabHost) {
 async fn cluster_is_installed_and_monitored_through_a_jump_host() {
     let mut env = LabEnv::new(2).await;
     let (jump_host, inner_host) = (env.lab.hosts()[0].clone(), env.lab.hosts()[1].clone());
+    env.lab.allow_forwarding(&jump_host).await;
     let jump_host_id = env.host_ids[0].clone();
     // Unregister the inner host, to add it again behind the jump host. The console must push the etcd archive to that
     // host, because the mirror runs on the console's machine, whose traffic is blocked.
@@ -52,6 +53,7 @@ async fn cluster_is_installed_and_monitored_through_a_jump_host() {
 
     // The jump host's key changes. The error names the jump host, and trusting its new key restores access.
     env.lab.wipe(&jump_host).await;
+    env.lab.allow_forwarding(&jump_host).await;
     let problem =
         env.app.try_post(&format!("/hosts/{id}/facts"), json!({})).await.assert_status(StatusCode::BAD_GATEWAY);
     let title = text(&problem["title"]);
@@ -74,6 +76,7 @@ async fn cluster_is_installed_and_monitored_through_a_jump_host() {
 #[tokio::test(flavor = "multi_thread")]
 async fn host_keys_are_fetched_once_the_jump_host_is_trusted() {
     let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(2).await;
+    lab.allow_forwarding(&lab.hosts()[0]).await;
     let (jump_host, inner_host) = (&lab.hosts()[0], &lab.hosts()[1]);
     block_traffic_from_console(&lab, inner_host).await;
     let add = async |target: String, name: &str, jump: Value| {

@@ -40,6 +40,7 @@ fn output_lines<'a>(detail: &'a Value, host: &str) -> Vec<&'a str> {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_ssh_key_rotation_survives_crashes_and_updates_a_down_host_later() {
     let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(3).await;
+    lab.allow_forwarding(&lab.hosts()[0]).await;
     let [jump_host, inner_host, offline_host] = std::array::from_fn(|n| lab.hosts()[n].clone());
     let restrict_key_script =
         format!("sed -i 's/^ssh-ed25519/from=\"{}\" &/' /home/ops/.ssh/authorized_keys", jump_host.address);

@@ -191,6 +191,7 @@ async fn host_key_trusted_during_a_key_scan_stays_trusted_after_the_scan() {
 #[tokio::test(flavor = "multi_thread")]
 async fn host_certificates_work_through_a_jump_host() {
     let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(2).await;
+    lab.allow_forwarding(&lab.hosts()[0]).await;
     let (ca, [jump_host, inner_host]) = (HostCa::new(), [&lab.hosts()[0], &lab.hosts()[1]]);
     for host in [jump_host, inner_host] {
         ca.certify(&lab, host, &host.address, "-5m:+1h").await;

@@ -141,6 +141,7 @@ impl Monitoring {
             if view.tolerance.has_quorum() && view.operation.is_none() {
                 self.diagnose_cluster(view.clone()).await?;
                 self.read_drift(&record, &mut result).await?;
+                result.unmet_restore_needs = self.operations.engine()?.planner().unmet_restore_needs(&record).await;
             }
         }
         let mut inspections = self.inspections();

@@ -8,8 +8,8 @@ use crate::operations::Operations;
 use crate::permit::{Permit, act};
 use futures::future::join_all;
 use quorate_domain::clusters::{
-    Capability, ClusterMemberRecord, ClusterRecord, ClusterView, ConnectionMode, Layout, MemberRole, MemberView,
-    Reachability, capabilities, client_url,
+    Capability, ClientRoute, ClusterMemberRecord, ClusterRecord, ClusterView, ConnectionMode, Layout, MemberRole,
+    MemberView, Reachability, capabilities, client_url,
 };
 use quorate_domain::{ClusterId, HostId, Problem, ProblemKind, Scope, SecretId};
 use quorate_etcd::{Access, EtcdError, MemberClient, RawCredentials};
@@ -147,25 +147,31 @@ impl Operations {
         };
         let recorded = record.members.iter().find(|member| is_same(member)).map(|member| member.client_url.as_str());
         let url = client_url(&listed.client_urls, &listed.peer_urls, recorded).or(recorded.map(str::to_owned));
+        let old = record.members.iter().find(|member| is_same(member));
+        let url = old.and_then(ClusterMemberRecord::fixed_client_url).or(url);
+        let kept_route = old.and_then(|old| old.layout.route).filter(|route| *route == ClientRoute::Recorded);
         let mut new = ClusterMemberRecord {
             name: listed.name.clone(),
             host: host.clone(),
             client_url: url.ok_or_else(|| CoreError::conflict("The member has not started yet"))?,
             peer_url: listed.peer_urls.first().cloned().unwrap_or_default(),
             data_dir: String::new(),
-            layout: Layout::unmanaged("its host is not registered in the console"),
+            layout: Layout { route: kept_route, ..Layout::unmanaged("its host is not registered in the console") },
         };
         let mut detail = format!("{}: no host", new.name);
         if let Some(host) = &host {
             let host = self.store.host(host).await?.ok_or_else(|| Problem::field("host", "Host not found"))?;
             let host_in_use_error =
                 || CoreError::from(Problem::field("host", format!("{} already hosts another member", host.name)));
-            if host.clusters.contains(id) && listed.host.as_ref() != Some(&host.id) {
+            let has_other_member =
+                |other: &ClusterMemberRecord| other.host == new.host && other.layout.container.is_none();
+            if record.members.iter().any(has_other_member) && listed.host.as_ref() != Some(&host.id) {
                 return Err(host_in_use_error());
             }
             let urls = [&listed.peer_urls[..], &listed.client_urls[..]].concat();
             let discovered = self.engine()?.planner().discover_member(&host, &urls).await;
             (new.layout, new.data_dir) = discovered.map_err(|reason| Problem::field("host", reason))?;
+            new.layout.route = kept_route.or(new.layout.route);
             let clusters = self.store.clusters_on_host(&host.id).await?;
             let uses_unit_or_data_dir =
                 |other: &ClusterMemberRecord| other.uses_unit_or_data_dir(&host.id, &new.layout, &new.data_dir);

@@ -470,7 +470,8 @@ mod tests {
         assert!(serde_json::to_value(&defaults).expect("JSON").get("daily_backup").is_none());
         // Reached over SSH but without a host, so the poller never connects.
         let (client_url, peer_url) = ("http://m1.invalid:2379".into(), "http://m1.invalid:2380".into());
-        let member = MemberTarget { name: "m1".into(), host: None, client_url, peer_url, loopback: false };
+        let member =
+            MemberTarget { name: "m1".into(), host: None, client_url, peer_url, loopback: false, container: None };
         for (number, daily_backup) in [(1, false), (2, true)] {
             let id = ClusterId::from_random([number; 10]);
             let new = NewCluster {

@@ -75,14 +75,16 @@ impl Pki {
         let (address, _) = split_url(url)?;
         let direct = MemberEndpoint::direct(url).with_access(access.clone());
         let Some(host) = &member.host else { return direct.served_certificates(HANDSHAKE_TIMEOUT).await };
+        let container = member.layout.if_reached_in_container();
         if reach == ConnectionMode::Direct
+            && container.is_none()
             && !is_loopback(&address)
             && let Ok(pem) = direct.served_certificates(HANDSHAKE_TIMEOUT).await
         {
             return Ok(pem);
         }
         let tunnel = async {
-            let via = route::transport(ConnectionMode::Ssh, url, Some(self.hosts.connected(host))).await?;
+            let via = route::transport(ConnectionMode::Ssh, url, container, Some(self.hosts.connected(host))).await?;
             MemberEndpoint { via, ..direct }.served_certificates(HANDSHAKE_TIMEOUT).await
         };
         let served = tokio::time::timeout(TUNNEL_TIMEOUT, tunnel).await.unwrap_or_else(|_| Err("timed out".into()));

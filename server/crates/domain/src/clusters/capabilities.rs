@@ -237,6 +237,7 @@ fn host_access_restriction(record: &ClusterRecord, kind: OperationKind) -> Optio
     let is_restore = matches!(kind, OperationKind::RescueCluster | OperationKind::RestoreInPlace);
     let remedy = match distribution.or(first.layout.manager.filter(|_| first.host.is_some())) {
         Some(manager) => manager_remedy(manager, kind),
+        None if first.layout.is_plain_container() => "Then select the member's host again under Actions → Connection",
         None if first.host.is_some() => REMEDY_REDISCOVER,
         None if is_restore && record.members.iter().all(|member| member.host.is_none()) => REMEDY_RESTORE_WITHOUT_HOSTS,
         None => REMEDY_REGISTER_HOST,

@@ -107,7 +107,7 @@ pub fn differences(settings: &Settings, identity: &ExpectedIdentity, shared: &Se
     let mut expect = |key: &str, expected: &str, matches: &dyn Fn(&str) -> bool| {
         let value = settings.get(key).map_or("", String::as_str);
         // Skip a value with a shell command substitution, because the console cannot evaluate the substitution.
-        if !matches(value) && !value.contains("$(") {
+        if !(matches(value) || value.contains("$(") || (value.is_empty() && may_be_unset(key, expected))) {
             drift.push(Drift {
                 subject: key.to_owned(),
                 found: value.to_owned(),
@@ -132,6 +132,18 @@ pub fn differences(settings: &Settings, identity: &ExpectedIdentity, shared: &Se
         drift.push(Drift { subject: key.clone(), found: value.clone(), expected: String::new(), repairable: false });
     }
     drift
+}
+
+/// Whether etcd's default for a setting serves as well as the `expected` value.
+fn may_be_unset(key: &str, expected: &str) -> bool {
+    match key {
+        "name" => expected == "default",
+        "initial-cluster" => !expected.contains(','),
+        "initial-cluster-state" => true,
+        "initial-advertise-peer-urls" => expected == "http://localhost:2380",
+        "advertise-client-urls" => expected == "http://localhost:2379",
+        _ => false,
+    }
 }
 
 /// Returns the drift if the quota in `settings` is not the quota that the console set. A repair never lowers the quota,

@@ -3,6 +3,7 @@
 
 use crate::etcd::conf::CONF_PATH;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The unit name that the console installs.
 pub const DEFAULT_UNIT: &str = "etcd.service";
@@ -22,10 +23,28 @@ pub struct Layout {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub manager: Option<Manager>,
-    /// The container that `unit` or Compose starts. Omitted if there is none, or if the console cannot manage it.
+    /// The member's Docker or Podman container. Omitted if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub container: Option<Box<Container>>,
+    /// The settings that the container's image or its start script supplied when the member was discovered.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub image_settings: BTreeMap<String, String>,
+    /// How the console reaches the member. Omitted if it uses the advertised URL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub route: Option<ClientRoute>,
+}
+
+/// The route to a member whose advertised URL does not work from the console.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum ClientRoute {
+    /// The recorded client URL, such as a published port.
+    Recorded,
+    /// Through the host, into the container's network.
+    Container,
 }
 
 /// A Docker or Podman container.
@@ -40,7 +59,7 @@ pub struct Container {
     pub project: String,
     /// The directory of the Compose project.
     pub directory: String,
-    /// The Compose files, in the order in which they are merged.
+    /// The Compose files, in the order in which they are merged. Empty if the console cannot edit them.
     pub files: Vec<String>,
 }
 
@@ -84,6 +103,8 @@ impl Layout {
             unmanaged_reason: reason.into(),
             manager: None,
             container: None,
+            image_settings: BTreeMap::new(),
+            route: None,
         }
     }
 
@@ -95,6 +116,16 @@ impl Layout {
     /// Whether etcd is a static pod or a container that the console manages. Its binary is then in an image.
     pub fn is_containerized(&self) -> bool {
         self.is_static_pod() || self.container.is_some()
+    }
+
+    /// Whether the console controls a container without knowing its definition.
+    pub fn is_plain_container(&self) -> bool {
+        self.unit.is_empty() && self.container.as_ref().is_some_and(|container| container.files.is_empty())
+    }
+
+    /// This layout, if the member is reached in its container's network.
+    pub fn if_reached_in_container(&self) -> Option<&Self> {
+        (self.route == Some(ClientRoute::Container)).then_some(self)
     }
 
     /// A member that `manager` starts and configures.
@@ -111,7 +142,8 @@ impl Layout {
     /// Why discovery could not read the unit's configuration. A reason without a `conf` path is ignored: release 0.1.0
     /// stored such reasons for units that use environment variables or flags, which are supported now.
     pub(super) fn unreadable_config_reason(&self) -> Option<&str> {
-        (!self.conf.is_empty() && !self.unmanaged_reason.is_empty()).then_some(&self.unmanaged_reason)
+        ((!self.conf.is_empty() || self.is_plain_container()) && !self.unmanaged_reason.is_empty())
+            .then_some(&self.unmanaged_reason)
     }
 
     fn reason(&self) -> String {

@@ -38,7 +38,7 @@ fn pass_or(ok: bool, otherwise: Verdict) -> Verdict {
 /// the default data directory and ports. On other hosts, the existing etcd belongs to the console and is not a
 /// conflict.
 pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
-    let mut checks = machine_checks(host, facts);
+    let mut checks = machine_checks(host, facts, Verdict::Fail);
     checks.extend(facts.disk.as_ref().map(|disk| disk_check(&host.name, disk)));
     if host.operation.is_none() && host.cluster.is_none() {
         checks.extend(conflicts::checks(&host.name, facts, &InstallLayout::new(DEFAULT_DATA_DIR), DEFAULT_PORTS));
@@ -46,8 +46,8 @@ pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     checks
 }
 
-/// Returns the checks that do not depend on installation parameters.
-fn machine_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
+/// Returns the checks that do not depend on installation parameters, except for the verdict on enforcing SELinux.
+fn machine_checks(host: &HostSummary, facts: &HostFacts, if_enforcing: Verdict) -> Vec<Check> {
     let name = host.name.as_str();
     let trusted = matches!(host.trust, Trust::Trusted { .. });
     vec![
@@ -80,7 +80,7 @@ fn machine_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
             facts.systemd.map_or("not running as PID 1".to_owned(), |v| format!("systemd {v}")),
             "The console runs etcd as a systemd unit; select a host with systemd",
         ),
-        selinux_check(name, facts),
+        selinux_check(name, facts, if_enforcing),
         check(
             "clock",
             name,
@@ -99,14 +99,13 @@ fn machine_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     ]
 }
 
-fn selinux_check(name: &str, facts: &HostFacts) -> Check {
+fn selinux_check(name: &str, facts: &HostFacts, if_enforcing: Verdict) -> Check {
     let config = match facts.selinux_config.as_str() {
         "" => String::new(),
         mode => format!(", {mode} in /etc/selinux/config"),
     };
     let (verdict, message) = match facts.selinux.to_ascii_lowercase().as_str() {
-        "enforcing" => (Verdict::Fail, format!("enforcing{config}")),
-        "permissive" => (Verdict::Warn, format!("permissive{config}")),
+        "enforcing" => (if_enforcing, format!("enforcing{config}")),
         _ if facts.selinux_config.eq_ignore_ascii_case("enforcing") => {
             (Verdict::Warn, format!("currently {}{config}: it will be enforcing after a reboot", facts.selinux))
         }
@@ -117,8 +116,8 @@ fn selinux_check(name: &str, facts: &HostFacts) -> Check {
         name,
         verdict,
         message,
-        "Disable SELinux: set SELINUX=disabled in /etc/selinux/config and reboot. The console never changes \
-         this setting",
+        "Enforcing mode is not tested. An installation needs Allow enforcing SELinux (allow_selinux_enforcing), or \
+         permissive mode",
     )
 }
 

@@ -101,6 +101,7 @@ codes! {
     ContinuousBackupInvalid = "continuous_backup_invalid", "Continuous backup failed verification";
     ContinuousBackupMaintenance = "continuous_backup_maintenance", "Continuous backup maintenance failed";
     NotRestorable = "not_restorable", "Restore not available";
+    EphemeralData = "ephemeral_data", "Data not on a volume";
     ZoneRisk = "zone_risk", "Quorum depends on one zone";
     NoBackup = "no_backup", "No snapshot schedule";
     Fragmentation = "fragmentation", "Database fragmented";
@@ -118,6 +119,7 @@ impl FindingCode {
         matches!(
             self,
             Self::NotRestorable
+                | Self::EphemeralData
                 | Self::ZoneRisk
                 | Self::NoBackup
                 | Self::Fragmentation

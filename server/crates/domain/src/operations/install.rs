@@ -134,6 +134,16 @@ pub struct InstallParams {
     /// Create a schedule that takes a snapshot every day at 02:00 UTC.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub daily_backup: bool,
+    /// Open the etcd ports in firewalld or ufw: the peer port to the members, and the client port also to the console
+    /// and to `client_networks`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub open_firewall: bool,
+    /// Addresses and networks of the clients, such as `10.0.4.0/24`. Requires `open_firewall`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub client_networks: Vec<String>,
+    /// Accept a host on which SELinux is enforcing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_selinux_enforcing: bool,
 }
 
 fn default_version() -> Version {
@@ -182,6 +192,9 @@ impl InstallParams {
             election_millis: default_election(),
             snapshot_count: None,
             daily_backup: false,
+            open_firewall: false,
+            client_networks: Vec::new(),
+            allow_selinux_enforcing: false,
         }
     }
 

@@ -30,13 +30,23 @@ pub struct AddMemberParams {
     /// The new members, added one at a time in this order.
     pub members: Vec<InstallMember>,
     /// Source of the binaries. If omitted: the package if the other members use it and the host offers that version,
-    /// otherwise binaries of that version already on the host, otherwise a download.
+    /// otherwise binaries of that version already on the host, otherwise a download, otherwise an upload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub source: Option<BinarySource>,
     /// Base download URL; defaults to the console's setting if empty.
     #[serde(default)]
     pub download_url: String,
+    /// Open the etcd ports in firewalld or ufw: the peer port to the members, and the client port also to the console
+    /// and to `client_networks`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub open_firewall: bool,
+    /// Addresses and networks of the clients, such as `10.0.4.0/24`. Requires `open_firewall`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub client_networks: Vec<String>,
+    /// Accept a host on which SELinux is enforcing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_selinux_enforcing: bool,
     /// Keep the new members as learners instead of promoting them.
     #[serde(default)]
     pub leave_as_learner: bool,
@@ -90,13 +100,23 @@ pub struct ReplaceMemberParams {
     /// The host and name of the new member.
     pub replacement: InstallMember,
     /// Source of the binaries. If omitted: the package if the other members use it and the host offers that version,
-    /// otherwise binaries of that version already on the host, otherwise a download.
+    /// otherwise binaries of that version already on the host, otherwise a download, otherwise an upload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub source: Option<BinarySource>,
     /// Base download URL; defaults to the console's setting if empty.
     #[serde(default)]
     pub download_url: String,
+    /// Open the etcd ports in firewalld or ufw: the peer port to the members, and the client port also to the console
+    /// and to `client_networks`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub open_firewall: bool,
+    /// Addresses and networks of the clients, such as `10.0.4.0/24`. Requires `open_firewall`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub client_networks: Vec<String>,
+    /// Accept a host on which SELinux is enforcing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_selinux_enforcing: bool,
     /// Unique name for the files and data that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
@@ -347,6 +367,9 @@ impl AddMemberParams {
             members: hosts.into_iter().map(member).collect(),
             source: None,
             download_url: String::new(),
+            open_firewall: false,
+            client_networks: Vec::new(),
+            allow_selinux_enforcing: false,
             leave_as_learner: false,
             restart_others: false,
             token: String::new(),

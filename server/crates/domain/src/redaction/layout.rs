@@ -7,11 +7,11 @@ const DIRECTIVES: &str = "After Alias AmbientCapabilities Before BindPaths BindR
     CapabilityBoundingSet Conflicts Description Documentation EnvironmentFile Group KillMode KillSignal Nice \
     NotifyAccess OOMScoreAdjust OnFailure PartOf ReadOnlyPaths ReadWritePaths RequiredBy Requires RequiresMountsFor \
     Slice StandardError StandardOutput SuccessExitStatus SupplementaryGroups TasksMax Type UMask User WantedBy Wants \
-    WorkingDirectory";
+    WorkingDirectory ContainerName Image Network PublishPort Volume";
 const DIRECTIVE_PREFIXES: &str = "AssertPath CPUQuota CPUScheduling CPUWeight CacheDirectory ConditionFile \
     ConditionPath ConfigurationDirectory IOScheduling IOWeight Limit LogsDirectory Memory Protect Restart Restrict \
     RuntimeDirectory StartLimit StateDirectory Syslog SystemCall Timeout";
-const COMMANDS: &str = "Environment ExecCondition ExecReload ExecStart ExecStartPost ExecStartPre ExecStop \
+const COMMANDS: &str = "Environment Exec ExecCondition ExecReload ExecStart ExecStartPost ExecStartPre ExecStop \
     ExecStopPost args command entrypoint test";
 const SECTIONS: &str = "annotations client-transport-security containers env environment healthcheck hostPath httpGet \
     labels limits livenessProbe metadata peer-transport-security readinessProbe requests resources seccompProfile \

@@ -50,14 +50,7 @@ const KEY_PAIR_SETTINGS: [(TlsSide, &str, &str); 4] = [
 const TRUSTED_CA_SETTINGS: [(TlsSide, &str); 2] =
     [(TlsSide::Client, "trusted-ca-file"), (TlsSide::Peer, "peer-trusted-ca-file")];
 
-/// Prints the ownership and certificates of each file. Only certificate blocks are printed, because a certificate file
-/// can also contain the private key.
-const READ_SCRIPT: &str = r#"set -eu
-for file; do
-  stat -L -c '|%U %G %a' -- "$file"
-  sed -n '/-----BEGIN CERTIFICATE-----/,/-----END /{/PRIVATE KEY/q;p;}' -- "$file"
-  echo
-done"#;
+const READ_SCRIPT: &str = include_str!("read.sh");
 
 #[quorate_macros::boxed_futures]
 impl TlsFiles {

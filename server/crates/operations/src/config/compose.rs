@@ -159,7 +159,9 @@ pub(super) fn resolve(
                     }
                 }
                 "extends" => {
-                    return Err(unsupported(&format!("{path} uses extends")));
+                    return Err(unsupported(&format!(
+                        "{path} uses extends. Replace `extends:` with the lines that it includes"
+                    )));
                 }
                 _ => {}
             }
@@ -279,12 +281,8 @@ mod tests {
                     command:\n      - --name=n1\n      - *data\n";
         let config = project(text, &[("/opt/.env", "ADDRESS=10.0.0.1\n")]).unwrap();
         let open = config.with(&[("snapshot-count", Some("5".into()))]).unwrap();
-        let closed = open.with_loopback_port(2379).unwrap();
-        let shown = redact_file(&closed.files()[0].text);
-        assert!(
-            shown.contains("      - --snapshot-count=5\n") && shown.contains("[\"127.0.0.1:2379:2379\"]"),
-            "{shown}"
-        );
+        let shown = redact_file(&open.files()[0].text);
+        assert!(shown.contains("      - --snapshot-count=5\n"), "{shown}");
         assert!(!shown.contains("hunter2"), "{shown}");
     }
 }

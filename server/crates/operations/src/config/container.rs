@@ -2,7 +2,9 @@
 //!
 //! Settings keep the container's paths. [`MemberConfig::path`] translates them through the mounts.
 
-use super::resolve::{Context, ResolveError, ResolvedConfig, flag_to_variable, is_setting, lookup_files, not_found};
+use super::resolve::{
+    Context, ResolveError, ResolvedConfig, flag_to_variable, is_setting, lookup_files, not_found, variable_to_flag,
+};
 use super::{ConfigFile, FileRole, MemberConfig, command, inline, text, unit, yaml};
 use quorate_domain::clusters::Container;
 use std::collections::BTreeMap;
@@ -13,6 +15,9 @@ use std::path::{Path, PathBuf};
 const RUN_OPTIONS_WITHOUT_VALUE: &str = "detach disable-content-trust env-host http-proxy init interactive no-healthcheck no-hosts \
                         oom-kill-disable passwd privileged publish-all quiet read-only read-only-tmpfs replace rm rmi \
                         rootfs sig-proxy tls-verify tty unsetenv-all";
+
+/// Bitnami's start script uses this directory, whatever the container sets.
+const BITNAMI_DATA_DIR: &str = "/bitnami/etcd/data";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ContainerSpec {
@@ -174,17 +179,27 @@ pub(super) fn resolve(
         resolved.assigned_in.insert(name.clone(), file);
         variables.insert(name, value);
     }
-    // Bitnami's start script overrides `data-dir`, and deletes the data of a member that it considers removed.
+    let file = resolved.command_file.clone();
+    let mut image_settings = context.image_settings.clone();
     if words.is_empty() && spec.image.contains("bitnami") {
-        return Err(unsupported("Bitnami's start script changes the membership and can delete the data"));
+        if variables.get("ETCD_INITIAL_CLUSTER").is_some_and(|peers| peers.contains([',', ';'])) {
+            return Err(unsupported(&format!(
+                "with several members, Bitnami's start script changes the membership and can delete the data. In \
+                 {file}, set `entrypoint: etcd` and `ETCD_DATA_DIR={BITNAMI_DATA_DIR}`"
+            )));
+        }
+        variables.remove("ETCD_DATA_DIR");
+        image_settings.entry("data-dir".into()).or_insert(BITNAMI_DATA_DIR.into());
     }
+
     // Without a program, the image's entrypoint or default command runs etcd.
     if words.first().is_none_or(|word| word.starts_with('-')) {
         words.insert(0, "etcd".to_owned());
     }
     words[0].insert(0, ':');
-    let invocation =
-        command::parse(words, &variables).map_err(|reason| unsupported(&format!("its command {reason}")))?;
+    let invocation = command::parse(words, &variables).map_err(|reason| {
+        unsupported(&format!("its command {reason}. In {file}, make the command `etcd` with its flags"))
+    })?;
     let mut flags = invocation.flags;
     resolved.inline = flags.keys().chain(invocation.assignments.keys()).cloned().collect();
     variables.extend(invocation.assignments);
@@ -201,12 +216,26 @@ pub(super) fn resolve(
             resolved.settings = yaml::parse(&file.text)
                 .map_err(|reason| ResolveError::Invalid(format!("{path} is not valid YAML: {reason}")))?;
         }
-        None => resolved.merge_variables_and_flags(variables, flags, &files),
+        None => {
+            variables.retain(|variable, value| {
+                !value.is_empty() || !image_settings.contains_key(&variable_to_flag(variable))
+            });
+            image_settings
+                .retain(|name, _| !flags.contains_key(name) && !variables.contains_key(&flag_to_variable(name)));
+            variables.extend(image_settings.iter().map(|(name, value)| (flag_to_variable(name), value.clone())));
+            resolved.image_settings = image_settings;
+            resolved.merge_variables_and_flags(variables, flags, &files);
+        }
     }
     resolved.settings.retain(|_, value| !value.is_empty());
     let is_mounted = |name: &str| resolved.settings.get(name).map(|path| spec.mount(path).is_some());
     if is_mounted("data-dir") != Some(true) || is_mounted("wal-dir") == Some(false) {
-        return Err(unsupported("data-dir must be set, and the data must be on a bind mount or a named volume"));
+        let name = if is_mounted("data-dir") == Some(true) { "wal-dir" } else { "data-dir" };
+        let change = match resolved.settings.get(name) {
+            Some(path) => format!("add the volume `NAME:{path}`, with a copy of the data"),
+            None => "set data-dir to a directory on a volume".into(),
+        };
+        return Err(unsupported(&format!("the data must be on a bind mount or a named volume. In {file}, {change}")));
     }
     let binary = format!("/var/cache/quorate/images/{}/etcd", spec.image.replace(['/', ':', '@'], "_"));
     let (user, group) = context.data_owner.clone().unwrap_or_else(|| ("root".into(), "root".into()));
@@ -233,8 +262,7 @@ fn next_list_item(text: &str, flag: &Range<usize>) -> Option<Range<usize>> {
     (!text[flag.clone()].contains('=')).then_some(start..start + length)
 }
 
-/// Candidate texts that set or remove a setting. A new setting copies the form of `data-dir`, which is always set,
-/// or of `name`, because `data-dir` can be a YAML alias.
+/// Candidate texts that set or remove a setting. A new setting copies the form of `data-dir` or `name`.
 pub(super) fn edits(file: &ConfigFile, name: &str, value: Option<&str>) -> Vec<String> {
     let (text, variable, mut edits) = (file.text.as_str(), flag_to_variable(name), Vec::new());
     let value = value.map(|value| if file.is_unit() { value.replace('%', "%%") } else { value.to_owned() });
@@ -265,13 +293,16 @@ pub(super) fn edits(file: &ConfigFile, name: &str, value: Option<&str>) -> Vec<S
     for (line, key) in map_entries(text, "ETCD_DATA_DIR") {
         edits.push(text::insert_line(text, line.end, &format!("{}{}", &text[line.start..key], map_entry(&value))));
     }
-    if file.role == FileRole::Environment && text.contains("ETCD_DATA_DIR=") {
+    if file.role == FileRole::Environment && text.contains("ETCD_") {
         edits.push(text::insert_line(text, text.len(), &format!("{variable}={value}")));
     }
     let (flag, assignment) = (format!("--{name}={value}"), format!("{variable}={value}"));
-    for (anchor, word, option) in
-        [("data-dir", flag.clone(), ""), ("ETCD_DATA_DIR", assignment, "-e "), ("name", flag, "")]
-    {
+    for (anchor, word, option) in [
+        ("data-dir", flag.clone(), ""),
+        ("ETCD_DATA_DIR", assignment.clone(), "-e "),
+        ("name", flag, ""),
+        ("ETCD_ADVERTISE_CLIENT_URLS", assignment, "-e "),
+    ] {
         let plain = if text::is_plain(&word) { word.clone() } else { text::double_quoted(&word) };
         for found in inline::find(text, anchor) {
             let (start, line) = (found.span.start, text::line_at(text, found.span.start));
@@ -284,6 +315,28 @@ pub(super) fn edits(file: &ConfigFile, name: &str, value: Option<&str>) -> Vec<S
                 edits.push(text::splice(text, end, &format!(" {option}{plain}")));
             }
         }
+    }
+    if file.role == FileRole::Compose {
+        edits.extend(environment_edits(text, &format!("{variable}={value}"), &map_entry(&value)));
+    }
+    edits
+}
+
+/// Candidate texts that add a variable to the `environment` of each Compose service, in the form that it has.
+fn environment_edits(text: &str, assignment: &str, map_entry: &str) -> Vec<String> {
+    let mut edits = Vec::new();
+    for (line, _) in map_entries(text, "environment") {
+        let rest = text[line.end..].lines().find(|line| !line.trim().is_empty() && !text::is_comment(line));
+        let next = rest.unwrap_or_default();
+        let (indent, first) = next.split_at(next.len() - next.trim_start().len());
+        let entry = if first.starts_with('-') { &format!("- {}", text::double_quoted(assignment)) } else { map_entry };
+        edits.push(text::insert_line(text, line.end, &format!("{indent}{entry}")));
+    }
+
+    for (line, key) in map_entries(text, "image") {
+        let indent = &text[line.start..key];
+        let section = format!("{indent}environment:{}{indent}  {map_entry}", text::newline(text));
+        edits.push(text::insert_line(text, line.end, &section));
     }
     edits
 }
@@ -300,27 +353,17 @@ impl MemberConfig {
         Some(!entries.is_empty() && entries.iter().all(|entry| entry.starts_with("127.0.0.1:")))
     }
 
-    /// Publishes the host's `port` on loopback only. A listener on the container's own loopback would be unreachable.
-    pub(crate) fn with_loopback_port(&self, port: u16) -> Result<Self, String> {
-        let failed = || format!("cannot publish port {port} on 127.0.0.1. Publish it once, as {port}:CONTAINER_PORT");
-        let entries = self.resolved.container.as_ref().map(|spec| spec.port_mappings_for(port)).unwrap_or_default();
-        let [entry] = entries.as_slice() else { return Err(failed()) };
-        let local = format!("127.0.0.1:{port}:{}", entry.rsplit(':').next().unwrap_or_default());
-        let exec_start_override = self.override_with_exec_start();
-        for file in self.files.iter().filter(|file| !file.packaged).chain(&exec_start_override) {
-            // The entry can be written with variables, as in `${ADDRESS}:2379:2379`.
-            let words = file.text.split(|c: char| c.is_whitespace() || "\"',[]=".contains(c));
-            let written = words.filter(|word| word.contains('$') && word.contains(':')).chain([entry.as_str()]);
-            for (at, word) in written.flat_map(|word| file.text.match_indices(word)) {
-                let edited = text::splice(&file.text, at..at + word.len(), &local);
-                if let Ok(after) = self.with_files(self.with_file_text(file, edited))
-                    && after.publishes_on_loopback_only(port) == Some(true)
-                {
-                    return Ok(after);
-                }
-            }
-        }
-        Err(failed())
+    pub(crate) fn has_own_network(&self) -> bool {
+        self.resolved.container.as_ref().is_some_and(|spec| !spec.host_network)
+    }
+
+    pub(crate) fn has_flags(&self) -> bool {
+        !self.resolved.inline.is_empty()
+    }
+
+    /// The settings of the image that the container's definition does not override.
+    pub(crate) fn image_settings(&self) -> &BTreeMap<String, String> {
+        &self.resolved.image_settings
     }
 }
 
@@ -341,7 +384,6 @@ mod tests {
             let edited = config.with(&[("snapshot-count", Some("5".into()))]).unwrap();
             assert_eq!(edited.with(&[("snapshot-count", None)]).unwrap().files(), config.files());
             assert_eq!(config.publishes_on_loopback_only(2379), Some(false));
-            assert!(config.with_loopback_port(2379).unwrap().files()[0].text.contains("-p 127.0.0.1:2379:2379 "));
             assert!(config.with(&[("data-dir", Some("/unmounted".into()))]).is_err());
         }
     }
@@ -355,7 +397,6 @@ mod tests {
         let edited = config.with(&[("name", Some("n2".into())), ("snapshot-count", Some("5".into()))]).unwrap();
         assert_eq!(edited.files()[0], config.files()[0]);
         assert!(edited.files()[1].text.contains("-e ETCD_SNAPSHOT_COUNT=5 --env ETCD_NAME=n2 image"));
-        assert_eq!(config.with_loopback_port(2379).unwrap().publishes_on_loopback_only(2379), Some(true));
         let with_password = generated(&unit.replace("--rm", "--env ROOT_PASSWORD=x"));
         let edited = with_password.with(&[("name", Some("n2".into()))]).unwrap();
         assert!(edited.files()[1].text.contains("ROOT_PASSWORD=x"));

@@ -61,13 +61,15 @@ impl MemberConfig {
         };
         let exec_start_override = self.override_with_exec_start();
         let container_files = self.files.iter().chain(&exec_start_override);
-        let container_files = container_files.filter(|file| self.container().is_some() && !is_yaml && !file.packaged);
+        let container_files = container_files
+            .filter(|file| self.container().is_some() && !is_yaml && !file.packaged && !file.is_quadlet());
         let container_candidates = container_files.flat_map(|file| {
             container::edits(file, name, value).into_iter().map(move |text| self.with_file_text(file, text))
         });
         let candidates: Vec<CandidateFiles> = container_candidates.chain(candidates).collect();
         let mut expected = self.settings().clone();
         expected.remove(name);
+        let value = value.or(self.context.image_settings.get(name).map(String::as_str));
         expected.extend(value.map(|value| (name.to_owned(), value.to_owned())));
         let mut edited = candidates.into_iter().filter_map(|files| self.with_files(files).ok());
         let verified = edited.find(|after| {

@@ -8,7 +8,7 @@ use crate::service::container::ContainerService;
 use crate::service::static_pod::{self, MANIFEST, PENDING_MANIFEST};
 use crate::steps::current_and_legacy_paths;
 use crate::steps::files::{Ownership, backup_path};
-use quorate_domain::clusters::{Container, Layout};
+use quorate_domain::clusters::Layout;
 use quorate_domain::etcd::conf::FENCE_DROP_IN;
 use quorate_remote::{Command, Host, RemoteError};
 use std::time::Duration;
@@ -50,11 +50,17 @@ impl MemberConfig {
     }
 
     pub(crate) async fn try_read_layout(host: &Host, layout: &Layout) -> Result<Self, ReadError> {
-        if let Some(service) = layout.container.as_deref().filter(|_| layout.unit.is_empty()) {
-            return Box::pin(Self::read_compose(host, service)).await;
+        if layout.is_plain_container() {
+            return Err(ReadError::Unsupported(layout.unmanaged_reason.clone()));
+        }
+
+        let context = Context { image_settings: layout.image_settings.clone(), ..Context::default() };
+        if layout.container.is_some() && layout.unit.is_empty() {
+            let context = Context { compose: layout.container.clone(), ..context };
+            return Box::pin(Self::read_referenced_files(host, "", Vec::new(), context)).await;
         }
         if !layout.is_static_pod() {
-            return Box::pin(Self::try_read(host, &layout.unit)).await;
+            return Box::pin(Self::read_unit(host, &layout.unit, context)).await;
         }
         match Box::pin(Self::read_static_pod(host)).await? {
             (_, Some(other)) => Err(ReadError::Files(format!(
@@ -96,10 +102,10 @@ impl MemberConfig {
 
     /// Reads the configuration of the etcd that `unit` starts.
     pub async fn read(host: &Host, unit: &str) -> Result<Self, CallError> {
-        Self::try_read(host, unit).await.map_err(CallError::from)
+        Self::read_unit(host, unit, Context::default()).await.map_err(CallError::from)
     }
 
-    pub(crate) async fn try_read(host: &Host, unit: &str) -> Result<Self, ReadError> {
+    async fn read_unit(host: &Host, unit: &str, context: Context) -> Result<Self, ReadError> {
         let mut fields = run(host, &["unit", unit]).await?.into_iter();
         let mut next = || fields.next().unwrap_or_default();
         let mut context = Context {
@@ -109,11 +115,11 @@ impl MemberConfig {
             home: next(),
             etcd: next(),
             allows_comment_continuation: next().parse::<u32>().is_ok_and(|systemd| systemd < 254),
-            ..Context::default()
+            ..context
         };
         let mut files: Vec<ConfigFile> = Vec::new();
         for mut file in parse(fields.as_slice(), FileRole::DropIn) {
-            if !file.loaded_as.ends_with(".conf") {
+            if !file.loaded_as.ends_with(".conf") && !file.is_quadlet() {
                 file.role = FileRole::Unit;
             }
             // A drop-in in /etc overrides a drop-in with the same name in another directory.
@@ -126,11 +132,6 @@ impl MemberConfig {
             context.wrapper_script = Box::pin(host.run(read.root().deadline(DEADLINE))).await?.text().into_owned();
         }
         Box::pin(Self::read_referenced_files(host, unit, files, context)).await
-    }
-
-    pub(crate) async fn read_compose(host: &Host, service: &Container) -> Result<Self, ReadError> {
-        let context = Context { compose: Some(Box::new(service.clone())), ..Context::default() };
-        Box::pin(Self::read_referenced_files(host, "", Vec::new(), context)).await
     }
 
     /// Looks up a container's named volumes and the owner of its data. The owner is read from the data directory,

@@ -23,9 +23,9 @@ show() {
 }
 case $mode in
   unit)
-    properties=$(systemctl show --property=FragmentPath,DropInPaths,User -- "$1") || exit
+    properties=$(systemctl show --property=FragmentPath,SourcePath,DropInPaths,User -- "$1") || exit
     while IFS='=' read -r key value; do
-      case $key in User) user=$value ;; FragmentPath) fragment=$value ;; DropInPaths) drop_ins=$value ;; esac
+      case $key in User) user=$value ;; FragmentPath) fragment=$value ;; SourcePath) source=$value ;; DropInPaths) drop_ins=$value ;; esac
     done <<END
 $properties
 END
@@ -34,7 +34,8 @@ END
       "$(PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin; command -v etcd)" \
       "$(systemctl --version 2>/dev/null | sed -n '1s/^systemd \([0-9]*\).*/\1/p')"
     # systemd lists a new drop-in only after a reload.
-    show "$fragment" "/etc/systemd/system/$1.d/"*.conf $drop_ins ;;
+    show "$fragment" "/etc/systemd/system/$1.d/"*.conf $drop_ins
+    case $source in *.container) show "$source" "$source.d/"*.conf ;; esac ;;
   pattern) IFS=; show $1 "${2:-}" "${3:-}" ;;
   paths) show "$@" ;;
 esac

@@ -4,8 +4,8 @@ mod launch;
 mod sandbox;
 
 use super::{
-    ConfigFile, FileRole, MemberConfig, command, compose, container, env_file, inline, manifest, secrets, text, unit,
-    yaml,
+    ConfigFile, FileRole, MemberConfig, command, compose, container, env_file, inline, manifest, quadlet, secrets,
+    text, unit, yaml,
 };
 use quorate_domain::clusters::Container;
 use std::collections::BTreeMap;
@@ -29,6 +29,8 @@ pub(super) struct Context {
     pub volumes: BTreeMap<String, String>,
     /// The user and group IDs that own a container's data, unless root owns it.
     pub data_owner: Option<(String, String)>,
+    /// The defaults that a container's image or its start script supplies.
+    pub image_settings: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,6 +54,7 @@ pub(super) struct ResolvedConfig {
     /// The image of a static pod.
     pub image: Option<String>,
     pub container: Option<Box<container::ContainerSpec>>,
+    pub image_settings: BTreeMap<String, String>,
     pub sandbox: sandbox::Sandbox,
     /// etcd's arguments, and the variables that affect it.
     pub arguments: Vec<String>,
@@ -111,7 +114,9 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     if let Some(service) = context.compose.as_deref().cloned() {
         return compose::resolve(service, files, context);
     }
-    files.sort_by_key(|file| (file.role, (file.role == FileRole::DropIn).then(|| file.name().to_owned())));
+    files.sort_by_key(|file| {
+        (file.role, (file.role == FileRole::DropIn && file.name().ends_with(".conf")).then(|| file.name().to_owned()))
+    });
     if files.first().is_none_or(|file| file.role != FileRole::Unit) {
         return Err(ResolveError::Invalid(format!("unit file {name} not found")));
     }
@@ -149,8 +154,9 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     if let Ok((engine, _, arguments)) =
         command::find_program(service.command.clone(), &variables, container::is_container_engine)
     {
-        let definition =
+        let mut definition =
             container::parse_run_command((engine.as_str(), arguments), &variables, &files, &context, &resolved)?;
+        quadlet::apply_source(name, &mut definition, &files, &context, &mut resolved);
         return container::resolve(name, definition, files, context, resolved);
     }
     let invocation = command::parse(service.command.clone(), &variables).map_err(|reason| {
@@ -198,7 +204,7 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
 
 fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut ResolvedConfig) -> ServiceSection {
     let mut service = ServiceSection::default();
-    for file in files.iter().filter(|file| file.is_unit()) {
+    for file in files.iter().filter(|file| file.is_unit() && !file.is_quadlet()) {
         for directive in unit::service_directives(&file.text) {
             let value = unit::expand_specifiers(&directive.value(), name, context);
             let words = directive.words().into_iter().map(|word| unit::expand_specifiers(&word.text, name, context));

@@ -8,7 +8,7 @@ use std::ops::Range;
 /// The placeholder for line breaks and comments within a continued line, so that offsets still match the file.
 const CONTINUATION_PADDING: char = '\0';
 
-/// A `Key=value` directive in the `[Service]` section.
+/// A `Key=value` directive.
 pub(super) struct Directive {
     pub key: String,
     /// The byte range of all lines of the directive.
@@ -34,7 +34,17 @@ impl Directive {
 }
 
 pub(super) fn service_directives(text: &str) -> Vec<Directive> {
-    let (mut directives, mut in_service) = (Vec::new(), false);
+    section_directives(text, "[Service]")
+}
+
+/// The section whose `Environment=` reaches etcd.
+fn environment_section(text: &str) -> Vec<Directive> {
+    let is_quadlet = text.lines().any(|line| line.trim() == "[Container]");
+    section_directives(text, if is_quadlet { "[Container]" } else { "[Service]" })
+}
+
+pub(super) fn section_directives(text: &str, header: &str) -> Vec<Directive> {
+    let (mut directives, mut in_section) = (Vec::new(), false);
     let mut continued: Option<(usize, String)> = None;
     for (at, line) in lines(text).chain([(text.len(), "")]) {
         if is_comment(line) {
@@ -50,8 +60,8 @@ pub(super) fn service_directives(text: &str) -> Vec<Directive> {
             joined.extend(repeat_n(CONTINUATION_PADDING, line.len() - body.len()));
             continued = Some((start, joined));
         } else if joined.trim_start().starts_with('[') {
-            in_service = joined.trim() == "[Service]";
-        } else if let Some((key, value)) = joined.split_once('=').filter(|_| in_service) {
+            in_section = joined.trim() == header;
+        } else if let Some((key, value)) = joined.split_once('=').filter(|_| in_section) {
             directives.push(Directive {
                 key: key.trim().into(),
                 lines: start..at + line.len(),
@@ -127,7 +137,7 @@ pub(super) fn expand_specifiers(text: &str, unit: &str, context: &Context) -> St
 }
 
 pub(super) fn environment(text: &str) -> Vec<Directive> {
-    service_directives(text).into_iter().filter(|directive| directive.key == "Environment").collect()
+    environment_section(text).into_iter().filter(|directive| directive.key == "Environment").collect()
 }
 
 fn assigns(word: &Word, name: &str) -> bool {
@@ -169,9 +179,9 @@ pub(super) fn unset_variable(text: &str, name: &str) -> String {
     text
 }
 
-/// Adds a line at the end of the `[Service]` section.
+/// Adds a line at the end of the `[Service]` section, or of Quadlet's `[Container]` section.
 pub(super) fn append(text: &str, line: &str) -> String {
-    match service_directives(text).last() {
+    match environment_section(text).last() {
         Some(last) => insert_line(text, last.lines.end, line),
         None => {
             let text = insert_line(text, text.len(), "[Service]");

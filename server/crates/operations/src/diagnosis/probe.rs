@@ -16,10 +16,12 @@ use quorate_domain::backups::snapshots::{SurvivorState, WalState};
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::clusters::config::Settings;
 use quorate_domain::etcd::version::Arch;
+use quorate_domain::hosts::PortReachability;
 use quorate_domain::monitoring::diagnosis::{
     ConfigError, Data, DataFileStatus, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,
 };
 use quorate_domain::names::split_url;
+use quorate_domain::redaction::redact_setting;
 use quorate_remote::{Command, Host, JournalStart};
 use serde_json::Value;
 use std::time::Duration;
@@ -47,13 +49,6 @@ const LOGGED_SETTINGS: [&str; 6] = [
 /// The settings that name TLS files. Each key setting directly follows its certificate setting.
 const TLS_SETTINGS: [&str; 6] =
     ["cert-file", "key-file", "peer-cert-file", "peer-key-file", "trusted-ca-file", "peer-trusted-ca-file"];
-
-/// Prints each `name address port` entry that does not accept a connection.
-const UNREACHABLE_PEERS_SCRIPT: &str = r#"command -v bash >/dev/null || exit 0
-while [ $# -gt 0 ]; do
-  { timeout 2 bash -c ': <"/dev/tcp/$1/$2"' bash "$2" "$3" 2>/dev/null || echo "$1 at $2:$3"; } &
-  shift 3
-done; wait"#;
 
 /// The facts about a host that only a repair or a restart needs.
 #[derive(Default)]
@@ -83,7 +78,8 @@ pub(super) async fn read(
         Ok(config) => (status?, Ok(config)),
         Err(ReadError::Files(reason)) => (status?, Err(ConfigError::Invalid(quotable(&reason)))),
         Err(ReadError::Unsupported(reason)) => {
-            unverified = Some(quotable(&reason));
+            // A plain container restarts with the same command and variables.
+            unverified = (!member.layout.is_plain_container()).then(|| quotable(&reason));
             (status?, Err(ConfigError::Unsupported))
         }
         Err(error) => return Err(error.into()),
@@ -133,6 +129,7 @@ pub(super) async fn read(
         NextStartConfig { tls_problem: tls_error.or(next.tls_problem), ..next }
     });
 
+    let has_own_network = config.as_ref().is_ok_and(MemberConfig::has_own_network);
     let mut inspection = MemberInspection {
         unit: member.layout.unit.clone(),
         state: status.presence,
@@ -141,9 +138,9 @@ pub(super) async fn read(
         hold: status.held.then(|| service.hold_path()),
         running: is_running.then(|| process(&probe_output)),
         next: next.map_err(Clone::clone),
-        addresses: probe_output.addresses(),
+        addresses: if has_own_network { Vec::new() } else { probe_output.addresses() },
         // The engine's proxy listens for a running container.
-        listeners: match is_running && member.layout.is_containerized() {
+        listeners: match has_own_network || (is_running && member.layout.is_containerized()) {
             true => Vec::new(),
             false => probe_output.listeners(pid.unwrap_or(status.pid)),
         },
@@ -161,6 +158,13 @@ pub(super) async fn read(
         }
         (Some(running), Ok(_)) if !running.all_settings_known => {
             running.settings = logged_settings(&service.startup_log(host).await?);
+        }
+        (Some(running), Ok(config)) if config.container().is_some() => {
+            // A start script also exports variables that are not settings, and etcd has a default data directory.
+            running.settings.retain(|name, value| config.get(name).is_some() || redact_setting(name, value) == *value);
+            if config.image_settings().contains_key("data-dir") {
+                running.settings.insert("data-dir".into(), running.data_dir.clone());
+            }
         }
         // A member that is starting may not have written its data yet.
         (None, Ok(config)) if status.presence != SurvivorState::Running || status.restarts > 0 => {
@@ -194,7 +198,8 @@ fn command(member: &ClusterMemberRecord, config: Option<&MemberConfig>, status: 
     let unit = member.layout.unit.as_str();
     let Some(config) = config else {
         let data = if member.data_dir.is_empty() { "/" } else { &member.data_dir };
-        let command = command.args(["none", &status.pid.to_string(), "root", "root", "", unit, "/bin/false"]);
+        let sandbox = if member.layout.is_containerized() { "container" } else { "none" };
+        let command = command.args([sandbox, &status.pid.to_string(), "root", "root", "", unit, "/bin/false"]);
         return command.args(["data", data, data, "wal", data, data]).stdin("\n");
     };
 
@@ -386,13 +391,15 @@ async fn data(host: &Host, member: &ClusterMemberRecord, config: &MemberConfig) 
 
 /// The peers whose peer port the host cannot connect to.
 pub(super) async fn unreachable_peers(host: &Host, peers: &[&ClusterMemberRecord]) -> Vec<String> {
-    let entry = |peer: &&ClusterMemberRecord| {
-        split_url(&peer.peer_url).ok().map(|(address, port)| [peer.name.clone(), address, port.to_string()])
-    };
-    let arguments: Vec<String> = peers.iter().filter_map(entry).flatten().collect();
-    let command = Command::script(UNREACHABLE_PEERS_SCRIPT, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
-    let Ok(output) = host.run(command.deadline(PROBE_TIMEOUT)).await else { return Vec::new() };
-    let mut peers: Vec<String> = output.text().lines().map(str::to_owned).collect();
+    // The host is not on the network of a container that needs a route.
+    let peers = peers.iter().filter(|peer| peer.layout.route.is_none());
+    let (names, targets): (Vec<_>, Vec<_>) =
+        peers.filter_map(|peer| Some((&peer.name, split_url(&peer.peer_url).ok()?))).unzip();
+    let results = quorate_remote::ports::probe(host, &targets).await.unwrap_or_default();
+
+    let failed = names.iter().zip(&targets).zip(results).filter(|(_, result)| *result != PortReachability::Open);
+    let mut peers: Vec<String> =
+        failed.map(|((name, (address, port)), _)| format!("{name} at {address}:{port}")).collect();
     peers.sort();
     peers
 }

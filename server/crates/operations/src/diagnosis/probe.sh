@@ -117,6 +117,11 @@ if [ "$pid" = 0 ] && [ -n "$unit" ]; then
     sed 's/\\\\/\\/g' | xargs -r systemctl show --property=Id,ActiveState --)"
 fi 2>/dev/null
 
+if command -v selinuxenabled >/dev/null && selinuxenabled; then
+  say denials "$({ tail -n 5000 /var/log/audit/audit.log || journalctl --dmesg --lines=5000 --output=cat; } 2>/dev/null |
+    grep 'avc: *denied.*etcd.*permissive=0' | tail -n 1)"
+fi
+
 [ "$(cat /proc/sys/net/ipv4/ip_nonlocal_bind)" = 1 ] || say addresses "$(ip -o address)"
 say listeners "$(ss -Hltnp)"
 

@@ -1,78 +1,124 @@
-//! Finds etcd in Compose services, and in systemd units that run Docker or Podman.
+//! Finds etcd in Docker and Podman containers, and the Compose service or systemd unit that defines each.
 
 use super::command_output;
-use super::process::{EtcdServer, layout_of};
+use super::process::{EtcdServer, ProcessInfo, layout_of};
 use crate::config::MemberConfig;
 use crate::error::CallError;
-use crate::service::ServiceManager;
-use crate::service::container::ContainerService;
-use quorate_domain::clusters::Container;
+use quorate_domain::clusters::{Container, Layout};
 use quorate_remote::{Command, Host};
+use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Prints `unit NAME` for each systemd unit that mentions etcd, and `compose` followed by four labels for each Compose
-/// container that does. Docker is queried only if it is running, because a query would start it.
-const LIST_SCRIPT: &str = r#"grep -lsE '^Exec[A-Za-z]*=.*(docker|podman)' /etc/systemd/system/*.service /usr/lib/systemd/system/*.service \
-  /run/systemd/generator/*.service | xargs -r grep -li etcd | sed 's|.*/|unit\t|'
-grep -qsx dockerd /proc/[0-9]*/comm || exit 0
-l='{{.Label "com.docker.compose'
-docker ps --all --no-trunc --filter label=com.docker.compose.oneoff=False --format \
-  "compose\t$l.service\"}}\t$l.project\"}}\t$l.project.working_dir\"}}\t$l.project.config_files\"}}\t{{.Image}} {{.Command}}" |
-  grep -i etcd | cut -f1-5"#;
+const LIST_SCRIPT: &str = include_str!("containers.sh");
+const INSPECT_FORMAT: &str = "[{{json .Name}}, {{json .Config.Labels}}, {{json .NetworkSettings.Ports}}]";
+const COMPOSE_LABELS: [&str; 4] = ["service", "project", "project.working_dir", "project.config_files"];
 
 /// The containers whose definition the console understands, whether they run or not.
 pub(crate) async fn container_servers(host: &Host) -> Result<Vec<EtcdServer>, CallError> {
-    let listed = command_output(host, Command::script(LIST_SCRIPT, &[])).await?;
     let mut servers = Vec::new();
-    for line in listed.lines().collect::<BTreeSet<&str>>() {
-        let config = match line.strip_prefix("unit\t") {
-            Some(unit) => Box::pin(MemberConfig::try_read(host, unit)).await,
-            None => {
-                let Some(service) = parse_compose_service(line) else { continue };
-                Box::pin(MemberConfig::read_compose(host, &service)).await
-            }
-        };
-        if let Ok(config) = config
-            && config.container().is_some()
-        {
-            let data_dir = config.path("data-dir").unwrap_or_default();
-            let server = EtcdServer::from_settings(config.settings(), "/");
-            servers.push(EtcdServer { layout: layout_of(&config), data_dir, config: Some(config), ..server });
-        }
+    for layout in definitions(host).await? {
+        servers.extend(read_server(host, &layout).await);
     }
     Ok(servers)
 }
 
-/// The container in which the process `pid` runs, with its data in the container's `data_dir`.
-pub(super) async fn container_of(host: &Host, pid: &str, data_dir: &str) -> Result<Option<EtcdServer>, CallError> {
-    for server in container_servers(host).await? {
-        let service = crate::service::of(&server.layout);
-        if service.status(host).await.is_ok_and(|status| status.pid.to_string() == pid) {
-            // The definition can name a different data directory than the running process uses, if it was edited after
-            // the start or depends on a shell variable.
-            let container_data_path = format!("/proc/{pid}/root{data_dir}");
-            let compare = Command::script(
-                r#"[ "$1" -ef "$2" ] && echo same"#,
-                &[container_data_path.as_str(), server.data_dir.as_str()],
-            );
-            return Ok((command_output(host, compare).await?.trim() == "same").then_some(server));
-        }
-    }
-    Ok(None)
+async fn definitions(host: &Host) -> Result<Vec<Layout>, CallError> {
+    let listed = command_output(host, Command::script(LIST_SCRIPT, &[])).await?;
+    let layout = |line: &str| match line.strip_prefix("unit\t") {
+        Some(unit) => Some(Layout { unit: unit.into(), ..Layout::default() }),
+        None => parse_compose_service(line).map(|service| container_layout(service, "")),
+    };
+    Ok(listed.lines().collect::<BTreeSet<&str>>().into_iter().filter_map(layout).collect())
 }
 
-/// Why the console cannot read the Compose service in which the process `pid` runs.
-pub(super) async fn compose_error(host: &Host, pid: &str) -> Result<Option<String>, CallError> {
-    let listed = command_output(host, Command::script(LIST_SCRIPT, &[])).await?;
-    let containers: Vec<Container> = listed.lines().filter_map(parse_compose_service).collect();
-    for container in containers {
-        let service = ContainerService::new(&container, "");
-        if service.status(host).await.is_ok_and(|status| status.pid.to_string() == pid) {
-            let config = Box::pin(MemberConfig::read_compose(host, &container)).await;
-            return Ok(config.err().map(|error| error.to_string()));
+fn container_layout(container: Container, unmanaged_reason: &str) -> Layout {
+    Layout { container: Some(container.into()), ..Layout::unmanaged(unmanaged_reason) }
+}
+
+async fn read_server(host: &Host, layout: &Layout) -> Result<EtcdServer, CallError> {
+    let config = MemberConfig::read_layout(host, layout).await?;
+    config.container().ok_or("the unit runs no container")?;
+
+    let (data_dir, has_own_network) = (config.path("data-dir").unwrap_or_default(), config.has_own_network());
+    let server = EtcdServer::from_settings(config.settings(), "/");
+    Ok(EtcdServer { layout: layout_of(&config), data_dir, has_own_network, config: Some(config), ..server })
+}
+
+/// Completes `observed`, the server of a running process, with its container. `None` if no engine knows the process.
+pub(super) async fn container_of(
+    host: &Host,
+    running: &ProcessInfo,
+    observed: &EtcdServer,
+) -> Result<Option<EtcdServer>, CallError> {
+    let Some((engine, id)) = running.container_id() else { return Ok(None) };
+    let inspect = Command::new([engine, "container", "inspect", "--format", INSPECT_FORMAT, id]);
+    let output = command_output(host, inspect).await?;
+    let Ok((name, labels, ports)) = serde_json::from_str::<(String, Value, Value)>(&output) else { return Ok(None) };
+
+    let labels = COMPOSE_LABELS.map(|label| labels[format!("com.docker.compose.{label}")].as_str().unwrap_or_default());
+    let service = parse_compose_service(&format!("compose\t{}", labels.join("\t")));
+    let candidates = match service.filter(|service| engine == "docker" && !service.directory.is_empty()) {
+        Some(service) => vec![container_layout(service, "")],
+        None => definitions(host).await?.into_iter().filter(|layout| !layout.unit.is_empty()).collect(),
+    };
+
+    let (name, project) = (name.trim_start_matches('/').to_owned(), labels[1].to_owned());
+    let plain = Container { engine: engine.into(), name, project, ..Container::default() };
+    let server = match defined_server(host, running, observed, &plain.name, candidates).await {
+        Ok(server) => server,
+        Err(reason) => EtcdServer { layout: container_layout(plain.clone(), &reason.to_string()), ..observed.clone() },
+    };
+
+    let mut server = EtcdServer { has_own_network: running.has_own_network, container: Some(plain), ..server };
+    server.published = published_addresses(&ports, server.listen_port());
+    Ok(Some(server))
+}
+
+/// The server as one of `candidates` defines it, or the reason why the console cannot edit its definition.
+async fn defined_server(
+    host: &Host,
+    running: &ProcessInfo,
+    observed: &EtcdServer,
+    name: &str,
+    candidates: Vec<Layout>,
+) -> Result<EtcdServer, CallError> {
+    let mut reason =
+        format!("its etcd runs in the container {name}. Define that container in a Compose file or a unit").into();
+    for layout in candidates {
+        let server =
+            match read_server(host, &Layout { image_settings: running.variable_settings(observed), ..layout }).await {
+                Ok(server) => server,
+                Err(error) => {
+                    reason = error;
+                    continue;
+                }
+            };
+        let Some((config, container)) = server.config.as_ref().zip(server.layout.container.as_ref()) else { continue };
+        if !config.unit.is_empty() && container.name != name {
+            continue;
         }
+
+        let file = &config.main_file().path;
+        if running.has_flags() && !config.has_flags() {
+            return Err(
+                format!("its image passes flags to etcd. In {file}, make the command `etcd` with those flags").into()
+            );
+        }
+        // The definition can have been edited after the start, or depend on a shell variable.
+        let used = format!("/proc/{}/root{}", running.pid, observed.data_dir);
+        let compare = Command::script(r#"[ "$1" -ef "$2" ] && echo same"#, &[&used, &server.data_dir]);
+        return match command_output(host, compare).await?.trim() {
+            "same" => Ok(server),
+            _ => Err(format!("its container does not use {}. Correct the volume in {file}", server.data_dir).into()),
+        };
     }
-    Ok(None)
+    Err(reason)
+}
+
+/// The host's addresses and ports at which the engine publishes a container's `port`.
+fn published_addresses(ports: &Value, port: u16) -> Vec<(String, u16)> {
+    let address = |entry: &Value| Some((entry["HostIp"].as_str()?.into(), entry["HostPort"].as_str()?.parse().ok()?));
+    ports[format!("{port}/tcp")].as_array().into_iter().flatten().filter_map(address).collect()
 }
 
 fn parse_compose_service(line: &str) -> Option<Container> {

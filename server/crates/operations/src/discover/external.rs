@@ -1,7 +1,7 @@
 //! Describes etcd servers that a container runtime or a Kubernetes distribution starts.
 
 use super::command_output;
-use super::containers::{compose_error, container_of};
+use super::containers::container_of;
 use super::process::{EtcdServer, ProcessInfo};
 use crate::config::MemberConfig;
 use crate::error::CallError;
@@ -43,19 +43,16 @@ pub(super) async fn server(
     {
         return Ok(Some(pod));
     }
-    if distribution.is_none()
-        && !is_static_pod(&container_mountinfo)
-        && let Some(container) = Box::pin(container_of(host, &running.pid, &server.data_dir)).await?
-    {
-        return Ok(Some(container));
-    }
-    let layout = match distribution.or(is_static_pod(&container_mountinfo).then_some(Manager::StaticPod)) {
-        Some(manager) => Layout::managed_by(manager),
-        None => match Box::pin(compose_error(host, &running.pid)).await? {
-            Some(reason) => Layout::unmanaged(reason),
-            None => Layout::unmanaged(running.unit().err().unwrap_or_default()),
+
+    let server = match distribution.or(is_static_pod(&container_mountinfo).then_some(Manager::StaticPod)) {
+        Some(manager) => EtcdServer { layout: Layout::managed_by(manager), ..server },
+        None => match Box::pin(container_of(host, running, &server)).await? {
+            Some(defined) if defined.config.is_some() => return Ok(Some(defined)),
+            Some(plain) => plain,
+            None => EtcdServer { layout: Layout::unmanaged(running.unit().err().unwrap_or_default()), ..server },
         },
     };
+
     // A path without a volume is dropped, because the same path on the host is a different file.
     settings.retain(|name, value| {
         if name.ends_with("-file") {
@@ -64,7 +61,7 @@ pub(super) async fn server(
         !value.is_empty()
     });
     let data_dir = host_path(&server.data_dir, &container_mountinfo, &host_mountinfo).unwrap_or_default();
-    Ok(Some(EtcdServer { layout, data_dir, observed: Some(MemberConfig::observed(settings)), ..server }))
+    Ok(Some(EtcdServer { data_dir, observed: Some(MemberConfig::observed(settings)), ..server }))
 }
 
 /// The pod in kubeadm's manifest, whether it runs or not.

@@ -8,7 +8,7 @@ use crate::membership::{addresses_of, has_address, host_of};
 use crate::route;
 use futures::{StreamExt, stream};
 use quorate_domain::HostId;
-use quorate_domain::clusters::{Layout, is_local_url};
+use quorate_domain::clusters::{ClientRoute, Layout, is_local_url};
 use quorate_domain::hosts::{HostSummary, Trust};
 use quorate_domain::names::{is_loopback, split_url};
 use quorate_remote::Command;
@@ -45,6 +45,15 @@ impl<'p> Locator<'p> {
     pub async fn servers_running_on(&mut self, host: &HostSummary) -> Result<Vec<EtcdServer>, CallError> {
         self.inspect(vec![host.clone()], MATCHED_HOST_DEADLINE).await;
         self.running.get(&host.id).cloned().unwrap_or_else(|| Ok(Vec::new()))
+    }
+
+    /// Prefers `server` and its Compose project on `host`, because several projects can advertise the same URLs.
+    pub fn prefer(&mut self, host: &HostId, server: &EtcdServer) {
+        self.selected_host = Some(host.clone());
+        if let Some(Ok(running)) = self.running.get_mut(host).filter(|_| server.has_own_network) {
+            running.retain(|other| other.compose_project() == server.compose_project());
+            running.insert(0, server.clone());
+        }
     }
 
     /// Returns the location of each member. Each entry of `members` lists a member's peer and client URLs.
@@ -170,11 +179,19 @@ impl Planner {
     /// The layout and the data directory of the member with these peer and client URLs on `host`.
     pub async fn discover_member(&self, host: &HostSummary, urls: &[String]) -> Result<(Layout, String), CallError> {
         let host_has_member_address = has_address(host, &addresses_of(urls));
-        let matched = Locator::new(self, &[], None).find_on_host(host, urls, host_has_member_address).await?;
-        let process = matched.ok_or_else(|| {
+        let mut locator = Locator::new(self, &[], None);
+        let matched = locator.find_on_host(host, urls, host_has_member_address).await?;
+        let mut process = matched.ok_or_else(|| {
             format!("No etcd process or unit on {} advertises {}. Choose another host", host.name, urls.join(" or "))
         })?;
-        Ok((process.layout, process.data_dir))
+
+        let has_sibling =
+            |other: &EtcdServer| other.layout != process.layout && other.compose_project() == process.compose_project();
+        if process.compose_project().is_some() && locator.servers_running_on(host).await?.iter().any(has_sibling) {
+            process.share_host();
+        }
+        let route = (process.has_own_network && !host_has_member_address).then_some(ClientRoute::Container);
+        Ok((Layout { route, ..process.layout }, process.data_dir))
     }
 }
 

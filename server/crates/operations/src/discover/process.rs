@@ -1,31 +1,19 @@
 //! Interprets what `/proc` reports about etcd processes. Has no I/O.
 
 use crate::config::{FileRole, MemberConfig, process_settings};
-use quorate_domain::clusters::Layout;
+use crate::restoring::settings::with_listen_port;
+use quorate_domain::clusters::{Container, Layout, client_url};
 use quorate_domain::names::split_url;
+use quorate_domain::redaction::redact_setting;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Prints NUL-terminated `key=value` records for each etcd process that listens on a TCP port, which excludes `etcd
-/// --version`. Only etcd's own environment variables leave the host.
-pub(super) const LIST_PROCESSES_SCRIPT: &str = r#"say() { printf '%s=%s\000' "$1" "$2"; }
-for p in /proc/[0-9]*; do
-  { read -r name <"$p/comm"; } 2>/dev/null && [ "$name" = etcd ] || continue
-  listeners=$(cat "$p/net/tcp" "$p/net/tcp6" 2>/dev/null | awk '$4 == "0A" { print "socket:[" $10 "]" }')
-  [ -n "$listeners" ] && ls -l "$p/fd/" | grep -qF "$listeners" || continue
-  parent=$(sed -n 's/^PPid:[[:space:]]*//p' "$p/status")
-  say pid "${p#/proc/}"
-  say parent "$parent"
-  say parent_program "$(readlink "/proc/$parent/exe")"
-  say directory "$(readlink "$p/cwd")"
-  say cgroup "$(cat "$p/cgroup")"
-  sed -z '1d; s/^/argument=/' "$p/cmdline"
-  sed -zn '/^ETCD_/p' "$p/environ"
-done"#;
+pub(super) const LIST_PROCESSES_SCRIPT: &str = include_str!("processes.sh");
 
 #[derive(Default)]
 pub(super) struct ProcessInfo {
     pub pid: String,
     pub directory: String,
+    pub has_own_network: bool,
     parent_pid: String,
     parent_program: String,
     cgroup: String,
@@ -46,6 +34,7 @@ impl ProcessInfo {
                 "parent" => process.parent_pid = value,
                 "parent_program" => process.parent_program = value,
                 "directory" => process.directory = value,
+                "own_network" => process.has_own_network = !value.is_empty(),
                 "cgroup" => process.cgroup = value,
                 "argument" => process.arguments.push(value),
                 _ => _ = process.variables.insert(key.to_owned(), value),
@@ -64,6 +53,25 @@ impl ProcessInfo {
     pub fn config_file(&self) -> Option<String> {
         let path = self.settings(None).remove("config-file").filter(|path| !path.is_empty())?;
         Some(absolute_path(&self.directory, &path))
+    }
+
+    pub fn has_flags(&self) -> bool {
+        !self.arguments.is_empty()
+    }
+
+    /// The data directory, and the settings in the process's variables that anyone may see.
+    pub fn variable_settings(&self, server: &EtcdServer) -> BTreeMap<String, String> {
+        let mut settings = process_settings(&[], &self.variables, None);
+        settings.retain(|name, value| redact_setting(name, value) == *value);
+        settings.insert("data-dir".into(), server.data_dir.clone());
+        settings
+    }
+
+    /// The engine and the ID of the process's container, unless Kubernetes runs it.
+    pub fn container_id(&self) -> Option<(&'static str, &str)> {
+        let id = self.cgroup.rsplit(|c: char| !c.is_ascii_hexdigit()).find(|word| word.len() == 64)?;
+        let engine = if self.cgroup.contains("libpod") { "podman" } else { "docker" };
+        (!self.cgroup.contains("kubepods")).then_some((engine, id))
     }
 
     pub fn is_in_container(&self) -> bool {
@@ -102,6 +110,7 @@ pub(super) fn layout_of(config: &MemberConfig) -> Layout {
         unit: config.unit.clone(),
         conf,
         container: config.container().cloned().map(Box::new),
+        image_settings: config.image_settings().clone(),
         ..Layout::default()
     }
 }
@@ -121,9 +130,39 @@ pub(crate) struct EtcdServer {
     pub token: String,
     /// Quota in bytes; 0 for etcd's default.
     pub quota: u64,
+    pub listen_client_urls: Option<String>,
+    /// The running container, under its own name.
+    pub container: Option<Container>,
+    /// Whether etcd is in a container that does not share the host's network.
+    pub has_own_network: bool,
+    /// The host's addresses and ports that lead to the container's client port.
+    pub published: Vec<(String, u16)>,
 }
 
 impl EtcdServer {
+    /// The client URL within the server's own network.
+    pub fn inner_url(&self) -> String {
+        let advertised = client_url(&self.client_urls, &self.peer_urls, None).unwrap_or_default();
+        with_listen_port(&advertised, self.listen_client_urls.as_deref())
+    }
+
+    pub fn listen_port(&self) -> u16 {
+        split_url(&self.inner_url()).map_or(0, |(_, port)| port)
+    }
+
+    pub fn compose_project(&self) -> Option<&str> {
+        self.layout.container.as_ref().map(|container| container.project.as_str()).filter(|name| !name.is_empty())
+    }
+
+    /// Gives up the container's definition if other members are on the same host. They would all edit one file.
+    pub fn share_host(&mut self) {
+        if self.config.is_some() && self.container.is_some() {
+            let layout = Layout::unmanaged("several members run on its host. Move each to its own host");
+            self.layout = Layout { container: self.container.clone().map(Box::new), ..layout };
+            self.config = None;
+        }
+    }
+
     /// Builds a server from its settings and working directory, with etcd's defaults for missing settings.
     pub(super) fn from_settings(settings: &BTreeMap<String, String>, directory: &str) -> Self {
         let get = |name: &str| settings.get(name).map(String::as_str).filter(|value| !value.is_empty());
@@ -137,6 +176,7 @@ impl EtcdServer {
         Self {
             ports: tcp.filter_map(|url| Some(split_url(url).ok()?.1)).collect(),
             data_dir: absolute_path(directory, get("data-dir").unwrap_or(&default_data_dir)),
+            listen_client_urls: get("listen-client-urls").map(str::to_owned),
             client_urls: urls("advertise-client-urls", 2379),
             peer_urls: urls("initial-advertise-peer-urls", 2380),
             token: get("initial-cluster-token").unwrap_or_default().to_owned(),

@@ -36,7 +36,7 @@ impl StepExecutor {
         let (name, host) = self.connect_host(location).await?;
         let host_error = |source| OperationError::Host { host: name.clone(), source };
         let unit = self.job_unit_name(action_index);
-        let command_line = shell::command_line(&run.argv);
+        let command_line = shell::summary(&run.argv);
         self.print(location, format!("$ {command_line}"));
         let deadline = seconds(run.deadline_seconds);
         let mut state = host.job_state(&unit).await.map_err(host_error)?;
@@ -97,7 +97,7 @@ impl StepExecutor {
             let unit = self.job_unit_name(action_index);
             let mut state = host.job_state(&unit).await.map_err(host_error)?;
             if matches!(state, JobState::Running) {
-                let command_line = shell::command_line(&run.argv);
+                let command_line = shell::summary(&run.argv);
                 self.print(
                     location,
                     format!("waiting: `{command_line}` is still running; the rollback starts when it finishes"),

@@ -9,32 +9,7 @@ use quorate_pki::{KeyPair, KeyType};
 use quorate_remote::{Command, PutFile};
 use secrecy::ExposeSecret;
 
-/// A script that writes a private key and its certificate.
-///
-/// Arguments: $1 key path, $2 certificate path, $3 owner, $4 group, $5 certificate, $6 size of the key file on standard
-/// input, $7 `keep` to preserve the group and mode of an existing key.
-///
-/// etcd reads both files at each handshake, so they are renamed in immediate succession. If the paths are equal,
-/// the key file already contains the certificate.
-const WRITE_KEY_PAIR_SCRIPT: &str = r#"set -eu
-key=$1.quorate-new certificate=$2.quorate-new
-trap 'rm -f -- "$key" "$certificate"' EXIT
-trap 'exit 143' HUP INT TERM
-umask 022
-mkdir -p -- "${1%/*}/" "${2%/*}/"
-umask 077
-group=$4 mode=0600
-if [ "$7" = keep ] && [ -e "$1" ]; then group=$(stat -L -c %g -- "$1") mode=$(stat -L -c %a -- "$1"); fi
-install -o "$3" -g "$group" -m "$mode" -T -- /dev/stdin "$key"
-chmod u+r -- "$key"
-[ "$(stat -c %s -- "$key")" = "$6" ] || { echo "the transfer was truncated" >&2; exit 1; }
-[ "$1" = "$2" ] || printf %s "$5" | install -o "$3" -g "$4" -m 0644 -T -- /dev/stdin "$certificate"
-sync -- "$key" "$certificate"
-mv -T -- "$key" "$1"
-[ "$1" = "$2" ] || mv -T -- "$certificate" "$2"
-sync -- "${1%/*}/" "${2%/*}/"
-if command -v restorecon >/dev/null 2>&1; then restorecon -- "$1" "$2"; fi
-"#;
+const WRITE_KEY_PAIR_SCRIPT: &str = include_str!("write_key_pair.sh");
 
 impl StepExecutor {
     pub(super) async fn run_pki_work(&self, location: &LaneLocation, work: &PkiWork) -> Result<(), OperationError> {

@@ -26,6 +26,7 @@ pub(super) async fn plan(planner: &Planner, mut params: AddMemberParams) -> Resu
         members: &mut params.members,
         source: &mut params.source,
         download_url: &mut params.download_url,
+        allow_selinux_enforcing: params.allow_selinux_enforcing,
         token: &params.token,
         leaving: &[],
     };

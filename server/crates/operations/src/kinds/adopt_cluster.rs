@@ -5,6 +5,7 @@ mod connect;
 mod credentials;
 mod inspect;
 mod offline;
+mod routes;
 mod seed;
 
 use crate::context::Planner;
@@ -15,7 +16,7 @@ use crate::provision::login;
 use crate::steps::ReversibleActions;
 use inspect::{ClusterInspection, InspectedMember};
 use quorate_domain::clusters::{
-    ClusterMemberRecord, ClusterRecord, ConnectionMode, Scheme, capabilities, capability_checks,
+    ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme, capabilities, capability_checks,
 };
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
@@ -101,7 +102,7 @@ fn member_record(member: &InspectedMember) -> ClusterMemberRecord {
         client_url: member.client_url.clone(),
         peer_url: member.listed.peer_urls.first().cloned().unwrap_or_default(),
         data_dir: process.map(|p| p.data_dir.clone()).unwrap_or_default(),
-        layout: process.map_or_else(|| member.unknown_layout(), |p| p.layout.clone()),
+        layout: Layout { route: member.route, ..process.map_or_else(|| member.unknown_layout(), |p| p.layout.clone()) },
     }
 }
 
@@ -153,7 +154,8 @@ fn checks(params: &AdoptParams, inspection: &ClusterInspection, version: Version
         checks.extend(member_checks(params, member));
     }
     for (i, member) in inspection.members.iter().enumerate() {
-        let Some(host) = &member.host else { continue };
+        let is_plain_container = member.process().is_some_and(|server| server.layout.is_plain_container());
+        let Some(host) = member.host.as_ref().filter(|_| !is_plain_container) else { continue };
         if inspection.members[..i].iter().any(|m| m.host.as_ref().is_some_and(|h| h.id == host.id)) {
             let message = format!("{} also hosts another member of this cluster", host.name);
             let advice = "The console supports one member of a cluster per host. Move one of the members first";
@@ -170,6 +172,7 @@ fn member_checks(params: &AdoptParams, member: &InspectedMember) -> Vec<Check> {
         checks.push(Check::new(check_name, name.as_str(), verdict, message, advice));
     };
     match (&member.status_error, params.reach) {
+        (None, _) if member.route.is_some() => check("answers", Verdict::Pass, member.client_url.clone(), ""),
         (None, _) => check("answers", Verdict::Pass, member.client_urls(), ""),
         (Some(reason), ConnectionMode::Ssh) if member.host.is_none() => check(
             "answers",

@@ -121,6 +121,7 @@ pub(super) fn target(params: &InstallParams) -> ClusterTarget {
                 client_url: url(&m.address, params.client_port),
                 peer_url: url(&m.address, params.peer_port),
                 loopback: false,
+                container: None,
             })
             .collect(),
     }

@@ -35,6 +35,7 @@ pub(super) async fn plan(planner: &Planner, mut params: ReplaceMemberParams) -> 
         members: &mut members,
         source: &mut params.source,
         download_url: &mut params.download_url,
+        allow_selinux_enforcing: params.allow_selinux_enforcing,
         token: &params.token,
         leaving: &leaving,
     };
@@ -169,6 +170,9 @@ pub(crate) mod tests {
             replacement: InstallMember { host: new.id.clone(), name: new.name.clone(), address: new.address.clone() },
             source: Some(BinarySource::Download),
             download_url: "http://mirror".into(),
+            open_firewall: false,
+            client_networks: Vec::new(),
+            allow_selinux_enforcing: false,
             token: "20261125-ab12cd34".into(),
         };
         build_plan(context, &params, member, &leaving, &joining).expect("a plan")

@@ -37,6 +37,7 @@ pub(crate) struct JoinRequest<'a> {
     pub members: &'a mut Vec<InstallMember>,
     pub source: &'a mut Option<BinarySource>,
     pub download_url: &'a mut String,
+    pub allow_selinux_enforcing: bool,
     /// The name of the rollback directory on hosts.
     pub token: &'a str,
     /// The members that are removed first. Their hosts are free afterwards.
@@ -80,6 +81,7 @@ impl JoinPlan {
         let params = InstallParams {
             version: context.version(),
             source: request.source.clone().unwrap_or_default(),
+            allow_selinux_enforcing: request.allow_selinux_enforcing,
             download_url: request.download_url.trim_end_matches('/').to_owned(),
             client_port,
             peer_port,

@@ -84,7 +84,10 @@ impl ClusterMember {
     /// The client URL that other machines can connect to. The advertised URL can be loopback or `0.0.0.0`.
     pub fn usable_client_url(&self) -> String {
         let recorded = self.record.as_ref().map(|record| record.client_url.as_str());
-        client_url(&self.listed.client_urls, &self.listed.peer_urls, recorded).unwrap_or_else(|| self.client_url())
+        let fixed = self.record.as_ref().and_then(|record| record.fixed_client_url());
+        fixed
+            .or(client_url(&self.listed.client_urls, &self.listed.peer_urls, recorded))
+            .unwrap_or_else(|| self.client_url())
     }
 
     /// The member's connection target. `None` for a member that is not in the inventory and has not started, because
@@ -93,7 +96,8 @@ impl ClusterMember {
         let (MemberRef { name, peer_url, .. }, client_url) = (self.member_ref(), self.usable_client_url());
         let host = self.record.as_ref().and_then(|record| record.host.clone());
         let has_address = self.record.is_some() || !client_url.is_empty();
-        has_address.then_some(MemberTarget { name, host, client_url, peer_url, loopback: false })
+        let container = self.layout().if_reached_in_container().cloned().map(Box::new);
+        has_address.then_some(MemberTarget { name, host, client_url, peer_url, loopback: false, container })
     }
 
     /// The member's host, if the console can manage the member there.

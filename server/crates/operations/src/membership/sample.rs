@@ -107,6 +107,7 @@ pub(crate) fn member_target(n: u8, peer_url: &str, client_url: &str) -> MemberTa
         client_url: client_url.into(),
         peer_url: peer_url.into(),
         loopback: false,
+        container: None,
     }
 }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpStream, UnixStream};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 pub(crate) struct PeerEndpoint<'a> {
     pub name: &'a str,
@@ -31,10 +31,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
 /// If a tunneled connection is not refused within this time, the port is considered open.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The delay before each read of the tunnel's error. ssh reports the error shortly after it closes the connection, so
-/// an earlier read would return the error of a previous connection.
-const ERROR_POLL_INTERVAL: Duration = Duration::from_millis(100);
-const MAX_ERROR_POLLS: u32 = 20;
 
 /// Tests the peer port of every pair, and every client port from the console. A host without a connection is skipped,
 /// because another check reports it.
@@ -134,8 +130,8 @@ fn classify_error(error: io::ErrorKind) -> PortReachability {
     }
 }
 
-/// Returns why sshd refuses to forward to the client port. `None` if it forwards, whether or not anything is listening.
-async fn forwarding_error(host: &Arc<Host>, address: &str, port: u16) -> Option<String> {
+/// Returns why no tunnel reaches the port. `None` if one does, whether or not anything is listening.
+pub(crate) async fn forwarding_error(host: &Arc<Host>, address: &str, port: u16) -> Option<String> {
     let path = match timeout(TUNNEL_TIMEOUT, host.tunnel(address, port)).await {
         Ok(Ok(path)) => path,
         Ok(Err(error)) => return Some(error.to_string()),
@@ -145,19 +141,11 @@ async fn forwarding_error(host: &Arc<Host>, address: &str, port: u16) -> Option<
         // The connection stayed open, so it reached a listener.
         Err(_) => None,
         Ok(Err(error)) => Some(format!("cannot connect to the local end of the SSH tunnel: {error}")),
-        Ok(Ok(())) => sshd_refusal_reason(&tunnel_error(host, address, port).await),
-    }
-}
-
-/// The ssh error for the connection that was just closed; empty if there is none.
-async fn tunnel_error(host: &Host, address: &str, port: u16) -> String {
-    for _ in 0..MAX_ERROR_POLLS {
-        sleep(ERROR_POLL_INTERVAL).await;
-        if let Some(message) = host.tunnel_problem(address, port) {
-            return message;
+        Ok(Ok(())) => {
+            let reached_port = ["Connection refused", "closed without a response"];
+            host.tunnel_problem(address, port).filter(|error| !reached_port.iter().any(|text| error.contains(text)))
         }
     }
-    String::new()
 }
 
 /// Connects to the tunnel and waits until the remote side closes the connection or sends data.
@@ -169,37 +157,10 @@ async fn wait_for_close_or_data(tunnel: &Path) -> io::Result<()> {
     }
 }
 
-/// Extracts sshd's reason from an error such as `channel 2: open failed: administratively prohibited: open failed`.
-/// Returns `None` if only the destination port refused the connection.
-fn sshd_refusal_reason(message: &str) -> Option<String> {
-    let from_sshd = message.contains("open failed") && !message.contains("Connection refused");
-    from_sshd.then(|| {
-        message
-            .split_once("open failed: ")
-            .map_or(message, |(_, reason)| reason)
-            .trim_end_matches(": open failed")
-            .to_owned()
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use tokio::net::TcpListener;
-
-    #[test]
-    fn closed_etcd_port_is_not_reported_as_disabled_ssh_forwarding() {
-        let prohibited = "lab1: 10.0.0.1:2379: channel 2: open failed: administratively prohibited: open failed";
-        assert_eq!(sshd_refusal_reason(prohibited).as_deref(), Some("administratively prohibited"));
-        let port_refused = "lab1: 10.0.0.1:2379: channel 2: open failed: connect failed: Connection refused";
-        assert_eq!(sshd_refusal_reason(port_refused), None);
-        let no_route = "lab1: 10.0.0.1:2379: channel 2: open failed: connect failed: No route to host";
-        assert_eq!(sshd_refusal_reason(no_route).as_deref(), Some("connect failed: No route to host"));
-        assert_eq!(
-            (sshd_refusal_reason("lab1: 10.0.0.1:2379: closed without an answer"), sshd_refusal_reason("")),
-            (None, None)
-        );
-    }
 
     #[tokio::test]
     async fn distinguishes_open_and_refused_ports() {

@@ -29,6 +29,10 @@ impl ResolvedRelease {
         Self { releases: vec![release(params, arch, sha256)], ..Self::default() }
     }
 
+    pub(crate) fn is_available(&self) -> bool {
+        self.checks.iter().all(|check| check.verdict != Verdict::Fail)
+    }
+
     /// The release for an architecture. `None` if it could not be resolved, which a failed check reports.
     pub(crate) fn for_arch(&self, arch: Arch) -> Option<&Release> {
         self.releases.iter().find(|r| r.arch == arch)

@@ -155,27 +155,7 @@ pub(crate) async fn inspect_hosts(
     Ok((member_hosts.await, unregistered))
 }
 
-/// Reports the etcd and etcdutl versions and the state of the data directory.
-///
-/// Arguments: $1 data directory, $2 token, $3 etcd binary. Before 3.6, etcdctl restores snapshots too, and some
-/// packages have no etcdutl.
-const INSPECT_SCRIPT: &str = r#"say() { printf '%s\t%s\n' "$1" "$2"; }
-version=$("$3" --version 2>/dev/null | sed -n 's/^etcd Version: //p')
-say etcd "$version"
-for tool in "${3%/*}/etcdutl" "$(command -v etcdutl)" "${3%/*}/etcdctl" "$(command -v etcdctl)"; do
-  case $tool:$version in *utl:* | *ctl:3.[45].*) ;; *) continue ;; esac
-  found=$(ETCDCTL_API=3 "$tool" version 2>/dev/null | sed -n 's/^etcd[uc]tl version: //p')
-  [ -n "$found" ] || continue
-  say etcdutl "$tool"
-  say etcdutl_version "$found"
-  [ "$found" != "$version" ] || break
-done
-say machine "$(uname -m)"
-say free "$(df --output=avail --block-size=1 -- "$1" 2>/dev/null | tail -n 1 | tr -d ' ')"
-say owner "$(stat -L -c %U:%G -- "$1/member" 2>/dev/null || stat -L -c %U:%G -- "$1" 2>/dev/null)"
-[ ! -e "$1/aside-$2" ] || say used yes
-[ ! -e "$1/aside-$2/member" ] || say kept yes
-"#;
+const INSPECT_SCRIPT: &str = include_str!("inspect.sh");
 
 pub(crate) async fn inspect_host(
     planner: &Planner,
@@ -226,8 +206,10 @@ fn is_closed_to_clients(member: &ClusterMemberRecord, config: &MemberConfig) -> 
     let listeners = config.get("listen-client-urls").unwrap_or_default();
     let loopback_only = listeners.split(',').map(str::trim).all(is_loopback_url);
     let port = quorate_domain::names::split_url(&member.client_url).ok().map(|(_, port)| port);
-    let loopback_only = port.and_then(|port| config.publishes_on_loopback_only(port)).unwrap_or(loopback_only);
-    !listeners.is_empty() && loopback_only && !is_loopback_url(member.client_url.trim())
+    // Release 0.3.0 closed a container by publishing its port on loopback.
+    let is_published_on_loopback = port.and_then(|port| config.publishes_on_loopback_only(port)) == Some(true);
+    let loopback_only = loopback_only || (is_published_on_loopback && member.layout.route.is_none());
+    !listeners.is_empty() && loopback_only && (config.has_own_network() || !is_loopback_url(member.client_url.trim()))
 }
 
 async fn config_before_loopback(host: &Host, closed: &MemberConfig) -> Result<Option<MemberConfig>, CallError> {

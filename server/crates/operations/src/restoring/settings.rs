@@ -4,7 +4,7 @@ use crate::config::{MemberConfig, SettingChange};
 use crate::membership;
 use crate::observe::LOOPBACK;
 use quorate_domain::clusters::ClusterMemberRecord;
-use quorate_domain::names::split_url;
+use quorate_domain::names::{split_url, url_host};
 use std::path::Path;
 
 const DEFAULT_LISTENER: &str = "http://localhost:2379";
@@ -46,8 +46,8 @@ pub(crate) fn open_and_loopback_only_configs(
     }
     let (_, port) = split_url(&member.client_url)?;
     let listeners = config.get("listen-client-urls").unwrap_or(DEFAULT_LISTENER);
-    let published = config.publishes_on_loopback_only(port);
-    if published.is_none()
+    if !config.has_own_network()
+        && member.layout.route.is_none()
         && !listeners.split(',').any(|url| split_url(url.trim()).is_ok_and(|(_, listen_port)| listen_port == port))
     {
         return Err(format!("the member does not listen on the expected client port {port}"));
@@ -59,15 +59,20 @@ pub(crate) fn open_and_loopback_only_configs(
     }
     changes.push(("initial-cluster-token", Some(token.to_owned())));
     let open = config.with(&changes)?;
-    if let Some(is_local) = published {
-        let closed = if is_local { open.clone() } else { open.with_loopback_port(port)? };
-        return Ok((open, closed));
-    }
     let local = |key: &'static str| Some((key, Some(to_loopback_urls(config.get(key)?))));
     let local: Vec<SettingChange<'_>> =
         ["listen-client-urls", "listen-client-http-urls"].into_iter().filter_map(local).collect();
     let closed = open.with(&local)?;
     Ok((open, closed))
+}
+
+/// `url` with the port on which etcd listens, which differs from a published or translated port.
+pub(crate) fn with_listen_port(url: &str, listeners: Option<&str>) -> String {
+    let (Some((scheme, _)), Ok((host, port))) = (url.split_once("://"), split_url(url)) else { return url.into() };
+    let listeners = listeners.unwrap_or(DEFAULT_LISTENER).split(',').map(str::trim);
+    let same_scheme = listeners.filter(|listener| listener.starts_with(&format!("{scheme}:")));
+    let ports = same_scheme.filter_map(|listener| Some(split_url(listener).ok()?.1));
+    format!("{scheme}://{}:{}", url_host(&host), ports.min_by_key(|other| *other != port).unwrap_or(port))
 }
 
 /// Rewrites listen URLs to loopback and removes duplicates. Unix sockets are already local and stay unchanged.

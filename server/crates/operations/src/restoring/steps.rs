@@ -3,8 +3,8 @@
 //! No member starts before all are restored, and none serves remote clients before the user confirms. Until then, a
 //! rollback restores the old data.
 
-use super::etcdutl;
 use super::inspect::{HostInspection, MemberHost};
+use super::{etcdutl, settings};
 use crate::config::MemberConfig;
 use crate::effect::{
     Action, ClusterTarget, ClusterUpdate, Condition, Effect, LaneLocation, MemberCall, MemberRef, MemberTarget,
@@ -167,8 +167,19 @@ impl RestorePlanBuilder<'_> {
     /// The target when only the first `open` members are open to clients.
     fn partly_open_target(&self, open: usize) -> ClusterTarget {
         let members = self.target.members.iter().enumerate();
-        let members = members.map(|(i, m)| MemberTarget { loopback: i >= open, ..m.clone() }).collect();
+        let members = members.map(|(i, m)| if i < open { m.clone() } else { self.closed_target(m) }).collect();
         ClusterTarget { members, ..self.target.clone() }
+    }
+
+    /// A container listens on its own loopback, which keeps out the other containers on its network too.
+    fn closed_target(&self, member: &MemberTarget) -> MemberTarget {
+        let mut target = MemberTarget { loopback: true, ..member.clone() };
+        if let Some(restore) = self.members.iter().find(|restore| restore.member_host.member.name == member.name) {
+            let config = &restore.loopback_only_config;
+            target.client_url = settings::with_listen_port(&member.client_url, config.get("listen-client-urls"));
+            target.container = config.has_own_network().then(|| restore.member_host.member.layout.clone().into());
+        }
+        target
     }
 
     /// Records the initial revision, so that a later revert can report its data loss.
@@ -285,7 +296,12 @@ pub(crate) fn content_guard(
     Effect::Guard { condition, otherwise }.into()
 }
 
+/// The client and peer port on the member's host; 0 if its URLs name ports elsewhere.
 pub(crate) fn ports(member: &ClusterMemberRecord) -> [u16; 2] {
+    if member.layout.route.is_some() {
+        return [0, 0];
+    }
+
     let port = |url: &str, default| split_url(url).map_or(default, |(_, port)| port);
     [port(&member.client_url, 2379), port(&member.peer_url, 2380)]
 }

@@ -3,42 +3,22 @@
 //! evidence of the cluster's state, such as quorum loss.
 
 use super::lane_login;
-use crate::effect::{ClusterTarget, Condition, Effect, SnapshotWork};
+use crate::effect::ClusterTarget;
+use crate::needs::clusters_queried_by_lane;
 use crate::observe::LOOPBACK;
-use crate::plan::{Lane, Login, Plan, Step};
+use crate::plan::{Login, Plan, Step};
+use crate::restoring::settings::to_loopback_urls;
 use crate::shell::{command_line, quote};
 use quorate_domain::names::split_url;
 
-/// The runbook's shell functions. `ctl` takes the login, SSH port, sudo prefix and etcdctl arguments. `leaderless`
-/// takes the login, SSH port and sudo prefix, then a member's address, port and URL.
-const SHELL_FUNCTIONS: &str = r#"
-# Runs etcdctl on a host with the ETCDCTL_* credentials from this environment.
-access() {
-  local v
-  for v in ETCDCTL_CACERT ETCDCTL_CERT ETCDCTL_KEY ETCDCTL_USER ETCDCTL_PASSWORD; do
-    [ -z "${!v:-}" ] || printf '%s=%s\n' "$v" "${!v}"
-  done
-}
-ctl() { access | on "$1" "$2" "$3 sh -c 'while IFS= read -r v; do export \"\$v\"; done; PATH=\$PATH:/usr/local/bin; exec etcdctl \"\$@\"' etcdctl $4"; }
-# Succeeds if a member reports no leader or does not respond (as when it starts without its peers).
-# If the port responds but etcdctl fails, the member may be healthy, so the script exits.
-leaderless() {
-  local said
-  said=$(on "$1" "$2" "getent ahosts $4 >/dev/null && timeout 5 bash -c : && ! timeout 5 bash -c '
-    exec 3<>/dev/tcp/\$0/\$1 || exit 1
-    printf \"GET / HTTP/1.0\r\n\r\n\" >&3; head -c 1 <&3; :' $4 $5 >/dev/null 2>&1 && echo silent" </dev/null) || true
-  [ "$said" != silent ] || return 0
-  # No login, because etcd cannot authenticate users without quorum.
-  said=$(ETCDCTL_USER='' ETCDCTL_PASSWORD='' ctl "$1" "$2" "$3" "--endpoints=$6 --command-timeout=5s endpoint status --write-out=fields") || {
-    echo "etcdctl on $1 gets no response from $6, which may still be healthy. If it requires client certificates, set ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY to files on that host and run this script again." >&2
-    exit 1
-  }
-  grep -qx '"Leader" : 0' <<<"$said"
-}
-"#;
+const SHELL_FUNCTIONS: &str = include_str!("etcdctl.sh");
 
 pub fn etcdctl_command(login: &Login, args: &[&str]) -> String {
     let mut args: Vec<String> = args.iter().map(|w| (*w).to_owned()).collect();
+    // The name of a container does not resolve on its host.
+    if let Some((_, url)) = &login.container {
+        args.iter_mut().for_each(|word| *word = word.replace(url, &to_loopback_urls(url)));
+    }
     // A member that is closed to clients listens on loopback, which its certificate may not name.
     if args.iter().any(|word| word.starts_with(&format!("https://{LOOPBACK}:"))) {
         args.insert(0, "--insecure-skip-tls-verify".into());
@@ -48,7 +28,8 @@ pub fn etcdctl_command(login: &Login, args: &[&str]) -> String {
 
 fn login_args(login: &Login) -> String {
     let sudo = if login.sudo { "sudo -n --" } else { "" };
-    format!("{} {} {}", quote(&login.destination), login.port, quote(sudo))
+    let enter = login.container.as_ref().map(|(enter, _)| format!(" {}", command_line(enter))).unwrap_or_default();
+    format!("{} {} {}", quote(&login.destination), login.port, quote(&format!("{sudo}{enter}")))
 }
 
 /// Returns a condition that succeeds if no member has a leader. The script exits if that cannot be determined.
@@ -111,36 +92,4 @@ fn queried_clusters<'p>(plan: &'p Plan, steps: &'p [Step]) -> Vec<(&'p Login, &'
         }
     }
     pairs
-}
-
-fn clusters_queried_by_lane(lane: &Lane) -> impl Iterator<Item = &ClusterTarget> {
-    let unless = lane.unless.iter().chain(lane.actions.iter().filter_map(|action| action.unless.as_ref()));
-    let from_effects = lane.actions.iter().filter_map(|action| match &action.effect {
-        Effect::Member { cluster, .. }
-        | Effect::Canary { cluster, .. }
-        | Effect::SaveMembers { cluster }
-        | Effect::Downgrade { cluster, .. }
-        | Effect::ClearAlarms { cluster, .. }
-        | Effect::Space { cluster, .. }
-        | Effect::Snapshot(SnapshotWork::Save { cluster, .. }) => Some(cluster),
-        Effect::Guard { condition, .. } | Effect::Wait { condition, .. } => condition_cluster(condition),
-        _ => None,
-    });
-    unless.filter_map(condition_cluster).chain(from_effects)
-}
-
-fn condition_cluster(condition: &Condition) -> Option<&ClusterTarget> {
-    match condition {
-        Condition::Succeeds { .. }
-        | Condition::Prints { .. }
-        | Condition::Serves { .. }
-        | Condition::WouldRestart { .. } => None,
-        Condition::MembersAgree { cluster, .. }
-        | Condition::CaughtUp { cluster, .. }
-        | Condition::ContentIs { cluster, .. }
-        | Condition::NoQuorum { cluster, .. }
-        | Condition::Leads { cluster, .. }
-        | Condition::Version { cluster, .. }
-        | Condition::CanStop { cluster, .. } => Some(cluster),
-    }
 }

@@ -71,7 +71,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let metadata = file.as_file().metadata().unwrap();
         let ownership = Ownership::new(&metadata.uid().to_string(), &metadata.gid().to_string(), 0o600);
-        let login = Login { destination: "host".into(), port: 22, sudo: false };
+        let login = Login { destination: "host".into(), port: 22, sudo: false, container: None };
 
         for (before, after) in [(short, long.as_str()), (long.as_str(), short)] {
             let script = put(&login, file.path().to_str().unwrap(), &ownership, &RedactedChange::new(before, after));

@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn membership_change_scripts_are_valid_shell_and_query_the_cluster_state() {
-        let login = Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true };
+        let login = Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true, container: None };
         let url = |port: u16| format!("http://10.77.0.11:{port}");
         let target = MemberTarget {
             name: "lab1".into(),
@@ -169,6 +169,7 @@ mod tests {
             client_url: url(2379),
             peer_url: url(2380),
             loopback: false,
+            container: None,
         };
         let cluster =
             ClusterTarget { name: "demo".into(), reach: ConnectionMode::Direct, access: None, members: vec![target] };
@@ -204,7 +205,7 @@ mod tests {
 
     #[test]
     fn applied_member_change_is_not_repeated() {
-        let login = Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true };
+        let login = Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true, container: None };
         let cluster =
             ClusterTarget { name: "demo".into(), reach: ConnectionMode::Direct, access: None, members: Vec::new() };
         let peer_url = "http://10.77.0.12:2380".to_owned();
@@ -232,7 +233,7 @@ mod tests {
 
     #[test]
     fn catch_up_check_reads_3_5_and_3_6_output_with_a_member_down() {
-        let login = Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true };
+        let login = Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true, container: None };
         let cluster =
             ClusterTarget { name: "demo".into(), reach: ConnectionMode::Direct, access: None, members: Vec::new() };
         let url = |n: u8| format!("http://10.77.0.1{n}:2379");

@@ -9,25 +9,7 @@ use crate::shell::quote;
 use quorate_domain::pki::CaSlot;
 use std::net::IpAddr;
 
-const SHELL_FUNCTIONS: &str = r#"# The directory $PKI holds current.crt and current.key (the CA), next.crt and next.key (the CA to rotate to), and
-# member-NAME.crt and member-NAME.key (certificates issued elsewhere). Quorate does not export the keys that it stores.
-(umask 077; mkdir -p "$PKI")
-need() { for f; do [ -s "$PKI/$f" ] || { echo "$PKI/$f is missing: put it there, or set PKI to its directory" >&2; exit 1; }; done; }
-new_pair() { # FILE DAYS SUBJECT OPTION...
-  (umask 077; openssl req -config /dev/null -x509 -newkey "${KEY_TYPE:-ec}" -pkeyopt "${KEY_OPTION:-ec_paramgen_curve:P-256}" -nodes \
-    -keyout "$1.key" -out "$1.crt" -days "$2" -subj "$3" "${@:4}")
-}
-new_ca() {
-  [ -s "$PKI/$1.crt" ] || new_pair "$PKI/$1" 3653 "/CN=etcd CA $(date -u +%Y%m%d-%H%M%S) $1" \
-    -addext basicConstraints=critical,CA:TRUE -addext keyUsage=critical,keyCertSign,cRLSign
-}
-issue() { # CA FILE SUBJECT OPTION...
-  need "$1.crt" "$1.key"
-  new_pair "$2" "${LIFETIME_DAYS:-365}" "$3" -CA "$PKI/$1.crt" -CAkey "$PKI/$1.key" -addext basicConstraints=critical,CA:FALSE \
-    -addext keyUsage=critical,digitalSignature "${@:4}"
-  cat "$PKI/$1.crt" >>"$2.crt"
-}
-"#;
+const SHELL_FUNCTIONS: &str = include_str!("pki.sh");
 
 /// Replaces the key `$1` with standard input. The new key has the owner `$2`, and the previous group and mode.
 const REPLACE_KEY_SCRIPT: &str =
@@ -177,7 +159,7 @@ mod tests {
                 group,
             },
         ];
-        let login = Login { destination: "local".into(), port: 22, sudo: false };
+        let login = Login { destination: "local".into(), port: 22, sudo: false, container: None };
         let commands: Vec<String> = work.iter().map(|work| script(work, Some(&login))).collect();
         let script =
             format!("set -euo pipefail; PKI=pki; on() {{ sh -c \"$3\"; }}\n{SHELL_FUNCTIONS}{}", commands.join("\n"));

@@ -104,7 +104,7 @@ fn cluster() -> ClusterTarget {
 fn plan_starting_with(effect: Effect) -> Plan {
     let mut plan = crate::plan::tests::sample();
     plan.cluster = Some(ClusterId::from_random([9; 10]));
-    plan.logins[0].1 = Login { destination: "nobody@127.0.0.1".into(), port: 1, sudo: true };
+    plan.logins[0].1 = Login { destination: "nobody@127.0.0.1".into(), port: 1, sudo: true, container: None };
     let mut step = plan.steps[0].clone();
     step.lanes[0].actions = vec![effect.into()];
     plan.steps.insert(0, step);

@@ -1,5 +1,5 @@
 //! Manages etcd in a container. If a systemd unit runs the container, starts are allowed or blocked through that unit.
-//! For a Compose service, they are controlled by marker files and the container's restart policy.
+//! Otherwise, they are controlled by marker files and the container's restart policy.
 
 use super::static_pod::parse_container_log_line;
 use super::systemd::Systemd;
@@ -9,15 +9,15 @@ use crate::steps::ReversibleActions;
 use async_trait::async_trait;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::SurvivorState;
-use quorate_domain::clusters::{Container, UnitState};
+use quorate_domain::clusters::{Container, Layout, UnitState};
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use std::time::Duration;
 
-const SCRIPT: &str = include_str!("container.sh");
+const SCRIPT: &str = concat!(include_str!("image_cache.sh"), include_str!("container.sh"));
 
 pub(crate) struct ContainerService {
     container: Container,
-    /// Empty for Compose.
+    /// Empty for Compose, and for a plain container.
     unit: String,
 }
 
@@ -27,12 +27,16 @@ impl ContainerService {
         Self { container: container.clone(), unit: unit.to_owned() }
     }
 
+    pub fn of(layout: &Layout) -> Option<Self> {
+        Some(Self::new(layout.container.as_ref()?, &layout.unit))
+    }
+
     pub async fn query(&self, host: &Host, arguments: &[&str]) -> Result<String, RemoteError> {
         let command = Command::new(self.run(arguments).argv).root().deadline(Duration::from_secs(60));
         Ok(host.run_ok(command).await?.text().into_owned())
     }
 
-    fn run(&self, arguments: &[&str]) -> Run {
+    pub fn run(&self, arguments: &[&str]) -> Run {
         let Container { engine, name, project, directory, files } = &self.container;
         let files = files.join(":");
         let fixed: [&str; 10] =
@@ -109,7 +113,11 @@ impl ServiceManager for ContainerService {
     }
 
     fn retire_command(&self) -> Run {
-        let Container { name, project, .. } = &self.container;
+        let Container { engine, name, project, files, .. } = &self.container;
+        if self.unit.is_empty() && files.is_empty() {
+            return Run::new([engine, "stop", name]);
+        }
+
         let compose =
             || Run::new(["docker", "compose", "-p", project.as_str(), "rm", "--stop", "--force", name.as_str()]);
         self.systemd().map_or_else(compose, |unit| unit.retire_command())

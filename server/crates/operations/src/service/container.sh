@@ -1,6 +1,7 @@
 #!/bin/sh
-# Controls etcd's container, which either a systemd unit or Compose starts.
+# Controls etcd's container, which a systemd unit or Compose starts. A plain container has neither a unit nor files.
 # Arguments: engine, container or service name, unit, Compose project, its directory, its files, a verb, its arguments.
+# Needs: grep awk xargs pgrep ps
 set -u
 engine=$1 name=$2 unit=$3 project=$4 directory=$5 files=$6 verb=$7
 shift 7
@@ -9,7 +10,7 @@ label=com.docker.compose
 fail() { echo "$1" >&2; exit 1; }
 within() { end=$(($(date +%s) + $1)); shift; until "$@"; do [ "$(date +%s)" -lt "$end" ] || return 1; sleep 0.2; done; }
 ids() {
-  if [ -n "$unit" ]; then set -- --filter "name=^/?$name\$"; else
+  if [ -z "$files" ]; then set -- --filter "name=^/?$name\$"; else
     set -- --filter "label=$label.project=$project" --filter "label=$label.service=$name" --filter "label=$label.oneoff=False"
   fi
   "$engine" ps --all --quiet --no-trunc "$@"
@@ -28,7 +29,7 @@ field() {
 # An init process or an entrypoint script can be the container's main process.
 pid() {
   for main in $(field .State.Pid | grep -vx 0); do
-    if grep -qsx etcd "/proc/$main/comm"; then echo "$main"; else pgrep -x -P "$main" etcd; fi
+    if grep -qsx etcd "/proc/$main/comm"; then echo "$main"; else pgrep -xo --ns "$main" --nslist mnt etcd; fi
   done | head -n 1
 }
 ready() { p=$(pid) && [ -n "$p" ] && readlink "/proc/$p/fd/"* | grep -q '\.wal$'; }
@@ -74,8 +75,21 @@ set_enabled() {
     *) systemctl "$1" "$unit" ;;
   esac
 }
+# Nothing could create a plain container again, and its data can be inside it.
+survives() {
+  if [ "$(field .HostConfig.AutoRemove)" = true ] && [ "$1:${engine##*/}" != restart:docker ]; then
+    fail "the container $name was started with --rm, so a $1 would delete it"
+  fi
+  if grep -qsE -- "--name[= ]$name( |\$)" /etc/systemd/system/*.service; then
+    fail "a systemd unit would create the container $name again. Use that unit"
+  fi
+  if find "/proc/$(pid)/fd" -lname '*/member/snap/db' -exec stat -fc %T {} + 2>/dev/null | grep -qx tmpfs; then
+    fail "the data of $name is on a tmpfs, so a $1 would delete it"
+  fi
+}
 # A container of Docker is outside the unit's cgroup, so stopping the unit can leave etcd running.
 stop() {
+  [ -n "$unit$files" ] || survives stop
   if [ -n "$unit" ]; then
     timeout "$1" systemctl stop "$unit"
     case $? in
@@ -102,6 +116,8 @@ start() {
   if [ -n "$unit" ]; then
     systemctl reset-failed "$unit"
     systemctl start --no-block "$unit"
+  elif [ -z "$files" ]; then
+    unblock disabled && each start
   else
     unblock disabled && compose up -d --no-deps --no-build "$name" || exit
     # The engine does not sync all files of a new container, and their location depends on its storage driver.
@@ -113,8 +129,15 @@ case $verb in
   stop) stop "$1" ;;
   start) { [ -n "$unit" ] || unblocked; } && { [ -z "$(pid)" ] || exit 0; } && start ;;
   restart)
-    [ -n "$unit" ] || compose config -q || exit
-    unblocked && stop 15 && start && { [ "$1" = 0 ] || within "$1" ready || fail "etcd did not start within $1 s"; }
+    [ -z "$files" ] || compose config -q || exit
+    unblocked
+    if [ -n "$unit$files" ]; then stop 15 && start; else survives restart && each restart -t 15; fi || exit
+    [ "$1" = 0 ] || within "$1" ready || fail "etcd did not start within $1 s"
+    ;;
+  pid) pid ;;
+  enter)
+    p=$(pid)
+    PATH=$PATH:/proc/$p/root/usr/local/bin:/proc/$p/root/opt/bitnami/etcd/bin exec nsenter --net --target="$p" "$@"
     ;;
   enable | disable) set_enabled "$verb" ;;
   block) block "$1" ;;
@@ -157,7 +180,7 @@ case $verb in
     # Copies the binaries of the image $2 to the directory $1. A tag can move, so the cache records the image ID.
     image=$("$engine" image inspect --format '{{.Id}}' "$2") || exit
     [ ! -x "$1/etcd" ] || [ "$(cat "$1/image" 2>/dev/null)" != "$image" ] || exit 0
-    mkdir -p "$1" && new=$(mktemp -d "$1/.XXXXXX") && id=$("$engine" create --net none --entrypoint etcd "$image") || exit
+    create_image_cache "$1" && new=$(mktemp -d "$1/.XXXXXX") && id=$("$engine" create --net none --entrypoint etcd "$image") || exit
     for tool in etcdctl etcdutl etcd; do
       rm -f "$1/$tool"
       for bin in /usr/local/bin /opt/bitnami/etcd/bin /usr/bin; do

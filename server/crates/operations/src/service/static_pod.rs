@@ -15,7 +15,7 @@ use std::time::Duration;
 pub(crate) const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
 /// The manifest of a stopped pod, or an edit that the next restart applies.
 pub(crate) const PENDING_MANIFEST: &str = "/etc/kubernetes/quorate/etcd.yaml";
-const SCRIPT: &str = include_str!("static_pod.sh");
+const SCRIPT: &str = concat!(include_str!("image_cache.sh"), include_str!("static_pod.sh"));
 
 pub(crate) fn run(arguments: &[&str]) -> Run {
     Run::new([["/bin/sh", "-c", SCRIPT, "static-pod", MANIFEST].as_slice(), arguments].concat()).with_timeout(120)

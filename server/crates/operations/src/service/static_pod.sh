@@ -1,6 +1,7 @@
 #!/bin/sh
 # Controls etcd's static pod. Arguments: the manifest, a verb, and the verb's arguments.
 # A stopped pod's manifest and pending edits are kept outside the manifests directory, which the kubelet loads.
+# Needs: grep awk xargs sed
 set -u
 live=$1 verb=$2 proc=${QUORATE_PROC:-/proc}
 shift 2
@@ -130,7 +131,7 @@ case $verb in
   tools)
     # Copies the binaries of the image $2 to the directory $1.
     [ ! -x "$1/etcd" ] || exit 0
-    mkdir -p "$1" && new=$(mktemp -d "$1/.XXXXXX") || exit
+    create_image_cache "$1" && new=$(mktemp -d "$1/.XXXXXX") || exit
     pid=$(pids | head -n 1) root=$new/image
     if [ -n "$pid" ]; then
       root=$proc/$pid/root

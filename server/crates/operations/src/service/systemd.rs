@@ -25,22 +25,9 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 const HOLD_NOTICE: &str = "Written by Quorate: etcd on this host must not start before all members of its cluster are ready.\n\
                      The operation that wrote this removes it. By hand: remove it, then start the unit.\n";
 
-/// Succeeds if etcd has fully stopped. Arguments: $1 unit, $2 data directory, $3 and $4 ports. Processes are found by
-/// their open files, regardless of how they were started.
-const IS_STOPPED_SCRIPT: &str = "case $(systemctl show --property=ActiveState --value \"$1\") in inactive|failed) ;; *) exit 1 ;; esac; \
-                       d=$(readlink -f -- \"$2\") || d=$2; \
-                       ls -l /proc/[0-9]*/fd 2>/dev/null | grep -qF -- \"-> $d/member/\" && exit 1; \
-                       sockets=$(cat /proc/net/tcp*) || exit 1; \
-                       ! printf '%s\\n' \"$sockets\" | grep -qE \":($(printf '%04X|%04X' \"$3\" \"$4\")) 0+:0000 0A \"";
+const IS_STOPPED_SCRIPT: &str = include_str!("systemd_stopped.sh");
 
-/// Stops the unit `$1`, and kills it after `$2` seconds. A former leader can hang in its shutdown, waiting without a
-/// timeout for the version of a peer that lost power. SIGKILL loses no data, because the WAL is synced.
-const STOP_SCRIPT: &str = r#"timeout "$2" systemctl stop "$1" && exit
-[ $? = 124 ] || exit 1
-echo "etcd did not stop within $2 s; sending SIGKILL"
-systemctl kill --signal=SIGKILL "$1"
-exec systemctl stop "$1"
-"#;
+const STOP_SCRIPT: &str = include_str!("systemd_stop.sh");
 
 /// Prints the state of the unit `$1`, and whether the hold file `$2` exists.
 const STATUS_SCRIPT: &str = r#"systemctl show --property=ActiveState,SubState,Result,LoadState,UnitFileState,MainPID,NRestarts -- "$1"

@@ -131,22 +131,22 @@ pub fn remove_archive(release: &Release) -> ReversibleActions {
     ReversibleActions::run(Run::new(["rm", "-f", &release.archive()]))
 }
 
+/// Extracts each binary in `source` to the path that consists of `prefix`, its name and `suffix`.
+pub(super) fn extract(source: &str, prefix: &str, suffix: &str) -> Run {
+    const SCRIPT: &str = concat!(include_str!("../../../remote/src/releases/unpack.sh"), include_str!("extract.sh"));
+    Run::new(["/bin/sh", "-c", SCRIPT, "extract", source, prefix, suffix]).with_timeout(120)
+}
+
 /// Unpacks the binaries under temporary names, syncs them and renames them. After a power failure, each is intact in
 /// either the old or the new version.
 fn unpack(release: &Release, dir: &str) -> ReversibleActions {
     let temp_path = |name: &str| format!("{dir}/.{name}.quorate-new");
-    let stem = release.version.archive_stem(release.arch);
-    // `etcd-v3.5.16-linux-amd64/etcd` becomes `.etcd.quorate-new`.
-    let extract = ["tar", "--extract", "--gzip", "--no-same-owner", "--file", &release.archive(), "--directory", dir]
-        .map(str::to_owned)
-        .into_iter()
-        .chain(["--transform".to_owned(), "s|.*/\\(.*\\)|.\\1.quorate-new|".to_owned()])
-        .chain(BINARY_NAMES.map(|name| format!("{stem}/{name}")));
+    let extract = extract(&release.archive(), &format!("{dir}/."), ".quorate-new");
     let files = BINARY_NAMES.map(temp_path);
     let rename = ["/bin/sh", "-c", RENAME_SCRIPT, "sh"].map(str::to_owned).into_iter().chain(files.clone());
     let remove = ["rm", "-f"].map(str::to_owned).into_iter().chain(files);
     ReversibleActions {
-        actions: vec![Run::new(extract).with_timeout(120).into(), Run::new(rename).with_timeout(120).into()],
+        actions: vec![extract.into(), Run::new(rename).with_timeout(120).into()],
         undo: vec![Run::new(remove).with_timeout(120).into()],
     }
 }
@@ -175,6 +175,6 @@ mod tests {
         let undo = format!("{:?}", work.undo);
         assert!(undo.contains("usr%bin%etcd") && undo.contains("\"rm\", \"-f\", \"/usr/bin/etcdctl\""), "{undo}");
         let actions = format!("{:?}", work.actions);
-        assert!(actions.find("cp").expect("a backup") < actions.find("tar").expect("unpacked"));
+        assert!(actions.find("cp").expect("a backup") < actions.find("extract").expect("unpacked"));
     }
 }

@@ -13,37 +13,9 @@ use crate::effect::{Action, Condition, Effect, Run};
 /// The temporary etcd's client URL. etcd creates a `unix://name:port` socket in its working directory.
 const SOCKET_URL: &str = "unix://throwaway:1";
 
-/// Makes a cold copy of a member's data. Arguments: $1 data directory, $2 separate WAL directory or empty, $3
-/// destination, $4 the only file that must be readable, or empty if all files must be.
-///
-/// Symbolic links are followed, so that opening the copy cannot write to a WAL on another disk. The copy is synced
-/// before it is renamed.
-const COLD_COPY_SCRIPT: &str = r#"set -eu
-umask 077
-part=$3.part
-rm -rf -- "$part"
-mkdir -- "$part"
-cp --reflink=auto --archive --dereference -- "$1/member" "$part/member" ||
-  { [ -n "$4" ] && cp --reflink=auto --archive -- "$1/$4" "$part/$4"; } || exit 1
-if [ -n "$2" ]; then
-  mkdir -- "$part/wal"
-  for f in "$2"/*.wal; do
-    [ ! -e "$f" ] || cp --reflink=auto --archive -- "$f" "$part/wal/" || [ -n "$4" ] || exit 1
-  done
-fi
-find "$part" ! -type l -exec sync -- {} +
-mv -T -- "$part" "$3"
-du -sh -- "$3"
-"#;
+const COLD_COPY_SCRIPT: &str = include_str!("rescue/cold_copy.sh");
 
-/// Runs the script `$2` (`COLD_COPY_SCRIPT`) with the remaining arguments and a timeout of `$1` seconds. A failure is only
-/// reported, and the partial copy is removed.
-const BEST_EFFORT_COPY_SCRIPT: &str = r#"limit=$1 copy=$2
-shift 2
-timeout -k 10 "$limit" /bin/sh -c "$copy" sh "$@" && exit
-rm -rf -- "$3.part"
-echo "cannot copy all of $1/member; the original stays in place until it is moved aside"
-"#;
+const BEST_EFFORT_COPY_SCRIPT: &str = include_str!("rescue/try_copy.sh");
 
 /// Copies the file `$1` to `$2`. The copy is synced before it is renamed, so a reader never sees a partial file.
 const ATOMIC_COPY_SCRIPT: &str = r#"set -eu
@@ -52,58 +24,8 @@ sync -- "$2.part"
 mv -T -- "$2.part" "$2"
 "#;
 
-/// Starts a temporary etcd and saves a snapshot. Arguments: $1 unit, $2 scratch directory, $3 cold copy, $4 user, $5
-/// group, $6 timeout in seconds, $7 socket, $8 installed etcd.
-///
-/// With authentication enabled, a snapshot needs a login that may no longer be valid, so the script falls back to
-/// copying the database file, which is equivalent. Data disks are often mounted noexec; if the uploaded etcd cannot
-/// run, the installed etcd is used. The data is copied while the release is unpacked.
-const SNAPSHOT_SCRIPT: &str = r#"set -eu
-unit=$1 room=$2 from=$3 user=$4 group=$5 limit=$6 socket=$7 etcd=$8
-umask 077
-end() { systemctl stop "$unit.service" 2>/dev/null || :; systemctl reset-failed "$unit.service" 2>/dev/null || :; }
-end
-trap end EXIT
-cd "$room"
-rm -rf -- data bin saved.db saved.db.part
-(
-  mkdir -- data
-  cp --reflink=auto --archive -- "$from/member" data/member
-  if [ -d "$from/wal" ]; then mkdir -p data/member/wal; cp --reflink=auto --archive -- "$from/wal/." data/member/wal/; fi
-  chown -R -- "$user:$group" data
-) &
-copying=$!
-mkdir -m 0755 -- bin
-if [ -e etcd.tar.gz ]; then
-  tar --extract --gzip --no-same-owner --strip-components=1 --directory bin --file etcd.tar.gz
-  chmod -R go+rX bin
-  if command -v chcon >/dev/null 2>&1; then chcon -R -t bin_t bin 2>/dev/null || :; fi
-  if bin/etcd --version >/dev/null 2>&1; then
-    etcd=$room/bin/etcd
-  else
-    echo 'cannot execute the uploaded etcd on this disk; using the installed etcd'
-  fi
-fi
-etcdctl=$(PATH=${etcd%/*}:$PATH; command -v etcdctl) || etcdctl=false
-"$etcd" --version | head -n 1
-wait "$copying"
-systemd-run --unit="$unit" --service-type=notify --collect --quiet \
-  --property=User="$user" --property=Group="$group" --property=WorkingDirectory="$room" --property=UMask=0077 \
-  --property=PrivateNetwork=yes --property=NoNewPrivileges=yes --property=Nice=10 \
-  --property=TimeoutStartSec="$limit" --property=RuntimeMaxSec="$limit" \
-  -- "$etcd" --config-file "$room/etcd.conf" || { journalctl --unit "$unit" --lines 25 --no-pager --output cat; exit 1; }
-if ! ETCDCTL_API=3 timeout "$limit" "$etcdctl" --endpoints "$socket" snapshot save saved.db.part; then
-  echo 'etcdctl is missing or a snapshot requires authentication; copying the database file instead'
-  end
-  rm -f -- saved.db.part
-  cp --reflink=auto -- data/member/snap/db saved.db.part
-fi
-end
-sync saved.db.part
-mv -T -- saved.db.part saved.db
-rm -rf -- data bin etcd.tar.gz
-ls -l -- saved.db
-"#;
+const SNAPSHOT_SCRIPT: &str =
+    concat!(include_str!("../../../remote/src/releases/unpack.sh"), include_str!("rescue/snapshot.sh"));
 
 pub fn cold_copy_path(data_dir: &str, token: &str) -> String {
     format!("{data_dir}/copy-{token}")

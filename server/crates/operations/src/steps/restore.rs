@@ -26,13 +26,7 @@ pub struct RestoreSpec<'a> {
     pub bump: Option<u64>,
 }
 
-/// Runs a restore into a temporary directory, then syncs and renames it. Arguments: $1 temporary directory, $2 final
-/// directory, $3 WAL directory or empty, $4 owner, then the restore command.
-const RESTORE_SCRIPT: &str = "set -eu; part=$1 ready=$2 wal=$3 owner=$4; shift 4; \
-                       rm -rf -- \"$part\" ${wal:+\"$wal\"}; \"$@\"; \
-                       chown -R -- \"$owner\" \"$part\" ${wal:+\"$wal\"}; \
-                       if command -v restorecon >/dev/null 2>&1; then restorecon -R -- \"$part\" ${wal:+\"$wal\"}; fi; \
-                       find \"$part\" ${wal:+\"$wal\"} -exec sync -- {} +; mv -T -- \"$part\" \"$ready\"";
+pub(crate) const RESTORE_SCRIPT: &str = include_str!("restore/prepare.sh");
 
 /// Moves the WAL files from $1 to $2. Succeeds if there are none.
 const MOVE_WAL_SCRIPT: &str = "set -eu; [ -d \"$1\" ] || exit 0; \

@@ -1,7 +1,7 @@
 //! Stages releases on a host for an upgrade. They are stored in a hidden directory next to etcd, so changing the
 //! version only replaces hard links. That is atomic and needs no free space, for both upgrade and rollback.
 
-use super::binaries::{self, BINARY_NAMES, Release};
+use super::binaries::{self, Release};
 use super::{ReversibleActions, packages};
 use crate::effect::{Action, Condition, Effect, Run};
 use quorate_domain::etcd::version::Version;
@@ -16,13 +16,6 @@ for name in etcdctl etcdutl; do [ ! -e "${1%/*}/$name" ] || ln -PfT "${1%/*}/$na
 const ACTIVATE_SCRIPT: &str = r#"set -eu
 for name in etcdctl etcdutl; do [ ! -e "$2/$name" ] && [ ! -L "$2/$name" ] || ln -PfT "$2/$name" "${1%/*}/$name"; done
 ln -PfT "$2/etcd" "$1"; ! command -v restorecon >/dev/null || restorecon "$1"; sync "${1%/*}""#;
-
-/// Extracts the binaries of the packages in `$1/packages` to `$1`.
-const EXTRACT_SCRIPT: &str = r#"set -eu; cd "$1"; mkdir -p root
-for file in packages/*; do
-  case $file in *.deb) dpkg-deb --extract "$file" root ;; *) rpm2archive - <"$file" | tar -xz -C root ;; esac
-done
-mv root/usr/bin/etcd* .; rm -r root packages"#;
 
 /// Syncs the directory `$1` and renames it to `$2`.
 const PUBLISH_SCRIPT: &str = r#"set -eu; chmod 0755 "$1"/*; sync "$1"/* "$1"; mv -T "$1" "$2"; sync "${2%/*}""#;
@@ -74,14 +67,10 @@ impl StagingDir {
 
     /// Stages an archive that the host downloads, or that the console uploads.
     pub fn archive(&self, release: &Release, push: bool) -> ReversibleActions {
-        let (partial_dir, stem) = (self.partial_dir(release.version), release.version.archive_stem(release.arch));
-        let (archive, options) = (release.archive(), ["--no-same-owner", "--strip-components=1"]);
-        let extract = ["tar", "--extract", "--gzip", "--file", &archive, "--directory", &partial_dir].into_iter();
-        let extract =
-            extract.chain(options).map(str::to_owned).chain(BINARY_NAMES.map(|name| format!("{stem}/{name}")));
+        let partial_dir = self.partial_dir(release.version);
         (if push { binaries::push(release) } else { binaries::download(release) })
             .then(ReversibleActions::run(Run::new(["mkdir", "-p", &partial_dir])))
-            .then(ReversibleActions::run(Run::new(extract).with_timeout(120)))
+            .then(ReversibleActions::run(binaries::extract(&release.archive(), &format!("{partial_dir}/"), "")))
             .then(binaries::remove_archive(release))
             .then(self.publish(release.version))
     }
@@ -92,7 +81,7 @@ impl StagingDir {
         let downloads = format!("{partial_dir}/packages");
         ReversibleActions::run(Run::new(["mkdir", "-p", &downloads]))
             .then(ReversibleActions::run(packages::download(manager, pins, &downloads)))
-            .then(ReversibleActions::run(script(EXTRACT_SCRIPT, &[&partial_dir])))
+            .then(ReversibleActions::run(binaries::extract(&downloads, &format!("{partial_dir}/"), "")))
             .then(self.publish(version))
     }
 
@@ -141,7 +130,7 @@ mod tests {
         let (stage, new) = (StagingDir::new(&path("etcd").to_string_lossy(), "tok"), Some(Version::new(3, 6, 17)));
         run(&stage.create().actions[0]);
         fs::create_dir(stage.directory(new)).expect("created");
-        for name in BINARY_NAMES {
+        for name in binaries::BINARY_NAMES {
             fs::write(format!("{}/{name}", stage.directory(new)), "new").expect("written");
         }
         for (version, expected) in [(None, "old"), (new, "new"), (new, "new"), (None, "old")] {

@@ -17,30 +17,7 @@ const MAX_SEGMENT_BYTES: u64 = 256 << 20;
 /// The number of segments to read, newest first. A new segment may have no entries yet.
 const MAX_SEGMENTS_TO_READ: usize = 3;
 
-/// Lists the data directory `$1` and the WAL directory `$2`. If a path cannot be read, the error replaces its value.
-/// Mounts are checked last, because accessing a path can trigger an automount. Sizes omit etcd's temporary files, which
-/// come and go in a crash loop and would change the plan's timeouts.
-const LIST_SCRIPT: &str = r#"export LC_ALL=C
-say() { printf '%s\t%s\n' "$1" "$2"; }
-meant() { findmnt --fstab --mountpoint "$1" >/dev/null 2>&1 || systemctl show --property=LoadState "$1" 2>/dev/null | grep -qx LoadState=loaded; }
-say member "$(stat -c %F -- "$1/member" 2>&1)"
-if why=$(ls -- "$2" 2>&1 >/dev/null); then
-  for f in "$2"/*.wal; do [ ! -e "$f" ] || say wal "${f##*/}"; done
-else
-  say log "$why"
-fi
-say db "$(stat -c %s -- "$1/member/snap/db" 2>&1)"
-for d in "$1"/aside-*/member; do [ ! -d "$d" ] || say aside "$d"; done
-[ ! -e "$1/member" ] || say bytes "$(du -sbL --exclude='*.tmp' -- "$1/member" 2>/dev/null | cut -f 1)"
-[ "$2" = "$1/member/wal" ] || [ ! -e "$2" ] || say bytes "$(du -sbL --exclude='aside-*' --exclude='*.tmp' -- "$2" 2>/dev/null | cut -f 1)"
-for d in "$1" "$2"; do
-  d=$(readlink -m -- "$d")
-  while [ -n "$d" ]; do
-    mountpoint -q -- "$d" || ! meant "$d" || say unmounted "$d"
-    d=${d%/*}
-  done
-done
-"#;
+const LIST_SCRIPT: &str = include_str!("list.sh");
 
 /// Reads `$3` bytes at offset `$2` of the file `$1`. The exit status is that of `dd`, so a read error cannot look like
 /// the end of the file.

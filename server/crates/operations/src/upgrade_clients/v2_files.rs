@@ -8,21 +8,7 @@ use quorate_remote::{Command, Host};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Prints the keys of the newest Raft snapshot, which is JSON, and then the v2 requests in the WAL, which are protobuf
-/// messages with the method in field 2, the path in field 3 and the value in field 4. User keys are below `/1`, v2
-/// users and roles below `/2`.
-const SCAN_SCRIPT: &str = r#"export LC_ALL=C
-cd "$1/member/snap" || exit
-for snap in *.snap; do :; done
-if [ -f "$snap" ]; then
-  grep -aqP '"Path":"/(1|2/\w+)/' "$snap" && echo USED
-  grep -aoP '"Path":"/1\K/[^"]*(?=","CreatedIndex":\d+,"ModifiedIndex":\d+,"ExpireTime":"0001[^"]*","Value":"[^"])' "$snap" |
-    sed 's/^/PUT /'
-fi
-cat "$2"/*.wal | tr '\n' '\001' | tr -s '\000' '\n' |
-  grep -aoP '\x12(\x03PUT|\x04POST)\x1a..?/1/[ !#-~]+(?=".)|\x12\x06DELETE\x1a..?/1/[ !#-~]+(?=")' |
-  sed -E 's,^..(PUT|POST|DELETE).{2\,3}/1/,\1 /,' |
-  tac | awk '!seen[$0]++' | tac"#;
+const SCAN_SCRIPT: &str = include_str!("v2_scan.sh");
 
 pub(super) fn directories(config: &MemberConfig, data_dir: &str) -> [String; 2] {
     let wal = config.path("wal-dir").unwrap_or_else(|| format!("{data_dir}/member/wal"));

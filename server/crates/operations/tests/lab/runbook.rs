@@ -20,7 +20,8 @@ fn no_quorum_plan(fixture: &LabFixture) -> Plan {
     let id = HostId::from_random([host.number; 10]);
     let location = LaneLocation::Host { id: id.clone(), name: host.name.clone() };
     let lane = Lane::new(location, ReversibleActions { actions: vec![guard.into()], undo: Vec::new() });
-    let login = Login { destination: format!("{}@{}", logins::SUDO, host.address), port: 22, sudo: true };
+    let login =
+        Login { destination: format!("{}@{}", logins::SUDO, host.address), port: 22, sudo: true, container: None };
     Plan {
         kind: "rescue_cluster".into(),
         kind_version: 1,

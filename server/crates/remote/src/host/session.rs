@@ -12,7 +12,11 @@ use openssh::{Child, ChildStdin, Session, Stdio};
 use quorate_domain::hosts::Elevation;
 use std::io;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
+
+const MIN_SESSION_WAIT: Duration = Duration::from_millis(20);
+const MAX_SESSION_WAIT: Duration = Duration::from_millis(320);
 
 impl Host {
     pub(super) async fn run_session(
@@ -64,17 +68,19 @@ impl Host {
         with_stdin: bool,
         action: &str,
     ) -> Result<(SharedConnection, Child<SharedConnection>), RemoteError> {
-        let terminal = elevation != Elevation::Root && self.sudo_needs_terminal.load(Ordering::Relaxed);
-        let argv = encode_for_login_shell(if terminal { with_terminal(argv) } else { argv.to_vec() });
-        let mut retried = false;
+        let (mut retried, mut delay) = (false, MIN_SESSION_WAIT);
         loop {
             let connection = self.connection().await?;
-            let mut command = Session::to_command(connection.clone(), argv[0].as_str());
-            command.args(&argv[1..]);
-            command.stdin(if with_stdin { Stdio::piped() } else { Stdio::null() });
-            command.stdout(Stdio::piped()).stderr(Stdio::piped());
-            match command.spawn().await {
+            match self.spawn_on(&connection, argv, elevation, with_stdin).await {
                 Ok(child) => return Ok((connection, child)),
+                // `MaxSessions` is reached. The caller's deadline limits the wait.
+                Err(openssh::Error::SshMux(error)) if error.to_string().contains("refused by peer") => {
+                    if delay == MAX_SESSION_WAIT {
+                        self.root_shells.close();
+                    }
+                    tokio::time::sleep(delay).await;
+                    delay = MAX_SESSION_WAIT.min(delay * 2);
+                }
                 Err(error) => {
                     self.discard(&connection).await;
                     if retried {
@@ -84,6 +90,23 @@ impl Host {
                 }
             }
         }
+    }
+
+    pub(crate) async fn spawn_on(
+        &self,
+        connection: &SharedConnection,
+        argv: &[String],
+        elevation: Elevation,
+        with_stdin: bool,
+    ) -> Result<Child<SharedConnection>, openssh::Error> {
+        let terminal = elevation != Elevation::Root && self.sudo_needs_terminal.load(Ordering::Relaxed);
+        let argv = encode_for_login_shell(if terminal { with_terminal(argv) } else { argv.to_vec() });
+
+        let mut command = Session::to_command(connection.clone(), argv[0].as_str());
+        command.args(&argv[1..]);
+        command.stdin(if with_stdin { Stdio::piped() } else { Stdio::null() });
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.spawn().await
     }
 
     async fn wait_for_output(

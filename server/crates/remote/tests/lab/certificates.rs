@@ -12,7 +12,7 @@ fn target_trusting_ca(ca: &HostCa, target: Target) -> Target {
 
 #[tokio::test]
 async fn host_signed_by_a_trusted_ca_is_accepted_after_a_key_change_and_through_a_jump_host() {
-    let fixture = LabFixture::new(2).await;
+    let fixture = LabFixture::with_forwarding(2).await;
     let (ca, host) = (HostCa::new(), fixture.lab_host(1));
     let target = target_trusting_ca(&ca, fixture.target(1, "ops"));
     let uncertified = fixture.verify_host_key(&target).await.expect_err("the host has no certificate");

@@ -7,7 +7,7 @@ use secrecy::SecretString;
 
 #[tokio::test]
 async fn password_login_installs_the_console_ssh_key_for_later_logins() {
-    let fixture = LabFixture::new(2).await;
+    let fixture = LabFixture::with_forwarding(2).await;
     let key = ConsoleKey::generate("it's a new console").expect("key");
     let console = TestConsole::new(&key).await;
     let install =

@@ -13,7 +13,7 @@ async fn source_address(host: &Host) -> String {
 
 #[tokio::test]
 async fn host_behind_two_jump_hosts_is_reached_only_through_both() {
-    let fixture = LabFixture::new(3).await;
+    let fixture = LabFixture::with_forwarding(3).await;
     fixture.allow_ssh_only_from(1, 0).await;
     fixture.allow_ssh_only_from(2, 1).await;
     let direct = fixture.console.login_error(&fixture.target(2, "ops")).await;
@@ -59,7 +59,7 @@ async fn kill_ssh_connections(fixture: &LabFixture, host: &Host) {
 
 #[tokio::test]
 async fn errors_identify_whether_the_jump_host_or_the_destination_failed() {
-    let fixture = LabFixture::new(2).await;
+    let fixture = LabFixture::with_forwarding(2).await;
     let connect_error = async |target: Target| fixture.console.login_error(&target).await;
     let jump = fixture.target(0, "guest");
     let (jump_name, target_name) = (fixture.lab_host(0).name.clone(), fixture.lab_host(1).name.clone());
@@ -128,7 +128,7 @@ async fn wait_for_error(fixture: &LabFixture, target: Target, expected: &str) ->
 
 #[tokio::test]
 async fn hosts_share_one_jump_host_connection_and_disconnect_when_the_jump_host_is_removed() {
-    let fixture = LabFixture::new(2).await;
+    let fixture = LabFixture::with_forwarding(2).await;
     let jump = fixture.target(0, "guest");
     let logins = ["root", "ops", "guest"];
     let hosts = connect_all_behind(&fixture, &logins, &jump).await;

@@ -20,7 +20,7 @@ async fn import(pool: &HostPool, file: &Path, passphrase: &str) -> ConsoleKey {
 
 #[tokio::test]
 async fn each_host_is_offered_only_its_configured_key() {
-    let fixture = LabFixture::new(2).await;
+    let fixture = LabFixture::with_forwarding(2).await;
     let dir = tempfile::tempdir().expect("a directory");
     let console = TestConsole::new(&ConsoleKey::generate("not on these hosts").expect("key")).await;
     let formats: [(&str, &[&str]); 3] = [

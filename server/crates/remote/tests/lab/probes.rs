@@ -34,7 +34,7 @@ async fn gathers_the_facts_of_a_fresh_host() {
                 && facts.data_free.0 > 0
                 && facts.bin_free.0 > 0
                 && facts.curl
-                && facts.tar
+                && !facts.tar
         );
         assert_eq!(facts.addresses, [fixture.address(0)]);
         assert_eq!(facts.etcd, EtcdFacts::default());

@@ -55,6 +55,15 @@ impl LabFixture {
         Self { lab, key, console }
     }
 
+    /// Like [`Self::new`], with hosts that allow SSH forwarding.
+    pub async fn with_forwarding(n: usize) -> Self {
+        let fixture = Self::new(n).await;
+        for host in fixture.lab.hosts() {
+            fixture.lab.allow_forwarding(host).await;
+        }
+        fixture
+    }
+
     pub fn lab_host(&self, i: usize) -> &LabHost {
         &self.lab.hosts()[i]
     }

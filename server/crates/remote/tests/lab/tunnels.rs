@@ -5,7 +5,12 @@ use std::os::unix::fs::PermissionsExt;
 
 #[tokio::test]
 async fn a_tunnel_is_private_and_survives_a_broken_connection() {
-    let (fixture, host) = connected("root").await;
+    assert_private_and_survives(LabFixture::new(1).await).await;
+    assert_private_and_survives(LabFixture::with_forwarding(1).await).await;
+}
+
+async fn assert_private_and_survives(fixture: LabFixture) {
+    let host = fixture.host(0, "root").await;
     let path = host.tunnel("127.0.0.1", 22).await.expect("tunnel");
     assert_eq!(path.metadata().expect("socket").permissions().mode() & 0o777, 0o600);
     assert!(path.starts_with(fixture.console.dir.path()));
@@ -29,4 +34,28 @@ async fn closed_remote_port_closes_the_connection_and_reports_the_error() {
     until(5 * SECOND, "the tunnel error is reported", async || host.tunnel_problem("127.0.0.1", 9).is_some()).await;
     let problem = host.tunnel_problem("127.0.0.1", 9).expect("problem");
     assert!(problem.contains("Connection refused"), "{problem}");
+}
+
+#[tokio::test]
+async fn domain_login_runs_commands_and_tunnels_with_two_sessions() {
+    let fixture = LabFixture::new(1).await;
+    let setup = "sed -i 's/^ops\\b/jo.doe@corp.example/' /etc/passwd /etc/shadow /etc/sudoers.d/lab
+        echo 'MaxSessions 2' >/etc/ssh/sshd_config.d/limit.conf; systemctl restart ssh";
+    fixture.exec(0, setup).await;
+    let target: quorate_domain::names::SshTarget =
+        quorate_domain::names::SshTarget::parse("jo.doe@corp.example@db1").expect("target");
+    let host = fixture.host(0, &target.user).await;
+    assert_eq!(user_name(&host).await, "jo.doe@corp.example");
+
+    let (path, mut open) = (host.tunnel("127.0.0.1", 22).await.expect("tunnel"), Vec::new());
+    for _ in 0..3 {
+        let mut stream = tokio::net::UnixStream::connect(&path).await.expect("connect");
+        assert_eq!(tokio::io::AsyncReadExt::read_u8(&mut stream).await.expect("banner"), b'S');
+        open.push(stream);
+    }
+
+    let commands = (0..12).map(|_| stdout_of(&host, sh("sleep 0.1; printf %s $(id -u)").root()));
+    assert_eq!(futures::future::join_all(commands).await, ["0"; 12]);
+    let logins = fixture.exec(0, "ss -Htn state established 'sport = :22 and not dst 127.0.0.1' | wc -l").await;
+    assert_eq!(logins.trim(), "3", "one connection for the commands, and two for the relays");
 }

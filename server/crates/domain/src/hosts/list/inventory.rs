@@ -113,7 +113,7 @@ impl Inventory {
     ) -> Result<(), String> {
         for target in expand_ranges(pattern)? {
             let (user, rest) =
-                target.split_once('@').map_or((None, target.as_str()), |(user, rest)| (Some(user), rest));
+                target.rsplit_once('@').map_or((None, target.as_str()), |(user, rest)| (Some(user), rest));
             let (alias, port) = split_port(rest)?;
             let mut variables = Variables::new();
             variables.extend(user.map(|user| (USER_VARIABLE.to_owned(), user.to_owned())));

@@ -43,10 +43,10 @@ pub fn forwarding_check(host: &str, port: u16, refusal: Option<&str>) -> Check {
         host,
         pass_or(refusal.is_none(), Verdict::Fail),
         match refusal {
-            None => format!("sshd forwards connections to port {port}"),
-            Some(reason) => format!("sshd does not forward connections to port {port}: {reason}"),
+            None => format!("port {port} is reachable through SSH"),
+            Some(reason) => format!("port {port} is not reachable through SSH: {reason}"),
         },
-        "Allow forwarding in the host's sshd_config (AllowTcpForwarding local, PermitOpen) and reload sshd, or \
+        "Install bash on the host, allow forwarding in its sshd_config (AllowTcpForwarding local), or \
          connect to the members directly",
     )
 }

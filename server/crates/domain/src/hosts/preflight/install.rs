@@ -14,7 +14,8 @@ pub fn install_checks(
     layout: &InstallLayout,
 ) -> Vec<Check> {
     let name = host.name.as_str();
-    let mut checks = machine_checks(host, facts);
+    let if_enforcing = if params.allow_selinux_enforcing { Verdict::Warn } else { Verdict::Fail };
+    let mut checks = machine_checks(host, facts, if_enforcing);
     checks.extend(facts.disk.as_ref().map(|disk| latency_check(name, disk, &layout.data_dir)));
     let is_in_use = host.operation.is_some() || host.cluster.is_some();
     checks.push(check(

@@ -45,16 +45,17 @@ fn check_installed(facts: &HostFacts, required_version: Version, bin_dir: &str) 
 }
 
 fn check_archive(facts: &HostFacts, console_uploads: bool, bin_dir: &str) -> CheckParts {
-    let (action, advice) = if console_uploads {
-        ("will be uploaded by the console", "Install tar and gzip")
-    } else {
-        ("will be downloaded", "Install the missing tool, or let the console upload the binaries")
-    };
-    let tools = [("curl", console_uploads || facts.curl), ("tar or gzip", facts.tar)];
-    let missing = tools.into_iter().find(|(_, present)| !present);
-    match (missing, facts.etcd.binary_version) {
-        (Some((tool, _)), _) => (Verdict::Fail, format!("{tool} is missing"), advice.into()),
-        (None, Some(version)) if facts.etcd.packaged && bin_dir == BIN_DIR => (
+    if !console_uploads && !facts.curl {
+        return (
+            Verdict::Fail,
+            "curl is missing".into(),
+            "Install curl, or let the console upload the binaries".into(),
+        );
+    }
+
+    let action = if console_uploads { "will be uploaded by the console" } else { "will be downloaded" };
+    match facts.etcd.binary_version {
+        Some(version) if facts.etcd.packaged && bin_dir == BIN_DIR => (
             Verdict::Warn,
             format!(
                 "replaces packaged etcd {version}; the next package upgrade will overwrite the binaries and \
@@ -62,8 +63,8 @@ fn check_archive(facts: &HostFacts, console_uploads: bool, bin_dir: &str) -> Che
             ),
             "Install etcd with the package manager, or remove the package first".into(),
         ),
-        (None, Some(version)) => (Verdict::Pass, format!("replaces {version}; a rollback restores it"), String::new()),
-        (None, None) => (Verdict::Pass, action.into(), String::new()),
+        Some(version) => (Verdict::Pass, format!("replaces {version}; a rollback restores it"), String::new()),
+        None => (Verdict::Pass, action.into(), String::new()),
     }
 }
 

@@ -16,6 +16,14 @@ const ERRORS_WITH_HOST_CHECKS: [&str; 7] = [
 ];
 
 pub(super) fn cause(host: &MemberInspection) -> Cause {
+    let cause = unexplained_cause(host);
+    let Some(denial) = &host.failure.selinux_denial else { return cause };
+
+    let evidence = format!("{}. SELinux reports “{denial}”", cause.evidence);
+    Cause { evidence, advice: "Correct the label with `semanage fcontext` and `restorecon`".into(), ..cause }
+}
+
+fn unexplained_cause(host: &MemberInspection) -> Cause {
     match host.running {
         Some(_) => running_cause(host).with_severity(Severity::Warning),
         None => unit_failure_cause(host).unwrap_or_else(|| exit_cause(host)),

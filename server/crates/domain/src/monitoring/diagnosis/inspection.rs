@@ -39,6 +39,8 @@ pub struct MemberInspection {
 /// systemd's account of a unit whose etcd is not running.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnitFailure {
+    /// A recent AVC record.
+    pub selinux_denial: Option<String>,
     /// The unit's `Result`, such as `success` or `oom-kill`; empty without a unit.
     pub result: String,
     /// The program of the `ExecStartPre=` that failed.

@@ -32,6 +32,7 @@ fn alert_delays(code: Code) -> (u64, u64) {
         Code::SlowFsync | Code::SlowCommit | Code::SlowPeers => (300, 300),
         // The alert delay leaves time to finish setting up a cluster that was just adopted.
         Code::NotRestorable
+        | Code::EphemeralData
         | Code::ZoneRisk
         | Code::NoBackup
         | Code::Fragmentation

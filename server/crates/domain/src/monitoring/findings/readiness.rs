@@ -6,6 +6,7 @@ use crate::backups::snapshots::BackupHealth;
 use crate::clusters::{ClusterRecord, ClusterView, capability};
 use crate::etcd::version::{self, Version};
 use crate::operations::OperationKind;
+use crate::operations::plan::Check;
 use crate::pki::{CertificateStatus, CertificateUse, ClusterPki};
 use crate::plural::{format_bytes, pluralize};
 use serde_json::json;
@@ -43,6 +44,10 @@ pub struct Inspection {
     pub repairable: bool,
     /// The result of [`Self::update_restorability`].
     pub not_restorable: Option<Finding>,
+    /// The checks of host requirements that a restore would fail.
+    pub unmet_restore_needs: Vec<Check>,
+    /// The members whose data is inside their container.
+    pub members_without_volume: Vec<String>,
     /// The zones whose loss would cost quorum.
     pub critical_zones: Vec<String>,
     /// The latest probe of each former member's endpoint.
@@ -63,6 +68,9 @@ pub struct FormerEndpoint {
 impl Inspection {
     /// Records whether the console could restore a snapshot into this cluster.
     pub fn update_restorability(&mut self, record: &ClusterRecord) {
+        let without_volume = record.members.iter().filter(|m| m.layout.container.is_some() && m.data_dir.is_empty());
+        self.members_without_volume = without_volume.map(|member| member.name.clone()).collect();
+
         // Restoring needs no CA.
         let restore = capability(record, &ClusterPki::default(), OperationKind::RestoreInPlace);
         self.not_restorable = (!restore.possible).then(|| {
@@ -107,7 +115,8 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     if let Some(inspection) = observed.inspection {
         findings.extend(low_disk_finding(observed, &inspection.disks));
         findings.extend(certificate_expiry_finding(inspection, observed.thresholds.certificate_days, observed.now));
-        findings.extend(inspection.not_restorable.clone());
+        findings.extend(inspection.not_restorable.clone().or_else(|| unmet_needs_finding(inspection)));
+        findings.extend(ephemeral_data_finding(&inspection.members_without_volume));
         findings.extend(drift_finding(inspection));
         findings.extend(inspection.former_endpoints.iter().filter_map(unknown_cluster_finding));
         findings.extend((!inspection.critical_zones.is_empty()).then(|| {
@@ -119,6 +128,22 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     }
     findings.extend(version_issues_finding(observed.view));
     findings
+}
+
+fn unmet_needs_finding(inspection: &Inspection) -> Option<Finding> {
+    let describe = |check: &Check| format!(" {}: {}. {}.", check.subject, check.message, check.advice);
+    let reasons: String = inspection.unmet_restore_needs.iter().map(describe).collect();
+    let evidence = format!("A snapshot could not be restored into this cluster.{reasons}");
+    (!reasons.is_empty()).then(|| Finding::new(Code::NotRestorable, Severity::Warning, evidence))
+}
+
+fn ephemeral_data_finding(members: &[String]) -> Option<Finding> {
+    let evidence = format!(
+        "The data of {} is not on a volume. Recreating a container deletes its data. Take a snapshot, then move \
+         the data directory to a volume.",
+        members.join(", ")
+    );
+    (!members.is_empty()).then(|| Finding::new(Code::EphemeralData, Severity::Warning, evidence))
 }
 
 /// Returns the snapshot and restore drill findings. A failure also makes the snapshot or drill overdue, so only the

@@ -61,7 +61,13 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
         unevaluated_codes.extend([Code::UnsafeRestart, Code::PendingChange, Code::LoginFailed]);
     }
     if observed.inspection.is_none() {
-        unevaluated_codes.extend([Code::LowDisk, Code::CertificateExpiry, Code::NotRestorable, Code::ZoneRisk]);
+        unevaluated_codes.extend([
+            Code::LowDisk,
+            Code::CertificateExpiry,
+            Code::NotRestorable,
+            Code::EphemeralData,
+            Code::ZoneRisk,
+        ]);
     }
 
     let mut findings = match outage {

@@ -62,8 +62,8 @@ thresholds! {
 pub struct FindingSettings {
     /// The values at which findings appear.
     pub thresholds: Thresholds,
-    /// Dismissed codes: any of `drift`, `fragmentation`, `metrics_unavailable`, `no_backup`, `not_restorable`,
-    /// `version_issues` and `zone_risk`.
+    /// Dismissed codes: any of `drift`, `ephemeral_data`, `fragmentation`, `metrics_unavailable`, `no_backup`,
+    /// `not_restorable`, `version_issues` and `zone_risk`.
     pub dismissed: Vec<FindingCode>,
     /// Where all members serve `/metrics`, such as `http://0.0.0.0:2381`. `0.0.0.0` stands for each member's address,
     /// and `127.0.0.1` is reached over SSH. If empty, the console uses the client URL or the member's configuration.

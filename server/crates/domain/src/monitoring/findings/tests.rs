@@ -294,6 +294,9 @@ fn finding_rules_report_the_expected_code_and_severity() {
     check(Code::Drift, Advice, |c| {
         c.inspection.get_or_insert_default().drift = vec![("m1".into(), vec!["name".into()])]
     });
+    check(Code::EphemeralData, Warning, |c| {
+        c.inspection.get_or_insert_default().members_without_volume = vec!["lab1".into()]
+    });
     check(Code::NotRestorable, Advice, |c| {
         let member = ClusterMemberRecord {
             name: "m1".into(),

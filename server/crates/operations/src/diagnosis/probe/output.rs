@@ -76,10 +76,18 @@ impl ProbeOutput {
 
         let required = self.get("required").split("\n\n").filter(|unit| !unit.contains("ActiveState=active"));
         UnitFailure {
+            selinux_denial: self.selinux_denial(),
             result: properties(self.get("unit"), "Result=").collect(),
             failed_command: failed.find_map(|command| command.split(" ;").next()).map(str::to_owned),
             missing_units: required.flat_map(|unit| properties(unit, "Id=")).map(str::to_owned).collect(),
         }
+    }
+
+    /// The latest AVC denial that concerns etcd, if it is from the last hour.
+    fn selinux_denial(&self) -> Option<String> {
+        let (_, record) = self.get("denials").split_once("audit(")?;
+        let age = self.get("now").parse::<f64>().ok()? - record.split(':').next()?.parse::<f64>().ok()?;
+        record.find("avc:").filter(|_| age < 3600.0).map(|start| quotable(&record[start..]))
     }
 
     pub fn disk(&self) -> Option<Disk> {

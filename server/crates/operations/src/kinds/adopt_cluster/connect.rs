@@ -38,6 +38,7 @@ pub(super) async fn connect_to_first_endpoint(
         client_url: url.clone(),
         peer_url: String::new(),
         loopback: false,
+        container: None,
     };
     let mut target = target(params);
     let mut direct_error = None;
@@ -80,7 +81,7 @@ async fn first_responding_member(
     Err(errors.join("; ").into())
 }
 
-async fn try_connect(
+pub(super) async fn try_connect(
     planner: &Planner,
     target: &ClusterTarget,
     seed: &MemberTarget,
@@ -103,6 +104,10 @@ pub(super) async fn tunnel_reaches_more_members(planner: &Planner, target: &Clus
 }
 
 async fn accepts_direct_connection(member: &MemberTarget) -> bool {
+    if member.container.is_some() {
+        return true;
+    }
+
     let Ok(address) = split_url(&member.client_url) else { return false };
     let loopback_only = member.host.is_some() && is_local_url(&member.client_url);
     !loopback_only && matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))

@@ -3,16 +3,18 @@
 
 use super::credentials::{self, TlsImports};
 use super::seed::{self, SeedMember};
-use super::{connect, offline};
+use super::{connect, offline, routes};
 use crate::context::Planner;
 use crate::discover::{self, EtcdServer, Locator, MemberLocation};
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
 use crate::observe::advertised_target;
 use futures::future::join_all;
-use quorate_domain::clusters::{ClusterRecord, ConnectionMode, Layout, client_url, is_local_url};
+use quorate_domain::clusters::{
+    ClientRoute, ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme, client_url, is_local_url,
+};
 use quorate_domain::hosts::HostSummary;
-use quorate_domain::operations::adopt::AdoptParams;
+use quorate_domain::operations::adopt::{AdoptParams, client_urls};
 use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberList};
 use std::time::Duration;
 
@@ -40,6 +42,7 @@ pub(super) struct ClusterInspection {
 pub(super) struct InspectedMember {
     pub listed: ListedMember,
     pub client_url: String,
+    pub route: Option<ClientRoute>,
     /// Why the status request failed; `None` if the member responds.
     pub status_error: Option<String>,
     pub host: Option<HostSummary>,
@@ -100,25 +103,43 @@ pub(super) async fn inspect_cluster(
     let planner = &planner;
     // `params.access` refers to the imported credentials only temporarily. The plan is created again from `params`
     // before these credentials are stored, so the user's value is restored below.
+    let entered = params.endpoint.clone();
     let user_credentials = params.access.clone();
     params.access = imports.access.clone().or(params.access.take());
     let Membership { client, version, members: list, offline } =
         Box::pin(membership(planner, &mut locator, seed.as_ref().ok(), params)).await?;
     let urls: Vec<Vec<String>> = list.iter().map(|m| [&m.peer_urls[..], &m.client_urls[..]].concat()).collect();
-    let locations = locator.locate(&urls).await;
-    // Use the endpoint as a member's client URL only in a single-member cluster. With several members, the endpoint
-    // could be a load balancer.
-    let known_endpoint =
-        (list.len() == 1).then_some(client.as_ref().map_or(&params.endpoint, |client| &client.endpoint().url).as_str());
+    let scheme = if params.endpoint.starts_with("https:") { Scheme::Https } else { Scheme::Http };
+    let mut entered = client_urls(&entered, scheme).unwrap_or_default();
+    match &seed {
+        Ok(seed) => locator.prefer(&seed.host.id, &seed.server),
+        Err(_) => seed::prefer_publisher(&hosts, &mut locator, &entered).await,
+    }
+    let mut locations = locator.locate(&urls).await;
+    share_hosts(&mut locations);
+
+    // With fewer endpoints than members, an endpoint could be a load balancer.
+    let known_endpoint = (list.len() == 1).then_some(params.endpoint.as_str());
+    if entered.len() < list.len() || offline.is_some() {
+        entered.clear();
+    }
     let mut target = connect::target(params);
     params.access = user_credentials;
+    let mut choices = Vec::new();
     for (listed, location) in list.iter().zip(&locations) {
-        target.members.push(MemberTarget {
+        let member = MemberTarget {
             host: location.as_ref().map(|location| location.host.id.clone()),
             client_url: client_url(&listed.client_urls, &listed.peer_urls, known_endpoint).unwrap_or_default(),
             ..advertised_target(listed)
-        });
+        };
+        choices.push(routes::choose(planner, &target, (listed.id, member), location.as_ref(), &entered));
     }
+    let (member_targets, routes): (Vec<_>, Vec<_>) = join_all(choices).await.into_iter().unzip();
+    target.members = member_targets;
+    if entered.len() > 1 && routes.contains(&Some(ClientRoute::Recorded)) {
+        params.endpoint = entered.join(",");
+    }
+
     // Members that are down cannot be probed, but a loopback URL always needs the tunnel.
     let needs_tunnel = offline.is_some() && target.members.iter().all(|member| is_local_url(&member.client_url));
     let fell_back_to_ssh = params.reach == ConnectionMode::Direct
@@ -141,6 +162,7 @@ pub(super) async fn inspect_cluster(
         let member = InspectedMember {
             listed,
             client_url,
+            route: routes[members.len()],
             status_error: status_errors,
             host: None,
             other_cluster: None,
@@ -153,15 +175,16 @@ pub(super) async fn inspect_cluster(
         Some(client) => (permission_error(client).await, client.has_v2_keys().await),
         None => (None, false),
     };
+    let members: Vec<InspectedMember> = join_all(members).await.into_iter().collect::<Result<_, PlanError>>()?;
     Ok(ClusterInspection {
         permission_error,
         has_v2_keys,
         version,
         offline,
         imports,
-        members: join_all(members).await.into_iter().collect::<Result<_, PlanError>>()?,
         quorum_confirmation: observation.map(drop),
-        managed_as: managed_as(&clusters, &list),
+        managed_as: managed_as(&clusters, &members),
+        members,
         fell_back_to_ssh,
     })
 }
@@ -182,7 +205,8 @@ async fn membership(
     seed: Option<&SeedMember>,
     params: &mut AdoptParams,
 ) -> Result<Membership, PlanError> {
-    let error = match Box::pin(query_membership(planner, locator, params)).await {
+    let container = seed.filter(|seed| seed.server.has_own_network && seed.matches_endpoints(&params.endpoint));
+    let error = match Box::pin(query_membership(planner, locator, container, params)).await {
         Ok((url, queried_membership)) => {
             params.endpoint = url;
             return Ok(queried_membership);
@@ -207,7 +231,7 @@ async fn membership(
     others.retain(|url| *url != seed.url);
     let others = AdoptParams { endpoint: others.join(","), ..params.clone() };
     if !others.endpoint.is_empty()
-        && let Ok((_, queried_membership)) = Box::pin(query_membership(planner, locator, &others)).await
+        && let Ok((_, queried_membership)) = Box::pin(query_membership(planner, locator, None, &others)).await
     {
         return Ok(queried_membership);
     }
@@ -219,11 +243,23 @@ async fn membership(
 async fn query_membership(
     planner: &Planner,
     locator: &mut Locator<'_>,
+    container: Option<&SeedMember>,
     params: &AdoptParams,
 ) -> Result<(String, Membership), CallError> {
-    let (client, status) = connect::connect_to_first_endpoint(planner, locator, params).await?;
+    let (client, status) = match container {
+        Some(seed) => {
+            connect::try_connect(planner, &connect::target(params), &routes::in_container(&seed.host, &seed.server))
+                .await?
+        }
+        None => connect::connect_to_first_endpoint(planner, locator, params).await?,
+    };
     let members = member_list(&client).await?.members;
-    let url = client.endpoint().url.clone();
+
+    let mut url = client.endpoint().url.clone();
+    if container.is_some() {
+        url = client_urls(&params.endpoint, if url.starts_with("https:") { Scheme::Https } else { Scheme::Http })?
+            .remove(0);
+    }
     Ok((url, Membership { client: Some(client), version: status.status.version, members, offline: None }))
 }
 
@@ -264,10 +300,27 @@ async fn inspect_host(
 }
 
 /// The name of a managed cluster that already has one of these members.
-fn managed_as(clusters: &[ClusterRecord], list: &[ListedMember]) -> Option<String> {
-    let shares_member =
-        |c: &&ClusterRecord| c.members.iter().any(|m| list.iter().any(|listed| listed.peer_urls.contains(&m.peer_url)));
+fn managed_as(clusters: &[ClusterRecord], members: &[InspectedMember]) -> Option<String> {
+    let is_same = |known: &ClusterMemberRecord, member: &InspectedMember| {
+        // Unrelated clusters have the same peer URL if it is local to a host or to a container network.
+        let is_unique = known.layout.route.is_none() && !is_local_url(&known.peer_url);
+        let has_same_place = match (&known.host, &member.host) {
+            (Some(_), Some(_)) => member.other_cluster.is_some(),
+            _ => known.client_url == member.client_url,
+        };
+        member.listed.peer_urls.contains(&known.peer_url) && (is_unique || has_same_place)
+    };
+    let shares_member = |c: &&ClusterRecord| c.members.iter().any(|known| members.iter().any(|m| is_same(known, m)));
     clusters.iter().find(shares_member).map(|c| c.name.clone())
+}
+
+fn share_hosts(locations: &mut [Option<MemberLocation>]) {
+    let hosts: Vec<_> = locations.iter().flatten().map(|location| location.host.id.clone()).collect();
+    for MemberLocation { host, process } in locations.iter_mut().flatten() {
+        if hosts.iter().filter(|other| **other == host.id).count() > 1 {
+            process.iter_mut().flatten().for_each(EtcdServer::share_host);
+        }
+    }
 }
 
 /// Returns the error if etcd denies a test read. Other failures are ignored.

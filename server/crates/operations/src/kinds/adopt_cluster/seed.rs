@@ -60,11 +60,16 @@ pub(super) async fn find(
             }
         }
     }
+    servers.sort_by_key(|server| (!is_unmanaged(server), server_client_url(server) != endpoint));
     if let Some(index) = servers.iter().position(|server| matches_endpoints(server, endpoint)) {
         servers = vec![servers.swap_remove(index)];
     } else if endpoint.is_empty() && servers.iter().any(is_unmanaged) {
         servers.retain(is_unmanaged);
     }
+    // The members in one Compose project are one cluster.
+    servers.sort_by_key(|server| (server.compose_project().map(str::to_owned), server_client_url(server)));
+    servers.dedup_by(|a, b| a.compose_project().is_some() && a.compose_project() == b.compose_project());
+
     let name = &host.name;
     match servers.as_slice() {
         [] => Err(format!("{name} has no etcd process or unit. Choose another host or enter an endpoint").into()),
@@ -83,7 +88,20 @@ fn server_client_url(server: &EtcdServer) -> String {
 fn matches_endpoints(server: &EtcdServer, endpoints: &str) -> bool {
     let Ok(address) = split_url(&server_client_url(server)) else { return false };
     let urls = client_urls(endpoints, Scheme::Http).unwrap_or_default();
-    urls.iter().any(|url| split_url(url).is_ok_and(|other| other == address))
+    urls.iter().any(|url| split_url(url).is_ok_and(|other| other == address) || publishes(server, url))
+}
+
+fn publishes(server: &EtcdServer, url: &str) -> bool {
+    split_url(url).is_ok_and(|(_, port)| server.published.iter().any(|(_, published)| *published == port))
+}
+
+/// Prefers the container that publishes one of `urls` on a registered host. Its own URLs need not identify that host.
+pub(super) async fn prefer_publisher(hosts: &[HostSummary], locator: &mut Locator<'_>, urls: &[String]) {
+    let Some(host) = crate::membership::host_of(hosts, urls) else { return };
+    let servers = locator.servers_running_on(host).await.unwrap_or_default();
+    if let Some(server) = servers.iter().find(|server| urls.iter().any(|url| publishes(server, url))) {
+        locator.prefer(&host.id, server);
+    }
 }
 
 /// Whether the server's unit is an alias of another unit, such as Debian's `etcd2.service`.

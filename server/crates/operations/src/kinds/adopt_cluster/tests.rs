@@ -30,6 +30,7 @@ fn member(n: u8) -> InspectedMember {
         status_error: None,
         host: Some(host(n)),
         other_cluster: None,
+        route: None,
         process: Ok(Some(process)),
         other_tools: Vec::new(),
     }

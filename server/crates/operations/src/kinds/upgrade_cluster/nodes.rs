@@ -19,24 +19,13 @@ const DISK_BYTES_PER_RELEASE: u64 = 100 << 20;
 /// The releases whose etcdutl checks both the v2 store and the WAL.
 const V2_CHECK_VERSIONS: Range<Version> = Version::new(3, 5, 32)..Version::new(3, 6, 0);
 
-/// Inspects the host of the etcd at `$1`.
-const PROBE_SCRIPT: &str = r#"echo "machine: $(uname -m)"
-echo "free: $(($(stat -f -c '%a*%S' -- "${1%/*}")))"
-command -v tar >/dev/null && command -v gzip >/dev/null && echo tar
-"$1" --version </dev/null
-"${1%/*}/etcdutl" version </dev/null
-case $1 in /usr/bin/* | /bin/*)
-  { dpkg-query --show --showformat '${db:Status-Abbrev}\n' etcd-server etcd | grep -q '^.i' || rpm --quiet --query etcd; } 2>/dev/null &&
-    echo packaged ;;
-esac
-true"#;
+const PROBE_SCRIPT: &str = include_str!("probe.sh");
 
 #[derive(Default)]
 pub(super) struct BinaryFacts {
     pub arch: Option<Arch>,
     /// Free bytes in the directory of the etcd binary.
     pub free: u64,
-    pub has_tar: bool,
     pub installed: Option<Version>,
     pub etcdutl: Option<Version>,
     /// The host's etcd packages; `None` unless the binary belongs to a package.
@@ -95,7 +84,6 @@ async fn read_facts(host: &Host, binary: &str) -> Result<BinaryFacts, RemoteErro
     Ok(BinaryFacts {
         arch: field("machine: ").and_then(Arch::from_uname),
         free: field("free: ").and_then(|free| free.parse().ok()).unwrap_or(0),
-        has_tar: field("tar").is_some(),
         installed: field("etcd Version: ").and_then(|version| version.parse().ok()),
         etcdutl: field("etcdutl version: ").and_then(|version| version.parse().ok()),
         packages: if field("packaged").is_some() { packages::inspect(host).await? } else { None },

@@ -26,6 +26,17 @@ pub(super) struct Releases {
 
 /// Finds the releases, and completes `via` and `source` in `params`.
 pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut UpgradeParams) -> Result<Releases, PlanError> {
+    let is_automatic_source = params.source.is_none();
+    let releases = find_in_source(nodes, from, params).await?;
+    if !is_automatic_source || releases.source != BinarySource::Download || releases.all_available() {
+        return Ok(releases);
+    }
+
+    params.source = Some(BinarySource::Push);
+    find_in_source(nodes, from, params).await
+}
+
+async fn find_in_source(nodes: &[Node<'_>], from: Version, params: &mut UpgradeParams) -> Result<Releases, PlanError> {
     let to = params.version;
     let intermediate_versions =
         upgrade::intermediate_releases(from, to).map_err(|reason| PlanError::field("version", reason))?;
@@ -141,8 +152,8 @@ async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, ba
     warnings.dedup();
     for node in nodes {
         let (name, binary) = (node.member.name(), &node.config.binary);
-        if node.facts.arch.is_none() || !node.facts.has_tar {
-            let advice = "An archive requires an x86_64 or aarch64 host with tar and gzip";
+        if node.facts.arch.is_none() {
+            let advice = "An archive requires an x86_64 or aarch64 host";
             checks.push(Check::new("release", &name, Verdict::Fail, "cannot unpack an archive on this host", advice));
         }
         if let Some(packages) = &node.facts.packages {

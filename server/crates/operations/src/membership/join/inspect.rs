@@ -94,7 +94,7 @@ pub(crate) async fn inspect_hosts(
     fill_member_names(context, &mut joining, request.leaving);
     let facts = fill_addresses_and_source(planner, context, &mut joining, &template, &request).await;
     request.members.clone_from(&joining.params.members);
-    *request.source = Some(joining.params.source.clone());
+    let is_automatic_source = request.source.replace(joining.params.source.clone()).is_none();
     check_names_and_addresses_are_free(context, &joining.params.members, &joining.leaving_ids)?;
     let translations = translations(context, &joining, &template, &facts).await;
     let installed: Vec<EtcdFacts> = facts.into_iter().map(|facts| facts.map(|f| f.etcd).unwrap_or_default()).collect();
@@ -108,6 +108,12 @@ pub(crate) async fn inspect_hosts(
     }
     Box::pin(joining.inspect_neighbors(planner, context)).await;
     joining.release = provision::resolve(&joining.params, &joining.survey).await;
+    if is_automatic_source && joining.params.source == BinarySource::Download && !joining.release.is_available() {
+        joining.params.source = BinarySource::Push;
+        *request.source = Some(BinarySource::Push);
+        joining.release = provision::resolve(&joining.params, &joining.survey).await;
+    }
+
     let mut checks = joining.survey.checks(&joining.params, &joining.hosts);
     checks.extend(joining.release.checks.iter().cloned());
     let remaining_hosts = context.remaining(&joining.leaving_ids).filter_map(|member| member.host.clone());

@@ -1,0 +1,196 @@
+//! Checks that a host has everything that a plan's effects and their rollback need, before the first of them runs.
+//!
+//! A command needs its program. A script lists its other programs in lines that start with `# Needs:`, apart from those
+//! of coreutils. A request to a member that is closed to clients needs a tunnel.
+
+use crate::context::Planner;
+use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, MemberTarget, Run, SnapshotWork};
+use crate::observe::LOOPBACK;
+use crate::plan::{Lane, Plan};
+use crate::provision::forwarding_error;
+use crate::steps::restore::RESTORE_SCRIPT;
+use crate::{durability, restoring, service};
+use futures::future::join_all;
+use quorate_domain::HostId;
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::names::split_url;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_remote::{Command, Host};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const JOB_PROGRAMS: &str = "systemd-run systemctl flock xargs";
+const SYNC_PROGRAMS: &str = "grep xargs";
+const CONTAINER_RELAY_PROGRAMS: &str = "bash nsenter";
+const LIST_MISSING_SCRIPT: &str = r#"for program; do command -v "$program" >/dev/null || echo "$program"; done"#;
+
+#[derive(Default)]
+struct Needs {
+    programs: BTreeSet<String>,
+    /// A port on loopback that the console must reach.
+    tunnel: Option<u16>,
+}
+
+impl Needs {
+    fn add_programs(&mut self, names: &str) {
+        self.programs.extend(names.split_whitespace().map(str::to_owned));
+    }
+
+    fn add_command(&mut self, argv: &[String]) {
+        // etcd's own programs have their own checks, and an earlier step can install them.
+        let program = argv.first().filter(|program| !program.contains('/') && !program.starts_with("etcd"));
+        self.programs.extend(program.cloned());
+
+        let lines = argv.iter().flat_map(|argument| argument.lines());
+        lines.filter_map(|line| line.strip_prefix("# Needs:")).for_each(|names| self.add_programs(names));
+    }
+
+    fn add_condition(&mut self, condition: &Condition) {
+        if let Condition::Succeeds { argv } | Condition::Prints { argv, .. } = condition {
+            self.add_command(argv);
+        }
+    }
+
+    fn add_action(&mut self, action: &Action) {
+        action.unless.iter().for_each(|condition| self.add_condition(condition));
+        if durability::changes_host(action) {
+            self.add_programs(SYNC_PROGRAMS);
+        }
+
+        match &action.effect {
+            Effect::Run(run) => {
+                self.add_command(&run.argv);
+                self.add_programs(if run.job { JOB_PROGRAMS } else { "" });
+            }
+            Effect::Guard { condition, .. } | Effect::Wait { condition, .. } => self.add_condition(condition),
+            _ => {}
+        }
+    }
+
+    fn add_closed_member(&mut self, member: &MemberTarget) {
+        match member.container {
+            Some(_) => self.add_programs(CONTAINER_RELAY_PROGRAMS),
+            None => self.tunnel = split_url(&member.client_url).ok().map(|(_, port)| port),
+        }
+    }
+}
+
+fn needs_of(plan: &Plan) -> BTreeMap<HostId, Needs> {
+    let mut by_host = BTreeMap::<HostId, Needs>::new();
+    for lane in plan.steps.iter().flat_map(|step| &step.lanes) {
+        if let LaneLocation::Host { id, .. } = &lane.location {
+            let needs = by_host.entry(id.clone()).or_default();
+            lane.actions.iter().chain(&lane.undo).for_each(|action| needs.add_action(action));
+            lane.unless.iter().chain(&lane.undo_unless).for_each(|condition| needs.add_condition(condition));
+        }
+
+        for member in clusters_queried_by_lane(lane).flat_map(|cluster| &cluster.members) {
+            if let Some(id) = member.host.as_ref().filter(|_| member.loopback) {
+                by_host.entry(id.clone()).or_default().add_closed_member(member);
+            }
+        }
+    }
+    by_host
+}
+
+/// The needs of every restore in place, whatever its snapshot.
+fn restore_needs(record: &ClusterRecord) -> BTreeMap<HostId, Needs> {
+    let mut by_host = BTreeMap::<HostId, Needs>::new();
+    for member in &record.members {
+        let Some(host) = member.host.as_ref().filter(|_| member.layout.check_controllable().is_ok()) else { continue };
+        let (needs, service) = (by_host.entry(host.clone()).or_default(), service::of(&member.layout));
+
+        let prepare = Run::new(["/bin/sh", "-c", RESTORE_SCRIPT]).as_job().into();
+        let stop = service.stop_and_verify(&member.data_dir, restoring::ports(member), 0);
+        let actions = [vec![prepare, service.restart()], service.hold(), stop, service.start()].concat();
+        actions.iter().for_each(|action| needs.add_action(action));
+        needs.add_closed_member(&member.into());
+    }
+    by_host
+}
+
+#[quorate_macros::boxed_futures]
+impl Planner {
+    pub(crate) async fn check_needs(&self, plan: &mut Plan) {
+        if plan.can_start() {
+            let checks = self.unmet_needs(needs_of(plan)).await;
+            plan.checks.extend(checks);
+        }
+    }
+
+    /// The checks of host requirements that a restore of this cluster would fail.
+    pub async fn unmet_restore_needs(&self, record: &ClusterRecord) -> Vec<Check> {
+        self.unmet_needs(restore_needs(record)).await
+    }
+
+    /// A host on which root commands can be tried. Each planner reports the hosts that it cannot reach.
+    pub(crate) async fn usable_host(&self, id: &HostId) -> Option<Arc<Host>> {
+        let host = tokio::time::timeout(CONNECT_TIMEOUT, self.connect(id, id.as_str())).await.ok()?.ok()?;
+        (!host.sudo_rejected_password()).then_some(host)
+    }
+
+    async fn unmet_needs(&self, by_host: BTreeMap<HostId, Needs>) -> Vec<Check> {
+        let checks: Vec<_> = by_host.iter().map(|(id, needs)| self.unmet_need(id, needs)).collect();
+        join_all(checks).await.into_iter().flatten().collect()
+    }
+
+    async fn unmet_need(&self, id: &HostId, needs: &Needs) -> Option<Check> {
+        if needs.programs.is_empty() && needs.tunnel.is_none() {
+            return None;
+        }
+        let host = self.usable_host(id).await?;
+        let failed = |message, advice| Some(Check::new("requirements", host.name(), Verdict::Fail, message, advice));
+
+        let list = Command::script(LIST_MISSING_SCRIPT, &["bash"]).args(&needs.programs);
+        let output = host.run_ok(list.root().deadline(2 * CONNECT_TIMEOUT)).await.ok()?.text().into_owned();
+        let is_missing = |program: &&str| output.lines().any(|line| line == *program);
+        let missing: Vec<&str> = needs.programs.iter().map(String::as_str).filter(is_missing).collect();
+        if !missing.is_empty() {
+            return failed(format!("missing programs: {}", missing.join(", ")), "Install them on the host");
+        }
+
+        // With bash, a tunnel works whatever sshd allows.
+        let port = needs.tunnel.filter(|_| is_missing(&"bash"))?;
+        let error = forwarding_error(&host, LOOPBACK, port).await?;
+        // sshd applies a corrected configuration only to new connections.
+        self.pool.remove(id).await;
+        failed(
+            quorate_remote::strip_host_prefix(host.name(), error),
+            "Install bash, or allow local forwarding in sshd_config",
+        )
+    }
+}
+
+pub(crate) fn clusters_queried_by_lane(lane: &Lane) -> impl Iterator<Item = &ClusterTarget> {
+    let unless = lane.unless.iter().chain(lane.actions.iter().filter_map(|action| action.unless.as_ref()));
+    let from_effects = lane.actions.iter().filter_map(|action| match &action.effect {
+        Effect::Member { cluster, .. }
+        | Effect::Canary { cluster, .. }
+        | Effect::SaveMembers { cluster }
+        | Effect::Downgrade { cluster, .. }
+        | Effect::ClearAlarms { cluster, .. }
+        | Effect::Space { cluster, .. }
+        | Effect::Snapshot(SnapshotWork::Save { cluster, .. }) => Some(cluster),
+        Effect::Guard { condition, .. } | Effect::Wait { condition, .. } => condition_cluster(condition),
+        _ => None,
+    });
+    unless.filter_map(condition_cluster).chain(from_effects)
+}
+
+fn condition_cluster(condition: &Condition) -> Option<&ClusterTarget> {
+    match condition {
+        Condition::Succeeds { .. }
+        | Condition::Prints { .. }
+        | Condition::Serves { .. }
+        | Condition::WouldRestart { .. } => None,
+        Condition::MembersAgree { cluster, .. }
+        | Condition::CaughtUp { cluster, .. }
+        | Condition::ContentIs { cluster, .. }
+        | Condition::NoQuorum { cluster, .. }
+        | Condition::Leads { cluster, .. }
+        | Condition::Version { cluster, .. }
+        | Condition::CanStop { cluster, .. } => Some(cluster),
+    }
+}

@@ -1,0 +1,17 @@
+#!/bin/sh
+# Extracts etcd's programs from a release archive, or from a directory of packages, which is then removed.
+set -eu
+source=$1 prefix=$2 suffix=$3
+
+if [ ! -d "$source" ]; then
+  gzip -dc -- "$source" | unpack "$prefix" "$suffix"
+  exit
+fi
+
+for package in "$source"/*; do
+  case $package in
+    *.deb) dpkg-deb --fsys-tarfile "$package" ;;
+    *) rpm2archive - <"$package" | gzip -dcf ;;
+  esac | unpack "$prefix" "$suffix"
+done
+rm -r -- "$source"

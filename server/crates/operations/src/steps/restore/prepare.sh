@@ -1,0 +1,15 @@
+#!/bin/sh
+# Runs the remaining arguments, which restore a snapshot into `part`, then syncs that directory and renames it. `wal` is
+# empty unless the WAL has its own directory.
+# Needs: find
+set -eu
+part=$1 ready=$2 wal=$3 owner=$4
+shift 4
+
+rm -rf -- "$part" ${wal:+"$wal"}
+"$@"
+chown -R -- "$owner" "$part" ${wal:+"$wal"}
+if command -v restorecon >/dev/null 2>&1; then restorecon -R -- "$part" ${wal:+"$wal"}; fi
+
+find "$part" ${wal:+"$wal"} -exec sync -- {} +
+mv -T -- "$part" "$ready"

@@ -1,0 +1,13 @@
+#!/bin/sh
+# Installs a file atomically. The size check detects a truncated transfer.
+set -eu
+source=$1 owner=$2 group=$3 mode=$4 path=$5 bytes=$6
+
+umask 077
+trap 'rm -f -- "$path.quorate-new"' EXIT
+trap 'exit 143' HUP INT TERM
+install -o "$owner" -g "$group" -m "$mode" -T -- "$source" "$path.quorate-new"
+[ "$(stat -c %s -- "$path.quorate-new")" = "$bytes" ] || { echo "the transfer was truncated" >&2; exit 1; }
+sync -- "$path.quorate-new"
+mv -T -- "$path.quorate-new" "$path"
+if command -v restorecon >/dev/null 2>&1; then restorecon -- "$path"; fi

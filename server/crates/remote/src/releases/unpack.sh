@@ -1,0 +1,26 @@
+#!/bin/sh
+# Writes etcd's programs from the tar archive in the input to PREFIX + name + SUFFIX. Minimal hosts have no tar.
+# Needs: gzip dd
+unpack() (
+  prefix=$1 suffix=$2 found='' LC_ALL=C
+  take() { dd bs=64K count="$1" iflag=count_bytes,fullblock status=none; }
+  field() { printf %s "$header" | cut -b "$1" | tr -d ' '; }
+
+  while header=$(take 512 | tr '\000\n' '  ') && size=$(field 125-136) && [ -n "$size" ]; do
+    name=${header%% *} size=$((0$size)) to=/dev/null
+    name=${name##*/}
+    # A directory or a configuration file can have the same name.
+    case $name in
+      etcd | etcdctl | etcdutl) [ "$size" = 0 ] || [ $((0$(field 101-108) & 0100)) = 0 ] || to=$prefix$name$suffix ;;
+    esac
+
+    take "$size" >"$to" && take $((-size & 511)) >/dev/null || exit
+    [ "$to" != /dev/null ] || continue
+    [ "$(stat -c %s -- "$to")" = "$size" ] || { echo "the archive ends within $name" >&2; exit 1; }
+    chmod 0755 -- "$to" || exit
+    found=yes
+  done
+
+  cat >/dev/null
+  [ -n "$found" ] || { echo 'the archive contains no etcd program' >&2; exit 1; }
+)

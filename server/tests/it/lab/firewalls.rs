@@ -1,0 +1,57 @@
+//! `open_firewall` on real firewalld and ufw.
+
+use super::LabEnv;
+use super::cluster::LabCluster;
+use quorate_testkit::json::failed_checks;
+use serde_json::json;
+
+const FIREWALLD_RULES: &str =
+    "firewall-cmd --zone=work --list-rich-rules; firewall-cmd --permanent --zone=work --list-rich-rules";
+const UFW_RULES: &str = "ufw show added";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_ports_are_opened_for_members_and_closed_when_they_leave() {
+    let env = LabEnv::new(3).await;
+    let hosts = env.lab.hosts().to_vec();
+    env.lab.install(&hosts[0], &["firewalld", "netbase"]).await;
+    env.lab.exec(&hosts[0], "systemctl start firewalld && firewall-cmd --zone=work --change-interface=eth0").await;
+    for host in &hosts[1..] {
+        env.lab.install(host, &["ufw"]).await;
+        let enable = "ufw limit 22/tcp && ufw allow proto tcp from 10.77.0.1 to any port 2379 && ufw --force enable";
+        env.lab.exec(host, enable).await;
+    }
+    let own_rules = env.lab.exec(&hosts[1], UFW_RULES).await;
+
+    let options = json!({"reach": "direct", "open_firewall": true, "client_networks": ["192.0.2.9/24"]});
+    let params = env.install_params_with(&options);
+    let cluster = LabCluster::install(env, 2, params).await;
+    let installed = cluster.exec(0, FIREWALLD_RULES).await;
+    for (source, port) in
+        [(&*hosts[1].address, 2380), (&hosts[1].address, 2379), ("10.77.0.1", 2379), ("192.0.2.0/24", 2379)]
+    {
+        assert_eq!(installed.matches(&format!("\"{source}\" port port=\"{port}\"")).count(), 2, "{installed}");
+    }
+    assert_eq!(installed.matches("accept").count(), 8, "{installed}");
+    let assert_unchanged = async || {
+        assert_eq!(cluster.exec(0, FIREWALLD_RULES).await.matches("accept").count(), 8);
+        assert_eq!(cluster.exec(2, UFW_RULES).await, own_rules);
+    };
+
+    let mut add = cluster.add_member_params(2);
+    assert!(!failed_checks(&cluster.plan("add_member", add.clone()).await).is_empty());
+    add["open_firewall"] = true.into();
+    cluster.env.lab.partition(&hosts[2], &[&hosts[0]]).await;
+    cluster.env.app.roll_back(&cluster.env.app.run_until("stuck", "add_member", add.clone()).await).await;
+    assert_unchanged().await;
+
+    cluster.env.lab.heal(&hosts[2]).await;
+    cluster.run("add_member", add).await;
+    assert!(cluster.exec(2, UFW_RULES).await.contains("192.0.2.0/24"));
+    cluster.run_and_proceed("restore_in_place", cluster.prepare_restore().await).await;
+    cluster.wait_healthy(3).await;
+    cluster.remove_member(&hosts[2]).await;
+    assert_unchanged().await;
+
+    cluster.run("uninstall_cluster", cluster.params()).await;
+    assert_eq!((cluster.exec(0, FIREWALLD_RULES).await.trim(), cluster.exec(1, UFW_RULES).await), ("", own_rules));
+}
