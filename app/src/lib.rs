@@ -95,6 +95,7 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/clusters/:id/security") view=Page::Admin(AdminPage::ClusterSecurity) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/metrics") view=Page::Admin(AdminPage::ClusterMetrics) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/logs") view=Page::Admin(AdminPage::ClusterLogs) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/activity") view=Page::Admin(AdminPage::ClusterActivity) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/keys") view=Page::Keys(KeyPage::Browser) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/copy-keys") view=Page::Keys(KeyPage::Copy) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/delete-keys") view=Page::Keys(KeyPage::Delete) ssr=SsrMode::Async/>

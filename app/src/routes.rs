@@ -83,6 +83,10 @@ pub(crate) fn cluster_logs(id: &ClusterId) -> String {
     format!("/clusters/{id}/logs")
 }
 
+pub(crate) fn cluster_activity(id: &ClusterId) -> String {
+    format!("/clusters/{id}/activity")
+}
+
 /// The download path for a cluster's support bundle.
 pub(crate) fn support_bundle_file(id: &ClusterId) -> String {
     format!("/transfers/clusters/{id}/support-bundle")

@@ -71,6 +71,9 @@ for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) {
 try {
   const api = new Api(server.url, login.token);
   if (!kept) await setUp(api, login);
+  const workload = readFileSync(new URL("workload.sh", import.meta.url));
+  for (const number of [2, 3]) onHost(number, "cat >/root/demo-client && install /root/demo-client /usr/local/bin", workload);
+  onHost(2, "demo-client light");
   if (mode === "--check") {
     await check(api, server.url, login);
   } else if (mode === "--screenshots") {

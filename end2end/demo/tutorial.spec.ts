@@ -107,6 +107,17 @@ test("the tutorial works as written", async ({ page }) => {
     await screenshot(page, "keys");
   });
 
+  await test.step("Find a noisy client", async () => {
+    runCommands("Find a noisy client");
+    await link(tabs, "Activity").click();
+    const finding = page.getByRole("link", { name: label("Expensive requests") });
+    await expect(finding).toContainText("10.77.0.13", { timeout: 90_000 });
+    await expect(page.getByRole("table", { name: label("Clients") }).getByRole("row").nth(1)).toContainText("10.77.0.13");
+    await screenshot(page, "activity");
+    runCommands("Stop the client");
+    await expect(finding).toHaveCount(0, { timeout: 60_000 });
+  });
+
   // Last, so that the charts have samples.
   await test.step("Save the overview for the README", async () => {
     await tabs.getByRole("link", { name: "Overview" }).click();

@@ -25,7 +25,12 @@ test("logs of all members are followed, filtered, paused and explained", async (
   await knocked.first().getByText("Explanation").click();
   await expect(knocked.first()).toContainText("A member of another cluster");
   await expect(knocked.first().getByRole("link", { name: "View members" })).toHaveAttribute("href", `/clusters/${cluster.id}`);
+  knock("1a");
+  await expect(knocked.first()).toContainText("2 times since");
+  await expect(knocked.first().getByText("A member of another cluster")).toBeVisible();
   await shotsWideAndNarrow(page, "logs");
+  await page.getByLabel("Group repeats").uncheck();
+  await expect(knocked).toHaveCount(2);
 
   await page.getByLabel("Member", { exact: true }).selectOption(second.name);
   await expect(knocked).toHaveCount(0);

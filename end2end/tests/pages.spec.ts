@@ -27,6 +27,7 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/clusters/:id/maintenance": [`${of}/maintenance`, cluster.name],
     "/clusters/:id/security": [`${of}/security`, cluster.name],
     "/clusters/:id/metrics": [`${of}/metrics`, cluster.name],
+    "/clusters/:id/activity": [`${of}/activity`, cluster.name],
     "/clusters/:id/logs": [`${of}/logs`, cluster.name],
     "/clusters/:id/keys": [`${of}/keys`, cluster.name],
     "/clusters/:id/copy-keys": [`${of}/copy-keys?prefix=/`, "Copy keys"],

@@ -34,8 +34,9 @@ pub const MAX_LIFETIME_MILLIS: i64 = 12 * 60 * 60 * 1000;
 /// The minimum interval between database writes of a session's `last_seen` time.
 const LAST_SEEN_WRITE_INTERVAL_MILLIS: u64 = 60_000;
 /// The paths that open pages poll in the background. Requests to them do not reset the idle timeout.
-const BACKGROUND_PATHS: [&str; 8] = [
+const BACKGROUND_PATHS: [&str; 9] = [
     "/events",
+    "/rpc/activity_sample",
     "/rpc/channels",
     "/rpc/cluster_charts",
     "/rpc/cluster_figures",

@@ -4,6 +4,7 @@
 //! timeline is accumulated.
 
 mod actions;
+mod activity;
 mod backups;
 mod capabilities;
 mod config;
@@ -23,6 +24,7 @@ mod security;
 mod timeline;
 mod two_person_rule;
 
+pub(crate) use activity::ActivityTab;
 pub(crate) use backups::Backups;
 pub(crate) use config::Config;
 pub(crate) use logs::Logs;
@@ -261,6 +263,7 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
         <nav aria-label="Cluster"><ul class="tabs">
             {tab(routes::cluster(&id), "Overview")}
             {tab(routes::cluster_metrics(&id), "Metrics")}
+            {tab(routes::cluster_activity(&id), "Activity")}
             {may(Action::ViewKeys).then(|| tab(routes::cluster_keys(&id), "Keys"))}
             {may(Action::ViewKeys).then(|| tab(routes::cluster_leases(&id), "Leases"))}
             {tab(routes::cluster_backups(&id), "Backups")}

@@ -2,9 +2,13 @@
 
 use super::wire::calls;
 use quorate_domain::ClusterId;
+use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::findings::{FindingCode, FindingStatus, FleetFindings, Thresholds};
 
 calls! {
+    /// Returns the latest activity sample, and keeps the sampling going.
+    fn activity_sample(id: ClusterId) -> Activity;
+
     /// The most urgent findings of all clusters.
     fn fleet_findings() -> FleetFindings;
 

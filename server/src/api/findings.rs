@@ -6,6 +6,7 @@ use crate::state::AppState;
 use axum::Json;
 use axum::extract::State;
 use quorate_core::permit::act;
+use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::diagnosis::Diagnosis;
 use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings, FindingStatus};
 use quorate_domain::{ClusterId, Scope};
@@ -51,6 +52,21 @@ pub async fn diagnose_cluster(
 ) -> Result<Json<Diagnosis>, ApiProblem> {
     let permit = state.console.auth.permit::<act::CheckHosts>(&caller.0, Scope::Cluster(id)).await?;
     Ok(Json(state.console.monitoring.diagnose(&permit).await?))
+}
+
+/// Get a cluster's activity
+///
+/// Returns a sample of the clients, writes, slow requests and resources. The first request waits a few seconds for it.
+/// While requests continue, a new sample is taken about every four seconds. Key names follow the caller's key rules.
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/activity", tag = "monitoring", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = Activity)))]
+pub async fn get_cluster_activity(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Json<Activity>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.monitoring.activity(&permit).await?))
 }
 
 /// Get a cluster's thresholds and dismissed findings

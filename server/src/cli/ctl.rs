@@ -10,6 +10,7 @@ mod print;
 mod report;
 mod rollout;
 mod snapshot;
+mod top;
 
 use change::ChangeArgs;
 use clap::{Args, Subcommand};
@@ -49,6 +50,13 @@ enum CtlCommand {
     Status { cluster: String },
     /// List the findings of a cluster, or all findings
     Findings { cluster: Option<String> },
+    /// Show who is using a cluster: clients, writes, slow requests and resources
+    Top {
+        cluster: String,
+        /// Print one sample and exit, which is the default unless the output is text on a terminal
+        #[arg(long)]
+        once: bool,
+    },
     /// Run the operation that fixes a finding
     Fix {
         cluster: String,
@@ -164,6 +172,7 @@ impl CtlCommand {
             Self::Clusters { selector } => return report::clusters(client, format, &selector).await,
             Self::Status { cluster } => return report::status(client, format, &cluster).await,
             Self::Findings { cluster } => return report::findings(client, format, cluster.as_deref()).await,
+            Self::Top { cluster, once } => return top::run(client, format, &cluster, once).await,
             Self::Snapshot(command) => return command.run(client, format).await,
             Self::Operation(command) => return command.run(client, format).await,
             Self::Inventory { selector } => return inventory::run(client, &selector).await,

@@ -4,6 +4,7 @@ use super::RequestContext;
 use async_trait::async_trait;
 use quorate_app::rpc::findings::Calls;
 use quorate_core::act;
+use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::findings::{FindingCode, FindingStatus, FleetFindings, Thresholds};
 use quorate_domain::{ClusterId, Problem, Scope};
 
@@ -42,6 +43,11 @@ impl Calls for RequestContext {
             .change_settings(&permit, |settings| (settings.thresholds, settings.metrics_url) = (values, metrics_url))
             .await?;
         Ok(())
+    }
+
+    async fn activity_sample(&self, id: ClusterId) -> Result<Activity, Problem> {
+        let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+        Ok(self.console.monitoring.activity(&permit).await?)
     }
 
     async fn diagnose_cluster(&self, id: ClusterId) -> Result<Vec<FindingStatus>, Problem> {

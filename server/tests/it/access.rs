@@ -90,6 +90,7 @@ fn access_table() -> Vec<AccessRule> {
         row("get_cluster_links", "GET /clusters/c-none/links", Viewer),
         row("check_cluster_consistency", "POST /clusters/c-none/consistency-check", Operator),
         row("diagnose_cluster", "POST /clusters/c-none/diagnosis", Operator),
+        row("get_cluster_activity", "GET /clusters/c-none/activity", Viewer),
         row("list_cluster_capabilities", "GET /clusters/c-none/capabilities", Viewer),
         row("set_cluster_connection", "PUT /clusters/c-none/connection", Admin).with_body(json!({})),
         row("set_member_host", "PUT /clusters/c-none/members/m1/host", Admin).with_body(json!({"host": null})),

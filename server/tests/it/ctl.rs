@@ -76,6 +76,7 @@ async fn status_accepts_a_cluster_name_and_its_exit_code_reports_health() {
     assert_contains_all(&ctl.run(0, "status orders").await.0, &[member.as_str(), "leader"]);
     assert_eq!(ctl.json(0, "status orders").await["health"]["level"], "healthy");
     assert!(ctl.json(0, "findings orders").await.is_array());
+    assert_contains_all(&ctl.run(0, "top orders").await.0, &["WATCHERS", &member, "host: it is not registered"]);
     let inventory = ctl.json(0, "inventory").await;
     assert_eq!(inventory["all"]["hosts"][format!("orders-{member}")]["etcd_members"]["orders"]["name"], member);
 

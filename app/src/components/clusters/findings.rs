@@ -66,6 +66,8 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
         C::FrequentElections | C::QuotaUsage | C::SlowFsync | C::SlowCommit | C::SlowPeers => {
             (routes::cluster_metrics(cluster?), "View charts")
         }
+        C::CompactionDisabled => return None,
+        code if C::FROM_ACTIVITY.contains(code) => (routes::cluster_activity(cluster?), "View activity"),
         C::Drift => (routes::cluster_config(cluster?), "View differences"),
         C::ChannelFailing => (routes::NOTIFICATIONS.to_owned(), "View channels"),
         C::ConsoleBackupFailed => (routes::CONSOLE_BACKUPS.to_owned(), "View console backups"),

@@ -114,6 +114,7 @@ fn cluster_entries(rights: &Rights, id: &ClusterId, name: &str) -> Vec<PaletteEn
         (Action::ViewSnapshots, "backups", "Page", routes::cluster_backups(id)),
         (Action::ViewClusters, "security", "Page", routes::cluster_security(id)),
         (Action::CheckHosts, "config", "Page", routes::cluster_config(id)),
+        (Action::ViewClusters, "activity", "Page", routes::cluster_activity(id)),
         (Action::CheckHosts, "logs", "Page", routes::cluster_logs(id)),
         (Action::ViewOperations, "operations", "Page", routes::cluster_operations(id)),
     ];

@@ -59,7 +59,8 @@ pub(super) fn urgent_notices(id: &ClusterId, path: Memo<String>) -> AnyView {
             let code = status.finding.code;
             let in_header = matches!(code, C::NoQuorum | C::Unreachable | C::MemberDown | C::NoSpace | C::Corrupt);
             let urgent = status.needs_attention() || code == C::OperationPaused;
-            urgent && !code.dismissible() && !in_header && path != overview && path != target_of(status)
+            let is_on_page = path == target_of(status) && !C::FROM_ACTIVITY.contains(&code);
+            urgent && !code.dismissible() && !in_header && path != overview && !is_on_page
         });
         shown
     };

@@ -5,17 +5,17 @@
 
 use super::load_cluster_tab;
 use crate::components::display::{Tone, badge, text_note, time};
-use crate::components::forms::{Button, ButtonVariant, Field, Select, select_options};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, select_options};
 use crate::components::keyed;
 use crate::data::{BoxedView, memo};
 use crate::live::{ClusterSignal, LiveStore, StreamState, Subscription};
 use crate::{format, kinds, routes};
 use leptos::prelude::*;
-use quorate_domain::HostId;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::journal::{Explanation, JournalLine, LineLevel, MemberJournal, Remedy};
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::{HostId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -99,6 +99,48 @@ impl LogFilter {
     }
 }
 
+/// The repeats of one message on one member. The first line represents them, so that a repeat does not close its
+/// explanation.
+#[derive(Clone, Debug, PartialEq)]
+struct LogGroup {
+    first: LogEntry,
+    last_at: Timestamp,
+    count: usize,
+}
+
+/// Groups the lines that differ only in their numbers, and that follow each other within a minute.
+fn group_repeats(entries: &[LogEntry], is_grouped: bool) -> Vec<LogGroup> {
+    let mut groups: Vec<LogGroup> = Vec::new();
+    let mut indexes = BTreeMap::new();
+    for entry in entries {
+        let shape = format!("{} {} {}", entry.member, entry.line.text, without_numbers(&entry.line.fields));
+        let index = indexes.entry(shape).or_insert(usize::MAX);
+        match groups.get_mut(*index).filter(|group| is_grouped && group.first.line.at.since(entry.line.at) <= 60_000) {
+            Some(group) => *group = LogGroup { first: entry.clone(), count: group.count + 1, ..*group },
+            None => {
+                *index = groups.len();
+                groups.push(LogGroup { first: entry.clone(), last_at: entry.line.at, count: 1 });
+            }
+        }
+    }
+    groups.truncate(MAX_VISIBLE_LINES);
+    groups
+}
+
+/// Removes ports, times and sizes, but keeps IPv4 addresses.
+fn without_numbers(fields: &str) -> String {
+    let parts = fields.split_inclusive(|c: char| !c.is_ascii_digit() && c != '.');
+    parts
+        .map(|part| {
+            if part.matches('.').count() == 3 {
+                part
+            } else {
+                part.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.')
+            }
+        })
+        .collect()
+}
+
 #[component]
 pub(crate) fn Logs() -> AnyView {
     load_cluster_tab(logs_panel)
@@ -120,6 +162,7 @@ fn logs_panel(view: ClusterSignal) -> AnyView {
     live.subscribe_to_topic(Subscription::Journals(id.clone()));
     let (member, min_level, text) =
         (RwSignal::new(String::new()), RwSignal::new(String::new()), RwSignal::new(String::new()));
+    let is_grouped = RwSignal::new(true);
     let filter = memo(move || LogFilter {
         member: member.get(),
         min_level: LineLevel::ALL.into_iter().find(|level| level.as_str() == min_level.get()),
@@ -133,6 +176,7 @@ fn logs_panel(view: ClusterSignal) -> AnyView {
             .with(|paused_buffer| paused_buffer.as_ref().map(apply_filter))
             .unwrap_or_else(|| buffer.with(apply_filter))
     });
+    let groups = memo(move || matching.with(|entries| group_repeats(entries, is_grouped.get())));
     let status = memo(move || {
         let received_while_paused =
             paused_buffer.with(|f| f.as_ref().map(|f| buffer.with(|h| h.received_count) - f.received_count));
@@ -154,6 +198,7 @@ fn logs_panel(view: ClusterSignal) -> AnyView {
             <div class="log-tools">
                 {filter_fields(members, member, min_level, text)}
                 <div class="form-actions">
+                    <CheckBox label="Group repeats" name="log_group" value=is_grouped/>
                     <Button label=Signal::derive(move || if paused.get() { "Resume" } else { "Pause" }.to_owned()) on_press=pause/>
                     <a class=ButtonVariant::Plain.class() href=download_url download="">"Download"</a>
                 </div>
@@ -162,9 +207,9 @@ fn logs_panel(view: ClusterSignal) -> AnyView {
             {problems}
             <ol class="log" tabindex="0" aria-label="Log lines, newest first">
                 {keyed(
-                    move || matching.with(|entries| entries.iter().take(MAX_VISIBLE_LINES).cloned().collect()),
+                    move || groups.with(|groups| groups.iter().map(|group| group.first.clone()).collect()),
                     |entry: &LogEntry| entry.sequence.to_string(),
-                    move |entry| line_view(entry, &view),
+                    move |entry| line_view(entry, groups, &view),
                 )}
             </ol>
         </section>
@@ -225,7 +270,7 @@ fn problem_note(member: &str, reason: &str) -> AnyView {
     text_note(Tone::Risk, format!("{member}: {reason}"))
 }
 
-fn line_view(entry: &LogEntry, view: &ClusterSignal) -> AnyView {
+fn line_view(entry: &LogEntry, groups: Memo<Vec<LogGroup>>, view: &ClusterSignal) -> AnyView {
     let LogEntry { member, line, .. } = entry;
     let level = match line.level {
         LineLevel::Error => badge(Tone::Bad, "error".into()),
@@ -234,12 +279,27 @@ fn line_view(entry: &LogEntry, view: &ClusterSignal) -> AnyView {
     };
     let fields = (!line.fields.is_empty()).then(|| view! { " "<code>{line.fields.clone()}</code> }.boxed());
     let explanation_details = line.explanation.as_ref().map(|explanation| explanation_view(explanation, entry, view));
+
+    let (sequence, first_at) = (entry.sequence, line.at);
+    let repeats = memo(move || {
+        let find = |groups: &Vec<LogGroup>| {
+            groups.iter().find(|group| group.first.sequence == sequence).map(|group| (group.count, group.last_at))
+        };
+        groups.with(find).unwrap_or((1, first_at))
+    });
+    let count = move || {
+        let (count, _) = repeats.get();
+        (count > 1).then(|| {
+            view! { " "<span class="label">{format!("{count} times since ")}{time::clock_time(first_at)}</span> }
+                .boxed()
+        })
+    };
     view! {
         <li class="log-line">
-            {time::clock_time(line.at)}
+            {move || time::clock_time(repeats.get().1)}
             <span class="log-member">{member.to_string()}</span>
             <span>{level}</span>
-            <div class="log-text"><span>{line.text.clone()}</span>{fields}{explanation_details}</div>
+            <div class="log-text"><span>{line.text.clone()}</span>{move || count()}{fields}{explanation_details}</div>
         </li>
     }
     .boxed()

@@ -1,6 +1,7 @@
 //! Findings and alerts. One job evaluates all clusters every second from memory, and the pages, the API and `/metrics`
 //! read its latest result.
 
+mod activity;
 mod diagnosis;
 mod evaluation;
 mod expiry;
@@ -14,14 +15,16 @@ use crate::context::area;
 use crate::error::CoreError;
 use crate::hosts::Hosts;
 use crate::jobs::Jobs;
+use crate::keys::Keys;
 use crate::operations::Operations;
 use crate::permit::{Permit, act};
 use crate::pki::Pki;
 use quorate_domain::backups::snapshots::BackupHealth;
+use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{
     Alert, AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings,
 };
-use quorate_domain::{ClusterId, Problem};
+use quorate_domain::{Action, ClusterId, Problem, Rights};
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -34,13 +37,14 @@ const MAX_ALERTS: u32 = 1000;
 const MAX_FLEET_FINDINGS: usize = 20;
 
 area! {
-    Monitoring { hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, operations: Operations, jobs: Jobs }
+    Monitoring { hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, keys: Keys, operations: Operations, jobs: Jobs }
     state {
         backup_status: watch::Sender<Arc<BTreeMap<ClusterId, BackupHealth>>>,
         clusters_taking_snapshots: watch::Sender<HashSet<ClusterId>>,
         findings: watch::Sender<Arc<Vec<FindingStatus>>>,
         firing: watch::Sender<Arc<Vec<Alert>>>,
         diagnoses: Mutex<diagnosis::Diagnoses>,
+        investigations: Mutex<activity::Investigations>,
         inspections: Mutex<inspection::Inspections>,
         evaluator: tokio::sync::Mutex<evaluation::Evaluator>,
     }
@@ -96,7 +100,11 @@ impl Monitoring {
     /// The findings of the console and of all clusters that the caller sees, worst first.
     pub fn findings(&self, permit: &Permit<act::ViewClusters>) -> Vec<FindingStatus> {
         let rights = &permit.actor().rights;
-        self.all_findings().iter().filter(|status| rights.can_see_object_in(status.cluster.as_ref())).cloned().collect()
+        self.all_findings()
+            .iter()
+            .filter(|status| rights.can_see_object_in(status.cluster.as_ref()))
+            .map(shown_to(rights))
+            .collect()
     }
 
     /// The most urgent findings that the caller sees.
@@ -108,7 +116,7 @@ impl Monitoring {
             .collect();
         urgent.sort_by_key(|status| status.silenced);
         let more = urgent.len().saturating_sub(MAX_FLEET_FINDINGS);
-        FleetFindings { findings: urgent.into_iter().take(MAX_FLEET_FINDINGS).cloned().collect(), more }
+        FleetFindings { findings: urgent.into_iter().take(MAX_FLEET_FINDINGS).map(shown_to(rights)).collect(), more }
     }
 
     /// The findings of the permit's cluster, worst first.
@@ -116,7 +124,12 @@ impl Monitoring {
         let view = self.clusters.latest_view(permit.cluster()?)?;
         self.inspections().mark_viewed(&view.id);
         self.diagnoses().mark_viewed(&view.id);
-        Ok(self.all_findings().iter().filter(|status| status.cluster.as_ref() == Some(&view.id)).cloned().collect())
+        Ok(self
+            .all_findings()
+            .iter()
+            .filter(|status| status.cluster.as_ref() == Some(&view.id))
+            .map(shown_to(&permit.actor().rights))
+            .collect())
     }
 
     /// A page of the alerts that the caller sees, newest first.
@@ -129,7 +142,11 @@ impl Monitoring {
         limit: u32,
     ) -> Result<Vec<Alert>, CoreError> {
         let visibility = permit.actor().rights.visible_clusters();
-        Ok(self.store.alerts(state, cluster, before, limit.clamp(1, MAX_ALERTS), &visibility).await?)
+        let mut alerts = self.store.alerts(state, cluster, before, limit.clamp(1, MAX_ALERTS), &visibility).await?;
+        for alert in &mut alerts {
+            alert.finding.hide_keys(visible_keys(&permit.actor().rights, alert.cluster.as_ref()));
+        }
+        Ok(alerts)
     }
 
     /// The thresholds and dismissed findings of the permit's cluster.
@@ -163,5 +180,17 @@ impl Monitoring {
         drop(evaluator);
         self.evaluate().await?;
         Ok(settings)
+    }
+}
+
+fn visible_keys(rights: &Rights, cluster: Option<&ClusterId>) -> impl Fn(&Key) -> bool {
+    move |key| cluster.is_some_and(|cluster| rights.allows_key(Action::ViewKeys, cluster, key.as_bytes()))
+}
+
+fn shown_to(rights: &Rights) -> impl Fn(&FindingStatus) -> FindingStatus {
+    move |status| {
+        let mut shown = status.clone();
+        shown.finding.hide_keys(visible_keys(rights, status.cluster.as_ref()));
+        shown
     }
 }

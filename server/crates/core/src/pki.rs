@@ -4,6 +4,8 @@ mod served;
 mod work;
 
 use crate::actor::Actor;
+pub(crate) use served::PeerProbe;
+
 use crate::audit::AuditDraft;
 use crate::auth::Auth;
 use crate::blocking::blocking;
@@ -26,7 +28,7 @@ const MAX_COMMON_NAME_CHARS: usize = 64;
 
 area! {
     Pki { auth: Auth, hosts: Hosts, clusters: Clusters }
-    state {}
+    state { peer_certificates: served::PeerCertificates }
 }
 
 impl From<PkiError> for CoreError {

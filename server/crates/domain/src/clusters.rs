@@ -313,9 +313,9 @@ pub enum ClusterEventKind {
     LeaderChanged,
     /// The cluster has no leader.
     LeaderLost,
-    /// A member became unreachable.
+    /// A member became unreachable, or lost contact with the leader.
     MemberLost,
-    /// A member became reachable again.
+    /// A member became reachable again, or follows the leader again.
     MemberBack,
     /// A member was added.
     MemberAdded,

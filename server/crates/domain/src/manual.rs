@@ -52,6 +52,16 @@ pub fn section_for_finding(code: FindingCode) -> &'static str {
         C::FrequentElections | C::LowDisk | C::SlowFsync | C::SlowCommit | C::SlowPeers | C::ZoneRisk => {
             "monitoring#findings"
         }
+        C::MemberFlapping
+        | C::StalledHost
+        | C::ConnectionLeak
+        | C::ExpensiveRequests
+        | C::RunawayWrites
+        | C::WatchLeak
+        | C::LeaseLeak
+        | C::RejectedClients
+        | C::CompactionDisabled => "activity#findings",
+        C::PeerLinkDown => "troubleshooting#network-faults",
         C::MetricsUnavailable => "metrics#metrics-url",
         C::CertificateExpiry => "tls#renew-certificates",
         C::BackupFailed => "backups#take-a-snapshot",

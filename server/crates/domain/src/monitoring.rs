@@ -1,5 +1,6 @@
 //! Diagnosis, findings, alerts and metric history.
 
+pub mod activity;
 pub mod diagnosis;
 pub mod figures;
 pub mod findings;

@@ -29,6 +29,11 @@ pub fn format_bytes(value: u64) -> String {
     }
 }
 
+/// Formats a number with thousands separators, such as `1,100`.
+pub fn format_count(value: u64) -> String {
+    if value < 1000 { value.to_string() } else { format!("{},{:03}", format_count(value / 1000), value % 1000) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,7 @@
 
 use crate::access::Access;
 use crate::error::EtcdError;
+use crate::own_sockets::Registration;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use std::io::ErrorKind;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
+use tokio_util::io::InspectReader;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 /// The timeout of one connection attempt. Calls with a shorter deadline end sooner.
@@ -91,9 +93,6 @@ impl MemberEndpoint {
 
     /// Creates a channel that connects on its first call. Requires a Tokio runtime.
     pub(crate) fn channel(&self, transport: &Endpoint) -> Channel {
-        if self.via == EndpointTransport::Direct && !self.url.starts_with("https:") {
-            return transport.connect_lazy();
-        }
         let endpoint = self.clone();
         transport.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
             let endpoint = endpoint.clone();
@@ -127,10 +126,7 @@ impl MemberEndpoint {
             EndpointTransport::Unix(path) => UnixStream::connect(path).await.map(|s| Box::new(s) as Box<dyn Stream>),
             EndpointTransport::Direct => {
                 let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
-                let connected = TcpStream::connect((host.as_str(), port)).await;
-                // Disable Nagle's algorithm, as tonic's connector does. Otherwise a request's second frame waits until
-                // the first is acknowledged.
-                connected.and_then(|s| s.set_nodelay(true).map(|()| Box::new(s) as Box<dyn Stream>))
+                connect(&host, port).await
             }
         };
         let stream = stream.map_err(|e| EtcdError::unreachable(Box::new(e)))?;
@@ -152,6 +148,16 @@ impl MemberEndpoint {
             Err(e) => Err(EtcdError::unreachable(Box::new(e))),
         }
     }
+}
+
+async fn connect(host: &str, port: u16) -> std::io::Result<Box<dyn Stream>> {
+    let stream = TcpStream::connect((host, port)).await?;
+    // With Nagle's algorithm, a request's second frame waits until the first is acknowledged.
+    stream.set_nodelay(true)?;
+
+    // The closure only ties the registration to the stream's lifetime.
+    let registration = Registration::new((stream.local_addr()?, stream.peer_addr()?));
+    Ok(Box::new(InspectReader::new(stream, move |_| _ = &registration)))
 }
 
 /// A TCP, Unix socket or TLS connection.

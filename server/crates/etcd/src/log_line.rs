@@ -222,8 +222,8 @@ const KNOWN_MESSAGES: [KnownMessage; 19] = [
     },
     KnownMessage {
         phrase: "rejected connection",
-        cause: "A connection failed the TLS handshake. Typical causes are plain text on a TLS port, an untrusted \
-         certificate, or a name that is missing from the certificate.",
+        cause: "A connection failed the TLS handshake. Typical causes are plain text on a TLS port, an expired or \
+         untrusted certificate, or a name that is missing from the certificate.",
         advice: "The log fields show the address and the reason. Check the URL schemes and the certificates.",
         remedy: Some(Remedy::Configuration),
     },

@@ -1,5 +1,6 @@
 //! Inspects the hosts of a cluster's members, and applies the rules of `domain::monitoring::diagnosis`. Changes no member.
 
+mod links;
 mod probe;
 #[cfg(test)]
 pub(crate) mod sample;
@@ -20,7 +21,8 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::monitoring::diagnosis::{
-    Cause, CauseKind, Data, Diagnosis, ExpectedMemberState, LogLine, MemberDiagnosis, MemberInspection, Remedy, causes,
+    Cause, CauseKind, Data, Diagnosis, ExpectedMemberState, LogLine, MemberDiagnosis, MemberInspection, Remedy, Tuning,
+    causes,
 };
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::EtcdError;
@@ -141,13 +143,11 @@ impl Planner {
         let running = inspection.running.is_some();
         let down = cluster.symptoms.down.contains(&member.name);
         let (cluster_id, mut foreign_cluster) = (cluster.cluster_id.as_deref(), None);
-        if let Some(connection) = host.connection.as_ref().filter(|_| running && down) {
+        if running && down {
             let others: Vec<_> = cluster.peers.iter().copied().filter(|peer| peer.name != member.name).collect();
-            let (peers, id) = tokio::join!(
-                probe::unreachable_peers(connection, &others),
-                self.cluster_id_and_has_leader(cluster.record, member)
-            );
-            inspection.unreachable_peers = peers;
+            let (faults, id) =
+                tokio::join!(self.link_faults(member, &others), self.cluster_id_and_has_leader(cluster.record, member));
+            inspection.link_faults = faults;
             foreign_cluster = id.filter(|(id, _)| cluster_id.is_some_and(|expected| expected != id));
         }
         let expected = ExpectedMemberState {
@@ -170,7 +170,8 @@ impl Planner {
             .ok()
             .map(|next| &next.settings));
         let metrics_listener = settings.and_then(metrics_listener).map(str::to_owned);
-        result(MemberDiagnosis { running, causes, metrics_listener, ..MemberDiagnosis::default() }, Some(host))
+        let tuning = settings.map(Tuning::of);
+        result(MemberDiagnosis { running, causes, metrics_listener, tuning, ..MemberDiagnosis::default() }, Some(host))
     }
 
     /// The ID of the cluster that answers at a member's endpoint, and whether it has a leader.

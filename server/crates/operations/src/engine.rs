@@ -114,6 +114,9 @@ impl Engine {
         self.0.planner.add_patroni_warnings(kind, &mut plan).await;
         self.0.planner.add_managed_by_note(&mut plan).await?;
 
+        // Several members can share a host.
+        let mut seen = std::collections::HashSet::new();
+        plan.hosts.retain(|host| seen.insert(host.clone()));
         // A check can quote an error from a host.
         plan.checks.iter_mut().for_each(|check| check.message = redact_message(&check.message));
         Ok(plan)

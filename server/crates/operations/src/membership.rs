@@ -12,7 +12,7 @@ mod reconfigure;
 #[cfg(test)]
 pub(crate) mod sample;
 
-pub(crate) use alarms::{agreement_step, all_alarms_match, allow_despite_alarms};
+pub(crate) use alarms::{agreement_step, all_alarms_match, allow_despite_alarms, warn_about_alarms};
 pub(crate) use conf::{
     endpoints, existing_cluster_settings, initial_cluster, plan_initial_cluster_update, settings_actions, settings_lane,
 };

@@ -16,6 +16,12 @@ const JOURNAL_FIELDS: &str = "MESSAGE,PRIORITY,__CURSOR,__REALTIME_TIMESTAMP";
 pub enum JournalStart {
     Last(u32),
     After(String),
+    /// The last `lines` entries of the last `seconds` that match an extended regular expression.
+    Matching {
+        pattern: &'static str,
+        seconds: u32,
+        lines: u32,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,10 +59,19 @@ impl Host {
         let command = match from {
             JournalStart::Last(lines) => command.args(["--reverse", "--lines"]).arg(lines.to_string()),
             JournalStart::After(cursor) => command.arg(format!("--after-cursor={cursor}")),
+            JournalStart::Matching { pattern, seconds, lines } => {
+                let limits = [format!("--since=-{seconds}s"), format!("--lines={lines}")];
+                command.args(["--reverse", "--case-sensitive", "--grep", pattern]).args(limits)
+            }
         };
-        let output = self.run_ok(command.root().deadline(READ_TIMEOUT).output_limit(MAX_BYTES_PER_READ)).await?;
+
+        let output = match self.run_ok(command.root().deadline(READ_TIMEOUT).output_limit(MAX_BYTES_PER_READ)).await {
+            // No entry matches.
+            Err(RemoteError::CommandFailed { status: 1, stderr, .. }) if stderr.is_empty() => return Ok(Vec::new()),
+            output => output?,
+        };
         let mut entries = parse(&output.stdout);
-        if matches!(from, JournalStart::Last(_)) {
+        if !matches!(from, JournalStart::After(_)) {
             entries.reverse();
         }
         Ok(entries)

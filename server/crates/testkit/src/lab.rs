@@ -197,6 +197,11 @@ impl Lab {
         self.run_lab_sh_on("pause", host, &[]).await;
     }
 
+    /// Runs another command of `lab.sh` for the host, such as `slow` or `slowdisk`.
+    pub async fn inject(&self, host: &LabHost, command: &str, arguments: &[&str]) {
+        self.run_lab_sh_on(command, host, &arguments.iter().map(ToString::to_string).collect::<Vec<_>>()).await;
+    }
+
     /// Resumes a frozen host.
     pub async fn resume(&self, host: &LabHost) {
         self.run_lab_sh_on("resume", host, &[]).await;

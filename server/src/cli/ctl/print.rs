@@ -40,13 +40,18 @@ fn replace_control_chars(text: &str) -> String {
 
 /// Formats aligned columns, with one line per row. An empty cell shows `-`.
 pub(super) fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    align(std::iter::once(header.map(str::to_owned)).chain(rows).map(Vec::from))
+}
+
+/// Like [`table`], for any number of columns. The first row is the header.
+pub(super) fn align(rows: impl Iterator<Item = Vec<String>>) -> String {
     let cell = |text: String| if text.is_empty() { "-".to_owned() } else { text.replace(['\n', '\t'], " ") };
-    let mut all = vec![header.map(str::to_owned)];
-    all.extend(rows.map(|row| row.map(cell)));
-    let widths: [usize; N] =
-        std::array::from_fn(|column| all.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
-    let line = |row: &[String; N]| {
-        let cells: Vec<String> = row.iter().zip(widths).map(|(text, width)| format!("{text:width$}")).collect();
+    let all: Vec<Vec<String>> = rows.map(|row| row.into_iter().map(cell).collect()).collect();
+    let width = |column: usize| all.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+    let widths: Vec<usize> = (0..all.first().map_or(0, Vec::len)).map(width).collect();
+
+    let line = |row: &Vec<String>| {
+        let cells: Vec<String> = row.iter().zip(&widths).map(|(text, width)| format!("{text:width$}")).collect();
         cells.join("  ").trim_end().to_owned()
     };
     all.iter().map(line).collect::<Vec<_>>().join("\n")

@@ -230,3 +230,43 @@ async fn certificate_user_lists_only_its_permitted_ranges() {
     assert_eq!(get("/keys?prefix=/other/").await["entries"], json!([]));
     assert_eq!(get("/keys/value?key=/app/a").await["text"], "x");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn activity_and_its_findings_follow_key_rules_and_show_no_values() {
+    let fixture = ClusterFixture::new(1).await;
+    let rules = format!("/users/{}/key-rules", fixture.app.user_id("operator").await);
+    fixture.admin.call_ok(Method::PUT, &rules, json!([{"prefix": "/team/"}])).await;
+    let cluster = format!("/clusters/{}", fixture.cluster);
+    let thresholds = json!({"thresholds": {"requests_per_second": 1}});
+    fixture.admin.call_ok(Method::PUT, &format!("{cluster}/finding-settings"), thresholds).await;
+
+    let client = fixture.etcd.client(0);
+    let writer = tokio::spawn(async move {
+        let deadline = std::time::Duration::from_secs(30);
+        loop {
+            client.canary_put(b"/team/a", b"", deadline).await.unwrap();
+            client.canary_put(b"/payroll/a", SECRET.repeat(20).as_bytes(), deadline).await.unwrap();
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+    });
+    let read = async |role, path: &str| fixture.get_as(role, path).await.assert_status(StatusCode::OK).to_string();
+    let activity = format!("{cluster}/activity");
+    let has_alert = async || {
+        fixture.app.clock.advance(1000);
+        read(Role::Admin, &activity).await.contains("/payroll/")
+            && read(Role::Admin, "/alerts").await.contains("/payroll/")
+    };
+    while !has_alert().await {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    }
+
+    let findings = format!("{cluster}/findings");
+    for (path, expected) in
+        [(&*activity, "/team/a"), (&findings, "<hidden>"), ("/findings", "<hidden>"), ("/alerts", "<hidden>")]
+    {
+        let restricted = read(Role::Operator, path).await;
+        assert!(restricted.contains(expected) && !restricted.contains("payroll"), "{path}: {restricted}");
+        assert!(!read(Role::Admin, path).await.contains(SECRET));
+    }
+    writer.abort();
+}

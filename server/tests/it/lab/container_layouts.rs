@@ -101,6 +101,9 @@ async fn soak_single_members_that_advertise_their_service_name() {
     let mut test = Layouts::new("docker").await;
     test.compose("service-name").await;
     test.adopt_from_host("service-name", 1).await;
+    assert!(
+        test.cluster.assert_activity_is_harmless().await["clients"].items().any(|client| client["console"] == true)
+    );
     test.restore_and_edit("etcd").await;
 
     test.compose("entrypoint").await;
@@ -110,7 +113,10 @@ async fn soak_single_members_that_advertise_their_service_name() {
     test.cluster.exec(0, "mount --bind /var/cache /var/cache; mount -o remount,bind,noexec /var/cache").await;
     test.restore_and_edit("etcd").await;
 
-    test.cluster.exec(0, "docker stop entrypoint-etcd-1").await;
+    test.cluster.take_snapshot().await;
+    test.cluster
+        .exec(0, "docker stop entrypoint-etcd-1; rm -r /var/lib/docker/volumes/entrypoint_*/_data/data/member")
+        .await;
     test.cluster.recover_quorum_with_first_hosts(1).await;
     assert_eq!(test.etcdctl("get kept").await, "kept\nyes\n");
 }

@@ -1,6 +1,7 @@
 //! Tests that findings alone are enough to repair a cluster. Each case breaks a cluster, expects a finding that names
 //! the cause, runs the offered fix, and then verifies the cluster with etcdctl after a power cycle of all hosts.
 
+mod culprits;
 mod next_start;
 
 use super::cluster::LabCluster;
@@ -63,6 +64,7 @@ macro_rules! incidents {
         }
     )+};
 }
+use incidents;
 
 incidents! {
     force_new_cluster_is_removed_before_any_restart: Incident {

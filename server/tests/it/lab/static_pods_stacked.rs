@@ -59,6 +59,7 @@ impl ContainerCluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_kubernetes_works_after_a_restore_a_recovery_and_a_rejoin() {
     let mut test = ContainerCluster::adopt_stacked_kubeadm().await;
+    assert!(test.cluster.assert_activity_is_harmless().await["clients"].to_string().contains("kube-apiserver"));
     run_stage("restore", test.restore_config_map()).await;
     let params = test.lose_quorum().await;
     run_stage("quorum recovery", test.recover(params)).await;

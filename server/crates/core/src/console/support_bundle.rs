@@ -53,9 +53,12 @@ impl Console {
         );
         let events = self.clusters.cluster_events(view_permit, None, MAX_EVENTS).await;
         let history = self.history.metrics(view_permit, MetricRange::Day).await;
+        let mut findings = self.monitoring.cluster_findings(view_permit);
+        findings.iter_mut().flatten().for_each(|status| status.finding.hide_keys(|_| false));
+
         let mut parts = vec![
             json_entry("status.json", Ok(serde_json::json!({"health": view.health(), "cluster": view}))),
-            json_entry("findings.json", self.monitoring.cluster_findings(view_permit)),
+            json_entry("findings.json", findings),
             json_entry("events.json", events),
             json_entry("links.json", links),
             json_entry("metric-history.json", history),

@@ -97,9 +97,25 @@ fn push_reachability_events(previous: &ClusterView, next: &ClusterView, events: 
                 let again = if before.last_seen.is_some() { " again" } else { "" };
                 push(events, ClusterEventKind::MemberBack, format!("{name} is reachable{again}"));
             }
+            _ if has_lost_leader(previous, before, next, member) => {
+                push(events, ClusterEventKind::MemberLost, format!("{name} lost contact with the leader"));
+            }
+            _ if has_lost_leader(next, member, previous, before) => {
+                push(events, ClusterEventKind::MemberBack, format!("{name} follows the leader again"));
+            }
             _ => {}
         }
     }
+}
+
+/// Whether a member is without a leader in `next`, although the others have kept theirs.
+fn has_lost_leader(previous: &ClusterView, before: &MemberView, next: &ClusterView, after: &MemberView) -> bool {
+    let leader_of = |member: &MemberView| member.status.as_ref().and_then(|status| status.leader);
+    // A member that has not yet heard of a new leader still counts as healthy.
+    next.tolerance.healthy < previous.tolerance.healthy
+        && next.leader == previous.leader
+        && leader_of(before).is_some()
+        && leader_of(after).is_none()
 }
 
 fn push_leadership_events(previous: &ClusterView, next: &ClusterView, events: &mut Vec<NewEvent>) {

@@ -105,6 +105,8 @@ struct MemberSlot {
     expected: bool,
     /// Whether the next view waits for the response.
     awaited: bool,
+    /// The cluster ID in the member's last response, if that had one.
+    cluster_id: Option<u64>,
 }
 
 #[derive(Default)]
@@ -354,6 +356,7 @@ impl Poller {
         let known_ids: Vec<MemberId> = self.slots.iter().map(|l| l.member.config.id).collect();
         let Some(slot) = self.slots.iter_mut().find(|l| l.number == number) else { return };
         slot.pending = false;
+        slot.cluster_id = probe.outcome.as_ref().ok().map(|reply| reply.cluster_id).filter(|id| *id != 0);
         if let Ok(reply) = &probe.outcome {
             self.list.stale |= !matches_member_list(&slot.member.config, reply, self.list.cluster_id, &known_ids);
             // Until a member list is adopted, the address comes from the record and the ID from the member.
@@ -370,6 +373,10 @@ impl Poller {
         if list.members.is_empty() || (same_cluster && applied < self.list.applied) {
             return false;
         }
+        if !same_cluster && !self.may_switch_to(&list) {
+            return false;
+        }
+
         let before: Vec<KnownMember> = self.slots.iter().map(|l| l.member.config.clone()).collect();
         self.list.cluster_id = Some(list.cluster_id);
         self.list.applied = applied;
@@ -388,6 +395,14 @@ impl Poller {
             self.slots.push(slot);
         }
         !same_cluster || !self.slots.iter().map(|l| &l.member.config).eq(&before)
+    }
+
+    /// Whether to follow a cluster whose ID is not the known one. A member that was restored alone lists only itself, and
+    /// would then appear as a healthy cluster.
+    fn may_switch_to(&self, list: &MemberList) -> bool {
+        let reported = self.slots.iter().filter_map(|slot| slot.cluster_id);
+        let agreeing = reported.clone().filter(|id| *id == list.cluster_id).count().min(list.members.len());
+        self.list.cluster_id.is_none() && (2 * agreeing > reported.clone().count() || reported.count() == 0)
     }
 
     /// Switches to a member's new client URL from the record. A single-member cluster cannot report the change itself,
@@ -411,7 +426,15 @@ impl Poller {
         self.next_slot_number += 1;
         let link = Arc::new(MemberLink::new(address(&config), self.record.clone(), self.endpoints.clone()));
         let member = PolledMember { config, probe: None };
-        MemberSlot { number: self.next_slot_number, member, link, pending: false, expected: false, awaited: false }
+        MemberSlot {
+            number: self.next_slot_number,
+            member,
+            link,
+            pending: false,
+            expected: false,
+            awaited: false,
+            cluster_id: None,
+        }
     }
 
     /// Publishes the next view and its events. Returns the interval until the next poll.

@@ -6,7 +6,7 @@ use super::trend::TrendBuffer;
 use quorate_domain::clusters::MemberStatus;
 use quorate_domain::clusters::listeners::MetricsListeners;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::monitoring::history::{RecentMemberMetrics, RecentMetrics, Sample};
+use quorate_domain::monitoring::history::{LatestLoad, RecentMemberMetrics, RecentMetrics, Sample};
 use quorate_domain::{MemberId, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -53,6 +53,7 @@ struct MemberSamples {
     points: VecDeque<SamplePoint>,
     /// The number of consecutive failed scrapes, and the last error.
     scrape_failures: Option<(u32, String)>,
+    latest: LatestLoad,
 }
 
 struct SamplePoint {
@@ -78,13 +79,17 @@ impl Samples {
         });
         let member = self.members.entry(id).or_default();
         let (mut latencies, mut rate) = ([None; 3], None);
+        let mut earlier = None;
         if let (Some((previous_at, previous)), Some((now, current))) = (&member.reading, &reading) {
             let elapsed = now.duration_since(*previous_at);
             if !elapsed.is_zero() && elapsed < MAX_READING_GAP {
+                earlier = Some((previous, elapsed.as_secs_f64()));
                 latencies = current.latencies(previous);
                 rate = current.requests_since(previous).map(|count| count / elapsed.as_secs_f64());
             }
         }
+        member.latest = reading.as_ref().map(|(_, current)| current.latest_load(id, earlier)).unwrap_or_default();
+
         let [fsync, commit, rtt] = latencies.map(|micros| Some(f64::from(micros?) / 1e6));
         let (quota, watchers, memory) =
             reading.as_ref().map_or((None, None, None), |(_, r)| (r.quota, r.watchers, r.memory));
@@ -155,6 +160,7 @@ impl MemberSamples {
             commit_micros: median(1),
             peer_rtt_micros: median(2),
             growth: self.growth(),
+            latest: self.latest.clone(),
             quota: self.reading.as_ref().and_then(|(_, reading)| reading.quota).map(|bytes| bytes as u64),
             // A single failure can be a restart.
             scrape_error: self.scrape_failures.as_ref().filter(|(count, _)| *count > 1).map(|(_, error)| error.clone()),

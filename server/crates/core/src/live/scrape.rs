@@ -2,7 +2,10 @@
 //! hours ago does not count. A member writes about 2,000 lines, so lines are selected by prefix and the rest is not
 //! parsed.
 
+use super::load::Load;
 use super::peers::PeerReading;
+use quorate_domain::MemberId;
+use quorate_domain::monitoring::history::LatestLoad;
 use std::collections::BTreeMap;
 
 const WAL_FSYNC_BUCKET: &str = "etcd_disk_wal_fsync_duration_seconds_bucket{";
@@ -24,6 +27,7 @@ pub(super) struct MetricsReading {
     /// The peer round-trip histogram, summed over all peers.
     rtt: Buckets,
     pub peers: PeerReading,
+    pub load: Load,
     requests: Option<f64>,
     pub quota: Option<f64>,
     pub watchers: Option<f64>,
@@ -42,6 +46,7 @@ impl MetricsReading {
                 (&mut reading.rtt, rest)
             } else {
                 reading.parse_scalar(line);
+                reading.load.parse_line(line);
                 continue;
             };
             if let Some((micros, count)) = parse_bucket(rest) {
@@ -76,6 +81,27 @@ impl MetricsReading {
             p99_micros(&before.backend, &self.backend),
             p99_micros(&before.rtt, &self.rtt),
         ]
+    }
+
+    /// The load of the member `id`. Without an earlier reading and its age in seconds, all rates are 0.
+    pub fn latest_load(&self, id: MemberId, earlier: Option<(&Self, f64)>) -> LatestLoad {
+        let (before, seconds) = earlier.unwrap_or((self, 1.0));
+        let peers = self.peers.reports(id, &before.peers);
+        let round_trips =
+            peers.iter().filter_map(|(peer, report)| Some((*peer, report.rtt_micros.filter(|_| report.active)?)));
+        LatestLoad {
+            rates: self.load.rates_since(&before.load, seconds),
+            descriptors: self.load.descriptors,
+            descriptor_limit: Some(self.load.descriptor_limit).filter(|limit| *limit > 0.0),
+            watchers: self.load.watchers.max(self.load.streams),
+            slow_watchers: self.load.slow_watchers,
+            leases: self.load.leases,
+            link_heartbeats: (seconds > 30.0)
+                .then(|| (self.load.link_heartbeats - before.load.link_heartbeats) / seconds),
+            has_restarted: self.load.has_restarted_since(&before.load),
+            inactive_peers: peers.iter().filter(|(_, report)| !report.active).map(|(peer, _)| *peer).collect(),
+            slowest_peer: round_trips.max_by_key(|(_, micros)| *micros),
+        }
     }
 
     /// The number of client requests since `before`, or `None` if a restart has reset the counters.

@@ -55,10 +55,16 @@ impl Monitoring {
         if changes.is_empty() {
             return Ok(());
         }
+
+        let firing = self.firing_alerts();
         let mut tx = self.store.begin().await?;
         for alert in &mut changes {
+            let has_only_new_evidence = alert.resolved_at.is_none()
+                && firing.iter().any(|known| known.id == alert.id && known.finding.severity == alert.finding.severity);
             alert.id = tx.save_alert(alert).await?;
-            tx.enqueue_notifications(alert, now).await?;
+            if !has_only_new_evidence {
+                tx.enqueue_notifications(alert, now).await?;
+            }
         }
         tx.commit().await?;
         for Alert { cluster_name, finding, resolved_at, .. } in &changes {
@@ -108,6 +114,7 @@ impl Monitoring {
             let (recent, inspection) = (live.recent(&view.id), self.inspections().result(&view.id));
             let diagnosis = self.diagnoses().result(view);
             live.update_metrics_listeners(&view.id, &settings.metrics_url, diagnosis.as_deref());
+            let investigation = self.investigations().result(&view.id);
             let observed = ClusterObservation {
                 view,
                 recent: &recent,
@@ -115,10 +122,12 @@ impl Monitoring {
                 inspection: inspection.as_deref(),
                 diagnosis: diagnosis.as_deref(),
                 operation: operations.iter().find(|operation| operation.cluster.as_ref() == Some(&view.id)),
+                investigation: &investigation,
                 tasks,
                 thresholds: &settings.thresholds,
                 now,
             };
+            self.sample_if_due(&observed);
             let mut evaluation = evaluate(&observed);
             evaluation.findings.extend(self.backups.continuous_findings(&view.id, now));
             // While a new snapshot is in progress, the backup status hides the previous failure. Leave the findings
@@ -137,6 +146,7 @@ impl Monitoring {
         }
 
         let polled_clusters: HashSet<&ClusterId> = views.iter().map(|view| &view.id).collect();
+        self.investigations().retain(&polled_clusters);
         let is_polled_cluster =
             |cluster: &Option<ClusterId>| cluster.as_ref().is_some_and(|id| polled_clusters.contains(id));
         // Some operations have no polled cluster. For example, an installation can pause before its cluster is

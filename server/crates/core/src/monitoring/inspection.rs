@@ -2,6 +2,7 @@
 
 use super::Monitoring;
 use crate::error::{CoreError, chain};
+use crate::pki::PeerProbe;
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use quorate_domain::clusters::zones::critical_zones;
@@ -11,7 +12,6 @@ use quorate_domain::{ClusterId, Timestamp};
 use quorate_remote::Command;
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -124,16 +124,24 @@ impl Monitoring {
         let mut result = previous.as_deref().cloned().unwrap_or_default();
         result.update_restorability(&record);
         result.critical_zones = critical_zones(&view.members, &self.clusters.zones(&view).await?);
-        let disks = join_all(record.members.iter().map(|member| timeout(CHECK_TIMEOUT, self.disk(member)))).await;
+
+        let hosts =
+            join_all(record.members.iter().map(|member| timeout(CHECK_TIMEOUT, self.host_figures(member)))).await;
+        let (disks, accepted): (Vec<_>, Vec<_>) = hosts.into_iter().map(|host| host.ok().flatten().unzip()).unzip();
+        let growth = accepted
+            .iter()
+            .zip(&result.accepted_connections)
+            .filter_map(|(now, before)| (*now)?.checked_sub((*before)?));
+        result.new_connections = growth.max().unwrap_or(0);
+        result.accepted_connections = accepted;
         let previous_disk =
             |member: &ClusterMemberRecord| result.disks.iter().find(|disk| disk.member == member.name).cloned();
-        let disks =
-            record.members.iter().zip(disks).filter_map(|(member, disk)| disk.ok().flatten().or(previous_disk(member)));
+        let disks = record.members.iter().zip(disks).filter_map(|(member, disk)| disk.or(previous_disk(member)));
         result.disks = disks.collect();
         result.former_endpoints = self.former_endpoints(&record, &view, &result.former_endpoints).await?;
         result.lacks_ca_key = self.pki.load_cluster_pki(&record.id).await?.current.is_none();
         if is_full_inspection {
-            match self.pki.certificates_of(&record).await {
+            match self.pki.certificates_of(&record, PeerProbe::Once).await {
                 Ok(certificates) => result.set_certificates(&certificates),
                 Err(error) => tracing::warn!(cluster = record.name, error = chain(&error), "cannot read certificates"),
             }
@@ -154,20 +162,15 @@ impl Monitoring {
         Ok(())
     }
 
-    async fn disk(&self, member: &ClusterMemberRecord) -> Option<Disk> {
+    /// The member's data disk, and the number of TCP connections that its host has accepted.
+    async fn host_figures(&self, member: &ClusterMemberRecord) -> Option<(Disk, u64)> {
         let host = member.host.as_ref().filter(|_| !member.data_dir.is_empty())?;
-        let host = self.hosts.connected(host).await.ok()?;
-        // If the data directory is not accessible, measure a parent instead. Using sudo every minute would flood the
-        // host's authentication log.
-        for directory in Path::new(&member.data_dir).ancestors() {
-            let df = Command::new(["df", "--output=size,avail", "--block-size=1", "--", directory.to_str()?]);
-            let output = host.run(df.deadline(CHECK_TIMEOUT)).await.ok()?;
-            let numbers: Vec<u64> = output.text().split_whitespace().filter_map(|word| word.parse().ok()).collect();
-            if let [size, free] = numbers[..] {
-                return Some(Disk { member: member.name.clone(), size, free });
-            }
-        }
-        None
+        let command = Command::script(include_str!("host_figures.sh"), &[&member.data_dir]).deadline(CHECK_TIMEOUT);
+        let output = self.hosts.connected(host).await.ok()?.run(command).await.ok()?;
+
+        let numbers: Vec<u64> = output.text().split_whitespace().filter_map(|word| word.parse().ok()).collect();
+        let [accepted, size, free] = numbers[..] else { return None };
+        Some((Disk { member: member.name.clone(), size, free }, accepted))
     }
 
     async fn read_drift(&self, record: &ClusterRecord, result: &mut Inspection) -> Result<(), CoreError> {

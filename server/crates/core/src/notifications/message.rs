@@ -23,7 +23,9 @@ pub(super) struct Message {
 }
 
 impl Message {
-    pub fn new(alert: Alert, public_url: &str) -> Self {
+    pub fn new(mut alert: Alert, public_url: &str) -> Self {
+        // The readers of a channel are unknown, so no key rule can permit a name.
+        alert.finding.hide_keys(|_| false);
         let finding = &alert.finding;
         let (state, text) = match alert.resolved_at {
             Some(_) => ("resolved", format!("Firing since {}: {}", alert.started_at.to_utc_text(), finding.evidence)),
@@ -168,6 +170,7 @@ mod tests {
             evidence: "` <!channel> & @here".into(),
             fix: None,
             fix_params: None,
+            keys: Vec::new(),
             cause: None,
         };
         let (cluster, labels) = (Some(ClusterId::from_random([0; 10])), vec!["k8s.io/zone=a".to_owned()]);

@@ -1,5 +1,6 @@
 //! Space maintenance and consistency: the parameters of the operations, and the comparison of member hashes.
 
+use super::ClusterView;
 use crate::ids::{ClusterId, MemberId};
 use crate::json_u64::JsonU64;
 use serde::{Deserialize, Serialize};
@@ -57,6 +58,22 @@ pub struct RepairCorruptionParams {
     /// Unique name for the files and data that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
+}
+
+impl ClusterView {
+    /// The size of the largest database among the responding members, and the part of it that is in use.
+    pub fn database_sizes(&self) -> (u64, u64) {
+        let statuses =
+            self.members.iter().filter(|member| !member.poll_failed()).filter_map(|member| member.status.as_ref());
+        statuses.map(|status| (status.db_size.0, status.db_size_in_use.0)).max().unwrap_or_default()
+    }
+
+    /// The growth in bytes per second that would fill the quota within ten minutes.
+    pub fn dangerous_growth(&self) -> f64 {
+        // The lower bound keeps ordinary writes to a nearly full database from counting.
+        let free = |quota: JsonU64| quota.0.saturating_sub(self.database_sizes().1).max(quota.0 / 2);
+        self.quota.map_or(f64::MAX, |quota| free(quota) as f64 / 600.0)
+    }
 }
 
 /// The percentage of a database file that is free pages, which a defragmentation returns to the file system.

@@ -6,16 +6,19 @@
 mod failure;
 mod inspection;
 mod log;
+mod network;
 mod rules;
 mod trial;
 
 pub use inspection::{
     ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig, UnitFailure,
 };
-pub use log::{LogLine, exit_reason, fatal_line, reports_damaged_database};
+pub use log::{LIFECYCLE_PATTERN, LogLine, crashes, exit_reason, fatal_line, reports_damaged_database};
+pub use network::{LinkFault, LinkLayer, link_cause};
 pub use rules::{ExpectedMemberState, causes};
 pub use trial::Trial;
 
+use crate::clusters::config::Settings;
 use crate::etcd::version::Version;
 use crate::monitoring::findings::Severity;
 use crate::{HostId, Timestamp};
@@ -68,6 +71,16 @@ pub enum CauseKind {
     Unknown,
     /// The inspection could not decide whether the member would start.
     Unverified,
+    /// A client overloads etcd, or etcd rejects it.
+    Client,
+    /// Another process on the host takes the disk or the CPU.
+    Process,
+    /// The host keeps etcd from running.
+    Stall,
+    /// etcd crashes repeatedly.
+    Crash,
+    /// History or current keys fill the quota.
+    Quota,
 }
 
 /// A change on a member's host that removes a cause.
@@ -160,6 +173,25 @@ pub struct MemberDiagnosis {
     /// The listen URL that serves the member's metrics, if its client URL does not.
     #[serde(skip)]
     pub metrics_listener: Option<String>,
+    #[serde(skip)]
+    pub tuning: Option<Tuning>,
+}
+
+/// The settings that a finding can propose to change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Tuning {
+    pub compacts: bool,
+    pub election_millis: u32,
+}
+
+impl Tuning {
+    pub fn of(settings: &Settings) -> Self {
+        let retention = settings.get("auto-compaction-retention");
+        Self {
+            compacts: retention.is_some_and(|value| value.contains(|digit| matches!(digit, '1'..='9'))),
+            election_millis: settings.get("election-timeout").and_then(|value| value.parse().ok()).unwrap_or(1000),
+        }
+    }
 }
 
 impl MemberDiagnosis {

@@ -3,22 +3,32 @@
 
 mod causes;
 mod console;
+mod culprits;
+mod explanations;
 mod incidents;
 mod readiness;
 mod resources;
 mod rules;
 mod settings;
+mod signals;
+mod suspects;
 #[cfg(test)]
 mod tests;
 
 pub use console::{failed_console_backup_finding, failing_channel_finding};
+pub use culprits::culprit_findings;
+pub use explanations::Investigation;
 pub use incidents::Incidents;
 pub use readiness::{Disk, FormerEndpoint, Inspection, certificate_expiry_finding};
 pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation_finding};
 pub use settings::{FindingSettings, ThresholdField, Thresholds};
+pub use signals::{is_near_quota, signals};
+pub use suspects::Suspects;
 
+use crate::keys::Key;
 use crate::monitoring::diagnosis::CauseKind;
 use crate::operations::OperationKind;
+use crate::redaction::HIDDEN;
 use crate::{ClusterId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -83,6 +93,16 @@ codes! {
     UnsafeRestart = "unsafe_restart", "Restart not safe";
     LoginFailed = "login_failed", "Login to etcd failed";
     MemberDown = "member_down", "Member down";
+    MemberFlapping = "member_flapping", "Member keeps crashing";
+    StalledHost = "stalled_host", "Host stalled";
+    ConnectionLeak = "connection_leak", "Too many connections";
+    ExpensiveRequests = "expensive_requests", "Expensive requests";
+    RunawayWrites = "runaway_writes", "Runaway writes";
+    WatchLeak = "watch_leak", "Leaked watches";
+    LeaseLeak = "lease_leak", "Too many leases";
+    RejectedClients = "rejected_clients", "Clients rejected";
+    PeerLinkDown = "peer_link_down", "Peer link down";
+    CompactionDisabled = "compaction_disabled", "History is not compacted";
     OperationPaused = "operation_paused", "Operation paused";
     FrequentElections = "frequent_elections", "Frequent leader elections";
     QuotaUsage = "quota_usage", "Database near its quota";
@@ -114,12 +134,28 @@ codes! {
 }
 
 impl FindingCode {
+    /// The codes that only an activity sample produces.
+    pub const FROM_ACTIVITY: [Self; 10] = [
+        Self::MemberFlapping,
+        Self::StalledHost,
+        Self::ConnectionLeak,
+        Self::ExpensiveRequests,
+        Self::RunawayWrites,
+        Self::WatchLeak,
+        Self::LeaseLeak,
+        Self::RejectedClients,
+        Self::PeerLinkDown,
+        Self::CompactionDisabled,
+    ];
+
     /// Whether a user can dismiss this code, because the condition can be a deliberate choice.
     pub fn dismissible(self) -> bool {
         matches!(
             self,
             Self::NotRestorable
                 | Self::EphemeralData
+                | Self::RejectedClients
+                | Self::CompactionDisabled
                 | Self::ZoneRisk
                 | Self::NoBackup
                 | Self::Fragmentation
@@ -151,6 +187,9 @@ pub struct Finding {
     /// The type of the cause that was found on the hosts; null if none was.
     #[serde(default)]
     pub cause: Option<CauseKind>,
+    /// The keys and prefixes that `evidence` names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<Key>,
 }
 
 impl Finding {
@@ -164,7 +203,33 @@ impl Finding {
             fix: None,
             fix_params: None,
             cause: None,
+            keys: Vec::new(),
         }
+    }
+
+    /// Replaces the key names for which `is_visible` is false.
+    pub fn hide_keys(&mut self, is_visible: impl Fn(&Key) -> bool) {
+        // One name can contain another.
+        self.keys.sort_by_key(|key| std::cmp::Reverse(key.0.len()));
+        for key in self.keys.extract_if(.., |key| !is_visible(key)) {
+            self.evidence = self.evidence.replace(&format!("“{key}”"), HIDDEN);
+        }
+    }
+
+    /// Returns the text for a key name in the evidence. A name that is written any other way cannot be hidden.
+    fn quote(&mut self, key: &Key) -> String {
+        self.keys.push(key.clone());
+        format!("“{key}”")
+    }
+
+    fn add_sentence(&mut self, sentence: &str) {
+        self.evidence = format!("{} {sentence}", self.evidence).trim().to_owned();
+    }
+
+    fn add_evidence_of(&mut self, other: &Self) {
+        self.add_sentence(&other.evidence);
+        self.keys.extend_from_slice(&other.keys);
+        self.cause = other.cause.or(self.cause);
     }
 
     pub fn with_subject(self, subject: impl Into<String>) -> Self {
@@ -236,7 +301,7 @@ pub struct Alert {
     pub cluster_name: String,
     /// The cluster's `key=value` labels when the alert fired.
     pub labels: Vec<String>,
-    /// The finding when the alert fired, or when its severity last rose.
+    /// The finding when the alert fired, when its severity last rose, or when its cause was found.
     pub finding: Finding,
     /// When the alert fired.
     pub started_at: Timestamp,

@@ -1,5 +1,6 @@
 //! Metric history of a cluster's members. `core::live` takes the samples and `store::history` keeps them.
 
+use super::activity::MemberRates;
 use crate::ids::{MemberId, OperationId};
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -223,6 +224,26 @@ pub struct RecentMemberMetrics {
     pub quota: Option<u64>,
     /// Why `/metrics` cannot be read, if at least the last two attempts failed.
     pub scrape_error: Option<String>,
+    pub latest: LatestLoad,
+}
+
+/// A member's load at its last scrape. Rates are per second, since the scrape before.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct LatestLoad {
+    pub rates: MemberRates,
+    pub descriptors: f64,
+    pub descriptor_limit: Option<f64>,
+    /// Watchers or streams, whichever are more.
+    pub watchers: f64,
+    pub slow_watchers: f64,
+    pub leases: f64,
+    /// The same on all members while every link works. `None` if the interval is too short to compare.
+    pub link_heartbeats: Option<f64>,
+    pub has_restarted: bool,
+    /// Includes members that were removed.
+    pub inactive_peers: Vec<MemberId>,
+    /// The peer with the longest mean round trip, and that time in microseconds.
+    pub slowest_peer: Option<(MemberId, u32)>,
 }
 
 #[cfg(test)]

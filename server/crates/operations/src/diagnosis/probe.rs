@@ -16,11 +16,9 @@ use quorate_domain::backups::snapshots::{SurvivorState, WalState};
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::clusters::config::Settings;
 use quorate_domain::etcd::version::Arch;
-use quorate_domain::hosts::PortReachability;
 use quorate_domain::monitoring::diagnosis::{
-    ConfigError, Data, DataFileStatus, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,
+    ConfigError, Data, DataFileStatus, EtcdProcess, FileReadError, LIFECYCLE_PATTERN, MemberInspection, NextStartConfig,
 };
-use quorate_domain::names::split_url;
 use quorate_domain::redaction::redact_setting;
 use quorate_remote::{Command, Host, JournalStart};
 use serde_json::Value;
@@ -108,6 +106,13 @@ pub(super) async fn read(
     if down || !is_running {
         log = service.logs(host, &JournalStart::Last(LOG_LINES)).await?;
     }
+    // A stack dump can have thousands of lines after the fatal one.
+    if !is_running && log.iter().any(|entry| entry.message.starts_with("goroutine ")) {
+        let lifecycle = JournalStart::Matching { pattern: LIFECYCLE_PATTERN, seconds: 86_400, lines: 20 };
+        let mut earlier = service.logs(host, &lifecycle).await.unwrap_or_default();
+        earlier.retain(|entry| entry.micros < log[0].micros);
+        log.splice(..0, earlier);
+    }
     let last_logged = log.last().map(|entry| entry.micros as f64 / 1e6);
     let started = is_running.then(|| probe_output.get("now").parse().unwrap_or(0.0) - uptime);
     let last_start_or_failure = started.or(last_logged).unwrap_or(f64::MAX);
@@ -150,7 +155,7 @@ pub(super) async fn read(
         file_log: probe_output.file_log(last_logged.unwrap_or(0.0) - MAX_LOG_FILE_LAG_SECONDS),
         failure: probe_output.unit_failure(),
         unverified,
-        unreachable_peers: Vec::new(),
+        link_faults: Vec::new(),
     };
     match (&mut inspection.running, &config) {
         (Some(running), Ok(config)) if !running.all_settings_known && !changed => {
@@ -387,19 +392,4 @@ async fn data(host: &Host, member: &ClusterMemberRecord, config: &MemberConfig) 
         DataDirState::Present(data) if !data.db_problem.is_empty() => Data::Damaged(data.db_problem),
         DataDirState::Present(data) => Data::Present(data.etcd_cluster),
     })
-}
-
-/// The peers whose peer port the host cannot connect to.
-pub(super) async fn unreachable_peers(host: &Host, peers: &[&ClusterMemberRecord]) -> Vec<String> {
-    // The host is not on the network of a container that needs a route.
-    let peers = peers.iter().filter(|peer| peer.layout.route.is_none());
-    let (names, targets): (Vec<_>, Vec<_>) =
-        peers.filter_map(|peer| Some((&peer.name, split_url(&peer.peer_url).ok()?))).unzip();
-    let results = quorate_remote::ports::probe(host, &targets).await.unwrap_or_default();
-
-    let failed = names.iter().zip(&targets).zip(results).filter(|(_, result)| *result != PortReachability::Open);
-    let mut peers: Vec<String> =
-        failed.map(|((name, (address, port)), _)| format!("{name} at {address}:{port}")).collect();
-    peers.sort();
-    peers
 }

@@ -3,11 +3,13 @@
 
 use crate::config::{FileRole, MemberConfig, SettingChange};
 use crate::context::Planner;
-use crate::effect::{ClusterUpdate, StartChange};
+use crate::effect::{ClusterUpdate, SpaceCall, StartChange};
 use crate::error::PlanError;
 use crate::membership::{self, PlanningContext};
 use crate::plan::{Lane, Plan, Step};
+use crate::space;
 use crate::steps::ReversibleActions;
+use quorate_domain::clusters::NOSPACE;
 use quorate_domain::etcd::settings;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
@@ -47,11 +49,9 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
     let quota =
         quota.map(|(_, value)| JsonU64(value.as_ref().and_then(|value| value.parse().ok()).unwrap_or(DEFAULT_QUOTA)));
     let resolves_nospace = quota.is_some_and(|quota| quota.0 > context.record.quota.0)
-        && membership::all_alarms_match(context, |alarm| alarm.name == "NOSPACE");
+        && membership::all_alarms_match(context, |alarm| alarm.name == NOSPACE);
     if resolves_nospace {
-        let reason = "A higher quota provides more space. Disarm the alarm afterwards";
-        let endpoints = membership::endpoints(context, &[], &[]);
-        membership::allow_despite_alarms(&mut plan, reason, "After all members have restarted", &endpoints);
+        membership::warn_about_alarms(&mut plan, "A higher quota provides more space. The last step disarms the alarm");
     }
     let (target, down, causes_outage) =
         (context.target(), context.down_member_names(), membership::restart_is_an_outage(context, 0));
@@ -121,6 +121,10 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
         true => membership::agreement_step(&target, &down),
         false => membership::verify_step(&target, &down, &context.learner_names(), &params.token),
     });
+    if resolves_nospace {
+        let disarm = SpaceCall::Disarm { alarms: vec![NOSPACE.into()] };
+        plan.steps.push(space::step(context, "disarm", "Disarm the NOSPACE alarm", vec![disarm]));
+    }
     let risks = RISKY_SETTINGS
         .iter()
         .filter(|(name, value, _)| params.settings.flags.get(*name).is_some_and(|new| new == value));

@@ -49,14 +49,18 @@ pub(crate) fn all_alarms_match(context: &PlanningContext, predicate: impl Fn(&Al
 /// Downgrades the alarm check to a warning for a change that resolves the alarm. The user must disarm the alarm
 /// afterwards; `when` describes when to do so.
 pub(crate) fn allow_despite_alarms(plan: &mut Plan, reason: &str, when: &str, endpoints: &str) {
-    for check in plan.checks.iter_mut().filter(|check| check.name == CHECK_NAME) {
-        check.verdict = Verdict::Warn;
-        check.advice = reason.into();
-    }
+    warn_about_alarms(plan, reason);
     let disarm_command = format!("etcdctl --endpoints={endpoints} alarm disarm");
     plan.warnings.push(format!(
         "etcd rejects writes until the alarm is disarmed. {when}, use the alarm's button on the overview, or run: {disarm_command}"
     ));
+}
+
+pub(crate) fn warn_about_alarms(plan: &mut Plan, reason: &str) {
+    for check in plan.checks.iter_mut().filter(|check| check.name == CHECK_NAME) {
+        check.verdict = Verdict::Warn;
+        check.advice = reason.into();
+    }
 }
 
 /// The last step of a change that resolves an alarm. It omits the test write, which etcd rejects until the alarm is

@@ -1,7 +1,7 @@
 //! Manages etcd in a container. If a systemd unit runs the container, starts are allowed or blocked through that unit.
 //! Otherwise, they are controlled by marker files and the container's restart policy.
 
-use super::static_pod::parse_container_log_line;
+use super::static_pod::{log_arguments, parse_container_log_line};
 use super::systemd::Systemd;
 use super::{STOP_TIMEOUT_SECONDS, Service, ServiceManager, ServiceStatus};
 use crate::effect::{Action, Condition, Run};
@@ -202,11 +202,8 @@ impl ServiceManager for ContainerService {
         if let Some(unit) = self.systemd() {
             return unit.logs(host, from).await;
         }
-        let (lines, after) = match from {
-            JournalStart::Last(lines) => (lines.to_string(), ""),
-            JournalStart::After(cursor) => ("5000".to_owned(), cursor.as_str()),
-        };
-        let text = self.query(host, &["log", &lines, after]).await?;
+        let arguments = log_arguments(from);
+        let text = self.query(host, &arguments.each_ref().map(String::as_str)).await?;
         // Unlike the kubelet's log files, `docker logs` prints no `stdout` or `stderr` field after the timestamp.
         Ok(text.lines().filter_map(|line| parse_container_log_line(&line.replacen(' ', " stderr F ", 1))).collect())
     }

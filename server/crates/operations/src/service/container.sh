@@ -171,6 +171,11 @@ case $verb in
     id=$(ids | head -n 1)
     [ -z "$id" ] || "$engine" logs --timestamps --tail "$1" "$id" 2>&1 | awk -v after="${2:-}" '$1 > after' | tail -c 1000000
     ;;
+  search-log)
+    lines=$1 seconds=$2 pattern=$3 id=$(ids | head -n 1)
+    # Without --tail, the engine reads the whole file.
+    [ -z "$id" ] || "$engine" logs --timestamps --tail $((seconds * 10)) --since "${seconds}s" "$id" 2>&1 | grep -aE "$pattern" | tail -n "$lines"
+    ;;
   startup-log)
     id=$(ids | head -n 1)
     "$engine" logs --since "$(field 'json .State.StartedAt' | head -n 1 | tr -d '"')" "$id" 2>&1 | head -n 40

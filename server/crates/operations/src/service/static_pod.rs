@@ -34,6 +34,17 @@ fn kubelet() -> Service {
     Systemd::service("kubelet.service")
 }
 
+/// The command that reads a log, in the scripts for pods and for containers.
+pub(super) fn log_arguments(from: &JournalStart) -> [String; 4] {
+    match from {
+        JournalStart::Last(lines) => ["log".into(), lines.to_string(), String::new(), String::new()],
+        JournalStart::After(cursor) => ["log".into(), "5000".into(), cursor.clone(), String::new()],
+        JournalStart::Matching { pattern, seconds, lines } => {
+            ["search-log".into(), lines.to_string(), seconds.to_string(), (*pattern).into()]
+        }
+    }
+}
+
 /// Parses a line of a container log, such as `2026-01-02T03:04:05.678+01:00 stderr F text`.
 pub(super) fn parse_container_log_line(line: &str) -> Option<JournalEntry> {
     let [time, _, _, message] = <[&str; 4]>::try_from(line.splitn(4, ' ').collect::<Vec<_>>()).ok()?;
@@ -182,11 +193,8 @@ impl ServiceManager for StaticPod {
     }
 
     async fn logs(&self, host: &Host, from: &JournalStart) -> Result<Vec<JournalEntry>, RemoteError> {
-        let (lines, after) = match from {
-            JournalStart::Last(lines) => (lines.to_string(), ""),
-            JournalStart::After(cursor) => ("5000".to_owned(), cursor.as_str()),
-        };
-        let text = query(host, &["log", &lines, after]).await?;
+        let arguments = log_arguments(from);
+        let text = query(host, &arguments.each_ref().map(String::as_str)).await?;
         Ok(text.lines().filter_map(parse_container_log_line).collect())
     }
 

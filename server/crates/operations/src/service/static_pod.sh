@@ -128,6 +128,12 @@ case $verb in
     find /var/log/pods/kube-system_etcd-*/etcd -name '*.log' -printf '%T@ %p\n' 2>/dev/null | sort -n | cut -d' ' -f2- |
       xargs -r tail -q -n "$1" | awk -v after="${2:-}" '$1 > after' | tail -n "$1" | tail -c 1000000
     ;;
+  search-log)
+    lines=$1 seconds=$2 pattern=$3
+    find /var/log/pods/kube-system_etcd-*/etcd -name '*.log' -printf '%T@ %p\n' 2>/dev/null | sort -n | cut -d' ' -f2- |
+      xargs -r tail -q -n $((seconds * 10)) | grep -aE "$pattern" |
+      awk -v after="$(date -d "-$seconds seconds" +%FT%T)" '$1 > after' | tail -n "$lines"
+    ;;
   tools)
     # Copies the binaries of the image $2 to the directory $1.
     [ ! -x "$1/etcd" ] || exit 0

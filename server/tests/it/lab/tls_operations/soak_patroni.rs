@@ -12,6 +12,7 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
         cluster.env.lab.hosts().iter().map(|host| format!("{scheme}://{}:2379", host.address)).collect()
     };
     let mut patroni = Patroni::start(Patroni::pypi_bin_dir(&cluster.env.lab), &endpoints("http"), None).await;
+    cluster.assert_activity_is_harmless().await;
     let role = json!({"permissions": [{"key": "/service/", "access": "readwrite"}]});
     cluster.put("/etcd-roles/patroni", role).await.assert_success();
     cluster

@@ -1,6 +1,6 @@
 //! Explains a member that is down although no rule found a fault on its host.
 
-use super::{Cause, CauseKind as Kind, MemberInspection, Remedy, log, trial};
+use super::{Cause, CauseKind as Kind, MemberInspection, Remedy, link_cause, log, trial};
 use crate::backups::snapshots::SurvivorState;
 use crate::monitoring::findings::Severity;
 
@@ -31,14 +31,10 @@ fn unexplained_cause(host: &MemberInspection) -> Cause {
 }
 
 fn running_cause(host: &MemberInspection) -> Cause {
-    if !host.unreachable_peers.is_empty() {
-        let evidence = format!("etcd is running, but cannot connect to {}", host.unreachable_peers.join(", "));
-        return Cause::manual(Kind::PeerNetwork, evidence, "Check the firewalls and routes between the hosts");
-    }
-
-    let quote = log::last_warning(&host.log).map(|line| format!(". Its last warning is “{line}”"));
-    let advice = "Check its log, and the network path from the console";
-    Cause::manual(Kind::Unknown, format!("etcd is running{}", quote.unwrap_or_default()), advice)
+    link_cause(&host.link_faults).unwrap_or_else(|| {
+        let advice = "Check its Activity and Logs tabs, and the network path from the console";
+        Cause::manual(Kind::Unknown, "no fault was found in its files or in its links to the running peers", advice)
+    })
 }
 
 /// Reports a start that failed before systemd ran etcd. Only another start shows whether the fault is gone, so the cause

@@ -1,6 +1,6 @@
 //! The result of inspecting a member's host: the running etcd process, and the configuration of its next start.
 
-use super::LogLine;
+use super::{LinkFault, LogLine};
 use crate::backups::snapshots::SurvivorState;
 use crate::clusters::config::Settings;
 use crate::etcd::version::Version;
@@ -32,8 +32,8 @@ pub struct MemberInspection {
     pub failure: UnitFailure,
     /// Why a part of the inspection was not possible.
     pub unverified: Option<String>,
-    /// The running peers whose peer port the host cannot connect to. Probed only if the member is down.
-    pub unreachable_peers: Vec<String>,
+    /// The faults between this member and its running peers. Probed only if the member is down.
+    pub link_faults: Vec<LinkFault>,
 }
 
 /// systemd's account of a unit whose etcd is not running.

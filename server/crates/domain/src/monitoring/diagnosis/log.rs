@@ -82,13 +82,44 @@ pub(super) fn ends_with_failed_dependency(log: &[LogLine]) -> bool {
     since_last_start.any(|line| line.text.starts_with("Dependency failed for "))
 }
 
-/// The newest warning or error.
-pub(super) fn last_warning(log: &[LogLine]) -> Option<String> {
-    let mut lines = log.iter().rev().map(parse_line);
-    // Skip warnings about slow requests, because they contain key names.
-    lines
-        .find(|(level, text)| matches!(level.as_str(), "warn" | "error") && !text.contains("request"))
-        .map(|line| line.1)
+/// A regular expression for the lines that [`crashes`] reads.
+pub const LIFECYCLE_PATTERN: &str = "^(Starting|Started|Stopping) |Main process exited|OOM killer|starting an etcd server|\
+    ready to serve client requests|received signal|panic: |fatal error: |\"level\":\"(fatal|panic)\"";
+
+/// Finds the crashes since the last deliberate stop, and the reason for the last one. Returns the index of each crash's
+/// line. A start that fails is not a crash.
+pub fn crashes(log: &[LogLine]) -> (Vec<usize>, Option<String>) {
+    let mut crashes = Vec::new();
+    let mut reason = None;
+    // `None` until the log shows the state.
+    let mut is_serving = None;
+    // Without `Type=notify`, systemd reports a start before etcd logs its own.
+    let mut has_logged_readiness = false;
+
+    for (index, line) in log.iter().enumerate() {
+        let has = |phrase: &str| line.text.contains(phrase);
+        let exit = (has("Main process exited") || has("OOM killer")).then(|| line.text.clone());
+        if has("received signal") || line.text.starts_with("Stopping ") {
+            crashes.clear();
+            is_serving = Some(false);
+        } else if has("ready to serve client requests") || line.text.starts_with("Started ") {
+            has_logged_readiness |= has("ready to serve");
+            is_serving = Some(true);
+        } else if let Some(error) = exit.or_else(|| fatal_line(std::slice::from_ref(line))) {
+            if is_serving.replace(false) != Some(false) {
+                crashes.push(index);
+                reason = Some(error);
+            }
+        } else if has("starting an etcd server") || line.text.starts_with("Starting ") {
+            // A container that is killed logs nothing.
+            if is_serving.replace(false) == Some(true) && has_logged_readiness {
+                crashes.push(index);
+                reason = None;
+            }
+        }
+        has_logged_readiness &= is_serving == Some(true);
+    }
+    (crashes, reason)
 }
 
 pub fn reports_damaged_database(line: &str) -> bool {

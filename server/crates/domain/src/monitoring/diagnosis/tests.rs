@@ -38,7 +38,7 @@ fn healthy_host() -> MemberInspection {
         file_log: Vec::new(),
         failure: UnitFailure::default(),
         unverified: None,
-        unreachable_peers: Vec::new(),
+        link_faults: Vec::new(),
     }
 }
 
@@ -167,5 +167,23 @@ fn each_data_dir_problem_is_diagnosed_as_preventing_a_start_and_has_a_remedy() {
     ] {
         let causes = diagnose(&MemberInspection { data: Some(data), ..failed_host(&[]) });
         assert!(matches!(&causes[..], [cause] if cause.remedy == remedy && cause.prevents_start()), "{causes:?}");
+    }
+}
+
+#[test]
+fn crashes_are_ends_of_a_serving_process_since_the_last_deliberate_stop() {
+    let line = |code| match code {
+        'S' => "Started etcd.service.",
+        's' => r#"{"level":"info","msg":"starting an etcd server"}"#,
+        'r' => r#"{"level":"info","msg":"ready to serve client requests"}"#,
+        'f' => "fatal error: out of memory",
+        'x' => "etcd.service: Main process exited, code=exited, status=2",
+        _ => r#"{"level":"info","msg":"received signal; shutting down"}"#,
+    };
+    for (codes, expected) in [("fxsrSfxsrS", 2), ("SsrfxSsr", 1), ("srsrsr", 2), ("qSsfxSsfx", 0), ("fxsrfxsrqsr", 0)] {
+        let log: Vec<LogLine> = codes.chars().map(|code| line(code).to_owned().into()).collect();
+        let (crashes, reason) = crashes(&log);
+        assert_eq!(crashes.len(), expected, "{codes}");
+        assert!(reason.is_none_or(|reason| reason == line('f')), "{codes}");
     }
 }

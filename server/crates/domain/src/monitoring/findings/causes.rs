@@ -169,7 +169,12 @@ fn with_quorum_recovery_fix(mut finding: Finding, view: &ClusterView, voters: &[
 /// The causes of a member that is down, in full sentences.
 fn describe_causes(diagnosis: &MemberDiagnosis) -> Option<String> {
     let cannot_start = !diagnosis.running && diagnosis.causes.first()?.prevents_start();
-    let opening_clause = format!("{} {}", diagnosis.member, if cannot_start { "cannot start" } else { "is down" });
+    let state = match (diagnosis.running, cannot_start) {
+        (true, _) => "is running but unavailable",
+        (false, true) => "cannot start",
+        (false, false) => "is down",
+    };
+    let opening_clause = format!("{} {state}", diagnosis.member);
     (!diagnosis.causes.is_empty()).then(|| format_causes(&opening_clause, &diagnosis.causes.iter().collect::<Vec<_>>()))
 }
 

@@ -2,6 +2,7 @@
 
 use super::{Alert, Finding, FindingCode as Code, FindingStatus};
 use crate::Timestamp;
+use crate::monitoring::diagnosis::CauseKind;
 
 /// Returns two delays in seconds: how long a finding must last before its alert fires, and how long it must be absent
 /// before the alert resolves.
@@ -13,6 +14,16 @@ fn alert_delays(code: Code) -> (u64, u64) {
         // The alert delay is longer than a member restart, and longer than the interval between host failures in a
         // single power outage.
         Code::MemberDown => (20, 10),
+        // Several samples have already confirmed these findings.
+        Code::MemberFlapping => (0, 60),
+        Code::StalledHost
+        | Code::ConnectionLeak
+        | Code::ExpensiveRequests
+        | Code::RunawayWrites
+        | Code::WatchLeak
+        | Code::LeaseLeak
+        | Code::RejectedClients
+        | Code::PeerLinkDown => (15, 120),
         Code::SplitCluster | Code::LoginFailed => (3, 10),
         // The alert delay is longer than a configuration tool needs between writing a file and restarting etcd.
         Code::UnsafeRestart => (30, 10),
@@ -33,6 +44,7 @@ fn alert_delays(code: Code) -> (u64, u64) {
         // The alert delay leaves time to finish setting up a cluster that was just adopted.
         Code::NotRestorable
         | Code::EphemeralData
+        | Code::CompactionDisabled
         | Code::ZoneRisk
         | Code::NoBackup
         | Code::Fragmentation
@@ -47,15 +59,16 @@ fn alert_delays(code: Code) -> (u64, u64) {
 const WARM_UP_SECONDS: u64 = 15 * 60;
 
 fn needs_warm_up(code: Code) -> bool {
-    matches!(
-        code,
-        Code::QuotaUsage
-            | Code::FrequentElections
-            | Code::SlowFsync
-            | Code::SlowCommit
-            | Code::SlowPeers
-            | Code::MetricsUnavailable
-    )
+    Code::FROM_ACTIVITY.contains(&code)
+        || matches!(
+            code,
+            Code::QuotaUsage
+                | Code::FrequentElections
+                | Code::SlowFsync
+                | Code::SlowCommit
+                | Code::SlowPeers
+                | Code::MetricsUnavailable
+        )
 }
 
 /// Whether two findings belong to the same incident. For example, an outage can alternate between "unreachable" and "no
@@ -63,12 +76,22 @@ fn needs_warm_up(code: Code) -> bool {
 fn same_incident(a: &Finding, b: &Finding) -> bool {
     let canonical_code = |code| match code {
         Code::Unreachable => Code::NoQuorum,
-        Code::SplitCluster => Code::MemberDown,
+        Code::SplitCluster | Code::MemberFlapping | Code::StalledHost | Code::ConnectionLeak => Code::MemberDown,
         Code::BackupOverdue => Code::BackupFailed,
         Code::DrillOverdue => Code::DrillFailed,
         code => code,
     };
     canonical_code(a.code) == canonical_code(b.code) && a.subject == b.subject
+}
+
+/// How exactly a finding names its cause. An alert keeps the most exact evidence of its incident.
+fn precision(finding: &Finding) -> u8 {
+    match finding.cause {
+        None => 0,
+        Some(CauseKind::Unknown | CauseKind::Unverified | CauseKind::Stopped) => 1,
+        Some(CauseKind::Client | CauseKind::Process | CauseKind::Crash) => 3,
+        Some(_) => 2,
+    }
 }
 
 struct Incident {
@@ -95,7 +118,7 @@ impl Incidents {
         self.0.iter().filter_map(|incident| incident.alert.as_ref())
     }
 
-    /// Returns the alerts that fire (with ID 0), rise in severity or resolve now. Each is returned again until it is
+    /// Returns the alerts that fire (with ID 0), change or resolve now. Each is returned again until it is
     /// passed to [`Self::record`], so a failure to store it loses nothing.
     pub fn advance(
         &mut self,
@@ -147,9 +170,14 @@ impl Incident {
         let active_millis = now.since(*self.since.get_or_insert(now));
         match &self.alert {
             // Report a rise in severity, because channels for critical alerts have not been notified yet.
-            Some(alert) => {
-                (finding.severity > alert.finding.severity).then(|| Alert { finding: finding.clone(), ..alert.clone() })
+            Some(alert) if finding.severity > alert.finding.severity => {
+                Some(Alert { finding: finding.clone(), ..alert.clone() })
             }
+            // Receivers identify an alert by its code and severity.
+            Some(alert) => (precision(finding) > precision(&alert.finding)).then(|| {
+                let Finding { code, severity, .. } = alert.finding;
+                Alert { finding: Finding { code, severity, ..finding.clone() }, ..alert.clone() }
+            }),
             None => (active_millis >= alert_delays(finding.code).0 * 1000).then(|| Alert {
                 id: 0,
                 cluster: status.cluster.clone(),

@@ -32,6 +32,10 @@ pub struct Disk {
 /// The results of checks that need SSH, a TLS handshake or a query, and therefore run less often than polls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inspection {
+    /// The number of TCP connections that each member's host has accepted since it booted.
+    pub accepted_connections: Vec<Option<u64>>,
+    /// The most connections that a host accepted between the last two inspections.
+    pub new_connections: u64,
     /// The members' data disks.
     pub disks: Vec<Disk>,
     /// The label, usage and expiry time of each certificate.

@@ -1,7 +1,10 @@
 //! Evaluates one cluster. This file has the rules for availability, and decides which findings are only consequences of
 //! an outage or an operation.
 
-use super::{Finding, FindingCode as Code, Inspection, Severity, Thresholds, causes, readiness, resources};
+use super::{
+    Finding, FindingCode as Code, Inspection, Investigation, Severity, Thresholds, causes, explanations, readiness,
+    resources,
+};
 use crate::Timestamp;
 use crate::backups::snapshots::BackupHealth;
 use crate::clusters::{CORRUPT, ClusterView, HealthReason, MemberRole, MemberView, NOSPACE, alarms};
@@ -27,6 +30,7 @@ pub struct ClusterObservation<'a> {
     pub inspection: Option<&'a Inspection>,
     /// The diagnosis of the current symptoms; `None` while the hosts are being inspected.
     pub diagnosis: Option<&'a Diagnosis>,
+    pub investigation: &'a Investigation,
     /// The unfinished operation.
     pub operation: Option<&'a OperationSummary>,
     /// The pending host tasks of all clusters.
@@ -83,6 +87,7 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     findings.extend(operation.and_then(|operation| paused_operation_finding(operation, now)));
     findings.extend(resources::findings(observed));
     findings.extend(readiness::findings(observed));
+    explanations::add(&mut findings, observed);
 
     let mut suppressed_codes =
         operation.map(|operation| codes_expected_during_operation(operation, view)).unwrap_or_default();
@@ -121,6 +126,7 @@ fn codes_expected_during_operation(operation: &OperationSummary, view: &ClusterV
         Code::MetricsUnavailable,
     ];
     codes.extend([Code::SplitCluster, Code::UnsafeRestart, Code::PendingChange, Code::LoginFailed]);
+    codes.extend(Code::FROM_ACTIVITY);
     let stops_all_members =
         kind.properties().blocks_snapshots || matches!(kind, K::InstallCluster | K::UninstallCluster);
     // With one or two voters, every restart stops writes.

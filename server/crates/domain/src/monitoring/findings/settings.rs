@@ -51,8 +51,24 @@ thresholds! {
     commit_millis = 250, 60_000, "Backend commit p99 (ms)";
     peer_rtt_millis = 150, 60_000, "Peer round trip p99 (ms)";
     elections_per_hour = 4, 1000, "Leader elections per hour";
+    traffic_mib_per_second = 5, 100_000, "Reads or writes (MiB per second)";
+    requests_per_second = 5000, 10_000_000, "Reads or writes per second";
+    client_connections = 1000, 10_000_000, "Connections of one client";
+    watchers = 10_000, 100_000_000, "Watchers of one member";
+    leases = 10_000, 100_000_000, "Leases";
     disk_free_percent = 10, 100, "Free disk space (%)";
     certificate_days = 30, 3650, "Time until a certificate expires (days)";
+}
+
+impl Thresholds {
+    pub(super) fn traffic_bytes(&self) -> f64 {
+        f64::from(self.traffic_mib_per_second) * f64::from(1 << 20)
+    }
+
+    /// A sample is too short for a percentile, so its mean is compared with a part of the threshold.
+    pub(super) fn mean_fsync_millis(&self) -> f64 {
+        f64::from(self.fsync_millis) / 5.0
+    }
 }
 
 /// A cluster's settings for findings.
@@ -62,8 +78,8 @@ thresholds! {
 pub struct FindingSettings {
     /// The values at which findings appear.
     pub thresholds: Thresholds,
-    /// Dismissed codes: any of `drift`, `ephemeral_data`, `fragmentation`, `metrics_unavailable`, `no_backup`,
-    /// `not_restorable`, `version_issues` and `zone_risk`.
+    /// Dismissed codes: any of `compaction_disabled`, `drift`, `ephemeral_data`, `fragmentation`, `metrics_unavailable`,
+    /// `no_backup`, `not_restorable`, `rejected_clients`, `version_issues` and `zone_risk`.
     pub dismissed: Vec<FindingCode>,
     /// Where all members serve `/metrics`, such as `http://0.0.0.0:2381`. `0.0.0.0` stands for each member's address,
     /// and `127.0.0.1` is reached over SSH. If empty, the console uses the client URL or the member's configuration.

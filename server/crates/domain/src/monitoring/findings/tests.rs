@@ -88,6 +88,7 @@ impl SimulatedCluster {
 
     fn evaluate(&self) -> Evaluation {
         evaluate(&ClusterObservation {
+            investigation: &Investigation::default(),
             view: &self.view,
             recent: &self.recent,
             backups: Some(&self.backups),
@@ -141,6 +142,7 @@ impl SimulatedCluster {
 
 fn empty_member_metrics() -> RecentMemberMetrics {
     RecentMemberMetrics {
+        latest: Default::default(),
         id: MemberId(2),
         fsync_micros: None,
         commit_micros: None,

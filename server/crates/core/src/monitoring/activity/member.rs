@@ -1,0 +1,193 @@
+//! Samples one member: its metrics, its host and its log. Each source can fail without the others.
+
+use super::Monitoring;
+use super::host::HostSample;
+use super::log::{self, LogSample};
+use crate::live::{Load, PeerReading};
+use quorate_domain::MemberId;
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, MemberView, is_local_url};
+use quorate_domain::monitoring::activity::MemberActivity;
+use quorate_domain::monitoring::diagnosis::{LIFECYCLE_PATTERN, LogLine, crashes};
+use quorate_domain::names::split_url;
+use quorate_operations::service;
+use quorate_remote::{Command, Host, JournalStart, RemoteError};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Long enough to measure a host that pauses for some seconds.
+const HOST_TIMEOUT: Duration = Duration::from_secs(20);
+const SLOW_METRICS: Duration = Duration::from_millis(500);
+const MAX_OUTPUT_BYTES: usize = 8 << 20;
+
+#[derive(Default)]
+pub(super) struct MemberSample {
+    pub member: MemberActivity,
+    pub host: HostSample,
+    pub log: LogSample,
+    /// Whether the console reaches the member through SSH.
+    pub has_tunnel: bool,
+}
+
+pub(super) struct MemberSampler {
+    pub id: MemberId,
+    load: Option<(Instant, Load)>,
+    leases_at_start: Option<f64>,
+    process: Option<Process>,
+}
+
+/// The facts that change only when etcd restarts.
+#[derive(Default)]
+struct Process {
+    /// The output of `locate.sh`; empty if etcd is not running.
+    location: String,
+    restarts: Option<u32>,
+    /// In seconds since the epoch by the host's clock, newest first.
+    crash_times: Vec<f64>,
+    fatal_line: Option<String>,
+}
+
+fn port(url: &str) -> String {
+    split_url(url).map_or(0, |(_, port)| port).to_string()
+}
+
+#[quorate_macros::boxed_futures]
+impl MemberSampler {
+    pub fn new(id: MemberId) -> Self {
+        Self { id, load: None, leases_at_start: None, process: None }
+    }
+
+    pub async fn sample(
+        &mut self,
+        service: &Monitoring,
+        cluster: &ClusterRecord,
+        member: &MemberView,
+        seconds: u32,
+    ) -> MemberSample {
+        let mut sample = MemberSample::default();
+        sample.member.name.clone_from(&member.name);
+
+        let metrics = async {
+            let fetch = || service.clusters.fetch_member_metrics(cluster, member);
+            if self.load.is_none() {
+                self.load = Some(fetch().await.map(|text| (Instant::now(), Load::parse(&text)))?);
+            }
+            sleep(Duration::from_secs(seconds.into())).await;
+            let started = Instant::now();
+            fetch().await.map(|text| (text, started, Instant::now()))
+        };
+        let recorded = cluster.members.iter().find(|recorded| recorded.name == member.name);
+        let is_local = |recorded: &ClusterMemberRecord| {
+            recorded.layout.if_reached_in_container().is_some() || is_local_url(&recorded.client_url)
+        };
+        sample.has_tunnel = cluster.reach == ConnectionMode::Ssh || recorded.is_some_and(is_local);
+        let host = timeout(HOST_TIMEOUT, read_host(service, recorded, &mut self.process, seconds, &mut sample));
+        let (metrics, host) = tokio::join!(metrics, host);
+
+        if let Err(problem) = host.unwrap_or_else(|_| Err("it does not respond".into())) {
+            sample.member.problems.push(format!("Cannot sample the host: {problem}"));
+        }
+        sample.member.symptoms.responds_slowly =
+            !matches!(&metrics, Ok((_, started, at)) if *at - *started < SLOW_METRICS);
+        match metrics {
+            Ok((text, _, at)) => self.add_metrics(&text, at, &mut sample.member),
+            Err(problem) => {
+                *self = Self { process: self.process.take(), ..Self::new(self.id) };
+                sample.member.problems.push(format!("Cannot read the metrics: {problem}"));
+            }
+        }
+        sample
+    }
+
+    fn add_metrics(&mut self, text: &str, now: Instant, member: &mut MemberActivity) {
+        let load = Load::parse(text);
+        if let Some((at, before)) = &self.load {
+            member.rates = Some(load.rates_since(before, (now - *at).as_secs_f64()));
+            self.leases_at_start.take_if(|_| load.has_restarted_since(before));
+        }
+
+        member.memory_bytes = Some(load.memory);
+        member.descriptors = Some(load.descriptors as u32);
+        member.descriptor_limit = Some(load.descriptor_limit as u32).filter(|limit| *limit > 0);
+        member.watchers = Some(load.watchers as u32);
+        member.streams = Some(load.streams as u32);
+        member.symptoms.slow_watchers = load.slow_watchers as u32;
+
+        let peers = PeerReading::parse(text).reports(self.id, &PeerReading::default());
+        member.symptoms.inactive_peers = peers.iter().filter(|(_, report)| !report.active).map(|(id, _)| *id).collect();
+        self.load = Some((now, load));
+    }
+
+    pub fn needs_lease_count(&self) -> bool {
+        self.load.is_some() && self.leases_at_start.is_none()
+    }
+
+    pub fn leases(&mut self, listed: Option<usize>) -> Option<u32> {
+        let growth = self.load.as_ref()?.1.leases;
+        let at_start = self.leases_at_start.get_or_insert(listed.map_or(0.0, |count| count as f64 - growth));
+        Some((*at_start + growth) as u32)
+    }
+}
+
+/// The commands run one after the other, so that they share the host's root shell and sudo logs nothing more.
+async fn read_host(
+    service: &Monitoring,
+    member: Option<&ClusterMemberRecord>,
+    known: &mut Option<Process>,
+    seconds: u32,
+    sample: &mut MemberSample,
+) -> Result<(), String> {
+    let (member, host) =
+        member.and_then(|member| Some((member, member.host.as_ref()?))).ok_or("it is not registered")?;
+    let host =
+        timeout(CONNECT_TIMEOUT, service.hosts.connected(host)).await.map_err(|_| "it does not respond to SSH")??;
+    if host.sudo_rejected_password() {
+        return Err("sudo rejected the stored password".into());
+    }
+    let process = match known.take() {
+        Some(process) => process,
+        None => locate(&host, member).await.map_err(|error| error.to_string())?,
+    };
+
+    let command = Command::script(include_str!("sample.sh"), &[&seconds.to_string(), &port(&member.peer_url)]);
+    let command = command.args(process.location.split_whitespace()).root().output_limit(MAX_OUTPUT_BYTES);
+    let output = host.run_ok(command.deadline(HOST_TIMEOUT)).await.map_err(|error| error.to_string())?;
+    sample.host = HostSample::parse(&output.text(), &mut sample.member);
+
+    sample.member.restarts = process.restarts;
+    sample.member.symptoms.crash_ages = process.crash_times.iter().map(|at| sample.host.now - at).collect();
+    sample.member.symptoms.fatal_line.clone_from(&process.fatal_line);
+    *known = sample.host.is_running.then_some(process);
+
+    if member.layout.check_controllable().is_ok() {
+        match service::of(&member.layout).logs(&host, &log::RECENT).await {
+            Ok(entries) => sample.log = LogSample::parse(&entries, sample.host.now),
+            Err(error) => sample.member.problems.push(format!("Cannot read the log: {error}")),
+        }
+        sample.member.symptoms.failed_logins = sample.log.failed_logins.take();
+    }
+    Ok(())
+}
+
+async fn locate(host: &Host, member: &ClusterMemberRecord) -> Result<Process, RemoteError> {
+    let mut process = Process::default();
+    let mut pid = 0;
+    if member.layout.check_controllable().is_ok() {
+        let service = service::of(&member.layout);
+        let status = service.status(host).await?;
+        pid = status.pid;
+        process.restarts = Some(status.restarts).filter(|_| !member.layout.is_static_pod());
+
+        let lifecycle = JournalStart::Matching { pattern: LIFECYCLE_PATTERN, seconds: 3600, lines: 200 };
+        let entries = service.logs(host, &lifecycle).await.unwrap_or_default();
+        let lines: Vec<LogLine> = entries.iter().map(|entry| entry.message.clone().into()).collect();
+        let (indexes, fatal_line) = crashes(&lines);
+        process.crash_times = indexes.iter().rev().map(|index| entries[*index].micros as f64 / 1e6).collect();
+        process.fatal_line = fatal_line;
+    }
+
+    let arguments = [pid.to_string(), port(&member.client_url), port(&member.peer_url)];
+    let command = Command::script(include_str!("locate.sh"), &[]).args(arguments).root();
+    process.location = host.run_ok(command).await?.text().into_owned();
+    Ok(process)
+}

@@ -1,0 +1,83 @@
+//! Describes the faults of the links between members.
+
+use super::{Cause, CauseKind};
+
+/// The layer at which a link fails, lowest first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LinkLayer {
+    Name,
+    Route,
+    /// Neither ping nor TCP gets a response.
+    Packets,
+    /// Ping works, but TCP gets no response.
+    Filtered,
+    Refused,
+    /// Packets of this size are lost, and small ones arrive.
+    Mtu(u32),
+    /// Connections open, but their data is not acknowledged.
+    Data,
+    /// The handshake fails with this error.
+    Tls(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LinkFault {
+    pub from: String,
+    pub to: String,
+    /// The host and port in the peer URL of `to`.
+    pub address: String,
+    pub layer: LinkLayer,
+}
+
+impl LinkFault {
+    /// The evidence and the advice.
+    fn describe(&self) -> (String, String) {
+        let Self { from, to, address, layer } = self;
+        let cannot_connect = |reason: &str| format!("{from} cannot connect to {to} at {address}: {reason}");
+        let check_mtu = || format!("Compare the MTU of {from} and {to} with that of the network between them");
+        match layer {
+            LinkLayer::Name => (
+                cannot_connect("the name does not resolve"),
+                format!("Correct DNS or /etc/hosts on the host of {from}"),
+            ),
+            LinkLayer::Route => {
+                (cannot_connect("there is no route"), format!("Correct the routes on the host of {from}"))
+            }
+            LinkLayer::Packets => (
+                cannot_connect("no packet gets a response"),
+                format!("Check the firewalls and routes between {from} and {to}, in both directions"),
+            ),
+            LinkLayer::Filtered => (
+                cannot_connect("ping works, but the TCP port is blocked"),
+                format!("Open the peer port in the firewalls between {from} and {to}"),
+            ),
+            LinkLayer::Refused => (
+                cannot_connect("the connection is refused"),
+                format!("Check the firewall and listen-peer-urls on the host of {to}"),
+            ),
+            LinkLayer::Mtu(size) => (
+                format!("packets of {size} bytes are lost between {from} and {to}, and small ones arrive"),
+                check_mtu(),
+            ),
+            LinkLayer::Data => (format!("{from} connects to {to}, but its data is not acknowledged"), check_mtu()),
+            LinkLayer::Tls(error) => (
+                cannot_connect(&format!("the TLS handshake fails with “{error}”")),
+                format!("Check the peer certificates and CA files of {from} and {to}"),
+            ),
+        }
+    }
+}
+
+/// Reports the faults of the lowest failing layer, because they can cause the others.
+pub fn link_cause(faults: &[LinkFault]) -> Option<Cause> {
+    let lowest = faults.iter().min_by_key(|fault| &fault.layer)?;
+    let mut reported: Vec<&LinkFault> = Vec::new();
+    for fault in faults.iter().filter(|fault| fault.layer == lowest.layer) {
+        if !reported.iter().any(|other| other.from == fault.to && other.to == fault.from) {
+            reported.push(fault);
+        }
+    }
+
+    let evidence: Vec<String> = reported.iter().map(|fault| fault.describe().0).collect();
+    Some(Cause::manual(CauseKind::PeerNetwork, evidence.join("; "), lowest.describe().1))
+}

@@ -1,0 +1,179 @@
+//! Combines the results of activity samples with the other findings, and chooses the fix that fits the cause.
+
+use super::rules::member_name;
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity, Suspects, is_near_quota};
+use crate::clusters::{MemberRole, MemberView};
+use crate::json_u64::JsonU64;
+use crate::monitoring::activity::{Activity, SpaceUse};
+use crate::monitoring::diagnosis::{CauseKind, Tuning};
+use crate::operations::OperationKind as Kind;
+use crate::plural::{format_bytes, format_count};
+use serde_json::json;
+use std::sync::Arc;
+
+const MIN_QUOTA: u64 = 16 << 20;
+const MAX_QUOTA: u64 = 8 << 30;
+const MAX_HEARTBEAT_MILLIS: u32 = 5000;
+
+/// All that the activity samples of a cluster have shown.
+#[derive(Clone, Debug, Default)]
+pub struct Investigation {
+    pub latest: Option<Arc<Activity>>,
+    pub suspects: Suspects,
+    /// The content of the database when it was last near its quota.
+    pub space: Option<SpaceUse>,
+    /// The last runaway writes. A full database ends them, possibly before they are confirmed.
+    pub last_writes: Option<Finding>,
+}
+
+pub(super) fn add(findings: &mut Vec<Finding>, observed: &ClusterObservation<'_>) {
+    for suspect in observed.investigation.suspects.confirmed() {
+        merge(findings, suspect);
+    }
+    findings.extend(compaction_finding(observed));
+
+    for finding in findings {
+        let explained = match finding.code {
+            Code::SlowFsync => with_leader_transfer(finding.clone(), observed),
+            Code::SlowPeers => with_timeouts(finding.clone(), observed),
+            Code::NoSpace | Code::QuotaUsage => with_space_use(finding.clone(), observed),
+            _ => None,
+        };
+        if let Some(explained) = explained {
+            *finding = explained;
+        }
+    }
+}
+
+/// Adds a finding, unless it explains or repeats another one.
+fn merge(findings: &mut Vec<Finding>, suspect: &Finding) {
+    // The rejected client is the console.
+    if suspect.code == Code::RejectedClients && findings.iter().any(|finding| finding.code == Code::LoginFailed) {
+        return;
+    }
+
+    let can_cause_outage = matches!(suspect.code, Code::MemberFlapping | Code::ConnectionLeak | Code::StalledHost);
+    let is_related = |finding: &&mut Finding| match finding.code {
+        Code::NoQuorum | Code::Unreachable => can_cause_outage,
+        Code::MemberDown => can_cause_outage && finding.subject == suspect.subject,
+        code => code == suspect.code && finding.subject == suspect.subject,
+    };
+    let Some(related) = findings.iter_mut().find(is_related) else { return findings.push(suspect.clone()) };
+
+    let is_unexplained = matches!(related.cause, None | Some(CauseKind::Unknown | CauseKind::Stopped));
+    match related.code {
+        Code::MemberDown if is_unexplained && suspect.code == Code::MemberFlapping => *related = suspect.clone(),
+        Code::MemberDown if is_unexplained => *related = Finding { code: Code::MemberDown, ..suspect.clone() },
+        Code::MemberDown => {}
+        // etcd's histogram mixes all peers, so it can name the wrong member.
+        Code::SlowPeers => *related = suspect.clone(),
+        _ => related.add_evidence_of(suspect),
+    }
+}
+
+fn with_leader_transfer(mut finding: Finding, observed: &ClusterObservation<'_>) -> Option<Finding> {
+    let activity = observed.investigation.latest.as_ref()?;
+    let fsync_millis = |member: &MemberView| {
+        activity.members.iter().find(|sample| sample.name == member.name)?.rates.as_ref()?.fsync_millis
+    };
+    let voters = observed.view.members.iter().filter(|member| member.role == MemberRole::Voter && member.is_healthy());
+    let (fastest, millis) =
+        voters.filter_map(|member| Some((member, fsync_millis(member)?))).min_by(|a, b| a.1.total_cmp(&b.1))?;
+
+    let leader = observed.view.leader_member()?;
+    if fsync_millis(leader)? < observed.thresholds.mean_fsync_millis().max(2.0 * millis) {
+        return None;
+    }
+    finding.add_sentence(&format!(
+        "Every write waits for the leader, {}. {} has a faster disk.",
+        leader.name, fastest.name
+    ));
+    Some(finding.with_fix_params(Kind::MoveLeader, json!({"member": fastest.id})))
+}
+
+fn tuning(observed: &ClusterObservation<'_>) -> Option<Tuning> {
+    observed.diagnosis?.members.iter().filter_map(|member| member.tuning).min()
+}
+
+/// Follows etcd's tuning guide: a heartbeat interval of one round trip, and an election timeout of ten.
+fn with_timeouts(mut finding: Finding, observed: &ClusterObservation<'_>) -> Option<Finding> {
+    let members = observed.investigation.latest.iter().flat_map(|activity| &activity.members);
+    let measured = members.flat_map(|member| &member.symptoms.links).map(|link| link.rtt_millis as u32).max();
+    let Some(round_trip) = measured.filter(|_| finding.cause.is_some()) else {
+        finding.add_sentence(&slowest_link(observed)?);
+        return Some(finding);
+    };
+
+    let current = tuning(observed)?.election_millis;
+    if current >= 8 * round_trip {
+        finding.add_sentence(
+            "The election timeout allows for this round trip. If the distance is intended, raise the threshold.",
+        );
+        return Some(finding);
+    }
+    let heartbeat = round_trip.next_multiple_of(50).min(MAX_HEARTBEAT_MILLIS);
+    finding.add_sentence(&format!("The election timeout of {current} ms is too short for this round trip."));
+    let settings = json!({"heartbeat_millis": heartbeat, "election_millis": 10 * heartbeat});
+    Some(finding.with_fix_params(Kind::EditSettings, json!({"settings": settings})))
+}
+
+fn slowest_link(observed: &ClusterObservation<'_>) -> Option<String> {
+    let links = observed.recent.members.iter().filter_map(|member| Some((member.id, member.latest.slowest_peer?)));
+    let (from, (to, micros)) = links.max_by_key(|(_, (_, micros))| *micros)?;
+    let name = |id| observed.view.members.iter().find(|member| member.id == id).map(member_name);
+    Some(format!("The slowest link is between {} and {}, with a mean of {} ms.", name(from)?, name(to)?, micros / 1000))
+}
+
+fn with_space_use(mut finding: Finding, observed: &ClusterObservation<'_>) -> Option<Finding> {
+    let Investigation { space, last_writes, .. } = observed.investigation;
+    let space = space.as_ref().filter(|_| is_near_quota(observed.view, observed.thresholds.quota_warning_percent))?;
+    let live = format_bytes(space.live_bytes);
+    finding.cause = Some(CauseKind::Quota);
+
+    if space.is_mostly_live() {
+        finding.add_sentence(&format!("Current keys need about {live}, so compaction would free little."));
+        if let Some((prefix, bytes)) = &space.largest {
+            let prefix = finding.quote(prefix);
+            finding.add_sentence(&format!("The largest prefix is {prefix}, with {}.", format_bytes(*bytes)));
+        }
+    } else {
+        finding.add_sentence(&format!("Current keys need only about {live}; the rest is history and free pages."));
+        if let Some((prefix, writes)) = &space.most_written {
+            let prefix = finding.quote(prefix);
+            finding
+                .add_sentence(&format!("The most written prefix is {prefix}, with {} writes.", format_count(*writes)));
+        }
+    }
+    if let Some(writes) = last_writes.as_ref().filter(|_| finding.code == Code::NoSpace) {
+        finding.add_sentence("Before the alarm:");
+        finding.add_evidence_of(writes);
+    }
+    if !space.is_mostly_live() {
+        return Some(finding);
+    }
+
+    let quota = observed.view.quota?.0;
+    if quota >= MAX_QUOTA {
+        finding.add_sentence("Delete keys first, then reclaim the space.");
+        return Some(Finding { fix: None, fix_params: None, ..finding });
+    }
+    finding.add_sentence("Raise the quota, or delete keys and then reclaim the space.");
+    let larger = JsonU64((2 * quota).clamp(MIN_QUOTA, MAX_QUOTA));
+    Some(finding.with_fix_params(Kind::EditSettings, json!({"settings": {"quota": larger}})))
+}
+
+/// Outlasts `reclaim_space`, because the history would fill the quota again.
+fn compaction_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
+    let space = observed.investigation.space.as_ref()?;
+    if space.is_mostly_live() || space.is_compacted_by_client || tuning(observed)?.compacts {
+        return None;
+    }
+
+    let evidence = "History took up most of the quota. Auto-compaction is off, so this will happen again.";
+    let mut finding = Finding::new(Code::CompactionDisabled, Severity::Warning, evidence);
+    if !observed.view.alarms.is_empty() {
+        finding.add_sentence("Reclaim the space first.");
+        return Some(finding);
+    }
+    Some(finding.with_fix_params(Kind::EditSettings, json!({"settings": {"auto_compaction_hours": 1}})))
+}
