@@ -186,6 +186,14 @@ pub(crate) fn refresh_signal<R: 'static, T: Send + Sync + 'static>(
     });
 }
 
+/// Loads a JavaScript module that only some pages need. A browser evaluates a module only once.
+pub(crate) fn load_script(path: &str) {
+    let (Ok(script), Some(body)) = (document().create_element("script"), document().body()) else { return };
+    let _ = script.set_attribute("type", "module").and(script.set_attribute("src", path));
+    let _ = body.append_child(&script);
+    script.remove();
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

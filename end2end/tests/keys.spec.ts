@@ -3,13 +3,13 @@ import type { Page } from "@playwright/test";
 import { gzipSync } from "node:zlib";
 import { onHost } from "../lib/lab.mjs";
 import { expect, refusal, test, type Cluster } from "./fixtures";
-import { dropSession, expectNoSidewaysScroll, live, logIn, open, shots, shotsWideAndNarrow } from "./steps";
+import { expectEditorText, dropSession, expectNoSidewaysScroll, live, logIn, open, shots, shotsWideAndNarrow } from "./steps";
 
 const tree = (page: Page) => page.getByRole("tree", { name: "Keys" });
 const row = (page: Page, name: string | RegExp) => tree(page).getByRole("treeitem", { name });
 const detail = (page: Page) => page.getByRole("region", { name: "Selected key" });
 /** The editor, which opens once the whole value was read; what only shows a value has the same label. */
-const editor = (page: Page) => detail(page).getByRole("textbox", { name: "Value", exact: true });
+const editor = (page: Page) => detail(page).locator("form").getByRole("textbox", { name: "Value", exact: true });
 const deepLink = (cluster: Cluster, key: string) => `/clusters/${cluster.id}/keys?key=${encodeURIComponent(key)}`;
 
 /** etcdctl on the cluster's first host; `quoted` is a word of bash. */
@@ -264,7 +264,7 @@ test("a packed value is edited as it is stored, and a masked one is revealed whe
     await expect(detail(page).getByLabel("Value", { exact: true })).toContainText("fast");
     await detail(page).getByRole("button", { name: "Edit" }).click();
     const bytes = detail(page).getByRole("textbox", { name: "Value (base64)" });
-    await expect(bytes).toHaveValue(packed);
+    await expectEditorText(bytes, packed);
     await shots(page, "keys-packed");
     await detail(page).getByRole("button", { name: "Save", exact: true }).click();
     await expect(page.getByText("Saved /packed/a")).toBeVisible();

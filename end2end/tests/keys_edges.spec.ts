@@ -3,7 +3,7 @@
 import type { Page } from "@playwright/test";
 import { startEtcd } from "../lib/etcd.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { dropSession, logIn, open, shotsWideAndNarrow } from "./steps";
+import { expectEditorText, dropSession, logIn, open, shotsWideAndNarrow } from "./steps";
 
 /** More keys than one answer of the list has. */
 const MANY = 600;
@@ -37,7 +37,7 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     // Both changed the same line: that is settled first, and checked as the value was.
     await open(page, `/clusters/${cluster}/keys?key=/race/a`);
     await detail(page).getByRole("button", { name: "Edit" }).click();
-    const typed = detail(page).getByRole("textbox", { name: "Value", exact: true });
+    const typed = detail(page).locator("form").getByRole("textbox", { name: "Value", exact: true });
     await typed.fill('{"n": 2}');
     await put([["/race/a", '{"n": 3}']]);
     await page.keyboard.press("Control+s");
@@ -58,7 +58,7 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     await page.getByRole("dialog", { name: "Restore the value from rev" }).getByRole("button", { name: "Restore" }).click();
     await expect(page.getByText(/^Restored \/race\/a to its value at rev/)).toBeVisible();
     await detail(page).getByRole("button", { name: "Value", exact: true }).click();
-    await expect(typed).toHaveValue('{"n": 5}');
+    await expectEditorText(typed, '{"n": 5}');
     await detail(page).getByRole("button", { name: "Cancel" }).click();
 
     // Unticked in another folder, the box says that one, and the keyboard is still at it.
@@ -96,7 +96,7 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     come();
     await expect(page.getByText("Deleted /slow/a.")).toBeVisible();
     await expect(row(page, "/slow/a")).toHaveCount(0);
-    await expect(typed).toHaveValue("typed");
+    await expectEditorText(typed, "typed");
 
     // What is typed while a save is on its way is a change of what was saved, and not one against it.
     come = await slowly("**/rpc/put_key");
@@ -104,7 +104,7 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     await typed.fill("typed on");
     come();
     await expect(page.getByText(/^Saved \/slow\/b at rev/)).toBeVisible();
-    await expect(typed).toHaveValue("typed on");
+    await expectEditorText(typed, "typed on");
     await typed.press("Control+s");
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("typed on");
     await detail(page).getByRole("button", { name: "Edit" }).click();
@@ -115,7 +115,7 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     const asked = page.getByRole("dialog", { name: "Unsaved changes" });
     await leases.click();
     await asked.getByRole("button", { name: "Keep editing" }).click();
-    await expect(typed).toHaveValue("typed");
+    await expectEditorText(typed, "typed");
     await leases.click();
     await asked.getByRole("button", { name: "Discard changes" }).click();
     await expect(page.getByRole("region", { name: "Leases" })).toBeVisible();
@@ -126,7 +126,7 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     await typed.fill("typed");
     await page.evaluate(() => history.back());
     await asked.getByRole("button", { name: "Keep editing" }).click();
-    await expect(typed).toHaveValue("typed");
+    await expectEditorText(typed, "typed");
     await expect(page).toHaveURL(/\/keys\?key=\/slow\/c/);
     await page.evaluate(() => history.back());
     await asked.getByRole("button", { name: "Discard changes" }).click();
@@ -182,15 +182,15 @@ test("CRLF text is edited as text and keeps its line endings, also through a mer
     await logIn(page, server.logins.admin);
     await open(page, `/clusters/${cluster}/keys?key=/app.ini`);
     await detail(page).getByRole("button", { name: "Edit" }).click();
-    const editor = detail(page).getByRole("textbox", { name: "Value", exact: true });
-    await expect(editor).toHaveValue("a=1\nb=2\nc=3\n");
+    const editor = detail(page).locator("form").getByRole("textbox", { name: "Value", exact: true });
+    await expectEditorText(editor, "a=1\nb=2\nc=3\n");
     await expect(editor).toHaveAccessibleDescription(/CRLF/);
     await editor.fill("a=9\nb=2\nc=3\n");
     await shotsWideAndNarrow(page, "keys-crlf");
 
     await kv("put", { value: base64("a=1\r\nb=2\r\nc=7\r\n") });
     await detail(page).getByRole("button", { name: "Save", exact: true }).click();
-    await expect(detail(page).getByLabel("Merged")).toHaveValue("a=9\nb=2\nc=7\n");
+    await expectEditorText(detail(page).getByLabel("Merged"), "a=9\nb=2\nc=7\n");
     await detail(page).getByRole("button", { name: /^Overwrite rev/ }).click();
     await expect(page.getByText(/^Saved \/app.ini at rev/)).toBeVisible();
     expect((await kv("range", {})).kvs[0].value).toBe(base64("a=9\r\nb=2\r\nc=7\r\n"));

@@ -147,3 +147,8 @@ export async function takeSnapshot(api: SnapshotApi, cluster: string) {
     return now.state === "good" && now.content && now;
   });
 }
+
+/** Expects the exact text of the value editor that contains `textbox`. */
+export async function expectEditorText(textbox: Locator, text: string) {
+  await expect.poll(() => textbox.evaluate((element) => (element.getRootNode() as ShadowRoot & { host: { value: string } }).host.value)).toBe(text);
+}

@@ -19,6 +19,7 @@ mod search;
 mod snapshot_keys;
 mod toolbar;
 mod tree;
+mod value_editor;
 
 pub(crate) use compare::CompareKeys;
 pub(crate) use compare_snapshot::CompareSnapshot;

@@ -61,7 +61,7 @@ impl Shortcuts {
 /// Whether the user is typing in a field or a dialog is open. Dialogs handle their own keys.
 fn is_input_captured(event: &ev::KeyboardEvent) -> bool {
     let target = event.target().and_then(|target| target.dyn_into::<Element>().ok());
-    let editable = "input, textarea, select, [contenteditable]";
+    let editable = "input, textarea, select, [contenteditable], value-editor";
     let typing = target.is_some_and(|element| element.closest(editable).ok().flatten().is_some());
     typing || document().query_selector("dialog[open]").ok().flatten().is_some()
 }

@@ -5,7 +5,7 @@ use crate::clock::sleep;
 use crate::components::clusters::timeline::timeline_item;
 use crate::components::display::{Tone, time};
 use crate::components::{keyed, load};
-use crate::data::{BoxedView, PageData, memo};
+use crate::data::{BoxedView, PageData, load_script, memo};
 use crate::live::LiveStore;
 use crate::pages::{not_found_error, path_id};
 use crate::rpc::fleet::Charts;
@@ -77,7 +77,7 @@ fn content(id: ClusterId, range: MetricRange, zoom: Zoom, charts: Charts) -> Any
         ZOOM_LINKS.into_iter().map(|entry| zoom_link(range_url.clone(), visible_window, entry)).collect_view();
     let zoom_note = zoom.map(|_| zoom_reset_note(range_url.clone(), visible_window));
     Effect::new(move |_| {
-        load_script();
+        load_script("/charts.js");
         spawn_local(poll_charts(id.clone(), range, zoom, live, charts));
     });
     let zone_name = move || if zone::is_local() { "the browser's time zone" } else { "UTC" };
@@ -136,15 +136,6 @@ fn annotation_item(mark: &MetricMark) -> AnyView {
         None => mark.text.clone().into_any(),
     };
     timeline_item(Tone::Info, text, mark.at)
-}
-
-/// Loads `charts.js`, which only this page needs. Repeated calls are harmless, because a browser evaluates a module
-/// only once.
-fn load_script() {
-    let (Ok(script), Some(body)) = (document().create_element("script"), document().body()) else { return };
-    let _ = script.set_attribute("type", "module").and(script.set_attribute("src", "/charts.js"));
-    let _ = body.append_child(&script);
-    script.remove();
 }
 
 async fn poll_charts(id: ClusterId, range: MetricRange, zoom: Zoom, live: LiveStore, charts: RwSignal<Charts>) {

@@ -3,8 +3,11 @@
 //! The whole page shares one state through a `Copy` handle. Obsolete responses, such as those that arrive after the
 //! separator changed or the page closed, are discarded.
 
+mod live;
+
 use super::location::{self, BrowserLocation, ancestor_folders, folder_of};
 use super::permissions::KeyPermissions;
+use super::rows::Viewport;
 use super::tree::{Row, Tree};
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -13,15 +16,11 @@ use quorate_domain::backups::snapshots::OpenedSnapshot;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{EditOutcome, EditResult, IndexPhase, IndexState, Key, KeyPage, KeyQuery, Source};
 use quorate_domain::{ClusterId, KeyUndoId, Problem};
-use std::time::Duration;
 
 /// The number of entries per request.
 const PAGE_SIZE: u32 = 500;
 /// The number of entries to reload around a changed key, if more than one page has been loaded.
 const RELOAD_WINDOW_ENTRIES: u32 = 20;
-/// The poll interval for a key index that is up to date, in seconds. Polling also tells the server that the index is in
-/// use.
-const INDEX_POLL_SECONDS: u32 = 10;
 
 /// Builds the request for one page of keys.
 pub(crate) fn query(prefix: Key, location: &BrowserLocation, after: Option<(Key, Option<JsonU64>)>) -> KeyQuery {
@@ -74,6 +73,7 @@ pub(crate) struct KeyBrowser {
     pub(crate) problem: RwSignal<Option<Problem>>,
     /// The index of the row that has keyboard focus.
     pub(crate) active_row: RwSignal<usize>,
+    pub(crate) viewport: Viewport,
     /// Whether the editor has unsaved changes.
     pub(crate) unsaved: RwSignal<bool>,
     /// The navigation that awaits confirmation because of unsaved changes.
@@ -119,6 +119,7 @@ impl KeyBrowser {
             note: RwSignal::new(String::new()),
             problem: RwSignal::new(None),
             active_row: RwSignal::new(0),
+            viewport: Viewport::default(),
             unsaved: RwSignal::new(false),
             pending_navigation: RwSignal::new(None),
             last_change: RwSignal::new(None),
@@ -179,7 +180,7 @@ impl KeyBrowser {
             } else {
                 open.iter().for_each(|folder| self.open(folder));
             }
-            self.poll_index();
+            spawn_local(self.follow_index());
         });
         Effect::new(move |previous_run: Option<()>| {
             let location = self.location.get();
@@ -187,21 +188,6 @@ impl KeyBrowser {
                 location::store_location(&self.path(), &location);
             }
         });
-    }
-
-    fn poll_index(self) {
-        let seconds = StoredValue::new(0_u32);
-        let poll = move || {
-            let Some(index) = self.index.try_get_untracked() else { return };
-            let _ = seconds.try_update_value(|n| *n += 1);
-            let busy = matches!(index.phase, IndexPhase::Building | IndexPhase::Behind);
-            if busy || seconds.try_get_value().is_some_and(|n| n % INDEX_POLL_SECONDS == 1) {
-                spawn_local(async move { self.update_index_state(rpc::keys::key_index(self.cluster()).await.ok()) });
-            }
-        };
-        if let Ok(handle) = set_interval_with_handle(poll, Duration::from_secs(1)) {
-            on_cleanup(move || handle.clear());
-        }
     }
 
     fn update_index_state(self, state: Option<IndexState>) {

@@ -78,6 +78,7 @@ fn tree_view(browser: KeyBrowser, bulk_menu: BulkMenu) -> AnyView {
     };
     let has_rows = memo(move || tree.with(|tree| tree.len() > 0));
     let source = rows::RowSource {
+        viewport: browser.viewport,
         count: Signal::derive(move || tree.with(Tree::len)),
         rows: Arc::new(move |range| tree.with(|tree| tree.rows(range))),
         selected_key: browser.selected_key.into(),

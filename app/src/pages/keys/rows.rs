@@ -61,11 +61,21 @@ fn split_name(label: &str) -> (String, String) {
 /// The rows and the selection that the virtualized list displays.
 #[derive(Clone)]
 pub(super) struct RowSource {
+    pub(super) viewport: Viewport,
     pub(super) count: Signal<usize>,
     /// Returns the rows in a range. May read signals.
     pub(super) rows: Arc<dyn Fn(Range<usize>) -> Vec<Row> + Send + Sync>,
     /// The key that is shown in the detail pane.
     pub(super) selected_key: Signal<Option<quorate_domain::keys::Key>>,
+}
+
+/// Keeps the visible rows in place when rows above them come and go.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Viewport {
+    /// The index of the first visible row, and the number of visible rows.
+    pub(super) rows: StoredValue<(usize, usize)>,
+    /// The number of rows by which the list has yet to scroll.
+    pub(super) shift: RwSignal<Option<isize>>,
 }
 
 /// The list's event callbacks.
@@ -83,10 +93,12 @@ pub(super) struct ListHandlers {
 pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usize>, handlers: ListHandlers) -> AnyView {
     let element = NodeRef::<html::Div>::new();
     let (scroll, height) = (RwSignal::new(0_usize), RwSignal::new(DEFAULT_VIEWPORT_HEIGHT_PX));
+    let viewport = source.viewport;
     let measure = move || {
         if let Some(element) = element.get_untracked() {
             scroll.set(usize::try_from(element.scroll_top()).unwrap_or_default());
             height.set(usize::try_from(element.client_height()).unwrap_or(DEFAULT_VIEWPORT_HEIGHT_PX).max(ROW_HEIGHT));
+            viewport.rows.set_value((scroll.get_untracked() / ROW_HEIGHT, height.get_untracked() / ROW_HEIGHT));
         }
     };
     let count = source.count;
@@ -110,7 +122,11 @@ pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usiz
     });
     Effect::new(move |previous_run: Option<()>| {
         let index = active.get();
-        let target = scroll_offset_for_row(index, scroll.get_untracked(), height.get_untracked());
+        viewport.shift.track();
+        let target = match viewport.shift.write_untracked().take() {
+            Some(rows) => (rows != 0).then(|| scroll.get_untracked().saturating_add_signed(rows * ROW_HEIGHT as isize)),
+            None => scroll_offset_for_row(index, scroll.get_untracked(), height.get_untracked()),
+        };
         if let (Some(_), Some(top), Some(element)) = (previous_run, target, element.get_untracked()) {
             element.set_scroll_top(i32::try_from(top).unwrap_or(i32::MAX));
         }

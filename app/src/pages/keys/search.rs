@@ -312,6 +312,7 @@ impl SearchState {
         let has_more =
             memo(move || results.with(|results| results.as_ref().is_some_and(|results| results.next.is_some())));
         let source = rows::RowSource {
+            viewport: rows::Viewport::default(),
             count: count.into(),
             rows: Arc::new(rows_in_range),
             selected_key: self.browser.selected_key.into(),

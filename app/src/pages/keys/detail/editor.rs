@@ -9,9 +9,10 @@ use super::save::{save, save_anyway_button};
 use super::selected_key::SelectedKey;
 use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
-use crate::components::forms::{Button, ButtonVariant, Field, Select, TextArea, prevent_default, select_options};
+use crate::components::forms::{Button, ButtonVariant, Field, Select, prevent_default, select_options};
 use crate::data::{BoxedView, memo};
 use crate::format;
+use crate::pages::keys::value_editor::{syntax_options, value_editor};
 use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::keys::{Encoding, LineEnding, Syntax};
@@ -42,7 +43,6 @@ fn form(selected: SelectedKey, draft: ValueDraft, task: RequestTask) -> AnyView 
     let save_unvalidated = Callback::new(move |()| save(selected, draft, task, Syntax::Any));
     let save_anyway = move || save_anyway_button(draft, value_error, save_unvalidated);
     let cancel = Callback::new(move |()| selected.draft.set(None));
-    let syntax_options = select_options(&[("any", "None"), ("json", "JSON"), ("yaml", "YAML")]);
     let is_text = draft.encoding == Encoding::Text;
     let label = if is_text { "Value" } else { "Value (base64)" };
     let gzip_note = draft.gzip.then(|| {
@@ -53,10 +53,11 @@ fn form(selected: SelectedKey, draft: ValueDraft, task: RequestTask) -> AnyView 
     view! {
         <form class="form key-form" on:submit=submit on:keydown=keydown>
             {gzip_note}
-            <TextArea label=label name="value" value=draft.text rows=16 error=value_error hint=hint/>
+            {value_editor(label, draft.text, draft.syntax.into(), value_error)}
+            <p class="field-hint" hidden=hint.is_empty()>{hint}</p>
             <p class="muted" class:tone-risk=move || size.with(|(_, large)| *large) role="status">{move || size.with(|(size_label, _)| size_label.clone())}</p>
             <div class="form-grid">
-                {is_text.then(|| view! { <Select label="Validation" name="syntax" value=draft.syntax options=syntax_options/> })}
+                {is_text.then(|| view! { <Select label="Validation" name="syntax" value=draft.syntax options=syntax_options()/> })}
                 {lease_fields(draft.lease, draft.lease_id, task)}
             </div>
             <ProblemBox problem=task.general_error()/>

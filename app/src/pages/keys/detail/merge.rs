@@ -9,8 +9,9 @@ use super::selected_key::SelectedKey;
 use crate::components::RequestTask;
 use crate::components::display::diff::diff_view;
 use crate::components::display::{Note, ProblemBox, Tone};
-use crate::components::forms::{Button, ButtonVariant, TextArea};
+use crate::components::forms::{Button, ButtonVariant};
 use crate::data::{BoxedView, memo};
+use crate::pages::keys::value_editor::value_editor;
 use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::keys::{DiffQuery, Encoding, MergeQuery, MergeResult, Syntax, ValueDiff};
@@ -79,7 +80,7 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
         })}
         <div class="form key-form">
             {merge_controls}
-            <TextArea label="Merged" name="merged" value=draft.text rows=12 error=value_error/>
+            {value_editor("Merged", draft.text, draft.syntax.into(), value_error)}
             <ProblemBox problem=task.general_error()/>
             <div class="form-actions key-actions">
                 <Button label=label variant=ButtonVariant::Primary busy=task.busy disabled=has_conflicts on_press=save_validated/>

@@ -8,6 +8,7 @@ use crate::components::display::{Icon, Note, Tone};
 use crate::components::forms::{Button, ButtonVariant};
 use crate::components::keyed;
 use crate::data::{BoxedView, memo};
+use crate::pages::keys::value_editor::value_viewer;
 use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::keys::{TreeLine, ValueFormat, ValueView};
@@ -122,7 +123,9 @@ fn content(view: &ValueView) -> AnyView {
     }
     match view.form {
         ValueFormat::Tree => tree(view.tree.clone()),
-        _ => view! { <pre class="value" tabindex="0" aria-label="Value">{view.text.clone()}</pre> }.boxed(),
+        ValueFormat::Json => value_viewer(view.text.clone(), "json"),
+        ValueFormat::Yaml => value_viewer(view.text.clone(), "yaml"),
+        ValueFormat::Text | ValueFormat::Hex | ValueFormat::Base64 => value_viewer(view.text.clone(), "any"),
     }
 }
 

@@ -3,13 +3,14 @@
 use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{
-    Button, ButtonVariant, Field, Select, TextArea, close_dialog_button, prevent_default, select_options,
+    Button, ButtonVariant, Field, Select, close_dialog_button, prevent_default, select_options,
 };
 use crate::components::layout::Dialog;
 use crate::data::{BoxedView, memo};
 use crate::pages::keys::browser::{KeyBrowser, LastChange};
 use crate::pages::keys::detail::draft::{normalize_value, parse_nonzero_lease_id, parse_syntax, size_text};
 use crate::pages::keys::input::{KEY_HINT, parse_key};
+use crate::pages::keys::value_editor::{syntax_options, value_editor};
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::json_u64::JsonU64;
@@ -58,17 +59,15 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             .then(|| view! { <Button label="Save anyway" busy=task.busy on_press=save_anyway/> })
     };
     let size = memo(move || value.with(|value| size_text(value, encoding.get())));
-    let syntax_options = select_options(&[("any", "None"), ("json", "JSON"), ("yaml", "YAML")]);
     let encoding_options = select_options(&[("text", "Text"), ("base64", "Base64 (binary data)")]);
     let syntax_select = move || {
-        let syntax_options = syntax_options.clone();
         (encoding.get() == Encoding::Text)
-            .then(|| view! { <Select label="Validation" name="new_syntax" value=syntax options=syntax_options/> })
+            .then(|| view! { <Select label="Validation" name="new_syntax" value=syntax options=syntax_options()/> })
     };
     view! {
         <form class="form" on:submit=submit>
             <Field label="Key" name="new_key" value=name mono=true hint=KEY_HINT error=task.field_error("key")/>
-            <TextArea label="Value" name="new_value" value=value error=value_error/>
+            {value_editor("Value", value, syntax.into(), value_error)}
             <p class="muted" class:tone-risk=move || size.with(|(_, large)| *large)>{move || size.with(|(size_label, _)| size_label.clone())}</p>
             <Select label="Encoding" name="new_encoding" value=encoding_name options=encoding_options/>
             {move || syntax_select()}

@@ -3,8 +3,9 @@
 //! The response replaces only the range that it covers. Other entries stay in place, and entries beyond the loaded
 //! range are not added.
 
-use super::Tree;
+use super::{LoadState, Row, RowKind, RowRef, Tree};
 use quorate_domain::keys::{Key, KeyEntry, KeyPage};
+use std::ops::Range;
 
 /// Whether `a` comes before `b` in the list's order.
 fn precedes(a: &Key, b: &Key, descending: bool) -> bool {
@@ -23,6 +24,29 @@ impl Tree {
         let contains_key = |entry: &KeyEntry| entry.meta.is_none() && entry.name.is_prefix_of(key.as_bytes());
         let is_before = |entry: &&KeyEntry| precedes(&entry.name, key, descending) && !contains_key(entry);
         level.entries.iter().rev().find(is_before).map(|entry| entry.name.clone())
+    }
+
+    /// The root and the levels that have one of `rows`, each with the entry before its first such row.
+    pub(in super::super) fn windows(&self, rows: Range<usize>) -> Vec<(Key, Option<Key>)> {
+        let rows = self.rows.iter().skip(rows.start).take(rows.len());
+        let idle = self.levels.iter().enumerate().filter(|(_, level)| level.load_state == LoadState::Idle);
+        let windows = idle.filter_map(|(index, level)| {
+            let first = rows.clone().find(|row| row.level == index).map(|row| row.entry.unwrap_or(level.entries.len()));
+            let first = first.or(level.prefix.is_empty().then_some(0))?;
+            Some((level.prefix.clone(), level.entries[..first].last().map(|entry| entry.name.clone())))
+        });
+        windows.collect()
+    }
+
+    /// How far the first of some earlier `rows` that still exists has moved.
+    pub(in super::super) fn displacement(&self, rows: &[Row]) -> isize {
+        let moved = rows.iter().filter(|row| row.is_entry()).find_map(|row| {
+            let is_same =
+                |entry: &KeyEntry| entry.name == row.name && entry.meta.is_some() == (row.kind == RowKind::Key);
+            let shows_row = |at: &RowRef| at.entry.is_some_and(|entry| is_same(&self.levels[at.level].entries[entry]));
+            Some(self.rows.iter().position(shows_row)? as isize - row.index as isize)
+        });
+        moved.unwrap_or(0)
     }
 
     /// Replaces the entries that follow `after` with `page`.

@@ -1,0 +1,85 @@
+// The languages of the value editor. Formatting changes only the layout: numbers and strings keep their text.
+import * as lib from "./vendor/codemirror/codemirror.js";
+
+/** @typedef {{offset: number, message: string}} Problem */
+/** @typedef {{support: object, check: (text: string) => Problem | undefined, format: (text: string) => string, maxChecked: number}} Language */
+
+/** @type {Language} */
+const json = {
+  support: lib.json(),
+  maxChecked: Infinity,
+  check(text) {
+    let problem;
+    const onError = (code, offset) => {
+      problem ??= { offset, message: lib.printParseErrorCode(code).replace(/\B[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`) };
+    };
+    lib.visitJson(text, { onError }, { disallowComments: true });
+    return problem;
+  },
+  format(text) {
+    let end = 0;
+    const parts = lib.jsonEdits(text, undefined, { insertSpaces: true, tabSize: 2, eol: "\n" }).map((edit) => {
+      const kept = text.slice(end, edit.offset);
+      end = edit.offset + edit.length;
+      return kept + edit.content;
+    });
+    return parts.join("") + (text.endsWith("\n") ? `${text.slice(end).trimEnd()}\n` : text.slice(end));
+  },
+};
+
+/**
+ * The failsafe schema reads every scalar as text.
+ * @param {string} text
+ */
+const yamlDocuments = (text) => lib.parseYaml(text, { schema: "failsafe", prettyErrors: false, uniqueKeys: false });
+
+/** @type {Language} */
+const yaml = {
+  support: lib.yaml(),
+  maxChecked: 100_000,
+  check(text) {
+    const [error] = yamlDocuments(text).flatMap((document) => document.errors);
+    return error && { offset: error.pos[0], message: error.message };
+  },
+  format: (text) => yamlDocuments(text).map((document) => document.toString({ lineWidth: 0 })).join("") || text,
+};
+
+/** @param {string} text */
+const readToml = (text) => lib.parseToml(text, { integersAsBigInt: true });
+
+const foldTables = lib.foldService.of(({ doc }, from, to) => {
+  let line = doc.lineAt(from);
+  if (!line.text.startsWith("[")) return null;
+  while (line.number < doc.lines && !doc.line(line.number + 1).text.startsWith("[")) line = doc.line(line.number + 1);
+  return line.to > to ? { from: to, to: line.to } : null;
+});
+
+/** @type {Language} */
+const toml = {
+  support: [lib.StreamLanguage.define(lib.toml), foldTables],
+  maxChecked: 500_000,
+  check(text) {
+    try {
+      readToml(text);
+    } catch (error) {
+      const offset = text.split("\n", error.line - 1).reduce((sum, line) => sum + line.length + 1, error.column - 1);
+      return { offset, message: error.message.split("\n")[0] };
+    }
+  },
+  format(text) {
+    const multiLineStringOrKey = /"""[^]*?"""|'''[^]*?'''|^[ \t]*([\w.-]+)[ \t]*=[ \t]*/gm;
+    const formatted = text.replace(multiLineStringOrKey, (match, key) => (key ? `${key} = ` : match));
+    return lib.stringifyToml(readToml(formatted)) === lib.stringifyToml(readToml(text)) ? formatted : text;
+  },
+};
+
+/**
+ * The server detects JSON and YAML, but not TOML.
+ * @param {string} name
+ * @param {string} text
+ * @returns {Language | undefined}
+ */
+export function languageOf(name, text) {
+  const isToml = name === "any" && text.length <= toml.maxChecked && text.includes("=") && !toml.check(text);
+  return isToml ? toml : { json, yaml, toml }[name];
+}
