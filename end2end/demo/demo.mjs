@@ -40,8 +40,8 @@ function freshLogin() {
 async function setUp(api, login) {
   say(`registering ${NUMBERS.length} hosts`);
   const hosts = await api.addLabHosts(NUMBERS);
-  say("installing etcd 3.5.16 with mutual TLS on lab1, lab2 and lab3");
-  await api.install("demo", hosts.slice(0, 3), { scheme: "https" }, { onStep: (step, at) => say(`  ${at.steps_done + 1}/${at.steps_total} ${step}`) });
+  say("installing etcd 3.5.36 with mutual TLS on lab1, lab2 and lab3");
+  await api.install("demo", hosts.slice(0, 3), { scheme: "https", version: "3.5.36", daily_backup: true }, { onStep: (step, at) => say(`  ${at.steps_done + 1}/${at.steps_total} ${step}`) });
   const view = await api.healthy("demo");
   say(`cluster demo has ${view.members.length} members`);
   say(`writing ${SAMPLE_KEYS.size} sample keys`);
@@ -52,6 +52,7 @@ async function setUp(api, login) {
   writeFileSync(loginFile, JSON.stringify({ ...login, hosts: identity(NUMBERS) }), { mode: 0o600 });
 }
 
+lab(["mirror"]);
 const kept = keptLogin();
 const login = kept ?? freshLogin();
 const server = await startConsole({

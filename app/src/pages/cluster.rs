@@ -162,16 +162,17 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
     };
     view! {
         {cluster_header(view.clone())}
-        <div class="overview-summary">
-            <div class="overview-top">{figures::panel(view.clone())}{map::panel(view.clone())}</div>
-            {findings::panel(view.clone(), tasks)}
+        {figures::panel(view.clone())}
+        {findings::panel(view.clone(), tasks)}
+        <div class="overview-members">
+            <section class="panel" aria-label="Members">
+                {panel_head("Members", buttons)}
+                <DataTable caption="Members" columns=&members::COLUMNS rows=rows on_action=on_action/>
+                {add_host_shortcuts}
+            </section>
+            {map::panel(view.clone())}
         </div>
         {host_tasks(cleanups, reload_tasks)}
-        <section class="panel" aria-label="Members">
-            {panel_head("Members", buttons)}
-            <DataTable caption="Members" columns=&members::COLUMNS rows=rows on_action=on_action/>
-            {add_host_shortcuts}
-        </section>
         {member_actions::dialog(view.clone(), selected_member)}
         {member_details::dialog(view.clone(), details_dialog_member)}
         {capabilities::panel(view.clone())}

@@ -18,6 +18,9 @@ pub struct BackupPage {
 }
 
 calls! {
+    /// Creates the schedule that the wizards offer.
+    fn schedule_daily_snapshots(cluster: ClusterId) -> ();
+
     fn backups(cluster: ClusterId) -> BackupPage;
 
     /// Returns the backup health of every cluster.

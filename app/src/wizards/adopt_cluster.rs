@@ -38,6 +38,7 @@ struct AdoptForm {
     connection_mode: RwSignal<String>,
     credentials_from_host: RwSignal<bool>,
     import_ca_key: RwSignal<bool>,
+    daily_backup: RwSignal<bool>,
     ca: RwSignal<String>,
     certificate: RwSignal<String>,
     key: RwSignal<String>,
@@ -75,6 +76,7 @@ impl AdoptForm {
             connection_mode: RwSignal::new("direct".into()),
             credentials_from_host: RwSignal::new(true),
             import_ca_key: RwSignal::new(false),
+            daily_backup: RwSignal::new(true),
             ca: empty(),
             certificate: empty(),
             key: empty(),
@@ -95,6 +97,7 @@ impl AdoptForm {
                 host: text(self.host).parse().ok(),
                 reach: super::parse_connection_mode(&self.connection_mode.read_untracked()),
                 access: None,
+                daily_backup: self.daily_backup.get_untracked(),
                 credentials_from_host: has_host && self.credentials_from_host.get_untracked(),
                 import_ca_key: has_host && self.import_ca_key.get_untracked(),
             },
@@ -158,6 +161,7 @@ fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanV
             <CheckBox label="Read the TLS credentials from the host" name="credentials_from_host" value=form.credentials_from_host disabled=no_host/>
             <CheckBox label="Import the CA key from the host, so that the console can issue certificates" name="import_ca_key" value=form.import_ca_key disabled=no_host/>
             <Select label="Connection mode" name="reach" value=form.connection_mode options=connection_modes hint="SSH needs registered hosts. The console switches to it if the client ports cannot be reached directly."/>
+            <CheckBox label="Take a snapshot every day" name="daily_backup" value=form.daily_backup/>
         </section>
         <details class="panel" open=move || has_credential_error.get()>
             <summary><h2>"Certificates and credentials"</h2><span class="muted">"optional; stored encrypted and never shown again"</span></summary>

@@ -66,14 +66,19 @@ pub(super) fn panel(cluster: ClusterSignal) -> AnyView {
         let figure = certificate_expiry_tile(latest.get().and_then(|figures| figures.next_expiry), scheme, clock.now());
         figure.warn_if(findings.has(FindingCode::CertificateExpiry))
     });
+    let sparkline = move |index: usize| {
+        let path = move || latest.with(|figures| Some(figures.as_ref()?.sparklines[index].clone()));
+        let svg = view! { <svg class="sparkline" viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true"><path d=move || path()></path></svg> };
+        Some(svg.boxed())
+    };
     let may_view_backups = Session::get().can_in(Some(&id), Action::ViewSnapshots);
     view! {
         <ul class="figures" aria-label="Key figures">
-            {tile_view("Database size", routes::cluster_maintenance(&id), size)}
-            {tile_view("Request rate", routes::cluster_metrics(&id), rate)}
-            {tile_view("WAL fsync p99", routes::cluster_metrics(&id), fsync)}
-            {may_view_backups.then(|| tile_view("Last backup", routes::cluster_backups(&id), backup))}
-            {tile_view("Next certificate expiry", routes::cluster_security(&id), expiry)}
+            {tile_view("Database size", routes::cluster_maintenance(&id), size, sparkline(0))}
+            {tile_view("Request rate", routes::cluster_metrics(&id), rate, sparkline(1))}
+            {tile_view("WAL fsync p99", routes::cluster_metrics(&id), fsync, sparkline(2))}
+            {may_view_backups.then(|| tile_view("Last backup", routes::cluster_backups(&id), backup, None))}
+            {tile_view("Next certificate expiry", routes::cluster_security(&id), expiry, None)}
         </ul>
     }
     .boxed()
@@ -94,7 +99,7 @@ async fn poll_figures(id: ClusterId, live: LiveStore, latest: RwSignal<Option<Ov
 }
 
 /// Only the link's content is rendered again, so that an update does not take the keyboard focus away.
-fn tile_view(label: &'static str, href: String, figure: Memo<TileValue>) -> AnyView {
+fn tile_view(label: &'static str, href: String, figure: Memo<TileValue>, sparkline: Option<AnyView>) -> AnyView {
     let value = move || {
         let value = figure.get().value;
         let class = if value.is_some() { "figure-value" } else { "figure-value muted" };
@@ -106,6 +111,7 @@ fn tile_view(label: &'static str, href: String, figure: Memo<TileValue>) -> AnyV
             <a class="figure" href=href>
                 <span class="figure-label">{label}</span>
                 {move || value()}
+                {sparkline}
                 <span class="figure-note">{move || figure.get().note.view()}</span>
             </a>
         </li>
@@ -194,6 +200,7 @@ mod tests {
     fn request_rate_is_zero_for_an_idle_cluster_and_absent_without_samples() {
         let rate = |requests_per_ten_seconds| {
             request_rate_tile(&OverviewFigures {
+                sparklines: Default::default(),
                 requests_per_ten_seconds,
                 ..OverviewFigures::new(Timestamp(0), &[], None)
             })

@@ -6,7 +6,7 @@ use super::capabilities::Capabilities;
 use crate::components::clusters::findings::{details_link, reload_on_findings_change, status_label, title};
 use crate::components::display::{ProblemBox, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, link_button};
-use crate::components::layout::Dialog;
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::manual::manual_link;
 use crate::components::{RequestTask, keyed};
 use crate::data::{BoxedView, memo};
@@ -86,32 +86,28 @@ struct FindingActions {
     capabilities: Capabilities,
     session: Session,
     findings: Findings,
-    dismiss_task: RequestTask,
+    task: RequestTask,
 }
 
 /// The panel at the top of the overview. `tasks` are the cluster's pending host tasks.
 pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
-    let (findings, dismiss_task) = (Findings::get(), RequestTask::new());
+    let (findings, task) = (Findings::get(), RequestTask::new());
     let (capabilities, session) = (Capabilities::get(), Session::get());
-    let actions =
-        FindingActions { id, view: StoredValue::new(view), tasks, capabilities, session, findings, dismiss_task };
+    let actions = FindingActions { id, view: StoredValue::new(view), tasks, capabilities, session, findings, task };
     let (editing, show_dismissed) = (RwSignal::new(false), RwSignal::new(false));
+    let show_advice = RwSignal::new(false);
     let shown = move || {
         let mut statuses = findings.0.get();
-        statuses.retain(|status| !status.dismissed || show_dismissed.get());
+        statuses.retain(
+            |status| if status.dismissed { show_dismissed.get() } else { !is_advice(status) || show_advice.get() },
+        );
         statuses
     };
-    let dismissed = memo(move || findings.0.with(|statuses| statuses.iter().filter(|status| status.dismissed).count()));
-    let no_active_findings = memo(move || findings.0.with(Vec::len) == dismissed.get());
-    let toggle = move || {
-        let label = Signal::derive(move || {
-            format!("{} dismissed ({})", if show_dismissed.get() { "Hide" } else { "Show" }, dismissed.get())
-        });
-        let on_press = Callback::new(move |()| show_dismissed.update(|shown| *shown = !*shown));
-        (dismissed.get() > 0)
-            .then(|| view! { <Button label=label variant=ButtonVariant::Bare on_press=on_press/> }.into_any())
-    };
+    let has_urgent =
+        memo(move || findings.0.with(|all| all.iter().any(|status| !status.dismissed && !is_advice(status))));
+    let advice = fold_button("advice", findings, is_advice, show_advice);
+    let dismissed = fold_button("dismissed", findings, |status| status.dismissed, show_dismissed);
     let diagnose_task = RequestTask::new();
     let diagnose = actions.may(Action::CheckHosts).then(|| {
         let on_press = diagnose_task.callback(move || async move {
@@ -128,16 +124,37 @@ pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyV
     view! {
         <section class="panel findings" aria-label="Findings">
             <div class="panel-head">
-                <h2>{move || if no_active_findings.get() { "No findings" } else { "Findings" }}</h2>
-                <div class="page-actions">{move || toggle()}{diagnose}{edit}</div>
+                <h2>{move || if has_urgent.get() { "Findings" } else { "No urgent findings" }}</h2>
+                <div class="page-actions">{advice}{dismissed}{diagnose}{edit}</div>
             </div>
-            <ProblemBox problem=dismiss_task.problem/>
+            <ProblemBox problem=task.problem/>
             <ProblemBox problem=diagnose_task.problem/>
             <ul aria-live="polite">{keyed(shown, render_key, move |status| row(status, actions))}</ul>
         </section>
         <Dialog open=editing title="Thresholds">{thresholds::editor(id, editing)}</Dialog>
     }
     .boxed()
+}
+
+/// An operation that waits for a confirmation is never folded away.
+fn is_advice(status: &FindingStatus) -> bool {
+    !status.dismissed
+        && status.finding.severity == Severity::Advice
+        && status.finding.code != FindingCode::OperationPaused
+}
+
+fn fold_button(
+    name: &'static str,
+    findings: Findings,
+    is_folded: fn(&FindingStatus) -> bool,
+    shown: RwSignal<bool>,
+) -> AnyView {
+    let count = memo(move || findings.0.with(|all| all.iter().filter(|status| is_folded(status)).count()));
+    let label =
+        Signal::derive(move || format!("{} {name} ({})", if shown.get() { "Hide" } else { "Show" }, count.get()));
+    let on_press = Callback::new(move |()| shown.update(|shown| *shown = !*shown));
+    let button = move || view! { <Button label=label variant=ButtonVariant::Bare on_press=on_press/> }.into_any();
+    view! { {move || (count.get() > 0).then(button)} }.into_any()
 }
 
 fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
@@ -195,6 +212,9 @@ impl FindingActions {
 
     /// The link to the operation that fixes `finding`, or the reason why that operation cannot run.
     fn fix(self, finding: &Finding) -> Option<AnyView> {
+        if finding.code == FindingCode::NoBackup {
+            return self.may(Action::ManageSnapshots).then(|| self.schedule_button());
+        }
         let kind = OperationKind::parse(finding.fix.as_deref()?).filter(|kind| self.may(kinds::permission(*kind)))?;
         if let Some(reason) = self.capabilities.refusal(kind) {
             let text = format!("Not available: {}. {reason}", kind.label());
@@ -232,9 +252,20 @@ impl FindingActions {
         Some(view! { <a class=button_variant.class() href=href>{format!("{label}…")}</a> }.boxed())
     }
 
+    fn schedule_button(self) -> AnyView {
+        let toasts = Toasts::get();
+        let on_press = self.task.callback(move || async move {
+            rpc::snapshots::schedule_daily_snapshots(self.id.get_value()).await?;
+            toasts.show("Snapshots are scheduled for every day at 02:00 UTC.");
+            self.findings.0.try_update(|all| all.retain(|status| status.finding.code != FindingCode::NoBackup));
+            Ok(())
+        });
+        view! { <Button label="Schedule daily snapshots" busy=self.task.busy on_press=on_press/> }.into_any()
+    }
+
     fn dismiss_button(self, status: &FindingStatus) -> Option<AnyView> {
         let (code, dismiss) = (status.finding.code, !status.dismissed);
-        let on_press = self.dismiss_task.callback(move || async move {
+        let on_press = self.task.callback(move || async move {
             let id = self.id.get_value();
             rpc::findings::dismiss_finding(id.clone(), code, dismiss).await?;
             let _ = self.findings.0.try_set(rpc::findings::cluster_findings(id).await?);
@@ -242,7 +273,8 @@ impl FindingActions {
         });
         let label = if dismiss { "Dismiss" } else { "Show again" };
         (code.dismissible() && self.may(Action::ConfigureClusters)).then(|| {
-            view! { <Button label=label variant=ButtonVariant::Bare disabled=self.dismiss_task.busy on_press=on_press/> }.into_any()
+            view! { <Button label=label variant=ButtonVariant::Bare disabled=self.task.busy on_press=on_press/> }
+                .into_any()
         })
     }
 }

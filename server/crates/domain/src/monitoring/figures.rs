@@ -19,6 +19,8 @@ pub struct OverviewFigures {
     pub slowest_fsync: Option<(String, u32)>,
     /// The label and the expiry time of the certificate that expires first.
     pub next_expiry: Option<(String, Timestamp)>,
+    /// The SVG paths of the database size, the request rate and the fsync latency, in a square of 100.
+    pub sparklines: [String; 3],
 }
 
 impl OverviewFigures {
@@ -31,8 +33,29 @@ impl OverviewFigures {
             requests_per_ten_seconds: rate.map(|rate| (rate * 10.0).round() as u32),
             slowest_fsync: fsync.map(|(member, seconds)| (member.to_owned(), (seconds * 1e6).round() as u32)),
             next_expiry,
+            sparklines: [
+                sparkline(series, Metric::DbSizeBytes, f64::max),
+                sparkline(series, Metric::RequestsPerSecond, |a, b| a + b),
+                sparkline(series, Metric::WalFsyncP99Seconds, f64::max),
+            ],
         }
     }
+}
+
+/// Draws a metric from its first sample on. A minute without a sample is a gap.
+fn sparkline(series: &[MetricSeries], metric: Metric, combine: fn(f64, f64) -> f64) -> String {
+    let members = series.iter().filter(|series| series.metric == metric);
+    let length = members.clone().map(|series| series.values.len()).min().unwrap_or(0);
+    let values = (0..length).map(|minute| members.clone().filter_map(|series| series.values[minute]).reduce(combine));
+    let values: Vec<Option<f64>> = values.skip_while(Option::is_none).collect();
+    let highest = values.iter().flatten().copied().fold(f64::MIN_POSITIVE, f64::max);
+
+    let points = values.iter().enumerate().filter_map(|(minute, value)| {
+        let command = if minute > 0 && values[minute - 1].is_some() { 'L' } else { 'M' };
+        let x = (100 * minute).checked_div(values.len() - 1)?;
+        Some(format!("{command}{x} {}h0", 100 - ((*value)? / highest * 100.0) as u32))
+    });
+    points.collect()
 }
 
 /// The name and the newest value of each member that has a recent value of `metric`.
@@ -72,5 +95,11 @@ mod tests {
         let members = [("a", [None, None, None, Some(0.002)]), ("b", [None, Some(0.9), Some(0.012), None])];
         let found = figures(Metric::WalFsyncP99Seconds, &members);
         assert_eq!((found.slowest_fsync, found.requests_per_ten_seconds), (Some(("b".to_owned(), 12_000)), None));
+    }
+
+    #[test]
+    fn sparkline_adds_the_members_and_keeps_gaps() {
+        let members = [("a", [Some(1.0), Some(1.0), None, Some(0.0)]), ("b", [None, Some(1.0), None, None])];
+        assert_eq!(figures(Metric::RequestsPerSecond, &members).sparklines, ["", "M0 50h0L33 0h0M100 100h0", ""]);
     }
 }

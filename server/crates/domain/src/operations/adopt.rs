@@ -36,6 +36,9 @@ pub struct AdoptParams {
     /// Import the CA key that is stored beside the CA certificate on `host`, so that the console can issue certificates.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub import_ca_key: bool,
+    /// Schedule a snapshot for every day at 02:00 UTC.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub daily_backup: bool,
 }
 
 impl AdoptParams {

@@ -89,7 +89,7 @@ fn new_cluster(params: &AdoptParams, inspection: &ClusterInspection, scheme: Sch
         members: inspection.members.iter().map(member_record).collect(),
         adopted: true,
         access: inspection.imports.access.clone().or_else(|| params.access.clone()),
-        daily_backup: false,
+        daily_backup: params.daily_backup,
         managed_by: crate::discover::managed_by(inspection.members.iter().flat_map(|m| m.other_tools.iter().copied())),
     }
 }

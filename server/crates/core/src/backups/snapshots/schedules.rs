@@ -47,6 +47,11 @@ impl Backups {
         runs.map_err(|errors| Problem::invalid(errors).into())
     }
 
+    pub async fn create_daily_schedule(&self, permit: &Permit<act::ManageSnapshots>) -> Result<(), CoreError> {
+        let (daily, _) = self.daily_schedule(&self.clusters.load_cluster_record(permit.cluster()?).await?).await?;
+        self.create_schedule(permit, daily.settings).await.map(drop)
+    }
+
     pub async fn create_schedule(
         &self,
         permit: &Permit<act::ManageSnapshots>,
