@@ -153,7 +153,7 @@ fn load_cluster_and_hosts() -> PageData<(ClusterView, Vec<HostSummary>)> {
 }
 
 /// The distinct versions that the members report, oldest first.
-fn running_versions(cluster: &ClusterView) -> Vec<Version> {
+pub(crate) fn running_versions(cluster: &ClusterView) -> Vec<Version> {
     let mut versions: Vec<Version> =
         cluster.members.iter().filter_map(|member| member.status.as_ref()?.version.parse().ok()).collect();
     versions.sort();

@@ -15,6 +15,9 @@ test("drift of one member is shown as a difference and repaired", async ({ page,
   const of = (name: string) => page.getByRole("region", { name, exact: true });
   await expect(of(drifted.name)).toContainText("2 differences", { timeout: 30_000 });
   await expect(of(drifted.name)).toContainText("quota-backend-bytes: 99999999, expected 2147483648");
+  const quota = page.getByRole("table", { name: "Settings" }).getByRole("row", { name: "quota-backend-bytes" });
+  await expect(quota.getByRole("cell").filter({ hasText: "Differs" })).toHaveText(/99999999.*Restart pending/);
+  await expect(quota).toContainText("/etc/etcd/etcd.conf");
   for (const other of [cluster.hosts[0], cluster.hosts[2]]) await expect(of(other.name)).toContainText("no drift");
   await of(drifted.name).locator("summary", { hasText: "/etc/etcd/etcd.conf" }).click();
   await expect(of(drifted.name).locator(".diff-added")).toContainText("quota-backend-bytes: 2147483648");
@@ -28,4 +31,13 @@ test("drift of one member is shown as a difference and repaired", async ({ page,
   await open(page, `/clusters/${cluster.id}/config`);
   await expect(page.getByText("no drift", { exact: true }).first()).toBeVisible({ timeout: 30_000 });
   for (const host of cluster.hosts) await expect(of(host.name).getByRole("heading")).toContainText("no drift");
+});
+
+test("the settings form starts from the current values and changes only what was edited", async ({ page, console: server, cluster }) => {
+  await logIn(page, server.logins.admin);
+  await open(page, `/clusters/${cluster.id}/settings`);
+  await expect(page.getByLabel("Quota (MiB)")).toHaveValue("2048", { timeout: 30_000 });
+  await page.getByLabel("Election timeout (ms)").fill("2000");
+  await page.getByRole("button", { name: "Review the plan" }).click();
+  await expect(page.getByText(/: change election-timeout$/)).toBeVisible({ timeout: 60_000 });
 });

@@ -1,15 +1,18 @@
-//! The wizard for `edit_settings`, which changes settings on all members. An empty field leaves its setting unchanged.
+//! The wizard for `edit_settings`, which changes settings on all members. Only the edited fields are sent.
 
 use crate::components::RequestTask;
 use crate::components::forms::{Field, Select, TextArea, select_options};
 use crate::data::BoxedView;
 use crate::pages::load_page;
+use crate::rpc;
 use crate::wizards::{
     MIB, form_or_review, load_cluster, plan_request, plan_signal, request_plan, running_versions, wizard_form,
 };
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::etcd::settings::{self, Setting};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::OperationKind;
@@ -23,6 +26,7 @@ use std::str::FromStr;
 pub(crate) fn EditSettings() -> AnyView {
     let (plan, form) = (plan_signal(), SettingsForm::new());
     load_page("Change settings", load_cluster(), move |cluster| {
+        form.load_current_values(&cluster);
         form_or_review(plan, "Change", move || form_view(form, &cluster, plan))
     })
 }
@@ -36,6 +40,8 @@ struct SettingsForm {
     snapshot_count: RwSignal<String>,
     log_level: RwSignal<String>,
     flags: RwSignal<String>,
+    /// The fields that were filled in with a current value.
+    current: StoredValue<Vec<(RwSignal<String>, String)>>,
     task: RequestTask,
 }
 
@@ -78,24 +84,71 @@ impl SettingsForm {
             snapshot_count: empty(),
             log_level: empty(),
             flags: empty(),
+            current: StoredValue::default(),
             task: RequestTask::new(),
         }
     }
 
+    fn load_current_values(self, cluster: &ClusterView) {
+        let (id, Some(version)) = (cluster.id.clone(), running_versions(cluster).first().copied()) else { return };
+        Effect::new(move || {
+            let members = rpc::clusters::configurations(id.clone());
+            spawn_local(async move { self.fill(&members.await.unwrap_or_default(), version) });
+        });
+    }
+
+    /// Fills each empty field whose value is the same on all members, and fits the field's unit.
+    fn fill(self, members: &[MemberConfig], version: Version) {
+        let shared = |name: &str| {
+            let readable = members.iter().filter(|member| !member.settings.is_empty());
+            let mut values = readable.map(|member| {
+                member.settings.get(name).map(|set| &*set.value).or(settings::default_value(name, version))
+            });
+            let first = values.next()??;
+            values.all(|value| value == Some(first)).then(|| first.to_owned())
+        };
+        let quota = shared("quota-backend-bytes")
+            .and_then(|bytes| bytes.parse::<u64>().ok()?.checked_div(MIB))
+            .filter(|mib| *mib > 0);
+        let retention = shared("auto-compaction-retention")
+            .filter(|_| shared("auto-compaction-mode").as_deref() == Some("periodic"));
+        let hours = retention.and_then(|retention| retention.trim_end_matches('h').parse::<u32>().ok());
+
+        for (field, value) in [
+            (self.quota_mib, quota.map(|mib| mib.to_string())),
+            (self.compaction_hours, hours.map(|hours| hours.to_string())),
+            (self.heartbeat_ms, shared("heartbeat-interval")),
+            (self.election_timeout_ms, shared("election-timeout")),
+            (self.snapshot_count, shared("snapshot-count")),
+            (self.log_level, shared("log-level")),
+        ] {
+            if let Some(value) = value.filter(|_| field.try_with_untracked(String::is_empty) == Some(true)) {
+                field.set(value.clone());
+                self.current.update_value(|current| current.push((field, value)));
+            }
+        }
+    }
+
+    /// The text of a field, or nothing if it still has the current value.
+    fn edited(self, field: RwSignal<String>) -> String {
+        let entry = (field, field.get_untracked().trim().to_owned());
+        if self.current.with_value(|current| current.contains(&entry)) { String::new() } else { entry.1 }
+    }
+
     fn request(self, cluster: ClusterId) -> Result<PlanRequest, Vec<FieldError>> {
         let mut errors = Vec::new();
-        let quota: Option<u64> = parse_number(&self.quota_mib.read_untracked(), "quota", &mut errors);
-        let level = self.log_level.get_untracked();
+        let quota: Option<u64> = parse_number(&self.edited(self.quota_mib), "quota", &mut errors);
+        let level = self.edited(self.log_level);
         let settings = ClusterSettings {
             quota: quota.map(|mib| mib.saturating_mul(MIB).into()),
             auto_compaction_hours: parse_number(
-                &self.compaction_hours.read_untracked(),
+                &self.edited(self.compaction_hours),
                 "auto_compaction_hours",
                 &mut errors,
             ),
-            heartbeat_millis: parse_number(&self.heartbeat_ms.read_untracked(), "heartbeat_millis", &mut errors),
-            election_millis: parse_number(&self.election_timeout_ms.read_untracked(), "election_millis", &mut errors),
-            snapshot_count: parse_number(&self.snapshot_count.read_untracked(), "snapshot_count", &mut errors),
+            heartbeat_millis: parse_number(&self.edited(self.heartbeat_ms), "heartbeat_millis", &mut errors),
+            election_millis: parse_number(&self.edited(self.election_timeout_ms), "election_millis", &mut errors),
+            snapshot_count: parse_number(&self.edited(self.snapshot_count), "snapshot_count", &mut errors),
             log_level: Some(level).filter(|level| !level.is_empty()),
             flags: parse_flags(&self.flags.read_untracked(), &mut errors),
         };
@@ -138,7 +191,7 @@ fn form_view(form: SettingsForm, cluster: &ClusterView, plan: RwSignal<Option<Pl
     let fields = view! {
         <section class="panel" aria-label="Settings">
             <h2>"Settings for all members"</h2>
-            <p class="muted">"Leave a field empty to keep its value. Members restart one at a time, the leader last."</p>
+            <p class="muted">"Only the fields that you edit are changed. Members restart one at a time, the leader last."</p>
             <div class="form-grid">
                 <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=task.field_error("quota") hint="Writes stop when the database reaches this size."/>
                 <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=task.field_error("auto_compaction_hours") hint="0 disables it. Use 0 for Kubernetes, which runs its own compaction."/>

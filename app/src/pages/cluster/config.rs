@@ -1,7 +1,9 @@
-//! The Config tab: each member's configuration files and their drift.
+//! The Config tab: the settings, and each member's configuration files and their drift.
 //!
 //! Reading the files contacts every host, so the browser requests them after the page has loaded, never during
 //! server-side rendering.
+
+mod settings;
 
 use super::capabilities::Capabilities;
 use super::load_cluster_tab;
@@ -12,6 +14,7 @@ use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::data::BoxedView;
 use crate::live::ClusterSignal;
 use crate::session::Session;
+use crate::wizards::running_versions;
 use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::Action;
@@ -25,6 +28,7 @@ pub(crate) fn Config() -> AnyView {
 
 fn configurations(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
+    let version = view.with_untracked(|v| running_versions(v).first().copied());
     let configs = RwSignal::new(None::<Vec<MemberConfig>>);
     let task = RequestTask::new();
     let cluster = StoredValue::new(id.clone());
@@ -60,6 +64,7 @@ fn configurations(view: ClusterSignal) -> AnyView {
              compared with the member list."</p>
             <ProblemBox problem=task.problem/>
             <p class="muted" role="status">{move || task.busy.get().then_some("Reading configuration files…")}</p>
+            {move || configs.with(|configs| Some(settings::table(configs.as_ref()?, version)))}
         </section>
         {move || configs.with(|configs| configs.as_ref().map(|members| members.iter().map(member_panel).collect_view()))}
     }
@@ -137,6 +142,8 @@ mod tests {
             unmanaged_reason: String::new(),
             files: Vec::new(),
             ignored_settings: Vec::new(),
+            settings: Default::default(),
+            pending: Default::default(),
             drift: Vec::new(),
         };
         assert_eq!(drift_status(&config), (Tone::Ok, "no drift".into()));

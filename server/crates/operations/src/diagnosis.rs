@@ -17,12 +17,12 @@ use crate::error::CallError;
 use futures::future::join_all;
 use probe::RepairFacts;
 use quorate_domain::clusters::listeners::metrics_listener;
-use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView, config};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::monitoring::diagnosis::{
     Cause, CauseKind, Data, Diagnosis, ExpectedMemberState, LogLine, MemberDiagnosis, MemberInspection, Remedy, Tuning,
-    causes,
+    causes, pending_settings,
 };
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::EtcdError;
@@ -81,6 +81,18 @@ impl Planner {
         join_all(trials).await;
 
         Diagnosis { taken_at, members: members.into_iter().map(|member| member.diagnosis).collect(), console }
+    }
+
+    /// Adds the settings that wait for a restart to the members' configurations.
+    pub async fn add_pending_settings(&self, record: &ClusterRecord, reports: &mut [config::MemberConfig]) {
+        let hosts: Vec<_> = record.members.iter().map(|member| self.inspect_host(member, false)).collect();
+        for (member, host) in record.members.iter().zip(join_all(hosts).await) {
+            if let Ok((_, MemberInspection { running: Some(running), next: Ok(next), .. })) = host
+                && let Some(report) = reports.iter_mut().find(|report| report.name == member.name)
+            {
+                report.pending = pending_settings(&running, &next);
+            }
+        }
     }
 
     pub(crate) async fn inspect_members(&self, record: &ClusterRecord, symptoms: &Symptoms) -> Vec<InspectedMember> {

@@ -11,12 +11,14 @@ use crate::steps::files::Ownership;
 use futures::future::join_all;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::config::{
-    self, Drift, ExpectedIdentity, MemberConfig as MemberReport, ObservedFile, Settings,
+    self, ConfiguredSetting, Drift, ExpectedIdentity, MemberConfig as MemberReport, ObservedFile, PendingSettings,
+    Settings,
 };
 use quorate_domain::etcd::conf::{DROP_IN_CONTENT, DROP_IN_PATH, UNIT};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::redaction::{redact_file, redact_setting};
 use quorate_remote::{Command, Host, facts};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(crate) struct ServiceState {
@@ -141,6 +143,8 @@ impl DriftInspection {
             files: config
                 .zip(service.as_ref().ok())
                 .map_or_else(Vec::new, |(c, service)| self.files(member, c, service)),
+            settings: config.map(visible_settings).unwrap_or_default(),
+            pending: PendingSettings::default(),
             ignored_settings: config
                 .map_or_else(Vec::new, |config| config.ignored().iter().map(|setting| redact_file(setting)).collect()),
             drift: match service {
@@ -204,6 +208,16 @@ impl DriftInspection {
         }
         drift
     }
+}
+
+fn visible_settings(config: &MemberConfig) -> BTreeMap<String, ConfiguredSetting> {
+    let files = config.setting_files();
+    let known = config.settings().iter().filter(|(name, _)| quorate_domain::etcd::settings::find(name).is_some());
+    let settings = known.map(|(name, value)| {
+        let file = files.get(name).unwrap_or(&config.main_file().path).clone();
+        (name.clone(), ConfiguredSetting { value: redact_setting(name, value), file })
+    });
+    settings.collect()
 }
 
 fn redact_drift(drift: Drift) -> Drift {

@@ -66,6 +66,32 @@ pub struct MemberConfig {
     pub ignored_settings: Vec<String>,
     /// Differences from the expected configuration; empty if there are none.
     pub drift: Vec<Drift>,
+    /// The settings that the files set, by flag name. Private values are hidden.
+    #[serde(default)]
+    pub settings: BTreeMap<String, ConfiguredSetting>,
+    /// The settings that wait for a restart.
+    #[serde(default)]
+    pub pending: PendingSettings,
+}
+
+/// A setting in a member's files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ConfiguredSetting {
+    /// The value, in flag syntax.
+    pub value: String,
+    /// The path of the file that sets it.
+    pub file: String,
+}
+
+/// The differences between a member's files and its running process.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct PendingSettings {
+    /// The settings that the next start changes.
+    pub names: Vec<String>,
+    /// Whether other settings may change too. etcd reports only some of the settings that it read from a YAML file.
+    pub incomplete: bool,
 }
 
 /// A member's effective settings, by etcd's flag names.
@@ -73,7 +99,7 @@ pub type Settings = BTreeMap<String, String>;
 
 /// Whether members can have different values for a setting. That includes paths, such as certificates that are named
 /// after their host, and the bootstrap method, which differs for a member that joined later.
-fn is_member_specific(name: &str) -> bool {
+pub fn is_member_specific(name: &str) -> bool {
     ["name", "initial-cluster", "initial-cluster-state"].contains(&name)
         || name.starts_with("discovery")
         || ["-urls", "-dir", "-file"].iter().any(|suffix| name.ends_with(suffix))

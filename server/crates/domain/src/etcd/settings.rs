@@ -1,10 +1,12 @@
 //! etcd's server settings under their flag names: which releases have them, which values they accept, and what replaces
 //! them.
 
+mod defaults;
 mod table;
 mod translate;
 mod value;
 
+pub use defaults::default_value;
 pub use translate::{Translation, translate};
 pub use value::{Value, is_true};
 

@@ -15,7 +15,7 @@ pub use inspection::{
 };
 pub use log::{LIFECYCLE_PATTERN, LogLine, crashes, exit_reason, fatal_line, reports_damaged_database};
 pub use network::{LinkFault, LinkLayer, link_cause};
-pub use rules::{ExpectedMemberState, causes};
+pub use rules::{ExpectedMemberState, causes, pending_settings};
 pub use trial::Trial;
 
 use crate::clusters::config::Settings;

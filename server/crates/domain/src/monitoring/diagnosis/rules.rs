@@ -5,7 +5,7 @@ use super::inspection::{
 };
 use super::{Cause, CauseKind as Kind, Remedy, Repair, failure};
 use crate::Timestamp;
-use crate::clusters::config::Settings;
+use crate::clusters::config::{PendingSettings, Settings};
 use crate::clusters::{ClusterMemberRecord, is_local_url};
 use crate::etcd::version::Version;
 use crate::monitoring::findings::Severity;
@@ -347,8 +347,7 @@ fn bind_failure_cause(host: &MemberInspection, url: &str) -> Option<Cause> {
     Some(Cause::manual(Kind::PortInUse, format!("{process} is using port {port}"), "Stop that process"))
 }
 
-/// Reports differences between the running member and its next start, because any such change can break a restart.
-fn pending_change_cause(running: &EtcdProcess, next: &NextStartConfig) -> Option<Cause> {
+pub fn pending_settings(running: &EtcdProcess, next: &NextStartConfig) -> PendingSettings {
     let list_items = |value: Option<&String>| -> BTreeSet<String> {
         value.iter().flat_map(|list| list.split(',')).map(|item| item.trim().trim_end_matches('/').to_owned()).collect()
     };
@@ -364,11 +363,19 @@ fn pending_change_cause(running: &EtcdProcess, next: &NextStartConfig) -> Option
             && list_items(before) != list_items(after)
     };
     let names: BTreeSet<&String> = running.settings.keys().chain(next.settings.keys()).filter(differs).collect();
-    let affects_identity =
-        |name: &&String| *name == "name" || ["-urls", "-dir", "-file", "-auth"].iter().any(|end| name.ends_with(end));
-    let mut severity = if names.iter().any(affects_identity) { Severity::Warning } else { Severity::Advice };
+    PendingSettings {
+        names: names.into_iter().cloned().collect(),
+        incomplete: next.changed && !running.all_settings_known,
+    }
+}
+
+/// Reports differences between the running member and its next start, because any such change can break a restart.
+fn pending_change_cause(running: &EtcdProcess, next: &NextStartConfig) -> Option<Cause> {
     // List only the setting names, because reading the values requires the operator role.
-    let mut changes: Vec<String> = names.into_iter().cloned().collect();
+    let mut changes = pending_settings(running, next).names;
+    let affects_identity =
+        |name: &String| name == "name" || ["-urls", "-dir", "-file", "-auth"].iter().any(|end| name.ends_with(end));
+    let mut severity = if changes.iter().any(affects_identity) { Severity::Warning } else { Severity::Advice };
     if let Some((before, after)) = running.version.zip(next.version).filter(|(before, after)| before != after) {
         changes.push(format!("the version ({before} to {after})"));
         if before.major_minor() != after.major_minor() {

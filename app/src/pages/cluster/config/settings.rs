@@ -1,0 +1,90 @@
+//! The table of each setting's value on each member.
+
+use crate::components::display::{Tone, badge};
+use crate::data::BoxedView;
+use crate::format;
+use leptos::prelude::*;
+use quorate_domain::clusters::config::{MemberConfig, is_member_specific};
+use quorate_domain::etcd::settings::default_value;
+use quorate_domain::etcd::version::Version;
+use std::collections::BTreeSet;
+
+const ALWAYS_SHOWN: [&str; 5] = [
+    "quota-backend-bytes",
+    "auto-compaction-mode",
+    "auto-compaction-retention",
+    "heartbeat-interval",
+    "election-timeout",
+];
+
+pub(super) fn table(members: &[MemberConfig], version: Option<Version>) -> AnyView {
+    let members: Vec<&MemberConfig> = members.iter().filter(|member| !member.settings.is_empty()).collect();
+    if members.is_empty() {
+        return ().into_any();
+    }
+
+    let names =
+        members.iter().flat_map(|member| member.settings.keys().chain(&member.pending.names)).map(String::as_str);
+    let others: BTreeSet<_> =
+        names.filter(|name| !ALWAYS_SHOWN.contains(name)).map(|name| (is_member_specific(name), name)).collect();
+    let names = ALWAYS_SHOWN.into_iter().chain(others.into_iter().map(|(_, name)| name));
+    let rows =
+        names.map(|name| row(name, &members, version.and_then(|version| default_value(name, version)))).collect_view();
+
+    let titles =
+        ["Setting"].into_iter().chain(members.iter().map(|member| member.name.as_str())).chain(["Default", "Set in"]);
+    let titles = titles.map(|title| view! { <th scope="col">{title.to_owned()}</th> }.boxed()).collect_view();
+    let changed: Vec<&str> =
+        members.iter().filter(|member| member.pending.incomplete).map(|member| &*member.name).collect();
+    let note = (!changed.is_empty()).then(|| {
+        format!("The files of {} were written after etcd started. etcd reports only some YAML settings, so others may also wait for a restart.", changed.join(", "))
+    });
+    view! {
+        <div class="settings" role="region" aria-label="Settings, table" tabindex="0">
+            <table aria-label="Settings"><thead><tr>{titles}</tr></thead><tbody>{rows}</tbody></table>
+        </div>
+        <p class="muted">{note}</p>
+    }
+    .boxed()
+}
+
+fn row(name: &str, members: &[&MemberConfig], default: Option<&str>) -> AnyView {
+    let values: Vec<Option<&str>> =
+        members.iter().map(|member| member.settings.get(name).map(|setting| &*setting.value).or(default)).collect();
+    let cells = members.iter().zip(&values).map(|(member, value)| {
+        let differs =
+            !is_member_specific(name) && 2 * values.iter().filter(|other| *other == value).count() <= values.len();
+        let is_pending = member.pending.names.iter().any(|pending| pending == name);
+        view! {
+            <td class:muted=!member.settings.contains_key(name)>
+                <code>{display(name, *value)}</code>
+                {differs.then(|| badge(Tone::Risk, "Differs".into()))}
+                {is_pending.then(|| badge(Tone::Info, "Restart pending".into()))}
+            </td>
+        }
+        .boxed()
+    });
+
+    let files: BTreeSet<&str> = members.iter().filter_map(|member| Some(&*member.settings.get(name)?.file)).collect();
+    let files = if files.is_empty() { "Not set".to_owned() } else { Vec::from_iter(files).join(", ") };
+    let cells = cells.collect_view();
+    view! {
+        <tr>
+            <th scope="row"><code>{name.to_owned()}</code></th>
+            {cells}
+            <td class="muted"><code>{display(name, default)}</code></td>
+            <td class="muted">{files}</td>
+        </tr>
+    }
+    .boxed()
+}
+
+fn display(name: &str, value: Option<&str>) -> String {
+    let value = value.unwrap_or("–");
+    match (name, value.parse()) {
+        ("auto-compaction-retention", Ok(0)) => "0 (off)".into(),
+        ("heartbeat-interval" | "election-timeout", Ok(millis)) => format!("{millis} ms"),
+        (_, Ok(bytes @ 1..)) if name.ends_with("-bytes") => format!("{value} ({})", format::bytes(bytes)),
+        _ => value.into(),
+    }
+}
