@@ -18,7 +18,7 @@ use crate::http::cidr::Cidr;
 use crate::http::public_url::PublicUrl;
 use crate::serve::{self, StartError};
 use crate::settings::{Overrides, Settings, parse_listen};
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use quorate_core::audit::{SyslogServer, WebhookUrl};
 use std::io::IsTerminal;
 use std::net::SocketAddr;
@@ -195,12 +195,16 @@ const SYSTEMD_UNIT: &str = include_str!("../quorate.service");
 
 /// The definition of all commands and flags.
 pub fn command() -> clap::Command {
-    Cli::command()
+    // `ctl` accepts the server's global options, but has no use for them.
+    let command = Cli::command();
+    let globals = command.get_arguments().filter(|argument| argument.is_global_set());
+    let hidden: Vec<clap::Arg> = globals.map(|argument| argument.clone().hide(true)).collect();
+    command.mut_subcommand("ctl", |ctl| ctl.args(hidden))
 }
 
 /// Parses the process arguments and runs the command.
 pub fn run() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = Cli::from_arg_matches(&command().get_matches()).unwrap_or_else(|error| error.exit());
     match run_command(cli) {
         Ok(code) => code,
         Err(error) => {

@@ -2,8 +2,10 @@
 
 mod change;
 mod client;
+mod download;
 mod failure;
 mod inventory;
+mod logs;
 mod names;
 mod operation;
 mod print;
@@ -56,6 +58,14 @@ enum CtlCommand {
         /// Print one sample and exit, which is the default unless the output is text on a terminal
         #[arg(long)]
         once: bool,
+    },
+    /// Print the members' logs, merged by time
+    Logs(logs::LogsArgs),
+    /// Download an archive with a cluster's status, logs, metrics and configuration
+    SupportBundle {
+        cluster: String,
+        /// File to download to [default: CLUSTER-support-TIME.tar.gz]
+        file: Option<PathBuf>,
     },
     /// Run the operation that fixes a finding
     Fix {
@@ -173,6 +183,8 @@ impl CtlCommand {
             Self::Status { cluster } => return report::status(client, format, &cluster).await,
             Self::Findings { cluster } => return report::findings(client, format, cluster.as_deref()).await,
             Self::Top { cluster, once } => return top::run(client, format, &cluster, once).await,
+            Self::Logs(logs) => return logs.run(client, format).await,
+            Self::SupportBundle { cluster, file } => return logs::support_bundle(client, format, &cluster, file).await,
             Self::Snapshot(command) => return command.run(client, format).await,
             Self::Operation(command) => return command.run(client, format).await,
             Self::Inventory { selector } => return inventory::run(client, &selector).await,

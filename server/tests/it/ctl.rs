@@ -151,3 +151,17 @@ async fn snapshot_save_writes_a_private_verified_file() {
     assert_eq!(std::fs::read_dir(dir.path()).expect("list").count(), 1);
     assert_contains_all(&ctl.run(0, "snapshot list orders").await.0, &[snapshot["name"].expect_str(), "good"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn support_bundle_is_saved_and_server_options_are_accepted_but_not_listed() {
+    let fixture = Fixture::new().await;
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("bundle.tar.gz");
+    fixture.ctl.run(0, &format!("support-bundle orders {} --data-dir /unused", file.display())).await;
+    assert!(std::fs::read(file).unwrap().starts_with(b"\x1f\x8b"));
+
+    assert_contains_all(&fixture.ctl.run(1, "logs orders").await.1, &["no host is registered"]);
+    for help in ["--help", "member add --help"] {
+        assert!(!fixture.ctl.run(0, help).await.0.contains("--data-dir"));
+    }
+}

@@ -1,6 +1,7 @@
 //! `quorate ctl snapshot`.
 
 use super::client::{Client, POLL_INTERVAL};
+use super::download::{create_temp_file_for, download};
 use super::failure::{Failure, Status};
 use super::names;
 use super::print::{self, Format, table};
@@ -10,10 +11,7 @@ use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::plural::format_bytes;
 use serde_json::json;
-use sha2::{Digest, Sha256};
-use std::io::Write;
 use std::path::{Path, PathBuf};
-use tempfile::NamedTempFile;
 
 const PAGE_SIZE: usize = 200;
 
@@ -107,7 +105,11 @@ async fn save(client: &Client, format: Format, cluster: &str, file: Option<&Path
     let mut text = format!("Saved {} ({})", snapshot.name, format_bytes(snapshot.bytes.0));
     if let Some((path, temp_file)) = file.zip(temp_file) {
         let hint = format!("The snapshot {} is in backup storage.", snapshot.name);
-        download(client, &snapshot, temp_file, path).await.map_err(|failure| failure.with_hint(&hint))?;
+        // The checksum covers the database, so it does not apply to an encrypted file.
+        let sha256 = (!snapshot.encrypted).then_some(snapshot.sha256.as_str());
+        download(client, &format!("/snapshots/{}/file", snapshot.id), sha256, temp_file, path)
+            .await
+            .map_err(|failure| failure.with_hint(&hint))?;
         text = format!("{text} to {}", path.display());
         if snapshot.encrypted {
             print::stderr("The file is encrypted. Decrypt it with `age -d`.");
@@ -115,37 +117,4 @@ async fn save(client: &Client, format: Format, cluster: &str, file: Option<&Path
     }
     format.show(&snapshot, &text)?;
     Ok(())
-}
-
-/// Creates a private temporary file that can be renamed to `path`.
-fn create_temp_file_for(path: &Path) -> Result<NamedTempFile, Failure> {
-    let context = format!("Cannot write {}", path.display());
-    if path.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
-        return Err(Failure::error(format!("{context}: not a regular file")));
-    }
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    NamedTempFile::new_in(directory).map_err(|error| Failure::with_cause(&context, &error))
-}
-
-async fn download(
-    client: &Client,
-    snapshot: &Snapshot,
-    mut temp_file: NamedTempFile,
-    path: &Path,
-) -> Result<(), Failure> {
-    let context = format!("Cannot download the snapshot to {}", path.display());
-    let mut response = client.download(&format!("/snapshots/{}/file", snapshot.id)).await?;
-    let mut hash = Sha256::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| Failure::with_cause(&context, &error))? {
-        hash.update(&chunk);
-        temp_file.write_all(&chunk).map_err(|error| Failure::with_cause(&context, &error))?;
-    }
-    // The checksum covers the database, so it does not apply to an encrypted file.
-    if !snapshot.encrypted && format!("{:x}", hash.finalize()) != snapshot.sha256 {
-        return Err(Failure::error(format!("{context}: SHA-256 checksum mismatch")));
-    }
-    temp_file.as_file().sync_all().map_err(|error| Failure::with_cause(&context, &error))?;
-    temp_file.persist(path).map_err(|error| Failure::with_cause(&context, &error.error))?;
-    let synced = std::fs::File::open(path.with_file_name(".")).and_then(|directory| directory.sync_all());
-    synced.map_err(|error| Failure::with_cause(&context, &error))
 }
