@@ -12,8 +12,19 @@ test("advice is dismissed and shown again, and a threshold is changed", async ({
   const panel = page.getByRole("region", { name: "Findings" });
   const version = panel.getByRole("listitem").filter({ hasText: "Known issues in this etcd version" });
   try {
+    await page.setViewportSize({ width: 1440, height: 800 });
+    for (const name of ["Members", "Cluster map"]) await expect(page.getByRole("region", { name, exact: true })).toBeInViewport({ ratio: 1 });
+    await expect(version).toHaveCount(0);
+    await panel.getByRole("button", { name: "Show advice" }).click();
     await expect(version).toContainText("Advice");
     await shotsWideAndNarrow(page, "findings-advice");
+
+    await panel.getByRole("button", { name: "Schedule daily snapshots" }).click();
+    await expect(page.getByText("Snapshots are scheduled")).toBeVisible();
+    const [schedule] = await server.api.get(`/clusters/${cluster.id}/schedules`);
+    expect(JSON.stringify(schedule)).toContain("0 2 * * *");
+    await server.api.call("DELETE", `/clusters/${cluster.id}/schedules/${schedule.id}`);
+
     await version.getByRole("button", { name: "Dismiss" }).click();
     await expect(version).toHaveCount(0);
     await panel.getByRole("button", { name: "Show dismissed (1)" }).click();

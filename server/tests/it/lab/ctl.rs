@@ -24,6 +24,7 @@ async fn soak_ctl_member_restart_inventory_and_restore_commands_work_on_a_real_c
     let restart = ctl.json(0, "restart --selector env=prod --yes").await;
     assert_eq!((&restart["kind"], &restart["state"]), (&json!("rolling_restart"), &json!("done")));
     ctl.run(0, "status demo").await;
+    assert!(ctl.run(0, "logs demo").await.0.contains(" info ready to serve client requests"));
 
     let dir = tempfile::tempdir().expect("directory");
     let file = dir.path().join("etcd.json");

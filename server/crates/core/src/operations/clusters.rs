@@ -17,7 +17,12 @@ impl Operations {
     /// Reads the configuration of each member from its host, and reports any drift.
     pub async fn configurations(&self, permit: &Permit<act::CheckHosts>) -> Result<Vec<MemberConfig>, CoreError> {
         let id = permit.cluster()?;
-        Ok(self.engine()?.configurations(id).await?)
+        let mut members = self.engine()?.configurations(id).await?;
+        self.engine()?
+            .planner()
+            .add_pending_settings(&self.clusters.load_cluster_record(id).await?, &mut members)
+            .await;
+        Ok(members)
     }
 
     /// Inspects the data of all reachable members of a cluster without quorum, and reports what each recovery option

@@ -42,7 +42,9 @@ pub(super) async fn plan(planner: &Planner, mut params: AdoptParams) -> Result<P
         return Err(PlanError::field("name", message));
     }
     let inspection = inspect::inspect_cluster(planner, &mut params).await?;
-    build_plan(&params, &inspection)
+    let mut plan = build_plan(&params, &inspection)?;
+    plan.checks.extend(super::install_cluster::backup_check(planner, params.daily_backup).await);
+    Ok(plan)
 }
 
 fn build_plan(params: &AdoptParams, inspection: &ClusterInspection) -> Result<Plan, PlanError> {

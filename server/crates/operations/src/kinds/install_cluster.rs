@@ -29,7 +29,7 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
     let mut checks = survey.checks(&params, &hosts);
     checks.extend(release.checks.iter().cloned());
     checks.extend(same_machine_checks(&hosts));
-    checks.extend(backup_check(planner, &params).await);
+    checks.extend(backup_check(planner, params.daily_backup).await);
     let target = target(&params);
     Ok(Plan {
         cluster_name: params.name.clone(),
@@ -68,8 +68,8 @@ pub(super) async fn inspect(planner: &Planner, params: InstallParams) -> Result<
     Ok(InstallInspection { params, hosts, survey, release })
 }
 
-pub(super) async fn backup_check(planner: &Planner, params: &InstallParams) -> Option<Check> {
-    if !params.daily_backup {
+pub(super) async fn backup_check(planner: &Planner, daily_backup: bool) -> Option<Check> {
+    if !daily_backup {
         return None;
     }
     let problem = planner.snapshots.backup_storage_problem().await?;

@@ -44,7 +44,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     let hosts = inspection.hosts.iter().zip(&inspection.survey.hosts);
     let staging = join_all(hosts.map(|(host, surveyed)| staging_space_check(host, surveyed, &snapshot))).await;
     plan.checks.extend(staging.into_iter().flatten());
-    plan.checks.extend(install_cluster::backup_check(planner, &params.install).await);
+    plan.checks.extend(install_cluster::backup_check(planner, params.install.daily_backup).await);
     Ok(plan)
 }
 

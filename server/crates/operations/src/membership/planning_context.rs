@@ -128,11 +128,13 @@ impl PlanningContext {
         );
         let hosts = join_all(record.members.iter().map(|member| planner.host_of(member))).await;
         let hosts = hosts.into_iter().collect::<Result<Vec<_>, StoreError>>()?;
-        let members = join_all(list.members.iter().zip(&roster.members).map(|(listed, state)| {
+        let mut members = join_all(list.members.iter().zip(&roster.members).map(|(listed, state)| {
             let (record, host) = find_record(&record, &hosts, listed).unzip();
             inspect_member(planner, listed.clone(), state.clone(), record.cloned(), host.flatten().cloned())
         }))
         .await;
+        members.sort_by_key(ClusterMember::name);
+
         let is_listed = |m: &ClusterMemberRecord| members.iter().any(|s| s.record.as_ref().is_some_and(|r| r == m));
         let removed_externally =
             record.members.iter().filter(|m| observation.is_ok() && !is_listed(m)).map(|m| m.name.clone()).collect();
