@@ -130,8 +130,11 @@ impl Planner {
             return Err(failed_diagnosis("sudo rejected the stored password".into()));
         }
         // An SSH connection appears open for some seconds after its host goes down, so test it with a short deadline.
-        let ping = connection.run(quorate_remote::Command::new(["true"]).deadline(CONNECT_TIMEOUT)).await;
-        ping.map_err(|error| unreachable(error.to_string()))?;
+        let ping = connection.run(quorate_remote::Command::new(["true"]).root().deadline(CONNECT_TIMEOUT)).await;
+        ping.map_err(|error| match error.is_unreachable() {
+            true => unreachable(error.to_string()),
+            false => failed_diagnosis(error.to_string()),
+        })?;
         let read = probe::read(&connection, member, down, self.environment.now()).await;
         let (config, facts, inspection) = read.map_err(|error| failed_diagnosis(error.to_string()))?;
         Ok((InspectedHost { summary, connection: Some(connection), config, facts }, inspection))

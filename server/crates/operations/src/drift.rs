@@ -24,7 +24,7 @@ use std::time::Duration;
 pub(crate) struct ServiceState {
     pub enabled: bool,
     pub version: Option<Version>,
-    /// The files that the console installed. Empty in an adopted cluster, whose unit can have any content.
+    /// The files that the console installed. Empty if they are intact, and in an adopted cluster.
     pub installed: Vec<InstalledFile>,
 }
 
@@ -238,8 +238,12 @@ async fn read_service(
     let Some(host) = &member.connection else {
         return Err(member.host_access.clone().err().unwrap_or_else(|| "host unreachable".into()));
     };
-    if context.record.adopted {
-        return read_adopted_service(host, member).await;
+    // Gathering all facts is expensive, and needed only to repair the installed files.
+    let files = member.config.iter().flat_map(MemberConfig::files);
+    let is_intact = files.clone().any(|file| file.role == FileRole::Unit && file.text == UNIT)
+        && files.clone().any(|file| file.path == DROP_IN_PATH && file.text == DROP_IN_CONTENT);
+    if context.record.adopted || is_intact {
+        return read_version_and_boot_state(host, member).await;
     }
     let recorded_dir = member.record.as_ref().map(|r| r.data_dir.as_str()).filter(|dir| !dir.is_empty());
     let (client, peer) = context.ports();
@@ -254,7 +258,7 @@ async fn read_service(
     Ok(ServiceState { enabled: etcd.unit_enabled, version: etcd.binary_version, installed })
 }
 
-async fn read_adopted_service(host: &Host, member: &ClusterMember) -> Result<ServiceState, CallError> {
+async fn read_version_and_boot_state(host: &Host, member: &ClusterMember) -> Result<ServiceState, CallError> {
     let mut binary = member.config.as_ref().map_or("true", |config| config.binary.as_str()).to_owned();
     if member.layout().is_containerized() {
         binary = format!("/proc/{}/exe", member.service().status(host).await?.pid);

@@ -28,6 +28,8 @@ const PING_AFTER_IDLE: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a shell may be idle before it is closed. It would otherwise keep the connection open forever.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Most commands end within this time, so waiting for the shell is cheaper than another session with sudo.
+const SHORT_COMMAND: Duration = Duration::from_millis(150);
 const START_BACKOFF: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -36,6 +38,7 @@ pub(crate) struct RootShells {
     /// The earliest time at which a root shell may start. `None` until sudo has succeeded for a command in a separate
     /// session. Otherwise a failing sudo would be tried twice: for the shell, and in the session that diagnoses it.
     earliest_start: Mutex<Option<Instant>>,
+    locked_at: Mutex<Option<Instant>>,
 }
 
 /// Holds the shell while it is not running a command.
@@ -74,6 +77,15 @@ impl RootShells {
         }
     }
 
+    /// Waits for the shell, unless it runs a long command.
+    async fn lock(&self) -> Option<tokio::sync::MutexGuard<'_, Option<RootShell>>> {
+        let locked_at = || self.locked_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let patience = SHORT_COMMAND.saturating_sub(locked_at().map_or(Duration::ZERO, |at| at.elapsed()));
+        let slot = timeout(patience, self.slot.lock()).await.ok()?;
+        *locked_at() = Some(Instant::now());
+        Some(slot)
+    }
+
     fn may_start(&self) -> bool {
         self.earliest_start.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|from| from <= Instant::now())
     }
@@ -92,7 +104,7 @@ impl Host {
     /// and the command runs until its own timeout.
     pub(crate) async fn run_in_root_shell(&self, command: &Command) -> Result<Output, RootShellError> {
         let shells = &self.root_shells;
-        let mut slot = shells.slot.try_lock().map_err(|_| RootShellError::NotStarted)?;
+        let mut slot = shells.lock().await.ok_or(RootShellError::NotStarted)?;
         let mut shell = match slot.take() {
             Some(mut existing) => {
                 if !existing.is_responsive().await {
@@ -219,8 +231,7 @@ fn request(command: &Command, marker: &str) -> Vec<u8> {
     let bytes = command.stdin.as_ref().map_or(0, Vec::len);
     let mut text = format!("{marker} {} {} {bytes}\n", timeout_arg(command.deadline), command.argv.len());
     for arg in &command.argv {
-        text.push_str(&arg.replace('\\', "\\\\").replace('\n', "\\n"));
-        text.push('\n');
+        text += &format!("{}\n{arg}\n", arg.matches('\n').count());
     }
     text.into_bytes()
 }

@@ -15,8 +15,11 @@ show() {
   for path; do
     [ -f "$path" ] || continue
     case $shown in *"<$path>"*) continue ;; *) shown="$shown<$path>" ;; esac
-    real=$(realpath -- "$path")
-    printf '%s\0' "$path" "$real" "$(stat --format='%U %G %a' -- "$real")" "$(packaged "$real" && echo yes)"
+    real=$path part=$path is_packaged=''
+    while [ "$part" != "${part%/*}" ] && [ ! -L "$part" ]; do part=${part%/*}; done
+    case $part:$path in ?*:* | *//* | */.*) real=$(realpath -- "$path") ;; esac
+    ! packaged "$real" || is_packaged=yes
+    printf '%s\0' "$path" "$real" "$(stat --format='%U %G %a' -- "$real")" "$is_packaged"
     tr -d '\000' <"$real" || exit
     printf '\0'
   done
@@ -29,10 +32,12 @@ case $mode in
     done <<END
 $properties
 END
-    printf '%s\0' "$(uname -n)" "$(cat /etc/machine-id)" "$(id -gn -- "${user:-root}")" \
-      "$(getent passwd -- "${user:-root}" | cut -d: -f6)" \
-      "$(PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin; command -v etcd)" \
-      "$(systemctl --version 2>/dev/null | sed -n '1s/^systemd \([0-9]*\).*/\1/p')"
+    read -r hostname </proc/sys/kernel/hostname
+    read -r machine_id </etc/machine-id
+    account=$(getent passwd -- "${user:=root}") systemd=$(systemctl --version)
+    account=${account%:*} systemd=${systemd#systemd } etcd=''
+    for path in /usr/bin /usr/sbin /usr/local/bin /usr/local/sbin; do [ ! -x $path/etcd ] || etcd=$path/etcd; done
+    printf '%s\0' "$hostname" "$machine_id" "$(id -gn -- "$user")" "${account##*:}" "$etcd" "${systemd%%[!0-9]*}"
     # systemd lists a new drop-in only after a reload.
     show "$fragment" "/etc/systemd/system/$1.d/"*.conf $drop_ins
     case $source in *.container) show "$source" "$source.d/"*.conf ;; esac ;;

@@ -70,7 +70,9 @@ pub(super) async fn read(
     now: Timestamp,
 ) -> Result<(Option<MemberConfig>, RepairFacts, MemberInspection), CallError> {
     let service = service::of(&member.layout);
-    let (config, status) = tokio::join!(MemberConfig::try_read_layout(host, &member.layout), service.status(host));
+    // Commands that run one after the other share the root shell.
+    let config = MemberConfig::try_read_layout(host, &member.layout).await;
+    let status = service.status(host).await;
     let mut unverified = None;
     let (status, config) = match config {
         Ok(config) => (status?, Ok(config)),
@@ -90,7 +92,8 @@ pub(super) async fn read(
             .filter(|config| uses_tls(config, "listen-client-urls") || uses_tls(config, "listen-peer-urls"))?;
         Some(TlsFiles::read(host, &config.outside_sandbox()).await)
     };
-    let (output, tls) = tokio::join!(host.run_ok(command(member, config.as_ref().ok(), &status)), read_tls);
+    let output = host.run_ok(command(member, config.as_ref().ok(), &status)).await;
+    let tls = read_tls.await;
     let probe_output = ProbeOutput::parse(&output?.text());
 
     let pid: Option<u32> = probe_output.get("pid").parse().ok();

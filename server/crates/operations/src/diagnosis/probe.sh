@@ -122,7 +122,8 @@ if command -v selinuxenabled >/dev/null && selinuxenabled; then
     grep 'avc: *denied.*etcd.*permissive=0' | tail -n 1)"
 fi
 
-[ "$(cat /proc/sys/net/ipv4/ip_nonlocal_bind)" = 1 ] || say addresses "$(ip -o address)"
+read -r nonlocal_bind </proc/sys/net/ipv4/ip_nonlocal_bind
+[ "$nonlocal_bind" = 1 ] || say addresses "$(ip -o address)"
 say listeners "$(ss -Hltnp)"
 
 while [ ! -e "$data/" ] && [ "$data" != "${data%/*}" ]; do data=${data%/*}; done
