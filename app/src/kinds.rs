@@ -3,7 +3,7 @@
 use crate::routes;
 use quorate_domain::keys::Key;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::{Action, ClusterId, MemberId};
+use quorate_domain::{ClusterId, MemberId};
 
 /// The type of page that collects the parameters of an operation kind.
 pub(crate) enum EntryPoint {
@@ -101,16 +101,6 @@ pub(crate) fn kind_for_wizard_path(path: &str) -> Option<OperationKind> {
 /// Returns the path of the page that reviews the plan of `kind` with these parameters.
 pub(crate) fn review_path(id: &ClusterId, kind: OperationKind, params: &serde_json::Value) -> String {
     format!("/clusters/{id}/change/{}/all?params={}", kind.name(), routes::escape(&params.to_string()))
-}
-
-/// Returns the permission that a user needs for the UI to offer `kind`.
-pub(crate) fn permission(kind: OperationKind) -> Action {
-    let properties = kind.properties();
-    match kind {
-        OperationKind::UndoChanges => Action::ReadSnapshots,
-        _ if properties.changes_keys => Action::WriteKeys,
-        _ => properties.class.action(),
-    }
 }
 
 #[cfg(test)]

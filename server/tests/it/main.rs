@@ -22,6 +22,7 @@ mod many_hosts;
 mod members;
 mod notifications;
 mod openapi;
+mod operation_reference;
 mod point_in_time;
 mod requests;
 mod s3;

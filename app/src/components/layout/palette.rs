@@ -119,7 +119,7 @@ fn cluster_entries(rights: &Rights, id: &ClusterId, name: &str) -> Vec<PaletteEn
         (Action::ViewOperations, "operations", "Page", routes::cluster_operations(id)),
     ];
     let actions = OperationKind::ALL.iter().filter_map(|&kind| {
-        Some((kinds::permission(kind), kinds::entry_point(kind).1?, ACTION_KIND, kinds::path(id, kind, None)))
+        Some((kind.permission(), kinds::entry_point(kind).1?, ACTION_KIND, kinds::path(id, kind, None)))
     });
     let allowed = subpages.into_iter().chain(actions).filter(|(action, ..)| rights.allows(*action, &scope));
     allowed.map(|(_, label, kind, href)| palette_entry(format!("{name}: {label}"), kind, href)).collect()

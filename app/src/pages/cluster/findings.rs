@@ -215,7 +215,7 @@ impl FindingActions {
         if finding.code == FindingCode::NoBackup {
             return self.may(Action::ManageSnapshots).then(|| self.schedule_button());
         }
-        let kind = OperationKind::parse(finding.fix.as_deref()?).filter(|kind| self.may(kinds::permission(*kind)))?;
+        let kind = OperationKind::parse(finding.fix.as_deref()?).filter(|kind| self.may(kind.permission()))?;
         if let Some(reason) = self.capabilities.refusal(kind) {
             let text = format!("Not available: {}. {reason}", kind.label());
             return (finding.severity > Severity::Advice).then(|| view! { <p class="muted">{text}</p> }.boxed());

@@ -46,7 +46,7 @@ fn start_operation_button(
     button_variant: ButtonVariant,
     label: &'static str,
 ) -> AnyView {
-    if !Session::get().can_in(Some(id), kinds::permission(kind)) {
+    if !Session::get().can_in(Some(id), kind.permission()) {
         return ().into_any();
     }
     let (capabilities, path) = (Capabilities::get(), kinds::path(id, kind, None));

@@ -191,7 +191,7 @@ impl ChangeList {
     }
 
     fn undo_link(self, range: &ChangeRange) -> Option<AnyView> {
-        let kind = OperationKind::parse("undo_changes").filter(|kind| self.recording.can(kinds::permission(*kind)))?;
+        let kind = OperationKind::parse("undo_changes").filter(|kind| self.recording.can(kind.permission()))?;
         let current = self.recording.status.get_untracked().windows.pop().map(|window| window.timeline);
         // Undo detects later changes by revision number, and a restore can reuse those numbers for different changes.
         if range.timeline.is_some() && range.timeline != current {

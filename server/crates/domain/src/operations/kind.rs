@@ -255,6 +255,17 @@ impl OperationParams {
     }
 }
 
+impl OperationKind {
+    /// The permission that decides who is offered this kind.
+    pub fn permission(self) -> crate::Action {
+        match self {
+            Self::UndoChanges => crate::Action::ReadSnapshots,
+            _ if self.properties().changes_keys => crate::Action::WriteKeys,
+            _ => self.properties().class.action(),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -55,7 +55,7 @@ incidents! {
         ..BASE
     };
     soak_noisy_disk: Incident {
-        lab: (0, &["slowdisk", "60"]),
+        lab: (0, &["slowdisk", "200"]),
         on_leader: "job culprit 'for i in {1..16}; do dd if=/dev/zero of=/var/lib/backup$i bs=4k oflag=direct,dsync & done; wait'",
         code: "slow_fsync",
         evidence: &["dd in culprit.service"],
