@@ -4,6 +4,8 @@ import { languageOf } from "./editor-languages.js";
 import * as lib from "./vendor/codemirror/codemirror.js";
 
 const { EditorState, EditorView, tags } = lib;
+/** Copying a longer text to the page would delay each key, so its edits are reported in a pause. */
+const LARGE_VALUE = 100_000;
 
 const colors = lib.HighlightStyle.define([
   { tag: [tags.propertyName, tags.definition(tags.propertyName)], color: "var(--accent-text)" },
@@ -49,6 +51,7 @@ class ValueEditor extends HTMLElement {
   /** A byte order mark stays outside the document, where no parser and no edit meets it. */
   #mark = "";
   #view;
+  #unreported;
   #language;
   #settings = new lib.Compartment();
   #status = element("span", { part: "status", ariaLive: "polite" });
@@ -65,6 +68,10 @@ class ValueEditor extends HTMLElement {
     const find = element("button", { part: "button", textContent: "Find", onclick: () => lib.openSearchPanel(this.#view) });
     bar.append(this.#status, this.#formatButton, find);
     this.attachShadow({ mode: "open" }).append(bar);
+
+    // A save needs the latest text.
+    this.shadowRoot.addEventListener("focusout", () => this.#report());
+    this.addEventListener("keydown", (event) => (event.ctrlKey || event.metaKey) && this.#report());
   }
 
   get value() {
@@ -96,17 +103,25 @@ class ValueEditor extends HTMLElement {
     this.#view?.dispatch({ effects: this.#settings.reconfigure(this.#configure()) });
   }
 
+  #report() {
+    if (!this.#unreported || !this.#view) return;
+    this.#unreported = clearTimeout(this.#unreported);
+    this.#text = this.#mark + this.#view.state.doc.toString();
+    this.dispatchEvent(new Event("change"));
+  }
+
   #newState() {
     const report = EditorView.updateListener.of(({ docChanged, state }) => {
       if (!docChanged) return;
-      this.#text = this.#mark + state.doc.toString();
-      this.dispatchEvent(new Event("change"));
+      clearTimeout(this.#unreported);
+      this.#unreported = setTimeout(() => this.#report(), 300);
+      if (state.doc.length < LARGE_VALUE) this.#report();
     });
     return EditorState.create({ doc: this.#body, extensions: [common, report, this.#settings.of(this.#configure())] });
   }
 
   #configure() {
-    const { label, syntax, error = "", readonly } = this.dataset;
+    const { label, syntax, error, hint = "", readonly } = this.dataset;
     this.#language = languageOf(syntax, this.#body);
     this.#formatButton.hidden = Boolean(readonly) || !this.#language;
     this.#status.textContent = "";
@@ -118,7 +133,7 @@ class ValueEditor extends HTMLElement {
       EditorView.contentAttributes.of({
         tabindex: "0",
         "aria-label": label,
-        "aria-description": error,
+        "aria-description": error ?? hint,
         "aria-invalid": String(Boolean(error)),
       }),
       this.#language?.support ?? [],

@@ -18,13 +18,6 @@ test("advice is dismissed and shown again, and a threshold is changed", async ({
     await panel.getByRole("button", { name: "Show advice" }).click();
     await expect(version).toContainText("Advice");
     await shotsWideAndNarrow(page, "findings-advice");
-
-    await panel.getByRole("button", { name: "Schedule daily snapshots" }).click();
-    await expect(page.getByText("Snapshots are scheduled")).toBeVisible();
-    const [schedule] = await server.api.get(`/clusters/${cluster.id}/schedules`);
-    expect(JSON.stringify(schedule)).toContain("0 2 * * *");
-    await server.api.call("DELETE", `/clusters/${cluster.id}/schedules/${schedule.id}`);
-
     await version.getByRole("button", { name: "Dismiss" }).click();
     await expect(version).toHaveCount(0);
     await panel.getByRole("button", { name: "Show dismissed (1)" }).click();
@@ -81,4 +74,15 @@ test("findings name the causes of two faults, and their buttons repair them", as
   await repair("Restart not safe");
   await repair("Member down");
   await expect(health).toHaveText("Healthy: 3 of 3 voters, can lose 1");
+});
+
+test("one click schedules daily snapshots", async ({ page, console: server, cluster }) => {
+  await logIn(page, server.logins.admin);
+  await open(page, `/clusters/${cluster.id}`);
+  await page.getByRole("button", { name: "Show advice" }).click();
+  await page.getByRole("button", { name: "Schedule daily snapshots" }).click();
+  await expect(page.getByText("Snapshots are scheduled")).toBeVisible();
+  const [schedule] = await server.api.get(`/clusters/${cluster.id}/schedules`);
+  expect(JSON.stringify(schedule)).toContain("0 2 * * *");
+  await server.api.call("DELETE", `/clusters/${cluster.id}/schedules/${schedule.id}`);
 });

@@ -103,7 +103,7 @@ test("a value of 1.4 MB is opened, changed and saved, and etcd rejects a larger 
     await open(page, deepLink(cluster, "/large/a"));
     await expect(detail(page).getByText(/^Value truncated\. Full size: .*\.$/)).toBeVisible();
     await detail(page).getByRole("button", { name: "Edit" }).click();
-    await expect.poll(() => editor(page).evaluate((field) => (field as HTMLTextAreaElement).value.length)).toBe(large.length);
+    await expectEditorText(editor(page), large);
     await editor(page).fill("x".repeat(1_600_000));
     await expect(detail(page).getByRole("status").filter({ hasText: "unless --max-request-bytes is raised" })).toBeVisible();
     await detail(page).getByRole("button", { name: "Save", exact: true }).click();
@@ -213,7 +213,7 @@ test("a deletion is undone, a version restored, changes are watched, and a key i
     await tree(page).getByTitle("/undo/long", { exact: true }).click();
     await expect(detail(page).getByText(/^Value truncated\. Full size: .*\.$/)).toBeVisible();
     await detail(page).getByRole("button", { name: "Load all" }).click();
-    await expect.poll(() => value.evaluate((shown) => shown.textContent!.length)).toBe(long.length);
+    await expectEditorText(value, long);
   } finally {
     wipe(cluster, "/undo/");
   }

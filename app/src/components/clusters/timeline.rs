@@ -99,8 +99,8 @@ pub(crate) fn tone(kind: ClusterEventKind) -> Tone {
     use ClusterEventKind as K;
     match kind {
         K::QuorumLost | K::LeaderLost => Tone::Bad,
-        K::MemberLost | K::AlarmRaised => Tone::Risk,
-        K::MemberBack | K::AlarmCleared | K::QuorumBack => Tone::Ok,
+        K::MemberLost | K::MemberIsolated | K::AlarmRaised => Tone::Risk,
+        K::MemberBack | K::MemberRejoined | K::AlarmCleared | K::QuorumBack => Tone::Ok,
         K::LeaderChanged | K::MemberAdded | K::MemberRemoved | K::MemberPromoted | K::RuleChanged => Tone::Info,
     }
 }

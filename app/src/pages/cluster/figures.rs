@@ -68,7 +68,7 @@ pub(super) fn panel(cluster: ClusterSignal) -> AnyView {
     });
     let sparkline = move |index: usize| {
         let path = move || latest.with(|figures| Some(figures.as_ref()?.sparklines[index].clone()));
-        let svg = view! { <svg class="sparkline" viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true"><path d=move || path()></path></svg> };
+        let svg = view! { <svg class="sparkline" viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true"><path d=path></path></svg> };
         Some(svg.boxed())
     };
     let may_view_backups = Session::get().can_in(Some(&id), Action::ViewSnapshots);

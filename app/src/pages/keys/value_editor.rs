@@ -10,6 +10,7 @@ pub(super) fn syntax_options() -> Vec<(String, String)> {
 
 pub(super) fn value_editor(
     label: &'static str,
+    hint: &'static str,
     text: RwSignal<String>,
     syntax: Signal<String>,
     error: Signal<Option<String>>,
@@ -20,11 +21,13 @@ pub(super) fn value_editor(
             <span class="editor-label">{label}</span>
             <value-editor
                 data-label=label
+                data-hint=hint
                 data-syntax=move || syntax.get()
                 data-error=move || error.get()
                 prop:value=move || text.get()
                 on:change=move |event: leptos::ev::Event| text.set(event_target_value(&event))
             ></value-editor>
+            <p class="field-hint" hidden=hint.is_empty()>{hint}</p>
             <p class="field-error" aria-live="polite">{move || error.get()}</p>
         </div>
     }

@@ -313,10 +313,14 @@ pub enum ClusterEventKind {
     LeaderChanged,
     /// The cluster has no leader.
     LeaderLost,
-    /// A member became unreachable, or lost contact with the leader.
+    /// A member became unreachable.
     MemberLost,
-    /// A member became reachable again, or follows the leader again.
+    /// A member became reachable again.
     MemberBack,
+    /// A reachable member lost contact with the leader.
+    MemberIsolated,
+    /// A member follows the leader again.
+    MemberRejoined,
     /// A member was added.
     MemberAdded,
     /// A member was removed.

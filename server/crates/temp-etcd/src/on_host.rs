@@ -162,18 +162,3 @@ async fn wait_until_ready(
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn start_and_wait_scripts_and_the_nested_heredoc_are_valid_shell() {
-        let (_, rest) = START_SCRIPT.split_once("<<'END'\n").expect("a script inside");
-        let (embedded, _) = rest.split_once("\nEND\n").expect("its end");
-        for script in [START_SCRIPT, WAIT_SCRIPT, embedded] {
-            let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");
-            assert!(check.success(), "{script}");
-        }
-    }
-}

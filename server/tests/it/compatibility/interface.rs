@@ -39,11 +39,24 @@ const NON_OPENAPI_ROUTES: [&str; 16] = [
 
 /// The differences that would break a program written against `released`.
 pub fn breaking_changes(released: &Facts, current: &Facts) -> Vec<String> {
-    let removed = released.difference(current).filter(|fact| !fact.contains(" requires "));
+    let removed =
+        released.difference(current).filter(|fact| !fact.contains(" requires ") && !has_gained_fields(fact, current));
     let required = current
         .difference(released)
         .filter(|fact| fact.split_once(" requires ").is_some_and(|(subject, _)| released.contains(subject)));
     removed.map(|fact| format!("removed: {fact}")).chain(required.map(|fact| format!("new: {fact}"))).collect()
+}
+
+/// Whether `fact` is the default of an object that now has more fields, and the same value in each released one.
+fn has_gained_fields(fact: &str, current: &Facts) -> bool {
+    fn parse(fact: &str) -> Option<(&str, serde_json::Map<String, serde_json::Value>)> {
+        let (subject, default) = fact.split_once(" defaults to ")?;
+        Some((subject, serde_json::from_str(default).ok()?))
+    }
+
+    let Some((subject, old)) = parse(fact).filter(|(_, old)| !old.is_empty()) else { return false };
+    let mut defaults = current.iter().filter_map(|fact| parse(fact));
+    defaults.any(|(other, new)| other == subject && old.iter().all(|(field, value)| new.get(field) == Some(value)))
 }
 
 fn add_command_facts(command_path: &str, command: &clap::Command, facts: &mut Facts) {

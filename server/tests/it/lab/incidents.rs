@@ -353,6 +353,7 @@ async fn soak_network_partition_and_changed_etcd_root_password_each_raise_a_find
     lab.partition(cluster.host(index), &others).await;
     let finding = cluster.wait_for_finding(|finding| finding["cause"] == "peer_network").await;
     assert!(text(&finding["evidence"]).contains(&format!("{}:2380", others[0].address)) && finding["fix"].is_null());
+    assert!(cluster.get("/events").await.to_string().contains("member_isolated"));
     lab.heal(cluster.host(index)).await;
     cluster.wait_healthy(3).await;
 

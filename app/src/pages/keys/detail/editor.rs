@@ -53,8 +53,7 @@ fn form(selected: SelectedKey, draft: ValueDraft, task: RequestTask) -> AnyView 
     view! {
         <form class="form key-form" on:submit=submit on:keydown=keydown>
             {gzip_note}
-            {value_editor(label, draft.text, draft.syntax.into(), value_error)}
-            <p class="field-hint" hidden=hint.is_empty()>{hint}</p>
+            {value_editor(label, hint, draft.text, draft.syntax.into(), value_error)}
             <p class="muted" class:tone-risk=move || size.with(|(_, large)| *large) role="status">{move || size.with(|(size_label, _)| size_label.clone())}</p>
             <div class="form-grid">
                 {is_text.then(|| view! { <Select label="Validation" name="syntax" value=draft.syntax options=syntax_options()/> })}

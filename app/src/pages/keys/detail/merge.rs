@@ -80,7 +80,7 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
         })}
         <div class="form key-form">
             {merge_controls}
-            {value_editor("Merged", draft.text, draft.syntax.into(), value_error)}
+            {value_editor("Merged", "", draft.text, draft.syntax.into(), value_error)}
             <ProblemBox problem=task.general_error()/>
             <div class="form-actions key-actions">
                 <Button label=label variant=ButtonVariant::Primary busy=task.busy disabled=has_conflicts on_press=save_validated/>

@@ -98,10 +98,10 @@ fn push_reachability_events(previous: &ClusterView, next: &ClusterView, events: 
                 push(events, ClusterEventKind::MemberBack, format!("{name} is reachable{again}"));
             }
             _ if has_lost_leader(previous, before, next, member) => {
-                push(events, ClusterEventKind::MemberLost, format!("{name} lost contact with the leader"));
+                push(events, ClusterEventKind::MemberIsolated, format!("{name} lost contact with the leader"));
             }
             _ if has_lost_leader(next, member, previous, before) => {
-                push(events, ClusterEventKind::MemberBack, format!("{name} follows the leader again"));
+                push(events, ClusterEventKind::MemberRejoined, format!("{name} follows the leader again"));
             }
             _ => {}
         }

@@ -19,7 +19,7 @@ pub struct Activity {
     pub seconds: f64,
     /// The members, sorted by name.
     pub members: Vec<MemberActivity>,
-    /// The busiest clients of each member, most bytes first. Empty without registered hosts.
+    /// The busiest clients of each member, most bytes first and the console last. Empty without registered hosts.
     pub clients: Vec<ClientActivity>,
     /// The prefixes with the most writes, and those with the most written bytes.
     pub prefixes: Vec<KeyActivity>,

@@ -48,11 +48,14 @@ fn sparkline(series: &[MetricSeries], metric: Metric, combine: fn(f64, f64) -> f
     let length = members.clone().map(|series| series.values.len()).min().unwrap_or(0);
     let values = (0..length).map(|minute| members.clone().filter_map(|series| series.values[minute]).reduce(combine));
     let values: Vec<Option<f64>> = values.skip_while(Option::is_none).collect();
+    if values.iter().flatten().count() < 2 {
+        return String::new();
+    }
     let highest = values.iter().flatten().copied().fold(f64::MIN_POSITIVE, f64::max);
 
     let points = values.iter().enumerate().filter_map(|(minute, value)| {
         let command = if minute > 0 && values[minute - 1].is_some() { 'L' } else { 'M' };
-        let x = (100 * minute).checked_div(values.len() - 1)?;
+        let x = 100 * minute / (values.len() - 1);
         Some(format!("{command}{x} {}h0", 100 - ((*value)? / highest * 100.0) as u32))
     });
     points.collect()

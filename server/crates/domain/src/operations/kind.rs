@@ -91,7 +91,7 @@ macro_rules! kinds {
             #[cfg(feature = "openapi")]
             pub fn schemas() -> Vec<(String, utoipa::openapi::RefOr<utoipa::openapi::Schema>)> {
                 use utoipa::{PartialSchema, ToSchema, openapi::{ObjectBuilder, Type}};
-                let table = concat!($("- `", $name, "`: `", stringify!($params), "`\n",)+);
+                let table = [$(format!("- `{}`: `{}`\n", $name, $params::name())),+].concat();
                 let kinds = ObjectBuilder::new().schema_type(Type::String).enum_values(Some([$($name),+]));
                 let kinds = kinds.description(Some(format!("The kinds of operations and their parameters:\n\n{table}")));
                 let mut schemas = vec![("OperationKind".to_owned(), kinds.into())];

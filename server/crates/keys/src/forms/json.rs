@@ -17,6 +17,7 @@ pub(crate) enum Token<'a> {
 }
 
 pub(crate) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
+    let text = without_bom(text);
     let mut position = 0;
     std::iter::from_fn(move || {
         let bytes = text.as_bytes();
@@ -58,13 +59,17 @@ fn string_end(bytes: &[u8], start: usize) -> usize {
 
 /// Whether `text` is a JSON object or array that is shallow enough to display as JSON.
 pub(crate) fn is_document(text: &str) -> bool {
-    text.trim_start().starts_with(['{', '[']) && parse(text).is_ok() && depth(text) <= MAX_DEPTH
+    without_bom(text).trim_start().starts_with(['{', '[']) && parse(text).is_ok() && depth(text) <= MAX_DEPTH
 }
 
 /// Checks that `text` is valid JSON. Numbers of any size are accepted.
 pub(crate) fn parse(text: &str) -> Result<(), serde_json::Error> {
     // serde_json skips ignored values without recursion, so there is no depth limit.
-    serde_json::from_str::<IgnoredAny>(text).map(|_| ())
+    serde_json::from_str::<IgnoredAny>(without_bom(text)).map(|_| ())
+}
+
+fn without_bom(text: &str) -> &str {
+    text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 
 fn depth(text: &str) -> usize {

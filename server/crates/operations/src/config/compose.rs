@@ -251,10 +251,12 @@ mod tests {
     }
 
     #[test]
-    fn bitnami_start_script_is_refused() {
+    fn bitnami_start_script_is_refused_only_with_several_members() {
         let text = "services:\n  etcd:\n    image: bitnami/etcd:3.5\n    volumes: [\"./kv:/bitnami/etcd\"]\n    \
                     environment: [ETCD_DATA_DIR=/bitnami/etcd/data]\n";
-        assert!(project(text, &[]).unwrap_err().contains("Bitnami's start script"));
+        assert_eq!(project(text, &[]).unwrap().path("data-dir").as_deref(), Some("/opt/kv/data"));
+        let several = text.replace("[ETCD_", "['ETCD_INITIAL_CLUSTER=a=http://a:2380,b=http://b:2380', ETCD_");
+        assert!(project(&several, &[]).unwrap_err().contains("Bitnami's start script"));
         let direct = project(&format!("{text}    command: etcd\n"), &[]).unwrap();
         assert_eq!(direct.path("data-dir").as_deref(), Some("/opt/kv/data"));
     }

@@ -308,7 +308,13 @@ fn logged_settings(log: &str) -> Settings {
         };
         Some((name.to_owned(), value))
     };
-    LOGGED_SETTINGS.into_iter().filter_map(setting).collect()
+    let millis = |name: &str| {
+        let duration = fields[name].as_str()?.strip_suffix('s')?;
+        let (number, factor) = duration.strip_suffix('m').map_or((duration, 1000.0), |millis| (millis, 1.0));
+        Some((name.to_owned(), (number.parse::<f64>().ok()? * factor).round().to_string()))
+    };
+    let timeouts = ["heartbeat-interval", "election-timeout"].into_iter().filter_map(millis);
+    LOGGED_SETTINGS.into_iter().filter_map(setting).chain(timeouts).collect()
 }
 
 fn next_start_config(

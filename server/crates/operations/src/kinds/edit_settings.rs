@@ -221,7 +221,7 @@ pub(crate) mod tests {
         };
         let plan = plan_for(&with_alarm("NOSPACE"));
         assert!(plan.can_start(), "{:?}", plan.checks);
-        assert!(plan.warnings.iter().any(|warning| warning.ends_with("alarm disarm")), "{:?}", plan.warnings);
+        assert_eq!(plan.steps.last().unwrap().title, "Disarm the NOSPACE alarm");
         assert!(!plan.effects().any(|effect| matches!(effect, Effect::Canary { .. })));
         assert!(!plan_for(&with_alarm("CORRUPT")).can_start());
         let mut same_quota = with_alarm("NOSPACE");

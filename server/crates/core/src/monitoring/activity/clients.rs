@@ -27,7 +27,7 @@ pub(super) fn identify(
 
     let directory = Directory { samples, host_names, own_sockets };
     let mut clients: Vec<_> = samples.iter().flat_map(|sample| directory.clients(sample)).collect();
-    clients.sort_by(|a, b| traffic(b).total_cmp(&traffic(a)));
+    clients.sort_by(|a, b| a.console.cmp(&b.console).then(traffic(b).total_cmp(&traffic(a))));
     let mut requests: Vec<_> = samples.iter().flat_map(|sample| directory.requests(sample)).collect();
     keep_top(&mut requests, REQUEST_ROWS, &[|group| group.bytes, |group| group.max_seconds]);
     (clients, requests)
