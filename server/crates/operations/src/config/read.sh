@@ -34,7 +34,8 @@ $properties
 END
     read -r hostname </proc/sys/kernel/hostname
     read -r machine_id </etc/machine-id
-    account=$(getent passwd -- "${user:=root}") systemd=$(systemctl --version)
+    user=${user:-root}
+    account=$(getent passwd -- "$user") systemd=$(systemctl --version)
     account=${account%:*} systemd=${systemd#systemd } etcd=''
     for path in /usr/bin /usr/sbin /usr/local/bin /usr/local/sbin; do [ ! -x $path/etcd ] || etcd=$path/etcd; done
     printf '%s\0' "$hostname" "$machine_id" "$(id -gn -- "$user")" "${account##*:}" "$etcd" "${systemd%%[!0-9]*}"
