@@ -18,10 +18,10 @@ function byConsole(scheme) {
 }
 
 /** One install by the shell script, on the same hosts. */
-function byScript(scheme) {
+function byScript(scheme, sync) {
   lab(["wipe", ...NUMBERS]);
   const cluster = NUMBERS.map((number) => `lab${number}=${scheme}://${addressOf(number)}:2380`).join(",");
-  const words = [`${TOP}end2end/lab/install-by-hand.sh`, "bench", "new", cluster, ...NUMBERS.map(String)];
+  const words = ["env", `SYNC=${sync}`, `${TOP}end2end/lab/install-by-hand.sh`, "bench", "new", cluster, ...NUMBERS.map(String)];
   const [program, ...args] = process.getuid() === 0 ? words : ["sudo", "-n", "env", `LAB_DIR=${process.env.LAB_DIR}`, ...words];
   const begun = performance.now();
   const done = spawnSync(program, args, { encoding: "utf8" });
@@ -31,15 +31,17 @@ function byScript(scheme) {
 
 const rows = [];
 for (const [scheme, name] of [["http", "install of 3 members"], ["https", "install of 3 members with mutual TLS"]]) {
-  const ours = [], script = [];
+  const ours = [], script = [], synced = [];
   for (let round = 1; round <= ROUNDS; round += 1) {
     ours.push(await byConsole(scheme));
-    script.push(byScript(scheme));
+    script.push(byScript(scheme, ""));
+    synced.push(byScript(scheme, "1"));
     console.log(`install: ${scheme}, round ${round} of ${ROUNDS}: console ${ours.at(-1).toFixed(2)} s, script ${script.at(-1).toFixed(2)} s`);
   }
   rows.push({
     name, unit: "s", value: median(ours), samples: ROUNDS,
     baseline_name: "parallel shell script", baseline: median(script), ratio_goal: 1.0,
   });
+  rows.push({ ...rows.at(-1), baseline_name: "script with syncs", baseline: median(synced) });
 }
 report("install", rows);

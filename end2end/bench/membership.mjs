@@ -24,8 +24,8 @@ async function byConsole(api, kind, params) {
   return { took, gap };
 }
 
-function script(name, ...args) {
-  const words = [`${TOP}end2end/lab/${name}`, ...args];
+function script(sync, name, ...args) {
+  const words = ["env", `SYNC=${sync}`, `${TOP}end2end/lab/${name}`, ...args];
   const [program, ...rest] = process.getuid() === 0 ? words : ["sudo", "-n", "env", `LAB_DIR=${process.env.LAB_DIR}`, ...words];
   const begun = performance.now();
   const done = spawnSync(program, rest, { encoding: "utf8" });
@@ -34,6 +34,7 @@ function script(name, ...args) {
 }
 
 const ours = { add: [], remove: [], restart: [], lead: [] }, hand = { add: [], remove: [], restart: [] };
+const synced = { add: [], remove: [], restart: [] };
 lab(["up", ALL.length]);
 for (let round = 1; round <= ROUNDS; round += 1) {
   lab(["wipe", ...ALL]);
@@ -48,24 +49,28 @@ for (let round = 1; round <= ROUNDS; round += 1) {
     ours.lead.push(await byConsole(api, "move_leader", { cluster: id }));
     ours.restart.push(await byConsole(api, "rolling_restart", { cluster: id }));
   });
-  lab(["wipe", ...ALL]);
-  const cluster = STAY.map((number) => `lab${number}=http://${addressOf(number)}:2380`).join(",");
-  script("install-by-hand.sh", "bench", "new", cluster, ...STAY.map(String));
-  hand.add.push(script("members-by-hand.sh", "add", String(NEW), STAY.join(" ")));
-  hand.remove.push(script("members-by-hand.sh", "remove", String(NEW), STAY.join(" ")));
-  hand.restart.push(script("members-by-hand.sh", "restart", STAY.join(" ")));
+  for (const [sync, times] of [["", hand], ["1", synced]]) {
+    lab(["wipe", ...ALL]);
+    const cluster = STAY.map((number) => `lab${number}=http://${addressOf(number)}:2380`).join(",");
+    script(sync, "install-by-hand.sh", "bench", "new", cluster, ...STAY.map(String));
+    times.add.push(script(sync, "members-by-hand.sh", "add", String(NEW), STAY.join(" ")));
+    times.remove.push(script(sync, "members-by-hand.sh", "remove", String(NEW), STAY.join(" ")));
+    times.restart.push(script(sync, "members-by-hand.sh", "restart", STAY.join(" ")));
+  }
   const last = (list) => list.at(-1).took?.toFixed(2) ?? list.at(-1).toFixed(2);
   console.log(`membership: round ${round} of ${ROUNDS}: add ${last(ours.add)} s (script ${last(hand.add)}), remove ${last(ours.remove)} s (${last(hand.remove)}), restart ${last(ours.restart)} s (${last(hand.restart)})`);
 }
-const speed = (name, what) => ({
+const speed = (name, what, goal, times = hand) => ({
   name, unit: "s", value: median(ours[what].map((one) => one.took)), samples: ROUNDS,
-  baseline_name: "shell script", baseline: median(hand[what]), ratio_goal: 1.5,
+  baseline_name: times === hand ? "shell script" : "script with syncs", baseline: median(times[what]), ratio_goal: goal,
 });
 const gap = (name, what, goal) => ({ name, unit: "ms", value: median(ours[what].map((one) => one.gap)), samples: ROUNDS, goal });
 report("membership", [
-  speed("add a member", "add"),
-  speed("remove a follower", "remove"),
-  speed("rolling restart of 3", "restart"),
+  speed("add a member", "add", 1.5),
+  speed("add a member", "add", 1.5, synced),
+  speed("remove a follower", "remove", 0.35),
+  speed("remove a follower", "remove", 0.35, synced),
+  speed("rolling restart of 3", "restart", 0.7),
   gap("longest write gap: add", "add", 200),
   gap("longest write gap: remove a follower", "remove", 200),
   gap("longest write gap: transfer leadership", "lead", 500),

@@ -2,6 +2,7 @@
 # install-by-hand.sh TOKEN STATE "CLUSTER" HOSTS.. : the guide's install by hand, over ssh as the sudo user ops, all hosts in parallel.
 # VERSION from the environment; CLUSTER = lab1=http://..:2380,... With https URLs, it creates a CA and sets up mutual TLS.
 # It ends as the console's install does: initial-cluster-state is existing, and a canary was written and read through each member.
+# SYNC=1 syncs the written files to disk, as the console does.
 set -euo pipefail
 cd "$(dirname "$0")"; eval "$(./lab.sh env)"
 V=${VERSION:-3.5.16} S=http token=$1 state=$2 cluster=$3 dir=/etc/etcd/tls; shift 3
@@ -67,8 +68,10 @@ WantedBy=multi-user.target
 U
 systemctl daemon-reload
 systemctl enable -q etcd
+${SYNC:+find /usr/bin/etcd* /etc/etcd /usr/lib/systemd/system/etcd.service | xargs sync /usr/bin /usr/lib/systemd/system /etc/systemd/system/multi-user.target.wants}
 systemctl start etcd
 sed -i 's/^initial-cluster-state: new$/initial-cluster-state: existing/' /etc/etcd/etcd.conf
+${SYNC:+sync /etc/etcd/etcd.conf /etc/etcd}
 # A learner serves nothing but its state.
 if [[ $state = new ]]; then
   $client

@@ -2,6 +2,7 @@
 # members-by-hand.sh add|remove N "MEMBERS.." : the guide's "add a member" and "remove a member" by hand, over ssh as the sudo user ops.
 # members-by-hand.sh restart "MEMBERS.." : restarts the members one at a time, and waits for health between.
 # MEMBERS are the numbers of the hosts that stay. A new member joins as a learner and is promoted, as the console does it.
+# SYNC=1 syncs the written files to disk, as the console does.
 set -euo pipefail
 cd "$(dirname "$0")"; eval "$(./lab.sh env)"
 what=$1; shift
@@ -13,7 +14,8 @@ configure() { # configure "CLUSTER" HOSTS..: the members into everybody's etcd.c
   local cluster=$1 pids=(); shift
   for n in "$@"; do
     # ssh hands one line to a shell there, which takes the single quotes away.
-    on "$n" sed -i -e "'s|^initial-cluster:.*|initial-cluster: \"$cluster\"|'" -e "'s|^initial-cluster-state:.*|initial-cluster-state: existing|'" /etc/etcd/etcd.conf & pids+=($!)
+    on "$n" sed -i -e "'s|^initial-cluster:.*|initial-cluster: \"$cluster\"|'" -e "'s|^initial-cluster-state:.*|initial-cluster-state: existing|'" /etc/etcd/etcd.conf \
+      "${SYNC:+&& sudo sync /etc/etcd/etcd.conf /etc/etcd}" & pids+=($!)
   done
   for pid in "${pids[@]}"; do wait "$pid"; done
 }
@@ -39,7 +41,8 @@ remove)
   n=$1; read -ra stay <<<"$2"; first=${stay[0]}; ends=$(endpoints "${stay[@]}")
   id=$(on "$first" etcdctl --endpoints "$ends" member list | grep -F "$(peer "$n")" | cut -d, -f1)
   until on "$first" etcdctl --endpoints "$ends" member remove "$id" >/dev/null 2>&1; do sleep 0.2; done
-  on "$n" sh -c '"systemctl disable -q --now etcd; mkdir -p /var/lib/etcd/aside; mv /var/lib/etcd/member /var/lib/etcd/aside/"'
+  on "$n" sh -c '"systemctl disable -q --now etcd; mkdir -p /var/lib/etcd/aside; mv /var/lib/etcd/member /var/lib/etcd/aside/"' \
+    "${SYNC:+&& sudo sync /var/lib/etcd /var/lib/etcd/aside /etc/systemd/system/multi-user.target.wants}"
   configure "$(list "${stay[@]}")" "${stay[@]}"
   canary "${stay[@]}"
   ;;
