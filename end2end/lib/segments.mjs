@@ -1,5 +1,5 @@
 // Splits a log segment of a continuous backup, so that a benchmark gets a day's files without waiting a day.
-// docs/point-in-time.md specifies the format.
+// docs/backup-log.md specifies the format.
 
 import { createHash } from "node:crypto";
 

@@ -1,4 +1,4 @@
-//! A segment holds consecutive, complete revisions. `docs/point-in-time.md` specifies the format.
+//! A segment holds consecutive, complete revisions. `docs/backup-log.md` specifies the format.
 
 use crate::{decode, invalid};
 use prost::Message;
