@@ -22,11 +22,29 @@ const theme = EditorView.theme({
   ".cm-content": { minHeight: "var(--editor-height, 0)", caretColor: "var(--text)" },
   ".cm-gutters, .cm-panels": { background: "var(--sunken)", color: "var(--muted)", borderColor: "var(--line)" },
   ".cm-button, .cm-textfield, .cm-tooltip, .cm-foldPlaceholder": control,
-  ".cm-panel.cm-search [name=close]": { color: "var(--text)" },
+  ".cm-panel.cm-search [name=close]": { color: "var(--text)", width: "24px", height: "24px" },
+  ".cm-panel.cm-search": { paddingRight: "32px" },
+});
+
+// Chromium would add inline styles to keep the colors of the replaced text.
+const typeOverSelection = EditorView.domEventHandlers({
+  beforeinput({ inputType, data }, view) {
+    const selected = view.root.getSelection?.();
+    if (inputType !== "insertText" || !data || selected?.type !== "Range") return false;
+
+    // CodeMirror learns of a new selection a moment later.
+    if (view.state.selection.main.empty) {
+      const anchor = view.posAtDOM(selected.anchorNode, selected.anchorOffset);
+      view.dispatch({ selection: { anchor, head: view.posAtDOM(selected.focusNode, selected.focusOffset) } });
+    }
+    view.dispatch(view.state.replaceSelection(data), { userEvent: "input.type", scrollIntoView: true });
+    return true;
+  },
 });
 
 const common = [
   theme,
+  typeOverSelection,
   lib.syntaxHighlighting(colors),
   lib.lineNumbers(),
   lib.foldGutter(),

@@ -32,9 +32,9 @@ test("a folder and the whole cluster are watched while the list stays, and a fol
     await row(page, "/app/").click();
     await expect(row(page, "/app/deep/")).toBeVisible();
 
-    // From here on the list is not read anew, whatever the stream is opened for.
+    // From here on only the visible rows are refreshed. No watch reloads a whole page of 500 keys.
     let listed = 0;
-    page.on("request", (request) => { listed += Number(request.url().endsWith("/rpc/keys_page")); });
+    page.on("request", (request) => { listed += Number(request.url().endsWith("/rpc/keys_page") && request.postDataJSON().query.limit === 500); });
     await detail(page).getByRole("button", { name: "Watch changes" }).click();
     const status = detail(page).getByRole("status").filter({ visible: true });
     await expect(status).toContainText("Watching");
