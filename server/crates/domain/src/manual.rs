@@ -13,7 +13,6 @@ pub const INDEX: &str = "/manual";
 pub const CHECK_SECTIONS: &[(&str, &[&str])] = &[
     ("certificates#members-with-auto-tls", &["auto_tls"]),
     ("clusters#available-operations", &["capability"]),
-    ("clusters#several-clusters-on-the-same-hosts", &["shared_files"]),
     ("disaster-recovery#fenced-hosts", &["fenced"]),
     ("disaster-recovery#inherited-alarms", &["inherited_alarms"]),
     ("disaster-recovery#revision-bump", &["bump"]),
@@ -25,6 +24,7 @@ pub const CHECK_SECTIONS: &[(&str, &[&str])] = &[
     ),
     ("hosts#selinux", &["selinux"]),
     ("hosts#firewalls", &["firewall"]),
+    ("layouts#several-clusters-on-the-same-hosts", &["shared_files"]),
     ("maintenance#check-consistency", &["consistency"]),
     ("troubleshooting#a-plan-refuses-to-restart-a-member", &["next_start"]),
     ("upgrades#settings", &["removed_settings"]),
