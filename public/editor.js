@@ -24,6 +24,8 @@ const theme = EditorView.theme({
   ".cm-button, .cm-textfield, .cm-tooltip, .cm-foldPlaceholder": control,
   ".cm-panel.cm-search [name=close]": { color: "var(--text)", width: "24px", height: "24px" },
   ".cm-panel.cm-search": { paddingRight: "32px" },
+  ".cm-searchMatch": { backgroundColor: "var(--risk-soft)", outline: "1px solid var(--risk)" },
+  ".cm-searchMatch-selected": { backgroundColor: "var(--accent-soft)", outline: "2px solid var(--accent-text)" },
 });
 
 // Chromium would add inline styles to keep the colors of the replaced text.

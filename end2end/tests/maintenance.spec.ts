@@ -34,7 +34,7 @@ test("sizes, prefixes, the schedule, the consistency check and a compaction", as
 
   await region("Largest prefixes, table").getByRole("link", { name: "/registry/services/" }).click();
   await page.getByText("web", { exact: true }).click();
-  await expect(page.locator("pre.value")).toContainText("kind: Service");
+  await expect(page.getByRole("textbox", { name: "Value", exact: true })).toContainText("kind: Service");
   await shotsWideAndNarrow(page, "kubernetes-object");
   await page.getByRole("button", { name: "History" }).click();
   await page.getByRole("button", { name: "Compare" }).last().click();

@@ -148,7 +148,7 @@ export async function takeSnapshot(api: SnapshotApi, cluster: string) {
   });
 }
 
-/** Expects the exact text of the value editor that contains `textbox`. */
+/** Expects the exact text of the value editor that contains `textbox`. A reload replaces the editor, which detaches it. */
 export async function expectEditorText(textbox: Locator, text: string) {
-  await expect.poll(() => textbox.evaluate((element) => (element.getRootNode() as ShadowRoot & { host: { value: string } }).host.value)).toBe(text);
+  await expect.poll(() => textbox.evaluate((element) => (element.getRootNode() as ShadowRoot & { host?: { value: string } }).host?.value)).toBe(text);
 }
