@@ -68,6 +68,10 @@ pub trait ServiceManager: Send + Sync {
     /// Removes the start block that [`Self::hold`] placed, without starting etcd.
     fn release_hold(&self) -> Vec<Action>;
 
+    fn release_hold_and_start(&self) -> Vec<Action> {
+        [self.release_hold(), self.start()].concat()
+    }
+
     fn hold_path(&self) -> String;
 
     /// Blocks every start of etcd until [`Self::release_fence`], even if another tool installs and enables the service

@@ -234,7 +234,7 @@ fn steps(
         revert.config.write(&revert.inspection.config, &params.token)
     }));
     steps.push(step_per_member("start", "Unblock etcd and start all members", &|revert| ReversibleActions {
-        actions: [revert.service().release_hold(), revert.service().start()].concat(),
+        actions: revert.service().release_hold_and_start(),
         undo: [revert.service().hold(), revert.stop()].concat(),
     }));
     steps.push(membership::verify_step(&target, &[], &[], &params.token));

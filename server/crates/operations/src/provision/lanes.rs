@@ -220,10 +220,14 @@ impl<'a> Provision<'a> {
             Some(etcd) if self.params.source == BinarySource::Package => (LOCAL_UNIT_PATH, etcd.local_unit.as_deref()),
             etcd => etcd.map_or((UNIT_PATH, None), EtcdFacts::unit_file),
         };
+        let is_new = unit.is_none() && self.params.source != BinarySource::Package;
         let unit = files::put(unit_path, &root, UNIT, unit, token)
             .then(files::directory(drop_in_dir, &root_dir, member_host.surveyed.ownership.get(drop_in_dir)))
             .then(files::put(DROP_IN_PATH, &root, DROP_IN_CONTENT, etcd.and_then(|e| e.drop_in.as_deref()), token));
-        conf.then(systemd::with_daemon_reload(unit))
+        conf.then(match is_new {
+            true => systemd::with_first_load(unit, &member_host.footprint.unit),
+            false => systemd::with_daemon_reload(unit),
+        })
     }
 
     pub fn start(&self, member_host: &ProvisionHost<'_>) -> Lane {

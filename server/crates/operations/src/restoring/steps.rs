@@ -120,10 +120,7 @@ impl RestorePlanBuilder<'_> {
         ));
         steps.push(self.step_per_member("start", "Unblock etcd and start all members", |restore| {
             let undo = [restore.service().hold(), restore.stop(self.stop_timeout_seconds)].concat();
-            restore.lane(ReversibleActions {
-                actions: [restore.service().release_hold(), restore.service().start()].concat(),
-                undo,
-            })
+            restore.lane(ReversibleActions { actions: restore.service().release_hold_and_start(), undo })
         }));
         steps.push(self.agreement_step());
         steps.extend(self.verify_content_step());

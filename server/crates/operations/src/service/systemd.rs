@@ -44,6 +44,15 @@ pub fn with_daemon_reload(mut files: ReversibleActions) -> ReversibleActions {
     files
 }
 
+/// Like [`with_daemon_reload`], for a unit that did not exist. systemd loads a new unit on demand, which is much cheaper
+/// than a reload, unless another unit has referred to it before.
+pub fn with_first_load(mut files: ReversibleActions, unit: &str) -> ReversibleActions {
+    let script = r#"[ "$(systemctl show -p LoadState,NeedDaemonReload --value "$1" | tr '\n' ' ')" = 'loaded no ' ]"#;
+    files.actions.push(daemon_reload().unless(Condition::succeeds(["/bin/sh", "-c", script, "sh", unit])));
+    files.undo.push(daemon_reload());
+    files
+}
+
 pub fn unmask(unit: &str) -> Action {
     Run::new(["systemctl", "unmask", "--no-reload", unit]).into()
 }
@@ -174,6 +183,13 @@ impl ServiceManager for Systemd {
             Action::from(remove_directory).unless(Condition::absent(&directory)),
             daemon_reload(),
         ]
+    }
+
+    /// The reload only forgets the drop-in, so it can run while the members elect a leader.
+    fn release_hold_and_start(&self) -> Vec<Action> {
+        let mut actions = [self.release_hold(), self.start()].concat();
+        actions.sort_by_key(|action| *action == daemon_reload());
+        actions
     }
 
     /// The path of the hold file. Removing the file lifts the hold without a daemon reload.
