@@ -4,7 +4,7 @@
 //! waiting for TCP to give up.
 
 use crate::connection::Connection;
-use crate::endpoint::MemberEndpoint;
+use crate::endpoint::{EndpointTransport, MemberEndpoint};
 use crate::error::EtcdError;
 use crate::http::{self, HealthResponse};
 use crate::members::{Consistency, MemberList};
@@ -23,6 +23,9 @@ const LEARNER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The deadline of a request on a new connection, including the TLS handshake.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A tunnel to a container needs several SSH round trips and a query of the engine.
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a login may take while the member has a leader. The time of the password check depends on `--bcrypt-cost`.
 pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(15);
@@ -58,6 +61,15 @@ impl MemberClient {
 
     pub fn endpoint(&self) -> &MemberEndpoint {
         &self.shared.endpoint
+    }
+
+    /// Connects now if the transport is a tunnel, which can take longer than the deadline of a request. The next
+    /// request reports a failure.
+    pub async fn open_tunnel(&self) {
+        if self.shared.endpoint.via != EndpointTransport::Direct {
+            let channel = self.state().channel.clone();
+            has_leader(&channel, TUNNEL_TIMEOUT).await;
+        }
     }
 
     /// Returns the member's own status. Needs quorum only if etcd requires a login for it; see

@@ -93,7 +93,11 @@ impl Planner {
             None => Access::default(),
         };
         let endpoint = MemberEndpoint { url, via, access };
-        MemberClient::connect(&endpoint).map_err(CallError::from)
+        let client = MemberClient::connect(&endpoint)?;
+        if member.container.is_some() {
+            client.open_tunnel().await;
+        }
+        Ok(client)
     }
 
     /// A member's host, or `None` if it is not registered.

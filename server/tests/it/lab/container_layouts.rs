@@ -147,6 +147,17 @@ async fn soak_containers_without_an_editable_definition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_container_on_a_distant_host_is_reached_after_its_restart() {
+    let mut test = Layouts::new("docker").await;
+    test.compose("service-name").await;
+    test.adopt_from_host("distant", 1).await;
+
+    test.cluster.env.lab.inject(test.cluster.host(0), "slow", &["130"]).await;
+    test.restart().await;
+    test.cluster.wait_healthy(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_commands_in_other_forms_are_edited() {
     let mut test = Layouts::new("docker").await;
     for name in ["wildcard", "shell"] {

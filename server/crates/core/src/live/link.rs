@@ -129,7 +129,9 @@ impl MemberLink {
             let (endpoints, record, address) = (self.endpoints.clone(), self.record.clone(), self.address.clone());
             let task = tokio::spawn(async move {
                 let endpoint = endpoints.endpoint(&record, &address).await?;
-                MemberClient::connect(&endpoint).map_err(|e| e.to_string())
+                let client = MemberClient::connect(&endpoint).map_err(|e| e.to_string())?;
+                client.open_tunnel().await;
+                Ok(client)
             });
             let joined = async move { task.await.unwrap_or_else(|e| Err(format!("the connection task failed: {e}"))) };
             joined.boxed().shared()
