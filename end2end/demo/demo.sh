@@ -29,9 +29,9 @@ case $1 in
       end2end/setup/tools.sh node-modules
       take_down # the tutorial needs unused spare hosts
     fi
-    step 2 "Building the console and the host image (about 10 minutes on two cores the first time)"
+    step 2 "Building the console, the host image and etcd (about 15 minutes on two cores the first time)"
     # The build has long stretches on one core, which leave room for the image.
-    lab "$OWNER" setup &
+    { lab "$OWNER" setup && lab "$OWNER" mirror 3.5.36; } &
     image=$!
     end2end/setup/build.sh
     wait "$image"

@@ -19,7 +19,7 @@ usage() {
 usage: lab.sh COMMAND                      (I, J: host numbers 1..$MAX; host I is lab<I>, $NET.1<I>)
   check              list the requirements that this machine does not meet
   setup              install packages, build the base image and fetch etcd (once; 'up' runs it)
-  mirror             fetch Debian's etcd releases and build or download the current ones (no root needed if LAB_DIR is writable)
+  mirror [VERSION]   fetch Debian's etcd releases and build or download the current ones, or one (no root needed if LAB_DIR is writable)
   up [--take] N      create the missing hosts among 1..N and boot those that are off
                      fails if the lab has another owner; --take removes that lab first
   down [--take]      delete all hosts and keep the cache; needs --take if the lab has another owner
@@ -107,7 +107,7 @@ case $cmd in up|down|purge|setup|kill|start|wipe|partition|unplug|heal|slow|vola
 case $cmd in
   check) say "all preconditions are met" ;;
   setup) setup 9>&- ;;
-  mirror) mkdir -p "$CACHE"; make_mirror; add_current_releases ;;
+  mirror) mkdir -p "$CACHE"; make_mirror; add_current_releases "$@" ;;
   up) up "$@" ;;
   down) down "$@" ;;
   purge) take_all_down; rm -rf "$CACHE" "$HOSTS" "$CG" "$LAB"/{key,key.pub,ssh_config,lock} ;;

@@ -183,10 +183,10 @@ make_mirror() { # etcd tarballs with upstream's names and layout: $MIRROR/vX.Y.Z
 }
 
 # Debian has no current etcd. Each directory in etcd/ pins one release as Go tool dependencies.
-add_current_releases() (
+add_current_releases() ( # add_current_releases [VERSION]
   PATH=$PATH:/usr/local/go/bin # sudo resets PATH
   w=$(mktemp -d); trap 'rm -rf "$w"' EXIT
-  for module in "$HERE"/etcd/*/; do
+  for module in "$HERE"/etcd/*"${1:-}"/; do
     v=$(basename "$module"); n=etcd-v$v-linux-$(dpkg --print-architecture)
     [[ ! -e $CACHE/mirror/v$v/SHA256SUMS ]] || continue
     mkdir "$w/$n"
