@@ -7,5 +7,5 @@ export default defineConfig({
   reporter: "list",
   timeout: 600_000,
   expect: { timeout: 60_000 },
-  use: { ...shared.use, baseURL: process.env.DEMO_URL, viewport: { width: 1280, height: 800 }, colorScheme: "light" },
+  use: { ...shared.use, baseURL: process.env.DEMO_URL, viewport: { width: 1440, height: 800 }, colorScheme: "light" },
 });
