@@ -6,6 +6,7 @@ use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
 use crate::plan::Plan;
 use crate::{kinds, membership};
+use futures::FutureExt;
 use futures::future::select_ok;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::patroni::{self, PatroniScope};
@@ -22,11 +23,16 @@ impl Planner {
     /// The Patroni scopes that store their state in a cluster, from the first member that responds.
     pub async fn patroni_scopes(&self, cluster: &ClusterId) -> Result<Vec<PatroniScope>, PlanError> {
         let record = membership::load_record(self, cluster).await?;
-        let queries: Vec<_> =
-            record.members.iter().map(|member| Box::pin(self.query_patroni_scopes(&record, member))).collect();
-        if queries.is_empty() {
+        if record.members.is_empty() {
             return Ok(Vec::new());
         }
+
+        // The slower queries run to their end, because etcd logs a warning for an abandoned handshake or request.
+        let queries = record.members.iter().map(|member| {
+            let (planner, record, member) = (self.clone(), record.clone(), member.clone());
+            let task = tokio::spawn(async move { planner.query_patroni_scopes(&record, &member).await });
+            task.map(|joined| joined.unwrap_or_else(|error| Err(error.to_string().into())))
+        });
         let (scopes, _) = select_ok(queries).await.map_err(|reason| PlanError::field("cluster", reason))?;
         Ok(scopes)
     }

@@ -267,6 +267,22 @@ async fn monitoring_causes_no_warning_in_the_log_and_its_traffic_is_marked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_search_for_patroni_abandons_no_connection() {
+    let cluster = LabCluster::adopted(TLS_LAYOUT, 3, 3).await;
+    for host in 0..3 {
+        cluster.exec(host, "journalctl --cursor-file=/root/cursor -n 1").await;
+    }
+
+    for _ in 0..20 {
+        cluster.get("/patroni").await;
+    }
+    for host in 0..3 {
+        let log = cluster.exec(host, "journalctl --cursor-file=/root/cursor -u etcd -o cat").await;
+        assert!(!log.contains("rejected connection") && !log.contains("WARNING"), "{log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_thousand_writes_per_second_raise_no_finding() {
     let cluster = LabCluster::adopted(BASE.layout, 3, 3).await;
     let put = std::path::Path::new(env!("CARGO_BIN_EXE_quorate")).with_file_name("put");
