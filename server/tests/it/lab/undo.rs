@@ -10,11 +10,6 @@ use serde_json::Value;
 /// steps leave a host with no etcd files, with the files written, and with etcd running, respectively. The fourth is
 /// the last step at which a cancel request reliably arrives in time.
 const CANCEL_STEPS: [&str; 4] = ["bring_archive", "write_files", "start", "state_existing"];
-/// A fake `systemctl` that blocks the step `verify` while /var/tmp/hold exists, so that the install cannot finish
-/// before the test cancels it.
-const BLOCKING_SYSTEMCTL: &str =
-    "case \"$*\" in 'is-enabled --quiet '*) while [ -e /var/tmp/hold ]; do sleep 0.05; done ;; esac
-exec /usr/bin/systemctl \"$@\"";
 
 /// The `host_state` of a fresh host.
 const FRESH_STATE: &str = "inactive\n";
@@ -51,11 +46,22 @@ fn expected_data_dirs(cluster_tokens: &[String]) -> Vec<String> {
     expected
 }
 
+/// A fake `systemctl` that blocks while /var/tmp/hold exists, so that the cancel request is never late. It blocks the
+/// step `write_files` if no member must start, and otherwise the step `verify`.
+fn blocking_systemctl(cancel_step: &str) -> String {
+    let is_before_start = matches!(cancel_step, "bring_archive" | "write_files");
+    let pattern = if is_before_start { "*NeedDaemonReload* | daemon-reload" } else { "'is-enabled --quiet '*" };
+    format!(
+        "case \"$*\" in {pattern}) while [ -e /var/tmp/hold ]; do sleep 0.05; done ;; esac
+exec /usr/bin/systemctl \"$@\""
+    )
+}
+
 /// Starts an install, cancels it as soon as `step` starts, and rolls it back. Returns the cluster token if etcd was
 /// started.
 async fn cancel_and_roll_back(env: &LabEnv, step: &str) -> Option<String> {
     let blocked_host = &env.lab.hosts()[0];
-    env.lab.fake_program(blocked_host, "systemctl", BLOCKING_SYSTEMCTL).await;
+    env.lab.fake_program(blocked_host, "systemctl", &blocking_systemctl(step)).await;
     env.lab.exec(blocked_host, "touch /var/tmp/hold").await;
     let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
     let path = format!("/operations/{operation}");
