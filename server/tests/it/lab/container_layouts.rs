@@ -155,6 +155,12 @@ async fn soak_container_on_a_distant_host_is_reached_after_its_restart() {
     test.cluster.env.lab.inject(test.cluster.host(0), "slow", &["130"]).await;
     test.restart().await;
     test.cluster.wait_healthy(1).await;
+
+    // A restarted console has no connection for keys yet, and the relay takes longer than its probe.
+    test.cluster.env.lab.inject(test.cluster.host(0), "slow", &["300"]).await;
+    test.cluster.env.app.restart().await;
+    test.cluster.wait_healthy(1).await;
+    assert!(test.cluster.get("/keys").await.to_string().contains("kept"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -137,17 +137,20 @@ impl Keys {
         let mut problems = Vec::new();
         for member in voters_by_preference(&view, avoid).into_iter().take(MAX_ATTEMPTS) {
             let problem = match self.member_key_client(&record, member).await {
-                Ok(client) => match client.member().status(PROBE_TIMEOUT).await {
-                    Err(error) if error.is_unresponsive() => {
-                        client.mark_unreachable();
-                        error.to_string()
+                Ok(client) => {
+                    client.member().open_tunnel().await;
+                    match client.member().status(PROBE_TIMEOUT).await {
+                        Err(error) if error.is_unresponsive() => {
+                            client.mark_unreachable();
+                            error.to_string()
+                        }
+                        // A member that returns an error is reachable. The next request reports the real problem.
+                        _ => {
+                            clients.select(cluster, member.id);
+                            return Ok(client);
+                        }
                     }
-                    // A member that returns an error is reachable. The next request reports the real problem.
-                    _ => {
-                        clients.select(cluster, member.id);
-                        return Ok(client);
-                    }
-                },
+                }
                 Err(reason) => reason,
             };
             problems.push(format!("{}: {problem}", member.name));
