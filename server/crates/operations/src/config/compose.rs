@@ -169,6 +169,12 @@ pub(super) fn resolve(
         }
     }
     for (source, _) in &mut spec.mounts {
+        // The console runs Compose as root, so it would mount another directory than the operator did.
+        if source.starts_with('~') {
+            return Err(unsupported(&format!(
+                "a mount depends on the user who runs Compose. Replace {source} with its absolute path"
+            )));
+        }
         *source = match source.starts_with(['/', '.']) {
             true => absolute_host_path(source.as_str()),
             false => {
@@ -248,6 +254,12 @@ mod tests {
         let config = project(text, &[settings, ("/opt/.env", "NODE=n1\n")]).unwrap();
         assert_eq!((config.get("name"), config.path("data-dir").as_deref()), (Some("n1"), Some("/opt/kv")));
         assert!(project(text, &[settings]).unwrap_err().ends_with("NODE is not set. Set it in /opt/.env"));
+    }
+
+    #[test]
+    fn mount_in_a_home_directory_is_refused_with_its_path() {
+        let text = "services:\n  etcd:\n    volumes: [\"~/kv:/data\"]\n    command: etcd --data-dir /data\n";
+        assert!(project(text, &[]).unwrap_err().ends_with("Replace ~/kv with its absolute path"));
     }
 
     #[test]
