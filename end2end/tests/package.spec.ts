@@ -70,8 +70,9 @@ test("the .deb runs a console that installs a cluster, and upgrade and removal k
   test.setTimeout(600_000);
   expectedTrouble.push(...refusal(401, "/rpc/"), ...refusal(403, "/rpc/")); // the request for the password
   const [host, member] = wipedHosts;
+  // dpkg needs tar, which lab hosts have only in /opt/lab/bin.
   const sh = (script: string, input?: Buffer): string =>
-    onHost(host.number, `set -e; unset TMPDIR; export PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive; ${script}`, input).trim();
+    onHost(host.number, `set -e; unset TMPDIR; export PATH=/usr/sbin:/usr/bin:/opt/lab/bin DEBIAN_FRONTEND=noninteractive; ${script}`, input).trim();
   const ready = () => expect(() => sh(`quorate healthcheck --config ${CONFIG}`)).toPass({ timeout: 60_000 });
   const pid = () => sh("systemctl show --property=MainPID --value quorate");
   const upgrade = () => sh("dpkg --install /var/tmp/quorate.deb");
