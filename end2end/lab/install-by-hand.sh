@@ -30,6 +30,7 @@ echo '$(<"$pki/lab$i.key")' | install -o etcd -g etcd -m 0600 /dev/stdin $dir/me
   fi
   LAB_USER=ops ./lab.sh ssh $i sudo bash -s <<END
 set -euo pipefail
+umask 022
 cd \$(mktemp -d)
 curl -fsSLO $LAB_MIRROR/v$V/etcd-v$V-linux-amd64.tar.gz
 curl -fsSL $LAB_MIRROR/v$V/SHA256SUMS | grep -F etcd-v$V-linux-amd64.tar.gz | sha256sum -c --quiet
