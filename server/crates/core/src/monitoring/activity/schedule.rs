@@ -15,7 +15,7 @@ const GROWTH_WINDOW_MILLIS: u64 = 4000;
 
 #[derive(Default)]
 pub(super) struct Schedule {
-    /// The signals at the start of the last run that have lasted since.
+    /// The signals that have lasted since the start of the last run, each with its lowest value since then.
     known: Vec<Signal>,
     last_run: Option<Instant>,
     follow_up: Option<Duration>,
@@ -26,7 +26,11 @@ pub(super) struct Schedule {
 impl Schedule {
     /// Whether to start a run now.
     pub fn take_turn(&mut self, signals: &[Signal]) -> bool {
-        self.known.retain(|(name, _)| signals.iter().any(|(current, _)| current == name));
+        // A load that returns after a dip is a rise, even if it was as high before.
+        self.known.retain_mut(|(name, lowest)| {
+            let current = signals.iter().find(|(current, _)| current == name);
+            current.inspect(|(_, value)| *lowest = lowest.min(*value)).is_some()
+        });
         let is_known = |(name, value): &Signal| {
             self.known.iter().any(|known| known.0 == *name && *value < known.1 * SIGNIFICANT_RISE)
         };
@@ -89,5 +93,17 @@ mod tests {
             schedule.last_run = schedule.last_run.map(|at| at - Duration::from_secs(1));
         }
         assert_eq!(runs, [1000, 1300, 1400]);
+    }
+
+    #[test]
+    fn load_that_returns_after_a_dip_is_sampled_at_once() {
+        let mut schedule = Schedule::default();
+        let mut runs = Vec::new();
+        for second in 0..200 {
+            let reads = if (60..120).contains(&second) { 2.0 } else { 8.0 };
+            runs.extend(schedule.take_turn(&[("reads", reads)]).then_some(second));
+            schedule.last_run = schedule.last_run.map(|at| at - Duration::from_secs(1));
+        }
+        assert_eq!(runs, [0, 120]);
     }
 }
