@@ -228,6 +228,7 @@ fn member(n: u8, reachable: bool) -> MemberView {
             ..quorate_domain::fixtures::member_status()
         }),
         last_seen: Some(since),
+        verdict: Default::default(),
         unit: None,
     }
 }

@@ -23,7 +23,7 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
   for (const host of lost) await labAsync(["kill", host.number]);
   try {
     await expect(page.locator(".cluster-health")).toHaveText(/^No quorum/, { timeout: 60_000 });
-    await expect(page.getByText("The cluster has no quorum, so writes and consistent reads fail")).toBeVisible();
+    await expect(page.getByText("may be down, or cut off and still serving clients")).toBeVisible();
     const members = page.getByRole("region", { name: "Members", exact: true });
     for (const name of ["Rolling restart", "Shrink…", "Add members"]) await expect(members.getByRole("button", { name })).toBeDisabled();
     await expect(members.getByText("Adding, removing and restarting members requires quorum.")).toBeVisible();

@@ -311,7 +311,7 @@ fn header_facts_text(view: &ClusterView) -> String {
         HealthReason::Healthy | HealthReason::Hazard | HealthReason::VoterDown | HealthReason::Unfenced
     );
     if view.tolerance.has_quorum() && !shown_in_health {
-        facts.push(match view.tolerance.tolerated_failures() {
+        facts.push(match view.working_tolerance().tolerated_failures() {
             0 => "can lose no more members".to_owned(),
             n => format!("can lose {n} more"),
         });

@@ -2,7 +2,7 @@
 
 use super::wire::calls;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::space::ConsistencyReport;
+use quorate_domain::clusters::consistency::ConsistencyReport;
 use quorate_domain::keys::KeyUsage;
 use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
 

@@ -6,7 +6,7 @@ use crate::state::AppState;
 use axum::Json;
 use axum::extract::State;
 use quorate_core::permit::act;
-use quorate_domain::clusters::space::ConsistencyReport;
+use quorate_domain::clusters::consistency::ConsistencyReport;
 use quorate_domain::{ClusterId, Scope};
 
 /// Check the consistency of a cluster

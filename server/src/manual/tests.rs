@@ -20,7 +20,7 @@ fn substrings_between<'a>(html: &'a str, start: &str, end: char) -> Vec<&'a str>
 #[test]
 fn all_findings_operations_and_checks_link_to_existing_manual_sections() {
     let mut sections = vec![manual::section_for_check("unknown", None)];
-    sections.extend(FindingCode::ALL.iter().copied().map(manual::section_for_finding));
+    sections.extend(FindingCode::ALL.iter().copied().map(FindingCode::manual_section));
     sections.extend(OperationKind::ALL.iter().copied().map(manual::section_for_operation));
     sections.extend(manual::CHECK_SECTIONS.iter().map(|(section, _)| *section));
     sections.retain(|section| !exists(section));

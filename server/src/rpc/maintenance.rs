@@ -4,7 +4,7 @@ use super::RequestContext;
 use async_trait::async_trait;
 use quorate_app::rpc::maintenance::Calls;
 use quorate_core::act;
-use quorate_domain::clusters::space::ConsistencyReport;
+use quorate_domain::clusters::consistency::ConsistencyReport;
 use quorate_domain::keys::KeyUsage;
 use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
 use quorate_domain::{ClusterId, Problem, Scope};

@@ -81,6 +81,7 @@ mod upgrade;
 mod upgrade_clients;
 mod uploaded_snapshots;
 mod urls;
+mod writer;
 
 use crate::support::start_process;
 use quorate_testkit::app::{App, OPERATION_TIMEOUT as TIMEOUT, text};

@@ -8,8 +8,7 @@ use crate::live::LiveStore;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::clusters::live::LiveMessage;
-use quorate_domain::manual::section_for_finding;
-use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, FleetFindings, Severity};
+use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, FleetFindings, Input, Severity};
 use std::convert::identity;
 
 /// Returns a signal that starts at `initial` and is reloaded whenever findings change.
@@ -55,7 +54,7 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
     let cluster = status.cluster.as_ref();
     Some(match code {
         C::OperationPaused => (routes::operation(&subject.parse().ok()?), "View operation"),
-        C::BackupFailed | C::BackupOverdue | C::DrillFailed | C::DrillOverdue | C::NoBackup => {
+        C::BackupFailed | C::BackupOverdue | C::DrillFailed | C::DrillOverdue | C::NoBackup | C::SplitBrain => {
             (routes::cluster_backups(cluster?), "View snapshots")
         }
         C::ContinuousBackupLag
@@ -67,7 +66,8 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
             (routes::cluster_metrics(cluster?), "View charts")
         }
         C::CompactionDisabled => return None,
-        code if C::FROM_ACTIVITY.contains(code) => (routes::cluster_activity(cluster?), "View activity"),
+        code if code.policy().input == Input::Activity => (routes::cluster_activity(cluster?), "View activity"),
+        C::ConsistencyUnverified => (routes::cluster_maintenance(cluster?), "Check consistency"),
         C::Drift => (routes::cluster_config(cluster?), "View differences"),
         C::ChannelFailing => (routes::NOTIFICATIONS.to_owned(), "View channels"),
         C::ConsoleBackupFailed => (routes::CONSOLE_BACKUPS.to_owned(), "View console backups"),
@@ -113,7 +113,7 @@ fn finding_row(status: &FindingStatus) -> AnyView {
             {owner_link}
             {badge(status_label(status).0, title(&status.finding))}
             <span class="finding-evidence">{status.finding.evidence.clone()}</span>
-            {manual_link(section_for_finding(status.finding.code))}
+            {manual_link(status.finding.code.manual_section())}
         </li>
     }
     .boxed()

@@ -76,6 +76,7 @@ pub(crate) fn origin_cell(snapshot: &Snapshot) -> Cell {
         }
         SnapshotOrigin::Upload => Cell::Text(format!("uploaded by {}", snapshot.actor)),
         SnapshotOrigin::Continuous { .. } => Cell::Text("continuous backup".into()),
+        SnapshotOrigin::Fenced { .. } => Cell::Text(format!("fenced member {}", snapshot.member)),
         SnapshotOrigin::PointInTime { .. } => Cell::Text(format!("point in time, by {}", snapshot.actor)),
     }
 }

@@ -54,6 +54,7 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
         (can_run_dangerous, "Upgrade etcd…", operation_link(OperationKind::UpgradeCluster)),
         (can_run_dangerous, "Downgrade etcd…", operation_link(OperationKind::DowngradeCluster)),
         (may(Action::CheckHosts), "Download support bundle", bundle),
+        (can_run_dangerous, "Recover from quorum loss…", operation_link(OperationKind::RescueCluster)),
         (can_run_dangerous, "Uninstall cluster…", operation_link(OperationKind::UninstallCluster)),
         (can_remove, "Remove from console…", open_dialog(removal_open)),
     ]

@@ -15,8 +15,7 @@ use crate::session::Session;
 use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::hosts::task::HostTask;
-use quorate_domain::manual::section_for_finding;
-use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, Severity};
+use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, Input, Severity};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{Action, ClusterId};
 
@@ -57,10 +56,13 @@ pub(super) fn urgent_notices(id: &ClusterId, path: Memo<String>) -> AnyView {
         let (path, mut shown) = (path.get(), findings.get());
         shown.retain(|status| {
             let code = status.finding.code;
-            let in_header = matches!(code, C::NoQuorum | C::Unreachable | C::MemberDown | C::NoSpace | C::Corrupt);
+            let in_header = matches!(
+                code,
+                C::NoQuorum | C::Unreachable | C::MemberDown | C::MemberUnreachable | C::NoSpace | C::Corrupt
+            );
             let urgent = status.needs_attention() || code == C::OperationPaused;
-            let is_on_page = path == target_of(status) && !C::FROM_ACTIVITY.contains(&code);
-            urgent && !code.dismissible() && !in_header && path != overview && !is_on_page
+            let is_on_page = path == target_of(status) && code.policy().input != Input::Activity;
+            urgent && !code.policy().is_dismissible && !in_header && path != overview && !is_on_page
         });
         shown
     };
@@ -170,7 +172,7 @@ fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
         .filter(|_| may_view_details)
         .map(|(href, label)| link_button(ButtonVariant::Bare, href, label));
     let dismiss = actions.dismiss_button(status);
-    let manual = manual_link(section_for_finding(finding.code));
+    let manual = manual_link(finding.code.manual_section());
     let (heading, evidence) = (title(&finding), finding.evidence.clone());
     view! {
         <li class="finding">
@@ -190,14 +192,8 @@ fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
 fn troubleshooting_hint(code: FindingCode) -> Option<&'static str> {
     use FindingCode as C;
     Some(match code {
-        C::NoQuorum => {
-            "If you can, bring the failed members back online: no data is lost. Otherwise, recover the cluster from the \
-             remaining data."
-        }
-        C::Unreachable => {
-            "The cluster may still serve clients. Check DNS, firewall rules, certificates and credentials (Actions → \
-             Connection), and run etcdctl endpoint health on a member's host. Recover the cluster only if its members are lost."
-        }
+        C::NoQuorum => "If you can, bring the failed members back online: no data is lost.",
+        C::Unreachable => "The cluster may still serve clients. Check the credentials under Actions → Connection.",
         C::FrequentElections => "Slow disks, packet loss and CPU starvation are the usual causes.",
         C::SlowFsync | C::SlowCommit => "Check the disk for other load. etcd works best on a dedicated SSD.",
         C::LowDisk => "Free space on the host. etcd stops when its disk is full.",
@@ -230,6 +226,8 @@ impl FindingActions {
             self.tasks.with(|tasks| tasks.iter().find_map(path))?
         } else if let Some(params) = finding.fix_params.as_ref().filter(|_| !has_choices) {
             kinds::review_path(&self.id.get_value(), kind, params)
+        } else if kind == OperationKind::RepairCorruption {
+            routes::cluster_maintenance(&self.id.get_value())
         } else {
             // The finding's subject is a member's name, or the member's ID if the member has never started.
             let member = self.view.get_value().with_untracked(|view| {
@@ -241,10 +239,11 @@ impl FindingActions {
         let label = match kind {
             OperationKind::RescueCluster => "Recover cluster",
             OperationKind::RepairDrift if finding.cause.is_some() => "Repair",
+            OperationKind::RepairCorruption if finding.fix_params.is_none() => "Choose the source",
             OperationKind::FinishRemoval => "Fence the host",
             kind => kind.label(),
         };
-        let button_variant = if kind == OperationKind::RescueCluster && finding.code == FindingCode::NoQuorum {
+        let button_variant = if kind == OperationKind::RescueCluster && finding.fix_params.is_some() {
             ButtonVariant::Danger
         } else {
             ButtonVariant::Plain
@@ -272,7 +271,7 @@ impl FindingActions {
             Ok(())
         });
         let label = if dismiss { "Dismiss" } else { "Show again" };
-        (code.dismissible() && self.may(Action::ConfigureClusters)).then(|| {
+        (code.policy().is_dismissible && self.may(Action::ConfigureClusters)).then(|| {
             view! { <Button label=label variant=ButtonVariant::Bare disabled=self.task.busy on_press=on_press/> }
                 .into_any()
         })

@@ -3,6 +3,7 @@
 use super::actions::member_change_blocked_reason;
 use crate::components::display::{Cell, Column, Row, RowAction, Tone};
 use crate::{format, routes};
+use quorate_domain::clusters::verdict::VerdictState;
 use quorate_domain::clusters::{ClusterView, MemberRole, MemberView, Reachability, alarms};
 
 pub(super) const COLUMNS: [Column; 9] = [
@@ -86,15 +87,23 @@ fn latency_cell(member: &MemberView) -> Cell {
 fn state_cell(view: &ClusterView, member: &MemberView) -> Cell {
     let status = member.status.as_ref();
     match &member.reachability {
+        _ if member.is_working_unreachable() => Cell::badge(Tone::Risk, member.verdict.message()),
         Reachability::Unreachable { since, reason, .. } => {
             let (since, now) = (format::time(*since), format::time(view.taken_at));
             // Show the date only if it is not today.
             let since_text = if since[..10] == now[..10] { &since[11..] } else { &since };
-            Cell::badge(Tone::Bad, format!("Unreachable since {since_text}: {reason}"))
+            let verdict = match member.verdict.state {
+                VerdictState::Away => "Away. ",
+                VerdictState::Broken => "Down. ",
+                VerdictState::Lost => "Lost. ",
+                VerdictState::Working | VerdictState::WorkingUnreachable | VerdictState::Unknown => "",
+            };
+            Cell::badge(Tone::Bad, format!("{verdict}Unreachable since {since_text}: {reason}"))
         }
         Reachability::Answering => match status {
             Some(s) if s.leader.is_none() => Cell::badge(Tone::Risk, "No leader"),
             Some(s) if !s.errors.is_empty() => Cell::badge(Tone::Risk, describe_errors(&s.errors)),
+            _ if member.verdict.data_differs => Cell::badge(Tone::Bad, "Data differs"),
             _ => Cell::badge(Tone::Ok, "Healthy"),
         },
     }

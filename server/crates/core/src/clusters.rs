@@ -6,7 +6,7 @@ mod fleet;
 mod journals;
 mod links;
 mod maintenance;
-mod units;
+pub(crate) mod units;
 mod update_access;
 
 use crate::clusters::links::LinkCache;

@@ -35,6 +35,7 @@ use poller::{Poller, PollerInputs, RefreshRequest};
 use quorate_domain::clusters::fleet::ClusterNotes;
 use quorate_domain::clusters::listeners::{MetricsListeners, resolve_listener_url};
 use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::clusters::verdict::Assessment;
 use quorate_domain::clusters::{ClusterEvent, ClusterRecord, ClusterView, UnitState};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::diagnosis::Diagnosis;
@@ -250,6 +251,18 @@ impl ClusterMonitor {
     /// Sets the titles of the findings that put a responding cluster at risk, and publishes a view immediately.
     pub fn set_risk_findings(&self, cluster: &ClusterId, hazards: Vec<String>) {
         self.update_inputs(cluster, |inputs| inputs.hazards = hazards);
+    }
+
+    /// Sets the inputs of the members' verdicts, and publishes a view immediately if they changed.
+    pub fn set_assessment(&self, cluster: &ClusterId, assessment: Assessment) {
+        self.update_inputs(cluster, |inputs| inputs.assessment = assessment);
+    }
+
+    /// Returns a view whose verdicts rest on requests that were sent after this call.
+    pub async fn judged_view(&self, cluster: &ClusterId) -> Option<Arc<ClusterView>> {
+        let (done, published) = oneshot::channel();
+        self.request(cluster, RefreshRequest::Judge(done));
+        published.await.ok().and_then(|()| self.view(cluster))
     }
 
     /// Returns the cluster's trend for the last hour, or `None` if it is not polled. `step_seconds` is a multiple of

@@ -2,6 +2,8 @@
 //! read its latest result.
 
 mod activity;
+mod clones;
+mod comparison;
 mod diagnosis;
 mod evaluation;
 mod expiry;
@@ -19,7 +21,7 @@ use crate::keys::Keys;
 use crate::operations::Operations;
 use crate::permit::{Permit, act};
 use crate::pki::Pki;
-use quorate_domain::backups::snapshots::BackupHealth;
+use quorate_domain::backups::snapshots::{BackupHealth, Snapshot};
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{
     Alert, AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings,
@@ -41,6 +43,7 @@ area! {
     state {
         backup_status: watch::Sender<Arc<BTreeMap<ClusterId, BackupHealth>>>,
         clusters_taking_snapshots: watch::Sender<HashSet<ClusterId>>,
+        fenced_snapshots: watch::Sender<Arc<Vec<Snapshot>>>,
         findings: watch::Sender<Arc<Vec<FindingStatus>>>,
         firing: watch::Sender<Arc<Vec<Alert>>>,
         diagnoses: Mutex<diagnosis::Diagnoses>,
@@ -54,6 +57,10 @@ area! {
 impl Monitoring {
     pub(crate) fn start_jobs(&self) {
         self.jobs.every("backup_status", BACKUP_STATUS_INTERVAL, self, |service| async move {
+            let mut fenced = service.store.fenced_snapshots().await?;
+            fenced.retain(|snapshot| snapshot.protected);
+            service.fenced_snapshots.send_replace(Arc::new(fenced));
+
             // Query the snapshots in progress before and after reading the backup status, because a snapshot can start
             // or end in between.
             let mut in_progress = service.store.snapshots_in_progress().await?;

@@ -71,6 +71,7 @@ area! {
     Operations { audit: Audit, auth: Auth, hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, keys: Keys }
     state {
         engine: OnceLock<Engine>,
+        comparisons: consistency::Comparisons,
         host_task_backoffs: host_tasks::Backoffs,
         plans_in_progress: planning::PlansInProgress,
     }
@@ -138,7 +139,8 @@ impl Operations {
         params: serde_json::Value,
     ) -> Result<Plan, CoreError> {
         let params = self.parse_and_authorize_params(permit, kind, &params).await?;
-        let plan = self.engine()?.plan(params).await?;
+        let mut plan = self.engine()?.plan(params).await?;
+        self.add_takeover_checks(&mut plan).await?;
         if plan.class != permit.class() {
             return Err(CoreError::internal("the permit is for another class of operation"));
         }

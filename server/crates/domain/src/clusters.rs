@@ -6,6 +6,7 @@ mod capabilities;
 mod client_url;
 pub mod config;
 pub mod connect;
+pub mod consistency;
 pub mod delta;
 pub mod discovery;
 pub mod fleet;
@@ -18,11 +19,12 @@ pub mod live;
 pub mod patroni;
 pub mod quorum;
 pub mod space;
+pub mod verdict;
 pub mod zones;
 
 pub use alarm::{Alarm, CORRUPT, NOSPACE, alarms};
 pub use capabilities::{Capability, capabilities, capability, capability_checks};
-pub use client_url::{client_url, is_local_url};
+pub use client_url::{client_url, is_local_url, is_shared_url};
 pub use health::{Health, HealthLevel, HealthReason};
 pub use layout::{ClientRoute, Container, DEFAULT_UNIT, Layout, Manager};
 
@@ -187,6 +189,9 @@ pub struct MemberView {
     pub last_seen: Option<Timestamp>,
     /// The state of the systemd unit, if known.
     pub unit: Option<UnitState>,
+    /// The conclusion from the member's responses, its peers' view, its host and the time.
+    #[serde(default)]
+    pub verdict: verdict::MemberVerdict,
 }
 
 impl MemberView {

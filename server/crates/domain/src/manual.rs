@@ -1,9 +1,8 @@
-//! The manual's section for each finding, operation kind and check.
+//! The manual's section for each operation kind and check.
 //!
 //! A section is the path of a file in `docs/` without `.md`, with an optional heading anchor. A test in the server
 //! verifies that every section exists.
 
-use crate::monitoring::findings::FindingCode;
 use crate::operations::OperationKind;
 
 /// The path of the manual's index on the console.
@@ -33,54 +32,6 @@ pub const CHECK_SECTIONS: &[(&str, &[&str])] = &[
 /// Returns the path of `section` on the console.
 pub fn path(section: &str) -> String {
     format!("{INDEX}/{section}")
-}
-
-/// Returns the section that explains a finding or its fix.
-pub fn section_for_finding(code: FindingCode) -> &'static str {
-    use FindingCode as C;
-    match code {
-        C::NoQuorum => "disaster-recovery#recover-from-quorum-loss",
-        C::Unreachable => "monitoring#health",
-        C::Corrupt => "maintenance#repair-corruption",
-        C::NoSpace | C::QuotaUsage => "maintenance#reclaim-space",
-        C::Unfenced => "disaster-recovery#fenced-hosts",
-        C::SplitCluster => "troubleshooting#etcd-runs-but-the-member-does-not-join",
-        C::UnsafeRestart => "troubleshooting#a-plan-refuses-to-restart-a-member",
-        C::LoginFailed => "troubleshooting#clients-get-errors",
-        C::MemberDown => "troubleshooting",
-        C::OperationPaused => "operations#states",
-        C::FrequentElections | C::LowDisk | C::SlowFsync | C::SlowCommit | C::SlowPeers | C::ZoneRisk => {
-            "monitoring#findings"
-        }
-        C::MemberFlapping
-        | C::StalledHost
-        | C::ConnectionLeak
-        | C::ExpensiveRequests
-        | C::RunawayWrites
-        | C::WatchLeak
-        | C::LeaseLeak
-        | C::RejectedClients
-        | C::CompactionDisabled => "activity#findings",
-        C::PeerLinkDown => "troubleshooting#network-faults",
-        C::MetricsUnavailable => "metrics#metrics-url",
-        C::CertificateExpiry => "tls#renew-certificates",
-        C::BackupFailed => "backups#take-a-snapshot",
-        C::BackupOverdue | C::NoBackup => "backups#schedules-and-retention",
-        C::DrillFailed | C::DrillOverdue => "backups#restore-drills",
-        C::ContinuousBackupLag
-        | C::ContinuousBackupGap
-        | C::ContinuousBackupInvalid
-        | C::ContinuousBackupMaintenance => "point-in-time",
-        C::EphemeralData => "containers#data-without-a-volume",
-        C::NotRestorable => "clusters#available-operations",
-        C::Fragmentation => "maintenance#defragment",
-        C::Drift => "clusters#change-settings",
-        C::PendingChange => "monitoring#diagnosis",
-        C::VersionIssues => "upgrades",
-        C::JobStopped => "alerts#console-metrics",
-        C::ChannelFailing => "alerts#delivery",
-        C::ConsoleBackupFailed => "backups#console-backups",
-    }
 }
 
 /// Returns the section that describes an operation kind.

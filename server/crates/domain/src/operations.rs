@@ -14,7 +14,7 @@ mod step_progress;
 pub mod tls;
 pub mod upgrade;
 
-pub use kind::{KindProperties, OperationKind, OperationParams, ReferencedResources};
+pub use kind::{KindProperties, OperationKind, OperationParams, ReferencedResources, Takeover};
 pub use progress::{Progress, available_actions};
 pub use step_progress::{StepProgress, format_thousands};
 

@@ -34,6 +34,14 @@ pub fn format_count(value: u64) -> String {
     if value < 1000 { value.to_string() } else { format!("{},{:03}", format_count(value / 1000), value % 1000) }
 }
 
+/// Formats a list such as "a, b and c".
+pub fn join_with_and(names: &[String]) -> String {
+    match names {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => names.concat(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

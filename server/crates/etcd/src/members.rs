@@ -3,6 +3,7 @@
 use crate::error::EtcdError;
 use crate::wire;
 use quorate_domain::MemberId;
+use quorate_domain::clusters::is_shared_url;
 use sha1::{Digest, Sha1};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +32,14 @@ pub struct MemberList {
     pub cluster_id: u64,
     /// The members, sorted by ID.
     pub members: Vec<ListedMember>,
+}
+
+impl ListedMember {
+    /// Moves the URLs of load balancers to the end, because they lead to any member.
+    pub fn put_own_urls_first(members: &mut [Self]) {
+        let all: Vec<Vec<String>> = members.iter().map(|member| member.client_urls.clone()).collect();
+        members.iter_mut().for_each(|member| member.client_urls.sort_by_key(|url| is_shared_url(url, &all)));
+    }
 }
 
 impl MemberList {
@@ -65,6 +74,7 @@ impl MemberList {
             })
             .collect();
         members.sort_by_key(|m| m.id);
+        ListedMember::put_own_urls_first(&mut members);
         Ok(Self { cluster_id: header.cluster_id, members })
     }
 }

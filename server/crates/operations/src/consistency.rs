@@ -1,37 +1,34 @@
-//! The consistency check: the hashes of all voting members at one revision.
+//! Compares the data of members, and adds that comparison to each plan that makes a member copy from the others.
 
 use crate::context::Planner;
-use crate::effect::ClusterTarget;
+use crate::effect::{Action, ClusterTarget, Effect, MemberCall, MemberTarget, SpaceCall};
+use crate::engine::Engine;
 use crate::error::CallError;
-use crate::observe::Observation;
+use crate::plan::Plan;
 use futures::future::join_all;
-use quorate_domain::clusters::space::{ConsistencyReport, MemberHash};
+use quorate_domain::MemberId;
+use quorate_domain::clusters::consistency::{ConsistencyReport, ConsistencyVerdict, MemberHash};
 use quorate_domain::json_u64::JsonU64;
-use quorate_etcd::{EtcdError, KvHash, ListedMember, MemberClient};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_etcd::{EtcdError, KvHash, MemberClient, Range};
 use std::time::Duration;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for hashing, which reads the whole database.
 const HASH_TIMEOUT: Duration = Duration::from_secs(120);
-/// The maximum number of attempts. A compaction during the check makes hashes incomparable, so the check starts again.
-const MAX_ATTEMPTS: usize = 3;
+/// A compaction makes hashes incomparable, and a difference must show twice.
+const MAX_ATTEMPTS: usize = 4;
+/// How often the revisions of differing members are read, in search of a moment without writes.
+const MAX_REVISION_PASSES: usize = 30;
 
-struct HashFailure {
-    message: String,
-    lacks_revision: bool,
-    compacted: bool,
-}
+pub(crate) const CHOOSE_SOURCE: &str = "Run Check consistency on the Maintenance tab, and choose the member whose data is kept (source of repair_corruption)";
 
-impl From<String> for HashFailure {
-    fn from(message: String) -> Self {
-        Self { message, lacks_revision: false, compacted: false }
-    }
-}
-
-impl From<EtcdError> for HashFailure {
-    fn from(error: EtcdError) -> Self {
-        Self { message: error.to_string(), lacks_revision: error.is_future_revision(), compacted: error.is_compacted() }
-    }
+/// A member during one attempt. After a failed request, it gets no further ones.
+#[derive(Clone)]
+struct Participant {
+    row: MemberHash,
+    client: Option<MemberClient>,
 }
 
 #[quorate_macros::boxed_futures]
@@ -41,77 +38,171 @@ impl Planner {
     /// # Errors
     /// The cluster has no quorum.
     pub async fn compare_hashes(&self, cluster: &ClusterTarget) -> Result<ConsistencyReport, CallError> {
-        let mut attempt = 1;
-        loop {
-            let observation = self.observe(cluster).await?;
-            let voters: Vec<&ListedMember> =
-                observation.list.members.iter().filter(|member| !member.is_learner).collect();
-            // Use the median revision, because a corrupt member can report any revision.
-            let mut revisions: Vec<JsonU64> = voters
-                .iter()
-                .filter_map(|member| Some(observation.statuses.get(&member.id)?.status.revision))
-                .collect();
-            revisions.sort();
-            let revision = revisions.get(revisions.len() / 2).copied().unwrap_or_default();
-            let clients =
-                join_all(voters.iter().map(|member| self.caught_up_client(cluster, &observation, member, revision)))
-                    .await;
-            // Do not request a hash at the compact revision: etcd 3.4 rejects the request, and later versions return a
-            // cached hash unless they have restarted.
-            let hash_revision = (!clients.iter().flatten().any(|(_, compacted)| *compacted)).then_some(revision);
-            let hashes = join_all(clients.into_iter().map(|client| hash(client, hash_revision))).await;
-            if attempt == MAX_ATTEMPTS || hashes_are_comparable(&hashes) {
-                return Ok(ConsistencyReport::compare(
-                    revision,
-                    voters.into_iter().zip(hashes).map(member_hash).collect(),
-                ));
+        let observation = self.observe(cluster).await?;
+        let mut voters = Vec::new();
+        for member in observation.list.members.iter().filter(|member| !member.is_learner) {
+            let client = match observation.targets.get(&member.id) {
+                Some(target) => self.client(cluster, target).await,
+                None => Err(observation.errors.get(&member.id).cloned().unwrap_or_default().into()),
+            };
+            voters.push(Participant::new(member.id, &member.name, client));
+        }
+        Ok(compare(&voters).await)
+    }
+
+    /// Compares exactly the members of `sources`, so that a dead member causes no wait. The report has no member IDs.
+    pub(crate) async fn compare_sources(&self, sources: &ClusterTarget) -> ConsistencyReport {
+        let mut members = Vec::new();
+        for member in &sources.members {
+            members.push(Participant::new(MemberId(0), &member.name, self.client(sources, member).await));
+        }
+        compare(&members).await
+    }
+
+    /// If `plan` adds a member, checks that the possible sources of its data agree: now, before the first removal and
+    /// before the first addition.
+    pub(crate) async fn check_sources(&self, kind: OperationKind, plan: &mut Plan) {
+        // A repair chooses among members that are known to differ.
+        let Some(sources) = sources_of(plan).filter(|_| kind != OperationKind::RepairCorruption) else { return };
+
+        let report = self.compare_sources(&sources).await;
+        let (verdict, advice) = match report.verdict {
+            ConsistencyVerdict::Consistent => (Verdict::Pass, ""),
+            ConsistencyVerdict::Incomplete => (
+                Verdict::Warn,
+                "The members' data could not be compared. Check it with etcdctl endpoint hashkv --cluster",
+            ),
+            ConsistencyVerdict::Diverged | ConsistencyVerdict::NoMajority => (Verdict::Fail, CHOOSE_SOURCE),
+        };
+        plan.checks.push(Check::new("consistency", "", verdict, report.summary(), advice));
+
+        let call = SpaceCall::CompareSources { accept_incomplete: verdict == Verdict::Warn };
+        let guard = Action::from(Effect::Space { cluster: sources, call });
+        let is_removal = |effect: &Effect| matches!(effect, Effect::Member { call: MemberCall::Remove(_), .. });
+        for is_guarded in [is_removal, |effect: &Effect| added_member(effect).is_some()] {
+            let mut lanes = plan.steps.iter_mut().flat_map(|step| &mut step.lanes);
+            if let Some(lane) = lanes.find(|lane| lane.actions.iter().any(|action| is_guarded(&action.effect))) {
+                lane.actions.insert(0, guard.clone());
             }
-            attempt += 1;
+        }
+    }
+}
+
+fn added_member(effect: &Effect) -> Option<&String> {
+    match effect {
+        Effect::Member { call: MemberCall::AddLearner(member), .. } => Some(&member.name),
+        _ => None,
+    }
+}
+
+/// The working members that stay, if the plan adds a member and there are several to compare.
+fn sources_of(plan: &Plan) -> Option<ClusterTarget> {
+    let added: Vec<&String> = plan.effects().filter_map(added_member).collect();
+    let (cluster, down) = Engine::final_health_check_target(plan)?;
+    let is_source = |member: &&MemberTarget| !added.contains(&&member.name) && !down.contains(&member.name);
+    let members: Vec<MemberTarget> = cluster.members.iter().filter(is_source).cloned().collect();
+    (!added.is_empty() && members.len() > 1).then(|| ClusterTarget { members, ..cluster.clone() })
+}
+
+async fn compare(members: &[Participant]) -> ConsistencyReport {
+    let mut has_differed = false;
+    for _ in 0..MAX_ATTEMPTS {
+        let passes = if has_differed { MAX_REVISION_PASSES } else { 1 };
+        match attempt(members.to_vec(), passes).await {
+            Some(report) if has_differed || !report.has_difference() => return report,
+            Some(_) => has_differed = true,
+            None => {}
         }
     }
 
-    /// Waits until `member` has applied `revision`. Returns its client, and whether the history is compacted up to that
-    /// revision.
-    async fn caught_up_client(
-        &self,
-        cluster: &ClusterTarget,
-        observation: &Observation,
-        member: &ListedMember,
-        revision: JsonU64,
-    ) -> Result<(MemberClient, bool), HashFailure> {
-        let Some(target) = observation.targets.get(&member.id) else {
-            return Err(observation.errors.get(&member.id).cloned().unwrap_or_default().into());
-        };
-        let client = self.client(cluster, target).await.map_err(String::from)?;
-        let compacted = client.is_compacted_to(revision, READ_TIMEOUT).await?;
-        Ok((client, compacted))
+    let undecided = |member: &Participant| MemberHash {
+        error: "the compact revisions keep differing".into(),
+        ..member.row.clone()
+    };
+    ConsistencyReport::compare(JsonU64(0), members.iter().map(undecided).collect())
+}
+
+/// Returns `None` if the hashes cover different revisions.
+async fn attempt(mut members: Vec<Participant>, passes: usize) -> Option<ConsistencyReport> {
+    let (revision, exact_revisions) = measure_revisions(&mut members, passes).await;
+
+    // These reads are linearizable, so each intact member has the revision afterwards. Do not request a hash at the
+    // compact revision: etcd 3.4 rejects the request, and later versions return a cached hash unless they have restarted.
+    let reads: Vec<_> = members.iter_mut().map(|member| member.is_compacted_to(revision)).collect();
+    let is_compacted = join_all(reads).await.contains(&true);
+
+    // One member at a time, so that a quorum of undisturbed members remains.
+    let mut ranges = Vec::new();
+    for member in &mut members {
+        let Some(client) = &member.client else { continue };
+        match client.hash_kv((!is_compacted).then_some(revision), HASH_TIMEOUT).await {
+            Ok(KvHash { hash, compact_revision, revision: hashed }) => {
+                (member.row.hash, member.row.compact_revision) = (Some(hash), compact_revision);
+                member.row.lacks_revision = hashed < revision;
+                ranges.push((compact_revision, hashed));
+            }
+            Err(error) if error.is_compacted() => return None,
+            Err(error) => {
+                (member.row.lacks_revision, member.row.error) = (error.is_future_revision(), error.to_string())
+            }
+        }
     }
+
+    // A member that lacks revisions also rejects compactions, so its range need not match.
+    let has_gap = members.iter().any(|member| member.row.lacks_revision || member.row.missing_revisions.0 > 0);
+    let report = ConsistencyReport::compare(revision, members.into_iter().map(|member| member.row).collect());
+    (has_gap || ranges.windows(2).all(|pair| pair[0] == pair[1]))
+        .then_some(ConsistencyReport { exact_revisions, ..report })
 }
 
-async fn hash(
-    client: Result<(MemberClient, bool), HashFailure>,
-    revision: Option<JsonU64>,
-) -> Result<KvHash, HashFailure> {
-    let (client, _) = client?;
-    Ok(client.hash_kv(revision, HASH_TIMEOUT).await?)
+/// Reads the members' revisions one after another. A linearizable read cannot return a lower revision than an earlier
+/// one, so a lower one proves missing writes. Returns the highest revision, and whether two passes were equal.
+async fn measure_revisions(members: &mut [Participant], passes: usize) -> (JsonU64, bool) {
+    let (mut highest, mut previous) = (0, Vec::new());
+    for _ in 0..passes {
+        let mut revisions = Vec::new();
+        for member in members.iter_mut() {
+            let Some(revision) = member.revision().await else { continue };
+            highest = revision.max(highest);
+            member.row.missing_revisions = member.row.missing_revisions.max(JsonU64(highest - revision));
+            revisions.push(revision);
+        }
+        if revisions == previous {
+            return (JsonU64(highest), true);
+        }
+        previous = revisions;
+    }
+    (JsonU64(highest), false)
 }
 
-/// Whether all hashes cover the same revisions.
-fn hashes_are_comparable(hashes: &[Result<KvHash, HashFailure>]) -> bool {
-    let ranges: Vec<_> = hashes.iter().flatten().map(|hash| (hash.compact_revision, hash.revision)).collect();
-    let compacted = hashes.iter().any(|hash| hash.as_ref().is_err_and(|failure| failure.compacted));
-    !compacted && ranges.windows(2).all(|pair| pair[0] == pair[1])
-}
+impl Participant {
+    fn new(id: MemberId, name: &str, client: Result<MemberClient, CallError>) -> Self {
+        let row = MemberHash {
+            id,
+            name: name.to_owned(),
+            hash: None,
+            compact_revision: JsonU64(0),
+            error: client.as_ref().err().map(ToString::to_string).unwrap_or_default(),
+            lacks_revision: false,
+            differs: false,
+            missing_revisions: JsonU64(0),
+        };
+        Self { row, client: client.ok() }
+    }
 
-fn member_hash((member, hash): (&ListedMember, Result<KvHash, HashFailure>)) -> MemberHash {
-    let (kv_hash, failure) = (hash.as_ref().ok(), hash.as_ref().err());
-    MemberHash {
-        id: member.id,
-        name: member.name.clone(),
-        hash: kv_hash.map(|kv_hash| kv_hash.hash),
-        compact_revision: kv_hash.map(|kv_hash| kv_hash.compact_revision).unwrap_or_default(),
-        error: failure.map(|failure| failure.message.clone()).unwrap_or_default(),
-        lacks_revision: failure.is_some_and(|failure| failure.lacks_revision),
-        differs: false,
+    fn accept<T>(&mut self, result: Result<T, EtcdError>) -> Option<T> {
+        result.map_err(|error| (self.client, self.row.error) = (None, error.to_string())).ok()
+    }
+
+    async fn revision(&mut self) -> Option<u64> {
+        let range = Range { count_only: true, ..Range::single("health") };
+        let reply = self.client.as_ref()?.range(&range, READ_TIMEOUT).await;
+        Some(self.accept(reply)?.revision.unsigned_abs())
+    }
+
+    async fn is_compacted_to(&mut self, revision: JsonU64) -> bool {
+        let Some(client) = &self.client else { return false };
+        let result = client.is_compacted_to(revision, READ_TIMEOUT).await;
+        self.accept(result) == Some(true)
     }
 }

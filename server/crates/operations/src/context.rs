@@ -2,12 +2,13 @@
 //! directly.
 
 use crate::certificates::CertificateStore;
-use crate::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
+use crate::effect::{ClusterTarget, ClusterUpdate, FencedData, HostCleanup, NewCluster, SshKeyWork};
 use crate::error::CallError;
 use async_trait::async_trait;
 use quorate_domain::backups::continuous::ChangeRange;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::clusters::verdict::MemberVerdict;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::json_u64::JsonU64;
@@ -15,13 +16,14 @@ use quorate_domain::keys::Key;
 use quorate_domain::operations::{LogEntry, OutputLine, Progress};
 use quorate_domain::pki::ClusterPki;
 use quorate_domain::{
-    ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
+    ClusterId, HostId, HostTaskId, KeyFileId, MemberId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
 };
 use quorate_etcd::Access;
 use quorate_keys::revert::KeyChanges;
 use quorate_remote::{HostPool, Target};
 use quorate_store::{StoreError, StoredKeyFile};
 use secrecy::SecretString;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -73,6 +75,11 @@ pub trait ClusterStore: Send + Sync {
 
     /// Waits until the status that the console shows for a cluster reflects all changes so far.
     async fn refresh_status(&self, _id: &ClusterId) {}
+
+    /// Polls the cluster now, and returns the verdict of each member.
+    async fn verdicts(&self, _id: &ClusterId) -> BTreeMap<MemberId, MemberVerdict> {
+        BTreeMap::new()
+    }
 
     /// The name of the external tool that manages a cluster's hosts, such as Ansible; empty for none.
     async fn managed_by(&self, _id: &ClusterId) -> Result<String, StoreError> {
@@ -133,6 +140,10 @@ pub trait SnapshotStore: Send + Sync {
         member: &str,
     ) -> Result<Snapshot, CallError>;
 
+    /// Stores the database of a fenced member that has `revisions` more than the source of its recovery.
+    async fn save_fenced_database(&self, data: &FencedData, revisions: u64, file: &Path)
+    -> Result<Snapshot, CallError>;
+
     /// Scans a member's keys at `revision`. Uses the current revision if `revision` is `None` or has been compacted.
     async fn scan_content(
         &self,
@@ -158,6 +169,11 @@ pub trait HostTaskStore: Send + Sync {
 
     /// The cluster tokens that operations assigned, up to and including the operation that created `task`.
     async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>, StoreError>;
+
+    /// [`crate::Plan::recovered_revision`] of the operation that created `task`.
+    async fn recovered_revision(&self, _task: &HostTask) -> Result<Option<JsonU64>, StoreError> {
+        Ok(None)
+    }
 
     /// Records a pending cleanup task for an unreachable host. Idempotent.
     async fn create_host_task(

@@ -21,8 +21,8 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView, 
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::monitoring::diagnosis::{
-    Cause, CauseKind, Data, Diagnosis, ExpectedMemberState, LogLine, MemberDiagnosis, MemberInspection, Remedy, Tuning,
-    causes, pending_settings,
+    Cause, CauseKind, Data, Diagnosis, LogLine, MemberDiagnosis, MemberInput, MemberInspection, Remedy, Tuning,
+    pending_settings,
 };
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::EtcdError;
@@ -33,6 +33,8 @@ use tokio::time::timeout;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// A member in a crash loop can restart during every inspection.
+const MAX_INSPECTIONS: usize = 4;
 /// The key that is read to test the console's login. It is never written.
 const PROBE_KEY: &[u8] = b"quorate/canary/login";
 
@@ -52,6 +54,20 @@ pub(crate) struct InspectedMember {
     pub host: Option<InspectedHost>,
 }
 
+impl InspectedMember {
+    async fn may_span_two_processes(&self) -> bool {
+        let Some(InspectedHost { connection: Some(connection), facts, .. }) = &self.host else { return false };
+        let depends_on_process = [CauseKind::PortInUse, CauseKind::Unverified, CauseKind::Stopped]
+            .into_iter()
+            .any(|kind| self.diagnosis.has(kind));
+        depends_on_process
+            && crate::service::of(&self.record.layout)
+                .status(connection)
+                .await
+                .is_ok_and(|status| status.pid != facts.service_pid)
+    }
+}
+
 pub(crate) struct InspectedHost {
     pub summary: HostSummary,
     pub connection: Option<Arc<Host>>,
@@ -65,22 +81,19 @@ type HostResult = Result<(InspectedHost, MemberInspection), MemberDiagnosis>;
 #[quorate_macros::boxed_futures]
 impl Planner {
     /// Finds the causes of the symptoms in `view`, and the members that would fail to restart.
-    pub async fn diagnose(&self, record: &ClusterRecord, view: &ClusterView) -> Diagnosis {
+    pub async fn diagnose(&self, record: &ClusterRecord, view: &ClusterView, is_paused: bool) -> Diagnosis {
         let taken_at = self.environment.now();
         let is_healthy = |name: &String| view.members.iter().any(|member| member.name == *name && member.is_healthy());
         let down = record.members.iter().map(|member| member.name.clone()).filter(|name| !is_healthy(name)).collect();
         let symptoms = Symptoms { down, cluster_id: view.cluster_id_hex.clone() };
-        let (mut members, console) =
-            tokio::join!(self.inspect_members(record, &symptoms), self.check_console_login(record, view));
-
         // An operation changes the files on purpose, and runs its own trials.
-        let unchanged = StartChange::default();
-        let candidates = members.iter_mut().filter(|_| view.operation.is_none());
-        let trials: Vec<_> =
-            candidates.map(|member| self.trials.judge(member, &unchanged, trial::Reuse::All)).collect();
-        join_all(trials).await;
+        let inspection = self.inspect_with_trials(record, &symptoms, view.operation.is_none() || is_paused);
+        let (members, console) = tokio::join!(inspection, self.check_console_login(record, view));
 
-        Diagnosis { taken_at, members: members.into_iter().map(|member| member.diagnosis).collect(), console }
+        // The inputs of a healthy fleet would only take memory.
+        let mut members: Vec<MemberDiagnosis> = members.into_iter().map(|member| member.diagnosis).collect();
+        members.iter_mut().filter(|member| member.causes.is_empty()).for_each(|member| member.input = None);
+        Diagnosis { taken_at, members, console }
     }
 
     /// Adds the settings that wait for a restart to the members' configurations.
@@ -96,6 +109,33 @@ impl Planner {
     }
 
     pub(crate) async fn inspect_members(&self, record: &ClusterRecord, symptoms: &Symptoms) -> Vec<InspectedMember> {
+        self.inspect_with_trials(record, symptoms, false).await
+    }
+
+    /// Repeats an inspection that spans two processes of a member, because it mixes facts about both.
+    pub(crate) async fn inspect_with_trials(
+        &self,
+        record: &ClusterRecord,
+        symptoms: &Symptoms,
+        runs_trials: bool,
+    ) -> Vec<InspectedMember> {
+        let (unchanged, mut attempt) = (StartChange::default(), 1);
+        loop {
+            let mut members = self.inspect_once(record, symptoms).await;
+            let candidates = members.iter_mut().filter(|_| runs_trials);
+            let trials: Vec<_> =
+                candidates.map(|member| self.trials.judge(member, &unchanged, trial::Reuse::All)).collect();
+            join_all(trials).await;
+
+            let checks: Vec<_> = members.iter().map(InspectedMember::may_span_two_processes).collect();
+            if !join_all(checks).await.contains(&true) || attempt == MAX_INSPECTIONS {
+                return members;
+            }
+            attempt += 1;
+        }
+    }
+
+    async fn inspect_once(&self, record: &ClusterRecord, symptoms: &Symptoms) -> Vec<InspectedMember> {
         let inspect = |member| Box::pin(self.inspect_host(member, symptoms.down.contains(&member.name)));
         let hosts = join_all(record.members.iter().map(inspect)).await;
         let running = |host: &HostResult| host.as_ref().ok()?.1.running.clone();
@@ -165,17 +205,6 @@ impl Planner {
             inspection.link_faults = faults;
             foreign_cluster = id.filter(|(id, _)| cluster_id.is_some_and(|expected| expected != id));
         }
-        let expected = ExpectedMemberState {
-            member,
-            healthy: running && !down,
-            version: cluster.version,
-            cluster_id,
-            foreign_cluster: foreign_cluster.as_ref().map(|(id, has_leader)| (id.as_str(), *has_leader)),
-            can_renew: cluster.can_renew,
-            has_peers: cluster.record.members.len() > 1,
-            now: self.environment.now(),
-        };
-        let causes = causes(&inspection, &expected);
         // Use the running process's settings only if all of them are known, because etcd does not log
         // `listen-client-http-urls`. Otherwise use the settings from the configuration files.
         let process_with_known_settings = inspection.running.as_ref().filter(|process| process.all_settings_known);
@@ -186,7 +215,24 @@ impl Planner {
             .map(|next| &next.settings));
         let metrics_listener = settings.and_then(metrics_listener).map(str::to_owned);
         let tuning = settings.map(Tuning::of);
-        result(MemberDiagnosis { running, causes, metrics_listener, tuning, ..MemberDiagnosis::default() }, Some(host))
+
+        let input = MemberInput {
+            inspection,
+            trial: None,
+            member: member.clone(),
+            healthy: running && !down,
+            version: cluster.version,
+            cluster_id: cluster.cluster_id.clone(),
+            foreign_cluster,
+            can_renew: cluster.can_renew,
+            has_peers: cluster.record.members.len() > 1,
+            now: self.environment.now(),
+        };
+        let (causes, input) = (input.causes(), Some(Box::new(input)));
+        result(
+            MemberDiagnosis { running, causes, input, metrics_listener, tuning, ..MemberDiagnosis::default() },
+            Some(host),
+        )
     }
 
     /// The ID of the cluster that answers at a member's endpoint, and whether it has a leader.

@@ -22,7 +22,7 @@ pub use keys::{KeyFileRef, KeysCall};
 pub(crate) use member::LEARNER_PROMOTION_BUG;
 pub use member::{MemberCall, MemberRef};
 pub use pki::{Issuer, PkiWork};
-pub use snapshot::{SnapshotRef, SnapshotWork};
+pub use snapshot::{FencedData, SnapshotRef, SnapshotWork};
 pub use space::SpaceCall;
 pub use ssh_key::{SshKeySlot, SshKeyWork};
 pub use version::VersionState;
@@ -375,6 +375,11 @@ pub enum Condition {
     },
     /// The other members keep quorum while this member is down.
     CanStop {
+        cluster: ClusterTarget,
+        member: MemberRef,
+    },
+    /// Neither the member nor its peers show that it works. Also holds once the member has been removed.
+    StillDown {
         cluster: ClusterTarget,
         member: MemberRef,
     },

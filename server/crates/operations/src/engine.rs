@@ -107,6 +107,7 @@ impl Engine {
         let mut plan = kinds::plan(&self.0.planner, params).await?;
         Box::pin(self.0.planner.check_restarts(kind, &mut plan)).await?;
         Box::pin(self.0.planner.add_shared_file_checks(kind, &mut plan)).await?;
+        self.0.planner.check_sources(kind, &mut plan).await;
         self.0.planner.check_capability(kind, &mut plan).await?;
         self.0.planner.add_firewall_steps(&mut plan).await?;
         self.0.planner.check_needs(&mut plan).await;
@@ -388,7 +389,7 @@ impl Engine {
     }
 
     /// The cluster in the plan's last `MembersAgree` wait, and the members that may be down.
-    fn final_health_check_target(plan: &Plan) -> Option<(&ClusterTarget, &[String])> {
+    pub(crate) fn final_health_check_target(plan: &Plan) -> Option<(&ClusterTarget, &[String])> {
         let waits = plan.effects().filter_map(|effect| match effect {
             Effect::Wait { condition: Condition::MembersAgree { cluster, down }, .. } => {
                 Some((cluster, down.as_slice()))

@@ -5,7 +5,7 @@ mod rules;
 
 use crate::context::Planner;
 use crate::effect::{Condition, Effect, LaneLocation};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::plan::{Lane, Plan, Step};
 use crate::provision::{default_peer_address, login};
 use crate::restoring::ports;
@@ -74,7 +74,8 @@ impl Planner {
         }
 
         let reads: Vec<_> = before.iter().map(|old| self.ledger_in(plan, old.host.as_ref(), &old.data_dir)).collect();
-        let ledgers = join_all(reads).await;
+        let ledgers = join_all(reads).await.into_iter();
+        let ledgers: Vec<_> = ledgers.map(|ledger| ledger?.map_err(|check| plan.checks.push(check)).ok()).collect();
         if ledgers.iter().all(Option::is_none) {
             return;
         }
@@ -92,7 +93,8 @@ impl Planner {
         let task = plan.effects().find(|effect| matches!(effect, Effect::CloseHostTask(_))).cloned();
         if let Some(Effect::CloseHostTask(task)) = task
             && self.hosts.host(&task.host).await?.is_some_and(|host| host.clusters.is_empty())
-            && let Some((location, ledger)) = self.ledger_in(plan, Some(&task.host), &task.data_dir).await
+            && let Some(ledger) = self.ledger_in(plan, Some(&task.host), &task.data_dir).await
+            && let Ok((location, ledger)) = ledger.map_err(|check| plan.checks.push(check))
         {
             add_close_step(plan, vec![Lane::new(location, ledger.close(|_| true))]);
         }
@@ -100,26 +102,33 @@ impl Planner {
     }
 
     /// A ledger with rules, on a host that `plan` changes anyway. Any other host is probably down.
-    async fn ledger_in(&self, plan: &Plan, host: Option<&HostId>, data_dir: &str) -> Option<(LaneLocation, Ledger)> {
+    async fn ledger_in(
+        &self,
+        plan: &Plan,
+        host: Option<&HostId>,
+        data_dir: &str,
+    ) -> Option<Result<(LaneLocation, Ledger), Check>> {
         let is_host = |lane: &&Lane| matches!(&lane.location, LaneLocation::Host { id, .. } if Some(id) == host);
         let location = plan.steps.iter().flat_map(|step| &step.lanes).find(is_host)?.location.clone();
-        let ledger = self.ledger(host?, data_dir).await?;
-        (!ledger.rules.is_empty()).then_some((location, ledger))
+        match self.ledger(host?, data_dir).await {
+            Ok(ledger) => (!ledger.rules.is_empty()).then_some(Ok((location, ledger))),
+            Err(error) => Some(Err(Check::undecided("firewall", location.name(), "the ports to close", error))),
+        }
     }
 
-    async fn ledger(&self, host: &HostId, data_dir: &str) -> Option<Ledger> {
+    async fn ledger(&self, host: &HostId, data_dir: &str) -> Result<Ledger, CallError> {
         let mut ledger = Ledger::new(data_dir);
         let read = Command::script(r#"[ ! -d "$1" ] || cat -- "$1"/*"#, &[&ledger.directory]).root();
-        let output = self.usable_host(host).await?.run(read).await.ok()?;
+        let output = self.usable_host(host).await?.run(read).await?;
         output.text().lines().for_each(|line| _ = ledger.add_entry(line));
-        Some(ledger)
+        Ok(ledger)
     }
 
     async fn site<'a>(&self, member: &'a ClusterMemberRecord) -> Option<Site<'a>> {
         let (host, address) = (self.host_of(member).await.ok()??, self.address(member).await?);
-        let connection = self.usable_host(&host.id).await?;
+        let connection = self.usable_host(&host.id).await.ok()?;
         let firewall = firewall::detect(&connection, &address).await.ok()?;
-        let ledger = Ledger { firewall, ..self.ledger(&host.id, &member.data_dir).await? };
+        let ledger = Ledger { firewall, ..self.ledger(&host.id, &member.data_dir).await.ok()? };
 
         // Behind a jump host, sshd sees that host's address.
         let ssh = connection.run(Command::new(["printenv", "SSH_CONNECTION"])).await.ok()?;

@@ -5,6 +5,7 @@
 
 use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, MemberTarget, Run, SnapshotWork};
+use crate::error::CallError;
 use crate::observe::LOOPBACK;
 use crate::plan::{Lane, Plan};
 use crate::provision::forwarding_error;
@@ -120,15 +121,16 @@ impl Planner {
         }
     }
 
-    /// The checks of host requirements that a restore of this cluster would fail.
+    /// The checks of host requirements that a restore of this cluster would fail, and warnings for those that could not run.
     pub async fn unmet_restore_needs(&self, record: &ClusterRecord) -> Vec<Check> {
         self.unmet_needs(restore_needs(record)).await
     }
 
-    /// A host on which root commands can be tried. Each planner reports the hosts that it cannot reach.
-    pub(crate) async fn usable_host(&self, id: &HostId) -> Option<Arc<Host>> {
-        let host = tokio::time::timeout(CONNECT_TIMEOUT, self.connect(id, id.as_str())).await.ok()?.ok()?;
-        (!host.sudo_rejected_password()).then_some(host)
+    /// A host on which root commands can be tried.
+    pub(crate) async fn usable_host(&self, id: &HostId) -> Result<Arc<Host>, CallError> {
+        let connection = tokio::time::timeout(CONNECT_TIMEOUT, self.connect(id, id.as_str())).await;
+        let host = connection.map_err(|_| "the SSH connection timed out")??;
+        if host.sudo_rejected_password() { Err("sudo rejected the stored password".into()) } else { Ok(host) }
     }
 
     async fn unmet_needs(&self, by_host: BTreeMap<HostId, Needs>) -> Vec<Check> {
@@ -140,11 +142,21 @@ impl Planner {
         if needs.programs.is_empty() && needs.tunnel.is_none() {
             return None;
         }
+        let error = match self.probe_needs(id, needs).await {
+            Ok(check) => return check,
+            Err(error) => error,
+        };
+        let name = self.hosts.host(id).await.ok().flatten().map_or_else(|| id.to_string(), |host| host.name);
+        Some(Check::undecided("requirements", name, "the required programs", error))
+    }
+
+    async fn probe_needs(&self, id: &HostId, needs: &Needs) -> Result<Option<Check>, CallError> {
         let host = self.usable_host(id).await?;
-        let failed = |message, advice| Some(Check::new("requirements", host.name(), Verdict::Fail, message, advice));
+        let failed =
+            |message, advice| Ok(Some(Check::new("requirements", host.name(), Verdict::Fail, message, advice)));
 
         let list = Command::script(LIST_MISSING_SCRIPT, &["bash"]).args(&needs.programs);
-        let output = host.run_ok(list.root().deadline(2 * CONNECT_TIMEOUT)).await.ok()?.text().into_owned();
+        let output = host.run_ok(list.root().deadline(2 * CONNECT_TIMEOUT)).await?.text().into_owned();
         let is_missing = |program: &&str| output.lines().any(|line| line == *program);
         let missing: Vec<&str> = needs.programs.iter().map(String::as_str).filter(is_missing).collect();
         if !missing.is_empty() {
@@ -152,8 +164,8 @@ impl Planner {
         }
 
         // With bash, a tunnel works whatever sshd allows.
-        let port = needs.tunnel.filter(|_| is_missing(&"bash"))?;
-        let error = forwarding_error(&host, LOOPBACK, port).await?;
+        let Some(port) = needs.tunnel.filter(|_| is_missing(&"bash")) else { return Ok(None) };
+        let Some(error) = forwarding_error(&host, LOOPBACK, port).await else { return Ok(None) };
         // sshd applies a corrected configuration only to new connections.
         self.pool.remove(id).await;
         failed(
@@ -191,6 +203,7 @@ fn condition_cluster(condition: &Condition) -> Option<&ClusterTarget> {
         | Condition::NoQuorum { cluster, .. }
         | Condition::Leads { cluster, .. }
         | Condition::Version { cluster, .. }
+        | Condition::StillDown { cluster, .. }
         | Condition::CanStop { cluster, .. } => Some(cluster),
     }
 }

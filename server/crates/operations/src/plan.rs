@@ -5,6 +5,7 @@ mod digest;
 use crate::effect::{Action, Condition, Effect, LaneLocation, Run};
 use crate::steps::ReversibleActions;
 use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::plan::{Check, Confirmation, OperationClass, Verdict};
 use quorate_domain::operations::{OperationKind, OperationParams};
 use quorate_domain::{ClusterId, HostId};
@@ -98,6 +99,9 @@ pub struct Plan {
     pub confirm: Option<String>,
     /// `user@address:port` of each host, for the runbook.
     pub logins: Vec<(HostId, Login)>,
+    /// For a quorum recovery, the last revision of its source. A fenced member with a later one has further writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovered_revision: Option<JsonU64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,6 +134,7 @@ impl Plan {
             class: kind.properties().class,
             confirm: None,
             logins: Vec::new(),
+            recovered_revision: None,
         }
     }
 

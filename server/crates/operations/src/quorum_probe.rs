@@ -1,17 +1,23 @@
-//! Checks whether a cluster has quorum, with a short timeout for members that the user declared powered off or
-//! isolated.
+//! Checks whether a cluster has quorum, and whether a host that the user declared powered off or isolated responds.
 
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
-use futures::future::join_all;
+use crate::error::OperationError;
+use futures::FutureExt;
+use futures::future::{join_all, select_ok};
 use quorate_domain::clusters::quorum::quorum;
+use quorate_domain::names::split_url;
 use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberList, StatusReply};
+use quorate_remote::{Command, RemoteError};
+use std::io::ErrorKind;
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// The timeout for a member or host that the user declared powered off or isolated. It is still probed, because the
-/// user can be wrong.
-pub(crate) const DECLARED_OFF_TIMEOUT: Duration = Duration::from_secs(1);
+/// Allows for a lost SYN at a round trip of almost a second. Unlike a login, a TCP handshake needs only one round trip.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Several steps repeat the test during the outage, which makes up for a lost SYN.
+const REPEATED_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(7);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -31,6 +37,46 @@ struct MemberResponse {
 }
 
 impl Planner {
+    /// Describes any response from the member's host, including a refusal.
+    pub(crate) async fn sign_of_life(&self, member: &MemberTarget, wait: Duration) -> Option<String> {
+        let host = match &member.host {
+            Some(id) => self.hosts.host(id).await.ok().flatten(),
+            None => None,
+        };
+        let login = async {
+            let host = host.as_ref().ok_or(())?;
+            let result = match self.connect(&host.id, &host.name).await {
+                Ok(connection) => connection.run(Command::new(["true"]).deadline(CONTACT_TIMEOUT)).await,
+                Err(OperationError::Host { source, .. }) => Err(source),
+                Err(_) => return Err(()),
+            };
+            match result {
+                Ok(_) => Ok("it accepts an SSH login".to_owned()),
+                Err(
+                    error @ (RemoteError::ConnectionRefused { .. }
+                    | RemoteError::AuthRefused { .. }
+                    | RemoteError::HostKeyChanged { .. }
+                    | RemoteError::NoShell { .. }),
+                ) => Ok(error.message_without_host(&host.name)),
+                Err(_) => Err(()),
+            }
+        };
+        // Behind a jump host, the addresses can belong to other machines in the console's network.
+        if host.as_ref().is_some_and(|host| host.jump.is_some()) {
+            return login.await.ok();
+        }
+
+        let urls = [&member.client_url, &member.peer_url].into_iter().filter_map(|url| split_url(url).ok());
+        let mut endpoints: Vec<(String, u16)> = urls.collect();
+        if let Some(host) = &host {
+            endpoints.iter_mut().for_each(|(address, _)| address.clone_from(&host.address));
+            endpoints.push((host.address.clone(), host.port));
+        }
+        let mut attempts = vec![login.boxed()];
+        attempts.extend(endpoints.into_iter().map(|endpoint| handshake(endpoint).boxed()));
+        Some(timeout(wait, select_ok(attempts)).await.ok()?.ok()?.0)
+    }
+
     /// Probes all members of `cluster`. `declared_off` names the members that the user declared powered off or isolated.
     pub(crate) async fn probe_quorum(&self, cluster: &ClusterTarget, declared_off: &[String]) -> QuorumProbe {
         let contact = async |member: &MemberTarget| {
@@ -39,11 +85,13 @@ impl Planner {
             let responded = !status.as_ref().is_err_and(EtcdError::is_unresponsive);
             responded.then(|| MemberResponse { member: member.clone(), client, status })
         };
-        let contact_timeout = |member: &MemberTarget| {
-            if declared_off.contains(&member.name) { DECLARED_OFF_TIMEOUT } else { CONTACT_TIMEOUT }
+        let probe = async |member: &MemberTarget| {
+            if declared_off.contains(&member.name) {
+                Box::pin(self.sign_of_life(member, REPEATED_HANDSHAKE_TIMEOUT)).await?;
+            }
+            timeout(CONTACT_TIMEOUT, contact(member)).await.ok()
         };
-        let responses =
-            join_all(cluster.members.iter().map(|member| timeout(contact_timeout(member), contact(member)))).await;
+        let responses = join_all(cluster.members.iter().map(probe)).await;
         let mut responses: Vec<MemberResponse> = responses.into_iter().flatten().flatten().collect();
         let standalone = standalone_members(&responses).await;
         responses.retain(|response| !standalone.contains(&response.member.name));
@@ -75,6 +123,16 @@ impl Planner {
             }
         };
         QuorumProbe { majority, members, standalone }
+    }
+}
+
+async fn handshake((address, port): (String, u16)) -> Result<String, ()> {
+    match TcpStream::connect((address.as_str(), port)).await {
+        Ok(_) => Ok(format!("{address} accepts connections on port {port}")),
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
+            Ok(format!("{address} refuses connections on port {port}, which only a running machine can do"))
+        }
+        Err(_) => Err(()),
     }
 }
 

@@ -137,6 +137,7 @@ fn snapshot_view(work: &SnapshotWork, host: String) -> EffectView {
         SnapshotWork::Save { member, .. } => {
             EffectView::Etcd { call: format!("snapshot save from {member} to the default backup storage") }
         }
+        SnapshotWork::SaveFenced(data) => EffectView::Record { description: data.summary() },
         SnapshotWork::Fetch(snapshot) => {
             EffectView::Record { description: format!("fetch {} from backup storage", snapshot.name) }
         }
@@ -189,6 +190,7 @@ pub fn describe_condition(condition: &Condition) -> String {
         Condition::Leads { member, .. } => format!("{} is the leader", member.name),
         Condition::Version { state, .. } => state.summary(),
         Condition::WouldRestart { member, .. } => format!("{member} would come back from a restart"),
+        Condition::StillDown { member, .. } => format!("{} is still down", member.name),
         Condition::CanStop { member, .. } => format!("the other members keep quorum while {} is down", member.name),
     }
 }

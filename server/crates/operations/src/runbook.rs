@@ -321,6 +321,9 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
                 ["sh", "-c", script, "sh"].into_iter().chain(files.iter().map(String::as_str)).collect();
             remote_command_from_args(login, &argv)
         }
+        Condition::StillDown { cluster, member } => {
+            format!("{{ ! {}; }}", members::healthy_condition(login, cluster, |m| m.name == member.name))
+        }
         Condition::CanStop { cluster, member } => members::healthy_condition(login, cluster, |m| m.name != member.name),
         Condition::CaughtUp { cluster, member, entries } => {
             members::caught_up_condition(login, cluster, member, *entries)

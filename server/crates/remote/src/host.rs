@@ -25,11 +25,13 @@ use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
+use tokio::sync::{Mutex, Semaphore, SemaphorePermit, watch};
 use tokio::time::{Instant, timeout};
 use zeroize::Zeroizing;
 
 const MAX_SESSIONS: usize = 8;
+/// How much longer than its deadline a command may wait for a free session.
+const SESSION_ALLOWANCE: Duration = Duration::from_secs(60);
 
 pub(crate) type OutputSink<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
 
@@ -40,6 +42,8 @@ pub struct Host {
     connection: Mutex<ConnectionSlot>,
     refusals: Mutex<Refusals>,
     session_permits: Semaphore,
+    /// When sshd last refused a session because of `MaxSessions`.
+    session_refused_at: watch::Sender<Option<Instant>>,
     /// Set once sudo has refused a command because of `requiretty`.
     sudo_needs_terminal: AtomicBool,
     sudo_rejected_password: AtomicBool,
@@ -68,6 +72,7 @@ impl Host {
             connection,
             refusals: Mutex::default(),
             session_permits,
+            session_refused_at: watch::Sender::default(),
             sudo_needs_terminal,
             sudo_rejected_password,
             tunnels,
@@ -226,10 +231,25 @@ impl Host {
         work: impl Future<Output = Result<T, RemoteError>>,
     ) -> Result<T, RemoteError> {
         let _wait = Wait::begin(SshWaitKind::Command, self.name());
-        match timeout(after, work).await {
-            Ok(result) => result,
-            Err(_) => Err(RemoteError::Deadline { host: self.name().to_owned(), action: action.to_owned(), after }),
+        let (started, mut remaining) = (Instant::now(), after);
+        let mut work = std::pin::pin!(work);
+        while !remaining.is_zero() {
+            if let Ok(result) = timeout(remaining, &mut work).await {
+                return result;
+            }
+
+            // A refused session is a response. The wait for one of our own sessions is not the host's silence.
+            let refused_at = *self.session_refused_at.borrow();
+            remaining = refused_at.map_or(Duration::ZERO, |at| after.saturating_sub(at.elapsed()));
+            if !remaining.is_zero() && started.elapsed() >= after + SESSION_ALLOWANCE {
+                let message = format!(
+                    "{}: “{action}” did not finish, because all SSH sessions are in use; raise MaxSessions in sshd_config",
+                    self.name()
+                );
+                return Err(RemoteError::Invalid { message });
+            }
         }
+        Err(RemoteError::Deadline { host: self.name().to_owned(), action: action.to_owned(), after })
     }
 
     /// Runs `command`. Any exit status is a successful result.

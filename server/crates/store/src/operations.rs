@@ -242,7 +242,7 @@ impl Tx {
     ) -> Result<Option<OperationId>> {
         let query = sqlx::query(
             "SELECT id FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over')
-                 AND (cluster = ? OR (cluster_name <> '' AND cluster_name = ?)) LIMIT 1",
+                 AND suspended_by IS NULL AND (cluster = ? OR (cluster_name <> '' AND cluster_name = ?)) LIMIT 1",
         )
         .bind(id.map(ClusterId::as_str))
         .bind(name);
@@ -281,6 +281,21 @@ impl Tx {
             let query = sqlx::query("INSERT INTO operation_hosts (operation, host, scope) VALUES (?, ?, ?)");
             let query = query.bind(new.id.as_str()).bind(host.as_str()).bind(scope);
             self.execute(query, "locking a host").await?;
+        }
+        Ok(())
+    }
+
+    /// Lends the claims of `paused` to `repair`, which must be inserted in the same transaction. An operation that has
+    /// resumed keeps its claims, so that the insert fails.
+    pub async fn suspend_operation(&mut self, paused: &OperationId, repair: &NewOperation) -> Result<()> {
+        let query = sqlx::query(
+            "UPDATE operations SET suspended_by = COALESCE(suspended_by, ?) WHERE id = ? AND state = 'stuck'",
+        );
+        self.execute(query.bind(repair.id.as_str()).bind(paused.as_str()), "suspending an operation").await?;
+
+        for host in &repair.hosts {
+            let query = sqlx::query("UPDATE operation_hosts SET held = 0 WHERE operation = ? AND host = ?");
+            self.execute(query.bind(paused.as_str()).bind(host.as_str()), "suspending an operation").await?;
         }
         Ok(())
     }

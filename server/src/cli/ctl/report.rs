@@ -59,7 +59,9 @@ fn member_row(view: &ClusterView, member: &MemberView) -> [String; 7] {
         status.map(|status| status.version.clone()).unwrap_or_default(),
         status.map(|status| format_bytes(status.db_size.0)).unwrap_or_default(),
         view.lag(member).map(|lag| lag.to_string()).unwrap_or_default(),
-        member.connection_error().unwrap_or_else(|| state.to_owned()),
+        member
+            .connection_error()
+            .map_or_else(|| state.to_owned(), |error| format!("{} {error}", member.verdict.message())),
     ]
 }
 

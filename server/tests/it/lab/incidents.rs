@@ -2,12 +2,18 @@
 //! the cause, runs the offered fix, and then verifies the cluster with etcdctl after a power cycle of all hosts.
 
 mod culprits;
+mod dead_ends;
+mod divergence;
 mod next_start;
+mod silence;
 
 use super::cluster::LabCluster;
+use super::writer::BackgroundWriter;
 use super::{LabEnv, TIMEOUT};
 use futures::future::join_all;
+use quorate_domain::monitoring::findings::RuleInput;
 use quorate_testkit::app::{is_active, text};
+use quorate_testkit::etcd::ETCD_3_5;
 use quorate_testkit::json::ValueExt;
 use quorate_testkit::lab::logins;
 use quorate_testkit::until::until;
@@ -16,6 +22,7 @@ use std::time::{Duration, Instant};
 
 const MIRROR_URL: &str = "http://10.77.0.1:8000";
 const YAML_LAYOUT: &str = "yaml+fast";
+const CURRENT_LAYOUT: &str = "yaml+fast+v3.5.36";
 const TLS_LAYOUT: &str = "env-tls+fast";
 
 /// Shell code that precedes each script. It defines `$conf`, `$data`, `$bin` and `restart`, which restarts etcd without
@@ -41,6 +48,8 @@ struct Incident {
     manual_fix: &'static str,
     /// The kind of operation that the finding offers, after any manual fix. Empty if the cluster needs no operation.
     fix: &'static str,
+    /// Whether a client writes throughout. It needs etcd 3.5.36 without TLS.
+    has_writer: bool,
 }
 
 const MEMBER_DOWN: Incident = Incident {
@@ -52,6 +61,7 @@ const MEMBER_DOWN: Incident = Incident {
     evidence: "",
     manual_fix: "",
     fix: "repair_drift",
+    has_writer: false,
 };
 const UNSAFE_RESTART: Incident = Incident { code: "unsafe_restart", ..MEMBER_DOWN };
 const NO_QUORUM: Incident = Incident { hosts: &[0, 1, 2], code: "no_quorum", ..MEMBER_DOWN };
@@ -247,6 +257,54 @@ impl LabCluster {
         cluster
     }
 
+    fn start_writer(&self) -> BackgroundWriter {
+        BackgroundWriter::start(&self.env.lab.hosts()[..3])
+    }
+
+    async fn assert_has_all_writes(&self, writer: &BackgroundWriter) {
+        writer.assert_members_have_all_writes(&self.env.lab.hosts()[..3], ETCD_3_5).await;
+    }
+
+    /// The name that the layouts give to the member on this host.
+    fn node(&self, index: usize) -> String {
+        self.host(index).name.replace("lab", "node")
+    }
+
+    async fn node_view(&self, index: usize) -> Value {
+        self.view().await["members"].find_by("name", &self.node(index)).clone()
+    }
+
+    async fn run_script(&self, index: usize, script: &str) -> String {
+        self.exec(index, &format!("{SCRIPT_PRELUDE}{script}")).await
+    }
+
+    async fn run_fix(&self, finding: &Value) {
+        self.run(&text(&finding["fix"]), finding["fix_params"].clone()).await;
+    }
+
+    async fn assert_support_bundle_replays(&self, finding: &Value) {
+        let app = &self.env.app;
+        let request = reqwest::Client::new().get(app.url(&format!("/api/v1/clusters/{}/support-bundle", self.id)));
+        let bundle =
+            request.bearer_auth(app.token()).send().await.expect("the bundle").bytes().await.expect("the bundle");
+        let file = tempfile::NamedTempFile::new().expect("the bundle");
+        std::fs::write(&file, bundle).expect("the bundle");
+        let mut tar = std::process::Command::new("tar");
+        let json = tar
+            .arg("-xzOf")
+            .arg(file.path())
+            .args(["--wildcards", "*/rule-input.json"])
+            .output()
+            .expect("the bundle")
+            .stdout;
+
+        let replayed = json!(serde_json::from_slice::<RuleInput>(&json).expect("the bundle").replay().findings);
+        let is_same = |other: &Value| {
+            ["code", "subject", "cause", "fix_params"].iter().all(|field| other[field] == finding[field])
+        };
+        assert!(replayed.items().any(is_same), "{finding:#} is not in {replayed:#}");
+    }
+
     /// Inspects the hosts now, and returns the warnings and critical findings of the diagnosis.
     async fn diagnose(&self) -> Vec<Value> {
         self.env.app.post(&format!("/clusters/{}/diagnosis", self.id), json!({})).await;
@@ -272,6 +330,14 @@ impl LabCluster {
     }
 }
 
+#[track_caller]
+fn assert_check(plan: &Value, name: &str, verdict: &str, message: &str) {
+    let matches = |check: &Value| {
+        check["name"] == name && check["verdict"] == verdict && text(&check["answer"]).contains(message)
+    };
+    assert!(plan["checks"].items().any(matches), "{:#}", plan["checks"]);
+}
+
 async fn run_incident(incident: Incident) {
     let cluster = LabCluster::adopt_with_test_key(incident.layout).await;
     assert_eq!(cluster.diagnose().await, [] as [Value; 0], "a healthy cluster has no warning");
@@ -282,6 +348,7 @@ async fn run_incident(incident: Incident) {
     if incident.snapshot {
         cluster.take_snapshot().await;
     }
+    let writer = incident.has_writer.then(|| cluster.start_writer());
     exec_on_hosts(incident.fault).await;
     // A member failure triggers an inspection automatically, but this fault has no symptoms. Inspect now instead of
     // waiting for the next periodic inspection.
@@ -294,6 +361,9 @@ async fn run_incident(incident: Incident) {
         .wait_for_finding(|f| f["code"] == incident.code && has_expected_evidence(f) && f["fix"] == expected_fix)
         .await;
 
+    if incident.has_writer {
+        cluster.assert_support_bundle_replays(&finding).await;
+    }
     if incident.code == UNSAFE_RESTART.code && finding["severity"] == "critical" {
         let restart = cluster.plan("rolling_restart", cluster.params()).await;
         let is_failed_next_start_check = |check: &Value| check["name"] == "next_start" && check["verdict"] == "fail";
@@ -314,6 +384,9 @@ async fn run_incident(incident: Incident) {
     cluster.wait_healthy(3).await;
     assert_eq!(cluster.diagnose().await, [] as [Value; 0], "the fix removes the finding");
     assert_survives_a_power_cycle(&cluster).await;
+    if let Some(writer) = writer {
+        cluster.assert_has_all_writes(&writer).await;
+    }
 }
 
 async fn assert_survives_a_power_cycle(cluster: &LabCluster) {
@@ -332,7 +405,7 @@ async fn assert_survives_a_power_cycle(cluster: &LabCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rolling_restart_pauses_if_force_new_cluster_is_added_to_a_member_config_midway() {
+async fn soak_rolling_restart_pauses_for_force_new_cluster_and_continues_after_the_repair() {
     let cluster = LabCluster::adopt_with_test_key(YAML_LAYOUT).await;
     let leader = cluster.leader_index().await;
     let slow_start = "mkdir -p /run/systemd/system/etcd.service.d && cd /run/systemd/system/etcd.service.d &&
@@ -342,6 +415,12 @@ async fn soak_rolling_restart_pauses_if_force_new_cluster_is_added_to_a_member_c
     cluster.exec(leader, "echo 'force-new-cluster: true' >>/etc/etcd/etcd.conf.yaml").await;
     let detail = cluster.env.app.wait_and_assert_state(&operation, "stuck").await;
     assert!(text(&detail["summary"]["reason"]).contains("force-new-cluster"), "{}", detail["summary"]);
+
+    let finding = cluster.wait_for_finding(|finding| finding["fix"] == "repair_drift").await;
+    cluster.run_fix(&finding).await;
+    cluster.env.app.wait_for(&format!("/clusters/{}", cluster.id), |view| view["operation"] == operation).await;
+    assert_eq!(cluster.env.app.get(&format!("/hosts/{}", cluster.env.host_ids[leader])).await["operation"], operation);
+    cluster.env.app.finish_with_action(&operation, "retry").await;
     assert_eq!(cluster.env.etcdctl(leader, "member list").await.lines().count(), 3);
 }
 

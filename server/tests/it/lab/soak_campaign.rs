@@ -4,8 +4,9 @@ mod checks;
 
 use super::cluster::LabCluster;
 use super::power_cuts::number_from_env;
+use super::writer::BackgroundWriter;
 use super::{LabEnv, TIMEOUT};
-use checks::{BackgroundWriter, Outage, now};
+use checks::{Outage, now};
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7};
 use quorate_testkit::lab::LabHost;

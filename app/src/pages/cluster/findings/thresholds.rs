@@ -44,8 +44,8 @@ pub(super) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyVie
     let submit = Callback::new(move |()| {
         let mut values = Thresholds::default();
         for (field, text) in inputs.get_value() {
-            // Send invalid input as 0, which the server rejects with an error that names the valid range.
-            *(field.value)(&mut values) = text.get_untracked().trim().parse().unwrap_or(0);
+            // Send invalid input as a value that the server rejects with the valid range.
+            *(field.value)(&mut values) = text.get_untracked().trim().parse().unwrap_or(u32::MAX);
         }
         task.run(move || async move {
             let url = metrics_url.get_untracked().trim().to_owned();

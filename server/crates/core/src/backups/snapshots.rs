@@ -4,6 +4,7 @@
 mod budget;
 mod bundle;
 pub(crate) mod calendar;
+mod fenced;
 mod files;
 mod health;
 mod hung_storage;
@@ -49,6 +50,7 @@ pub(crate) struct SnapshotTracker {
     /// The cancellation tokens of snapshots and uploads in progress.
     running: Mutex<BTreeMap<SnapshotId, CancellationToken>>,
     readers: readers::SnapshotLocks,
+    saving_fenced: tokio::sync::Mutex<()>,
     /// Failed snapshots that are being verified again.
     verifying: Mutex<BTreeSet<SnapshotId>>,
     /// Backup storage locations that accept no writes, because their startup cleanup has not finished or their disk

@@ -56,9 +56,11 @@ impl Console {
         let mut findings = self.monitoring.cluster_findings(view_permit);
         findings.iter_mut().flatten().for_each(|status| status.finding.hide_keys(|_| false));
 
+        let rule_input = self.monitoring.rule_input(&view.id).await;
         let mut parts = vec![
             json_entry("status.json", Ok(serde_json::json!({"health": view.health(), "cluster": view}))),
             json_entry("findings.json", findings),
+            json_entry("rule-input.json", rule_input),
             json_entry("events.json", events),
             json_entry("links.json", links),
             json_entry("metric-history.json", history),

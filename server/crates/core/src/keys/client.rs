@@ -287,6 +287,7 @@ mod tests {
             role,
             reachability: if is_reachable { Reachability::Answering } else { unreachable },
             last_seen: None,
+            verdict: Default::default(),
             ..fixtures::member(id, 10_000)
         }
     }

@@ -196,6 +196,7 @@ fn member_view(polled: &PolledMember, context: &ViewContext<'_>, previous: Optio
         host: config.host.clone(),
         reachability,
         last_seen: reply.as_ref().map(|(at, _)| *at).or(before.and_then(|b| b.last_seen)),
+        verdict: Default::default(),
         status: reply.map(|(_, status)| status).or_else(|| before.and_then(|b| b.status.clone())),
         unit: config.host.as_ref().and_then(|host| context.units.get(host)).cloned(),
     }

@@ -24,6 +24,7 @@ pub(crate) fn member(id: u64, applied: u64) -> MemberView {
         reachability: Reachability::Answering,
         status: Some(status),
         last_seen: Some(Timestamp(1)),
+        verdict: Default::default(),
         unit: None,
     }
 }

@@ -42,7 +42,12 @@ impl PeerReading {
 
     /// Whether the member has received a Raft message from `peer` since the `earlier` reading.
     pub fn has_received_since(&self, earlier: &Self, peer: MemberId) -> bool {
-        self.received_bytes.get(&peer) != earlier.received_bytes.get(&peer)
+        // A restart of the member removes the counter.
+        self.received_bytes.get(&peer).is_some_and(|bytes| Some(bytes) != earlier.received_bytes.get(&peer))
+    }
+
+    pub fn is_connected_to(&self, peer: MemberId) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.active)
     }
 
     /// Adds a line. Returns `None` if the line is not about a peer.

@@ -7,6 +7,7 @@
 mod metrics;
 #[cfg(test)]
 mod tests;
+mod witnesses;
 
 use super::assemble::{KnownMember, Leadership, NOT_POLLED, PolledMember, StatusProbe, ViewContext, assemble, leader};
 use super::events::{events_between, has_polled_members, is_term_lagging};
@@ -21,6 +22,7 @@ use super::sampler::Sampler;
 use super::{EndpointResolver, MemberAddress};
 use crate::clock::Clock;
 use quorate_domain::clusters::fleet::ClusterNotes;
+use quorate_domain::clusters::verdict::Assessment;
 use quorate_domain::clusters::{
     ClusterEventKind, ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberView, Reachability, UnitState,
 };
@@ -54,6 +56,7 @@ pub(super) struct PollerInputs {
     pub notes: ClusterNotes,
     pub unfenced: Vec<String>,
     pub hazards: Vec<String>,
+    pub assessment: Assessment,
     /// The number of reconnect requests so far.
     pub reconnects: u64,
 }
@@ -63,6 +66,8 @@ pub(super) enum RefreshRequest {
     Soon,
     /// The sender is notified when the new view is published.
     Wait(oneshot::Sender<()>),
+    /// Like `Wait`, and also reads the peers' view of each silent member.
+    Judge(oneshot::Sender<()>),
 }
 
 pub(super) struct Poller {
@@ -90,6 +95,7 @@ pub(super) struct Poller {
     /// The number of consecutive views in which no member responded.
     unreachable_views: u32,
     sampler: Sampler,
+    witnesses: witnesses::Witnesses,
     /// The time of the next metrics scrape, and the interval after it. `None` before the first poll.
     next_scrape: Option<(Instant, Duration)>,
 }
@@ -162,6 +168,7 @@ impl Poller {
             leadership: None,
             unreachable_views: 0,
             sampler,
+            witnesses: Default::default(),
             next_scrape: None,
         };
         poller.slots =
@@ -190,6 +197,7 @@ impl Poller {
             let tick = self.publish();
             self.request_member_list();
             self.scrape_if_due();
+            self.read_witnesses_if_due();
             let until = next_poll_at(&self.record.id, started, tick);
             if stop.run_until_cancelled(self.wait_for_next_tick(until, &mut requests)).await.is_none() {
                 return;
@@ -319,8 +327,12 @@ impl Poller {
                 }
                 Some(request) = requests.recv() => {
                     self.list.requested_at = None;
-                    let RefreshRequest::Wait(done) = request else { return };
+                    let judges = matches!(request, RefreshRequest::Judge(_));
+                    let (RefreshRequest::Wait(done) | RefreshRequest::Judge(done)) = request else { return };
                     self.synchronize().await;
+                    if judges {
+                        Box::pin(self.synchronize_verdicts()).await;
+                    }
                     // The requester may have stopped waiting.
                     let _ = done.send(());
                     return;
@@ -487,6 +499,7 @@ impl Poller {
         };
         let mut view = assemble(&context, self.previous.as_deref());
         (view.notes, view.unfenced, view.hazards) = (inputs.notes, inputs.unfenced, inputs.hazards);
+        view.judge(self.previous.as_deref(), &self.witnesses.evidence(&view), &inputs.assessment);
         view.quota = self.sampler.lock().quota(view.quota, view.members.iter().map(|member| member.id));
         self.list.applied = min_applied_index(self.list.applied, &view);
         self.leadership = Leadership::updated(self.leadership, view.leader, self.leaderless_since.is_some(), taken_at);
@@ -532,6 +545,9 @@ impl Poller {
         let expected = view.operation.is_some() || view.is_silenced(at);
         if !expected && events.iter().any(|event| event.kind == ClusterEventKind::LeaderChanged) {
             self.sampler.lock().record_election(at);
+        }
+        for since in view.members.iter().filter_map(MemberView::silent_since) {
+            self.sampler.lock().excuse_elections(since, at);
         }
         self.hub.publish_view(view.clone());
         if !events.is_empty() {

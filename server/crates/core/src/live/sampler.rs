@@ -131,6 +131,14 @@ impl Samples {
         self.elections.push(at);
     }
 
+    /// Drops the elections around the start of a lasting silence. A reboot is no sign of an unstable leader.
+    pub fn excuse_elections(&mut self, silent_since: Timestamp, now: Timestamp) {
+        const MARGIN_MILLIS: u64 = 10_000;
+        if now.since(silent_since) >= MARGIN_MILLIS / 2 {
+            self.elections.retain(|at| at.0.abs_diff(silent_since.0) > MARGIN_MILLIS);
+        }
+    }
+
     pub fn recent(&self, now: Timestamp) -> RecentMetrics {
         RecentMetrics {
             members: self.members.iter().filter_map(|(id, member)| member.recent(*id, now)).collect(),

@@ -7,7 +7,8 @@ use futures::{StreamExt, stream};
 use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberView};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::monitoring::diagnosis::Diagnosis;
-use quorate_domain::{ClusterId, MemberId, OperationId};
+use quorate_domain::operations::OperationState;
+use quorate_domain::{ClusterId, MemberId, OperationId, Timestamp};
 use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -63,6 +64,15 @@ impl Diagnoses {
         self.0.get(&view.id).filter(|entry| entry.symptoms == Symptoms::of(view))?.result.clone()
     }
 
+    /// Schedules a diagnosis after an operation has paused, because a fault of a running member has no symptom.
+    pub fn mark_paused(&mut self, cluster: &ClusterId, paused_at: Timestamp) {
+        if let Some(entry) = self.0.get_mut(cluster)
+            && entry.result.as_ref().is_none_or(|result| result.taken_at < paused_at)
+        {
+            entry.due = Some(Instant::now());
+        }
+    }
+
     /// Resets the retry delay when a user views the cluster, because the user is probably repairing the failure.
     pub fn mark_viewed(&mut self, cluster: &ClusterId) {
         if let Some(DiagnosisEntry { due: Some(due), retry_delay, .. }) = self.0.get_mut(cluster) {
@@ -96,8 +106,7 @@ impl Diagnoses {
         }
         let retry_delay = (entry.retry_delay * 2).clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
         let has_fault = diagnosis.members.iter().any(|member| member.blockers().next().is_some());
-        let should_repeat = symptoms.operation.is_none()
-            && (!symptoms.unhealthy_members.is_empty() || has_fault || diagnosis.console.is_some());
+        let should_repeat = !symptoms.unhealthy_members.is_empty() || has_fault || diagnosis.console.is_some();
         *entry = DiagnosisEntry {
             symptoms,
             result: Some(diagnosis),
@@ -123,7 +132,12 @@ impl Monitoring {
     pub(super) async fn diagnose_cluster(&self, view: Arc<ClusterView>) -> Result<Option<Arc<Diagnosis>>, CoreError> {
         let Some(record) = self.store.cluster(&view.id).await? else { return Ok(None) };
         self.update_recorded_version(&view, &record).await?;
-        let diagnosis = Arc::new(Box::pin(self.operations.engine()?.planner().diagnose(&record, &view)).await);
+        let is_paused = match &view.operation {
+            Some(id) => self.operations.operation_summary(id).await?.state == OperationState::Stuck,
+            None => false,
+        };
+        let diagnosis =
+            Arc::new(Box::pin(self.operations.engine()?.planner().diagnose(&record, &view, is_paused)).await);
         self.diagnoses().record(&view, diagnosis.clone());
         Ok(Some(diagnosis))
     }

@@ -4,12 +4,13 @@ use super::Monitoring;
 use crate::error::CoreError;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::clusters::verdict::Assessment;
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::monitoring::findings::{
-    Alert, ClusterObservation, Evaluation, Finding, FindingCode, FindingSettings, FindingStatus, Incidents, Severity,
-    evaluate, failed_console_backup_finding, failing_channel_finding, paused_operation_finding,
+    Alert, ClusterObservation, Evaluation, Finding, FindingCode, FindingSettings, FindingStatus, Incidents, RuleInput,
+    Severity, Thresholds, evaluate, failed_console_backup_finding, failing_channel_finding, paused_operation_finding,
 };
-use quorate_domain::operations::OperationSummary;
+use quorate_domain::operations::{OperationState, OperationSummary};
 use quorate_domain::{ClusterId, Timestamp};
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -23,6 +24,8 @@ pub(super) struct Evaluator {
     pub settings: HashMap<ClusterId, FindingSettings>,
     /// The open incidents of each cluster. The key `None` holds those of the console itself.
     incidents: HashMap<Option<ClusterId>, Incidents>,
+    /// Each cluster's comparison schedule, and the assessment that its poller has.
+    clusters: HashMap<ClusterId, (super::comparison::Schedule, Assessment)>,
 }
 
 #[quorate_macros::boxed_futures]
@@ -60,7 +63,10 @@ impl Monitoring {
         let mut tx = self.store.begin().await?;
         for alert in &mut changes {
             let has_only_new_evidence = alert.resolved_at.is_none()
-                && firing.iter().any(|known| known.id == alert.id && known.finding.severity == alert.finding.severity);
+                && firing.iter().any(|known| {
+                    known.id == alert.id
+                        && (known.finding.severity, known.finding.code) == (alert.finding.severity, alert.finding.code)
+                });
             alert.id = tx.save_alert(alert).await?;
             if !has_only_new_evidence {
                 tx.enqueue_notifications(alert, now).await?;
@@ -88,6 +94,46 @@ impl Monitoring {
         self.firing.send_replace(Arc::new(firing.cloned().collect()));
     }
 
+    /// Passes the current input of the rules to `read`.
+    fn observe<T>(
+        &self,
+        view: &ClusterView,
+        operations: &[OperationSummary],
+        tasks: &[HostTask],
+        thresholds: &Thresholds,
+        now: Timestamp,
+        read: impl FnOnce(&ClusterObservation<'_>) -> T,
+    ) -> Result<T, CoreError> {
+        // Each lock is released before `read` runs.
+        let inspection = self.inspections().result(&view.id);
+        let diagnosis = self.diagnoses().result(view);
+        let investigation = self.investigations().result(&view.id);
+        let fenced_snapshots = self.fenced_snapshots.borrow().clone();
+
+        Ok(read(&ClusterObservation {
+            view,
+            recent: &self.live()?.recent(&view.id),
+            backups: self.backup_status().get(&view.id),
+            inspection: inspection.as_deref(),
+            diagnosis: diagnosis.as_deref(),
+            investigation: &investigation,
+            comparison: self.operations.last_comparison(view).as_deref(),
+            fenced_snapshots: &fenced_snapshots,
+            // A repair is newer than the operation that it suspends.
+            operation: operations.iter().rfind(|operation| operation.cluster.as_ref() == Some(&view.id)),
+            tasks,
+            thresholds,
+            now,
+        }))
+    }
+
+    pub(crate) async fn rule_input(&self, cluster: &ClusterId) -> Result<RuleInput, CoreError> {
+        let (operations, tasks) = (self.store.unfinished_operation_summaries().await?, self.store.host_tasks().await?);
+        let settings = self.evaluator().await?.settings.get(cluster).cloned().unwrap_or_default();
+        let view = self.clusters.latest_view(cluster)?;
+        self.observe(&view, &operations, &tasks, &settings.thresholds, self.now(), RuleInput::redacted)
+    }
+
     /// Returns all findings, worst first, and the alerts that fire or resolve.
     fn evaluate_all(
         &self,
@@ -97,7 +143,7 @@ impl Monitoring {
         console_findings: Vec<Finding>,
         now: Timestamp,
     ) -> Result<(Vec<FindingStatus>, Vec<Alert>), CoreError> {
-        let Evaluator { settings, incidents, .. } = evaluator;
+        let Evaluator { settings, incidents, clusters, .. } = evaluator;
         let live = self.live()?;
         let (views, backups, defaults) = (live.views(), self.backup_status(), FindingSettings::default());
         let (mut all, mut changes) = (Vec::new(), Vec::new());
@@ -109,31 +155,33 @@ impl Monitoring {
             changes.extend(open.advance(&current, &evaluation.unevaluated_codes, labels, now));
             all.extend(current);
         };
+        let firing = self.firing_alerts();
         for view in &views {
             let settings = settings.get(&view.id).unwrap_or(&defaults);
-            let (recent, inspection) = (live.recent(&view.id), self.inspections().result(&view.id));
-            let diagnosis = self.diagnoses().result(view);
-            live.update_metrics_listeners(&view.id, &settings.metrics_url, diagnosis.as_deref());
-            let investigation = self.investigations().result(&view.id);
-            let observed = ClusterObservation {
-                view,
-                recent: &recent,
-                backups: backups.get(&view.id),
-                inspection: inspection.as_deref(),
-                diagnosis: diagnosis.as_deref(),
-                operation: operations.iter().find(|operation| operation.cluster.as_ref() == Some(&view.id)),
-                investigation: &investigation,
-                tasks,
-                thresholds: &settings.thresholds,
-                now,
-            };
-            self.sample_if_due(&observed);
-            let mut evaluation = evaluate(&observed);
+            let (schedule, known) = clusters.entry(view.id.clone()).or_default();
+            let mut evaluation = self.observe(view, operations, tasks, &settings.thresholds, now, |observed| {
+                live.update_metrics_listeners(&view.id, &settings.metrics_url, observed.diagnosis);
+                if let Some(paused) = observed.operation.filter(|operation| operation.state == OperationState::Stuck) {
+                    self.diagnoses().mark_paused(&view.id, paused.updated_at);
+                }
+                self.sample_if_due(observed);
+                self.compare_if_due(schedule, observed, &firing);
+
+                // A restarted poller has lost its assessment, which matters only while a member is silent.
+                let assessment = observed.assessment();
+                if assessment != *known || view.members.iter().any(|member| member.poll_failed()) {
+                    known.clone_from(&assessment);
+                    live.set_assessment(&view.id, assessment);
+                }
+                evaluate(observed)
+            })?;
             evaluation.findings.extend(self.backups.continuous_findings(&view.id, now));
             // While a new snapshot is in progress, the backup status hides the previous failure. Leave the findings
             // undecided, because this attempt can fail too.
             if self.clusters_taking_snapshots.borrow().contains(&view.id)
-                && observed.backups.is_some_and(|health| health.overdue_since.is_none() && health.problem.is_empty())
+                && backups
+                    .get(&view.id)
+                    .is_some_and(|health| health.overdue_since.is_none() && health.problem.is_empty())
             {
                 evaluation.unevaluated_codes.extend([FindingCode::BackupFailed, FindingCode::BackupOverdue]);
             }
@@ -147,6 +195,7 @@ impl Monitoring {
 
         let polled_clusters: HashSet<&ClusterId> = views.iter().map(|view| &view.id).collect();
         self.investigations().retain(&polled_clusters);
+        clusters.retain(|id, _| polled_clusters.contains(id));
         let is_polled_cluster =
             |cluster: &Option<ClusterId>| cluster.as_ref().is_some_and(|id| polled_clusters.contains(id));
         // Some operations have no polled cluster. For example, an installation can pause before its cluster is
@@ -173,18 +222,14 @@ impl Monitoring {
 
 /// Whether a cluster with this finding must not be shown as healthy, although all its members respond.
 fn puts_cluster_at_risk(finding: &&Finding) -> bool {
-    // A current member that serves another cluster has a cause, and already counts as down.
-    let is_former_member = finding.code == FindingCode::SplitCluster && finding.cause.is_none();
-    finding.severity == Severity::Critical
-        && (is_former_member || matches!(finding.code, FindingCode::UnsafeRestart | FindingCode::LoginFailed))
+    finding.severity == Severity::Critical && finding.code.policy().is_hazard
 }
 
 fn status(view: Option<&ClusterView>, settings: &FindingSettings, finding: Finding, now: Timestamp) -> FindingStatus {
     FindingStatus {
         cluster: view.map(|view| view.id.clone()),
         cluster_name: view.map(|view| view.name.clone()).unwrap_or_default(),
-        // A maintenance window does not silence an unfenced host, which may serve stale data.
-        silenced: finding.code != FindingCode::Unfenced && view.is_some_and(|view| view.is_silenced(now)),
+        silenced: !finding.code.policy().always_alerts && view.is_some_and(|view| view.is_silenced(now)),
         dismissed: settings.dismisses(&finding),
         finding,
     }

@@ -8,6 +8,8 @@ use futures::{StreamExt, stream};
 use quorate_domain::clusters::zones::critical_zones;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
 use quorate_domain::monitoring::findings::{Disk, Inspection};
+use quorate_domain::names::split_url;
+use quorate_domain::operations::plan::Verdict;
 use quorate_domain::{ClusterId, Timestamp};
 use quorate_remote::Command;
 use std::cmp::Reverse;
@@ -123,11 +125,16 @@ impl Monitoring {
         let previous = self.inspections().result(&record.id);
         let mut result = previous.as_deref().cloned().unwrap_or_default();
         result.update_restorability(&record);
-        result.critical_zones = critical_zones(&view.members, &self.clusters.zones(&view).await?);
+        let zones = self.clusters.zones(&view).await?;
+        result.critical_zones = critical_zones(&view.members, &zones);
+        result.zones = zones.into_iter().collect();
 
         let hosts =
             join_all(record.members.iter().map(|member| timeout(CHECK_TIMEOUT, self.host_figures(member)))).await;
-        let (disks, accepted): (Vec<_>, Vec<_>) = hosts.into_iter().map(|host| host.ok().flatten().unzip()).unzip();
+        let (figures, peers): (Vec<_>, Vec<_>) = hosts.into_iter().map(|host| host.ok().flatten().unzip()).unzip();
+        self.find_clone(&record, &view, peers, &mut result, is_full_inspection).await?;
+
+        let (disks, accepted): (Vec<_>, Vec<_>) = figures.into_iter().map(Option::unzip).unzip();
         let growth = accepted
             .iter()
             .zip(&result.accepted_connections)
@@ -149,7 +156,11 @@ impl Monitoring {
             if view.tolerance.has_quorum() && view.operation.is_none() {
                 self.diagnose_cluster(view.clone()).await?;
                 self.read_drift(&record, &mut result).await?;
-                result.unmet_restore_needs = self.operations.engine()?.planner().unmet_restore_needs(&record).await;
+                let checks = self.operations.engine()?.planner().unmet_restore_needs(&record).await;
+                let (failed, undecided): (Vec<_>, Vec<_>) =
+                    checks.into_iter().partition(|check| check.verdict == Verdict::Fail);
+                result.unmet_restore_needs.retain(|known| undecided.iter().any(|check| check.subject == known.subject));
+                result.unmet_restore_needs.extend(failed);
             }
         }
         let mut inspections = self.inspections();
@@ -162,15 +173,21 @@ impl Monitoring {
         Ok(())
     }
 
-    /// The member's data disk, and the number of TCP connections that its host has accepted.
-    async fn host_figures(&self, member: &ClusterMemberRecord) -> Option<(Disk, u64)> {
+    /// The member's data disk and the number of TCP connections that its host has accepted, then the sources of its peer
+    /// connections.
+    async fn host_figures(&self, member: &ClusterMemberRecord) -> Option<((Disk, u64), Vec<String>)> {
         let host = member.host.as_ref().filter(|_| !member.data_dir.is_empty())?;
-        let command = Command::script(include_str!("host_figures.sh"), &[&member.data_dir]).deadline(CHECK_TIMEOUT);
+        let peer_port = split_url(&member.peer_url).map_or(0, |(_, port)| port).to_string();
+        let command =
+            Command::script(include_str!("host_figures.sh"), &[&member.data_dir, &peer_port]).deadline(CHECK_TIMEOUT);
         let output = self.hosts.connected(host).await.ok()?.run(command).await.ok()?;
 
         let numbers: Vec<u64> = output.text().split_whitespace().filter_map(|word| word.parse().ok()).collect();
         let [accepted, size, free] = numbers[..] else { return None };
-        Some((Disk { member: member.name.clone(), size, free }, accepted))
+        Some((
+            (Disk { member: member.name.clone(), size, free }, accepted),
+            super::clones::peer_addresses(&output.text()),
+        ))
     }
 
     async fn read_drift(&self, record: &ClusterRecord, result: &mut Inspection) -> Result<(), CoreError> {

@@ -1,19 +1,49 @@
-//! Checks data consistency by comparing the members' KV hashes.
+//! Checks data consistency by comparing the members' KV hashes, and keeps each cluster's last result.
 
 use crate::error::CoreError;
 use crate::operations::Operations;
 use crate::permit::{Permit, act};
-use quorate_domain::clusters::space::ConsistencyReport;
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::consistency::{ConsistencyReport, ConsistencyVerdict};
+use quorate_domain::monitoring::findings::Comparison;
 use quorate_operations::effect::ClusterTarget;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+pub(super) type Comparisons = Mutex<HashMap<ClusterId, Arc<Comparison>>>;
 
 #[quorate_macros::boxed_futures]
 impl Operations {
     /// Compares the hashes of the cluster's voting members. It changes nothing, but every member reads its whole
     /// database.
     pub async fn consistency_check(&self, permit: &Permit<act::RunGuarded>) -> Result<ConsistencyReport, CoreError> {
-        let id = permit.cluster()?;
+        self.compare_members(permit.cluster()?).await
+    }
+
+    pub(crate) async fn compare_members(&self, id: &ClusterId) -> Result<ConsistencyReport, CoreError> {
         let record = self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?;
         let report = self.engine()?.planner().compare_hashes(&ClusterTarget::from(&record)).await;
+        let result = match &report {
+            Ok(report) if report.verdict == ConsistencyVerdict::Incomplete => Err(report.summary()),
+            other => other.clone().map_err(String::from),
+        };
+
+        // An undecided comparison does not refute a known difference.
+        let last = self.clusters.latest_view(id).ok().and_then(|view| self.last_comparison(&view));
+        if result.is_ok() || !matches!(last.as_deref(), Some(Ok(last)) if last.has_difference()) {
+            self.comparisons.lock().unwrap_or_else(PoisonError::into_inner).insert(id.clone(), Arc::new(result));
+        }
         report.map_err(|reason| CoreError::conflict(format!("Cannot compare the members of {}. {reason}", record.name)))
+    }
+
+    /// The last comparison, unless a compared member has left since.
+    pub(crate) fn last_comparison(&self, view: &ClusterView) -> Option<Arc<Comparison>> {
+        let last = self.comparisons.lock().unwrap_or_else(PoisonError::into_inner).get(&view.id)?.clone();
+        let is_current = last
+            .iter()
+            .flat_map(|report| &report.members)
+            .all(|row| view.members.iter().any(|member| member.id == row.id));
+        is_current.then_some(last)
     }
 }

@@ -164,6 +164,7 @@ mod tests {
                 ..fixtures::member_status()
             }),
             last_seen: None,
+            verdict: Default::default(),
             unit: None,
         };
         let members = (1..).zip(sizes).map(member).collect();

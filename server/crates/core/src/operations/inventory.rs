@@ -7,13 +7,14 @@ use async_trait::async_trait;
 use quorate_domain::backups::continuous::ChangeRange;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotState};
 use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::clusters::verdict::MemberVerdict;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeyFile};
 use quorate_domain::pki::ClusterPki;
 use quorate_domain::{
-    ClusterId, HostId, HostTaskId, KeyFileId, OperationId, Problem, SecretId, SnapshotId, SshKeyId, Timestamp,
+    ClusterId, HostId, HostTaskId, KeyFileId, MemberId, OperationId, Problem, SecretId, SnapshotId, SshKeyId, Timestamp,
 };
 use quorate_etcd::{Access, Pair, content};
 use quorate_keys::files::KeyRecord;
@@ -23,11 +24,12 @@ use quorate_operations::certificates::CertificateStore;
 use quorate_operations::context::{
     ClusterStore, CredentialStore, Environment, HostStore, HostTaskStore, KeyFileStore, SnapshotStore,
 };
-use quorate_operations::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
+use quorate_operations::effect::{ClusterTarget, ClusterUpdate, FencedData, HostCleanup, NewCluster, SshKeyWork};
 use quorate_remote::Target;
 use quorate_revision_log::KeyValue;
 use quorate_store::{SnapshotFilter, StoreError, StoredKeyFile};
 use secrecy::SecretString;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Quorum recovery offers at most this many snapshots, chosen from the newest `MAX_SNAPSHOTS_SCANNED`.
@@ -162,6 +164,21 @@ impl ClusterStore for ConsoleInventory {
         Ok(())
     }
 
+    async fn verdicts(&self, id: &ClusterId) -> BTreeMap<MemberId, MemberVerdict> {
+        let Ok(live) = self.0.live() else { return BTreeMap::new() };
+        let mut view = live.judged_view(id).await;
+
+        // During a graceful stop, etcd talks to its peers for seconds after it has closed its client port.
+        if view.iter().flat_map(|view| &view.members).any(|member| member.is_working_unreachable())
+            && let Ok(Some(record)) = self.0.store.cluster(id).await
+        {
+            self.0.clusters.poll_units(id, crate::clusters::units::units(&record)).await;
+            live.synchronize(id).await;
+            view = live.view(id);
+        }
+        view.iter().flat_map(|view| &view.members).map(|member| (member.id, member.verdict.clone())).collect()
+    }
+
     async fn refresh_status(&self, id: &ClusterId) {
         let Ok(live) = self.0.live() else { return };
         live.synchronize(id).await;
@@ -247,6 +264,15 @@ impl SnapshotStore for ConsoleInventory {
         Ok(self.0.backups.save_snapshot(operation_id, cluster, member).await?)
     }
 
+    async fn save_fenced_database(
+        &self,
+        data: &FencedData,
+        revisions: u64,
+        file: &Path,
+    ) -> Result<Snapshot, CallError> {
+        Ok(self.0.backups.save_fenced_database(data, JsonU64(revisions), std::fs::File::open(file)?).await?)
+    }
+
     async fn scan_content(
         &self,
         cluster: &ClusterTarget,
@@ -307,6 +333,11 @@ impl HostTaskStore for ConsoleInventory {
 
     async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>, StoreError> {
         self.0.store.earlier_cluster_tokens(task).await
+    }
+
+    async fn recovered_revision(&self, task: &HostTask) -> Result<Option<JsonU64>, StoreError> {
+        let row = self.0.store.operation(&task.created_by_operation).await?;
+        Ok(row.and_then(|row| quorate_operations::engine::parse_plan(&row).ok()?.recovered_revision))
     }
 
     async fn create_host_task(

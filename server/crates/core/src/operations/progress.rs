@@ -45,7 +45,7 @@ impl Operations {
     pub(crate) async fn publish_unfinished_operations(&self) -> Result<(), CoreError> {
         for row in self.store.unfinished_operations().await? {
             let summary = self.operation_summary(&row.id).await?;
-            self.update_cluster_view(&summary);
+            self.update_cluster_view(&summary).await;
             let log = self.store.log(&row.id).await?;
             let steps = Progress::replay(row.step_count as usize, &log).map(|p| p.steps).unwrap_or_default();
             self.publish(LiveMessage::Operation { summary, steps, entry: None });
@@ -57,7 +57,7 @@ impl Operations {
     async fn publish_progress(&self, id: &OperationId, entry: Option<LogEntry>, steps: Vec<StepState>) {
         match self.operation_summary(id).await {
             Ok(summary) => {
-                self.update_cluster_view(&summary);
+                self.update_cluster_view(&summary).await;
                 if !summary.state.is_unfinished() {
                     if let Err(error) = self.backups.remove_scratch_files(id).await {
                         tracing::warn!(operation = %id, %error, "cannot remove the temporary snapshot files of an operation");
@@ -97,9 +97,15 @@ impl Operations {
     }
 
     /// Updates the unfinished operation in the cluster's live view.
-    fn update_cluster_view(&self, summary: &OperationSummary) {
+    async fn update_cluster_view(&self, summary: &OperationSummary) {
         if let (Some(cluster), Ok(live)) = (&summary.cluster, self.live()) {
-            let unfinished = summary.state.is_unfinished().then(|| summary.id.clone());
+            let mut unfinished = summary.state.is_unfinished().then(|| summary.id.clone());
+            // A repair and the operation that it suspended can end in either order.
+            if unfinished.is_none()
+                && let Ok(others) = self.store.unfinished_operation_summaries().await
+            {
+                unfinished = others.into_iter().rfind(|other| other.cluster == summary.cluster).map(|other| other.id);
+            }
             live.set_operation(cluster, unfinished);
         }
     }

@@ -7,8 +7,9 @@ use crate::error::CoreError;
 use crate::operations::Operations;
 use crate::operations::approvals::ApprovalContext;
 use crate::permit::RunPermit;
-use quorate_domain::operations::plan::{PlanView, StartOutcome, StartRequest};
-use quorate_domain::operations::{OperationAction, OperationState, approval};
+use quorate_domain::clusters::HealthReason;
+use quorate_domain::operations::plan::{Check, PlanView, StartOutcome, StartRequest, Verdict};
+use quorate_domain::operations::{OperationAction, OperationKind, OperationState, Takeover, approval};
 use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind, UserId};
 use quorate_operations::{Plan, render};
 use quorate_store::{OperationRow, StoreError};
@@ -29,8 +30,8 @@ pub(crate) struct AuthorizedStart<'a> {
     pub(crate) actor: &'a str,
     /// The audit record for the start.
     pub(crate) draft: AuditDraft,
-    /// Paused operations that this plan supersedes. Each is marked as finished manually, with its own audit record.
-    pub(crate) superseded: Vec<OperationRow>,
+    /// Paused operations that this plan supersedes. Each is suspended or ended, with its own audit record.
+    pub(crate) superseded: Vec<(OperationRow, Takeover)>,
     pub(crate) started_by: StartedBy<'a>,
 }
 
@@ -78,7 +79,7 @@ impl Operations {
         plan: &Plan,
         matches_review: bool,
         user: &UserId,
-    ) -> Result<Option<Vec<OperationRow>>, CoreError> {
+    ) -> Result<Option<Vec<(OperationRow, Takeover)>>, CoreError> {
         let superseded = self.superseded_operations(plan).await?;
         if let Some(holder) = self.conflicting_operation(plan, &superseded).await? {
             return Err(locked_error(&holder, "the cluster name or a required host"));
@@ -95,18 +96,40 @@ impl Operations {
         Ok(Some(superseded))
     }
 
-    /// Returns the paused operations on the same cluster that this plan supersedes. They end when it starts.
-    async fn superseded_operations(&self, plan: &Plan) -> Result<Vec<OperationRow>, CoreError> {
-        if !plan.kind().is_some_and(|kind| kind.properties().supersedes_paused) {
-            return Ok(Vec::new());
-        }
+    /// Returns the paused operations on the same cluster that this plan supersedes.
+    async fn superseded_operations(&self, plan: &Plan) -> Result<Vec<(OperationRow, Takeover)>, CoreError> {
+        let (Some(kind), Some(cluster)) = (plan.kind(), &plan.cluster) else { return Ok(Vec::new()) };
+        let has_fault =
+            self.clusters.latest_view(cluster).is_ok_and(|view| view.health_reason() != HealthReason::Healthy);
+
         let mut paused = self.store.unfinished_operations().await?;
         paused.retain(|row| {
             row.state == OperationState::Stuck
                 && (row.cluster.is_some() && row.cluster == plan.cluster
                     || row.cluster_name.eq_ignore_ascii_case(&plan.cluster_name))
         });
-        Ok(paused)
+        let with_takeover = |row: OperationRow| {
+            kind.takeover(OperationKind::parse(&row.kind), has_fault).map(|takeover| (row, takeover))
+        };
+        Ok(paused.into_iter().filter_map(with_takeover).collect())
+    }
+
+    /// Tells the reviewer what a repair does to the paused operations. A quorum recovery has a warning of its own.
+    pub(super) async fn add_takeover_checks(&self, plan: &mut Plan) -> Result<(), CoreError> {
+        if plan.kind() == Some(OperationKind::RescueCluster) {
+            return Ok(());
+        }
+        for (paused, takeover) in self.superseded_operations(plan).await? {
+            let (verdict, message) = match takeover {
+                Takeover::Suspend => (Verdict::Pass, "the paused operation can continue after this one"),
+                Takeover::End => {
+                    (Verdict::Warn, "this ends the paused operation without a rollback, because the members change")
+                }
+            };
+            let advice = format!("Afterwards, plan {} again to complete it", paused.kind);
+            plan.checks.push(Check::new("paused_operation", paused.id.as_str(), verdict, message, &advice));
+        }
+        Ok(())
     }
 
     /// Starts `plan` on behalf of the console, without approval, to continue work that a user has set up.
@@ -145,7 +168,14 @@ impl Operations {
             tx.inherit_roles(&cluster, predecessor, *inheritance).await?;
         }
         let mut ended = Vec::new();
-        for other in superseded {
+        // An operation that ends returns the claims that it borrowed, so it comes before their lender.
+        for (other, takeover) in superseded.into_iter().rev() {
+            if takeover == Takeover::Suspend {
+                tx.suspend_operation(&other.id, &row).await?;
+                let reason = format!("{}, until {id} ends", other.id);
+                draft.with_same_actor("operation.suspend", &other.title).detail(&reason).write(&mut tx, now).await?;
+                continue;
+            }
             let (entry, progress) =
                 engine.apply_action(&mut tx, &other, OperationAction::FinishManually, actor).await?;
             let reason = format!("{}, taken over by {id}", other.id);
@@ -204,9 +234,9 @@ impl Operations {
     async fn conflicting_operation(
         &self,
         plan: &Plan,
-        superseded_rows: &[OperationRow],
+        superseded_rows: &[(OperationRow, Takeover)],
     ) -> Result<Option<OperationId>, CoreError> {
-        let is_superseded = |id: &OperationId| superseded_rows.iter().any(|row| row.id == *id);
+        let is_superseded = |id: &OperationId| superseded_rows.iter().any(|(row, _)| row.id == *id);
         for host in &plan.hosts {
             let holders = self.store.blocking_lock_holders(host, &plan.kind, plan.cluster.as_ref()).await?;
             if let Some(holder) = holders.into_iter().find(|holder| !is_superseded(holder)) {
@@ -271,6 +301,7 @@ mod tests {
             warnings: Vec::new(),
             notes: Vec::new(),
             point_of_no_return: None,
+            recovered_revision: None,
             expected_seconds: 1,
             class: OperationClass::Dangerous,
             confirm: None,
@@ -308,7 +339,7 @@ mod tests {
             []
         );
         let superseded = console.operations.superseded_operations(&quorum_recovery).await.expect("read");
-        assert_eq!(superseded.iter().map(|row| &row.id).collect::<Vec<_>>(), [&other.id]);
+        assert_eq!(superseded.iter().map(|(row, _)| &row.id).collect::<Vec<_>>(), [&other.id]);
         assert_eq!(console.operations.conflicting_operation(&quorum_recovery, &superseded).await.expect("read"), None);
         let draft = AuditDraft::by_name("bea", "", "operation.start", &quorum_recovery.title);
         let start =

@@ -97,12 +97,19 @@ pub enum SnapshotOrigin {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         guessed_lease_ttls: Option<u32>,
     },
+    /// The database of a member that a quorum recovery excluded, and that had writes which the recovered cluster lacks.
+    Fenced {
+        /// The quorum recovery.
+        recovery: OperationId,
+        /// The number of revisions after the recovery source's.
+        revisions: JsonU64,
+    },
 }
 
 impl SnapshotOrigin {
     /// Whether the snapshot was taken from a running member, and so has the cluster's data at its start time.
     pub fn is_from_member(&self) -> bool {
-        !matches!(self, Self::Upload | Self::PointInTime { .. })
+        !matches!(self, Self::Upload | Self::PointInTime { .. } | Self::Fenced { .. })
     }
 }
 

@@ -12,6 +12,11 @@ pub fn is_local_url(url: &str) -> bool {
     split_url(url).is_ok_and(|(host, _)| is_loopback(&host) || is_wildcard(&host))
 }
 
+/// Whether several members advertise `url`, which makes it a load balancer. `members` has each member's URLs.
+pub fn is_shared_url<'a>(url: &String, members: impl IntoIterator<Item = &'a Vec<String>>) -> bool {
+    !is_local_url(url) && members.into_iter().filter(|urls| urls.contains(url)).count() > 1
+}
+
 /// Returns the client URL to use for a member, or `None` if the member has not started yet.
 ///
 /// Prefers an advertised URL whose host is neither a loopback nor a wildcard address. Otherwise uses the address of

@@ -41,8 +41,10 @@ pub enum HealthReason {
     LearnerDown,
     /// A host that quorum recovery excluded is not fenced yet.
     Unfenced,
-    /// All members respond, but a restart is not safe or the console cannot log in.
+    /// All members respond, but their data differs, a restart is not safe or the console cannot log in.
     Hazard,
+    /// All members work according to their peers, but the console cannot reach some of them.
+    MemberUnreachable,
 }
 
 impl HealthReason {
@@ -57,6 +59,7 @@ impl HealthReason {
             | Self::VoterDown
             | Self::LearnerDown
             | Self::Unfenced
+            | Self::MemberUnreachable
             | Self::Hazard => HealthLevel::AtRisk,
         }
     }
@@ -99,7 +102,7 @@ impl ClusterView {
 
     /// The condition that determines the health.
     pub fn health_reason(&self) -> HealthReason {
-        let down = |m: &MemberView| m.reachability != Reachability::Answering;
+        let down = |m: &MemberView| m.reachability != Reachability::Answering && !m.is_working_unreachable();
         if !self.has_poll_result() {
             HealthReason::NotPolled
         } else if !self.tolerance.has_quorum() {
@@ -108,7 +111,7 @@ impl ClusterView {
             HealthReason::Electing
         } else if !self.alarms.is_empty() {
             HealthReason::Alarm
-        } else if self.tolerance.healthy < self.tolerance.voters {
+        } else if self.working_tolerance().healthy < self.tolerance.voters {
             HealthReason::VoterDown
         } else if self.members.iter().any(down) {
             HealthReason::LearnerDown
@@ -116,6 +119,8 @@ impl ClusterView {
             HealthReason::Unfenced
         } else if !self.hazards.is_empty() {
             HealthReason::Hazard
+        } else if self.members.iter().any(MemberView::is_working_unreachable) {
+            HealthReason::MemberUnreachable
         } else {
             HealthReason::Healthy
         }
@@ -126,7 +131,7 @@ impl ClusterView {
         self.voters().filter(|m| m.reachability == Reachability::Answering).count()
     }
 
-    fn voters(&self) -> impl Iterator<Item = &MemberView> {
+    pub(crate) fn voters(&self) -> impl Iterator<Item = &MemberView> {
         self.members.iter().filter(|m| m.role == MemberRole::Voter)
     }
 
@@ -134,30 +139,33 @@ impl ClusterView {
     /// a healthy cluster. A leader steps down within seconds of losing its majority, so a member that has a leader is
     /// part of a quorum.
     fn quorum_is_lost(&self) -> bool {
-        let stopped = |m: &&MemberView| {
-            let inactive = m.unit.as_ref().is_some_and(|unit| matches!(unit.active.as_str(), "inactive" | "failed"));
-            m.poll_failed() && inactive
-        };
+        let stopped = |m: &&MemberView| m.is_stopped(self.taken_at);
         let possibly_running = self.tolerance.voters.saturating_sub(self.voters().filter(stopped).count());
         let leaderless = self.leader.is_none() && self.reachable_voter_count() > 0;
         leaderless || possibly_running < self.tolerance.quorum || self.reachable_voter_count() == self.tolerance.voters
     }
 
     fn health_text(&self, reason: HealthReason) -> String {
-        let tolerance = self.tolerance;
+        let tolerance = self.working_tolerance();
         let healthy_voters_text = format!("{} of {} voters", tolerance.healthy, tolerance.voters);
         match reason {
             HealthReason::Healthy => {
                 format!("Healthy: {healthy_voters_text}, can lose {}", tolerance.tolerated_failures())
             }
             HealthReason::NotPolled => "Not polled yet".to_owned(),
+            HealthReason::MemberUnreachable => {
+                let names: Vec<&str> =
+                    self.members.iter().filter(|m| m.poll_failed()).map(|m| m.name.as_str()).collect();
+                format!("Working: {healthy_voters_text}; the console cannot reach {}", names.join(", "))
+            }
             HealthReason::Unreachable => {
                 let error = self.voters().find_map(MemberView::connection_error);
                 format!("Unreachable: {}", error.unwrap_or_else(|| self.describe_reachable_voters()))
             }
             HealthReason::NoQuorum => {
                 let since = self.no_quorum_since.map(|at| format!(" since {} UTC", &at.to_utc_text()[11..16]));
-                format!("No quorum{}: {}", since.unwrap_or_default(), self.describe_reachable_voters())
+                let doubt = if self.silent_majority().is_some() { "; the others are down or cut off" } else { "" };
+                format!("No quorum{}: {}{doubt}", since.unwrap_or_default(), self.describe_reachable_voters())
             }
             HealthReason::Electing => "Electing a leader".to_owned(),
             HealthReason::Alarm => format!("Alarm: {}", self.alarms.first().map_or("", String::as_str)),

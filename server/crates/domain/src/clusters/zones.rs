@@ -39,6 +39,7 @@ mod tests {
             reachability: Reachability::Answering,
             status: None,
             last_seen: None,
+            verdict: Default::default(),
             unit: None,
         };
         let zones = placed().filter(|(_, zone)| *zone != '-').map(|(id, zone)| (id, zone.to_lowercase().to_string()));

@@ -135,7 +135,7 @@ pub struct Stall {
 }
 
 /// TCP's measurements of the connections to one peer.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LinkQuality {
     pub peer: String,
     pub rtt_millis: f64,
@@ -252,7 +252,7 @@ impl ProcessActivity {
 }
 
 /// The content of a database that is near its quota.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SpaceUse {
     pub database_bytes: u64,
     /// An estimate of the space that the current keys need.

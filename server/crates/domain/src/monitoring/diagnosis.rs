@@ -4,12 +4,14 @@
 //! member is stopped, and repairs all use these causes, so they cannot disagree.
 
 mod failure;
+mod input;
 mod inspection;
 mod log;
 mod network;
 mod rules;
 mod trial;
 
+pub use input::MemberInput;
 pub use inspection::{
     ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig, UnitFailure,
 };
@@ -45,6 +47,8 @@ pub enum CauseKind {
     DataDirectory,
     /// The member's data no longer exists.
     DataLost,
+    /// The data belongs to a member that was removed from the cluster.
+    RemovedMember,
     /// The member's database or WAL is damaged.
     DataDamaged,
     /// A certificate or CA has expired.
@@ -84,10 +88,10 @@ pub enum CauseKind {
 }
 
 /// A change on a member's host that removes a cause.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Repair {
     /// Sets a setting, or removes it for `None`.
-    Setting(&'static str, Option<String>),
+    Setting(String, Option<String>),
     /// Makes etcd's user the owner of the data and WAL directories.
     DataOwner,
     /// Makes etcd's user the owner of this file.
@@ -98,7 +102,7 @@ pub enum Repair {
 }
 
 /// The action that fixes a cause.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Remedy {
     Start,
     Repair(Repair),
@@ -111,7 +115,7 @@ pub enum Remedy {
 }
 
 /// One problem of a member, or of the console's access to a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Cause {
     /// The type of the cause.
@@ -155,7 +159,7 @@ impl Cause {
 }
 
 /// The diagnosis of one member.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberDiagnosis {
     /// Member name.
@@ -175,10 +179,13 @@ pub struct MemberDiagnosis {
     pub metrics_listener: Option<String>,
     #[serde(skip)]
     pub tuning: Option<Tuning>,
+    /// The input that led to `causes`.
+    #[serde(skip)]
+    pub input: Option<Box<MemberInput>>,
 }
 
 /// The settings that a finding can propose to change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Tuning {
     pub compacts: bool,
     pub election_millis: u32,
@@ -218,6 +225,11 @@ impl MemberDiagnosis {
         self.problem.is_empty() && self.blockers().all(is_repaired)
     }
 
+    /// Whether the host shows that the member does not run with this cluster's data.
+    pub fn is_confirmed_down(&self) -> bool {
+        self.problem.is_empty() && !self.is_up() && !self.has(CauseKind::Unverified)
+    }
+
     /// Whether the member runs with this cluster's data.
     pub fn is_up(&self) -> bool {
         self.running && !self.has(CauseKind::OtherCluster)
@@ -225,7 +237,7 @@ impl MemberDiagnosis {
 }
 
 /// The diagnosis of a cluster, from an inspection of its members' hosts.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Diagnosis {
     /// When the inspection began.

@@ -1,17 +1,26 @@
 //! Findings and alerts. The overview, the fleet page, alerts and `/metrics` all show the findings that these rules
 //! produce.
 
+mod availability;
 mod causes;
 mod console;
 mod culprits;
 mod explanations;
+mod fixes;
 mod incidents;
+mod integrity;
+#[cfg(test)]
+mod model;
+mod policy;
 mod readiness;
+mod replay;
 mod resources;
 mod rules;
+mod selection;
 mod settings;
 mod signals;
 mod suspects;
+mod table;
 #[cfg(test)]
 mod tests;
 
@@ -19,19 +28,23 @@ pub use console::{failed_console_backup_finding, failing_channel_finding};
 pub use culprits::culprit_findings;
 pub use explanations::Investigation;
 pub use incidents::Incidents;
+pub use integrity::{ClonedMember, Comparison};
+pub use policy::{Input, Policy};
 pub use readiness::{Disk, FormerEndpoint, Inspection, certificate_expiry_finding};
+pub use replay::RuleInput;
 pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation_finding};
 pub use settings::{FindingSettings, ThresholdField, Thresholds};
 pub use signals::{is_near_quota, signals};
 pub use suspects::Suspects;
+pub use table::FindingCode;
 
 use crate::keys::Key;
 use crate::monitoring::diagnosis::CauseKind;
-use crate::operations::OperationKind;
+use crate::operations::{OperationKind, OperationParams};
 use crate::redaction::HIDDEN;
 use crate::{ClusterId, Timestamp};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// The urgency of a finding, worst last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -57,115 +70,6 @@ impl Severity {
     }
 }
 
-macro_rules! codes {
-    ($($code:ident = $name:literal, $title:literal;)+) => {
-        /// The rule that produced a finding.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-        #[serde(rename_all = "snake_case")]
-        pub enum FindingCode {
-            $(#[doc = $title] $code,)+
-        }
-
-        impl FindingCode {
-            pub const ALL: &[Self] = &[$(Self::$code),+];
-
-            /// The name in the API and in `/metrics`.
-            pub fn name(self) -> &'static str {
-                match self { $(Self::$code => $name,)+ }
-            }
-
-            /// The heading in the UI and in notifications.
-            pub fn title(self) -> &'static str {
-                match self { $(Self::$code => $title,)+ }
-            }
-        }
-    };
-}
-
-codes! {
-    NoQuorum = "no_quorum", "No quorum";
-    Unreachable = "unreachable", "Cluster unreachable";
-    Corrupt = "corrupt", "CORRUPT alarm";
-    NoSpace = "no_space", "NOSPACE alarm";
-    Unfenced = "unfenced", "Host not fenced";
-    SplitCluster = "split_cluster", "Member serves another cluster";
-    UnsafeRestart = "unsafe_restart", "Restart not safe";
-    LoginFailed = "login_failed", "Login to etcd failed";
-    MemberDown = "member_down", "Member down";
-    MemberFlapping = "member_flapping", "Member keeps crashing";
-    StalledHost = "stalled_host", "Host stalled";
-    ConnectionLeak = "connection_leak", "Too many connections";
-    ExpensiveRequests = "expensive_requests", "Expensive requests";
-    RunawayWrites = "runaway_writes", "Runaway writes";
-    WatchLeak = "watch_leak", "Leaked watches";
-    LeaseLeak = "lease_leak", "Too many leases";
-    RejectedClients = "rejected_clients", "Clients rejected";
-    PeerLinkDown = "peer_link_down", "Peer link down";
-    CompactionDisabled = "compaction_disabled", "History is not compacted";
-    OperationPaused = "operation_paused", "Operation paused";
-    FrequentElections = "frequent_elections", "Frequent leader elections";
-    QuotaUsage = "quota_usage", "Database near its quota";
-    LowDisk = "low_disk", "Low disk space";
-    SlowFsync = "slow_fsync", "Slow WAL fsync";
-    SlowCommit = "slow_commit", "Slow backend commit";
-    SlowPeers = "slow_peers", "Slow peer network";
-    MetricsUnavailable = "metrics_unavailable", "Metrics unavailable";
-    CertificateExpiry = "certificate_expiry", "Certificate expiry";
-    BackupFailed = "backup_failed", "Snapshot failed";
-    BackupOverdue = "backup_overdue", "Snapshot overdue";
-    DrillFailed = "drill_failed", "Restore drill failed";
-    DrillOverdue = "drill_overdue", "Restore drill overdue";
-    ContinuousBackupLag = "continuous_backup_lag", "Continuous backup lag";
-    ContinuousBackupGap = "continuous_backup_gap", "Gap in continuous backup";
-    ContinuousBackupInvalid = "continuous_backup_invalid", "Continuous backup failed verification";
-    ContinuousBackupMaintenance = "continuous_backup_maintenance", "Continuous backup maintenance failed";
-    NotRestorable = "not_restorable", "Restore not available";
-    EphemeralData = "ephemeral_data", "Data not on a volume";
-    ZoneRisk = "zone_risk", "Quorum depends on one zone";
-    NoBackup = "no_backup", "No snapshot schedule";
-    Fragmentation = "fragmentation", "Database fragmented";
-    Drift = "drift", "Configuration drift";
-    PendingChange = "pending_change", "Change at next start";
-    VersionIssues = "version_issues", "Known issues in this etcd version";
-    JobStopped = "job_stopped", "Background job stopped";
-    ChannelFailing = "channel_failing", "Notification channel failing";
-    ConsoleBackupFailed = "console_backup_failed", "Console backup failed";
-}
-
-impl FindingCode {
-    /// The codes that only an activity sample produces.
-    pub const FROM_ACTIVITY: [Self; 10] = [
-        Self::MemberFlapping,
-        Self::StalledHost,
-        Self::ConnectionLeak,
-        Self::ExpensiveRequests,
-        Self::RunawayWrites,
-        Self::WatchLeak,
-        Self::LeaseLeak,
-        Self::RejectedClients,
-        Self::PeerLinkDown,
-        Self::CompactionDisabled,
-    ];
-
-    /// Whether a user can dismiss this code, because the condition can be a deliberate choice.
-    pub fn dismissible(self) -> bool {
-        matches!(
-            self,
-            Self::NotRestorable
-                | Self::EphemeralData
-                | Self::RejectedClients
-                | Self::CompactionDisabled
-                | Self::ZoneRisk
-                | Self::NoBackup
-                | Self::Fragmentation
-                | Self::Drift
-                | Self::MetricsUnavailable
-                | Self::VersionIssues
-        )
-    }
-}
-
 /// A problem of a cluster or of the console.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -180,7 +84,7 @@ pub struct Finding {
     pub evidence: String,
     /// The kind of operation that fixes the problem, such as `defragment`; null if there is none.
     pub fix: Option<String>,
-    /// The `params` to plan `fix` with; null if there is no fix, or if a user must choose a host or a version.
+    /// The `params` to plan `fix` with; null if there is no fix, or if a user must choose or confirm something.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Object>))]
     pub fix_params: Option<Value>,
@@ -236,18 +140,22 @@ impl Finding {
         Self { subject: subject.into(), ..self }
     }
 
-    /// Sets the fix to an operation whose only parameter is the cluster. `evaluate` adds the cluster ID.
-    fn with_cluster_fix(self, kind: OperationKind) -> Self {
-        self.with_fix_params(kind, json!({}))
+    fn with_fix(self, fix: impl Into<Option<OperationParams>>) -> Self {
+        let fix = fix.into();
+        Self {
+            fix_params: fix.as_ref().map(OperationParams::to_json),
+            fix: fix.map(|fix| fix.kind().name().to_owned()),
+            ..self
+        }
     }
 
-    fn with_fix_params(self, kind: OperationKind, params: Value) -> Self {
-        Self { fix_params: Some(params), ..self.with_fix_needing_input(kind) }
+    fn offers(&self, kind: OperationKind) -> bool {
+        self.fix.as_deref() == Some(kind.name())
     }
 
     /// Offers an operation whose parameters a user must choose.
     fn with_fix_needing_input(self, kind: OperationKind) -> Self {
-        Self { fix: Some(kind.name().to_owned()), ..self }
+        Self { fix: Some(kind.name().to_owned()), fix_params: None, ..self }
     }
 
     /// The title with the subject, such as "Member down: db2".

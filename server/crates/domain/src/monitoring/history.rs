@@ -200,7 +200,7 @@ impl MetricHistory {
 }
 
 /// A summary of a cluster's latest samples.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
 pub struct RecentMetrics {
     /// The members that were sampled in the last five minutes.
     pub members: Vec<RecentMemberMetrics>,
@@ -209,7 +209,7 @@ pub struct RecentMetrics {
 }
 
 /// A summary of a member's latest samples. Each latency is the median of the per-minute p99 over five minutes.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RecentMemberMetrics {
     pub id: MemberId,
     /// WAL fsync duration in microseconds.
@@ -228,7 +228,7 @@ pub struct RecentMemberMetrics {
 }
 
 /// A member's load at its last scrape. Rates are per second, since the scrape before.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LatestLoad {
     pub rates: MemberRates,
     pub descriptors: f64,

@@ -35,17 +35,10 @@ pub struct KindProperties {
     pub changes_keys: bool,
     /// No other snapshot starts while the operation runs, because the data is being replaced.
     pub blocks_snapshots: bool,
-    /// The operation ends a paused operation on the same cluster. Without this property, it could not start.
-    pub supersedes_paused: bool,
 }
 
-const DANGEROUS: KindProperties = KindProperties {
-    class: OperationClass::Dangerous,
-    version: 1,
-    changes_keys: false,
-    blocks_snapshots: false,
-    supersedes_paused: false,
-};
+const DANGEROUS: KindProperties =
+    KindProperties { class: OperationClass::Dangerous, version: 1, changes_keys: false, blocks_snapshots: false };
 const GUARDED: KindProperties = KindProperties { class: OperationClass::Guarded, ..DANGEROUS };
 const CHANGES_KEYS: KindProperties = KindProperties { changes_keys: true, ..GUARDED };
 const RESTORE: KindProperties = KindProperties { blocks_snapshots: true, ..DANGEROUS };
@@ -107,6 +100,10 @@ macro_rules! kinds {
             pub fn kind(&self) -> OperationKind {
                 match self { $(Self::$kind(_) => OperationKind::$kind,)+ }
             }
+
+            pub fn to_json(&self) -> Value {
+                match self { $(Self::$kind(params) => serde_json::json!(params),)+ }
+            }
         }
     };
 }
@@ -132,7 +129,7 @@ kinds! {
     RepairCorruption(RepairCorruptionParams) = "repair_corruption", "Repair corruption", DANGEROUS;
     RepairDrift(RepairParams) = "repair_drift", "Repair the configuration", DANGEROUS;
     ReplaceMember(ReplaceMemberParams) = "replace_member", "Replace a member", DANGEROUS;
-    RescueCluster(RescueParams) = "rescue_cluster", "Recover from quorum loss", KindProperties { supersedes_paused: true, ..RESTORE };
+    RescueCluster(RescueParams) = "rescue_cluster", "Recover from quorum loss", RESTORE;
     RestoreInPlace(RestoreInPlaceParams) = "restore_in_place", "Restore a snapshot", RESTORE;
     RestoreNew(RestoreNewParams) = "restore_new", "Restore to a new cluster", RESTORE;
     ReturnFromRestore(RevertRestoreParams) = "return_from_restore", "Revert a restore", RESTORE;
@@ -179,6 +176,37 @@ impl OperationKind {
                 | Self::StartMembers
                 | Self::UninstallCluster
         )
+    }
+}
+
+/// How a new operation gets the claims of a paused operation on the same cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Takeover {
+    /// The paused operation gets its claims back afterwards, and can continue.
+    Suspend,
+    /// The paused operation ends, because its plan names members that will no longer exist.
+    End,
+}
+
+impl OperationKind {
+    /// Whether this kind may start despite a paused operation. Only the repair of a fault may.
+    pub fn takeover(self, paused: Option<Self>, has_fault: bool) -> Option<Takeover> {
+        let Some(paused) = paused.filter(|_| has_fault && self != Self::RescueCluster) else {
+            return (self == Self::RescueCluster).then_some(Takeover::End);
+        };
+        match self {
+            Self::StartMembers | Self::RepairDrift | Self::ReclaimSpace => Some(Takeover::Suspend),
+            // Only a restore itself, or a recovery, can open its members to clients again.
+            _ if paused.properties().blocks_snapshots => None,
+            Self::ReplaceMember | Self::RemoveMember | Self::RepairCorruption => {
+                Some(if paused.properties().changes_keys { Takeover::Suspend } else { Takeover::End })
+            }
+            Self::RenewCertificates | Self::RotateCa => {
+                (!matches!(paused, Self::RenewCertificates | Self::RotateCa | Self::EnableTls))
+                    .then_some(Takeover::Suspend)
+            }
+            _ => None,
+        }
     }
 }
 

@@ -45,6 +45,12 @@ pub struct Check {
 }
 
 impl Check {
+    /// A check that timed out or could not run. It has neither passed nor failed.
+    pub fn undecided(name: &str, subject: impl Into<String>, object: &str, reason: impl std::fmt::Display) -> Self {
+        let message = format!("{object} could not be checked: {reason}");
+        Self::new(name, subject, Verdict::Warn, message, "Plan again, or check this yourself before you start")
+    }
+
     /// Creates a check. The advice is dropped if the check passed.
     pub fn new(
         name: impl Into<String>,

@@ -1,16 +1,15 @@
 //! Tests the links between members from their hosts, one network layer at a time.
 
-use super::CONNECT_TIMEOUT;
 use crate::context::Planner;
+use crate::error::CallError;
 use crate::service;
 use futures::future::join_all;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::monitoring::diagnosis::{LinkFault, LinkLayer};
 use quorate_domain::names::{check_address, split_url, url_host};
-use quorate_remote::{Command, Host, JournalStart};
+use quorate_remote::{Command, JournalStart};
 use serde_json::Value;
 use std::time::Duration;
-use tokio::time::timeout;
 
 const SCRIPT: &str = include_str!("links.sh");
 const DEADLINE: Duration = Duration::from_secs(12);
@@ -30,7 +29,14 @@ impl Planner {
         check_address(&name).ok()?;
 
         let command = Command::script(SCRIPT, &[&name, &port.to_string()]).root().deadline(DEADLINE);
-        let output = self.inspectable_host(from).await?.run_ok(command).await.ok()?;
+        let address = format!("{}:{port}", url_host(&name));
+        let fault = |layer| Some(LinkFault { from: from.name.clone(), to: to.name.clone(), address, layer });
+        let host = from.host.as_ref()?;
+        let output = match async { Ok::<_, CallError>(self.usable_host(host).await?.run_ok(command).await?) }.await {
+            Ok(output) => output,
+            Err(error) => return fault(LinkLayer::Untested(super::quotable(&error.to_string()))),
+        };
+
         let layer = match output.text().trim() {
             "name" => LinkLayer::Name,
             "route" => LinkLayer::Route,
@@ -41,22 +47,12 @@ impl Planner {
             "open" if to.peer_url.starts_with("https:") => LinkLayer::Tls(self.handshake_error(from, to).await?),
             other => LinkLayer::Mtu(other.strip_prefix("mtu ")?.parse().ok()?),
         };
-        Some(LinkFault {
-            from: from.name.clone(),
-            to: to.name.clone(),
-            address: format!("{}:{port}", url_host(&name)),
-            layer,
-        })
-    }
-
-    async fn inspectable_host(&self, member: &ClusterMemberRecord) -> Option<std::sync::Arc<Host>> {
-        let host = timeout(CONNECT_TIMEOUT, self.connect(member.host.as_ref()?, &member.name)).await.ok()?.ok()?;
-        (!host.sudo_rejected_password()).then_some(host)
+        fault(layer)
     }
 
     /// The error with which `to` has just rejected a connection from the address of `from`.
     async fn handshake_error(&self, from: &ClusterMemberRecord, to: &ClusterMemberRecord) -> Option<String> {
-        let host = self.inspectable_host(to).await?;
+        let host = self.usable_host(to.host.as_ref()?).await.ok()?;
         let (name, _) = split_url(&from.peer_url).ok().filter(|(name, _)| check_address(name).is_ok())?;
         let resolved = host.run(Command::new(["getent", "ahosts", &name]).root().deadline(DEADLINE)).await.ok()?;
         let source = format!("{}:", url_host(resolved.text().split_whitespace().next().unwrap_or(&name)));

@@ -57,6 +57,8 @@ pub(crate) struct RepairFacts {
     pub selinux: bool,
     /// The process ID, if etcd is running.
     pub pid: Option<u32>,
+    /// The process ID that the service manager reported when the inspection began.
+    pub service_pid: u32,
     /// Whether the service manager reports etcd as ready.
     pub is_ready: bool,
     pub running: Option<RunningMember>,
@@ -176,7 +178,10 @@ pub(super) async fn read(
         }
         // A member that is starting may not have written its data yet.
         (None, Ok(config)) if status.presence != SurvivorState::Running || status.restarts > 0 => {
-            inspection.data = data(host, member, &config.outside_sandbox()).await;
+            match data(host, member, &config.outside_sandbox()).await {
+                Ok(data) => inspection.data = Some(data),
+                Err(error) => inspection.unverified = Some(quotable(&format!("its data could not be read: {error}"))),
+            }
         }
         _ => {}
     }
@@ -187,6 +192,7 @@ pub(super) async fn read(
         tools: probe_output.all("tool").map(str::to_owned).collect(),
         selinux: probe_output.has("selinux"),
         pid,
+        service_pid: status.pid,
         is_ready: status.ready,
         running: running.map(|((pid, process), config)| running_member(pid, process, config, &probe_output, changed)),
     };
@@ -379,22 +385,22 @@ pub(super) fn settings_with_files(config: &MemberConfig) -> NextStartConfig {
     }
 }
 
-async fn data(host: &Host, member: &ClusterMemberRecord, config: &MemberConfig) -> Option<Data> {
+async fn data(host: &Host, member: &ClusterMemberRecord, config: &MemberConfig) -> Result<Data, CallError> {
     let (data_dir, wal_dir) = (settings::data_dir(config), settings::wal_dir(config));
-    let state = survivor::inspect_data_dir(host, &data_dir, wal_dir.as_deref()).await.ok()?;
+    let state = survivor::inspect_data_dir(host, &data_dir, wal_dir.as_deref()).await?;
     // Starting etcd with the wrong `data-dir` can leave an incomplete member directory at that path.
     let is_usable = matches!(&state, DataDirState::Present(data) if data.last.is_some());
     let is_mounted = !matches!(state, DataDirState::Unmounted { .. });
     if !is_usable && is_mounted && !member.data_dir.is_empty() && member.data_dir != data_dir {
-        let recorded = survivor::inspect_data_dir(host, &member.data_dir, wal_dir.as_deref()).await;
-        if matches!(recorded, Ok(DataDirState::Present(data)) if data.last.is_some()) {
+        let recorded = survivor::inspect_data_dir(host, &member.data_dir, wal_dir.as_deref()).await?;
+        if matches!(recorded, DataDirState::Present(data) if data.last.is_some()) {
             let find =
                 Command::new(["find", &format!("{}/member/", member.data_dir), "-mtime", "-1", "-print", "-quit"]);
-            let recent = !host.run(find.root().deadline(PROBE_TIMEOUT)).await.ok()?.stdout.is_empty();
-            return Some(Data::Elsewhere { directory: member.data_dir.clone(), recent });
+            let recent = !host.run(find.root().deadline(PROBE_TIMEOUT)).await?.stdout.is_empty();
+            return Ok(Data::Elsewhere { directory: member.data_dir.clone(), recent });
         }
     }
-    Some(match state {
+    Ok(match state {
         DataDirState::Unmounted { mount_point } => Data::Unmounted(mount_point),
         DataDirState::Empty { .. } => Data::Missing,
         DataDirState::Present(data) if data.log_end == WalState::Damaged => Data::Damaged(data.log_problem),

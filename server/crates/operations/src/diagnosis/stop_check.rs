@@ -12,7 +12,7 @@ use crate::service;
 use futures::future::join_all;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterMemberRecord;
-use quorate_domain::monitoring::diagnosis::{Cause, CauseKind};
+use quorate_domain::monitoring::diagnosis::{Cause, CauseKind, Remedy, Repair};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
 
@@ -161,7 +161,11 @@ impl Planner {
         // An upgrade's rollback starts the installed binary, so it must be usable before the operation begins.
         let mut tolerated = tolerated_causes(kind);
         tolerated.retain(|kind| *kind != CauseKind::Binary);
-        for member in &members {
+        for member in &mut members {
+            // A repair puts such a setting back before the restart.
+            member.diagnosis.causes.retain(|cause| {
+                kind != OperationKind::RepairDrift || !matches!(cause.remedy, Remedy::Repair(Repair::Setting(..)))
+            });
             plan.checks.extend(member.next_start_check(&tolerated));
             plan.steps.iter_mut().flat_map(|step| &mut step.lanes).for_each(|lane| member.guard_lane(lane, &id, kind));
         }

@@ -4,7 +4,7 @@
 use super::ClusterTarget;
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::{HostId, SnapshotId};
+use quorate_domain::{ClusterId, HostId, OperationId, SnapshotId};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +29,8 @@ impl From<&Snapshot> for SnapshotRef {
 pub enum SnapshotWork {
     /// Saves a snapshot of a member, at most once per operation and member.
     Save { cluster: ClusterTarget, member: String },
+    /// Saves the database on the lane's host, if it has writes that the recovered cluster lacks.
+    SaveFenced(FencedData),
     /// Downloads a snapshot from backup storage to a local file on the console.
     Fetch(SnapshotRef),
     /// Uploads the fetched snapshot to the lane's host.
@@ -46,4 +48,25 @@ pub enum SnapshotWork {
     },
     /// Deletes the local file that `Fetch` created, after use or on rollback.
     Release(SnapshotRef),
+}
+
+/// The data of a member that a quorum recovery excluded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FencedData {
+    pub cluster: ClusterId,
+    pub recovery: OperationId,
+    pub recovered_revision: JsonU64,
+    pub member: String,
+    /// The directory that contains `member/`.
+    pub directory: String,
+}
+
+impl FencedData {
+    pub fn database(&self) -> String {
+        format!("{}/member/snap/db", self.directory)
+    }
+
+    pub fn summary(&self) -> String {
+        format!("save {} as a snapshot if it has revisions after {}", self.database(), self.recovered_revision)
+    }
 }

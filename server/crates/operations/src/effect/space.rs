@@ -28,6 +28,11 @@ pub enum SpaceCall {
         /// Names of the members whose hash may differ. The remaining members must form a majority.
         except: Vec<String>,
     },
+    /// Fails unless the members of the effect's cluster have the same data.
+    CompareSources {
+        /// The user has accepted that the data could not be compared.
+        accept_incomplete: bool,
+    },
     /// Disarms all alarms of these types.
     Disarm {
         /// `NOSPACE`, `CORRUPT` or both.
@@ -46,6 +51,7 @@ impl SpaceCall {
             Self::CompareHashes { except } => {
                 format!("endpoint hashkv  # all hashes must match, except on {}", except.join(", "))
             }
+            Self::CompareSources { .. } => "endpoint hashkv  # the members that provide the data must agree".into(),
             Self::Disarm { alarms } => format!("alarm disarm  # {}", alarms.join(" and ")),
         }
     }

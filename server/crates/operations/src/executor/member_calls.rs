@@ -9,7 +9,8 @@ use crate::error::{CallError, OperationError};
 use crate::observe::{Observation, advertised_target};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::MemberRole;
-use quorate_domain::clusters::quorum::MembershipChange;
+use quorate_domain::clusters::quorum::{MemberState, MembershipChange};
+use quorate_domain::clusters::verdict::VerdictState;
 use quorate_etcd::{EtcdError, ListedMember, MemberClient};
 use std::time::{Duration, Instant};
 
@@ -138,6 +139,27 @@ impl StepExecutor {
         let percent = (total - behind) * 100 / total.max(1);
         Err(format!("{} has replicated {percent}% of the leader's {total} raft entries ({behind} behind)", member.name)
             .into())
+    }
+
+    pub(super) async fn check_still_down(
+        &self,
+        cluster: &ClusterTarget,
+        member: &MemberRef,
+    ) -> Result<Result<(), CallError>, OperationError> {
+        let id = self
+            .task
+            .cluster
+            .as_ref()
+            .ok_or_else(|| OperationError::Verify("the operation has no cluster ID".into()))?;
+        let (observation, verdicts) = tokio::join!(self.planner.observe(cluster), self.planner.clusters.verdicts(id));
+        let observation = observation.map_err(OperationError::MemberDown)?;
+
+        let is_working = |state: &MemberState| {
+            state.healthy
+                || verdicts.get(&state.id).is_some_and(|verdict| verdict.state == VerdictState::WorkingUnreachable)
+        };
+        let is_back = observation.roster.members.iter().any(|state| Some(state.id) == member.id && is_working(state));
+        Ok(if is_back { Err(format!("{} follows the leader", member.name).into()) } else { Ok(()) })
     }
 
     /// Checks that the other members keep quorum while `member` is down.

@@ -4,10 +4,11 @@
 //! need it.
 
 use super::StepExecutor;
-use crate::effect::{ClusterTarget, LaneLocation, SnapshotRef, SnapshotWork};
+use crate::effect::{ClusterTarget, FencedData, LaneLocation, SnapshotRef, SnapshotWork};
 use crate::error::{CallError, OperationError};
 use crate::steps::restore::transfer_timeout_seconds;
-use quorate_domain::backups::snapshots::ContentSummary;
+use crate::survivor::{self, DataDirState};
+use quorate_domain::backups::snapshots::{ContentSummary, SurvivingData};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::pluralize;
 use quorate_remote::{Command, FileDestination};
@@ -44,6 +45,7 @@ impl StepExecutor {
                 );
                 Ok(())
             }
+            SnapshotWork::SaveFenced(data) => Box::pin(self.save_fenced(location, data)).await,
             SnapshotWork::Fetch(snapshot) => self.fetch(snapshot).await.map(drop),
             SnapshotWork::Upload { snapshot, path } => {
                 let local = self.fetch(snapshot).await?;
@@ -78,7 +80,7 @@ impl StepExecutor {
         }
     }
 
-    /// Copies a file between hosts through the console, and verifies it against the source host's checksum.
+    /// Copies a file between hosts through the console.
     async fn copy_between_hosts(
         &self,
         from: &LaneLocation,
@@ -88,8 +90,25 @@ impl StepExecutor {
         local: &Path,
         deadline: Duration,
     ) -> Result<(), OperationError> {
-        let (from_name, from) = self.connect_host(from).await?;
+        self.download(from, source, local, deadline).await?;
+
         let (name, host) = self.connect_host(location).await?;
+        let destination = FileDestination { path, owner: "root", group: "root", mode: 0o600 };
+        let pushed = host.push_file(local, &destination, deadline, &mut |_| {}).await;
+        pushed.map_err(|source| OperationError::Host { host: name, source })?;
+        self.print(location, format!("copied {source} from {} to {path}", from.name()));
+        Ok(())
+    }
+
+    /// Copies a file to the console, and verifies it against the host's checksum.
+    async fn download(
+        &self,
+        from: &LaneLocation,
+        source: &str,
+        local: &Path,
+        deadline: Duration,
+    ) -> Result<(), OperationError> {
+        let (from_name, from) = self.connect_host(from).await?;
         let source_error = |source| OperationError::Host { host: from_name.clone(), source };
         let checksum = from
             .run_ok(Command::new(["sha256sum", "--", source]).root().deadline(deadline))
@@ -120,10 +139,45 @@ impl StepExecutor {
                 "Checksum mismatch after copying {source} from {from_name}. Retry the step"
             )));
         }
-        let destination = FileDestination { path, owner: "root", group: "root", mode: 0o600 };
-        let pushed = host.push_file(local, &destination, deadline, &mut |_| {}).await;
-        pushed.map_err(|source| OperationError::Host { host: name, source })?;
-        self.print(location, format!("copied {source} from {from_name} to {path}"));
+        Ok(())
+    }
+
+    async fn save_fenced(&self, location: &LaneLocation, fenced: &FencedData) -> Result<(), OperationError> {
+        let (_, host) = self.connect_host(location).await?;
+        let state =
+            survivor::inspect_data_dir(&host, &fenced.directory, None).await.map_err(OperationError::MemberDown)?;
+        let DataDirState::Present(SurvivingData { revision: Some(revision), db_bytes, .. }) = state else {
+            self.print(
+                location,
+                format!("cannot check for further writes: {} is missing, empty or damaged", fenced.database()),
+            );
+            return Ok(());
+        };
+
+        let revisions = revision.0.saturating_sub(fenced.recovered_revision.0);
+        let result =
+            format!("{} has {} that the recovered cluster lacks", fenced.member, pluralize(revisions, "revision"));
+        self.print(location, result.clone());
+        if revisions == 0 {
+            return Ok(());
+        }
+
+        // The console deletes an operation's scratch files when the operation ends.
+        let local = self.planner.snapshots.snapshot_scratch_dir().join(format!("{}-fenced.part", self.task.operation));
+        let failure = |reason: String| {
+            OperationError::Verify(format!("{result}, but {} cannot be saved: {reason}", fenced.database()))
+        };
+        let deadline = super::seconds(transfer_timeout_seconds(db_bytes.0));
+        let download = self.download(location, &fenced.database(), &local, deadline).await;
+        download.map_err(|error| if error.is_transient() { error } else { failure(error.to_string()) })?;
+
+        let snapshot = self
+            .planner
+            .snapshots
+            .save_fenced_database(fenced, revisions, &local)
+            .await
+            .map_err(|error| failure(error.into()))?;
+        self.print(location, format!("the snapshot {} has these revisions", snapshot.name));
         Ok(())
     }
 

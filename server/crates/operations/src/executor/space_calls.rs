@@ -1,11 +1,13 @@
 use super::StepExecutor;
+use crate::consistency::CHOOSE_SOURCE;
 use crate::effect::{ClusterTarget, LaneLocation, MemberTarget, SpaceCall};
 use crate::error::{CallError, OperationError};
 use crate::membership::alarms;
 use crate::space;
 use crate::steps::restore::processing_timeout_seconds;
 use quorate_domain::clusters::MemberStatus;
-use quorate_domain::clusters::space::{ConsistencyVerdict, fragmentation, nospace_disarm_threshold};
+use quorate_domain::clusters::consistency::ConsistencyVerdict;
+use quorate_domain::clusters::space::{fragmentation, nospace_disarm_threshold};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::format_bytes;
 use quorate_etcd::{EtcdError, MemberClient};
@@ -36,6 +38,17 @@ impl StepExecutor {
                     let incomplete = report.verdict == ConsistencyVerdict::Incomplete;
                     let error = if incomplete { OperationError::MemberDown } else { OperationError::Call };
                     return Err(error(format!("{}. No alarm was disarmed", report.summary()).into()));
+                }
+                self.print(location, report.summary());
+                Ok(())
+            }
+            SpaceCall::CompareSources { accept_incomplete } => {
+                let report = self.planner.compare_sources(cluster).await;
+                if report.has_difference() {
+                    return Err(OperationError::Verify(format!("{}. {CHOOSE_SOURCE}", report.summary())));
+                }
+                if report.verdict == ConsistencyVerdict::Incomplete && !accept_incomplete {
+                    return Err(OperationError::MemberDown(report.summary().into()));
                 }
                 self.print(location, report.summary());
                 Ok(())

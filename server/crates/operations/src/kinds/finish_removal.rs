@@ -5,7 +5,7 @@
 
 use crate::config::{ConfigFile, MemberConfig};
 use crate::context::Planner;
-use crate::effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, LaneLocation};
+use crate::effect::{Action, ClusterTarget, Condition, Effect, FencedData, HostCleanup, LaneLocation, SnapshotWork};
 use crate::error::{CallError, PlanError};
 use crate::plan::{Lane, Plan, Step};
 use crate::provision::login;
@@ -17,6 +17,7 @@ use quorate_domain::backups::snapshots::SurvivorState;
 use quorate_domain::clusters::Layout;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::task::{FinishRemovalParams, HostTask};
+use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_remote::Command;
@@ -76,7 +77,26 @@ pub(super) async fn plan(planner: &Planner, params: FinishRemovalParams) -> Resu
         clusters.extend(planner.clusters.cluster(id).await?);
     }
     let host = HostSummary { cluster: task.successor(&clusters), ..host };
-    build_plan(&params, &task, cleanup, &host, &state, &membership)
+    let mut plan = build_plan(&params, &task, cleanup, &host, &state, &membership)?;
+
+    let is_managed = !matches!(membership, MembershipStatus::ClusterNotManaged);
+    let revision = planner.host_tasks.recovered_revision(&task).await?.filter(|_| is_managed);
+    plan.steps.extend(revision.map(|revision| save_writes_step(&task, &host, revision)));
+    Ok(plan)
+}
+
+/// Follows the fence, so that a slow or failed copy cannot prolong a split brain.
+fn save_writes_step(task: &HostTask, host: &HostSummary, recovered_revision: JsonU64) -> Step {
+    let data = FencedData {
+        cluster: task.cluster.clone(),
+        recovery: task.created_by_operation.clone(),
+        recovered_revision,
+        member: task.member.clone(),
+        directory: format!("{}/aside-{}", task.data_dir, task.token),
+    };
+    let actions = vec![Effect::Snapshot(SnapshotWork::SaveFenced(data)).into()];
+    let lane = Lane::new(LaneLocation::for_host(host), ReversibleActions { actions, undo: Vec::new() });
+    Step { skippable: true, ..Step::new("save_writes", "Save any writes that the recovered cluster lacks", vec![lane]) }
 }
 
 fn build_plan(

@@ -28,6 +28,7 @@ use quorate_domain::backups::snapshots::{
     RecoverySource, RescueParams, Snapshot, SurvivingData, Survivor, SurvivorState,
 };
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::OperationKind;
 use relocation::Relocation;
 use steps::{DataSource, ExcludedMember, RecoveryPlanBuilder};
@@ -77,7 +78,13 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
         .await?;
     let mut relocation = relocation::relocate(&record, &mut params, &mut report)?;
     relocation.plan_certificates(planner, &params, &report).await;
-    build_plan(&record, &params, &source, &report, &inputs, &relocation)
+
+    // Each committed entry that is only in the survivor's WAL can add a revision.
+    let wal = report.member_data(source_host(&source)).filter(|_| matches!(source, RecoverySource::Survivor { .. }));
+    let unapplied = wal.and_then(|data| data.commit?.0.checked_sub(data.consistent_index?.0)).unwrap_or(0);
+    // A database that never had a key stores no revision.
+    let recovered_revision = Some(JsonU64(source_revision.map_or(1, |revision| revision.0) + unapplied));
+    Ok(Plan { recovered_revision, ..build_plan(&record, &params, &source, &report, &inputs, &relocation)? })
 }
 
 struct SourceInputs {

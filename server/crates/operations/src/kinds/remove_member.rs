@@ -238,7 +238,10 @@ async fn connected_clients(context: &PlanningContext, member: &ClusterMember) ->
     let Ok((_, port)) = split_url(&member.member_ref().client_url) else { return Vec::new() };
     let filter = format!("( sport = :{port} )");
     let ss = Command::new(["ss", "-Htn", "state", "established", &filter]).root().deadline(Duration::from_secs(10));
-    let Ok(output) = host.run(ss).await else { return Vec::new() };
+    let output = match host.run_ok(ss).await {
+        Ok(output) => output,
+        Err(error) => return vec![format!("unknown ({error})")],
+    };
     let member_addresses: Vec<String> =
         context.members.iter().filter_map(|s| Some(split_url(&s.member_ref().peer_url).ok()?.0)).collect();
     parse_connections(&output.text(), &member_addresses)

@@ -1,11 +1,12 @@
-//! Rebuilds the members whose data differs from the majority's, and then disarms the CORRUPT alarm.
+//! Rebuilds the members whose data differs from the majority's or from a chosen source's, and then disarms the CORRUPT alarm.
 //!
 //! A member is removed and added again on the same host. Restarting it with its old ID and an empty WAL would lose its
 //! Raft votes.
 
 use crate::config::{MemberConfig, SettingChange};
+use crate::consistency::CHOOSE_SOURCE;
 use crate::context::Planner;
-use crate::effect::{Action, ClusterTarget, Effect, MemberCall, MemberRef, SpaceCall};
+use crate::effect::{Action, ClusterTarget, Effect, MemberCall, MemberRef, SnapshotWork, SpaceCall};
 use crate::error::PlanError;
 use crate::membership::{self, ClusterMember, PlanningContext, alarms};
 use crate::plan::{Lane, Plan, Step};
@@ -13,8 +14,10 @@ use crate::restoring::settings::{data_dir, wal_dir};
 use crate::space::{self, FreeDiskSpace};
 use crate::steps::ReversibleActions;
 use crate::steps::retire::Retirement;
+use crate::steps::retire::create_data_dir;
 use quorate_domain::MemberId;
-use quorate_domain::clusters::space::{ConsistencyReport, ConsistencyVerdict, RepairCorruptionParams};
+use quorate_domain::clusters::consistency::{ConsistencyReport, ConsistencyVerdict};
+use quorate_domain::clusters::space::RepairCorruptionParams;
 use quorate_domain::clusters::{CORRUPT, NOSPACE, quorum};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
@@ -37,12 +40,44 @@ pub(super) async fn plan(planner: &Planner, mut params: RepairCorruptionParams) 
 
 /// The members to rebuild. Hash mismatches take precedence over alarms, because a corrupt leader raises the alarm for a
 /// healthy follower.
-fn members_to_rebuild(context: &PlanningContext, report: &ConsistencyReport) -> Vec<MemberId> {
+fn members_to_rebuild(
+    context: &PlanningContext,
+    report: &ConsistencyReport,
+    source: Option<MemberId>,
+) -> Vec<MemberId> {
+    if let Some(source) = source {
+        // The data of a member that is down cannot be compared, and the quorum may need that member.
+        let kept = same_data_as(report, source);
+        let voters = context
+            .members
+            .iter()
+            .filter(|member| membership::is_voter(member) && (member.state.healthy || member.host_access.is_ok()));
+        return voters.map(|member| member.listed.id).filter(|id| !kept.contains(id)).collect();
+    }
+    if report.has_difference() && !report.trusts_majority() {
+        return Vec::new();
+    }
     if report.diverged_members().next().is_some() {
         return report.diverged_members().map(|member| member.id).collect();
     }
     let alarmed = alarms::active(context).into_iter().filter(|alarm| alarm.name == CORRUPT).map(|alarm| alarm.member);
     alarmed.filter(|id| report.members.iter().any(|member| member.id == *id)).collect()
+}
+
+fn same_data_as(report: &ConsistencyReport, source: MemberId) -> Vec<MemberId> {
+    let ids = report.versions().into_iter().map(|version| version.iter().map(|member| member.id).collect::<Vec<_>>());
+    ids.into_iter().find(|ids| ids.contains(&source)).unwrap_or_default()
+}
+
+/// Saves the data of each rebuilt member that responds. The source is last, so that it is the latest snapshot.
+fn snapshot_step(target: &ClusterTarget, rebuilt: &[&ClusterMember], source: &ClusterMember) -> Step {
+    let members = rebuilt.iter().copied().filter(|member| member.state.healthy).chain([source]);
+    let save = |member: &ClusterMember| {
+        Effect::Snapshot(SnapshotWork::Save { cluster: target.clone(), member: member.name() }).into()
+    };
+    let lane =
+        Lane::new(target.location(), ReversibleActions { actions: members.map(save).collect(), undo: Vec::new() });
+    Step { skippable: true, ..Step::new("snapshots", "Save each version of the data as a snapshot", vec![lane]) }
 }
 
 fn build_plan(
@@ -51,8 +86,9 @@ fn build_plan(
     report: &ConsistencyReport,
     disks: &FreeDiskSpace,
 ) -> Result<Plan, PlanError> {
+    let chosen = params.source.map(|id| context.find_member("source", id)).transpose()?.flatten();
     if params.members.is_empty() {
-        params.members = members_to_rebuild(context, report);
+        params.members = members_to_rebuild(context, report, params.source);
     }
     for id in &params.members {
         context.find_member("members", *id)?;
@@ -62,12 +98,15 @@ fn build_plan(
     members.sort_by_key(|member| member.state.healthy);
     let names: Vec<String> = members.iter().map(|member| member.name()).collect();
     let action = match names.is_empty() {
+        true if report.has_difference() => "repair corruption".to_owned(),
         true => "disarm the CORRUPT alarm".to_owned(),
-        false => format!("rebuild {} from the majority", names.join(", ")),
+        false => {
+            format!("rebuild {} from {}", names.join(", "), chosen.map_or("the majority".into(), ClusterMember::name))
+        }
     };
     let mut plan = super::base_plan(KIND, context, format!("{}: {action}", context.record.name), &params)?;
     space::drop_version_and_alarm_checks(&mut plan, context, &[CORRUPT, NOSPACE]);
-    plan.checks.push(hash_check(context, report, &names));
+    plan.checks.push(hash_check(context, report, &params, &names));
     let target = context.target();
     let call = |call| Action::from(Effect::Space { cluster: target.clone(), call });
     let step = |key: &str, title: &str, actions| {
@@ -75,7 +114,8 @@ fn build_plan(
     };
     let healthy = context.members.iter().filter(|member| membership::is_voter(member) && member.state.healthy);
     let sources = healthy.filter(|member| !params.members.contains(&member.listed.id));
-    if let Some(source) = sources.min_by_key(|member| Some(member.listed.id) != context.roster.leader) {
+    if let Some(source) = chosen.or(sources.min_by_key(|member| Some(member.listed.id) != context.roster.leader)) {
+        plan.steps.extend((!members.is_empty()).then(|| snapshot_step(&target, &members, source)));
         let size = space::status(context, source).map_or(0, |status| status.db_size.0);
         for (index, member) in members.iter().enumerate() {
             plan.checks.push(space::disk_check(
@@ -84,12 +124,22 @@ fn build_plan(
                 space::space_for_database_copy(size) + PREALLOCATED_WAL_BYTES,
                 Verdict::Fail,
             ));
-            // The leader sends its database to the new member, so the leader must have the majority's data.
+            // The leader sends its database to the new member, so the leader must have the source's data.
+            let is_intact = |other: &&ClusterMember| match names.iter().position(|name| *name == other.name()) {
+                Some(position) => position < index,
+                None => membership::is_voter(other) && other.state.healthy,
+            };
+            let others: Vec<MemberId> =
+                context.members.iter().filter(|other| !is_intact(other)).map(|other| other.listed.id).collect();
             let prepare = vec![
-                call(SpaceCall::CompareHashes { except: names[index..].to_vec() }),
+                Effect::Space {
+                    cluster: context.target_without(&others),
+                    call: SpaceCall::CompareSources { accept_incomplete: false },
+                }
+                .into(),
                 membership::member_call_action(&target, MemberCall::MoveLeader(source.member_ref())),
             ];
-            let title = format!("Verify the majority's hashes, and make sure that {} is the leader", source.name());
+            let title = format!("Verify that the sources agree, and make sure that {} is the leader", source.name());
             plan.steps.push(step(&format!("prepare_{}", member.name()), &title, prepare));
             if let Err(reason) = add_rebuild_steps(&mut plan, context, &target, member, &params.token) {
                 let advice = "Fix this problem, or replace the member on another host";
@@ -98,7 +148,7 @@ fn build_plan(
         }
     }
     if let Some(first) = members.first() {
-        let advice = "Bring the other members back online first";
+        let advice = "Bring the other members back online first, or remove those that are lost";
         let mut check = context.quorum_check(&first.name(), &quorum::MembershipChange::Remove(first.listed.id), advice);
         if check.verdict == Verdict::Warn {
             // Replace the default advice to add a member, because this plan already adds the removed member back.
@@ -115,9 +165,10 @@ fn build_plan(
     }
     let mut alarms_to_disarm = vec![CORRUPT.to_owned()];
     alarms_to_disarm.extend((!space::has_alarm(context, NOSPACE)).then(|| NOSPACE.to_owned()));
-    let final_calls = [SpaceCall::CompareHashes { except: Vec::new() }, SpaceCall::Disarm { alarms: alarms_to_disarm }];
     let title = "Verify that all members have the same hash, then disarm the CORRUPT alarm";
     let down: Vec<String> = context.down_member_names().into_iter().filter(|name| !names.contains(name)).collect();
+    let final_calls =
+        [SpaceCall::CompareHashes { except: down.clone() }, SpaceCall::Disarm { alarms: alarms_to_disarm }];
     let actions =
         std::iter::once(membership::wait_for_agreement(&target, &down)).chain(final_calls.map(call)).collect();
     plan.point_of_no_return.get_or_insert(0);
@@ -125,11 +176,25 @@ fn build_plan(
     Ok(plan)
 }
 
-fn hash_check(context: &PlanningContext, report: &ConsistencyReport, rebuilt: &[String]) -> Check {
+fn hash_check(
+    context: &PlanningContext,
+    report: &ConsistencyReport,
+    params: &RepairCorruptionParams,
+    rebuilt: &[String],
+) -> Check {
     let advice = match report.verdict {
         _ if rebuilt.is_empty() && report.verdict == ConsistencyVerdict::Consistent => {
             (!space::has_alarm(context, CORRUPT)).then_some("There is nothing to repair")
         }
+        _ if let Some(source) = params.source => {
+            let kept = same_data_as(report, source);
+            let is_covered = |id: &MemberId| kept.contains(id) || params.members.contains(id);
+            let is_valid = !kept.is_empty()
+                && !params.members.contains(&source)
+                && report.versions().concat().iter().all(|member| is_covered(&member.id));
+            (!is_valid).then_some("The source must be online, and every member with other data must be rebuilt")
+        }
+        _ if report.has_difference() && !report.trusts_majority() => Some(CHOOSE_SOURCE),
         _ if report.majority_agrees_without(rebuilt) => None,
         ConsistencyVerdict::Consistent | ConsistencyVerdict::NoMajority => {
             Some("No majority with the same data is available to rebuild from. Restore a snapshot")
@@ -190,7 +255,11 @@ fn add_rebuild_steps(
         member_step("remove", format!("Remove {name} from the cluster"), MemberCall::Remove(old)),
         host_step("set_aside", format!("Stop {name} and move its data aside"), retirement.actions().actions),
         member_step("add", format!("Add {name} as a learner"), MemberCall::AddLearner(new.clone())),
-        host_step("start", format!("Start {name}"), config.service().enable_and_start(true).actions),
+        host_step(
+            "start",
+            format!("Start {name}"),
+            [create_data_dir(config, &data_dir), config.service().enable_and_start(true).actions].concat(),
+        ),
         membership::catch_up_step(target, &new),
         member_step("promote", format!("Promote {name} to a voting member"), MemberCall::Promote(new)),
     ]);
@@ -213,7 +282,7 @@ fn add_rebuild_steps(
 pub(crate) mod tests {
     use super::*;
     use crate::space::sample;
-    use quorate_domain::clusters::space::MemberHash;
+    use quorate_domain::clusters::consistency::MemberHash;
     use quorate_domain::json_u64::JsonU64;
 
     /// A plan for members with these hashes. A hash of 0 marks a member that is down.
@@ -231,10 +300,15 @@ pub(crate) mod tests {
             error: String::new(),
             lacks_revision: false,
             differs: false,
+            missing_revisions: JsonU64(0),
         };
         let report = ConsistencyReport::compare(JsonU64(5000), context.members.iter().zip(hashes).map(row).collect());
-        let params =
-            RepairCorruptionParams { cluster: context.record.id.clone(), members: Vec::new(), token: "t".into() };
+        let params = RepairCorruptionParams {
+            cluster: context.record.id.clone(),
+            members: Vec::new(),
+            source: None,
+            token: "t".into(),
+        };
         build_plan(&context, params, &report, &sample::disks(1 << 30)).expect("a plan")
     }
 
@@ -250,9 +324,10 @@ pub(crate) mod tests {
         let verbs =
             ["prepare", "configure", "remove", "set_aside", "add", "start", "catch_up", "promote", "defragment"];
         let mut steps = verbs.map(|verb| format!("{verb}_lab1")).to_vec();
+        steps.insert(0, "snapshots".into());
         steps.extend(["disarm".into(), "verify".into()]);
         assert_eq!(sample::step_keys(&plan), steps);
-        assert_eq!(plan.point_of_no_return, Some(2));
+        assert_eq!(plan.point_of_no_return, Some(3));
     }
 
     #[test]

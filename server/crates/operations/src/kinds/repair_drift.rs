@@ -26,8 +26,10 @@ const KIND: OperationKind = OperationKind::RepairDrift;
 pub(super) async fn plan(planner: &Planner, mut params: RepairParams) -> Result<Plan, PlanError> {
     let record = membership::load_record(planner, &params.cluster).await?;
     let symptoms = Symptoms::default();
-    let (inspection, diagnosed) =
-        tokio::join!(DriftInspection::inspect(planner, &params.cluster), planner.inspect_members(&record, &symptoms));
+    let (inspection, diagnosed) = tokio::join!(
+        DriftInspection::inspect(planner, &params.cluster),
+        planner.inspect_with_trials(&record, &symptoms, true)
+    );
     let inspection = inspection?;
     super::ensure_token(planner, &mut params.token)?;
     let mut names = Vec::new();
@@ -302,7 +304,7 @@ pub(crate) mod tests {
         let inspection = inspection(str::to_owned);
         let mut members = crate::diagnosis::sample::stopped_members();
         for member in &mut members {
-            let fix = Remedy::Repair(Repair::Setting("initial-cluster-state", Some("existing".into())));
+            let fix = Remedy::Repair(Repair::Setting("initial-cluster-state".into(), Some("existing".into())));
             let cause = Cause { severity: Severity::Warning, ..Cause::new(CauseKind::HarmfulSetting, "alone", fix) };
             (member.diagnosis.running, member.diagnosis.causes) = (true, vec![cause]);
             member.record.layout = Layout { conf: "etcd.yaml".into(), ..Layout::managed_by(Manager::StaticPod) };

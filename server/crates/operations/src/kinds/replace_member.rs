@@ -5,6 +5,7 @@
 
 use super::remove_member;
 use crate::context::Planner;
+use crate::effect::{Condition, Effect, MemberCall};
 use crate::error::PlanError;
 use crate::membership::join::{self, JoinPlan, JoinRequest};
 use crate::membership::{self, ClusterMember, PlanningContext};
@@ -13,9 +14,11 @@ use crate::provision::login;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::MemberRole;
 use quorate_domain::clusters::quorum::MembershipChange;
+use quorate_domain::clusters::verdict::{MemberVerdict, VerdictState};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::{ReplaceMemberParams, check_new_members};
 use quorate_domain::operations::plan::{Check, Verdict};
+use std::collections::BTreeMap;
 
 const KIND: OperationKind = OperationKind::ReplaceMember;
 
@@ -25,7 +28,9 @@ pub(super) async fn plan(planner: &Planner, mut params: ReplaceMemberParams) -> 
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
     }
-    let context = PlanningContext::inspect(planner, &params.cluster).await?;
+    let (context, verdicts) =
+        tokio::join!(PlanningContext::inspect(planner, &params.cluster), planner.clusters.verdicts(&params.cluster));
+    let context = context?;
     super::ensure_token(planner, &mut params.token)?;
     let Some(member) = context.find_member("member", params.member)? else {
         return super::base_plan(KIND, &context, "Replace a member".into(), &params);
@@ -41,7 +46,7 @@ pub(super) async fn plan(planner: &Planner, mut params: ReplaceMemberParams) -> 
     };
     let joining = join::inspect_hosts(planner, &context, request).await?;
     params.replacement = members.remove(0);
-    build_plan(&context, &params, member, &leaving, &joining)
+    build_plan(&context, &params, member, &leaving, &joining, &verdicts)
 }
 
 fn build_plan(
@@ -50,6 +55,7 @@ fn build_plan(
     member: &ClusterMember,
     leaving: &[&ClusterMember],
     joining: &JoinPlan,
+    verdicts: &BTreeMap<MemberId, MemberVerdict>,
 ) -> Result<Plan, PlanError> {
     let new = &params.replacement;
     let same_host = member.name() == new.name && member.host.as_ref().is_some_and(|host| host.id == new.host);
@@ -58,8 +64,9 @@ fn build_plan(
     let mut plan = super::base_plan(KIND, context, title, params)?;
     // etcd accepts membership changes under a CORRUPT alarm, and replacing the member removes its cause.
     let corrupt = membership::all_alarms_match(context, |a| a.name == "CORRUPT" && a.member == member.listed.id);
-    plan.checks
-        .extend(leaving.iter().map(|other| dead_member_check(other, corrupt && other.listed.id == member.listed.id)));
+    plan.checks.extend(leaving.iter().map(|other| {
+        dead_member_check(other, verdicts.get(&other.listed.id), corrupt && other.listed.id == member.listed.id)
+    }));
     plan.checks.extend(quorum_checks(context, leaving));
     plan.checks.extend(joining.checks.iter().cloned());
     plan.warnings.clone_from(&joining.warnings);
@@ -83,6 +90,7 @@ fn build_plan(
     let removal = remove_member::removal(context, leaving, &params.token);
     plan.point_of_no_return = Some(removal.point_of_no_return);
     plan.steps = removal.steps;
+    guard_removals(&mut plan, corrupt.then_some(member.listed.id));
     plan.steps.extend(joining.steps(context, false));
     let initial_cluster = joining.initial_cluster(context, 1);
     let (update_step, checks, hosts) =
@@ -108,6 +116,21 @@ fn build_plan(
     Ok(plan)
 }
 
+/// A member can come back between the review and its removal.
+fn guard_removals(plan: &mut Plan, corrupt: Option<MemberId>) {
+    for lane in plan.steps.iter_mut().flat_map(|step| &mut step.lanes) {
+        if let Some(Effect::Member { cluster, call: MemberCall::Remove(member), .. }) =
+            lane.actions.first().map(|action| action.effect.clone())
+            && member.id != corrupt
+        {
+            let otherwise =
+                format!("{} is working again, so it was not removed. Choose Finish manually to keep it", member.name);
+            lane.actions
+                .insert(0, Effect::Guard { condition: Condition::StillDown { cluster, member }, otherwise }.into());
+        }
+    }
+}
+
 /// The members to remove: `dead` and, before etcd 3.5.30, every other voter that is down.
 fn members_to_remove<'s>(context: &'s PlanningContext, dead: &'s ClusterMember) -> Vec<&'s ClusterMember> {
     let blocks_addition = |member: &&ClusterMember| {
@@ -120,7 +143,8 @@ fn members_to_remove<'s>(context: &'s PlanningContext, dead: &'s ClusterMember) 
 }
 
 /// Checks that the member is really dead. A running member may be replaced only if etcd reports its data as corrupt.
-fn dead_member_check(member: &ClusterMember, corrupt: bool) -> Check {
+fn dead_member_check(member: &ClusterMember, judged: Option<&MemberVerdict>, corrupt: bool) -> Check {
+    let judged = judged.cloned().unwrap_or_default();
     let (verdict, message, advice) = match (member.state.healthy, &member.host_access) {
         (true, _) if corrupt => (
             Verdict::Warn,
@@ -133,12 +157,22 @@ fn dead_member_check(member: &ClusterMember, corrupt: bool) -> Check {
             "member is healthy and follows the leader".to_owned(),
             "A healthy member cannot be replaced. Add a new member first, then remove this member",
         ),
+        (false, _) if judged.state == VerdictState::WorkingUnreachable => (
+            Verdict::Fail,
+            judged.message(),
+            "Check the console's route to the member. A working member cannot be replaced",
+        ),
         (false, Ok(())) => (
             Verdict::Warn,
             "member is unreachable, but its host is reachable".to_owned(),
             "Try to start etcd on the host first. This plan stops it permanently and moves its data aside",
         ),
-        (false, Err(reason)) => (Verdict::Pass, format!("member and host are both unreachable: {reason}"), ""),
+        (false, Err(_)) if judged.state == VerdictState::Lost => (Verdict::Pass, judged.message(), ""),
+        (false, Err(reason)) => (
+            Verdict::Warn,
+            format!("member and host are both unreachable: {reason}"),
+            "The host may only be rebooting. Replace the member only if you know that it will not come back",
+        ),
     };
     Check::new("death", member.name(), verdict, message, advice)
 }
@@ -154,7 +188,6 @@ fn quorum_checks(context: &PlanningContext, leaving: &[&ClusterMember]) -> Vec<C
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::effect::Effect;
     use crate::membership::join::tests::join_plan;
     use crate::membership::sample;
     use quorate_domain::operations::install::{BinarySource, InstallMember};
@@ -175,7 +208,7 @@ pub(crate) mod tests {
             allow_selinux_enforcing: false,
             token: "20261125-ab12cd34".into(),
         };
-        build_plan(context, &params, member, &leaving, &joining).expect("a plan")
+        build_plan(context, &params, member, &leaving, &joining, &BTreeMap::new()).expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {

@@ -15,6 +15,9 @@ pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) ->
             let path = format!("/var/tmp/before-restore-{member}.db");
             etcdctl_command(login, &["--endpoints", url, "snapshot", "save", &path])
         }
+        SnapshotWork::SaveFenced(data) => {
+            format!("echo {}", quote(&format!("Check with etcdutl snapshot status, and {}", data.summary())))
+        }
         SnapshotWork::Fetch(snapshot) => format!(
             "[ -n \"${{SNAPSHOT:-}}\" ] || {{ echo {} >&2; exit 1; }}\n\
              echo {}\"  $SNAPSHOT\" | sha256sum --check --strict -",

@@ -38,6 +38,9 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &SpaceCall) -> String 
             i64::try_from(nospace_disarm_threshold(quota.0)).unwrap_or(i64::MAX),
             or_exit("the live data is more than 90% of the quota: raise quota-backend-bytes or delete keys"),
         ),
+        SpaceCall::CompareSources { .. } => {
+            self::call(login, cluster, &SpaceCall::CompareHashes { except: Vec::new() })
+        }
         SpaceCall::CompareHashes { except } => {
             let compared = |member: &&MemberTarget| !except.contains(&member.name);
             let urls: Vec<&str> = cluster.members.iter().filter(compared).map(|m| m.client_url.as_str()).collect();

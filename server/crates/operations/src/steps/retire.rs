@@ -2,7 +2,8 @@
 //! within the data directory, which can be a mount point.
 
 use super::{ReversibleActions, restore};
-use crate::effect::{Action, Run};
+use crate::config::MemberConfig;
+use crate::effect::{Action, Condition, Run};
 use crate::service::Service;
 
 /// Moves the WAL files from `$1` to `$2`, including the `aside-*` directories that hold the WAL from before a restore.
@@ -59,4 +60,10 @@ impl Retirement<'_> {
 pub fn set_aside_on_rollback(data_dir: &str, token: &str) -> ReversibleActions {
     let (member, aside) = (format!("{data_dir}/member"), format!("{data_dir}/aside-{token}"));
     ReversibleActions { actions: Vec::new(), undo: restore::move_into(&member, &aside, "member").actions }
+}
+
+/// The data directory itself can be lost, and etcd's user usually cannot create it. A container's runtime does.
+pub fn create_data_dir(config: &MemberConfig, data_dir: &str) -> Vec<Action> {
+    let create = Run::new(["install", "-d", "-m", "0700", "-o", &config.user, "-g", &config.group, data_dir]);
+    Vec::from_iter((!config.is_containerized()).then(|| Action::from(create).unless(Condition::exists(data_dir))))
 }

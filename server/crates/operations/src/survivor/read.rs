@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use quorate_bolt::{self as bolt, ReadAt};
 use quorate_domain::backups::snapshots::{LogPosition, SurvivingData, WalState};
 use quorate_domain::json_u64::JsonU64;
-use quorate_remote::{Command, Host};
+use quorate_remote::{Command, Host, RemoteError};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -89,6 +90,8 @@ pub fn wal_dir_of(data_dir: &str, wal_dir: Option<&str>) -> String {
 struct RemoteFile<'a> {
     host: &'a Host,
     path: &'a str,
+    /// Set if a read did not finish, which says nothing about the file.
+    interrupted: &'a OnceLock<RemoteError>,
 }
 
 #[async_trait]
@@ -97,7 +100,11 @@ impl ReadAt for RemoteFile<'_> {
         let (from, count) = (offset.to_string(), len.to_string());
         let command =
             Command::script(READ_SCRIPT, &[self.path, &from, &count]).root().deadline(READ_TIMEOUT).output_limit(len);
-        Ok(self.host.run_ok(command).await.map_err(|error| error.to_string())?.stdout)
+        match self.host.run_ok(command).await {
+            Ok(output) => Ok(output.stdout),
+            Err(error @ RemoteError::CommandFailed { .. }) => Err(error.to_string()),
+            Err(error) => Err(self.interrupted.get_or_init(|| error).to_string()),
+        }
     }
 }
 
@@ -113,11 +120,13 @@ pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>
     if listing.is_empty() {
         return Ok(DataDirState::Empty { aside: listing.aside });
     }
+    let interrupted = &OnceLock::new();
+    let has_no_wal = listing.segments.is_empty() && listing.wal_error.is_none();
     let problem = listing.wal_error.unwrap_or_else(|| "WAL not found".into());
     let (mut log, mut read_error) = (unreadable_wal(problem), None);
     for (number, name) in listing.segments.iter().rev().take(MAX_SEGMENTS_TO_READ).enumerate() {
         let path = format!("{wal_dir}/{name}");
-        let summary = read_segment(&RemoteFile { host, path: &path }).await.unwrap_or_else(|error| {
+        let summary = read_segment(&RemoteFile { host, path: &path, interrupted }).await.unwrap_or_else(|error| {
             let problem = format!("cannot read the WAL: {error}");
             read_error = Some(error);
             unreadable_wal(problem)
@@ -129,15 +138,25 @@ pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>
     }
     let path = format!("{data_dir}/member/snap/db");
     let (database, db_bytes) = match listing.db {
-        Some(Ok(bytes)) => (bolt::read_metadata(&RemoteFile { host, path: &path }).await, bytes),
+        Some(Ok(bytes)) => (bolt::read_metadata(&RemoteFile { host, path: &path, interrupted }).await, bytes),
         Some(Err(error)) => (Err(error), 0),
         None => (Err("database not found".into()), 0),
     };
+    if let Some(error) = interrupted.get() {
+        return Err(error.clone().into());
+    }
     // If neither the WAL nor the database can be read, the content of the disk is unknown.
     if let Some(error) = read_error.filter(|_| database.is_err()) {
         return Err(error);
     }
-    Ok(DataDirState::Present(surviving_data(log, database, db_bytes, listing.bytes)))
+
+    // A failed start on an empty directory leaves a new database behind.
+    let data = surviving_data(log, database, db_bytes, listing.bytes);
+    let is_new = has_no_wal
+        && data.db_problem.is_empty()
+        && data.consistent_index <= Some(JsonU64(0))
+        && data.revision <= Some(JsonU64(1));
+    Ok(if is_new { DataDirState::Empty { aside: listing.aside } } else { DataDirState::Present(data) })
 }
 
 #[derive(serde::Deserialize)]
@@ -158,7 +177,9 @@ pub struct StoredMember {
 
 /// The members that the database in `data_dir` records.
 pub async fn stored_members(host: &Host, data_dir: &str) -> Result<Vec<StoredMember>, CallError> {
-    let stored = bolt::members(&RemoteFile { host, path: &format!("{data_dir}/member/snap/db") }).await?;
+    let stored =
+        bolt::members(&RemoteFile { host, path: &format!("{data_dir}/member/snap/db"), interrupted: &OnceLock::new() })
+            .await?;
     stored.iter().map(|json| serde_json::from_slice(json).map_err(CallError::console)).collect()
 }
 

@@ -127,6 +127,15 @@ impl CredentialStore for FakeInventory {
 
 #[async_trait]
 impl SnapshotStore for FakeInventory {
+    async fn save_fenced_database(
+        &self,
+        _: &quorate_operations::effect::FencedData,
+        _: u64,
+        _: &Path,
+    ) -> Result<Snapshot, CallError> {
+        Err("these tests have no backup storage".into())
+    }
+
     async fn snapshot(&self, _id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {
         Ok(locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot))
     }

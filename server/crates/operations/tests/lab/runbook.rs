@@ -35,6 +35,7 @@ fn no_quorum_plan(fixture: &LabFixture) -> Plan {
         warnings: Vec::new(),
         notes: Vec::new(),
         point_of_no_return: None,
+        recovered_revision: None,
         expected_seconds: 1,
         class: OperationClass::Dangerous,
         confirm: None,

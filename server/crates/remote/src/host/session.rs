@@ -73,8 +73,9 @@ impl Host {
             let connection = self.connection().await?;
             match self.spawn_on(&connection, argv, elevation, with_stdin).await {
                 Ok(child) => return Ok((connection, child)),
-                // `MaxSessions` is reached. The caller's deadline limits the wait.
+                // `MaxSessions` is reached. `with_timeout` limits the wait.
                 Err(openssh::Error::SshMux(error)) if error.to_string().contains("refused by peer") => {
+                    self.session_refused_at.send_replace(Some(super::Instant::now()));
                     if delay == MAX_SESSION_WAIT {
                         self.root_shells.close();
                     }

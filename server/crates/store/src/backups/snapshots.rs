@@ -98,7 +98,7 @@ pub(crate) async fn newest_per_cluster(db: &mut impl RowReader, good_only: bool)
         "WHERE rowid IN (SELECT (
              SELECT s.rowid FROM snapshots s
              WHERE s.cluster = clusters.id AND (NOT ?1 OR (s.state = 'good' AND NOT s.refused))
-                 AND json_extract(s.origin, '$.from') NOT IN ('upload', 'point_in_time')
+                 AND json_extract(s.origin, '$.from') NOT IN ('upload', 'point_in_time', 'fenced')
              ORDER BY s.at DESC, s.rowid DESC LIMIT 1
          ) FROM clusters)"
     );
@@ -145,7 +145,7 @@ impl Store {
     pub async fn newest_snapshot(&self, cluster: &ClusterId, state: Option<SnapshotState>) -> Result<Option<Snapshot>> {
         let query = select!(
             "WHERE cluster = ?1 AND (?2 IS NULL OR state = ?2) AND (?2 IS NOT 'good' OR NOT refused)
-                 AND json_extract(origin, '$.from') NOT IN ('upload', 'point_in_time')
+                 AND json_extract(origin, '$.from') NOT IN ('upload', 'point_in_time', 'fenced')
              ORDER BY at DESC, rowid DESC LIMIT 1"
         );
         fetch_optional(&mut self.reader(), query.bind(cluster.as_str()).bind(state.map(SnapshotState::as_str))).await
@@ -186,6 +186,12 @@ impl Store {
              ORDER BY at DESC, rowid DESC LIMIT 1"
         );
         fetch_optional(&mut self.reader(), query.bind(operation.as_str()).bind(member.to_owned())).await
+    }
+
+    /// The good snapshots of fenced members, oldest first.
+    pub async fn fenced_snapshots(&self) -> Result<Vec<Snapshot>> {
+        let query = select!("WHERE json_extract(origin, '$.from') = 'fenced' AND state = 'good' ORDER BY at");
+        fetch_all(&mut self.reader(), query).await
     }
 }
 

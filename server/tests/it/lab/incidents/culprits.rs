@@ -3,7 +3,7 @@
 
 use super::{SCRIPT_PRELUDE, TLS_LAYOUT, incidents};
 use crate::lab::cluster::LabCluster;
-use quorate_domain::monitoring::findings::FindingCode;
+use quorate_domain::monitoring::findings::{FindingCode, Input};
 use quorate_testkit::app::text;
 use quorate_testkit::json::ValueExt;
 use serde_json::{Value, json};
@@ -243,7 +243,13 @@ impl LabCluster {
         };
 
         for finding in self.warning_and_critical_findings().await {
-            assert!(FindingCode::FROM_ACTIVITY.iter().all(|code| finding["code"] != code.name()), "{finding}");
+            assert!(
+                FindingCode::ALL
+                    .iter()
+                    .filter(|code| code.policy().input == Input::Activity)
+                    .all(|code| finding["code"] != code.name()),
+                "{finding}"
+            );
         }
         assert!(activity["members"].items().all(|member| member["problems"] == json!([])), "{activity}");
         activity

@@ -21,7 +21,7 @@ pub(crate) fn candidates(view: &ClusterView) -> Result<Vec<&MemberView>, String>
             Some(reason) => reasons.push(format!("{}: {reason}", member.name)),
         }
     }
-    eligible.sort_by_key(|(is_leader, lag, member)| (*is_leader, *lag, member.id));
+    eligible.sort_by_key(|(is_leader, lag, member)| (member.verdict.data_differs, *is_leader, *lag, member.id));
     match eligible.is_empty() {
         true => Err(format!("no member is eligible ({})", reasons.join("; "))),
         false => Ok(eligible.into_iter().map(|(.., member)| member).collect()),

@@ -92,8 +92,10 @@ impl Backups {
             Ok(good) => {
                 tx.mark_snapshot_good_again(good).await?;
                 // For an upload that never completed, only the manifest records its cluster.
-                if let (SnapshotOrigin::Upload | SnapshotOrigin::PointInTime { .. }, Some(cluster)) =
-                    (&good.origin, &good.cluster)
+                if let (
+                    SnapshotOrigin::Upload | SnapshotOrigin::PointInTime { .. } | SnapshotOrigin::Fenced { .. },
+                    Some(cluster),
+                ) = (&good.origin, &good.cluster)
                 {
                     super::ignore_not_found(tx.assign_snapshot_to_cluster(&good.id, cluster).await)?;
                 }

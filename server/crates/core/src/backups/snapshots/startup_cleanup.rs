@@ -134,8 +134,10 @@ impl Backups {
             Some(SnapshotState::Failed) => tx.mark_snapshot_good_again(&good).await?,
             Some(SnapshotState::Good) | None => return Ok(()),
         }
-        if let (SnapshotOrigin::Upload | SnapshotOrigin::PointInTime { .. }, Some(cluster)) =
-            (&good.origin, &good.cluster)
+        if let (
+            SnapshotOrigin::Upload | SnapshotOrigin::PointInTime { .. } | SnapshotOrigin::Fenced { .. },
+            Some(cluster),
+        ) = (&good.origin, &good.cluster)
         {
             super::ignore_not_found(tx.assign_snapshot_to_cluster(&good.id, cluster).await)?;
         }

@@ -103,15 +103,10 @@ impl Backups {
         &self,
         row: VaultRow,
         base: &Snapshot,
-        mut file: File,
+        file: File,
         started_by: (String, SnapshotOrigin),
         draft: impl FnOnce(&str) -> AuditDraft,
     ) -> Result<Snapshot, CoreError> {
-        let size = file.rewind().and_then(|()| file.metadata());
-        let bytes = size.map_err(|error| CoreError::internal_with_source("cannot read a built snapshot", error))?.len();
-        budget::check_budget(&row.vault, bytes)?;
-        let storage = self.open_storage(&row).await?;
-        self.require_available_vault(&row.vault, &storage).await?;
         let new_record =
             self.new_snapshot_record(&row.vault, base.cluster_name.clone(), self.clock.now(), started_by).await?;
         let snapshot = Snapshot {
@@ -119,10 +114,26 @@ impl Backups {
             etcd_cluster: base.etcd_cluster.clone(),
             version: base.version,
             omits_v2_data: base.omits_v2_data,
-            expected: JsonU64(bytes),
             ..new_record
         };
         let draft = draft(&snapshot.name);
+        self.store_file(row, snapshot, file, draft).await
+    }
+
+    pub(super) async fn store_file(
+        &self,
+        row: VaultRow,
+        mut snapshot: Snapshot,
+        mut file: File,
+        draft: AuditDraft,
+    ) -> Result<Snapshot, CoreError> {
+        let size = file.rewind().and_then(|()| file.metadata());
+        let bytes = size.map_err(|error| CoreError::internal_with_source("cannot read a built snapshot", error))?.len();
+        budget::check_budget(&row.vault, bytes)?;
+        let storage = self.open_storage(&row).await?;
+        self.require_available_vault(&row.vault, &storage).await?;
+
+        snapshot.expected = JsonU64(bytes);
         let job = self.register_upload(row.vault, storage, snapshot, draft).await?;
         let body = ReaderStream::with_capacity(tokio::fs::File::from_std(file), FILE_CHUNK_BYTES).boxed();
         self.run_upload(job, Some(bytes), body).await

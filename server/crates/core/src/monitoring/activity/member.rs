@@ -10,7 +10,7 @@ use quorate_domain::monitoring::activity::MemberActivity;
 use quorate_domain::monitoring::diagnosis::{LIFECYCLE_PATTERN, LogLine, crashes};
 use quorate_domain::names::split_url;
 use quorate_operations::service;
-use quorate_remote::{Command, Host, JournalStart, RemoteError};
+use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -179,9 +179,18 @@ async fn locate(host: &Host, member: &ClusterMemberRecord) -> Result<Process, Re
         process.restarts = Some(status.restarts).filter(|_| !member.layout.is_static_pod());
 
         let lifecycle = JournalStart::Matching { pattern: LIFECYCLE_PATTERN, seconds: 3600, lines: 200 };
-        let entries = service.logs(host, &lifecycle).await.unwrap_or_default();
-        let lines: Vec<LogLine> = entries.iter().map(|entry| entry.message.clone().into()).collect();
-        let (indexes, fatal_line) = crashes(&lines);
+        let mut entries = service.logs(host, &lifecycle).await.unwrap_or_default();
+        let crashes_in = |entries: &[JournalEntry]| {
+            crashes(&entries.iter().map(|entry| entry.message.clone().into()).collect::<Vec<LogLine>>())
+        };
+        if !crashes_in(&entries).0.is_empty() {
+            // A power cut looks like a crash in the log. systemd creates this directory at boot, also in a container.
+            let boot = host.run(Command::new(["stat", "-c", "%Y", "/run/systemd/inaccessible"]).root()).await?;
+            let boot_seconds = boot.text().trim().parse().unwrap_or(0);
+            entries.retain(|entry| entry.micros / 1_000_000 >= boot_seconds);
+        }
+
+        let (indexes, fatal_line) = crashes_in(&entries);
         process.crash_times = indexes.iter().rev().map(|index| entries[*index].micros as f64 / 1e6).collect();
         process.fatal_line = fatal_line;
     }

@@ -118,6 +118,7 @@ mod tests {
             reachability: crate::clusters::Reachability::Answering,
             status: None,
             last_seen: Some(Timestamp(1)),
+            verdict: Default::default(),
             unit: None,
         };
         let maintenance = Maintenance {

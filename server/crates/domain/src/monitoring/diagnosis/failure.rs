@@ -1,6 +1,6 @@
 //! Explains a member that is down although no rule found a fault on its host.
 
-use super::{Cause, CauseKind as Kind, MemberInspection, Remedy, link_cause, log, trial};
+use super::{Cause, CauseKind as Kind, ExpectedMemberState, MemberInspection, Remedy, Repair, link_cause, log, trial};
 use crate::backups::snapshots::SurvivorState;
 use crate::monitoring::findings::Severity;
 
@@ -15,12 +15,28 @@ const ERRORS_WITH_HOST_CHECKS: [&str; 7] = [
     "Failed at step EXEC",
 ];
 
-pub(super) fn cause(host: &MemberInspection) -> Cause {
-    let cause = unexplained_cause(host);
+pub(super) fn cause(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Cause {
+    let cause = with_version_change(unexplained_cause(host), host, expected);
     let Some(denial) = &host.failure.selinux_denial else { return cause };
 
     let evidence = format!("{}. SELinux reports “{denial}”", cause.evidence);
     Cause { evidence, advice: "Correct the label with `semanage fcontext` and `restorecon`".into(), ..cause }
+}
+
+/// Adds that the binary has been upgraded, which a package manager can do without anyone noticing.
+fn with_version_change(cause: Cause, host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Cause {
+    let (Ok(next), None) = (&host.next, &host.running) else { return cause };
+    let before = expected.version;
+    let installed = next.version.filter(|installed| *installed != before && !expected.member.layout.is_containerized());
+    let Some(installed) = installed else { return cause };
+    let evidence = format!("{}; the version of {} changed from {before} to {installed}", cause.evidence, next.binary);
+
+    // etcd rejects a flag before it opens the data, so the previous version can still read that data.
+    let rejects_flag = log::fatal_line(&host.log).is_some_and(|line| line.contains("flag provided but not defined"));
+    match rejects_flag && cause.prevents_start() {
+        true => Cause::new(Kind::Binary, evidence, Remedy::Repair(Repair::Binary(before))),
+        false => Cause { evidence, ..cause },
+    }
 }
 
 fn unexplained_cause(host: &MemberInspection) -> Cause {
@@ -54,6 +70,11 @@ fn unit_failure_cause(host: &MemberInspection) -> Option<Cause> {
 fn exit_cause(host: &MemberInspection) -> Cause {
     let start = |kind, evidence: String| Cause::new(kind, evidence, Remedy::Start).with_severity(Severity::Warning);
     let next = host.next.as_ref().ok();
+    if log::reports_removal(&host.file_log) || log::reports_removal(&host.log) {
+        let evidence = format!("its data belongs to a removed member: “{}”", log::REMOVAL_PHRASE);
+        return Cause::new(Kind::RemovedMember, evidence, Remedy::Replace);
+    }
+
     // The journal can still end with the error of a start before the log moved to a file.
     let fatal = log::fatal_line(&host.file_log).or_else(|| log::fatal_line(&host.log));
 

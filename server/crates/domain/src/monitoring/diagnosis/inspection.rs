@@ -5,10 +5,11 @@ use crate::backups::snapshots::SurvivorState;
 use crate::clusters::config::Settings;
 use crate::etcd::version::Version;
 use crate::pki::CertificateInfo;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberInspection {
     pub unit: String,
     pub state: SurvivorState,
@@ -37,7 +38,7 @@ pub struct MemberInspection {
 }
 
 /// systemd's account of a unit whose etcd is not running.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnitFailure {
     /// A recent AVC record.
     pub selinux_denial: Option<String>,
@@ -49,7 +50,7 @@ pub struct UnitFailure {
     pub missing_units: Vec<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigError {
     /// A file is missing or invalid, so etcd would not start.
     Invalid(String),
@@ -58,7 +59,7 @@ pub enum ConfigError {
 }
 
 /// A running etcd process that has opened its database.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EtcdProcess {
     pub version: Option<Version>,
     /// The settings that the process started with. A YAML file may have changed since the start, so with a YAML file
@@ -70,7 +71,7 @@ pub struct EtcdProcess {
 }
 
 /// Whether the next start would use the database that the running process has open.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DataFileStatus {
     #[default]
     Same,
@@ -80,7 +81,7 @@ pub enum DataFileStatus {
     Deleted,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NextStartConfig {
     /// The file that holds most of the settings.
     pub file: String,
@@ -118,7 +119,7 @@ impl NextStartConfig {
 }
 
 /// Why a file cannot be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileReadError {
     Missing,
     /// The file belongs to root.
@@ -128,7 +129,7 @@ pub enum FileReadError {
 }
 
 /// The file system of the data directory.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Disk {
     pub mount_point: String,
     pub free: u64,
@@ -138,7 +139,7 @@ pub struct Disk {
     pub largest: Vec<(String, u64)>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Data {
     /// Usable data. The string is its cluster ID in hex, or empty if the ID is unknown.
     Present(String),

@@ -1,5 +1,6 @@
 //! Finds the line in a member's log that explains its failure.
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 const MAX_QUOTE_CHARS: usize = 300;
@@ -32,18 +33,19 @@ const DATABASE_DAMAGE_PHRASES: [&str; 7] = [
 ];
 
 /// Errors from etcd about a WAL or snapshot file that is damaged or does not match the database.
-const WAL_DAMAGE_PHRASES: [&str; 7] = [
+const WAL_DAMAGE_PHRASES: [&str; 8] = [
     "crc mismatch",
     "failed to recover v3 backend from snapshot",
     "failed to find database snapshot file",
-    "is out of range [lastIndex",
+    "is out of range [",
+    "does not match with snapshot",
     "wal: file not found",
     "max entry size limit exceeded",
     "found data inconsistency with peers",
 ];
 
 /// A line of a member's log, without secrets.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLine {
     /// The journal's priority, from 0 (emergency) to 7 (debug). etcd 3.4 puts its log level only here.
     pub priority: u8,
@@ -74,6 +76,14 @@ pub fn fatal_line(log: &[LogLine]) -> Option<String> {
 pub fn exit_reason(output: &[LogLine]) -> Option<String> {
     let is_message = |(level, text): &(String, String)| !text.is_empty() && level != "info";
     fatal_line(output).or_else(|| output.iter().rev().map(parse_line).find(is_message).map(|(_, text)| text))
+}
+
+pub(super) const REMOVAL_PHRASE: &str = "the member has been permanently removed from the cluster";
+
+/// Whether the peers rejected the member since it last served clients. etcd logs this as a warning, and exits with 0.
+pub(super) fn reports_removal(log: &[LogLine]) -> bool {
+    let mut recent = log.iter().rev().take_while(|line| !line.text.contains("ready to serve client requests"));
+    recent.any(|line| line.text.contains(REMOVAL_PHRASE))
 }
 
 /// Whether systemd gave up the last start because of another unit.

@@ -1,9 +1,10 @@
 //! Describes the faults of the links between members.
 
 use super::{Cause, CauseKind};
+use serde::{Deserialize, Serialize};
 
 /// The layer at which a link fails, lowest first.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LinkLayer {
     Name,
     Route,
@@ -18,9 +19,11 @@ pub enum LinkLayer {
     Data,
     /// The handshake fails with this error.
     Tls(String),
+    /// The test could not run, for this reason.
+    Untested(String),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkFault {
     pub from: String,
     pub to: String,
@@ -60,6 +63,10 @@ impl LinkFault {
                 check_mtu(),
             ),
             LinkLayer::Data => (format!("{from} connects to {to}, but its data is not acknowledged"), check_mtu()),
+            LinkLayer::Untested(reason) => (
+                format!("the link from {from} to {to} could not be tested: {reason}"),
+                format!("Test the connection to {address} on the host of {from}"),
+            ),
             LinkLayer::Tls(error) => (
                 cannot_connect(&format!("the TLS handshake fails with “{error}”")),
                 format!("Check the peer certificates and CA files of {from} and {to}"),
@@ -79,5 +86,6 @@ pub fn link_cause(faults: &[LinkFault]) -> Option<Cause> {
     }
 
     let evidence: Vec<String> = reported.iter().map(|fault| fault.describe().0).collect();
-    Some(Cause::manual(CauseKind::PeerNetwork, evidence.join("; "), lowest.describe().1))
+    let kind = if matches!(lowest.layer, LinkLayer::Untested(_)) { CauseKind::Unknown } else { CauseKind::PeerNetwork };
+    Some(Cause::manual(kind, evidence.join("; "), lowest.describe().1))
 }

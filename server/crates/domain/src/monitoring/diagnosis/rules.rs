@@ -77,7 +77,7 @@ pub fn causes(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Ve
         }
     }
     if !expected.healthy && causes.iter().all(|cause| !cause.prevents_start()) {
-        causes.insert(0, failure::cause(host));
+        causes.insert(0, failure::cause(host, expected));
     }
     causes.sort_by_key(|cause| Reverse(cause.severity));
     causes
@@ -106,7 +106,7 @@ fn setting_causes(next: &NextStartConfig) -> Vec<Cause> {
     if next.settings.get("force-new-cluster").is_some_and(is_true) {
         let file = next.file_of("force-new-cluster");
         let evidence = format!("force-new-cluster is set in {file}, so a start evicts all other members");
-        causes.push(repair(Kind::HarmfulSetting, evidence, Repair::Setting("force-new-cluster", None)));
+        causes.push(repair(Kind::HarmfulSetting, evidence, Repair::Setting("force-new-cluster".into(), None)));
     }
     if !next.conflicts.is_empty() {
         let flags: Vec<String> =
@@ -145,7 +145,7 @@ fn single_member_bootstrap_cause(
             "initial-cluster in {} lists only this member, so it forms a second cluster if its data is lost",
             layout.conf
         );
-        let fix = Repair::Setting("initial-cluster-state", Some("existing".into()));
+        let fix = Repair::Setting("initial-cluster-state".into(), Some("existing".into()));
         repair(Kind::HarmfulSetting, evidence, fix).with_severity(Severity::Warning)
     })
 }
@@ -193,7 +193,7 @@ fn data_cause(host: &MemberInspection, next: &NextStartConfig, expected: &Expect
     let wrong_data_dir_cause = |actual: &String| {
         let evidence =
             format!("its data is in {actual}, but {} sets data-dir to {configured}", next.file_of("data-dir"));
-        repair(Kind::DataDirectory, evidence, Repair::Setting("data-dir", Some(actual.clone())))
+        repair(Kind::DataDirectory, evidence, Repair::Setting("data-dir".into(), Some(actual.clone())))
     };
     if let Some(running) = &host.running {
         return match running.data_file {
@@ -228,7 +228,11 @@ fn data_cause(host: &MemberInspection, next: &NextStartConfig, expected: &Expect
             format!("{configured} has no member data, and the data in {directory} is more than a day old"),
             "Mount the data disk, or set data-dir to the directory with the current data",
         ),
-        Data::Missing => Cause::new(Kind::DataLost, format!("{configured} has no member data"), Remedy::Replace),
+        Data::Missing => Cause::new(
+            Kind::DataLost,
+            format!("{configured} has no member data: the directory is missing or empty"),
+            Remedy::Replace,
+        ),
         Data::Unmounted(path) => {
             Cause::manual(Kind::Disk, format!("the data disk {path} is not mounted"), format!("Mount {path}"))
         }
@@ -297,7 +301,7 @@ fn listener_causes(host: &MemberInspection, next: &NextStartConfig, expected: &E
         match current.filter(|current| listeners_accept(current, url)) {
             _ if listeners_accept(list, url) => {}
             Some(current) => {
-                causes.push(repair(Kind::Listener, evidence, Repair::Setting(setting, Some(current.clone()))))
+                causes.push(repair(Kind::Listener, evidence, Repair::Setting(setting.into(), Some(current.clone()))))
             }
             // With NAT or a proxy, the listen URLs need not match the member's URL. Report the mismatch only if etcd is
             // running but the member is not healthy.

@@ -162,7 +162,7 @@ fn each_data_dir_problem_is_diagnosed_as_preventing_a_start_and_has_a_remedy() {
         (Data::Elsewhere { directory: "/data".into(), recent: false }, Remedy::Manual),
         (
             Data::Elsewhere { directory: "/data".into(), recent: true },
-            Remedy::Repair(Repair::Setting("data-dir", Some("/data".into()))),
+            Remedy::Repair(Repair::Setting("data-dir".into(), Some("/data".into()))),
         ),
     ] {
         let causes = diagnose(&MemberInspection { data: Some(data), ..failed_host(&[]) });

@@ -1,14 +1,15 @@
 //! Turns the result of a trial start into a cause, and finds the setting that an error of etcd is about.
 
-use super::{Cause, CauseKind, MemberDiagnosis, NextStartConfig};
+use super::{Cause, CauseKind, MemberDiagnosis, NextStartConfig, Remedy, Repair};
 use crate::clusters::config::Settings;
 use crate::monitoring::findings::Severity;
+use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
 const MAX_SUSPECTS: usize = 3;
 
 /// The result of starting etcd with a member's next settings, but without its network and data.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trial {
     Passed,
     /// etcd exited with this error.
@@ -27,15 +28,25 @@ impl MemberDiagnosis {
 
     /// Adds the result of a trial of `next`. `running` has the known settings of the member's process.
     pub fn add_trial(&mut self, trial: &Trial, next: &NextStartConfig, running: &Settings) {
+        self.input.iter_mut().for_each(|input| input.trial = Some(trial.clone()));
         let cause = match trial {
             Trial::Passed => return,
             Trial::Rejected(error) => {
                 // The advice for a pending change includes a restart.
-                self.causes.retain(|cause| cause.kind != CauseKind::PendingChange);
+                let pending = self.causes.extract_if(.., |cause| cause.kind == CauseKind::PendingChange);
+                let pending: String = pending.map(|cause| format!("; {}", cause.evidence)).collect();
                 let source = source_of(error, next, Some(running));
                 let source = source.unwrap_or_else(|| format!("its settings are in {}", next.file));
-                let evidence = format!("a trial start of etcd fails with “{error}” ({source})");
-                Cause::manual(CauseKind::InvalidConfiguration, evidence, "Correct the setting")
+                let evidence = format!("a trial start of etcd fails with “{error}” ({source}){pending}");
+                match reversal(error, next, running) {
+                    Some(repair) => Cause {
+                        advice:
+                            "Correct the setting, or run the repair to put back the value that the member runs with"
+                                .into(),
+                        ..Cause::new(CauseKind::InvalidConfiguration, evidence, Remedy::Repair(repair))
+                    },
+                    None => Cause::manual(CauseKind::InvalidConfiguration, evidence, "Correct the setting"),
+                }
             }
             Trial::Undecided(reason) => Cause::unverified(reason).with_severity(Severity::Warning),
         };
@@ -44,9 +55,24 @@ impl MemberDiagnosis {
     }
 }
 
-/// Names the settings that `error` is most likely about, with their files. etcd's errors can name a flag, a variable or
-/// a Go field, quote only the value, or do neither.
+/// Puts back the running value, if exactly one edited setting is to blame.
+fn reversal(error: &str, next: &NextStartConfig, running: &Settings) -> Option<Repair> {
+    let [name] = suspects(error, next, Some(running))[..] else { return None };
+    let before = running.get(name);
+    // Of a YAML file's earlier settings, only those that etcd logged are known.
+    let is_known = before.is_some() || !next.is_yaml;
+    (is_known && before != next.settings.get(name)).then(|| Repair::Setting(name.clone(), before.cloned()))
+}
+
+/// Names the settings that `error` is most likely about, with their files.
 pub(super) fn source_of(error: &str, next: &NextStartConfig, running: Option<&Settings>) -> Option<String> {
+    let sources =
+        suspects(error, next, running).into_iter().map(|name| format!("{name} is set in {}", next.file_of(name)));
+    sources.reduce(|all, source| format!("{all}, {source}"))
+}
+
+/// etcd's errors can name a flag, a variable or a Go field, quote only the value, or do neither.
+fn suspects<'a>(error: &str, next: &'a NextStartConfig, running: Option<&Settings>) -> Vec<&'a String> {
     let error = error.to_lowercase();
     let error_with_flags = error.replace("etcd_", " ").replace('_', "-").replace(" --", " ").replace(" -", " ");
 
@@ -58,10 +84,10 @@ pub(super) fn source_of(error: &str, next: &NextStartConfig, running: Option<&Se
             && (is_named || is_quoted || !(next.is_yaml || name.starts_with("initial-")));
         2 * u8::from(is_named) + 2 * u8::from(is_quoted) + u8::from(is_changed)
     };
-    let best = next.settings.iter().map(|(name, value)| score(name, value)).max().filter(|best| *best > 0)?;
+    let best = next.settings.iter().map(|(name, value)| score(name, value)).fold(1, u8::max);
 
     let suspects = next.settings.iter().filter(|(name, value)| score(name, value) == best).take(MAX_SUSPECTS);
-    Some(suspects.map(|(name, _)| format!("{name} is set in {}", next.file_of(name))).collect::<Vec<_>>().join(", "))
+    suspects.map(|(name, _)| name).collect()
 }
 
 fn has_word(text: &str, word: &str) -> bool {

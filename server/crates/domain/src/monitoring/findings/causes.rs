@@ -1,18 +1,22 @@
 //! Adds the causes of a diagnosis to findings, and chooses the least destructive fix.
 
 use super::rules::{ClusterObservation, member_name};
-use super::{Finding, FindingCode as Code, Severity};
+use super::{Finding, FindingCode as Code, Severity, fixes};
 use crate::clusters::{ClusterView, MemberRole, MemberView};
 use crate::monitoring::diagnosis::{Cause, CauseKind, Diagnosis, MemberDiagnosis, Remedy, Repair};
 use crate::names::split_url;
-use crate::operations::OperationKind as Kind;
-use serde_json::json;
+use crate::operations::install::InstallMember;
+use crate::operations::{OperationKind as Kind, OperationParams};
 
 /// The findings about members that still work, and about the console's login.
 pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     let (view, Some(diagnosis)) = (observed.view, observed.diagnosis) else { return Vec::new() };
+    if !view.tolerance.has_quorum() {
+        // The outage lists these causes.
+        return Vec::new();
+    }
     let working = view.members.iter().filter(|member| member.is_healthy());
-    let hazard = |member| restart_hazard_finding(member, diagnosis.member(&member_name(member))?);
+    let hazard = |member| restart_hazard_finding(view, member, diagnosis.member(&member_name(member))?);
     let mut findings: Vec<Finding> = working.filter_map(hazard).collect();
     findings.extend(diagnosis.console.iter().filter(|cause| cause.kind == CauseKind::Login).map(|cause| {
         let evidence = format_causes("The console cannot log in", &[cause]);
@@ -21,7 +25,7 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     findings
 }
 
-fn restart_hazard_finding(member: &MemberView, diagnosis: &MemberDiagnosis) -> Option<Finding> {
+fn restart_hazard_finding(view: &ClusterView, member: &MemberView, diagnosis: &MemberDiagnosis) -> Option<Finding> {
     // Skip certificate expiry, which has a separate finding. Skip all causes if the inspection found etcd stopped: the
     // member has started since, so the inspection is outdated.
     let causes =
@@ -37,18 +41,25 @@ fn restart_hazard_finding(member: &MemberView, diagnosis: &MemberDiagnosis) -> O
         _ => (Code::UnsafeRestart, format!("{name} is working, but a restart or reboot is not safe")),
     };
     let finding = Finding::new(code, worst.severity, format_causes(&opening_clause, &causes)).with_subject(name);
-    Some(with_member_fix(finding, member, diagnosis))
+    Some(with_member_fix(finding, view, member, diagnosis))
 }
 
 /// Returns the finding for a member that is down, with the diagnosed causes as evidence. `effect` describes the effect
 /// on quorum.
-pub(super) fn member_down_finding(member: &MemberView, diagnosis: &MemberDiagnosis, effect: &str) -> Option<Finding> {
-    let evidence = format!("{} {effect}", describe_causes(diagnosis)?);
+pub(super) fn member_down_finding(
+    view: &ClusterView,
+    member: &MemberView,
+    diagnosis: &MemberDiagnosis,
+    effect: &str,
+) -> Option<Finding> {
+    let error = member.connection_error().filter(|_| diagnosis.running && diagnosis.has(CauseKind::Unknown));
+    let error = error.map(|error| format!(" The console's request fails ({error}).")).unwrap_or_default();
+    let evidence = format!("{}{error} {effect}", describe_causes(diagnosis)?);
     let code = if diagnosis.running && !diagnosis.is_up() { Code::SplitCluster } else { Code::MemberDown };
     let critical = code == Code::SplitCluster || has_harmful_setting(diagnosis);
     let severity = if critical { Severity::Critical } else { Severity::Warning };
     let finding = Finding::new(code, severity, evidence).with_subject(&diagnosis.member);
-    Some(with_member_fix(finding, member, diagnosis))
+    Some(with_member_fix(finding, view, member, diagnosis))
 }
 
 /// Whether a harmful setting prevents a safe start. A harmful setting that is only a warning is not counted, so that
@@ -57,36 +68,37 @@ fn has_harmful_setting(diagnosis: &MemberDiagnosis) -> bool {
     diagnosis.blockers().any(|cause| cause.kind == CauseKind::HarmfulSetting)
 }
 
-fn with_member_fix(finding: Finding, member: &MemberView, diagnosis: &MemberDiagnosis) -> Finding {
-    let finding = Finding { cause: diagnosis.causes.first().map(|cause| cause.kind), ..finding };
+fn with_member_fix(finding: Finding, view: &ClusterView, member: &MemberView, diagnosis: &MemberDiagnosis) -> Finding {
     let needs = |remedy: Remedy| diagnosis.causes.iter().any(|cause| cause.remedy == remedy);
-    let needs_manual_fix = diagnosis.blockers().any(|cause| cause.remedy == Remedy::Manual);
-    let repair = json!({"members": [member.id]});
-    if has_harmful_setting(diagnosis) {
-        finding.with_fix_params(Kind::RepairDrift, repair)
-    } else if needs_manual_fix {
-        finding
-    } else if diagnosis.blockers().any(|cause| matches!(cause.remedy, Remedy::Repair(_))) {
-        finding.with_fix_params(Kind::RepairDrift, repair)
-    } else if needs(Remedy::Replace) {
+    let repair = || Some(fixes::repair(view, vec![member.id]));
+    let fix = if has_harmful_setting(diagnosis) {
+        repair()
+    } else if diagnosis.blockers().any(|cause| cause.remedy == Remedy::Manual) {
+        None
+    } else if needs(Remedy::Replace) && diagnosis.blockers().all(|cause| !matches!(cause.remedy, Remedy::Repair(_))) {
         let address = member.peer_urls.first().and_then(|url| split_url(url).ok()).map(|(address, _)| address);
         let address = address.filter(|address| address.parse::<std::net::IpAddr>().is_ok()).unwrap_or_default();
-        let replacement = json!({"host": diagnosis.host, "name": diagnosis.member, "address": address});
-        finding.with_fix_params(Kind::ReplaceMember, json!({"member": member.id, "replacement": replacement}))
-    } else if let Some(kind) = certificate_fix(&diagnosis.causes.iter().collect::<Vec<_>>()) {
-        finding.with_cluster_fix(kind)
+        let name = diagnosis.member.clone();
+        diagnosis.host.clone().map(|host| fixes::replace(view, member.id, InstallMember { host, name, address }))
+    } else if diagnosis.blockers().any(|cause| matches!(cause.remedy, Remedy::Repair(_))) {
+        repair()
+    } else if let Some(fix) = certificate_fix(view, &diagnosis.causes.iter().collect::<Vec<_>>()) {
+        Some(fix)
     } else if diagnosis.repairs().next().is_some() {
-        finding.with_fix_params(Kind::RepairDrift, repair)
-    } else if needs(Remedy::Start) {
-        finding.with_fix_params(Kind::StartMembers, json!({"members": [diagnosis.member]}))
+        repair()
     } else {
-        finding
-    }
+        needs(Remedy::Start).then(|| fixes::start(view, vec![diagnosis.member.clone()]))
+    };
+    Finding { cause: diagnosis.causes.first().map(|cause| cause.kind), ..finding.with_fix(fix) }
 }
 
-fn certificate_fix(causes: &[&Cause]) -> Option<Kind> {
-    let fixes = [(Remedy::RotateCa, Kind::RotateCa), (Remedy::Renew, Kind::RenewCertificates)];
-    fixes.into_iter().find(|(remedy, _)| causes.iter().any(|cause| cause.remedy == *remedy)).map(|(_, kind)| kind)
+fn certificate_fix(view: &ClusterView, causes: &[&Cause]) -> Option<OperationParams> {
+    let needs = |remedy: Remedy| causes.iter().any(|cause| cause.remedy == remedy);
+    if needs(Remedy::RotateCa) {
+        Some(fixes::rotate_ca(view))
+    } else {
+        needs(Remedy::Renew).then(|| fixes::renew_certificates(view))
+    }
 }
 
 /// Adds the causes to an outage finding. Offers quorum recovery only if no other fix can restore quorum.
@@ -94,7 +106,7 @@ pub(super) fn diagnosed_outage_finding(summary: &Finding, view: &ClusterView, di
     let voters = view.members.iter().filter(|member| member.role == MemberRole::Voter);
     let voters: Vec<&MemberDiagnosis> = voters.filter_map(|member| diagnosis.member(&member_name(member))).collect();
     if voters.iter().all(|voter| !voter.problem.is_empty()) && diagnosis.console.is_none() {
-        return summary.clone().with_fix_needing_input(Kind::RescueCluster);
+        return with_quorum_recovery_fix(summary.clone(), view, &voters);
     }
     let mut causes: Vec<&Cause> = voters.iter().flat_map(|voter| &voter.causes).chain(&diagnosis.console).collect();
     causes.sort_by_key(|cause| {
@@ -108,9 +120,8 @@ pub(super) fn diagnosed_outage_finding(summary: &Finding, view: &ClusterView, di
     let mut evidence = vec![summary.evidence.clone()];
     evidence.extend(diagnosis.console.iter().map(|cause| format_causes("The console cannot connect", &[cause])));
     for voter in voters.iter().filter(|voter| all_up || !voter.running || !is_waiting(voter)) {
-        let inspection_failure =
-            || format!("{} cannot be inspected: {}.", voter.member, voter.problem.trim_end_matches('.'));
-        evidence.extend(describe_causes(voter).or_else(|| (!voter.problem.is_empty()).then(inspection_failure)));
+        evidence
+            .extend(describe_causes(voter).or_else(|| (!voter.problem.is_empty()).then(|| describe_problem(voter))));
     }
     let cause = causes.first().map(|cause| cause.kind);
     let finding = Finding { evidence: evidence.join(" "), cause, ..summary.clone() };
@@ -127,43 +138,52 @@ pub(super) fn diagnosed_outage_finding(summary: &Finding, view: &ClusterView, di
     };
     let startable = |voter: &MemberDiagnosis| voter.problem.is_empty() && voter.blockers().next().is_none();
     // A CA rotation also issues a new client certificate for the console.
-    let is_fixed_by_ca_rotation =
-        |cause: &Cause| cause.kind == CauseKind::CertificateExpired && certificate_fix(&causes) == Some(Kind::RotateCa);
+    let is_fixed_by_ca_rotation = |cause: &Cause| {
+        cause.kind == CauseKind::CertificateExpired && causes.iter().any(|cause| cause.remedy == Remedy::RotateCa)
+    };
     if diagnosis.console.as_ref().is_some_and(|cause| cause.remedy == Remedy::Manual && !is_fixed_by_ca_rotation(cause))
     {
         finding
     } else if !has_quorum_of(&|voter| has_data(voter) && !voter.has(CauseKind::Address)) {
         // Without quorum, only a recovery can change the members' URLs.
         with_quorum_recovery_fix(finding, view, &voters)
-    } else if let Some(kind) = certificate_fix(&causes).filter(|_| !has_quorum_of(&startable) || all_up) {
-        finding.with_cluster_fix(kind)
+    } else if let Some(fix) = certificate_fix(view, &causes).filter(|_| !has_quorum_of(&startable) || all_up) {
+        finding.with_fix(fix)
     } else if has_quorum_of(&MemberDiagnosis::is_up) {
         finding
     } else if has_quorum_of(&|voter| voter.is_up() || startable(voter)) {
         let stopped = voters.iter().filter(|voter| !voter.running && startable(voter)).map(|voter| &voter.member);
-        finding.with_fix_params(Kind::StartMembers, json!({"members": stopped.collect::<Vec<_>>()}))
+        finding.with_fix(fixes::start(view, stopped.cloned().collect()))
     } else if has_quorum_of(&|voter| {
         voter.is_up() || voter.can_start_after_repair() || voter.repairs().any(|repair| *repair == Repair::Unmask)
     }) {
-        finding.with_cluster_fix(Kind::RepairDrift)
+        finding.with_fix(fixes::repair(view, Vec::new()))
     } else {
         finding
     }
 }
 
+/// Offers a recovery if a reachable member or enough hosts confirm the loss of quorum.
 fn with_quorum_recovery_fix(mut finding: Finding, view: &ClusterView, voters: &[&MemberDiagnosis]) -> Finding {
-    // The console cannot stop a member that it cannot inspect. It assumes that such a member is powered off only if
-    // neither the host nor etcd responds. Otherwise, the user must complete the recovery parameters.
-    let responds = |name: &String| view.members.iter().any(|member| member.name == *name && !member.poll_failed());
-    if voters.iter().any(|voter| !voter.problem.is_empty() && (!voter.host_unreachable || responds(&voter.member))) {
+    let confirmed_down =
+        voters.iter().filter(|voter| voter.is_confirmed_down() || voter.has(CauseKind::Address)).count();
+    let is_confirmed = finding.code == Code::NoQuorum || confirmed_down + view.tolerance.quorum > view.tolerance.voters;
+    if !is_confirmed || view.leader.is_some() {
+        return finding;
+    }
+
+    // The console cannot stop a member that it cannot inspect.
+    if voters.len() < view.tolerance.voters || voters.iter().any(|voter| !voter.problem.is_empty()) {
+        finding.add_sentence(
+            "Recover only if you have confirmed that the unreachable hosts are powered off and cannot be brought back.",
+        );
         return finding.with_fix_needing_input(Kind::RescueCluster);
     }
-    let lost = voters.iter().filter(|voter| voter.host_unreachable);
-    let hosts: Vec<_> = lost.filter_map(|voter| voter.host.as_ref()).collect();
-    if !hosts.is_empty() {
-        finding.evidence += " Recover only if the unreachable hosts are powered off and cannot be brought back.";
-    }
-    finding.with_fix_params(Kind::RescueCluster, json!({"unfenced": hosts}))
+    finding.with_fix(fixes::recover(view))
+}
+
+pub(super) fn describe_problem(diagnosis: &MemberDiagnosis) -> String {
+    format!("{} cannot be inspected: {}.", diagnosis.member, diagnosis.problem.trim_end_matches('.'))
 }
 
 /// The causes of a member that is down, in full sentences.
@@ -181,5 +201,7 @@ fn describe_causes(diagnosis: &MemberDiagnosis) -> Option<String> {
 fn format_causes(opening_clause: &str, causes: &[&Cause]) -> String {
     let evidence: Vec<&str> = causes.iter().map(|cause| cause.evidence.trim_end_matches('.')).collect();
     let advice = causes.iter().filter(|cause| !cause.advice.is_empty()).map(|cause| format!(" {}.", cause.advice));
-    format!("{opening_clause}: {}.{}", evidence.join("; "), advice.collect::<String>())
+    let mut advice: Vec<String> = advice.collect();
+    advice.dedup();
+    format!("{opening_clause}: {}.{}", evidence.join("; "), advice.concat())
 }

@@ -1,14 +1,14 @@
 //! Combines the results of activity samples with the other findings, and chooses the fix that fits the cause.
 
 use super::rules::member_name;
-use super::{ClusterObservation, Finding, FindingCode as Code, Severity, Suspects, is_near_quota};
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity, Suspects, fixes, is_near_quota};
 use crate::clusters::{MemberRole, MemberView};
 use crate::json_u64::JsonU64;
 use crate::monitoring::activity::{Activity, SpaceUse};
 use crate::monitoring::diagnosis::{CauseKind, Tuning};
-use crate::operations::OperationKind as Kind;
+use crate::operations::membership::ClusterSettings;
 use crate::plural::{format_bytes, format_count};
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 const MIN_QUOTA: u64 = 16 << 20;
@@ -16,8 +16,9 @@ const MAX_QUOTA: u64 = 8 << 30;
 const MAX_HEARTBEAT_MILLIS: u32 = 5000;
 
 /// All that the activity samples of a cluster have shown.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Investigation {
+    #[serde(skip)]
     pub latest: Option<Arc<Activity>>,
     pub suspects: Suspects,
     /// The content of the database when it was last near its quota.
@@ -26,48 +27,20 @@ pub struct Investigation {
     pub last_writes: Option<Finding>,
 }
 
-pub(super) fn add(findings: &mut Vec<Finding>, observed: &ClusterObservation<'_>) {
-    for suspect in observed.investigation.suspects.confirmed() {
-        merge(findings, suspect);
-    }
-    findings.extend(compaction_finding(observed));
-
-    for finding in findings {
-        let explained = match finding.code {
-            Code::SlowFsync => with_leader_transfer(finding.clone(), observed),
-            Code::SlowPeers => with_timeouts(finding.clone(), observed),
-            Code::NoSpace | Code::QuotaUsage => with_space_use(finding.clone(), observed),
-            _ => None,
-        };
-        if let Some(explained) = explained {
-            *finding = explained;
-        }
-    }
+pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
+    observed.investigation.suspects.confirmed().cloned().chain(compaction_finding(observed)).collect()
 }
 
-/// Adds a finding, unless it explains or repeats another one.
-fn merge(findings: &mut Vec<Finding>, suspect: &Finding) {
-    // The rejected client is the console.
-    if suspect.code == Code::RejectedClients && findings.iter().any(|finding| finding.code == Code::LoginFailed) {
-        return;
-    }
-
-    let can_cause_outage = matches!(suspect.code, Code::MemberFlapping | Code::ConnectionLeak | Code::StalledHost);
-    let is_related = |finding: &&mut Finding| match finding.code {
-        Code::NoQuorum | Code::Unreachable => can_cause_outage,
-        Code::MemberDown => can_cause_outage && finding.subject == suspect.subject,
-        code => code == suspect.code && finding.subject == suspect.subject,
+/// Adds the details and the fix that only a sample can provide.
+pub(super) fn complete(finding: &mut Finding, observed: &ClusterObservation<'_>) {
+    let completed = match finding.code {
+        Code::SlowFsync => with_leader_transfer(finding.clone(), observed),
+        Code::SlowPeers => with_timeouts(finding.clone(), observed),
+        Code::NoSpace | Code::QuotaUsage => with_space_use(finding.clone(), observed),
+        _ => None,
     };
-    let Some(related) = findings.iter_mut().find(is_related) else { return findings.push(suspect.clone()) };
-
-    let is_unexplained = matches!(related.cause, None | Some(CauseKind::Unknown | CauseKind::Stopped));
-    match related.code {
-        Code::MemberDown if is_unexplained && suspect.code == Code::MemberFlapping => *related = suspect.clone(),
-        Code::MemberDown if is_unexplained => *related = Finding { code: Code::MemberDown, ..suspect.clone() },
-        Code::MemberDown => {}
-        // etcd's histogram mixes all peers, so it can name the wrong member.
-        Code::SlowPeers => *related = suspect.clone(),
-        _ => related.add_evidence_of(suspect),
+    if let Some(completed) = completed {
+        *finding = completed;
     }
 }
 
@@ -76,7 +49,11 @@ fn with_leader_transfer(mut finding: Finding, observed: &ClusterObservation<'_>)
     let fsync_millis = |member: &MemberView| {
         activity.members.iter().find(|sample| sample.name == member.name)?.rates.as_ref()?.fsync_millis
     };
-    let voters = observed.view.members.iter().filter(|member| member.role == MemberRole::Voter && member.is_healthy());
+    let voters = observed
+        .view
+        .members
+        .iter()
+        .filter(|member| member.role == MemberRole::Voter && member.is_healthy() && !member.verdict.data_differs);
     let (fastest, millis) =
         voters.filter_map(|member| Some((member, fsync_millis(member)?))).min_by(|a, b| a.1.total_cmp(&b.1))?;
 
@@ -88,7 +65,7 @@ fn with_leader_transfer(mut finding: Finding, observed: &ClusterObservation<'_>)
         "Every write waits for the leader, {}. {} has a faster disk.",
         leader.name, fastest.name
     ));
-    Some(finding.with_fix_params(Kind::MoveLeader, json!({"member": fastest.id})))
+    Some(finding.with_fix(fixes::move_leader(observed.view, fastest.id)))
 }
 
 fn tuning(observed: &ClusterObservation<'_>) -> Option<Tuning> {
@@ -113,8 +90,12 @@ fn with_timeouts(mut finding: Finding, observed: &ClusterObservation<'_>) -> Opt
     }
     let heartbeat = round_trip.next_multiple_of(50).min(MAX_HEARTBEAT_MILLIS);
     finding.add_sentence(&format!("The election timeout of {current} ms is too short for this round trip."));
-    let settings = json!({"heartbeat_millis": heartbeat, "election_millis": 10 * heartbeat});
-    Some(finding.with_fix_params(Kind::EditSettings, json!({"settings": settings})))
+    let settings = ClusterSettings {
+        heartbeat_millis: Some(heartbeat),
+        election_millis: Some(10 * heartbeat),
+        ..Default::default()
+    };
+    Some(finding.with_fix(fixes::edit_settings(observed.view, settings)))
 }
 
 fn slowest_link(observed: &ClusterObservation<'_>) -> Option<String> {
@@ -155,11 +136,16 @@ fn with_space_use(mut finding: Finding, observed: &ClusterObservation<'_>) -> Op
     let quota = observed.view.quota?.0;
     if quota >= MAX_QUOTA {
         finding.add_sentence("Delete keys first, then reclaim the space.");
-        return Some(Finding { fix: None, fix_params: None, ..finding });
+        return Some(finding.with_fix(None));
     }
     finding.add_sentence("Raise the quota, or delete keys and then reclaim the space.");
     let larger = JsonU64((2 * quota).clamp(MIN_QUOTA, MAX_QUOTA));
-    Some(finding.with_fix_params(Kind::EditSettings, json!({"settings": {"quota": larger}})))
+    Some(
+        finding.with_fix(fixes::edit_settings(
+            observed.view,
+            ClusterSettings { quota: Some(larger), ..Default::default() },
+        )),
+    )
 }
 
 /// Outlasts `reclaim_space`, because the history would fill the quota again.
@@ -175,5 +161,8 @@ fn compaction_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
         finding.add_sentence("Reclaim the space first.");
         return Some(finding);
     }
-    Some(finding.with_fix_params(Kind::EditSettings, json!({"settings": {"auto_compaction_hours": 1}})))
+    Some(finding.with_fix(fixes::edit_settings(
+        observed.view,
+        ClusterSettings { auto_compaction_hours: Some(1), ..Default::default() },
+    )))
 }

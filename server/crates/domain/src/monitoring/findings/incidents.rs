@@ -1,86 +1,16 @@
 //! Decides when findings become alerts, and when the alerts resolve.
 
-use super::{Alert, Finding, FindingCode as Code, FindingStatus};
+use super::{Alert, Finding, FindingCode as Code, FindingStatus, Input};
 use crate::Timestamp;
 use crate::monitoring::diagnosis::CauseKind;
-
-/// Returns two delays in seconds: how long a finding must last before its alert fires, and how long it must be absent
-/// before the alert resolves.
-fn alert_delays(code: Code) -> (u64, u64) {
-    match code {
-        // The alert delay is longer than a leader election.
-        Code::NoQuorum => (5, 3),
-        Code::Unreachable => (10, 3),
-        // The alert delay is longer than a member restart, and longer than the interval between host failures in a
-        // single power outage.
-        Code::MemberDown => (20, 10),
-        // Several samples have already confirmed these findings.
-        Code::MemberFlapping => (0, 60),
-        Code::StalledHost
-        | Code::ConnectionLeak
-        | Code::ExpensiveRequests
-        | Code::RunawayWrites
-        | Code::WatchLeak
-        | Code::LeaseLeak
-        | Code::RejectedClients
-        | Code::PeerLinkDown => (15, 120),
-        Code::SplitCluster | Code::LoginFailed => (3, 10),
-        // The alert delay is longer than a configuration tool needs between writing a file and restarting etcd.
-        Code::UnsafeRestart => (30, 10),
-        Code::Corrupt | Code::NoSpace | Code::Unfenced => (3, 3),
-        Code::BackupFailed | Code::BackupOverdue | Code::DrillFailed | Code::DrillOverdue => (3, 3),
-        Code::ContinuousBackupGap | Code::ContinuousBackupInvalid => (3, 3),
-        // The resolve delay is long because, after a console restart, the lag needs a minute to reach its threshold
-        // again.
-        Code::ContinuousBackupLag => (15, 90),
-        Code::QuotaUsage | Code::LowDisk | Code::CertificateExpiry | Code::FrequentElections => (15, 60),
-        // The user who started the operation may be about to retry it.
-        Code::OperationPaused => (30, 10),
-        Code::JobStopped | Code::ChannelFailing => (120, 60),
-        // The alert delay outlasts one retry.
-        Code::ContinuousBackupMaintenance => (900, 90),
-        Code::ConsoleBackupFailed => (3, 3),
-        Code::SlowFsync | Code::SlowCommit | Code::SlowPeers => (300, 300),
-        // The alert delay leaves time to finish setting up a cluster that was just adopted.
-        Code::NotRestorable
-        | Code::EphemeralData
-        | Code::CompactionDisabled
-        | Code::ZoneRisk
-        | Code::NoBackup
-        | Code::Fragmentation
-        | Code::Drift
-        | Code::MetricsUnavailable
-        | Code::PendingChange
-        | Code::VersionIssues => (600, 10),
-    }
-}
 
 /// The time that the console needs after a restart to measure rates and latencies again.
 const WARM_UP_SECONDS: u64 = 15 * 60;
 
-fn needs_warm_up(code: Code) -> bool {
-    Code::FROM_ACTIVITY.contains(&code)
-        || matches!(
-            code,
-            Code::QuotaUsage
-                | Code::FrequentElections
-                | Code::SlowFsync
-                | Code::SlowCommit
-                | Code::SlowPeers
-                | Code::MetricsUnavailable
-        )
-}
-
 /// Whether two findings belong to the same incident. For example, an outage can alternate between "unreachable" and "no
 /// quorum".
 fn same_incident(a: &Finding, b: &Finding) -> bool {
-    let canonical_code = |code| match code {
-        Code::Unreachable => Code::NoQuorum,
-        Code::SplitCluster | Code::MemberFlapping | Code::StalledHost | Code::ConnectionLeak => Code::MemberDown,
-        Code::BackupOverdue => Code::BackupFailed,
-        Code::DrillOverdue => Code::DrillFailed,
-        code => code,
-    };
+    let canonical_code = |code: Code| code.policy().incident.unwrap_or(code);
     canonical_code(a.code) == canonical_code(b.code) && a.subject == b.subject
 }
 
@@ -100,6 +30,8 @@ struct Incident {
     /// When the finding was first seen; none if it was not seen since the console started.
     since: Option<Timestamp>,
     absent_since: Option<Timestamp>,
+    /// Since when the finding has had a worse code than the alert.
+    worse_since: Option<Timestamp>,
     alert: Option<Alert>,
 }
 
@@ -130,13 +62,20 @@ impl Incidents {
         let current = || current.iter().filter(|status| status.needs_attention());
         for FindingStatus { finding, .. } in current() {
             if !self.0.iter().any(|incident| same_incident(&incident.finding, finding)) {
-                self.0.push(Incident { finding: finding.clone(), since: None, absent_since: None, alert: None });
+                self.0.push(Incident {
+                    finding: finding.clone(),
+                    since: None,
+                    absent_since: None,
+                    worse_since: None,
+                    alert: None,
+                });
             }
         }
         let mut changes = Vec::new();
         self.0.retain_mut(|incident| {
             let status = current().find(|status| same_incident(&incident.finding, &status.finding));
-            if unevaluated_codes.contains(&incident.finding.code) || status.is_some_and(|status| status.silenced) {
+            let code = status.map_or(incident.finding.code, |status| status.finding.code);
+            if unevaluated_codes.contains(&code) || status.is_some_and(|status| status.silenced) {
                 incident.absent_since = None;
                 return incident.alert.is_some();
             }
@@ -156,9 +95,16 @@ impl Incidents {
     /// Records a stored alert: a result of [`Self::advance`], or an alert that was firing when the console stopped.
     pub fn record(&mut self, alert: Alert) {
         let existing_index = self.0.iter().position(|incident| same_incident(&incident.finding, &alert.finding));
-        let since = existing_index.and_then(|index| self.0.swap_remove(index).since);
+        let existing = existing_index.map(|index| self.0.swap_remove(index));
+        let (since, worse_since) = existing.map_or((None, None), |known| (known.since, known.worse_since));
         if alert.resolved_at.is_none() {
-            self.0.push(Incident { finding: alert.finding.clone(), since, absent_since: None, alert: Some(alert) });
+            self.0.push(Incident {
+                finding: alert.finding.clone(),
+                since,
+                absent_since: None,
+                worse_since,
+                alert: Some(alert),
+            });
         }
     }
 }
@@ -168,9 +114,15 @@ impl Incident {
         let finding = &status.finding;
         self.absent_since = None;
         let active_millis = now.since(*self.since.get_or_insert(now));
+        let (policy, known) = (finding.code.policy(), &self.finding);
+
+        let is_worse = policy.escalates && finding.code != known.code && finding.severity >= known.severity;
+        self.worse_since = self.worse_since.or(Some(now)).filter(|_| is_worse);
+        let has_escalated = self.worse_since.is_some_and(|since| now.since(since) >= policy.fire_seconds * 1000);
+
         match &self.alert {
             // Report a rise in severity, because channels for critical alerts have not been notified yet.
-            Some(alert) if finding.severity > alert.finding.severity => {
+            Some(alert) if finding.severity > alert.finding.severity || has_escalated => {
                 Some(Alert { finding: finding.clone(), ..alert.clone() })
             }
             // Receivers identify an alert by its code and severity.
@@ -178,7 +130,7 @@ impl Incident {
                 let Finding { code, severity, .. } = alert.finding;
                 Alert { finding: Finding { code, severity, ..finding.clone() }, ..alert.clone() }
             }),
-            None => (active_millis >= alert_delays(finding.code).0 * 1000).then(|| Alert {
+            None => (active_millis >= policy.fire_seconds * 1000).then(|| Alert {
                 id: 0,
                 cluster: status.cluster.clone(),
                 cluster_name: status.cluster_name.clone(),
@@ -191,8 +143,10 @@ impl Incident {
     }
 
     fn record_absence_and_check_resolved(&mut self, now: Timestamp) -> bool {
-        let code = self.finding.code;
-        let seconds = if self.since.is_none() && needs_warm_up(code) { WARM_UP_SECONDS } else { alert_delays(code).1 };
+        let policy = self.finding.code.policy();
+        let is_warming_up = self.since.is_none() && matches!(policy.input, Input::Metrics | Input::Activity);
+        let seconds = if is_warming_up { WARM_UP_SECONDS } else { policy.resolve_seconds };
+        self.worse_since = None;
         now.since(*self.absent_since.get_or_insert(now)) >= seconds * 1000
     }
 }

@@ -1,7 +1,6 @@
 //! Rules for backups, certificates, disks, configuration and versions.
 
-use super::{ClusterObservation, Finding, FindingCode as Code, Severity};
-use crate::Timestamp;
+use super::{ClonedMember, ClusterObservation, Finding, FindingCode as Code, Severity, fixes};
 use crate::backups::snapshots::BackupHealth;
 use crate::clusters::{ClusterRecord, ClusterView, capability};
 use crate::etcd::version::{self, Version};
@@ -9,7 +8,8 @@ use crate::operations::OperationKind;
 use crate::operations::plan::Check;
 use crate::pki::{CertificateStatus, CertificateUse, ClusterPki};
 use crate::plural::{format_bytes, pluralize};
-use serde_json::json;
+use crate::{MemberId, Timestamp};
+use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
 const DAY_MILLIS: i64 = 86_400_000;
@@ -21,7 +21,7 @@ const AMPLE_FREE_BYTES: u64 = 20 << 30;
 const CRITICAL_FREE_BYTES: u64 = 256 << 20;
 
 /// The file system that holds a member's data directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Disk {
     pub member: String,
     /// Size in bytes.
@@ -30,7 +30,7 @@ pub struct Disk {
 }
 
 /// The results of checks that need SSH, a TLS handshake or a query, and therefore run less often than polls.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inspection {
     /// The number of TCP connections that each member's host has accepted since it booted.
     pub accepted_connections: Vec<Option<u64>>,
@@ -52,6 +52,11 @@ pub struct Inspection {
     pub unmet_restore_needs: Vec<Check>,
     /// The members whose data is inside their container.
     pub members_without_volume: Vec<String>,
+    /// The `zone` label of each member's host.
+    pub zones: Vec<(MemberId, String)>,
+    /// The sources of peer connections that belong to no member's host.
+    pub unknown_peers: Vec<String>,
+    pub cloned_member: Option<ClonedMember>,
     /// The zones whose loss would cost quorum.
     pub critical_zones: Vec<String>,
     /// The latest probe of each former member's endpoint.
@@ -59,7 +64,7 @@ pub struct Inspection {
 }
 
 /// The client endpoint of a member that was removed, or that a quorum recovery excluded.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerEndpoint {
     pub host_name: String,
     pub client_url: String,
@@ -118,10 +123,16 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     let mut findings = observed.backups.map(backups).unwrap_or_default();
     if let Some(inspection) = observed.inspection {
         findings.extend(low_disk_finding(observed, &inspection.disks));
-        findings.extend(certificate_expiry_finding(inspection, observed.thresholds.certificate_days, observed.now));
+        findings.extend(
+            certificate_expiry_finding(inspection, observed.thresholds.certificate_days, observed.now).map(|finding| {
+                let mut fixes = [fixes::rotate_ca(observed.view), fixes::renew_certificates(observed.view)].into_iter();
+                let fix = fixes.find(|fix| finding.offers(fix.kind()));
+                finding.with_fix(fix)
+            }),
+        );
         findings.extend(inspection.not_restorable.clone().or_else(|| unmet_needs_finding(inspection)));
         findings.extend(ephemeral_data_finding(&inspection.members_without_volume));
-        findings.extend(drift_finding(inspection));
+        findings.extend(drift_finding(observed.view, inspection));
         findings.extend(inspection.former_endpoints.iter().filter_map(unknown_cluster_finding));
         findings.extend((!inspection.critical_zones.is_empty()).then(|| {
             let zones = inspection.critical_zones.join(" or ");
@@ -209,14 +220,14 @@ pub fn certificate_expiry_finding(inspection: &Inspection, days: u32, now: Times
         if *end <= days_from_now(CERTIFICATE_CRITICAL_DAYS) { Severity::Critical } else { Severity::Warning };
     let finding = Finding::new(Code::CertificateExpiry, severity, evidence);
     Some(match usage {
-        CertificateUse::Ca => finding.with_cluster_fix(OperationKind::RotateCa),
+        CertificateUse::Ca => finding.with_fix_needing_input(OperationKind::RotateCa),
         CertificateUse::NextCa => finding,
         _ if inspection.lacks_ca_key => {
             let advice = "Renew with the tool that issued it, or import the CA and its key on the Security tab.";
             Finding { evidence: format!("{} {advice}", finding.evidence), ..finding }
         }
         CertificateUse::Client | CertificateUse::Peer | CertificateUse::Console => {
-            finding.with_cluster_fix(OperationKind::RenewCertificates)
+            finding.with_fix_needing_input(OperationKind::RenewCertificates)
         }
     })
 }
@@ -234,13 +245,13 @@ fn unknown_cluster_finding(endpoint: &FormerEndpoint) -> Option<Finding> {
 }
 
 /// Returns the drift finding. It lists only setting names, because viewing the values requires the operator role.
-fn drift_finding(inspection: &Inspection) -> Option<Finding> {
+fn drift_finding(view: &ClusterView, inspection: &Inspection) -> Option<Finding> {
     let members: Vec<String> =
         inspection.drift.iter().map(|(member, settings)| format!("{member} ({})", settings.join(", "))).collect();
     (!members.is_empty()).then(|| {
         let evidence = format!("The configuration differs from the expected one on {}.", members.join(", "));
         let finding = Finding::new(Code::Drift, Severity::Advice, evidence);
-        if inspection.repairable { finding.with_cluster_fix(OperationKind::RepairDrift) } else { finding }
+        if inspection.repairable { finding.with_fix(fixes::repair(view, Vec::new())) } else { finding }
     })
 }
 
@@ -260,7 +271,7 @@ fn version_issues_finding(view: &ClusterView) -> Option<Finding> {
     // user must choose a version.
     let is_fixed = |patch: &Version| *patch > running && !patch.known_issues().contains(&worst);
     Some(match newest.and_then(Version::latest_patch).filter(is_fixed) {
-        Some(version) => finding.with_fix_params(OperationKind::UpgradeCluster, json!({"version": version})),
+        Some(version) => finding.with_fix(fixes::upgrade(view, version)),
         None => finding.with_fix_needing_input(OperationKind::UpgradeCluster),
     })
 }

@@ -1,11 +1,10 @@
 //! Rules for database size, latency and elections. Each gives one finding per cluster and names the worst member.
 
 use super::rules::member_name;
-use super::{ClusterObservation, Finding, FindingCode as Code, Severity};
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity, fixes};
 use crate::clusters::space::fragmentation;
 use crate::clusters::{MemberStatus, MemberView};
 use crate::monitoring::history::RecentMemberMetrics;
-use crate::operations::OperationKind;
 use crate::plural::{format_bytes, pluralize};
 
 /// Minimum reclaimable space for a fragmentation finding. Defragmentation blocks the member, which is not worthwhile
@@ -64,7 +63,7 @@ fn quota_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
         }
         Some((
             percent,
-            Finding::new(Code::QuotaUsage, severity, evidence).with_cluster_fix(OperationKind::ReclaimSpace),
+            Finding::new(Code::QuotaUsage, severity, evidence).with_fix(fixes::reclaim_space(observed.view)),
         ))
     });
     candidates.max_by_key(|(percent, _)| *percent).map(|(_, finding)| finding)
@@ -89,7 +88,7 @@ fn fragmentation_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
                 format_bytes(status.db_size.0),
                 member_name(member)
             );
-            Finding::new(Code::Fragmentation, Severity::Advice, evidence).with_cluster_fix(OperationKind::Defragment)
+            Finding::new(Code::Fragmentation, Severity::Advice, evidence).with_fix(fixes::defragment(observed.view))
         },
     )
 }

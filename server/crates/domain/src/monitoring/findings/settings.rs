@@ -11,14 +11,14 @@ pub struct ThresholdField {
     pub name: &'static str,
     /// The form label, with the unit.
     pub label: &'static str,
-    /// The largest valid value. The smallest is 1.
+    pub min: u32,
     pub max: u32,
     /// Returns this threshold's field in `Thresholds`.
     pub value: fn(&mut Thresholds) -> &mut u32,
 }
 
 macro_rules! thresholds {
-    ($($name:ident = $default:literal, $max:literal, $label:literal;)+) => {
+    ($($name:ident = $default:literal, $min:literal..=$max:literal, $label:literal;)+) => {
         /// The values at which findings appear. An omitted field has its default value.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -35,7 +35,7 @@ macro_rules! thresholds {
 
         impl Thresholds {
             pub const FIELDS: &[ThresholdField] =
-                &[$(ThresholdField { name: stringify!($name), label: $label, max: $max, value: |all| &mut all.$name },)+];
+                &[$(ThresholdField { name: stringify!($name), label: $label, min: $min, max: $max, value: |all| &mut all.$name },)+];
         }
     };
 }
@@ -43,21 +43,23 @@ macro_rules! thresholds {
 // The defaults follow etcd's monitoring mixin, except for quota use, where they follow OpenShift: 95% leaves no time to
 // act.
 thresholds! {
-    quota_warning_percent = 75, 100, "Quota used, warning (%)";
-    quota_critical_percent = 85, 100, "Quota used, critical (%)";
-    quota_full_hours = 4, 720, "Time until the quota is full (hours)";
-    fragmentation_percent = 50, 100, "Fragmentation (%)";
-    fsync_millis = 500, 60_000, "WAL fsync p99 (ms)";
-    commit_millis = 250, 60_000, "Backend commit p99 (ms)";
-    peer_rtt_millis = 150, 60_000, "Peer round trip p99 (ms)";
-    elections_per_hour = 4, 1000, "Leader elections per hour";
-    traffic_mib_per_second = 5, 100_000, "Reads or writes (MiB per second)";
-    requests_per_second = 5000, 10_000_000, "Reads or writes per second";
-    client_connections = 1000, 10_000_000, "Connections of one client";
-    watchers = 10_000, 100_000_000, "Watchers of one member";
-    leases = 10_000, 100_000_000, "Leases";
-    disk_free_percent = 10, 100, "Free disk space (%)";
-    certificate_days = 30, 3650, "Time until a certificate expires (days)";
+    quota_warning_percent = 75, 1..=100, "Quota used, warning (%)";
+    quota_critical_percent = 85, 1..=100, "Quota used, critical (%)";
+    quota_full_hours = 4, 1..=720, "Time until the quota is full (hours)";
+    fragmentation_percent = 50, 1..=100, "Fragmentation (%)";
+    fsync_millis = 500, 1..=60_000, "WAL fsync p99 (ms)";
+    commit_millis = 250, 1..=60_000, "Backend commit p99 (ms)";
+    peer_rtt_millis = 150, 1..=60_000, "Peer round trip p99 (ms)";
+    elections_per_hour = 4, 1..=1000, "Leader elections per hour";
+    traffic_mib_per_second = 5, 1..=100_000, "Reads or writes (MiB per second)";
+    requests_per_second = 5000, 1..=10_000_000, "Reads or writes per second";
+    client_connections = 1000, 1..=10_000_000, "Connections of one client";
+    watchers = 10_000, 1..=100_000_000, "Watchers of one member";
+    leases = 10_000, 1..=100_000_000, "Leases";
+    disk_free_percent = 10, 1..=100, "Free disk space (%)";
+    certificate_days = 30, 1..=3650, "Time until a certificate expires (days)";
+    member_lost_minutes = 10, 1..=10_080, "Time until a silent member is lost (minutes)";
+    hash_comparison_hours = 24, 0..=8760, "Hash comparison interval (hours; 0 is off)";
 }
 
 impl Thresholds {
@@ -78,8 +80,7 @@ impl Thresholds {
 pub struct FindingSettings {
     /// The values at which findings appear.
     pub thresholds: Thresholds,
-    /// Dismissed codes: any of `compaction_disabled`, `drift`, `ephemeral_data`, `fragmentation`, `metrics_unavailable`,
-    /// `no_backup`, `not_restorable`, `rejected_clients`, `version_issues` and `zone_risk`.
+    /// Dismissed codes. The manual's table of findings marks the codes that can be dismissed.
     pub dismissed: Vec<FindingCode>,
     /// Where all members serve `/metrics`, such as `http://0.0.0.0:2381`. `0.0.0.0` stands for each member's address,
     /// and `127.0.0.1` is reached over SSH. If empty, the console uses the client URL or the member's configuration.
@@ -92,8 +93,8 @@ impl FindingSettings {
         let mut errors = Vec::new();
         let mut thresholds = self.thresholds;
         for field in Thresholds::FIELDS {
-            if !(1..=field.max).contains((field.value)(&mut thresholds)) {
-                let message = format!("Enter a whole number from 1 to {}", field.max);
+            if !(field.min..=field.max).contains((field.value)(&mut thresholds)) {
+                let message = format!("Enter a whole number from {} to {}", field.min, field.max);
                 errors.push(FieldError { field: format!("thresholds.{}", field.name), message });
             }
         }
@@ -101,7 +102,7 @@ impl FindingSettings {
             let message = "The critical threshold must not be lower than the warning threshold".into();
             errors.push(FieldError { field: "thresholds.quota_critical_percent".into(), message });
         }
-        if let Some(code) = self.dismissed.iter().find(|code| !code.dismissible()) {
+        if let Some(code) = self.dismissed.iter().find(|code| !code.policy().is_dismissible) {
             let message =
                 format!("{} cannot be dismissed. Change its threshold or use a maintenance window", code.name());
             errors.push(FieldError { field: "dismissed".into(), message });

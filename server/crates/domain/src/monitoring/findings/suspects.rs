@@ -1,13 +1,14 @@
 //! Separates lasting faults from bursts: a finding needs several activity samples to appear, and to disappear.
 
 use super::{Finding, FindingCode};
+use serde::{Deserialize, Serialize};
 
 const SAMPLES_TO_DECIDE: u32 = 3;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Suspects(Vec<Suspect>);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Suspect {
     finding: Finding,
     hits: u32,
@@ -44,6 +45,10 @@ impl Suspects {
 
     pub fn confirmed(&self) -> impl Iterator<Item = &Finding> {
         self.0.iter().filter(|suspect| suspect.is_confirmed()).map(|suspect| &suspect.finding)
+    }
+
+    pub(super) fn hide_keys(&mut self) {
+        self.0.iter_mut().for_each(|suspect| suspect.finding.hide_keys(|_| false));
     }
 
     pub fn needs_another_sample(&self) -> bool {

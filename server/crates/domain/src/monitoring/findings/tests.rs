@@ -2,6 +2,7 @@
 
 use super::{FindingCode as Code, *};
 use crate::backups::snapshots::BackupHealth;
+use crate::clusters::consistency::{ConsistencyReport, MemberHash};
 use crate::clusters::quorum::Tolerance;
 use crate::clusters::{
     ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberStatus, MemberView, Reachability,
@@ -13,6 +14,7 @@ use crate::monitoring::history::{RecentMemberMetrics, RecentMetrics};
 use crate::operations::{OperationState, OperationSummary};
 use crate::pki::CertificateUse;
 use crate::{MemberId, fixtures};
+use serde_json::json;
 
 const GIB: u64 = 1 << 30;
 const DAY: i64 = 86_400_000;
@@ -24,6 +26,7 @@ struct SimulatedCluster {
     backups: BackupHealth,
     inspection: Option<Inspection>,
     diagnosis: Diagnosis,
+    comparison: Option<Comparison>,
     operation: Option<OperationSummary>,
     settings: FindingSettings,
     silenced: bool,
@@ -39,6 +42,7 @@ impl SimulatedCluster {
             backups: BackupHealth { scheduled: true, ..BackupHealth::default() },
             inspection: Some(Inspection::default()),
             diagnosis: Diagnosis::default(),
+            comparison: None,
             operation: None,
             settings: FindingSettings::default(),
             silenced: false,
@@ -66,6 +70,7 @@ impl SimulatedCluster {
             },
             status: Some(MemberStatus { version: "3.5.36".into(), leader, ..fixtures::member_status() }),
             last_seen: Some(Timestamp(0)),
+            verdict: Default::default(),
             unit: None,
         };
         let tolerance = Tolerance::new(3, if up >= 2 { up as usize } else { 0 });
@@ -89,6 +94,8 @@ impl SimulatedCluster {
     fn evaluate(&self) -> Evaluation {
         evaluate(&ClusterObservation {
             investigation: &Investigation::default(),
+            comparison: self.comparison.as_ref(),
+            fenced_snapshots: &[],
             view: &self.view,
             recent: &self.recent,
             backups: Some(&self.backups),
@@ -163,7 +170,7 @@ fn finding_code_names_match_the_api() {
 #[test]
 fn outage_alternating_between_no_quorum_and_unreachable_fires_one_alert() {
     let mut cluster = SimulatedCluster::new();
-    assert_eq!(cluster.evaluate(), Evaluation::default());
+    assert_eq!(cluster.evaluate().findings, []);
     let mut sent = Vec::new();
     for (up, seconds) in [(2, 4), (1, 60), (0, 60), (1, 10), (2, 10), (3, 600)] {
         cluster.set_responding(up);
@@ -411,4 +418,23 @@ fn version_finding_reports_the_most_serious_issue() {
     cluster.status().version = "3.5.16".into();
     let evidence = cluster.only_finding().evidence;
     assert!(evidence.contains("can corrupt its data"), "{evidence}");
+}
+
+#[test]
+fn diverged_data_needs_a_choice_without_a_majority_and_withholds_replacements() {
+    let mut cluster = SimulatedCluster::new();
+    let compare = |hashes: [u32; 3]| {
+        let members = (1..).zip(hashes).map(|(id, hash)| MemberHash::sample(id, hash));
+        Some(Ok(ConsistencyReport::compare(JsonU64(105), members.collect())))
+    };
+    cluster.comparison = compare([1, 1, 9]);
+    let finding = cluster.only_finding();
+    assert!(finding.evidence.starts_with("The data of m3 differs") && finding.fix_params.is_some(), "{finding:?}");
+
+    cluster.set_responding(2);
+    cluster.view.members[2].verdict.state = crate::clusters::verdict::VerdictState::Lost;
+    cluster.comparison = compare([9, 1, 0]);
+    let fixes: Vec<_> =
+        cluster.evaluate().findings.into_iter().map(|finding| (finding.fix, finding.fix_params)).collect();
+    assert_eq!(fixes, [(None, None), (Some("repair_corruption".into()), None)]);
 }

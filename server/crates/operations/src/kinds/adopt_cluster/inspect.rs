@@ -12,6 +12,7 @@ use crate::observe::advertised_target;
 use futures::future::join_all;
 use quorate_domain::clusters::{
     ClientRoute, ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme, client_url, is_local_url,
+    is_shared_url,
 };
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::adopt::{AdoptParams, client_urls};
@@ -108,7 +109,9 @@ pub(super) async fn inspect_cluster(
     params.access = imports.access.clone().or(params.access.take());
     let Membership { client, version, members: list, offline } =
         Box::pin(membership(planner, &mut locator, seed.as_ref().ok(), params)).await?;
-    let urls: Vec<Vec<String>> = list.iter().map(|m| [&m.peer_urls[..], &m.client_urls[..]].concat()).collect();
+    let is_own = |url: &&String| !is_shared_url(url, list.iter().map(|m| &m.client_urls));
+    let urls: Vec<Vec<String>> =
+        list.iter().map(|m| m.peer_urls.iter().chain(m.client_urls.iter().filter(is_own)).cloned().collect()).collect();
     let scheme = if params.endpoint.starts_with("https:") { Scheme::Https } else { Scheme::Http };
     let mut entered = client_urls(&entered, scheme).unwrap_or_default();
     match &seed {

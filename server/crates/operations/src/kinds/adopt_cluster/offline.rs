@@ -49,6 +49,7 @@ pub(super) async fn members(
             };
         }
     }
+    ListedMember::put_own_urls_first(&mut members);
     Ok((members, format!("{source} on {}", seed.host.name)))
 }
 

@@ -6,7 +6,7 @@ use crate::restoring;
 use crate::restoring::MemberRestore;
 use crate::restoring::inspect::{HostInspection, MemberHost};
 use quorate_domain::HostId;
-use quorate_domain::backups::snapshots::{RecoverySource, RescueParams, RevisionBump, Survivor};
+use quorate_domain::backups::snapshots::{RecoverySource, RescueParams, RevisionBump, Survivor, SurvivorState};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::plan::{Check, Verdict};
@@ -72,6 +72,19 @@ pub(super) fn member_check(
         MemberDisposition::Excluded(_, reason) => {
             let advice = "The member is stopped and its data is kept. Add it as a new member afterwards";
             Check::new("survivor", name, Verdict::Warn, format!("excluded: {reason}"), advice)
+        }
+        MemberDisposition::Unfenced(MemberHost { host, .. }, _)
+            if let Some(sign) = report.signs_of_life.get(&host.id)
+                && report.survivor(name).is_none_or(|survivor| survivor.state != SurvivorState::Stopped) =>
+        {
+            let message = format!("{} was declared powered off or isolated, but responds: {sign}", host.name);
+            Check::new(
+                "fenced",
+                name,
+                Verdict::Fail,
+                message,
+                "Power the host off, or restore the console's access so that it can verify that etcd is stopped",
+            )
         }
         MemberDisposition::Unfenced(member_host, reason) if declared_off(&member_host.host.id) => {
             let message = format!("{reason}; declared powered off or isolated");

@@ -4,10 +4,10 @@
 use super::voters;
 use crate::context::Planner;
 use crate::diagnosis::{LOG_LINES, log_lines};
-use crate::effect::ClusterTarget;
+use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
 use crate::membership::{self, host_of};
-use crate::quorum_probe::DECLARED_OFF_TIMEOUT;
+use crate::quorum_probe::HANDSHAKE_TIMEOUT;
 use crate::restoring::inspect::{MemberHost, inspect_host};
 use crate::restoring::{self};
 use crate::service;
@@ -29,7 +29,6 @@ use quorate_remote::{Command, JournalStart, releases, strip_host_prefix};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
-use tokio::time::timeout;
 
 const DEADLINE: Duration = Duration::from_secs(15);
 
@@ -51,6 +50,8 @@ pub(super) struct SurvivorReport {
     pub networks: BTreeMap<HostId, HostNetwork>,
     /// The hosts where an unfinished operation blocks the unit from starting, whether or not etcd is running.
     pub held: BTreeSet<HostId>,
+    /// The response of each host that the user declared powered off or isolated, but that responds.
+    pub signs_of_life: BTreeMap<HostId, String>,
     /// A majority responds, so no recovery is needed.
     pub has_quorum: bool,
     /// The members that each run a cluster of their own.
@@ -147,12 +148,22 @@ pub(super) async fn inspect_survivors(
     // The quorum probe and the connections to lost hosts usually wait until their timeouts, so run the probe and all
     // host inspections concurrently.
     let inspections = join_all(members().map(|(member, host)| {
-        inspect_member(planner, member, host.as_ref(), token, powered_off_names.contains(&member.name))
+        let is_declared_off = powered_off_names.contains(&member.name);
+        async move {
+            let target = MemberTarget { host: host.as_ref().map(|host| host.id.clone()), ..member.into() };
+            let sign =
+                if is_declared_off { Box::pin(planner.sign_of_life(&target, HANDSHAKE_TIMEOUT)).await } else { None };
+            let inspection =
+                inspect_member(planner, member, host.as_ref(), token, is_declared_off && sign.is_none()).await;
+            (target.host.zip(sign), inspection)
+        }
     }));
     let (probe, inspections) = tokio::join!(planner.probe_quorum(&target, &powered_off_names), inspections);
     let (mut survivors, mut archs, mut held) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
     let (mut member_hosts, mut networks) = (Vec::new(), BTreeMap::new());
-    for (member_host, (survivor, status)) in inspections {
+    let mut signs_of_life = BTreeMap::new();
+    for (sign, (member_host, (survivor, status))) in inspections {
+        signs_of_life.extend(sign);
         member_hosts.extend(member_host);
         if let (Some(host), Some(status)) = (&survivor.host, status) {
             archs.extend(status.arch.map(|arch| (host.clone(), arch)));
@@ -172,6 +183,7 @@ pub(super) async fn inspect_survivors(
         archs,
         networks,
         held,
+        signs_of_life,
         has_quorum: probe.majority.is_some(),
         standalone: probe.standalone,
         membership,
@@ -183,20 +195,9 @@ pub(super) async fn inspect_survivors(
 
 /// Tests reachability with a single command, so that an unreachable host causes only one timeout. Connecting is not
 /// enough, because a pooled connection can appear open after the host has gone down.
-async fn check_host_reachable(
-    planner: &Planner,
-    host: &HostId,
-    name: &str,
-    declared_off: bool,
-) -> Result<(), CallError> {
-    let run = async {
-        let connection = planner.connect(host, name).await?;
-        connection.run(Command::new(["true"]).deadline(DEADLINE)).await.map(drop).map_err(CallError::from)
-    };
-    if !declared_off {
-        return run.await;
-    }
-    timeout(DECLARED_OFF_TIMEOUT, run).await.unwrap_or_else(|_| Err("the host does not respond over SSH".into()))
+async fn check_host_reachable(planner: &Planner, host: &HostId, name: &str) -> Result<(), CallError> {
+    let connection = planner.connect(host, name).await?;
+    connection.run(Command::new(["true"]).deadline(DEADLINE)).await.map(drop).map_err(CallError::from)
 }
 
 /// Returns the host of each member. A host that was registered after the cluster's adoption is found by its address.
@@ -214,10 +215,13 @@ async fn inspect_member(
     member: &ClusterMemberRecord,
     host: Option<&HostSummary>,
     token: &str,
-    declared_off: bool,
+    is_silent: bool,
 ) -> (Option<MemberHost>, (Survivor, Option<SurvivorHostStatus>)) {
     let Some(host) = host else { return (None, inspect_survivor(planner, member, None, None).await) };
-    let unreachable = check_host_reachable(planner, &host.id, &member.name, declared_off).await.err();
+    let unreachable = match is_silent {
+        true => Some("the host does not respond over SSH".into()),
+        false => check_host_reachable(planner, &host.id, &member.name).await.err(),
+    };
     let inspection = match (&member.host, &unreachable) {
         (None, _) => Err("the etcd startup method was not detected when the cluster was adopted".into()),
         (Some(_), Some(cause)) => Err(cause.clone()),

@@ -60,6 +60,7 @@ fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
         archs,
         networks: Default::default(),
         held,
+        signs_of_life: Default::default(),
         has_quorum: false,
         standalone: Vec::new(),
         membership: Default::default(),

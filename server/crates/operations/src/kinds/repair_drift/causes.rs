@@ -29,7 +29,7 @@ pub(super) async fn actions(
         // Ownership has no rollback, because the previous state only kept etcd from starting.
         let step = match repair {
             Repair::Setting(name, value) => {
-                changes.push((*name, value.clone()));
+                changes.push((name.as_str(), value.clone()));
                 continue;
             }
             Repair::DataOwner => fix_data_ownership(config()?),

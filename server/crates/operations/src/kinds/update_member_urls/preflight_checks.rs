@@ -74,7 +74,10 @@ impl UrlPreflight {
 
 async fn peer_port_check(from: &ClusterMember, name: &str, to: &(String, u16)) -> Option<Check> {
     let connection = from.connection.as_ref()?;
-    let results = ports::probe(connection, std::slice::from_ref(to)).await.ok()?;
+    let results = match ports::probe(connection, std::slice::from_ref(to)).await {
+        Ok(results) => results,
+        Err(error) => return Some(Check::undecided("peer_port", from.name(), "the new peer port", error)),
+    };
     Some(preflight::port_check(&from.name(), name, to.1, results.first().copied()?))
 }
 

@@ -43,7 +43,7 @@ impl NewFile {
 
 impl Template {
     pub fn client_urls_for(&self, translation: &MemberTranslation) -> Vec<String> {
-        distinct(self.client_urls.iter().map(|url| translation.advertised(url)))
+        distinct(self.client_urls.iter().map(|url| translation.advertised(url)).chain(self.shared_urls.clone()))
     }
 
     /// The configuration of the new member.

@@ -34,6 +34,11 @@ pub(crate) async fn inspect_hosts(
     }
     let mut hosts = provision::load_hosts(planner, request.members).await?;
     hosts.iter_mut().for_each(|host| free_host_if_member_removed(context, host));
+    // A replacement can take over from a paused operation. The start decides whether the host is locked.
+    let is_replaced =
+        |id: &_| request.leaving.iter().any(|member| member.host.as_ref().is_some_and(|host| host.id == *id));
+    hosts.iter_mut().filter(|host| is_replaced(&host.id)).for_each(|host| host.operation = None);
+
     let mut joining = JoinPlan::new(context, &request, hosts);
     if context.record.members.iter().any(|member| member.layout.is_containerized()) {
         for (member, host) in request.members.iter_mut().zip(joining.hosts.clone()) {

@@ -4,13 +4,13 @@
 use super::JoinPlan;
 use crate::config::MemberConfig;
 use crate::context::Planner;
-use crate::effect::{Action, Condition, Effect, LaneLocation, MemberCall, MemberRef, Run};
+use crate::effect::{Action, Condition, Effect, LaneLocation, MemberCall, MemberRef};
 use crate::error::CallError;
 use crate::membership::{self, ClusterMember, PlanningContext};
 use crate::plan::{Lane, Step};
 use crate::restoring::settings;
 use crate::steps::ReversibleActions;
-use crate::steps::retire::{Retirement, set_aside_on_rollback};
+use crate::steps::retire::{Retirement, create_data_dir, set_aside_on_rollback};
 use quorate_domain::clusters::{ClusterMemberRecord, client_url};
 use quorate_domain::hosts::HostSummary;
 use std::path::Path;
@@ -31,25 +31,12 @@ impl ReturningMember {
             return start;
         }
         let (config, data_dir) = (&self.after, self.record.data_dir.as_str());
-        // The data directory itself can be lost, and etcd's user usually cannot create it.
-        let create = Run::new([
-            "install",
-            "-d",
-            "-m",
-            "0700",
-            "-o",
-            config.user.as_str(),
-            "-g",
-            config.group.as_str(),
-            data_dir,
-        ]);
-        let create = Action::from(create).unless(Condition::exists(data_dir));
         // Without this wait, a failed start would be reported only when the catch-up step times out.
         let wal_dir = settings::wal_dir(config).unwrap_or_else(|| format!("{data_dir}/member/wal"));
         let wait =
             Effect::Wait { condition: Condition::exists(&wal_dir), deadline_seconds: FIRST_START_TIMEOUT_SECONDS };
         ReversibleActions {
-            actions: [vec![create], start.actions, vec![Action::from(wait)]].concat(),
+            actions: [create_data_dir(config, data_dir), start.actions, vec![Action::from(wait)]].concat(),
             undo: start.undo,
         }
     }

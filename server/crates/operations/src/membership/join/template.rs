@@ -9,7 +9,7 @@ use crate::provision;
 use crate::steps::files::Ownership;
 use futures::future::join_all;
 use quorate_domain::MemberId;
-use quorate_domain::clusters::is_local_url;
+use quorate_domain::clusters::{is_local_url, is_shared_url};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::{check_address, split_url};
 use quorate_domain::operations::install::{BIN_DIR, InstallLayout};
@@ -38,6 +38,8 @@ pub(super) struct Template {
     /// The peer URL in the member list.
     pub peer_url: String,
     pub client_urls: Vec<String>,
+    /// The URLs of load balancers, which a new member advertises unchanged.
+    pub shared_urls: Vec<String>,
     pub data_dir: String,
     /// The setting values of the other members. A path that also occurs here is not specific to the template member, so
     /// it is not translated.
@@ -91,6 +93,9 @@ impl Template {
         let (member_ref, facts) = (member.member_ref(), member.host.as_ref().and_then(|host| host.facts.as_ref()));
         let recorded = member.record.as_ref().map(|record| record.data_dir.clone()).filter(|dir| !dir.is_empty());
         let data_dir = config.path("data-dir").or(recorded);
+        let is_shared =
+            |url: &String| is_shared_url(url, context.members.iter().map(|other| &other.listed.client_urls));
+        let (shared_urls, own_urls): (Vec<_>, Vec<_>) = member.listed.client_urls.iter().cloned().partition(is_shared);
         let template = Self {
             identity: Identity {
                 name: member_ref.name,
@@ -100,7 +105,8 @@ impl Template {
             },
             config: config.clone(),
             peer_url: member_ref.peer_url,
-            client_urls: distinct(std::iter::once(member_ref.client_url).chain(member.listed.client_urls.clone())),
+            client_urls: distinct(std::iter::once(member_ref.client_url).chain(own_urls)),
+            shared_urls,
             data_dir: data_dir
                 .ok_or_else(|| format!("{}: data-dir is not set", member.name()))?
                 .trim_end_matches('/')

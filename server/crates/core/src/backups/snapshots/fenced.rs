@@ -1,0 +1,54 @@
+//! Keeps the writes that excluded members took beside a recovered cluster. The finding `split_brain` lasts while such a
+//! snapshot is protected.
+
+use crate::audit::{AuditDraft, CONSOLE_ACTOR};
+use crate::backups::Backups;
+use crate::error::CoreError;
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin};
+use quorate_domain::json_u64::JsonU64;
+use quorate_operations::effect::FencedData;
+use std::fs::File;
+
+#[quorate_macros::boxed_futures]
+impl Backups {
+    /// Stores a fenced member's database, unless a snapshot from the same recovery already has its revisions.
+    pub(crate) async fn save_fenced_database(
+        &self,
+        data: &FencedData,
+        revisions: JsonU64,
+        file: File,
+    ) -> Result<Snapshot, CoreError> {
+        // The hosts of a site return together.
+        let _turn = self.snapshots.saving_fenced.lock().await;
+        let saved_revisions = |snapshot: &Snapshot| match &snapshot.origin {
+            SnapshotOrigin::Fenced { recovery, revisions } if *recovery == data.recovery => Some(*revisions),
+            _ => None,
+        };
+        let mut earlier = self.store.fenced_snapshots().await?;
+        earlier.retain(|snapshot| saved_revisions(snapshot).is_some());
+        if let Some(snapshot) = earlier.iter().find(|snapshot| saved_revisions(snapshot) >= Some(revisions)) {
+            return Ok(snapshot.clone());
+        }
+
+        let (row, cluster) = (self.preferred_vault().await?, self.clusters.load_cluster_record(&data.cluster).await?);
+        let origin = SnapshotOrigin::Fenced { recovery: data.recovery.clone(), revisions };
+        let record =
+            self.new_snapshot_record(&row.vault, cluster.name, self.now(), (CONSOLE_ACTOR.into(), origin)).await?;
+        let record = Snapshot {
+            roles_of: Some(cluster.id),
+            member: data.member.clone(),
+            version: Some(cluster.version),
+            protected: true,
+            ..record
+        };
+        let draft = AuditDraft::by_console("snapshot.take", &record.name).detail(data.recovery.as_str());
+        let snapshot = self.store_file(row, record, file, draft).await?;
+
+        let mut tx = self.store.begin().await?;
+        for superseded in earlier {
+            tx.protect_snapshot(&superseded.id, false).await?;
+        }
+        tx.commit().await?;
+        Ok(snapshot)
+    }
+}

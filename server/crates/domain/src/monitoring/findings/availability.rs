@@ -1,0 +1,122 @@
+//! Rules for outages and for members that are down. They read the members' verdicts.
+
+use super::rules::member_name;
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity, causes, fixes};
+use crate::clusters::verdict::VerdictState;
+use crate::clusters::{HealthReason, MemberRole, MemberView};
+use crate::operations::OperationKind;
+use crate::plural::{join_with_and, pluralize};
+use std::collections::BTreeSet;
+
+const CHECK_ROUTE: &str = "Check the firewalls, routes and certificates between the console and";
+
+pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
+    let view = observed.view;
+    let outage = outage_finding(observed);
+
+    // An outage describes its members. Only a cluster that still has a leader can lose another one.
+    let is_reported = |member: &&MemberView| {
+        outage.is_none() || (view.leader.is_some() && member.verdict.state != VerdictState::Unknown)
+    };
+    let members = view.members.iter().filter(is_reported).filter_map(|member| member_finding(observed, member));
+    outage.iter().cloned().chain(members).collect()
+}
+
+fn outage_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
+    let view = observed.view;
+    let silent_majority = view.silent_majority();
+    let (code, summary) = match view.health_reason() {
+        HealthReason::NoQuorum if silent_majority.is_some() => (Code::NoQuorum, "The reachable members have no quorum"),
+        HealthReason::NoQuorum => (Code::NoQuorum, "The cluster has no quorum, so writes and consistent reads fail"),
+        HealthReason::Unreachable => (Code::Unreachable, "The console cannot reach a quorum of the members"),
+        _ => return None,
+    };
+
+    let mut finding =
+        Finding::new(code, Severity::Critical, format!("{summary}: {}.", view.describe_reachable_voters()));
+    let silent: Vec<String> = view.members.iter().filter(|member| member.poll_failed()).map(member_name).collect();
+    if let Some(error) = view.members.iter().find_map(MemberView::connection_error) {
+        finding.add_sentence(&format!("No response from {} ({error}).", silent.join(", ")));
+    }
+
+    if let Some(witness) = view.following_voters().next().filter(|_| code == Code::Unreachable) {
+        finding.add_sentence(&format!(
+            "{} has a leader, so the cluster has quorum. {CHECK_ROUTE} the other members.",
+            witness.name
+        ));
+        return Some(finding);
+    }
+    if let Some(members) = silent_majority {
+        finding.add_sentence(&describe_silent_majority(observed, &members));
+    }
+    Some(match observed.diagnosis {
+        Some(diagnosis) => causes::diagnosed_outage_finding(&finding, view, diagnosis),
+        None => finding,
+    })
+}
+
+fn describe_silent_majority(observed: &ClusterObservation<'_>, members: &[&MemberView]) -> String {
+    let zone = |member: &&MemberView| {
+        observed.inspection?.zones.iter().find(|(id, _)| *id == member.id).map(|(_, zone)| zone.clone())
+    };
+    let zones = Vec::from_iter(members.iter().filter_map(zone).collect::<BTreeSet<_>>());
+    let zones = if zones.is_empty() { String::new() } else { format!(" (zone {})", zones.join(", ")) };
+
+    let names: Vec<String> = members.iter().copied().map(member_name).collect();
+    format!(
+        "{}{zones} may be down, or cut off and still serving clients. Check the hosts' power, and run etcdctl \
+         endpoint health from their network.",
+        join_with_and(&names)
+    )
+}
+
+fn member_finding(observed: &ClusterObservation<'_>, member: &MemberView) -> Option<Finding> {
+    let view = observed.view;
+    let warning = |code, evidence| Finding::new(code, Severity::Warning, evidence).with_subject(member_name(member));
+    let symptom = match member.connection_error() {
+        Some(error) if member.is_working_unreachable() => {
+            return Some(warning(
+                Code::MemberUnreachable,
+                format!("{} {CHECK_ROUTE} the member ({error}).", member.verdict.message()),
+            ));
+        }
+        Some(error) => format!("{} The member is unreachable ({error}).", member.verdict.message()),
+        None if view.leader.is_some() && member.status.is_some() && !member.is_healthy() => {
+            "The member responds but has no leader. Check its peer network.".to_owned()
+        }
+        None => return None,
+    };
+    let effect = match (member.role, view.working_tolerance().tolerated_failures()) {
+        (MemberRole::Learner, _) => "A learner does not affect quorum.".to_owned(),
+        (MemberRole::Voter, 0) => "One more failure stops writes.".to_owned(),
+        (MemberRole::Voter, spare) => format!("The cluster can lose {}.", pluralize(spare as u64, "more member")),
+    };
+
+    let diagnosis = observed.diagnosis.and_then(|diagnosis| diagnosis.member(&member_name(member)));
+    if let Some(finding) = diagnosis.and_then(|diagnosis| causes::member_down_finding(view, member, diagnosis, &effect))
+    {
+        return Some(finding);
+    }
+
+    let mut finding = warning(Code::MemberDown, symptom);
+    match diagnosis.filter(|diagnosis| !diagnosis.problem.is_empty()) {
+        Some(diagnosis) if diagnosis.host_unreachable => finding.add_sentence("Its host is unreachable too."),
+        Some(diagnosis) if diagnosis.host.is_some() => finding.add_sentence(&causes::describe_problem(diagnosis)),
+        _ => {}
+    }
+    finding.add_sentence(&effect);
+
+    Some(match member.verdict.state {
+        VerdictState::Away => {
+            let wait = pluralize(observed.thresholds.member_lost_minutes.into(), "minute");
+            finding.add_sentence(&format!("The host may be rebooting; the member counts as lost after {wait}."));
+            finding
+        }
+        _ if observed.diagnosis.is_none() && member.host.is_some() => finding,
+        VerdictState::Lost if member.role == MemberRole::Learner || member.name.is_empty() => {
+            finding.with_fix(fixes::remove(view, member.id))
+        }
+        VerdictState::Lost => finding.with_fix_needing_input(OperationKind::ReplaceMember),
+        _ => finding,
+    })
+}

@@ -1,0 +1,103 @@
+//! The operations that findings offer, with defaults for the parameters that a rule does not choose.
+
+use crate::MemberId;
+use crate::backups::snapshots::{RescueParams, RevisionBump};
+use crate::clusters::ClusterView;
+use crate::clusters::space::{DefragmentParams, ReclaimSpaceParams, RepairCorruptionParams};
+use crate::etcd::version::Version;
+use crate::operations::OperationParams as Params;
+use crate::operations::install::InstallMember;
+use crate::operations::membership::{
+    ClusterSettings, MemberParams, RemoveMemberParams, RepairParams, ReplaceMemberParams, SettingsParams, StartParams,
+};
+use crate::operations::tls::{RenewParams, TlsParams};
+use crate::operations::upgrade::UpgradeParams;
+
+pub(super) fn start(view: &ClusterView, members: Vec<String>) -> Params {
+    Params::StartMembers(StartParams { cluster: view.id.clone(), members })
+}
+
+pub(super) fn repair(view: &ClusterView, members: Vec<MemberId>) -> Params {
+    Params::RepairDrift(RepairParams { cluster: view.id.clone(), members, token: String::new() })
+}
+
+pub(super) fn remove(view: &ClusterView, member: MemberId) -> Params {
+    Params::RemoveMember(RemoveMemberParams { cluster: view.id.clone(), member, token: String::new() })
+}
+
+pub(super) fn replace(view: &ClusterView, member: MemberId, replacement: InstallMember) -> Params {
+    Params::ReplaceMember(ReplaceMemberParams {
+        cluster: view.id.clone(),
+        member,
+        replacement,
+        source: None,
+        download_url: String::new(),
+        open_firewall: false,
+        client_networks: Vec::new(),
+        allow_selinux_enforcing: false,
+        token: String::new(),
+    })
+}
+
+/// Only a person can declare a host powered off, so this takes no hosts.
+pub(super) fn recover(view: &ClusterView) -> Params {
+    Params::RescueCluster(RescueParams {
+        cluster: view.id.clone(),
+        source: None,
+        unfenced: Vec::new(),
+        excluded: Vec::new(),
+        urls: Vec::new(),
+        bump: RevisionBump::Calculated,
+        token: String::new(),
+    })
+}
+
+pub(super) fn repair_corruption(view: &ClusterView) -> Params {
+    Params::RepairCorruption(RepairCorruptionParams {
+        cluster: view.id.clone(),
+        members: Vec::new(),
+        source: None,
+        token: String::new(),
+    })
+}
+
+pub(super) fn reclaim_space(view: &ClusterView) -> Params {
+    Params::ReclaimSpace(ReclaimSpaceParams { cluster: view.id.clone() })
+}
+
+pub(super) fn defragment(view: &ClusterView) -> Params {
+    Params::Defragment(DefragmentParams { cluster: view.id.clone(), members: Vec::new() })
+}
+
+pub(super) fn renew_certificates(view: &ClusterView) -> Params {
+    Params::RenewCertificates(RenewParams {
+        cluster: view.id.clone(),
+        only_due: false,
+        lifetime_days: None,
+        token: String::new(),
+    })
+}
+
+pub(super) fn rotate_ca(view: &ClusterView) -> Params {
+    Params::RotateCa(TlsParams { cluster: view.id.clone(), token: String::new() })
+}
+
+pub(super) fn move_leader(view: &ClusterView, member: MemberId) -> Params {
+    Params::MoveLeader(MemberParams { cluster: view.id.clone(), member: Some(member) })
+}
+
+pub(super) fn edit_settings(view: &ClusterView, settings: ClusterSettings) -> Params {
+    Params::EditSettings(SettingsParams { cluster: view.id.clone(), settings, token: String::new() })
+}
+
+pub(super) fn upgrade(view: &ClusterView, version: Version) -> Params {
+    Params::UpgradeCluster(UpgradeParams {
+        cluster: view.id.clone(),
+        version,
+        via: None,
+        source: None,
+        download_url: String::new(),
+        ignore_client_checks: false,
+        token: String::new(),
+    })
+}

@@ -1,0 +1,69 @@
+//! Rules for data that exists in several versions: on diverged, cloned or fenced members.
+
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity, fixes};
+use crate::backups::snapshots::{Snapshot, SnapshotOrigin};
+use crate::clusters::consistency::ConsistencyReport;
+use crate::operations::OperationKind;
+use crate::plural::pluralize;
+use serde::{Deserialize, Serialize};
+
+/// The result of a hash comparison, or the reason why it decided nothing.
+pub type Comparison = Result<ConsistencyReport, String>;
+
+/// A member whose Raft streams are taken by another machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClonedMember {
+    pub member: String,
+    /// The sources of peer connections that belong to no member's host.
+    pub addresses: Vec<String>,
+}
+
+pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
+    let snapshots =
+        observed.fenced_snapshots.iter().filter(|snapshot| snapshot.cluster.as_ref() == Some(&observed.view.id));
+    let clone = observed.inspection.and_then(|inspection| inspection.cloned_member.as_ref());
+    snapshots
+        .filter_map(split_brain_finding)
+        .chain(divergence_finding(observed))
+        .chain(clone.map(clone_finding))
+        .collect()
+}
+
+fn divergence_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
+    let report = match observed.comparison? {
+        Ok(report) => report.has_difference().then_some(report)?,
+        Err(reason) => {
+            let evidence = format!("The members' data could not be compared. {reason}.");
+            return Some(Finding::new(Code::ConsistencyUnverified, Severity::Advice, evidence));
+        }
+    };
+
+    let evidence = format!("{}. The result of a read depends on the member.", report.summary());
+    let mut finding = Finding::new(Code::DataDivergence, Severity::Critical, evidence);
+    if report.trusts_majority() {
+        return Some(finding.with_fix(fixes::repair_corruption(observed.view)));
+    }
+    finding.add_sentence("No majority is known to have all writes. Choose the member whose data is kept (source).");
+    Some(finding.with_fix_needing_input(OperationKind::RepairCorruption))
+}
+
+fn split_brain_finding(snapshot: &Snapshot) -> Option<Finding> {
+    let SnapshotOrigin::Fenced { revisions, .. } = snapshot.origin else { return None };
+    let evidence = format!(
+        "The members that a quorum recovery excluded had {} that the recovered cluster lacks. The snapshot {} has the \
+         data of {}. Copy the keys that you need from it, then unprotect the snapshot to end this finding.",
+        pluralize(revisions.0, "revision"),
+        snapshot.name,
+        snapshot.member
+    );
+    Some(Finding::new(Code::SplitBrain, Severity::Critical, evidence))
+}
+
+fn clone_finding(ClonedMember { member, addresses }: &ClonedMember) -> Finding {
+    let addresses = addresses.join(" or ");
+    let evidence = format!(
+        "{addresses} is not a member, but makes peer connections and takes the Raft streams of {member}. It is probably \
+         a clone of that host, and can make the cluster lose writes. Stop and disable etcd on {addresses}."
+    );
+    Finding::new(Code::ClonedMember, Severity::Critical, evidence).with_subject(member)
+}

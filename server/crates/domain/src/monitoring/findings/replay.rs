@@ -1,0 +1,114 @@
+//! The input of the rules in a form that a support bundle can hold and a test can evaluate again.
+
+use super::{ClusterObservation, Comparison, Evaluation, Inspection, Investigation, Thresholds, evaluate};
+use crate::Timestamp;
+use crate::backups::snapshots::{BackupHealth, Snapshot};
+use crate::clusters::ClusterView;
+use crate::hosts::task::HostTask;
+use crate::keys::Key;
+use crate::monitoring::activity::{Activity, LinkQuality, MemberActivity};
+use crate::monitoring::diagnosis::{Diagnosis, MemberInput, Remedy, Tuning};
+use crate::monitoring::history::RecentMetrics;
+use crate::operations::{OperationKind, OperationSummary};
+use crate::redaction::HIDDEN;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// A [`ClusterObservation`] without key names and secrets.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RuleInput {
+    view: ClusterView,
+    recent: RecentMetrics,
+    backups: Option<BackupHealth>,
+    inspection: Option<Inspection>,
+    diagnosis: Option<Diagnosis>,
+    /// The parts of each member's diagnosis that its JSON omits.
+    hosts: Vec<(Option<MemberInput>, Option<Tuning>)>,
+    console_remedy: Option<Remedy>,
+    investigation: Investigation,
+    activity: Vec<(MemberActivity, Vec<LinkQuality>)>,
+    comparison: Option<Comparison>,
+    fenced_snapshots: Vec<Snapshot>,
+    operation: Option<OperationSummary>,
+    tasks: Vec<HostTask>,
+    thresholds: Thresholds,
+    now: Timestamp,
+}
+
+impl RuleInput {
+    pub fn redacted(observed: &ClusterObservation<'_>) -> Self {
+        let id = &observed.view.id;
+        let hosts = observed.diagnosis.iter().flat_map(|diagnosis| &diagnosis.members);
+        let samples = observed.investigation.latest.iter().flat_map(|activity| &activity.members);
+        let mut input = Self {
+            view: observed.view.clone(),
+            recent: observed.recent.clone(),
+            backups: observed.backups.cloned(),
+            inspection: observed.inspection.cloned(),
+            diagnosis: observed.diagnosis.cloned(),
+            hosts: hosts.map(|host| (host.input.as_deref().map(MemberInput::redacted), host.tuning)).collect(),
+            console_remedy: observed.diagnosis.and_then(|diagnosis| Some(diagnosis.console.as_ref()?.remedy.clone())),
+            investigation: observed.investigation.clone(),
+            activity: samples.map(|sample| (sample.clone(), sample.symptoms.links.clone())).collect(),
+            comparison: observed.comparison.cloned(),
+            fenced_snapshots: observed
+                .fenced_snapshots
+                .iter()
+                .filter(|snapshot| snapshot.cluster.as_ref() == Some(id))
+                .cloned()
+                .collect(),
+            operation: observed.operation.cloned(),
+            tasks: observed.tasks.iter().filter(|task| task.cluster == *id).cloned().collect(),
+            thresholds: *observed.thresholds,
+            now: observed.now,
+        };
+        input.hide_keys();
+        input
+    }
+
+    fn hide_keys(&mut self) {
+        let Investigation { suspects, space, last_writes, .. } = &mut self.investigation;
+        suspects.hide_keys();
+        last_writes.iter_mut().for_each(|finding| finding.hide_keys(|_| false));
+        for (prefix, _) in space.iter_mut().flat_map(|space| space.largest.iter_mut().chain(&mut space.most_written)) {
+            *prefix = Key(HIDDEN.into());
+        }
+
+        if let Some(operation) = &mut self.operation
+            && OperationKind::parse(&operation.kind).is_none_or(|kind| kind.properties().changes_keys)
+        {
+            [operation.title, operation.current, operation.reason] = [HIDDEN; 3].map(str::to_owned);
+        }
+    }
+
+    /// Applies the current rules: first those for causes to each host's inspection, then those for findings.
+    pub fn replay(mut self) -> Evaluation {
+        if let Some(diagnosis) = &mut self.diagnosis {
+            for (member, (input, tuning)) in diagnosis.members.iter_mut().zip(self.hosts) {
+                (member.causes, member.tuning) = (input.map(|input| input.causes()).unwrap_or_default(), tuning);
+            }
+            diagnosis.console.iter_mut().zip(self.console_remedy).for_each(|(cause, remedy)| cause.remedy = remedy);
+        }
+
+        let members = self.activity.into_iter().map(|(mut member, links)| {
+            member.symptoms.links = links;
+            member
+        });
+        self.investigation.latest = Some(Arc::new(Activity { members: members.collect(), ..Activity::default() }));
+
+        evaluate(&ClusterObservation {
+            view: &self.view,
+            recent: &self.recent,
+            backups: self.backups.as_ref(),
+            inspection: self.inspection.as_ref(),
+            diagnosis: self.diagnosis.as_ref(),
+            investigation: &self.investigation,
+            comparison: self.comparison.as_ref(),
+            fenced_snapshots: &self.fenced_snapshots,
+            operation: self.operation.as_ref(),
+            tasks: &self.tasks,
+            thresholds: &self.thresholds,
+            now: self.now,
+        })
+    }
+}

@@ -1,0 +1,167 @@
+//! Applies the table's policies to the findings of all rules: merges explanations into the findings that they explain,
+//! drops what is expected or redundant, and withholds fixes that another finding makes unsafe.
+
+use super::rules::member_name;
+use super::{ClusterObservation, Evaluation, Finding, FindingCode as Code, Input, explanations};
+use crate::clusters::MemberView;
+use crate::clusters::verdict::VerdictState;
+use crate::monitoring::diagnosis::CauseKind;
+use crate::operations::{OperationKind as Kind, OperationState};
+
+/// A member that stays down for longer is no longer between two crashes.
+const CRASH_RESTART_MILLIS: u64 = 20_000;
+
+pub(super) fn select(candidates: Vec<Finding>, observed: &ClusterObservation<'_>) -> Evaluation {
+    let mut findings = Vec::new();
+    for candidate in candidates {
+        merge(&mut findings, candidate, observed);
+    }
+
+    let situation = Situation::new(&findings, observed);
+    findings.retain(|finding| !situation.suppresses(finding.code));
+    for finding in &mut findings {
+        explanations::complete(finding, observed);
+    }
+    withhold_unsafe_replacements(&mut findings, observed);
+
+    let unevaluated = Code::ALL.iter().filter(|code| situation.suppresses(**code) || situation.lacks_input(**code));
+    Evaluation { findings, unevaluated_codes: unevaluated.copied().collect() }
+}
+
+struct Situation<'a> {
+    observed: &'a ClusterObservation<'a>,
+    present: Vec<Code>,
+    is_polled: bool,
+    has_outage: bool,
+    /// An operation that changes members proceeds as planned.
+    has_operation: bool,
+    is_outage_planned: bool,
+}
+
+impl<'a> Situation<'a> {
+    fn new(findings: &[Finding], observed: &'a ClusterObservation<'a>) -> Self {
+        let operation = observed.operation.filter(|operation| operation.state != OperationState::Stuck);
+        let kind =
+            operation.and_then(|operation| Kind::parse(&operation.kind)).filter(|kind| !kind.properties().changes_keys);
+        let stops_all = |kind: Kind| {
+            kind.properties().blocks_snapshots || matches!(kind, Kind::InstallCluster | Kind::UninstallCluster)
+        };
+        Self {
+            observed,
+            present: findings.iter().map(|finding| finding.code).collect(),
+            is_polled: observed.view.has_poll_result(),
+            has_outage: findings.iter().any(|finding| finding.code.policy().input == Input::Availability),
+            has_operation: kind.is_some(),
+            // With one or two voters, every restart stops writes.
+            is_outage_planned: kind.is_some_and(|kind| stops_all(kind) || observed.view.tolerance.voters <= 2),
+        }
+    }
+
+    fn suppresses(&self, code: Code) -> bool {
+        let policy = code.policy();
+        let is_expected = match policy.input {
+            Input::Availability => self.is_outage_planned,
+            _ => policy.is_planned && self.has_operation && !(code == Code::MemberDown && self.has_overdue_voter()),
+        };
+        is_expected || policy.hidden_by.iter().any(|other| self.present.contains(other))
+    }
+
+    /// No step keeps a voter down for as long as a reboot can take, but an operation can last for hours.
+    fn has_overdue_voter(&self) -> bool {
+        let ClusterObservation { view, thresholds, now, .. } = *self.observed;
+        let mut down_times = view.voters().filter_map(|member| member.verdict.down_since);
+        !self.is_outage_planned
+            && down_times.any(|since| now.since(since) >= u64::from(thresholds.member_lost_minutes) * 60_000)
+    }
+
+    fn lacks_input(&self, code: Code) -> bool {
+        let (observed, policy) = (self.observed, code.policy());
+        let is_missing = match policy.input {
+            Input::Backups => observed.backups.is_none(),
+            Input::Diagnosis => observed.diagnosis.is_none(),
+            Input::Inspection => observed.inspection.is_none(),
+            Input::Comparison => observed.comparison.is_none_or(Result::is_err),
+            Input::Polls | Input::Availability | Input::Metrics | Input::Activity | Input::Console => false,
+        };
+
+        // An outage fires one alert, and unreachable members report nothing that could resolve an older one.
+        let outlasts_outage = match policy.input {
+            Input::Availability => true,
+            Input::Console => self.is_outage_planned,
+            // A cluster that still has a leader can get worse.
+            _ => policy.always_alerts || (observed.view.leader.is_some() && self.present.contains(&code)),
+        };
+        !self.is_polled || is_missing || (self.has_outage && !outlasts_outage)
+    }
+}
+
+/// Adds a finding, unless it explains or repeats an earlier one.
+fn merge(findings: &mut Vec<Finding>, new: Finding, observed: &ClusterObservation<'_>) {
+    let is_related = |finding: &&mut Finding| match finding.code == new.code {
+        true => finding.subject == new.subject,
+        false => {
+            new.code.policy().explains.contains(&finding.code)
+                && (finding.subject.is_empty() || finding.subject == new.subject)
+        }
+    };
+    let Some(related) = findings.iter_mut().find(is_related) else { return findings.push(new) };
+
+    match related.code {
+        Code::MemberDown => explain_member_down(related, new, observed),
+        Code::MemberUnreachable => *related = new,
+        // etcd's histogram mixes all peers, so it can name the wrong member.
+        Code::SlowPeers => *related = new,
+        _ => {
+            related.add_evidence_of(&new);
+            if new.fix.is_some() {
+                (related.fix, related.fix_params) = (new.fix, new.fix_params);
+            }
+        }
+    }
+}
+
+fn explain_member_down(down: &mut Finding, explanation: Finding, observed: &ClusterObservation<'_>) {
+    let Some(member) = observed.view.members.iter().find(|member| member_name(member) == down.subject) else { return };
+    let diagnosis = observed.diagnosis.and_then(|diagnosis| diagnosis.member(&down.subject));
+
+    // A sample from before the host went silent explains nothing.
+    let is_gone = diagnosis.is_some_and(|diagnosis| diagnosis.host_unreachable)
+        || (member.verdict.state == VerdictState::Lost && down.cause.is_none());
+    if is_gone || !matches!(down.cause, None | Some(CauseKind::Unknown | CauseKind::Stopped)) {
+        return;
+    }
+
+    let is_brief = member.verdict.down_since.is_none_or(|since| observed.now.since(since) < CRASH_RESTART_MILLIS);
+    if explanation.code == Code::MemberFlapping && is_brief {
+        *down = explanation;
+    } else if down.fix.is_some() {
+        down.add_evidence_of(&explanation);
+    } else {
+        *down = Finding { code: Code::MemberDown, ..explanation };
+    }
+}
+
+fn withhold_unsafe_replacements(findings: &mut [Finding], observed: &ClusterObservation<'_>) {
+    let is_replaced = |member: &MemberView| {
+        findings.iter().any(|finding| finding.offers(Kind::ReplaceMember) && finding.subject == member.name)
+    };
+    let view = observed.view;
+    let reason = if !view.members.iter().any(is_replaced) {
+        return;
+    } else if observed.comparison.into_iter().flatten().any(|report| report.has_difference()) {
+        "A replacement could copy wrong data, so repair the difference between the other members first."
+    } else if !view.tolerance.has_quorum() {
+        "A replacement is possible once the console can reach a quorum."
+    } else if view.roster().member_add_requires_all_voters
+        && view.voters().any(|voter| !voter.is_healthy() && !is_replaced(voter))
+    {
+        "With this etcd version, a replacement removes every unavailable voter, so bring the others back first."
+    } else {
+        return;
+    };
+
+    for finding in findings.iter_mut().filter(|finding| finding.offers(Kind::ReplaceMember)) {
+        (finding.fix, finding.fix_params) = (None, None);
+        finding.add_sentence(reason);
+    }
+}

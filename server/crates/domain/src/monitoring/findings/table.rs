@@ -1,0 +1,262 @@
+//! The table of findings. A row has the API name, the title, the manual's section, the policy, and the condition,
+//! severity and fix for the manual's table. Among equally severe findings, earlier rows are listed first.
+
+use super::policy::Input::{Backups, Comparison, Console, Diagnosis, Inspection, Metrics};
+use super::policy::{ACTIVITY, OUTAGE, POLLS, Policy, from};
+use FindingCode as C;
+use serde::{Deserialize, Serialize};
+
+const UNAVAILABLE: &[C] = &[C::NoQuorum, C::Unreachable, C::MemberDown, C::MemberUnreachable];
+
+macro_rules! findings {
+    ($($code:ident = $name:literal, $title:literal, $section:literal, $policy:expr, $manual:expr;)+) => {
+        /// The rule that produced a finding.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+        #[serde(rename_all = "snake_case")]
+        pub enum FindingCode {
+            $(#[doc = $title] $code,)+
+        }
+
+        impl FindingCode {
+            pub const ALL: &[Self] = &[$(Self::$code),+];
+
+            /// The name in the API and in `/metrics`.
+            pub fn name(self) -> &'static str {
+                match self { $(Self::$code => $name,)+ }
+            }
+
+            /// The heading in the UI and in notifications.
+            pub fn title(self) -> &'static str {
+                match self { $(Self::$code => $title,)+ }
+            }
+
+            /// The section of the manual that explains the finding or its fix.
+            pub fn manual_section(self) -> &'static str {
+                match self { $(Self::$code => $section,)+ }
+            }
+
+            pub fn policy(self) -> &'static Policy {
+                match self { $(Self::$code => &const { $policy },)+ }
+            }
+
+            #[cfg(test)]
+            fn manual_columns(self) -> [&'static str; 3] {
+                match self { $(Self::$code => $manual,)+ }
+            }
+        }
+    };
+}
+
+findings! {
+    // The delay is longer than a leader election.
+    NoQuorum = "no_quorum", "No quorum", "disaster-recovery#recover-from-quorum-loss",
+        OUTAGE.escalates().delays(5, 3),
+        ["The reachable members have no leader, or too many members are stopped",
+         "Critical", "By [cause](#diagnosis); `rescue_cluster` only if no other fix restores quorum"];
+    Unreachable = "unreachable", "Cluster unreachable", "monitoring#health",
+        OUTAGE.part_of(C::NoQuorum).delays(10, 3),
+        ["The console cannot reach a quorum", "Critical", "As for `no_quorum`"];
+    Corrupt = "corrupt", "CORRUPT alarm", "maintenance#repair-corruption",
+        POLLS.delays(3, 3),
+        ["etcd has raised the `CORRUPT` alarm", "Critical", "`repair_corruption`"];
+    DataDivergence = "data_divergence", "Members' data differs", "maintenance#repair-corruption",
+        from(Comparison).hazard().explains(&[C::Corrupt]).delays(3, 3),
+        ["Members have [different data](maintenance.md#check-consistency)", "Critical", "`repair_corruption`"];
+    NoSpace = "no_space", "NOSPACE alarm", "maintenance#reclaim-space",
+        POLLS.delays(3, 3),
+        ["etcd has raised the `NOSPACE` alarm", "Critical", "`reclaim_space`"];
+    SplitBrain = "split_brain", "Split brain", "disaster-recovery#split-brain",
+        from(Backups).always_alerts().delays(3, 3),
+        ["A fenced member had writes that the recovered cluster lacks",
+         "Critical", "[Copy the keys back](disaster-recovery.md#split-brain)"];
+    Unfenced = "unfenced", "Host not fenced", "disaster-recovery#fenced-hosts",
+        POLLS.always_alerts().delays(3, 3),
+        ["A host that quorum recovery excluded may still run etcd", "Critical", "`finish_removal`"];
+    SplitCluster = "split_cluster", "Member serves another cluster", "troubleshooting#etcd-runs-but-the-member-does-not-join",
+        POLLS.planned().hazard().part_of(C::MemberDown).delays(3, 10),
+        ["The endpoint of a member or a former member serves another cluster",
+         "Critical", "`replace_member`; instructions for a former member"];
+    ClonedMember = "cloned_member", "Member runs twice", "troubleshooting#etcd-runs-but-the-member-does-not-join",
+        from(Inspection).hazard().delays(3, 60),
+        ["Another address takes a member's Raft streams", "Critical", "Stop the copy"];
+    // The delay is longer than a configuration tool needs between writing a file and restarting etcd.
+    UnsafeRestart = "unsafe_restart", "Restart not safe", "troubleshooting#a-plan-refuses-to-restart-a-member",
+        from(Diagnosis).planned().hazard().delays(30, 10),
+        ["A working member would harm the cluster, or not come back, at its next restart or boot",
+         "Critical; warning for a disabled unit", "`repair_drift`, or instructions"];
+    LoginFailed = "login_failed", "Login to etcd failed", "troubleshooting#clients-get-errors",
+        from(Diagnosis).planned().hazard().delays(3, 10),
+        ["etcd rejects the console's user or password", "Critical", ""];
+    // The delay is longer than a restart, and than the interval between host failures in one power outage.
+    MemberDown = "member_down", "Member down", "troubleshooting",
+        POLLS.planned().escalates().delays(20, 10),
+        ["A member is silent or has no leader",
+         "Warning; critical with `force-new-cluster`", "By cause. If it is [lost](#verdicts): `replace_member`, or `remove_member` for a learner"];
+    // If the member fails, `member_down` fires before this alert resolves.
+    MemberUnreachable = "member_unreachable", "Member unreachable from the console", "monitoring#verdicts",
+        POLLS.planned().hidden_by(&[C::Unreachable]).delays(15, 30),
+        ["A member works according to its peers, but the console cannot reach it",
+         "Warning", "Check the console's route"];
+    // Several samples have already confirmed the findings about activity.
+    MemberFlapping = "member_flapping", "Member keeps crashing", "activity#findings",
+        ACTIVITY.explains(UNAVAILABLE).part_of(C::MemberDown).delays(0, 60),
+        ["etcd crashed twice in an hour, without a reboot", "Warning", "Correct the quoted error"];
+    StalledHost = "stalled_host", "Host stalled", "activity#findings",
+        ACTIVITY.explains(UNAVAILABLE).delays(15, 120),
+        ["The host pauses, or etcd is suspended, throttled, swapped out or waiting for a CPU",
+         "Warning", "Stop the named process, or check the hypervisor"];
+    ConnectionLeak = "connection_leak", "Too many connections", "activity#findings",
+        ACTIVITY.explains(UNAVAILABLE).delays(15, 120),
+        ["One client holds 1,000 connections, or a member has 80% of those that its descriptor limit allows",
+         "Warning", "Restart the client"];
+    ExpensiveRequests = "expensive_requests", "Expensive requests", "activity#findings",
+        ACTIVITY.delays(15, 120),
+        ["A member serves 5 MiB, 5,000 reads or 5 logins per second, or repeated scans of 10,000 keys",
+         "Warning", "Make the client read in pages, cache, watch, or keep its token"];
+    RunawayWrites = "runaway_writes", "Runaway writes", "activity#findings",
+        ACTIVITY.delays(15, 120),
+        ["5 MiB or 5,000 writes per second, or enough to fill the quota in ten minutes",
+         "Warning", "Stop or limit the client"];
+    WatchLeak = "watch_leak", "Leaked watches", "activity#findings",
+        ACTIVITY.delays(15, 120),
+        ["A member has 10,000 watchers or streams, or a client does not read its events",
+         "Warning", "Restart the client"];
+    LeaseLeak = "lease_leak", "Too many leases", "activity#findings",
+        ACTIVITY.delays(15, 120),
+        ["The cluster has 10,000 leases", "Warning", "Make the client reuse or revoke leases"];
+    RejectedClients = "rejected_clients", "Clients rejected", "activity#findings",
+        ACTIVITY.dismissible().hidden_by(&[C::LoginFailed]).delays(15, 120),
+        ["Ten TLS errors from one address, or ten wrong passwords for one user, in a minute",
+         "Warning", "Correct the client's certificate or password"];
+    PeerLinkDown = "peer_link_down", "Peer link down", "troubleshooting#network-faults",
+        ACTIVITY.delays(15, 120),
+        ["Two healthy members cannot reach each other",
+         "Warning", "See [Network faults](troubleshooting.md#network-faults)"];
+    CompactionDisabled = "compaction_disabled", "History is not compacted", "activity#findings",
+        ACTIVITY.dismissible().delays(600, 10),
+        ["History filled most of the quota, and neither etcd nor Kubernetes compacts it", "Warning", "`edit_settings`"];
+    // The user who started the operation may be about to retry it.
+    OperationPaused = "operation_paused", "Operation paused", "operations#states",
+        from(Console).delays(30, 10),
+        ["An operation is paused, or waits for a confirmation",
+         "Warning; advice for the first 15 minutes of waiting", ""];
+    FrequentElections = "frequent_elections", "Frequent leader elections", "monitoring#findings",
+        from(Metrics).delays(15, 60),
+        ["4 elections in an hour, apart from those of operations, maintenance windows and reboots", "Warning", ""];
+    QuotaUsage = "quota_usage", "Database near its quota", "maintenance#reclaim-space",
+        from(Metrics).hidden_by(&[C::NoSpace]).delays(15, 60),
+        ["A database uses 75% of its quota, or will be full within 4 hours",
+         "Warning; critical from 85%", "`reclaim_space`"];
+    LowDisk = "low_disk", "Low disk space", "monitoring#findings",
+        from(Inspection).delays(15, 60),
+        ["A data disk has less than 10% free, unless that is still 20 GiB and twice the database size",
+         "Warning; critical below 256 MiB", ""];
+    SlowFsync = "slow_fsync", "Slow WAL fsync", "monitoring#findings",
+        from(Metrics).planned().delays(300, 300),
+        ["WAL fsync p99 above 500 ms", "Warning; critical above twice the threshold", ""];
+    SlowCommit = "slow_commit", "Slow backend commit", "monitoring#findings",
+        from(Metrics).planned().delays(300, 300),
+        ["Backend commit p99 above 250 ms", "Warning", ""];
+    SlowPeers = "slow_peers", "Slow peer network", "monitoring#findings",
+        from(Metrics).planned().delays(300, 300),
+        ["Peer round trip p99 above 150 ms", "Warning", ""];
+    MetricsUnavailable = "metrics_unavailable", "Metrics unavailable", "metrics#metrics-url",
+        from(Metrics).planned().dismissible().delays(600, 10),
+        ["A member responds, but its [`/metrics`](metrics.md#metrics-url) cannot be read", "Warning", ""];
+    CertificateExpiry = "certificate_expiry", "Certificate expiry", "tls#renew-certificates",
+        from(Inspection).delays(15, 60),
+        ["A certificate or CA expires within 30 days",
+         "Warning; critical within 7 days", "`renew_certificates` if the console has the CA key, `rotate_ca`"];
+    BackupFailed = "backup_failed", "Snapshot failed", "backups#take-a-snapshot",
+        from(Backups).delays(3, 3),
+        ["The latest snapshot failed", "Warning; critical once a snapshot is overdue", ""];
+    BackupOverdue = "backup_overdue", "Snapshot overdue", "backups#schedules-and-retention",
+        from(Backups).part_of(C::BackupFailed).delays(3, 3),
+        ["A scheduled snapshot is an hour late", "Critical", ""];
+    DrillFailed = "drill_failed", "Restore drill failed", "backups#restore-drills",
+        from(Backups).delays(3, 3),
+        ["The latest restore drill failed", "Warning", ""];
+    DrillOverdue = "drill_overdue", "Restore drill overdue", "backups#restore-drills",
+        from(Backups).part_of(C::DrillFailed).delays(3, 3),
+        ["A restore drill is 6 hours late", "Warning", ""];
+    // After a console restart, the lag needs a minute to reach its threshold again.
+    ContinuousBackupLag = "continuous_backup_lag", "Continuous backup lag", "point-in-time",
+        POLLS.delays(15, 90),
+        ["The [continuous backup](point-in-time.md) is 1 minute behind", "Warning; critical after 15 minutes", ""];
+    ContinuousBackupGap = "continuous_backup_gap", "Gap in continuous backup", "point-in-time",
+        POLLS.delays(3, 3),
+        ["A gap in the log was found in the last 24 hours", "Warning", ""];
+    ContinuousBackupInvalid = "continuous_backup_invalid", "Continuous backup failed verification", "point-in-time",
+        POLLS.delays(3, 3),
+        ["A log segment is missing, damaged or contradicts a base snapshot", "Critical", ""];
+    // The delay outlasts one retry.
+    ContinuousBackupMaintenance = "continuous_backup_maintenance", "Continuous backup maintenance failed", "point-in-time",
+        POLLS.delays(900, 90),
+        ["A base snapshot, a verification or a deletion of expired files failed", "Warning", ""];
+    // Ten minutes leave time to set up a cluster that was just adopted.
+    NotRestorable = "not_restorable", "Restore not available", "clusters#available-operations",
+        from(Inspection).dismissible().delays(600, 10),
+        ["The console could not restore a snapshot in place", "Warning; advice if no member has a registered host", ""];
+    EphemeralData = "ephemeral_data", "Data not on a volume", "containers#data-without-a-volume",
+        from(Inspection).dismissible().delays(600, 10),
+        ["A container's [data is not on a volume](containers.md#data-without-a-volume)", "Warning", ""];
+    ZoneRisk = "zone_risk", "Quorum depends on one zone", "monitoring#findings",
+        from(Inspection).dismissible().delays(600, 10),
+        ["Every voter's host has a `zone` label, and losing one zone loses quorum", "Warning", ""];
+    NoBackup = "no_backup", "No snapshot schedule", "backups#schedules-and-retention",
+        from(Backups).dismissible().delays(600, 10),
+        ["No snapshot schedule is active", "Advice", "**Schedule daily snapshots**"];
+    ConsistencyUnverified = "consistency_unverified", "Consistency not verified", "maintenance#check-consistency",
+        from(Comparison).dismissible().delays(600, 10),
+        ["The last hash comparison was incomplete", "Advice", ""];
+    Fragmentation = "fragmentation", "Database fragmented", "maintenance#defragment",
+        POLLS.dismissible().hidden_by(&[C::NoSpace]).delays(600, 10),
+        ["50% of a database, and at least 100 MiB, is free pages", "Advice", "`defragment`"];
+    Drift = "drift", "Configuration drift", "clusters#change-settings",
+        from(Inspection).planned().dismissible().delays(600, 10),
+        ["A member's configuration differs from the expected one", "Advice", "`repair_drift`"];
+    PendingChange = "pending_change", "Change at next start", "monitoring#diagnosis",
+        from(Diagnosis).planned().delays(600, 10),
+        ["A member's settings or version would change at its next start",
+         "Warning for names, URLs, paths, minor versions and an undecided [trial start](#trial-start); otherwise advice", ""];
+    VersionIssues = "version_issues", "Known issues in this etcd version", "upgrades",
+        POLLS.dismissible().delays(600, 10),
+        ["The etcd version has a known serious issue", "Advice; warning if it can lose data", "`upgrade_cluster`"];
+    JobStopped = "job_stopped", "Background job stopped", "alerts#console-metrics",
+        from(Console).delays(120, 60),
+        ["A background job of the console failed in its last run, or has been running for 30 minutes", "Warning", ""];
+    ChannelFailing = "channel_failing", "Notification channel failing", "alerts#delivery",
+        from(Console).delays(120, 60),
+        ["The last delivery or test of a [channel](alerts.md#delivery) failed for at least one recipient",
+         "Warning", ""];
+    ConsoleBackupFailed = "console_backup_failed", "Console backup failed", "backups#console-backups",
+        from(Console).delays(3, 3),
+        ["The latest console backup failed", "Warning", ""];
+}
+
+/// `INSTA_UPDATE=always` rewrites the table.
+#[test]
+fn manual_has_the_generated_table_of_findings() {
+    const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/monitoring.md");
+    const HEADER: &str = "| Code | Condition | Severity | Fix | Alert after |\n|---|---|---|---|---|";
+    let row = |code: &C| {
+        let [condition, severity, fix] = code.manual_columns();
+        let delay = match code.policy().fire_seconds {
+            _ if severity == "Advice" => String::new(),
+            seconds @ 0..60 => format!("{seconds} s"),
+            seconds => format!("{} min", seconds / 60),
+        };
+        let mark = if code.policy().is_dismissible { " †" } else { "" };
+        format!("\n| `{}`{mark} | {condition} | {severity} | {fix} | {delay} |", code.name())
+    };
+
+    let page = std::fs::read_to_string(PATH).unwrap();
+    let (before, rest) = page.split_once(HEADER).unwrap();
+    let rows: String = C::ALL.iter().map(row).collect();
+    let generated = format!("{before}{HEADER}{rows}{}", &rest[rest.find("\n\n").unwrap()..]);
+    if std::env::var("INSTA_UPDATE").is_ok_and(|mode| mode == "always") {
+        return std::fs::write(PATH, generated).unwrap();
+    }
+    assert!(page == generated, "run this test with INSTA_UPDATE=always");
+}
