@@ -39,8 +39,9 @@ async fn no_quorum_alert_fires_and_resolves_once_despite_a_console_crash() {
     until(TIMEOUT, "the webhook is called", async || !receiver.bodies().is_empty()).await;
     // A delivery that the console has not recorded yet is repeated after a crash.
     app.wait_for("/notification-channels", |channels| channels[0]["pending"] == 0).await;
-    let firing = app.get("/alerts").await;
-    assert_eq!(firing[0]["finding"]["fix"], "rescue_cluster", "{firing}");
+    // The alert gets its fix with the diagnosis.
+    let firing = app.wait_for("/alerts", |alerts| alerts[0]["finding"]["fix"] == "rescue_cluster").await;
+    assert!(firing[0]["finding"]["fix_params"].is_null(), "only a person can declare a host off: {firing}");
 
     app.restart().await;
     assert_eq!(app.get("/alerts").await, firing);

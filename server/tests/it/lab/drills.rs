@@ -63,7 +63,10 @@ impl LabCluster {
     }
 
     async fn assert_no_drill_artifacts(&self, index: usize) {
-        assert_eq!(self.exec(index, LIST_DRILL_ARTIFACTS).await, "", "on {}", self.host(index).name);
+        // The inspection after an install runs a trial start, which has a scratch directory of its own.
+        let listing = self.exec(index, LIST_DRILL_ARTIFACTS).await;
+        let artifact = listing.lines().find(|line| !line.contains("quorate-trial"));
+        assert_eq!(artifact, None, "on {}", self.host(index).name);
     }
 
     /// Returns the member's PID, restart count and unit state.

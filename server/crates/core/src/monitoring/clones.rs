@@ -3,8 +3,7 @@
 
 use super::Monitoring;
 use crate::error::CoreError;
-use quorate_domain::clusters::verdict::VerdictState;
-use quorate_domain::clusters::{ClusterRecord, ClusterView};
+use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberView};
 use quorate_domain::monitoring::findings::{ClonedMember, Inspection};
 use quorate_domain::names::split_url;
 use quorate_remote::JournalStart;
@@ -16,6 +15,8 @@ const TAKEOVERS: JournalStart =
     JournalStart::Matching { pattern: "closed (an existing )?TCP streaming connection", seconds: 20, lines: 100 };
 /// A reconnecting member causes two. Competitors cause several each second.
 const MIN_TAKEOVERS: usize = 20;
+/// By then, the peers' metrics no longer include the last messages of the original.
+const MIN_DOWN_MILLIS: u64 = 15_000;
 
 /// The addresses in the output of `host_figures.sh`.
 pub(super) fn peer_addresses(output: &str) -> Vec<String> {
@@ -51,11 +52,12 @@ impl Monitoring {
         };
 
         // The competition often ends with a crash of the original.
-        if let Some(member) = view
-            .members
-            .iter()
-            .find(|member| member.verdict.state == VerdictState::Broken && !member.verdict.witnesses.is_empty())
-        {
+        let is_heard_while_stopped = |member: &&MemberView| {
+            let has_lasted =
+                member.verdict.down_since.is_some_and(|since| view.taken_at.since(since) >= MIN_DOWN_MILLIS);
+            has_lasted && member.is_stopped(view.taken_at) && !member.verdict.witnesses.is_empty()
+        };
+        if let Some(member) = view.members.iter().find(is_heard_while_stopped) {
             result.cloned_member = Some(ClonedMember { member: member.name.clone(), addresses: unknown });
             return Ok(());
         }

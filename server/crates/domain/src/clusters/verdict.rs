@@ -108,7 +108,7 @@ impl ClusterView {
 
         // The host outranks the peers, because a member in a crash loop sends a few messages at each start.
         if member.is_stopped(now) || assessment.broken.contains(&member.name) {
-            let witnesses = reports.iter().filter(|(_, report)| report.received && report.connected);
+            let witnesses = reports.iter().filter(|(_, report)| report.received);
             return MemberVerdict {
                 witnesses: witnesses.map(|(witness, _)| witness.name.clone()).collect(),
                 ..down(VerdictState::Broken)
@@ -202,7 +202,7 @@ impl MemberView {
     }
 
     /// Whether the member's host has just reported that etcd is not running.
-    pub(super) fn is_stopped(&self, now: Timestamp) -> bool {
+    pub fn is_stopped(&self, now: Timestamp) -> bool {
         let unit = self.unit.as_ref().filter(|unit| now.since(unit.taken_at) < MAX_UNIT_AGE_MILLIS);
         self.poll_failed() && unit.is_some_and(|unit| matches!(unit.active.as_str(), "inactive" | "failed"))
     }

@@ -149,6 +149,11 @@ impl Finding {
         }
     }
 
+    fn withhold_fix(&mut self, reason: &str) {
+        (self.fix, self.fix_params) = (None, None);
+        self.add_sentence(reason);
+    }
+
     fn offers(&self, kind: OperationKind) -> bool {
         self.fix.as_deref() == Some(kind.name())
     }

@@ -79,11 +79,8 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
     let mut relocation = relocation::relocate(&record, &mut params, &mut report)?;
     relocation.plan_certificates(planner, &params, &report).await;
 
-    // Each committed entry that is only in the survivor's WAL can add a revision.
-    let wal = report.member_data(source_host(&source)).filter(|_| matches!(source, RecoverySource::Survivor { .. }));
-    let unapplied = wal.and_then(|data| data.commit?.0.checked_sub(data.consistent_index?.0)).unwrap_or(0);
     // A database that never had a key stores no revision.
-    let recovered_revision = Some(JsonU64(source_revision.map_or(1, |revision| revision.0) + unapplied));
+    let recovered_revision = source_revision.or(Some(JsonU64(1)));
     Ok(Plan { recovered_revision, ..build_plan(&record, &params, &source, &report, &inputs, &relocation)? })
 }
 

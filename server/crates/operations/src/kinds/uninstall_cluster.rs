@@ -106,6 +106,13 @@ fn build_plan(
                 .into(),
         ];
     }
+    let unverified = member_hosts.iter().filter(|host| host.host_access.is_ok() && host.member_list.is_none());
+    warnings.extend(unverified.map(|host| {
+        format!(
+            "etcd on {} did not respond, so it is not verified that it still belongs to this cluster.",
+            host.host.name
+        )
+    }));
     steps.extend((!keys.is_empty()).then(|| Step::new("delete_keys", "Delete the members' private TLS keys", keys)));
     steps.push(Step::new("forget", "Remove the cluster from the console", vec![Lane::new(cluster, unregister)]));
     Ok(Plan {

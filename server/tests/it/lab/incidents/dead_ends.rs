@@ -186,8 +186,10 @@ async fn soak_cloned_host_is_named() {
     lab.heal(cluster.host(3)).await;
     stop_and_clone().await;
     let writer = cluster.start_writer();
-    tokio::time::sleep(Duration::from_secs(25)).await;
-    assert_eq!(json!(cluster.diagnose().await).find_by("code", "cloned_member"), &finding);
+    // The takeovers must age out of the inspected part of the log.
+    tokio::time::sleep(Duration::from_secs(35)).await;
+    let findings = cluster.diagnose().await;
+    assert!(findings.contains(&finding) && findings.iter().all(|finding| finding["fix"].is_null()), "{findings:#?}");
 
     cluster.exec(3, "systemctl stop etcd").await;
     cluster.exec(original, "systemctl start --no-block etcd").await;

@@ -59,10 +59,13 @@ async fn soak_working_members_behind_a_broken_route_are_neither_replaced_nor_rec
     assert!(text(&findings.find_by("code", "unreachable")["evidence"]).contains("the cluster has quorum"));
 
     for index in [leader, follower] {
-        cluster.env.lab.kill(cluster.host(index)).await;
+        cluster.exec(index, "systemctl stop etcd").await;
     }
     cluster.wait_for_alert("no_quorum").await;
-    join_all([leader, follower].map(|index| cluster.env.lab.start(cluster.host(index)))).await;
+    for index in [leader, follower] {
+        cluster.reconnect_to_console(index).await;
+        cluster.exec(index, "systemctl start etcd").await;
+    }
     cluster.assert_has_all_writes(&writer).await;
 }
 
@@ -133,7 +136,7 @@ async fn soak_replacement_keeps_a_member_that_came_back_after_the_review() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_site_that_is_cut_off_is_not_declared_off_and_its_writes_survive_a_recovery() {
     let env = LabEnv::with_login(5, logins::SUDO, &[("QUORATE_ETCD_DOWNLOAD_URL", MIRROR_URL)]).await;
-env.lab.build_layout(CURRENT_LAYOUT, 5).await;
+    env.lab.build_layout(CURRENT_LAYOUT, 5).await;
     for (id, zone) in env.host_ids.iter().zip(["a", "a", "b", "b", "b"]) {
         assert!(env.app.try_put(&format!("/hosts/{id}/labels"), json!([format!("zone={zone}")])).await.0.is_success());
     }

@@ -44,9 +44,11 @@ fn outage_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
             "{} has a leader, so the cluster has quorum. {CHECK_ROUTE} the other members.",
             witness.name
         ));
-        return Some(finding);
-    }
-    if let Some(members) = silent_majority {
+        let mut inspected = observed.diagnosis.iter().flat_map(|diagnosis| &diagnosis.members);
+        if inspected.all(|member| member.blockers().next().is_none()) {
+            return Some(finding);
+        }
+    } else if let Some(members) = silent_majority {
         finding.add_sentence(&describe_silent_majority(observed, &members));
     }
     Some(match observed.diagnosis {
@@ -73,8 +75,12 @@ fn describe_silent_majority(observed: &ClusterObservation<'_>, members: &[&Membe
 fn member_finding(observed: &ClusterObservation<'_>, member: &MemberView) -> Option<Finding> {
     let view = observed.view;
     let warning = |code, evidence| Finding::new(code, Severity::Warning, evidence).with_subject(member_name(member));
+    let diagnosis = observed.diagnosis.and_then(|diagnosis| diagnosis.member(&member_name(member)));
+
+    // A fault such as an expired certificate locks out all clients, not only the console.
+    let has_known_fault = diagnosis.is_some_and(|diagnosis| diagnosis.is_up() && diagnosis.blockers().next().is_some());
     let symptom = match member.connection_error() {
-        Some(error) if member.is_working_unreachable() => {
+        Some(error) if member.is_working_unreachable() && !has_known_fault => {
             return Some(warning(
                 Code::MemberUnreachable,
                 format!("{} {CHECK_ROUTE} the member ({error}).", member.verdict.message()),
@@ -92,7 +98,6 @@ fn member_finding(observed: &ClusterObservation<'_>, member: &MemberView) -> Opt
         (MemberRole::Voter, spare) => format!("The cluster can lose {}.", pluralize(spare as u64, "more member")),
     };
 
-    let diagnosis = observed.diagnosis.and_then(|diagnosis| diagnosis.member(&member_name(member)));
     if let Some(finding) = diagnosis.and_then(|diagnosis| causes::member_down_finding(view, member, diagnosis, &effect))
     {
         return Some(finding);

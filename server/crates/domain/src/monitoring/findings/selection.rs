@@ -22,6 +22,7 @@ pub(super) fn select(candidates: Vec<Finding>, observed: &ClusterObservation<'_>
     for finding in &mut findings {
         explanations::complete(finding, observed);
     }
+    withhold_start_beside_a_clone(&mut findings);
     withhold_unsafe_replacements(&mut findings, observed);
 
     let unevaluated = Code::ALL.iter().filter(|code| situation.suppresses(**code) || situation.lacks_input(**code));
@@ -141,6 +142,15 @@ fn explain_member_down(down: &mut Finding, explanation: Finding, observed: &Clus
     }
 }
 
+fn withhold_start_beside_a_clone(findings: &mut [Finding]) {
+    let Some(clone) = findings.iter().find(|finding| finding.code == Code::ClonedMember).cloned() else { return };
+    for finding in
+        findings.iter_mut().filter(|finding| finding.subject == clone.subject && finding.offers(Kind::StartMembers))
+    {
+        finding.withhold_fix("Stop its clone before you start it.");
+    }
+}
+
 fn withhold_unsafe_replacements(findings: &mut [Finding], observed: &ClusterObservation<'_>) {
     let is_replaced = |member: &MemberView| {
         findings.iter().any(|finding| finding.offers(Kind::ReplaceMember) && finding.subject == member.name)
@@ -161,7 +171,6 @@ fn withhold_unsafe_replacements(findings: &mut [Finding], observed: &ClusterObse
     };
 
     for finding in findings.iter_mut().filter(|finding| finding.offers(Kind::ReplaceMember)) {
-        (finding.fix, finding.fix_params) = (None, None);
-        finding.add_sentence(reason);
+        finding.withhold_fix(reason);
     }
 }

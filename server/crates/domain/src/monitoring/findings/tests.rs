@@ -438,3 +438,16 @@ fn diverged_data_needs_a_choice_without_a_majority_and_withholds_replacements() 
         cluster.evaluate().findings.into_iter().map(|finding| (finding.fix, finding.fix_params)).collect();
     assert_eq!(fixes, [(None, None), (Some("repair_corruption".into()), None)]);
 }
+
+#[test]
+fn fault_that_locks_clients_out_of_a_working_member_keeps_its_fix() {
+    let mut cluster = SimulatedCluster::new();
+    cluster.set_responding(2);
+    cluster.view.members[2].verdict.state = crate::clusters::verdict::VerdictState::WorkingUnreachable;
+    assert_eq!(cluster.only_finding().code, Code::MemberUnreachable);
+
+    let causes = vec![Cause::new(CauseKind::CertificateExpired, "expired", Remedy::Renew)];
+    cluster.diagnosis.members =
+        vec![MemberDiagnosis { member: "m3".into(), running: true, causes, ..Default::default() }];
+    assert_eq!(cluster.only_finding().fix.as_deref(), Some("renew_certificates"));
+}
