@@ -191,11 +191,11 @@ async fn soak_cloned_host_is_named() {
     let findings = cluster.diagnose().await;
     assert!(findings.contains(&finding) && findings.iter().all(|finding| finding["fix"].is_null()), "{findings:#?}");
 
+    // A new leader does not know what the clone acknowledged, so the original can catch up.
     cluster.exec(3, "systemctl stop etcd").await;
-    cluster.exec(original, "systemctl start --no-block etcd").await;
-    let mut params = cluster.wait_for_finding(|finding| finding["fix"] == "replace_member").await["fix_params"].clone();
-    params["download_url"] = MIRROR_URL.into();
-    cluster.run("replace_member", params).await;
+    cluster.exec(leader, "systemctl restart etcd").await;
+    cluster.exec(original, "systemctl start etcd").await;
+    cluster.wait_healthy(3).await;
     assert_eq!(cluster.diagnose().await, [] as [Value; 0]);
     cluster.assert_has_all_writes(&writer).await;
 }
