@@ -83,7 +83,7 @@ async fn soak_add_member_pauses_while_the_former_leader_is_down() {
     let power_off = async |cluster: &LabCluster| cluster.env.lab.kill(&leader).await;
     let add = cluster.add_member_params(3);
     let operation = cluster.interrupt_before_step("add_member", add, &format!("add_{}", spare.name), power_off).await;
-    cluster.assert_paused(&operation, "before 3.5.30").await;
+    cluster.assert_paused(&operation, &format!("returned no hash ({}:", leader.name)).await;
     cluster.wait_for_voters(2, 3).await;
     assert!(cluster.member(spare).await.is_none());
     cluster.env.lab.start(&leader).await;
