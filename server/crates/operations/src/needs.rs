@@ -8,7 +8,6 @@ use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, Memb
 use crate::error::CallError;
 use crate::observe::LOOPBACK;
 use crate::plan::{Lane, Plan};
-use crate::provision::forwarding_error;
 use crate::steps::restore::RESTORE_SCRIPT;
 use crate::{durability, restoring, service};
 use futures::future::join_all;
@@ -16,7 +15,7 @@ use quorate_domain::HostId;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::plan::{Check, Verdict};
-use quorate_remote::{Command, Host};
+use quorate_remote::{Command, Host, RemoteError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -165,13 +164,14 @@ impl Planner {
 
         // With bash, a tunnel works whatever sshd allows.
         let Some(port) = needs.tunnel.filter(|_| is_missing(&"bash")) else { return Ok(None) };
-        let Some(error) = forwarding_error(&host, LOOPBACK, port).await else { return Ok(None) };
-        // sshd applies a corrected configuration only to new connections.
-        self.pool.remove(id).await;
-        failed(
-            quorate_remote::strip_host_prefix(host.name(), error),
-            "Install bash, or allow local forwarding in sshd_config",
-        )
+        match host.probe_tunnel(LOOPBACK, port).await {
+            Ok(()) => Ok(None),
+            Err(error @ RemoteError::Forward { .. }) => failed(
+                quorate_remote::strip_host_prefix(host.name(), error.to_string()),
+                "Install bash, or allow local forwarding in sshd_config",
+            ),
+            Err(error) => Err(error.into()),
+        }
     }
 }
 

@@ -10,7 +10,7 @@ mod release;
 mod survey;
 
 pub(crate) use blueprint::{Blueprint, Directory};
-pub(crate) use connectivity::{PeerEndpoint, check_client_port, forwarding_error, peer_port_checks};
+pub(crate) use connectivity::{PeerEndpoint, check_client_port, peer_port_checks};
 pub(crate) use lanes::{Provision, ProvisionHost};
 pub(crate) use release::{ArchiveTarget, ResolvedRelease, resolve, resolve_archives};
 pub(crate) use survey::{Survey, SurveyedHost, default_peer_address, gather, ownership, survey_hosts};

@@ -23,6 +23,7 @@ use tokio::time::timeout;
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(20);
 /// sshd's reason if its configuration does not allow a forward.
 const PROHIBITED: &str = "administratively prohibited";
+const NO_RESPONSE: &str = "connection closed without a response";
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum TunnelTarget {
@@ -86,6 +87,15 @@ struct TunnelState {
 }
 
 impl TunnelState {
+    /// Returns the connection that had the forward.
+    async fn close_forward(&self, target: &TunnelTarget) -> Option<SharedConnection> {
+        let (connection, path) = self.forward.lock().await.take()?;
+        // Errors are ignored, because a broken connection has no forwards left.
+        let closing = connection.close_port_forward(ForwardType::Local, Socket::from(path.as_path()), target.socket()?);
+        let _ = timeout(FORWARD_TIMEOUT, closing).await;
+        Some(connection)
+    }
+
     fn set_last_error(&self, last_error: Option<String>) {
         *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = last_error;
     }
@@ -125,13 +135,7 @@ impl Host {
         let closed = self.tunnels.lock().remove(&target);
         let Some(tunnel) = closed else { return };
         tunnel.close();
-        let forward = tunnel.state.forward.lock().await.take();
-        if let Some(((connection, path), remote)) = forward.zip(target.socket()) {
-            // Errors are ignored, because a broken connection has no forwards left.
-            let local = Socket::from(path.as_path());
-            let closing = connection.close_port_forward(ForwardType::Local, local, remote);
-            let _ = timeout(FORWARD_TIMEOUT, closing).await;
-        }
+        tunnel.state.close_forward(&target).await;
     }
 
     /// Like [`Self::tunnel`], for any target.
@@ -165,6 +169,37 @@ impl Host {
         });
         open.insert(target, Tunnel { path: path.clone(), state, task });
         Ok(path)
+    }
+
+    /// Tests whether a tunnel would reach the port, whether or not anything listens there. It shares no state with the
+    /// open tunnels, so their connections cannot change its result. `Forward` is a refusal; other errors prove nothing.
+    pub async fn probe_tunnel(&self, remote_host: &str, remote_port: u16) -> Result<(), RemoteError> {
+        let (state, to) = (TunnelState::default(), TunnelTarget::Port(remote_host.to_owned(), remote_port));
+        let (mut client, mut local) = UnixStream::pair().map_err(RemoteError::local("cannot create a socket"))?;
+
+        // etcd says nothing first. It answers this request, or closes the connection if it expects TLS.
+        let request = async {
+            client.write_all(b"GET /version HTTP/1.0\r\nHost: etcd\r\n\r\n").await?;
+            client.read_u8().await
+        };
+        let probe = async {
+            tokio::select! {
+                result = self.serve(&mut local, &state, &to) => result,
+                Ok(_) = request => Ok(()),
+            }
+        };
+        let result = self.with_timeout(FORWARD_TIMEOUT, "SSH tunnel", probe).await;
+
+        let connection = state.close_forward(&to).await;
+        let Err(RemoteError::Forward { detail, .. }) = &result else { return result };
+        if detail.contains("Connection refused") || detail == NO_RESPONSE {
+            return Ok(());
+        }
+        // sshd applies a corrected configuration only to new connections. Running commands keep the old one.
+        if let Some(connection) = connection {
+            self.discard(&connection).await;
+        }
+        result
     }
 
     /// Returns the error of the last connection through a tunnel, or `None` if it succeeded or there is no such tunnel.
@@ -226,7 +261,7 @@ impl Host {
 
         if response.is_empty() {
             let reasons = connection.0.channel_errors_since(log_offset).join("; ");
-            let reason = if reasons.is_empty() { "connection closed without a response" } else { &reasons };
+            let reason = if reasons.is_empty() { NO_RESPONSE } else { &reasons };
             return Err(self.forward_error(to, reason));
         }
         if local.write_all(&response).await.is_ok() {

@@ -18,8 +18,10 @@ async fn missing_program_fails_the_plan_and_raises_a_finding() {
 
     // Without bash and without forwarding, nothing can verify a member on loopback.
     cluster.exec(0, "mv /opt/flock /usr/bin").await;
-    let plan = cluster.plan("restore_in_place", params.clone()).await;
-    assert!(failed_checks(&plan)[0]["advice"].expect_str().contains("Install bash"), "{}", plan["checks"]);
+    // A background inspection can probe at any time, so one probe must not disturb another.
+    for plan in futures::future::join_all([(); 6].map(|()| cluster.plan("restore_in_place", params.clone()))).await {
+        assert!(json!(failed_checks(&plan)).to_string().contains("Install bash"), "{}", plan["checks"]);
+    }
     cluster.run("compact", cluster.params()).await;
     let path = format!("/clusters/{}/findings", cluster.id);
     cluster.env.app.wait_for(&path, |findings| findings.to_string().contains("Install bash")).await;

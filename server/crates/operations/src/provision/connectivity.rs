@@ -1,22 +1,19 @@
 //! Tests the connections between new members, and from the console to their client ports.
 //!
-//! Probes send no data. Their verdicts do not depend on whether anything is listening yet, so they are the same at the
+//! The verdicts do not depend on whether anything is listening yet, so they are the same at the
 //! review and at the start.
 
-use crate::context::Planner;
 use crate::route;
 use futures::future::join_all;
 use quorate_domain::clusters::ConnectionMode;
 use quorate_domain::hosts::{HostSummary, PortReachability, preflight};
 use quorate_domain::operations::install::InstallParams;
 use quorate_domain::operations::plan::{Check, Verdict};
-use quorate_remote::{Host, firewall, ports};
+use quorate_remote::{Host, RemoteError, firewall, ports};
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 pub(crate) struct PeerEndpoint<'a> {
@@ -27,14 +24,10 @@ pub(crate) struct PeerEndpoint<'a> {
 
 /// The same timeout that `remote::ports` uses on a host.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout for opening an SSH tunnel. It is longer than ssh's own timeout for an unresponsive host.
-const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
-/// If a tunneled connection is not refused within this time, the port is considered open.
-const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tests the peer port of every pair, and every client port from the console. A host without a connection is skipped,
 /// because another check reports it.
-pub(super) async fn probe(planner: &Planner, params: &InstallParams, endpoints: &[PeerEndpoint<'_>]) -> Vec<Check> {
+pub(super) async fn probe(params: &InstallParams, endpoints: &[PeerEndpoint<'_>]) -> Vec<Check> {
     let mut peer_checks = Vec::new();
     let mut client_checks = Vec::new();
     for from in endpoints {
@@ -44,18 +37,20 @@ pub(super) async fn probe(planner: &Planner, params: &InstallParams, endpoints: 
         client_checks.extend(from.connection.map(|host| probe_client_port(params.reach, from.name, host, port)));
     }
     let (peer_checks, client_checks) = tokio::join!(join_all(peer_checks), join_all(client_checks));
-    for (host, check) in endpoints.iter().filter_map(|endpoint| endpoint.connection).zip(&client_checks) {
-        disconnect_if_forwarding_failed(planner, params.reach, host, check).await;
-    }
     peer_checks.into_iter().flatten().chain(client_checks).collect()
 }
 
 pub(crate) async fn peer_port_checks(from: &PeerEndpoint<'_>, to: Vec<(&PeerEndpoint<'_>, u16)>) -> Vec<Check> {
     let Some(host) = from.connection else { return Vec::new() };
     let targets: Vec<(String, u16)> = to.iter().map(|(endpoint, port)| (endpoint.address.clone(), *port)).collect();
-    // A probe that cannot run counts as a filtered port.
-    let results =
-        ports::probe(host, &targets).await.unwrap_or_else(|_| vec![PortReachability::Filtered; targets.len()]);
+    let results = match ports::probe(host, &targets).await {
+        Ok(results) => results,
+        Err(error) => {
+            // A member that cannot reach its peers would cost fault tolerance, so this stops the plan.
+            let check = Check::undecided("peer_ports", from.name, "the peer ports", error);
+            return vec![Check { verdict: Verdict::Fail, ..check }];
+        }
+    };
     let mut checks = Vec::new();
     for ((endpoint, port), result) in to.into_iter().zip(results) {
         let check = preflight::port_check(from.name, endpoint.name, port, result);
@@ -67,7 +62,6 @@ pub(crate) async fn peer_port_checks(from: &PeerEndpoint<'_>, to: Vec<(&PeerEndp
 }
 
 pub(crate) async fn check_client_port(
-    planner: &Planner,
     connection_mode: ConnectionMode,
     host: &HostSummary,
     connection: &Arc<Host>,
@@ -79,22 +73,7 @@ pub(crate) async fn check_client_port(
         ConnectionMode::Direct => address.to_owned(),
         ConnectionMode::Ssh => route::tunnel_destination(connection, address).await,
     };
-    let check = probe_client_port(connection_mode, &host.name, connection, (&address, port)).await;
-    disconnect_if_forwarding_failed(planner, connection_mode, connection, &check).await;
-    check
-}
-
-/// Drops the pooled SSH connection after a failed forwarding check. sshd applies a corrected configuration only to new
-/// connections, and the next review must see the correction.
-async fn disconnect_if_forwarding_failed(
-    planner: &Planner,
-    connection_mode: ConnectionMode,
-    host: &Host,
-    check: &Check,
-) {
-    if connection_mode == ConnectionMode::Ssh && check.verdict != Verdict::Pass {
-        planner.pool.remove(host.id()).await;
-    }
+    probe_client_port(connection_mode, &host.name, connection, (&address, port)).await
 }
 
 async fn probe_client_port(
@@ -108,9 +87,13 @@ async fn probe_client_port(
             let check = preflight::client_port_check(name, address, port, connect(address, port).await);
             firewall::add_open_port_advice(check, Some(host.as_ref()), address, port).await
         }
-        ConnectionMode::Ssh => {
-            preflight::forwarding_check(name, port, forwarding_error(host, address, port).await.as_deref())
-        }
+        ConnectionMode::Ssh => match host.probe_tunnel(address, port).await {
+            Ok(()) => preflight::forwarding_check(name, port, None),
+            Err(error @ RemoteError::Forward { .. }) => {
+                preflight::forwarding_check(name, port, Some(&error.to_string()))
+            }
+            Err(error) => Check::undecided("forwarding", name, "SSH forwarding", error),
+        },
     }
 }
 
@@ -127,33 +110,6 @@ fn classify_error(error: io::ErrorKind) -> PortReachability {
         io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset => PortReachability::Refused,
         io::ErrorKind::TimedOut => PortReachability::Filtered,
         _ => PortReachability::NoRoute,
-    }
-}
-
-/// Returns why no tunnel reaches the port. `None` if one does, whether or not anything is listening.
-pub(crate) async fn forwarding_error(host: &Arc<Host>, address: &str, port: u16) -> Option<String> {
-    let path = match timeout(TUNNEL_TIMEOUT, host.tunnel(address, port)).await {
-        Ok(Ok(path)) => path,
-        Ok(Err(error)) => return Some(error.to_string()),
-        Err(_) => return Some(format!("timed out after {} s", TUNNEL_TIMEOUT.as_secs())),
-    };
-    match timeout(REFUSAL_TIMEOUT, wait_for_close_or_data(&path)).await {
-        // The connection stayed open, so it reached a listener.
-        Err(_) => None,
-        Ok(Err(error)) => Some(format!("cannot connect to the local end of the SSH tunnel: {error}")),
-        Ok(Ok(())) => {
-            let reached_port = ["Connection refused", "closed without a response"];
-            host.tunnel_problem(address, port).filter(|error| !reached_port.iter().any(|text| error.contains(text)))
-        }
-    }
-}
-
-/// Connects to the tunnel and waits until the remote side closes the connection or sends data.
-async fn wait_for_close_or_data(tunnel: &Path) -> io::Result<()> {
-    let mut stream = UnixStream::connect(tunnel).await?;
-    match stream.read(&mut [0; 1]).await {
-        Err(error) if error.kind() != io::ErrorKind::ConnectionReset => Err(error),
-        _ => Ok(()),
     }
 }
 

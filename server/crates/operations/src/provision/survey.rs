@@ -84,7 +84,7 @@ pub(crate) async fn survey_hosts(
         },
     });
     let endpoints: Vec<connectivity::PeerEndpoint<'_>> = endpoints.collect();
-    let network_checks = connectivity::probe(planner, params, &endpoints).await;
+    let network_checks = connectivity::probe(params, &endpoints).await;
     Survey { hosts: surveyed, network_checks }
 }
 

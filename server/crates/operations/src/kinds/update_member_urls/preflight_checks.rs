@@ -59,9 +59,7 @@ impl UrlPreflight {
             && let Ok((address, port)) = split_url(&params.client_url)
         {
             let connection_mode = context.record.reach;
-            result
-                .checks
-                .push(check_client_port(planner, connection_mode, host, connection, (address.as_str(), port)).await);
+            result.checks.push(check_client_port(connection_mode, host, connection, (address.as_str(), port)).await);
             result.client_warnings = remove_member::client_warnings(context, &[member]).await;
         }
         match super::certificate::reissue(planner, member, params).await {
