@@ -81,7 +81,13 @@ type HostResult = Result<(InspectedHost, MemberInspection), MemberDiagnosis>;
 #[quorate_macros::boxed_futures]
 impl Planner {
     /// Finds the causes of the symptoms in `view`, and the members that would fail to restart.
-    pub async fn diagnose(&self, record: &ClusterRecord, view: &ClusterView, is_paused: bool) -> Diagnosis {
+    pub async fn diagnose(
+        &self,
+        record: &ClusterRecord,
+        view: &ClusterView,
+        is_paused: bool,
+        previous: Option<&Diagnosis>,
+    ) -> Diagnosis {
         let taken_at = self.environment.now();
         let is_healthy = |name: &String| view.members.iter().any(|member| member.name == *name && member.is_healthy());
         let down = record.members.iter().map(|member| member.name.clone()).filter(|name| !is_healthy(name)).collect();
@@ -89,6 +95,9 @@ impl Planner {
         // An operation changes the files on purpose, and runs its own trials.
         let inspection = self.inspect_with_trials(record, &symptoms, view.operation.is_none() || is_paused);
         let (members, console) = tokio::join!(inspection, self.check_console_login(record, view));
+        // A probe without a response does not show that a rejected login works again.
+        let console =
+            console.unwrap_or_else(|_| previous?.console.clone().filter(|cause| cause.kind == CauseKind::Login));
 
         // The inputs of a healthy fleet would only take memory.
         let mut members: Vec<MemberDiagnosis> = members.into_iter().map(|member| member.diagnosis).collect();
@@ -268,25 +277,35 @@ impl Planner {
     }
 
     /// Returns the cause if etcd rejects the console's credentials.
-    async fn check_console_login(&self, record: &ClusterRecord, view: &ClusterView) -> Option<Cause> {
-        let pki = self.secrets.pki(&record.id).await.ok()?;
+    async fn check_console_login(
+        &self,
+        record: &ClusterRecord,
+        view: &ClusterView,
+    ) -> Result<Option<Cause>, CallError> {
+        let pki = self.secrets.pki(&record.id).await?;
         if let Some(certificate) = pki.console.as_ref().filter(|info| info.not_after < self.environment.now()) {
             let evidence = format!("its client certificate expired on {}", &certificate.not_after.to_utc_text()[..10]);
             let kind = CauseKind::CertificateExpired;
-            return Some(match self.can_renew(&pki) {
+            return Ok(Some(match self.can_renew(&pki) {
                 true => Cause::new(kind, evidence, Remedy::Renew),
                 false => Cause::manual(kind, evidence, "Enter a new one under Actions → Connection, or rotate the CA"),
-            });
+            }));
         }
         // etcd 3.6 requires a login for the status too, so a rejected login can look like an outage.
         let member = view.leader_member().and_then(|leader| record.members.iter().find(|m| m.name == leader.name));
-        let (target, member) = (ClusterTarget::from(record), MemberTarget::from(member.or(record.members.first())?));
+        let (target, member) =
+            (ClusterTarget::from(record), MemberTarget::from(member.or(record.members.first()).ok_or("no member")?));
         let read = async {
             Ok::<_, CallError>(self.client(&target, &member).await?.canary_get(PROBE_KEY, REQUEST_TIMEOUT).await)
         };
-        let error = timeout(CONNECT_TIMEOUT, read).await.ok()?.ok()?.err().filter(is_login_error)?;
         let advice = "Enter the current user and password under Actions → Connection";
-        Some(Cause::manual(CauseKind::Login, error.to_string(), advice))
+        match timeout(CONNECT_TIMEOUT, read).await.map_err(|_| "the login timed out")?? {
+            Err(error) if is_login_error(&error) => {
+                Ok(Some(Cause::manual(CauseKind::Login, error.to_string(), advice)))
+            }
+            Err(error) if !error.is_auth_error() => Err(error.into()),
+            _ => Ok(None),
+        }
     }
 }
 

@@ -53,7 +53,10 @@ impl Planner {
         };
         let endpoint = MemberEndpoint { url: member.client_url.clone(), via, access };
         let client = MemberClient::connect(&endpoint).map_err(CallError::from)?;
-        Ok(client.status(DEADLINE).await.err().is_none_or(|error| error.is_auth_error()))
+        match client.status(DEADLINE).await {
+            Err(error @ quorate_etcd::EtcdError::Deadline { .. }) => Err(error.into()),
+            result => Ok(result.err().is_none_or(|error| error.is_auth_error())),
+        }
     }
 }
 

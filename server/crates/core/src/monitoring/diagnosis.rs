@@ -136,8 +136,11 @@ impl Monitoring {
             Some(id) => self.operations.operation_summary(id).await?.state == OperationState::Stuck,
             None => false,
         };
-        let diagnosis =
-            Arc::new(Box::pin(self.operations.engine()?.planner().diagnose(&record, &view, is_paused)).await);
+        let previous = self.diagnoses().0.get(&view.id).and_then(|entry| entry.result.clone());
+        let diagnosis = Arc::new(
+            Box::pin(self.operations.engine()?.planner().diagnose(&record, &view, is_paused, previous.as_deref()))
+                .await,
+        );
         self.diagnoses().record(&view, diagnosis.clone());
         Ok(Some(diagnosis))
     }

@@ -65,7 +65,11 @@ impl Monitoring {
             return Ok(last.clone());
         }
         let planner = self.operations.engine()?.planner();
-        let serves_etcd = matches!(timeout(PROBE_TIMEOUT, planner.serves_etcd(record, &member)).await, Ok(Ok(true)));
+        let serves_etcd = match timeout(PROBE_TIMEOUT, planner.serves_etcd(record, &member)).await {
+            Ok(Ok(serves_etcd)) => serves_etcd,
+            // Most former hosts are silent for good, which is no finding. But silence does not end one.
+            _ => last.is_some_and(|last| last.serves_etcd),
+        };
         Ok(FormerEndpoint { host_name, client_url: member.client_url, serves_etcd, probed_at })
     }
 }

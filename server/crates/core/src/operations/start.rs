@@ -109,7 +109,9 @@ impl Operations {
                     || row.cluster_name.eq_ignore_ascii_case(&plan.cluster_name))
         });
         let with_takeover = |row: OperationRow| {
-            kind.takeover(OperationKind::parse(&row.kind), has_fault).map(|takeover| (row, takeover))
+            let point = serde_json::from_str(&row.plan_json).ok().and_then(|plan: Plan| plan.point_of_no_return);
+            let can_roll_back = point.is_none_or(|point| row.steps_done <= point);
+            kind.takeover(OperationKind::parse(&row.kind), has_fault, can_roll_back).map(|takeover| (row, takeover))
         };
         Ok(paused.into_iter().filter_map(with_takeover).collect())
     }
@@ -126,7 +128,12 @@ impl Operations {
                     (Verdict::Warn, "this ends the paused operation without a rollback, because the members change")
                 }
             };
-            let advice = format!("Afterwards, plan {} again to complete it", paused.kind);
+            let advice = match OperationKind::parse(&paused.kind) {
+                Some(kind) if kind.properties().blocks_snapshots => {
+                    "Afterwards, run its remaining steps from its runbook".into()
+                }
+                _ => format!("Afterwards, plan {} again to complete it", paused.kind),
+            };
             plan.checks.push(Check::new("paused_operation", paused.id.as_str(), verdict, message, &advice));
         }
         Ok(())

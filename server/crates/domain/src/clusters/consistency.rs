@@ -181,7 +181,7 @@ impl ConsistencyReport {
                 )
             }
             ConsistencyVerdict::Diverged | ConsistencyVerdict::NoMajority => {
-                format!("The members' data differs at revision {revision} ({})", self.describe_versions())
+                format!("The hashes differ at revision {revision} ({})", self.describe_versions())
             }
             ConsistencyVerdict::Incomplete => {
                 let failed = self.members.iter().filter(|member| member.hash.is_none());

@@ -190,14 +190,14 @@ pub enum Takeover {
 
 impl OperationKind {
     /// Whether this kind may start despite a paused operation. Only the repair of a fault may.
-    pub fn takeover(self, paused: Option<Self>, has_fault: bool) -> Option<Takeover> {
+    pub fn takeover(self, paused: Option<Self>, has_fault: bool, can_roll_back: bool) -> Option<Takeover> {
         let Some(paused) = paused.filter(|_| has_fault && self != Self::RescueCluster) else {
             return (self == Self::RescueCluster).then_some(Takeover::End);
         };
         match self {
             Self::StartMembers | Self::RepairDrift | Self::ReclaimSpace => Some(Takeover::Suspend),
-            // Only a restore itself, or a recovery, can open its members to clients again.
-            _ if paused.properties().blocks_snapshots => None,
+            // A restore opens its members to clients after its point of no return. Until then, use a recovery.
+            _ if paused.properties().blocks_snapshots && can_roll_back => None,
             Self::ReplaceMember | Self::RemoveMember | Self::RepairCorruption => {
                 Some(if paused.properties().changes_keys { Takeover::Suspend } else { Takeover::End })
             }

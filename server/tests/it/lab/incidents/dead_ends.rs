@@ -160,6 +160,39 @@ async fn soak_member_that_an_upgrade_waits_for_is_replaced_and_the_upgrade_is_co
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_host_that_is_lost_while_a_restore_is_closed_to_clients_is_left_out_by_a_recovery() {
+    let cluster = LabCluster::with_hosts(3, 3).await;
+    let app = &cluster.env.app;
+    let restore = app.run_until("waiting", "restore_in_place", cluster.prepare_restore().await).await;
+    cluster.env.lab.kill(cluster.host(2)).await;
+    app.apply_action(&restore, "proceed").await;
+    assert_eq!(app.wait_until_paused_or_ended(&restore, 4 * TIMEOUT).await["summary"]["state"], "stuck");
+
+    cluster.recover_quorum_with_first_hosts(2).await;
+    cluster.wait_for_voters(2, 2).await;
+    assert_eq!(cluster.exec(0, "etcdctl get app/3 --print-value-only; etcdctl get later").await, "value-3\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_last_member_that_a_restore_cannot_open_is_replaced() {
+    let cluster = LabCluster::with_hosts(4, 3).await;
+    let app = &cluster.env.app;
+    let restore = app.run_until("waiting", "restore_in_place", cluster.prepare_restore().await).await;
+    cluster.exec(2, "binary=$(readlink /proc/$(pgrep -x etcd)/exe); mv $binary $binary.gone").await;
+    app.apply_action(&restore, "proceed").await;
+    assert_eq!(app.wait_until_paused_or_ended(&restore, 4 * TIMEOUT).await["summary"]["state"], "stuck");
+
+    cluster.env.lab.kill(cluster.host(2)).await;
+    cluster.wait_for_voters(2, 3).await;
+    // The restore has changed the member IDs.
+    let id = cluster.exec(0, &format!("etcdctl member list | grep {} | cut -d, -f1", cluster.host(2).name)).await;
+    app.wait_for(&format!("/clusters/{}", cluster.id), |view| view.to_string().contains(id.trim())).await;
+    cluster.run("replace_member", cluster.replace_member_params(id.trim(), 3)).await;
+    cluster.wait_for_voters(3, 3).await;
+    assert_eq!(cluster.exec(3, "etcdctl get app/3 --print-value-only; etcdctl get later").await, "value-3\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_cloned_host_is_named() {
     let cluster = LabCluster::adopted(ENV_LAYOUT, 4, 3).await;
     let lab = &cluster.env.lab;

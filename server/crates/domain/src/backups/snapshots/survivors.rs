@@ -218,17 +218,22 @@ pub struct MembershipDifference {
     pub non_voters: Vec<String>,
     /// Peer URLs of voting members that are not in the inventory, such as one that was added but never started.
     pub other_voters: Vec<String>,
+    /// Whether no member list could be read, so that the inventory is assumed.
+    #[serde(default)]
+    pub is_unverified: bool,
 }
 
 impl MembershipDifference {
     /// A warning about each voter that is not in the inventory.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        self.other_voters.iter().map(|url| {
+        let unverified = "etcd's member list could not be checked. If members were added outside the console, make sure that they stay stopped.";
+        let other_voters = self.other_voters.iter().map(|url| {
             format!(
                 "The voting member {url} was added outside the console and counts toward quorum. Starting it can restore quorum \
                  without data loss. Recovery removes it from the cluster but cannot fence it: make sure that it stays stopped."
             )
-        })
+        });
+        other_voters.chain(self.is_unverified.then(|| unverified.to_owned()))
     }
 }
 

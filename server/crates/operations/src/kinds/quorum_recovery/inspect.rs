@@ -68,6 +68,11 @@ pub(super) struct SurvivorReport {
 impl SurvivorReport {
     /// How to restore quorum without a recovery. A member whose host lost its peer address cannot rejoin.
     pub fn restart_advice(&self, excluded: &[HostId]) -> Option<String> {
+        // A restart does not open the members that an unfinished restore has closed to clients.
+        let mut inspections = self.member_hosts.iter().filter_map(|member_host| member_host.inspection.as_ref().ok());
+        if inspections.any(|inspection| inspection.config_before_loopback.is_some()) {
+            return None;
+        }
         let mut survivors = self.survivors.clone();
         for MemberHost { member, host, inspection } in &self.member_hosts {
             if let (Some(network), Ok(inspection)) = (self.networks.get(&host.id), inspection)

@@ -30,12 +30,13 @@ pub(super) async fn difference(
     let is_voter = |url: &String| listed.iter().any(|m| m.is_voter && m.peer_urls.contains(url));
     // No list could be read, or it belongs to another cluster.
     if !record.members.iter().any(|member| is_voter(&member.peer_url)) {
-        return MembershipDifference::default();
+        return MembershipDifference { is_unverified: true, ..Default::default() };
     }
     let unrecorded_voters = listed.iter().filter(|m| m.is_voter && !is_in_inventory(record, &m.peer_urls));
     MembershipDifference {
         non_voters: record.members.iter().filter(|m| !is_voter(&m.peer_url)).map(|m| m.name.clone()).collect(),
         other_voters: unrecorded_voters.map(|m| m.peer_urls.join(",")).collect(),
+        is_unverified: false,
     }
 }
 
