@@ -16,8 +16,10 @@ export async function startBucket(latencyMillis) {
   /** @type {(method: string, name: string, query: URLSearchParams, body: Buffer) => Buffer | string | undefined} */
   const handle = (method, name, query, body) => {
     if (query.has("list-type")) {
-      const entries = [...objects].map(([key, { length }]) => `<Contents><Key>${key}</Key><Size>${length}</Size><LastModified>${modified.toISOString()}</LastModified></Contents>`);
-      return `<ListBucketResult>${entries.join("")}</ListBucketResult>`;
+      const from = Number(query.get("continuation-token") ?? 0), to = from + 1000;
+      const next = to < objects.size ? `<NextContinuationToken>${to}</NextContinuationToken>` : "";
+      const entries = [...objects].slice(from, to).map(([key, { length }]) => `<Contents><Key>${key}</Key><Size>${length}</Size><LastModified>${modified.toISOString()}</LastModified></Contents>`);
+      return `<ListBucketResult>${entries.join("")}${next}</ListBucketResult>`;
     }
     if (method === "GET") return objects.get(name);
 

@@ -70,7 +70,7 @@ case $RUN in
     [[ $RUN != soak ]] || phase "Patroni and PostgreSQL" end2end/setup/tools.sh patroni
     [[ $RUN != soak ]] || phase "Prometheus, Alertmanager and SMTP" end2end/setup/tools.sh alerting
     [[ $RUN != soak ]] || phase "nginx" end2end/setup/tools.sh nginx
-    [[ $RUN != soak ]] || phase "Ansible" end2end/setup/tools.sh ansible
+    [[ $RUN != soak ]] || phase "Ansible and age" end2end/setup/tools.sh ansible age
     [[ $RUN = soak ]] || phase "format and scripts" lint
     phase "build and clippy" end2end/setup/build.sh tests
     phase "hosts" lab_up "$OWNER" "$HOSTS"
@@ -101,6 +101,7 @@ case $RUN in
     phase "packaging tools" packaging_tools
     phase "audit" make audit
     phase "packages" make dist
+    phase "S3 server" cargo build -p quorate-testkit --features s3 --bin s3-server
     phase "packaged binary" unpack_binary
     export QUORATE_BIN=$TOP/target/packaged/quorate QUORATE_DIST=$TOP/target/dist
     phase "hosts" packaged_hosts

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tools.sh nextest|deny|nfpm|alerting|nginx|ansible|patroni|kube-apiserver|static-pods|containers|node-modules.. - installs the tools that the machine lacks.
+# tools.sh nextest|deny|nfpm|alerting|nginx|ansible|age|patroni|kube-apiserver|static-pods|containers|node-modules.. - installs the tools that the machine lacks.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
@@ -71,6 +71,7 @@ for tool in "$@"; do
     deny) have cargo-deny || { say "installing cargo-deny"; cargo install --locked --quiet cargo-deny; } ;;
     nfpm) have nfpm || install_nfpm ;;
     ansible) have ansible-inventory || apt_install ansible-core ;;
+    age) have age || apt_install age ;;
     patroni) install_patroni ;;
     kube-apiserver) have kube-apiserver || install_kube_apiserver ;;
     static-pods) lab_layer kubernetes ;;

@@ -197,6 +197,7 @@ test("all backups stand on one page, and a vault is tried before it is kept", as
 
     await dialog.getByLabel("Type").selectOption("Directory on the console machine");
     await dialog.getByLabel("Directory").fill(`${place}/vault`);
+    await dialog.getByLabel("Back up the console here").uncheck();
     await dialog.getByRole("button", { name: "Test and save" }).click();
     await expect(dialog).toBeHidden({ timeout: 30_000 });
     const second = vaults.getByRole("row", { name: /^second / });

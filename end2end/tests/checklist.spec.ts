@@ -10,7 +10,7 @@ test("a new console shows the setup checklist until it is dismissed", async ({ p
   await fillLogin(page, "ada", password);
   await live(page);
   const checklist = page.getByRole("region", { name: "Setup checklist" });
-  await expect(checklist.getByText("To do", { exact: true })).toHaveCount(5);
+  await expect(checklist.getByText("To do", { exact: true })).toHaveCount(6);
   await expect(checklist.getByRole("link", { name: "Add a notification channel" })).toHaveAttribute("href", "/settings/notifications");
 
   await checklist.getByRole("button", { name: "Mark as saved" }).click();

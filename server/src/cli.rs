@@ -6,6 +6,7 @@
 mod accounts;
 mod audit;
 mod backup;
+mod backup_source;
 mod clusters;
 mod ctl;
 mod healthcheck;
@@ -140,6 +141,9 @@ struct ServeArgs {
     /// How long a step waits for an unavailable host or member before the operation pauses [default: 60]
     #[arg(long, env = "QUORATE_REBOOT_WAIT_SECONDS", value_name = "SECONDS")]
     reboot_wait_seconds: Option<u32>,
+    /// URL to call every minute while findings are evaluated, such as a Healthchecks or Uptime Kuma push URL
+    #[arg(long, env = "QUORATE_HEARTBEAT_URL", value_name = "URL", hide_env_values = true)]
+    heartbeat_url: Option<String>,
     /// Patroni namespace to search in clusters with more than 10,000 keys, in addition to /service/; repeatable
     #[arg(long, env = "QUORATE_PATRONI_NAMESPACE", value_name = "PREFIX", value_delimiter = ',')]
     patroni_namespace: Vec<String>,
@@ -224,6 +228,7 @@ fn run_command(cli: Cli) -> Result<ExitCode, StartError> {
         overrides.trusted_proxy.clone_from(&serve.trusted_proxy);
         overrides.etcd_download_url.clone_from(&serve.etcd_download_url);
         overrides.reboot_wait_seconds = serve.reboot_wait_seconds;
+        overrides.heartbeat_url.clone_from(&serve.heartbeat_url);
         overrides.patroni_namespace.clone_from(&serve.patroni_namespace);
         overrides.aws_credential_buckets.clone_from(&serve.aws_credential_buckets);
         overrides.tls_cert.clone_from(&serve.tls.tls_cert);

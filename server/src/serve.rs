@@ -121,11 +121,17 @@ fn config(settings: &Settings) -> Config {
     config.etcd_download_url.clone_from(&settings.etcd_download_url);
     config.reboot_wait = std::time::Duration::from_secs(settings.reboot_wait_seconds.into());
     config.patroni_namespaces.clone_from(&settings.patroni_namespace);
-    let environment =
-        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    config.aws_chain = quorate_core::config::AwsChain::new(&settings.aws_credential_buckets, environment.collect());
+    config.heartbeat_url = settings.heartbeat_url.clone().map(Into::into);
+    config.aws_chain = aws_chain(&settings.aws_credential_buckets);
     config.abort_after_log_entries = abort_after_log_entries_from_env();
     config
+}
+
+/// The AWS credentials of this process, for `buckets` only.
+pub(crate) fn aws_chain(buckets: &[String]) -> quorate_core::config::AwsChain {
+    let environment =
+        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    quorate_core::config::AwsChain::new(buckets, environment.collect())
 }
 
 /// Returns the number of operation log entries after which the console aborts, for crash tests. Always `None` in

@@ -35,6 +35,8 @@ pub struct Settings {
     pub etcd_download_url: String,
     /// How long a step waits for an unavailable host or member before the operation pauses.
     pub reboot_wait_seconds: u32,
+    /// A URL that is called every minute while findings are evaluated.
+    pub heartbeat_url: Option<String>,
     /// Patroni namespaces to search in addition to `/service/`.
     #[serde(deserialize_with = "deserialize_list")]
     pub patroni_namespace: Vec<String>,
@@ -86,6 +88,7 @@ impl Default for Settings {
             trusted_proxy: Vec::new(),
             etcd_download_url: quorate_core::config::UPSTREAM_RELEASES.into(),
             reboot_wait_seconds: quorate_core::config::REBOOT_WAIT_SECONDS,
+            heartbeat_url: None,
             patroni_namespace: Vec::new(),
             log: "info".into(),
             master_key: None,
@@ -118,6 +121,8 @@ pub struct Overrides {
     pub etcd_download_url: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reboot_wait_seconds: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub heartbeat_url: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub patroni_namespace: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -260,6 +265,15 @@ impl Settings {
         }
         let merged = figment.merge(Serialized::defaults(overrides));
         let mut settings: Self = merged.extract().map_err(|error| invalid_value_error(&error, config))?;
+        settings.heartbeat_url.take_if(|url| url.is_empty());
+        let is_http =
+            |url: &String| url.parse::<http::Uri>().is_ok_and(|url| matches!(url.scheme_str(), Some("http" | "https")));
+        if !settings.heartbeat_url.iter().all(is_http) {
+            return Err(SettingsError::Value {
+                place: "setting heartbeat_url".into(),
+                reason: "expected an http:// or https:// URL".into(),
+            });
+        }
         // The public URL cannot be derived from a wildcard listen address, so read the host from `DEFAULT_HOST_FILE`.
         if let Some(path) = config
             && settings.public_url.is_none()

@@ -33,6 +33,7 @@ pub fn router(state: &AppState) -> Router {
         .route("/transfers/clusters/{id}/export", routing::get(files::export))
         .route("/transfers/clusters/{id}/keys/files", routing::post(files::upload))
         .route("/transfers/clusters/{id}/keys/files/{file}", routing::get(files::download))
+        .route("/transfers/recovery-sheet", routing::get(recovery_sheet))
         .route("/transfers/snapshots", routing::post(snapshots::upload))
         .route("/transfers/snapshots/{id}", routing::get(snapshots::download))
         .with_state(state.clone())
@@ -41,6 +42,15 @@ pub fn router(state: &AppState) -> Router {
 /// Whether a path is an upload endpoint, which is exempt from the request timeout.
 pub fn is_upload(path: &str) -> bool {
     files::is_key_file_upload(path) || snapshots::is_snapshot_upload(path)
+}
+
+async fn recovery_sheet(
+    State(state): State<AppState>,
+    Extension(actor): Extension<SessionActor>,
+) -> Result<Response, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ManageSnapshots>(&actor.require()?, Scope::Global).await?;
+    let headers = [(header::CONTENT_DISPOSITION, "attachment; filename=\"quorate-recovery-sheet.txt\"")];
+    Ok((headers, state.console.backups.recovery_sheet(&permit).await?).into_response())
 }
 
 /// Downloads the latest journal lines of all members, merged by time.

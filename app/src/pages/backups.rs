@@ -14,6 +14,7 @@ mod list;
 mod schedule_form;
 mod schedules;
 mod snapshot;
+mod take;
 mod upload;
 mod vault_form;
 mod vaults;
@@ -92,7 +93,7 @@ fn content(page: BackupsPageData) -> AnyView {
             {list.view(vaults, true)}
         </section>
         {upload_dialog(uploading, UploadTarget::Selectable(clusters), vaults, Callback::new(move |snapshot| list.upsert(snapshot)))}
-        {vaults::panel(vaults)}
+        {vaults::panel(vaults, page.console.has_external_schedule)}
         {console_backups::panel(page.console)}
     }
     .boxed()

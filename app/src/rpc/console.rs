@@ -12,9 +12,14 @@ pub struct ConsoleBackupsPage {
     #[serde(rename = "copies")]
     pub backups: console_backup::ConsoleBackups,
     pub vaults: Vec<snapshots::Vault>,
+    /// Whether an enabled schedule writes outside the data directory.
+    pub has_external_schedule: bool,
 }
 
 calls! {
+    /// Schedules console backups outside the data directory, and takes the first one.
+    fn enable_console_backups(vault: Option<VaultId>) -> console_backup::ConsoleSchedule;
+
     /// Returns the console backups and the available backup storage locations.
     fn console_backups() -> ConsoleBackupsPage;
 

@@ -7,6 +7,9 @@ use quorate_domain::etcd::auth::{EtcdAuth, EtcdPermission};
 use quorate_domain::pki::{CertificateStatus, ClientCertificate, ClusterPki, NewClientCertificate};
 
 calls! {
+    /// Stops the expiry warnings for a client certificate.
+    fn retire_client_certificate(id: ClusterId, name: String) -> ClusterPki;
+
     /// Reads the certificates in use from the members.
     fn certificates(id: ClusterId) -> Vec<CertificateStatus>;
 

@@ -15,9 +15,21 @@ pub struct BackupPage {
     /// The first page of the cluster's snapshots, newest first.
     pub snapshots: Vec<snapshots::Snapshot>,
     pub vaults: Vec<snapshots::Vault>,
+    pub default_vault: Option<VaultId>,
+    /// The number of snapshots that retention ignores, because they were only discovered.
+    pub discovered: u32,
 }
 
 calls! {
+    /// Resumes a cluster's scheduled jobs after a console restore.
+    fn accept_cluster_changes(cluster: ClusterId) -> ();
+
+    /// Sets a cluster's default storage.
+    fn set_backup_settings(cluster: ClusterId, settings: snapshots::BackupSettings) -> ();
+
+    /// Puts a cluster's discovered snapshots under retention.
+    fn take_over_snapshots(cluster: ClusterId) -> ();
+
     /// Creates the schedule that the wizards offer.
     fn schedule_daily_snapshots(cluster: ClusterId) -> ();
 

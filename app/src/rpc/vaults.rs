@@ -6,6 +6,9 @@ use quorate_domain::VaultId;
 use quorate_domain::backups::snapshots;
 
 calls! {
+    /// Rebuilds the snapshot catalog from the manifests.
+    fn scan_vault(id: VaultId) -> snapshots::StorageScan;
+
     /// Lists all backup storage locations, oldest first.
     fn vaults() -> Vec<snapshots::Vault>;
 

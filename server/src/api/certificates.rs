@@ -89,6 +89,21 @@ pub async fn issue_client_certificate(
     Ok((StatusCode::CREATED, Json(state.console.pki.issue_client_certificate(&permit, request).await?)))
 }
 
+/// Mark a client certificate as retired
+///
+/// Stops the warnings about its expiry. The certificate is not revoked.
+#[utoipa::path(delete, path = "/api/v1/clusters/{id}/client-certificates/{name}", tag = "clusters",
+    params(("id" = ClusterId, Path), ("name" = String, Path)), responses((status = 204)))]
+pub async fn retire_client_certificate(
+    State(state): State<AppState>,
+    caller: Caller,
+    Ids(id, name): Ids<ClusterId, String>,
+) -> Result<StatusCode, ApiProblem> {
+    let permit = state.console.auth.permit::<act::RunDangerous>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.pki.retire_client_certificate(&permit, &name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
 /// List the certificates in use
 ///
 /// Connects to each member's client and peer port. Also lists the console's client certificate and the CAs.

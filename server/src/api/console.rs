@@ -1,14 +1,14 @@
 //! `/api/v1/console/backups`: backups of the console's own database. `quorate restore` restores them.
 
-use crate::api::caller::{Body, Caller};
+use crate::api::caller::{Body, Caller, Id};
 use crate::api::problem::ApiProblem;
 use crate::state::AppState;
 use axum::Json;
 use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::VaultId;
 use quorate_domain::backups::console_backup::{ConsoleBackup, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule};
+use quorate_domain::{ClusterId, Scope, VaultId};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -47,6 +47,8 @@ pub async fn back_up_console(
 }
 
 /// Set the console backup schedule
+///
+/// An enabled schedule also takes a backup now, and after each change that could not be recreated.
 #[utoipa::path(put, path = "/api/v1/console/backups/schedule", tag = "console", request_body = NewConsoleSchedule,
     responses((status = 200, body = ConsoleSchedule)))]
 pub async fn set_console_schedule(
@@ -56,4 +58,41 @@ pub async fn set_console_schedule(
 ) -> Result<Json<ConsoleSchedule>, ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
     Ok(Json(state.console.backups.set_console_schedule(&permit, schedule).await?))
+}
+
+/// Enable console backups
+///
+/// Fixes the finding `console_unprotected`: schedules backups to storage outside the data directory, and takes one now.
+#[utoipa::path(post, path = "/api/v1/console/backups/enable", tag = "console", responses((status = 200, body = ConsoleSchedule)))]
+pub async fn enable_console_backups(
+    State(state): State<AppState>,
+    caller: Caller,
+) -> Result<Json<ConsoleSchedule>, ApiProblem> {
+    let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
+    Ok(Json(state.console.backups.protect_console(&permit, None).await?))
+}
+
+/// Download the recovery sheet
+///
+/// Lists the keys to keep, the storage locations and the commands that restore the console. It contains no secret.
+#[utoipa::path(get, path = "/api/v1/console/recovery-sheet", tag = "console",
+    responses((status = 200, body = String, content_type = "text/plain")))]
+pub async fn get_recovery_sheet(State(state): State<AppState>, caller: Caller) -> Result<String, ApiProblem> {
+    let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
+    Ok(state.console.backups.recovery_sheet(&permit).await?)
+}
+
+/// Accept a cluster's changes since the console backup
+///
+/// Resolves the finding `console_behind`. Scheduled jobs resume, and members that have left are removed from the inventory.
+#[utoipa::path(post, path = "/api/v1/clusters/{id}/accept-changes", tag = "console", params(("id" = ClusterId, Path)),
+    responses((status = 204)))]
+pub async fn accept_cluster_changes(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<StatusCode, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.backups.accept_changes(&permit).await?;
+    Ok(StatusCode::NO_CONTENT)
 }

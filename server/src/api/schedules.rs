@@ -1,4 +1,4 @@
-//! `/api/v1/clusters/{id}/schedules`: snapshot schedules.
+//! A cluster's snapshot schedules, retention and default storage.
 
 use crate::api::caller::{Body, Caller, Id, Ids, Params};
 use crate::api::problem::ApiProblem;
@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::backups::snapshots::{NewSchedule, NextRun, Schedule};
+use quorate_domain::backups::snapshots::{BackupSettings, NewSchedule, NextRun, Schedule};
 use quorate_domain::{ClusterId, ScheduleId, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -98,5 +98,46 @@ pub async fn delete_schedule(
 ) -> Result<StatusCode, ApiProblem> {
     let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
     state.console.backups.delete_schedule(&permit, &schedule).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Get a cluster's backup settings
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/backup-settings", tag = "snapshots", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = BackupSettings)))]
+pub async fn get_backup_settings(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Json<BackupSettings>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ViewSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.backups.backup_settings(&permit).await?))
+}
+
+/// Set a cluster's backup settings
+#[utoipa::path(put, path = "/api/v1/clusters/{id}/backup-settings", tag = "snapshots", params(("id" = ClusterId, Path)),
+    request_body = BackupSettings, responses((status = 200, body = BackupSettings)))]
+pub async fn set_backup_settings(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+    Body(settings): Body<BackupSettings>,
+) -> Result<Json<BackupSettings>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.backups.set_backup_settings(&permit, &settings).await?;
+    Ok(Json(settings))
+}
+
+/// Take over discovered snapshots
+///
+/// Retention can then delete those that a schedule took. Make sure that no other console needs them.
+#[utoipa::path(post, path = "/api/v1/clusters/{id}/snapshots/take-over", tag = "snapshots", params(("id" = ClusterId, Path)),
+    responses((status = 204)))]
+pub async fn take_over_snapshots(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<StatusCode, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.backups.take_over_snapshots(&permit).await?;
     Ok(StatusCode::NO_CONTENT)
 }

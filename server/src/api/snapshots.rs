@@ -41,7 +41,7 @@ pub struct SnapshotQuery {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TakeSnapshot {
-    /// Backup storage. Default: the oldest storage.
+    /// Backup storage. Default: the cluster's default storage, or else the oldest storage.
     #[serde(default)]
     pub vault: Option<VaultId>,
 }

@@ -9,7 +9,7 @@ use http::StatusCode;
 use quorate_core::backups::storage::NewVaultSecrets;
 use quorate_core::permit::act;
 use quorate_domain::VaultId;
-use quorate_domain::backups::snapshots::{NewVault, Vault, VaultLocation};
+use quorate_domain::backups::snapshots::{NewVault, StorageScan, Vault, VaultLocation};
 use quorate_domain::json_u64::JsonU64;
 use secrecy::SecretString;
 use serde::Deserialize;
@@ -130,4 +130,18 @@ pub async fn try_vault(
 ) -> Result<Json<Vault>, ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
     Ok(Json(state.console.backups.test_vault(&permit, &id).await?))
+}
+
+/// Scan backup storage
+///
+/// Adds the snapshots that have a manifest to the catalog, and marks those without a file as failed.
+#[utoipa::path(post, path = "/api/v1/vaults/{id}/scan", tag = "snapshots", params(("id" = VaultId, Path)),
+    responses((status = 200, body = StorageScan)))]
+pub async fn scan_vault(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<VaultId>,
+) -> Result<Json<StorageScan>, ApiProblem> {
+    let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
+    Ok(Json(state.console.backups.scan_vault(&permit, &id).await?))
 }

@@ -4,6 +4,7 @@
 //! verified, and replaces an existing database only with `--replace`. `backup` writes its messages to standard error,
 //! because standard output can carry the backup.
 
+use super::backup_source::{Candidate, SourceArgs};
 use crate::serve::{self, StartError};
 use crate::settings::Settings;
 use clap::Args;
@@ -12,9 +13,9 @@ use quorate_core::clock::{Clock, SystemClock};
 use quorate_domain::backups::console_backup::ConsoleBackup;
 use quorate_domain::backups::snapshots::SnapshotState;
 use quorate_domain::plural::pluralize;
-use quorate_store::{DATABASE_FILE, DatabaseBackup, KEY_FILE, MasterKey, StagedBackup};
+use quorate_store::{DATABASE_FILE, DatabaseBackup, KEY_FILE, MasterKey, StagedBackup, Store, StoreError};
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -37,9 +38,8 @@ pub(super) struct BackupArgs {
 /// The source of a restore.
 #[derive(Args)]
 pub(super) struct RestoreArgs {
-    /// File written by `quorate backup`, or - for standard input
-    #[arg(long, value_name = "FILE|-")]
-    from: PathBuf,
+    #[command(flatten)]
+    source: SourceArgs,
     /// Your copy of master.key, to be installed in the data directory [default: the existing key or --master-key]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
@@ -168,9 +168,8 @@ impl RestoreArgs {
             ));
         }
         // Load the key first, so that a bad key fails before the backup is read.
-        let master_key = load_key()?;
-        let staged = self.stage(&data_dir).await?;
-        let store = staged.open(master_key, now).await?;
+        load_key()?;
+        let (staged, store) = self.open_newest(&data_dir, load_key).await?;
         let console = serve::console(store.clone(), settings, Arc::new(SystemClock));
         let outcome = console.prepare_restored_database().await;
         store.close().await;
@@ -187,22 +186,39 @@ impl RestoreArgs {
         Ok(())
     }
 
-    async fn stage(&self, data_dir: &Path) -> Result<StagedBackup, StartError> {
-        let (data_dir, from) = (data_dir.to_owned(), self.from.clone());
-        let (unproven, replace) = (self.unproven, self.replace);
-        let staged = tokio::task::spawn_blocking(move || {
-            let source: Box<dyn Read> = if from == Path::new(STDIO_PATH) {
-                Box::new(io::stdin().lock())
-            } else {
-                let file = File::open(&from);
-                Box::new(file.map_err(|source| StartError::File { action: "reading", path: from.clone(), source })?)
+    /// Skips backups that are damaged or belong to another console. Any other error ends the search, because an older
+    /// backup would lose changes needlessly.
+    async fn open_newest(
+        &self,
+        data_dir: &Path,
+        load_key: impl Fn() -> Result<MasterKey, StoreError>,
+    ) -> Result<(StagedBackup, Store), StartError> {
+        let mut candidates = self.source.candidates().await?.into_iter().peekable();
+        while let Some(candidate) = candidates.next() {
+            let result = match self.stage(&candidate, data_dir).await {
+                Ok(staged) => match staged.open(load_key()?, SystemClock.now()).await {
+                    Ok(store) => Ok((staged, store)),
+                    Err(error @ StoreError::KeyWrong { .. }) => Err(error),
+                    Err(error) => return Err(error.into()),
+                },
+                Err(StartError::Store(error @ StoreError::InvalidBackup { .. })) => Err(error),
+                Err(error) => return Err(error),
             };
-            Ok(StagedBackup::read(&data_dir, source, unproven, replace)?)
-        });
-        staged.await.map_err(|error| StartError::System {
-            context: "cannot read the backup",
-            source: io::Error::other(error),
-        })?
+            match result {
+                Err(error) if candidates.peek().is_some() => {
+                    eprintln!("quorate: skipped the newer backup {}: {error}", candidate.name)
+                }
+                result => return Ok(result.inspect(|_| eprintln!("Restoring {}.", candidate.name))?),
+            }
+        }
+        Err(refused_error(
+            "no console backup (console-*.db or console-*.db.age) found; check the location and its prefix",
+        ))
+    }
+
+    async fn stage(&self, candidate: &Candidate, data_dir: &Path) -> Result<StagedBackup, StartError> {
+        let file = self.source.fetch(candidate, data_dir).await?;
+        Ok(tokio::task::block_in_place(|| StagedBackup::read(data_dir, file, self.unproven, self.replace))?)
     }
 }
 
@@ -223,6 +239,7 @@ fn print_next_steps(outcome: &RestoreReport, data_dir: &Path) {
         "- Passwords, roles and API tokens are as of the backup. Revoke again any access that you revoked after it."
     );
     println!("- All sessions, invitations and one-time links are invalidated. Schedules resume at their next run.");
+    println!("- The findings list each cluster that has changed since. Snapshots are found again in backup storage.");
     println!("Make sure that the old console is stopped, then run: quorate serve --data-dir {}", data_dir.display());
 }
 

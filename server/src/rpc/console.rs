@@ -9,10 +9,16 @@ use quorate_domain::{Problem, VaultId};
 
 #[async_trait]
 impl Calls for RequestContext {
+    async fn enable_console_backups(&self, vault: Option<VaultId>) -> Result<console_backup::ConsoleSchedule, Problem> {
+        let permit = self.authorize::<act::ManageSnapshots>().await?;
+        Ok(self.console.backups.protect_console(&permit, vault.as_ref()).await?)
+    }
+
     async fn console_backups(&self) -> Result<ConsoleBackupsPage, Problem> {
         let permit = self.authorize::<act::ViewSnapshots>().await?;
         Ok(ConsoleBackupsPage {
             backups: self.console.backups.console_backups(&permit).await?,
+            has_external_schedule: self.console.backups.has_external_schedule(&permit).await?,
             vaults: self.console.backups.vaults(&permit).await?,
         })
     }

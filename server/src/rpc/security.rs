@@ -15,6 +15,11 @@ use secrecy::ExposeSecret;
 
 #[async_trait]
 impl Calls for RequestContext {
+    async fn retire_client_certificate(&self, id: ClusterId, name: String) -> Result<ClusterPki, Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        Ok(self.console.pki.retire_client_certificate(&permit, &name).await?)
+    }
+
     async fn certificates(&self, id: ClusterId) -> Result<Vec<CertificateStatus>, Problem> {
         let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
         Ok(self.console.pki.certificates(&permit).await?)

@@ -9,6 +9,25 @@ use quorate_domain::{ClusterId, Problem, ScheduleId, Scope, SnapshotId, VaultId}
 
 #[async_trait]
 impl Calls for RequestContext {
+    async fn accept_cluster_changes(&self, cluster: ClusterId) -> Result<(), Problem> {
+        let permit = self.authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
+        Ok(self.console.backups.accept_changes(&permit).await?)
+    }
+
+    async fn set_backup_settings(
+        &self,
+        cluster: ClusterId,
+        settings: snapshots::BackupSettings,
+    ) -> Result<(), Problem> {
+        let permit = self.authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
+        Ok(self.console.backups.set_backup_settings(&permit, &settings).await?)
+    }
+
+    async fn take_over_snapshots(&self, cluster: ClusterId) -> Result<(), Problem> {
+        let permit = self.authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
+        Ok(self.console.backups.take_over_snapshots(&permit).await?)
+    }
+
     async fn backups(&self, cluster: ClusterId) -> Result<BackupPage, Problem> {
         let permit = self.authorize_in::<act::ViewSnapshots>(Scope::Cluster(cluster.clone())).await?;
         let filter = quorate_core::SnapshotFilter { cluster: Some(cluster), ..Default::default() };
@@ -16,6 +35,8 @@ impl Calls for RequestContext {
             health: self.console.backups.backup_health(&permit).await?,
             schedules: self.console.backups.schedules(&permit).await?,
             snapshots: self.console.backups.snapshots(&permit, &filter, PAGE_SIZE).await?,
+            default_vault: self.console.backups.backup_settings(&permit).await?.default_vault,
+            discovered: self.console.backups.discovered_snapshot_count(&permit).await?,
             vaults: self.console.backups.vaults(&permit).await?,
         })
     }

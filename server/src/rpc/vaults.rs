@@ -10,6 +10,11 @@ use quorate_domain::{Problem, VaultId};
 
 #[async_trait]
 impl Calls for RequestContext {
+    async fn scan_vault(&self, id: VaultId) -> Result<snapshots::StorageScan, Problem> {
+        let permit = self.authorize::<act::ManageSnapshots>().await?;
+        Ok(self.console.backups.scan_vault(&permit, &id).await?)
+    }
+
     async fn vaults(&self) -> Result<Vec<snapshots::Vault>, Problem> {
         let permit = self.authorize::<act::ViewSnapshots>().await?;
         Ok(self.console.backups.vaults(&permit).await?)

@@ -149,3 +149,26 @@ async fn x509_v1_client_certificate_works_and_a_ca_as_server_certificate_gives_a
     let error = etcd.client(&raw_credentials).status(CALL_TIMEOUT).await.unwrap_err().to_string();
     assert!(error.contains("basicConstraints=CA:FALSE"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_certificate_is_reported_until_it_is_reissued_or_retired() {
+    let mut cluster = AdoptedCluster::new().await;
+    cluster.assert_rejected(Method::POST, "/client-certificates", json!({"name": "app"}), "rotate the CA").await;
+    cluster.call_ok(Method::PUT, "/ca", ca_body(cluster.etcd.pki())).await;
+    for name in ["app", "old"] {
+        cluster.call_ok(Method::POST, "/client-certificates", json!({"name": name})).await;
+    }
+    assert!(
+        cluster.api.get("/audit").await.to_string().contains(", OU=old, SHA-256 "),
+        "migration 0043 reads this form"
+    );
+
+    cluster.app.clock.advance(336 * 86_400_000);
+    cluster.api = cluster.app.api_as(Role::Admin, true).await;
+    let reported = async || cluster.api.get("/findings").await.to_string().matches("client_certificate_expiry").count();
+
+    crate::support::until("both are reported", async || reported().await == 2).await;
+    cluster.call_ok(Method::POST, "/client-certificates", json!({"name": "app"})).await;
+    cluster.call_ok(Method::DELETE, "/client-certificates/old", Value::Null).await;
+    crate::support::until("neither is reported", async || reported().await == 0).await;
+}

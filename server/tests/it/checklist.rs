@@ -14,8 +14,7 @@ async fn checklist_is_shown_to_admins_until_it_is_dismissed() {
         assert_eq!(operator.call(name, json!({})).await, StatusCode::FORBIDDEN, "{name}");
     }
 
-    let mut expected =
-        json!({"hosts": false, "cluster": false, "remote_backups": false, "channel": false, "master_key": false});
+    let mut expected = json!({"hosts": false, "cluster": false, "remote_backups": false, "console_backups": false, "channel": false, "master_key": false});
     assert_eq!(admin.rpc_json("get_checklist", json!({})).await, expected);
     expected["master_key"] = json!(true);
     assert_eq!(admin.rpc_json("confirm_master_key_saved", json!({})).await, expected);

@@ -11,6 +11,7 @@ mod claims;
 mod cluster;
 mod company_hosts;
 mod connection;
+mod console_loss;
 mod container_layouts;
 mod containers;
 mod containers_fixture;

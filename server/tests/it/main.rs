@@ -10,6 +10,7 @@ mod checklist;
 mod command_line;
 #[cfg(test)] // clippy allows `unwrap` in test modules only
 mod compatibility;
+mod console_loss;
 mod ctl;
 mod fleet;
 mod history;

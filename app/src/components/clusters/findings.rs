@@ -1,12 +1,16 @@
 //! The findings panel at the top of the cluster list, and helpers that the cluster pages also use to show findings.
 
-use crate::components::display::{Tone, badge};
+use crate::components::RequestTask;
+use crate::components::display::{ProblemBox, Tone, badge};
+use crate::components::forms::Button;
 use crate::components::manual::manual_link;
 use crate::data::{BoxedView, memo, refresh_signal};
 use crate::error::AppError;
 use crate::live::LiveStore;
+use crate::session::Session;
 use crate::{routes, rpc};
 use leptos::prelude::*;
+use quorate_domain::Action;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, FleetFindings, Input, Severity};
 use std::convert::identity;
@@ -61,7 +65,7 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
         | C::ContinuousBackupGap
         | C::ContinuousBackupInvalid
         | C::ContinuousBackupMaintenance => (routes::cluster_backups(cluster?), "View continuous backup"),
-        C::CertificateExpiry => (routes::cluster_security(cluster?), "View certificates"),
+        C::CertificateExpiry | C::ClientCertificateExpiry => (routes::cluster_security(cluster?), "View certificates"),
         C::FrequentElections | C::QuotaUsage | C::SlowFsync | C::SlowCommit | C::SlowPeers => {
             (routes::cluster_metrics(cluster?), "View charts")
         }
@@ -70,6 +74,7 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
         C::ConsistencyUnverified => (routes::cluster_maintenance(cluster?), "Check consistency"),
         C::Drift => (routes::cluster_config(cluster?), "View differences"),
         C::ChannelFailing => (routes::NOTIFICATIONS.to_owned(), "View channels"),
+        C::ConsoleUnprotected | C::StorageUnavailable => (routes::BACKUPS.to_owned(), "View backup storage"),
         C::ConsoleBackupFailed => (routes::CONSOLE_BACKUPS.to_owned(), "View console backups"),
         _ => return None,
     })
@@ -113,8 +118,22 @@ fn finding_row(status: &FindingStatus) -> AnyView {
             {owner_link}
             {badge(status_label(status).0, title(&status.finding))}
             <span class="finding-evidence">{status.finding.evidence.clone()}</span>
+            {(status.finding.code == FindingCode::ConsoleUnprotected).then(enable_console_backups_button)}
             {manual_link(status.finding.code.manual_section())}
         </li>
     }
     .boxed()
+}
+
+/// The fix of `console_unprotected`, for admins.
+pub(crate) fn enable_console_backups_button() -> Option<AnyView> {
+    let task = RequestTask::new();
+    let on_press = task.callback(move || async move { rpc::console::enable_console_backups(None).await.map(drop) });
+    Session::get().can(Action::ManageSnapshots).then(|| {
+        view! { <Button label="Enable console backups" busy=task.busy on_press=on_press/><ProblemBox problem=task.problem/> }.into_any()
+    })
+}
+
+pub(crate) fn recovery_sheet_link() -> AnyView {
+    view! { <a class="button" href="/transfers/recovery-sheet" download="">"Download recovery sheet"</a> }.boxed()
 }

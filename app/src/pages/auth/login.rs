@@ -116,6 +116,7 @@ pub(crate) fn Setup() -> AnyView {
         <Field label="Password" name="password" kind="password" autocomplete="new-password" value=password error=task.field_error("password") hint="At least 12 characters. A passphrase is recommended."/>
         <ProblemBox problem=task.general_error()/>
         <Button label="Create the first admin" variant=ButtonVariant::Primary submit=true busy=task.busy/>
+        <p class="muted">"To replace a lost console, stop this one and run "<code>"quorate restore"</code>" with its backup storage. Your recovery sheet has the commands."</p>
     }.boxed())
 }
 

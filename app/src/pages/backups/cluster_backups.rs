@@ -3,13 +3,12 @@
 //! A snapshot in progress is always shown with its progress and can be cancelled, regardless of who started it.
 
 use super::list::SnapshotList;
-use super::upload::{UploadTarget, upload_dialog, vault_options};
-use super::{continuous, drills, schedules, status_list, vaults};
+use super::upload::{UploadTarget, upload_dialog};
+use super::{continuous, drills, schedules, status_list, take, vaults};
 use crate::clock::Clock;
 use crate::components::clusters::backup_status;
-use crate::components::display::{Icon, ProblemBox, panel_head};
-use crate::components::forms::{Button, ButtonVariant, Select, close_dialog_button, open_dialog_button};
-use crate::components::layout::{Dialog, Toasts};
+use crate::components::display::{ProblemBox, Tone, panel_head, text_note};
+use crate::components::forms::{Button, ConfirmDialog, open_dialog_button};
 use crate::components::{RequestTask, keyed};
 use crate::data::{BoxedView, memo};
 use crate::live::LiveStore;
@@ -19,9 +18,9 @@ use crate::session::Session;
 use crate::{format, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use quorate_domain::backups::snapshots::{Drill, Schedule, Snapshot, SnapshotState, Vault};
+use quorate_domain::backups::snapshots::{Drill, Schedule, Snapshot, SnapshotState};
 use quorate_domain::clusters::live::LiveMessage;
-use quorate_domain::{Action, ClusterId, VaultId};
+use quorate_domain::{Action, ClusterId};
 
 /// Renders the content below the cluster header.
 pub(crate) fn cluster_backups_view(
@@ -38,19 +37,46 @@ pub(crate) fn cluster_backups_view(
     vaults::reload_on_snapshot_change(vaults);
     reload_on_snapshot_change(cluster.clone(), drill_list, schedules);
     let reload_health = Callback::new(move |()| live.backups().refresh());
+    let id = StoredValue::new(cluster.clone());
+    let can_take = Session::get().can_in(Some(cluster), Action::TakeSnapshots);
+    let take = can_take.then(|| take::button(id, list, vaults, schedules, page.default_vault));
     let uploading = RwSignal::new(false);
     let upload =
         Session::get().can_in(Some(cluster), Action::ManageSnapshots).then(|| open_dialog_button("Upload…", uploading));
     view! {
-        {status_panel(cluster, list, vaults)}
+        {status_panel(cluster, list, take)}
         {continuous::panels(cluster, recording, vaults, list)}
         {schedules::panel(cluster, schedules, vaults, reload_health)}
         <section class="panel" aria-label="Snapshots">
             {panel_head("Snapshots", upload)}
+            {discovered_note(id, page.discovered)}
             {list.view(vaults, false)}
         </section>
         {upload_dialog(uploading, UploadTarget::Fixed(cluster.clone()), vaults, Callback::new(move |snapshot| list.upsert(snapshot)))}
         {drills::panel(drill_list)}
+    }
+    .boxed()
+}
+
+fn discovered_note(cluster: StoredValue<ClusterId>, count: u32) -> AnyView {
+    let (shown, open, task) = (RwSignal::new(count > 0), RwSignal::new(false), RequestTask::new());
+    let can_manage = Session::get().can_in(Some(&cluster.get_value()), Action::ManageSnapshots);
+    let take_over = task.callback(move || async move {
+        rpc::snapshots::take_over_snapshots(cluster.get_value()).await?;
+        let _ = (open.try_set(false), shown.try_set(false));
+        Ok(())
+    });
+
+    let note = move || {
+        let text =
+            format!("Retention ignores {} that a scan discovered.", format::plural_grouped(count.into(), "snapshot"));
+        view! { <p class="attention-line"><span>{text}</span>{can_manage.then(|| open_dialog_button("Take over…", open))}</p> }.boxed()
+    };
+    view! {
+        {move || shown.get().then(note)}
+        <ConfirmDialog open=open title="Take over the discovered snapshots?" confirm_label="Take over" task=task on_confirm=take_over>
+            <p>"Retention then deletes the old ones that a schedule took. Make sure that no other console needs them, and protect those that you want to keep."</p>
+        </ConfirmDialog>
     }
     .boxed()
 }
@@ -85,7 +111,7 @@ fn reload_on_snapshot_change(cluster: ClusterId, drill_list: RwSignal<Vec<Drill>
 }
 
 /// The backup status, the snapshots in progress and the snapshot button.
-fn status_panel(cluster: &ClusterId, list: SnapshotList, vaults: RwSignal<Vec<Vault>>) -> AnyView {
+fn status_panel(cluster: &ClusterId, list: SnapshotList, take: Option<AnyView>) -> AnyView {
     let (live, clock) = (LiveStore::get(), Clock::get());
     let id = StoredValue::new(cluster.clone());
     let health = memo(move || id.with_value(|id| live.backups().get(id)));
@@ -95,11 +121,16 @@ fn status_panel(cluster: &ClusterId, list: SnapshotList, vaults: RwSignal<Vec<Va
         list.snapshots.with(|snapshots| snapshots.iter().filter(is_in_progress).cloned().collect::<Vec<_>>())
     });
     let cancel_task = RequestTask::new();
-    let can_take = Session::get().can_in(Some(cluster), Action::TakeSnapshots);
+    let can_take = take.is_some();
+    let required_keys = memo(move || {
+        list.snapshots
+            .with(|all| all.iter().find(|snapshot| snapshot.is_good()).map(|newest| newest.required_keys.clone()))
+    });
     view! {
         <section class="panel" aria-label="Backups">
-            {panel_head("Backups", can_take.then(|| take_snapshot_button(id, list, vaults)))}
+            {panel_head("Backups", take)}
             {move || messages.with(|messages| messages.as_ref().map(|messages| status_list(messages)))}
+            {move || required_keys.get().into_iter().flatten().map(|key| text_note(Tone::Risk, key.warning())).collect_view()}
             <ProblemBox problem=cancel_task.problem/>
             {keyed(
                 move || in_progress.get(),
@@ -147,47 +178,6 @@ fn progress(snapshot: &Snapshot, in_progress: Memo<Vec<Snapshot>>, cancel_task: 
             {move || bar()}
             {cancel}
         </div>
-    }
-    .boxed()
-}
-
-/// The button that takes a snapshot. If there are several backup storage locations, a dialog asks which to use.
-fn take_snapshot_button(cluster: StoredValue<ClusterId>, list: SnapshotList, vaults: RwSignal<Vec<Vault>>) -> AnyView {
-    let (dialog_open, task, toasts) = (RwSignal::new(false), RequestTask::new(), Toasts::get());
-    let vault = RwSignal::new(String::new());
-    let start = task.callback(move || async move {
-        let vault = vault.with_untracked(|vault| vault.parse::<VaultId>().ok());
-        let snapshot = rpc::snapshots::take_snapshot(cluster.get_value(), vault).await?;
-        toasts.show("Snapshot started");
-        list.upsert(snapshot);
-        let _ = dialog_open.try_set(false);
-        Ok(())
-    });
-    let has_several_vaults = memo(move || vaults.with(|vaults| vaults.len() > 1));
-    let on_press = Callback::new(move |()| {
-        if has_several_vaults.get_untracked() {
-            vault.set(vaults.with_untracked(|vaults| vaults.first().map(|v| v.id.to_string()).unwrap_or_default()));
-            dialog_open.set(true);
-        } else {
-            start.try_run(());
-        }
-    });
-    let label =
-        Signal::derive(move || if has_several_vaults.get() { "Take snapshot…" } else { "Take snapshot" }.to_owned());
-    let page_error = Signal::derive(move || task.problem.get().filter(|_| !dialog_open.get()));
-    view! {
-        <ProblemBox problem=page_error/>
-        <Button label=label variant=ButtonVariant::Primary busy=task.busy on_press=on_press/>
-        <Dialog open=dialog_open title="Take a snapshot">
-            <p class="muted">{Icon::Info.view()}" The snapshot is taken from an up-to-date follower, or otherwise from the leader. It contains all \
-             secrets of the cluster."</p>
-            <Select label="Backup storage" name="take_vault" value=vault options=vaults.with_untracked(|vaults| vault_options(vaults))/>
-            <ProblemBox problem=task.problem/>
-            <div class="form-actions">
-                <Button label="Take snapshot" variant=ButtonVariant::Primary busy=task.busy on_press=start/>
-                {close_dialog_button("Cancel", dialog_open)}
-            </div>
-        </Dialog>
     }
     .boxed()
 }

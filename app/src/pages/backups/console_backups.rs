@@ -8,6 +8,7 @@ mod presentation;
 use super::schedule_form::{browser_time_zone, cron_field, next_runs_preview};
 use super::{cron, status_list};
 use crate::clock::Clock;
+use crate::components::clusters::findings::{enable_console_backups_button, recovery_sheet_link};
 use crate::components::display::{Column, CopyBox, DataTable, ProblemBox, panel_head, table_or_empty, time};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, link_button, prevent_default};
 use crate::components::layout::Toasts;
@@ -60,7 +61,12 @@ impl LiveConsoleBackups {
     fn status_view(self) -> AnyView {
         let clock = Clock::get();
         let lines = memo(move || self.0.with(|backups| status_messages(&backups.health, clock.now())));
-        view! { {move || status_list(&lines.get())} }.into_any()
+        let lost = memo(move || self.0.with(|backups| backups.unprotected.join(", ")));
+        let warning = move || {
+            let text = format!("No copy outside the data directory: {}.", lost.get());
+            view! { <div class="attention-line"><span>{text}</span>{enable_console_backups_button()}</div> }.boxed()
+        };
+        view! { {move || status_list(&lines.get())}{move || (!lost.read().is_empty()).then(warning)} }.into_any()
     }
 }
 
@@ -108,9 +114,9 @@ fn content(page: ConsoleBackupsPage) -> AnyView {
         </section>
         {form}
         <section class="panel" aria-label="Restore the console">
-            <h2>"Restore the console"</h2>
-            <p>"If the console machine is lost, run this command on a new machine with the backup and the master key:"</p>
-            <CopyBox text="quorate restore --data-dir /var/lib/quorate --from COPY.db --master-key master.key" label="Command"/>
+            {panel_head("Restore the console", can_manage.then(recovery_sheet_link))}
+            <p>"The recovery sheet lists the keys to keep, and the exact commands for your storage. Keep it away from this machine."</p>
+            <CopyBox text="quorate restore --from s3://BUCKET/PREFIX --key master.key" label="Command"/>
             <p class="muted">"Operations that were in progress are paused after the restore. To create a backup from the \
              command line while the console is running:"</p>
             <CopyBox text="quorate backup --data-dir /var/lib/quorate --to COPY.db" label="Command"/>
@@ -197,6 +203,16 @@ impl ConsoleScheduleForm {
                 form.time_zone.set(browser_time_zone());
             }
         });
+        // The button "Enable console backups" changes the schedule while the form is shown.
+        let stored =
+            memo(move || state.0.with(|backups| backups.schedule.as_ref().map(|schedule| schedule.settings.clone())));
+        Effect::new(move |_| {
+            let Some(settings) = stored.get() else { return };
+            form.vault.set(settings.vault.to_string());
+            form.cron.set(settings.cron);
+            form.time_zone.set(settings.time_zone);
+            form.enabled.set(settings.enabled);
+        });
         form
     }
 
@@ -244,7 +260,7 @@ impl ConsoleScheduleForm {
                     {next_runs_preview(self.cron, self.time_zone)}
                     <Select label="Backup storage" name="copies_vault" value=self.vault options=options error=self.task.field_error("vault")/>
                     <p class="field-hint" role="status">{move || vault_warning.get()}</p>
-                    <Field label="Backups to keep" name="copies_keep" kind="number" value=self.keep error=self.task.field_error("keep") hint="Older console backups in this storage are deleted. Snapshots are not affected."/>
+                    <Field label="Backups to keep" name="copies_keep" kind="number" value=self.keep error=self.task.field_error("keep") hint="Older console backups are deleted. Those taken after changes count separately."/>
                     <ProblemBox problem=self.task.general_error()/>
                     <div class="form-actions"><Button label="Save" variant=ButtonVariant::Primary submit=true busy=self.task.busy/></div>
                 </form>

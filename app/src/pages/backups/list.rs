@@ -51,6 +51,7 @@ pub(crate) fn state_cell(snapshot: &Snapshot) -> Cell {
             Cell::Meter { value, max: max.max(1), text }
         }
         SnapshotState::Failed => Cell::badge(Tone::Bad, format!("Failed: {}", snapshot.problem)),
+        SnapshotState::Good if snapshot.unavailable.is_some() => Cell::badge(Tone::Bad, "Storage unavailable"),
         SnapshotState::Good if snapshot.rejected_by_etcd => {
             Cell::badge(Tone::Bad, format!("Not restorable: {}", snapshot.problem))
         }
@@ -71,6 +72,7 @@ pub(crate) fn origin_cell(snapshot: &Snapshot) -> Cell {
     match &snapshot.origin {
         SnapshotOrigin::Manual => Cell::Text(format!("manual, by {}", snapshot.actor)),
         SnapshotOrigin::Schedule { .. } => Cell::Text("schedule".into()),
+        SnapshotOrigin::Operation { .. } if snapshot.discovered => Cell::Text("operation".into()),
         SnapshotOrigin::Operation { operation } => {
             Cell::Link { href: routes::operation(operation), text: "operation".into() }
         }
@@ -97,7 +99,8 @@ fn actions_cell(snapshot: &Snapshot, may_cancel: bool, has_actions: bool, mut sh
 fn row(snapshot: &Snapshot, vaults: Option<&[Vault]>, buttons: Cell) -> Row {
     let source = (!snapshot.member.is_empty()).then(|| format!("from {}", snapshot.member));
     let protected = snapshot.protected.then(|| "protected".to_owned());
-    let note = source.into_iter().chain(protected).collect::<Vec<_>>().join(", ");
+    let discovered = snapshot.discovered.then(|| "discovered".to_owned());
+    let note = source.into_iter().chain(discovered).chain(protected).collect::<Vec<_>>().join(", ");
     let number = |value: Option<u64>| value.map_or(Cell::Empty, Cell::count);
     let size = Cell::bytes(snapshot.bytes.0);
     let mut cells = vec![

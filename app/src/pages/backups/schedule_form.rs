@@ -14,7 +14,7 @@ use crate::error::AppError;
 use crate::rpc;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use quorate_domain::backups::snapshots::{NewSchedule, Retention, Schedule, Vault};
+use quorate_domain::backups::snapshots::{NewSchedule, Retention, Schedule, Vault, VaultLocation};
 use quorate_domain::problem::FieldError;
 use quorate_domain::{ClusterId, Problem, ScheduleId};
 use std::time::Duration;
@@ -109,8 +109,13 @@ impl ScheduleForm {
     fn new(cluster: StoredValue<ClusterId>, vaults: RwSignal<Vec<Vault>>, existing: Option<Schedule>) -> Self {
         let text = RwSignal::new;
         let (id, spec) = existing.map_or((None, None), |schedule| (Some(schedule.id), Some(schedule.settings)));
-        let default_vault =
-            vaults.with_untracked(|vaults| vaults.first().map(|vault| vault.id.to_string()).unwrap_or_default());
+        let default_vault = vaults.with_untracked(|vaults| {
+            vaults
+                .iter()
+                .min_by_key(|vault| matches!(vault.location, VaultLocation::Local { .. }))
+                .map(|vault| vault.id.to_string())
+                .unwrap_or_default()
+        });
         Self {
             cluster,
             id: StoredValue::new(id),

@@ -89,7 +89,7 @@ fn content(
     let file_error = task.field_error("file");
     view! {
         <p class="muted">
-            "A snapshot saved by etcdctl, or a copy of a member's "<code>"member/snap/db"</code>", optionally as .gz, .tar.gz or .zip. The console verifies it during the upload."
+            "A snapshot saved by etcdctl, or a copy of a member's "<code>"member/snap/db"</code>", optionally as .gz, .tar.gz, .zip or .age. The console verifies it during the upload."
         </p>
         {cluster_fields}
         <Select label="Backup storage" name="upload_vault" value=vault options=vaults/>

@@ -28,7 +28,11 @@ const AWS_CHAIN: &str = "aws_chain";
 pub(super) struct VaultFormTarget(pub(super) Option<Vault>);
 
 /// Renders the dialog. `on_saved` runs after a successful save.
-pub(super) fn dialog(editing: RwSignal<Option<VaultFormTarget>>, on_saved: Callback<()>) -> AnyView {
+pub(super) fn dialog(
+    editing: RwSignal<Option<VaultFormTarget>>,
+    on_saved: Callback<()>,
+    needs_console_backups: RwSignal<bool>,
+) -> AnyView {
     let open = dialog_open_signal(editing);
     let title = Signal::derive(move || {
         editing.with(|editing| match editing {
@@ -38,7 +42,7 @@ pub(super) fn dialog(editing: RwSignal<Option<VaultFormTarget>>, on_saved: Callb
     });
     view! {
         <Dialog open=open title=title>
-            {move || editing.get().map(|edited| VaultForm::new(edited.0).view(editing, on_saved))}
+            {move || editing.get().map(|edited| VaultForm::new(edited.0, needs_console_backups).view(editing, on_saved))}
         </Dialog>
     }
     .boxed()
@@ -159,16 +163,20 @@ struct VaultForm {
     recipient: RwSignal<String>,
     identity: RwSignal<String>,
     remove_identity: RwSignal<bool>,
+    needs_console_backups: RwSignal<bool>,
+    console_backups: RwSignal<bool>,
     task: RequestTask,
     toasts: Toasts,
 }
 
 impl VaultForm {
-    fn new(vault: Option<Vault>) -> Self {
+    fn new(vault: Option<Vault>, needs_console_backups: RwSignal<bool>) -> Self {
         let input = vault.as_ref().map(VaultInput::from_vault).unwrap_or_default();
         let text = RwSignal::new;
         Self {
             has_identity: vault.as_ref().is_some_and(|vault| vault.has_identity),
+            needs_console_backups,
+            console_backups: RwSignal::new(vault.is_none() && needs_console_backups.get_untracked()),
             id: StoredValue::new(vault.map(|vault| vault.id)),
             name: text(input.name),
             kind: text(if input.is_s3 { "s3" } else { "local" }.to_owned()),
@@ -230,6 +238,12 @@ impl VaultForm {
                 Some(id) => rpc::vaults::edit_vault(id, vault, secret, token, identity).await?,
                 None => rpc::vaults::create_vault(vault, secret, token, identity).await?,
             };
+            if self.console_backups.try_get_untracked() == Some(true) {
+                match rpc::console::enable_console_backups(Some(saved.id)).await {
+                    Ok(_) => _ = self.needs_console_backups.try_set(false),
+                    Err(AppError(problem)) => self.toasts.show(problem.title),
+                }
+            }
             self.toasts.show(format!("{} was tested and saved", saved.name));
             let _ = editing.try_set(None);
             on_saved.try_run(());
@@ -255,6 +269,7 @@ impl VaultForm {
                     error=self.task.field_error("budget")
                 />
                 {self.encryption_fields()}
+                {self.console_backups.get_untracked().then(|| self.console_backups_field())}
                 <ProblemBox problem=self.task.general_error()/>
                 <p class="muted" role="status">{move || self.task.busy.get().then_some("Writing, reading and deleting a test file…")}</p>
                 <div class="form-actions">
@@ -264,6 +279,14 @@ impl VaultForm {
             </form>
         }
         .boxed()
+    }
+
+    fn console_backups_field(self) -> AnyView {
+        view! {
+            <CheckBox label="Back up the console here, daily and after changes" name="vault_console_backups" value=self.console_backups/>
+            <p class="field-hint">"A restore needs your own copies of the master key, and of any access key and age identity."</p>
+        }
+        .into_any()
     }
 
     fn local_fields(self) -> AnyView {

@@ -13,7 +13,7 @@ use crate::session::Session;
 use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::Action;
-use quorate_domain::backups::snapshots::{SnapshotState, Vault, VaultLocation};
+use quorate_domain::backups::snapshots::{SnapshotState, StorageScan, Vault, VaultLocation};
 use quorate_domain::clusters::live::LiveMessage;
 use std::convert::identity;
 
@@ -69,7 +69,12 @@ fn row(vault: &Vault, can_manage: bool) -> Row {
     };
     let button = |id, label| RowAction { id, label };
     let buttons = if can_manage {
-        Cell::Actions(vec![button("try", "Test"), button("change", "Edit…"), button("delete", "Remove…")])
+        Cell::Actions(vec![
+            button("try", "Test"),
+            button("scan", "Scan"),
+            button("change", "Edit…"),
+            button("delete", "Remove…"),
+        ])
     } else {
         Cell::Empty
     };
@@ -87,6 +92,13 @@ fn row(vault: &Vault, can_manage: bool) -> Row {
     }
 }
 
+fn skipped_note(vault: &Vault) -> Option<AnyView> {
+    let scan = vault.last_scan.as_ref().filter(|scan| scan.skipped > 0)?;
+    let count = format::plural_grouped(scan.skipped.into(), "manifest");
+    let reasons: String = scan.problems.iter().take(3).map(|problem| format!(" {problem}.")).collect();
+    Some(text_note(Tone::Risk, format!("The scan of {} skipped {count}.{reasons}", vault.name)))
+}
+
 fn reload(vaults: RwSignal<Vec<Vault>>) {
     refresh_signal(vaults, rpc::vaults::vaults(), identity);
 }
@@ -101,7 +113,7 @@ pub(super) fn reload_on_snapshot_change(vaults: RwSignal<Vec<Vault>>) {
     LiveStore::get().keep_current(move || reload(vaults), apply);
 }
 
-pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
+pub(super) fn panel(vaults: RwSignal<Vec<Vault>>, has_external_schedule: bool) -> AnyView {
     let can_manage = Session::get().can(Action::ManageSnapshots);
     let (editing, deleting) = (RwSignal::new(None::<VaultFormTarget>), RwSignal::new(None::<Vault>));
     let (task, toasts) = (RequestTask::new(), Toasts::get());
@@ -120,11 +132,21 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
             Ok(())
         });
     };
+    let scan_vault = move |vault: Vault| {
+        task.run(move || async move {
+            let result = rpc::vaults::scan_vault(vault.id).await;
+            on_change.try_run(());
+            let StorageScan { added, missing, skipped, .. } = result?;
+            toasts.show(format!("Snapshots in {}: {added} added, {missing} missing, {skipped} skipped", vault.name));
+            Ok(())
+        });
+    };
     let on_action = Callback::new(move |(key, action): (String, &'static str)| {
         let vault = vaults.with_untracked(|vaults| vaults.iter().find(|vault| vault.id.as_str() == key).cloned());
         let Some(vault) = vault else { return };
         match action {
             "try" => test_vault(vault),
+            "scan" => scan_vault(vault),
             "change" => editing.set(Some(VaultFormTarget(Some(vault)))),
             _ => deleting.set(Some(vault)),
         }
@@ -139,9 +161,10 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
             {text_note(Tone::Info, "A snapshot contains every key, password and certificate stored in its cluster. Restrict \
                  access to backup storage as strictly as access to the clusters, or encrypt it.")}
             <ProblemBox problem=task.problem/>
+            {move || vaults.with(|vaults| vaults.iter().filter_map(skipped_note).collect_view())}
             <DataTable caption="Backup storage" columns=&COLUMNS rows=rows on_action=on_action/>
         </section>
-        {vault_form::dialog(editing, on_change)}
+        {vault_form::dialog(editing, on_change, RwSignal::new(!has_external_schedule))}
         {remove_dialog(deleting, on_change)}
     }
     .boxed()

@@ -211,6 +211,9 @@ impl FindingActions {
         if finding.code == FindingCode::NoBackup {
             return self.may(Action::ManageSnapshots).then(|| self.schedule_button());
         }
+        if finding.code == FindingCode::ConsoleBehind {
+            return self.may(Action::ManageSnapshots).then(|| self.accept_button());
+        }
         let kind = OperationKind::parse(finding.fix.as_deref()?).filter(|kind| self.may(kind.permission()))?;
         if let Some(reason) = self.capabilities.refusal(kind) {
             let text = format!("Not available: {}. {reason}", kind.label());
@@ -260,6 +263,15 @@ impl FindingActions {
             Ok(())
         });
         view! { <Button label="Schedule daily snapshots" busy=self.task.busy on_press=on_press/> }.into_any()
+    }
+
+    fn accept_button(self) -> AnyView {
+        let on_press = self.task.callback(move || async move {
+            rpc::snapshots::accept_cluster_changes(self.id.get_value()).await?;
+            self.findings.0.try_update(|all| all.retain(|status| status.finding.code != FindingCode::ConsoleBehind));
+            Ok(())
+        });
+        view! { <Button label="Accept changes" busy=self.task.busy on_press=on_press/> }.into_any()
     }
 
     fn dismiss_button(self, status: &FindingStatus) -> Option<AnyView> {

@@ -3,6 +3,7 @@
 
 mod authority;
 mod certificates;
+mod clients;
 mod connect;
 mod roles;
 mod users;
@@ -40,6 +41,7 @@ fn panels(view: ClusterSignal) -> AnyView {
         {authority::panel(view.clone(), pki, served_certificates.reload, warning_days, is_admin)}
         {is_admin.then(|| users::panels(&id))}
         {connect::panel(view, pki.value, is_admin)}
+        {clients::panel(pki, is_admin)}
     }
     .boxed()
 }

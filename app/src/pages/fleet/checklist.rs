@@ -1,6 +1,7 @@
 //! The setup checklist above the cluster list.
 
 use crate::components::RequestTask;
+use crate::components::clusters::findings::recovery_sheet_link;
 use crate::components::display::{ProblemBox, Tone, badge, panel_head};
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::data::BoxedView;
@@ -39,7 +40,7 @@ pub(super) fn panel(checklist: Option<Checklist>) -> AnyView {
 
 fn steps(checklist: Checklist, confirm: Callback<()>) -> Vec<AnyView> {
     let adopt = link_button(ButtonVariant::Plain, routes::ADOPT, "Adopt an existing cluster");
-    let confirm_button = view! { <Button label="Mark as saved" on_press=confirm/> }.into_any();
+    let confirm_button = view! { {recovery_sheet_link()}<Button label="Mark as saved" on_press=confirm/> }.into_any();
     vec![
         step(checklist.hosts, routes::ADD_HOSTS, "Add hosts", "The console manages etcd on them over SSH.", None),
         step(
@@ -57,6 +58,13 @@ fn steps(checklist: Checklist, confirm: Callback<()>) -> Vec<AnyView> {
             None,
         ),
         step(
+            checklist.console_backups,
+            routes::CONSOLE_BACKUPS,
+            "Back up the console",
+            "It has the only copy of the CA keys. New storage offers console backups.",
+            None,
+        ),
+        step(
             checklist.channel,
             routes::NOTIFICATIONS,
             "Add a notification channel",
@@ -67,7 +75,7 @@ fn steps(checklist: Checklist, confirm: Callback<()>) -> Vec<AnyView> {
             checklist.master_key,
             routes::CONSOLE_BACKUPS,
             "Save the master key",
-            "Copy master.key to another machine. A console backup cannot be restored without it.",
+            "Copy master.key, the recovery sheet and the other keys that it lists to another machine.",
             Some(confirm_button),
         ),
     ]

@@ -2,14 +2,20 @@
 //! does not depend on chunk boundaries. Memory use grows by eight bytes per page.
 
 use crate::error::VaultError;
+use memchr::memmem;
 use quorate_bolt::{self as bolt, StreamMetadata, StreamScanner};
+use quorate_domain::backups::snapshots::RequiredKey;
 use quorate_domain::etcd::version::Version;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 
 const CHECKSUM_BYTES: usize = 32;
 /// The block size. A bbolt file's size is a multiple of it. Like etcd, this module detects a trailing checksum from the
 /// remainder of the file size divided by the block size.
 const BLOCK_BYTES: u64 = 512;
+/// kube-apiserver's prefix for encrypted values, and the start of k3s's bootstrap key after its protobuf tag and length.
+const KEY_MARKERS: [(RequiredKey, &[u8]); 2] =
+    [(RequiredKey::KubernetesEncryption, b"k8s:enc:"), (RequiredKey::ServerToken, b"\x0a\x17/bootstrap/")];
 
 /// The kind of content that a file must have to be accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +41,7 @@ pub struct StreamSummary {
     pub storage_version: Option<Version>,
     /// The alarms that the database records. `None` if they could not be read.
     pub alarms: Option<Vec<String>>,
+    pub required_keys: Vec<RequiredKey>,
 }
 
 impl StreamSummary {
@@ -97,6 +104,7 @@ pub struct StreamVerifier {
     tail: Vec<u8>,
     head: Vec<u8>,
     pages: StreamScanner,
+    required_keys: BTreeSet<RequiredKey>,
 }
 
 impl StreamVerifier {
@@ -108,6 +116,7 @@ impl StreamVerifier {
             tail: Vec::with_capacity(2 * CHECKSUM_BYTES),
             head: Vec::new(),
             pages: StreamScanner::default(),
+            required_keys: BTreeSet::new(),
         }
     }
 
@@ -119,6 +128,7 @@ impl StreamVerifier {
         }
         if self.kind != ContentKind::Other {
             self.pages.update(chunk);
+            self.find_required_keys(chunk);
         }
         let (body, end) = chunk.split_at(chunk.len().saturating_sub(CHECKSUM_BYTES));
         if !body.is_empty() {
@@ -129,6 +139,13 @@ impl StreamVerifier {
         self.tail.extend_from_slice(end);
         let excess = self.tail.len().saturating_sub(CHECKSUM_BYTES);
         self.hash.update(self.tail.drain(..excess).as_slice());
+    }
+
+    fn find_required_keys(&mut self, chunk: &[u8]) {
+        let boundary = [&self.tail, &chunk[..chunk.len().min(CHECKSUM_BYTES)]].concat();
+        let is_found =
+            |marker: &[u8]| memmem::find(chunk, marker).or_else(|| memmem::find(&boundary, marker)).is_some();
+        self.required_keys.extend(KEY_MARKERS.iter().filter(|(_, marker)| is_found(marker)).map(|(key, _)| *key));
     }
 
     pub fn bytes(&self) -> u64 {
@@ -153,6 +170,7 @@ impl StreamVerifier {
             revision,
             storage_version,
             alarms: alarms.map(bolt::Alarms::names),
+            required_keys: self.required_keys.into_iter().collect(),
         })
     }
 
@@ -201,6 +219,7 @@ mod tests {
         let (plain, snapshot) = (bolt::sample_database(3), database_with_checksum(3));
         let sha256 = |bytes: &[u8]| hex::encode(Sha256::digest(bytes));
         let expected = StreamSummary {
+            required_keys: Vec::new(),
             bytes: 3 * 4096 + 32,
             sha256: sha256(&snapshot),
             etcd_checksum_valid: Some(true),

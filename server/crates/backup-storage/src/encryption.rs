@@ -3,6 +3,7 @@
 
 use crate::error::VaultError;
 use crate::sink::Sink;
+use crate::unpack::{Chunks, peek};
 use crate::vault::ByteStream;
 use age::stream::StreamWriter;
 use age::x25519::{Identity, Recipient};
@@ -70,7 +71,7 @@ impl EncryptingWriter {
 
 /// Decrypts the content of the file `name`. A wrong identity or a damaged header fails immediately; later damage is an
 /// error in the stream.
-pub(crate) async fn decrypt(name: &str, identity: &Identity, bytes: ByteStream) -> Result<ByteStream, VaultError> {
+pub(crate) async fn decrypt(name: &str, identities: &[Identity], bytes: ByteStream) -> Result<ByteStream, VaultError> {
     let owned_name = name.to_owned();
     let to_error = move |error: io::Error| match crate::error::wrapped_vault_error(&error) {
         Some(vault_error) => vault_error,
@@ -82,17 +83,37 @@ pub(crate) async fn decrypt(name: &str, identity: &Identity, bytes: ByteStream) 
         _ => VaultError::Corrupt { name: name.to_owned(), reason: "the file has no valid age header".into() },
     })?;
     let reader =
-        decryptor.decrypt_async(std::iter::once(identity as &dyn age::Identity)).map_err(|error| match error {
-            DecryptError::NoMatchingKeys => VaultError::WrongIdentity { name: name.to_owned() },
-            DecryptError::Io(error) => to_error(error),
-            _ => VaultError::Corrupt {
-                name: name.to_owned(),
-                reason: "the age header was modified after encryption".into(),
-            },
+        decryptor.decrypt_async(identities.iter().map(|identity| identity as &dyn age::Identity)).map_err(|error| {
+            match error {
+                DecryptError::NoMatchingKeys => VaultError::WrongIdentity { name: name.to_owned() },
+                DecryptError::Io(error) => to_error(error),
+                _ => VaultError::Corrupt {
+                    name: name.to_owned(),
+                    reason: "the age header was modified after encryption".into(),
+                },
+            }
         })?;
     let plain = ReaderStream::with_capacity(reader.compat(), CHUNK_BYTES).map_err(to_error);
     // End the stream at the first error.
     Ok(stream::try_unfold(plain, async |mut plain| Ok(plain.try_next().await?.map(|bytes| (bytes, plain)))).boxed())
+}
+
+/// Decrypts a file with any of `identities` if it is encrypted. Any other file passes through unchanged.
+pub async fn decrypt_if_encrypted(file: Chunks, identities: &[SecretString]) -> io::Result<Chunks> {
+    let (head, file) = peek(file, AGE_MAGIC.len()).await?;
+    if !head.starts_with(AGE_MAGIC) {
+        return Ok(file);
+    }
+
+    let identities: Vec<Identity> = identities.iter().filter_map(|text| parse_identity(text).ok()).collect();
+    let file = file.map_err(|error| VaultError::Source { message: error.to_string() }).boxed();
+    match decrypt("it", &identities, file).await {
+        Ok(plain) => Ok(plain.map_err(io::Error::other).boxed()),
+        Err(VaultError::WrongIdentity { .. }) => Err(io::Error::other(
+            "it is encrypted, and no available age identity matches. Supply the identity, or run `age --decrypt` first",
+        )),
+        Err(error) => Err(io::Error::other(error)),
+    }
 }
 
 /// Checks the magic bytes first, because age would search a file of another format for a line ending without limit.

@@ -30,6 +30,15 @@ pub fn console_backup(at: Timestamp, id: &str, encrypted: bool) -> String {
     format!("console-{}-{id}.db{}", at.to_file_name_text(), if encrypted { AGE_SUFFIX } else { "" })
 }
 
+pub fn is_console_backup(name: &str) -> bool {
+    name.starts_with("console-") && name.trim_end_matches(AGE_SUFFIX).ends_with(".db")
+}
+
+/// The file that a manifest describes, or `None` if `name` is not a manifest.
+pub fn described_by(name: &str) -> Option<&str> {
+    name.strip_suffix(".manifest.json")
+}
+
 /// The name of a snapshot's manifest, which holds IDs, sizes and digests and is never encrypted.
 pub fn manifest(snapshot: &str) -> String {
     format!("{snapshot}.manifest.json")

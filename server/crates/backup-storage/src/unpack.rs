@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio_util::io::StreamReader;
 
-type Chunks = BoxStream<'static, io::Result<Bytes>>;
+pub(crate) type Chunks = BoxStream<'static, io::Result<Bytes>>;
 
 pub struct UnpackedDatabase {
     /// The database's content. The stream ends without an error only if the whole archive is valid.
@@ -27,16 +27,9 @@ pub struct UnpackedDatabase {
 ///
 /// Fails if reading `upload` fails, or if the archive is invalid, too large or has no database. The error message is
 /// meant for the user.
-pub async fn unpack(mut upload: Chunks) -> io::Result<UnpackedDatabase> {
-    let mut head = Vec::new();
-    while head.len() < Format::HEAD_BYTES
-        && let Some(chunk) = upload.try_next().await?
-    {
-        head.extend(chunk);
-    }
+pub async fn unpack(upload: Chunks) -> io::Result<UnpackedDatabase> {
+    let (head, upload) = peek(upload, Format::HEAD_BYTES).await?;
     let format = Format::detect(&head)?;
-    let rest = if head.len() < Format::HEAD_BYTES { stream::empty().boxed() } else { upload };
-    let upload = stream::iter([Ok(Bytes::from(head))]).chain(rest).boxed();
     let Some(format) = format else { return Ok(UnpackedDatabase { chunks: upload, size: None }) };
 
     let (sender, mut receiver) = mpsc::channel(4);
@@ -58,6 +51,19 @@ pub async fn unpack(mut upload: Chunks) -> io::Result<UnpackedDatabase> {
         stream::iter([bytes]).chain(stream::poll_fn(move |cx| receiver.poll_recv(cx).map(|next| Some(next?.bytes))));
     let failure = stream::once(finished).filter_map(async |result| result.err().map(Err));
     Ok(UnpackedDatabase { chunks: chunks.map(Ok).chain(failure).boxed(), size: Some(size) })
+}
+
+/// Returns at least the first `length` bytes, unless the file is shorter, and the whole file.
+pub(crate) async fn peek(mut file: Chunks, length: usize) -> io::Result<(Bytes, Chunks)> {
+    let mut head = Vec::new();
+    while head.len() < length
+        && let Some(chunk) = file.try_next().await?
+    {
+        head.extend(chunk);
+    }
+
+    let (rest, head) = (if head.len() < length { stream::empty().boxed() } else { file }, Bytes::from(head));
+    Ok((head.clone(), stream::iter([Ok(head)]).chain(rest).boxed()))
 }
 
 /// The upload as a blocking reader. Reads fail as soon as the output channel is closed, which ends the extraction

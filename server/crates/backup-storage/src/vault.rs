@@ -289,7 +289,7 @@ impl Vault {
         };
         let stream = self.read(name, None).await?.stream;
         match identity {
-            Some(identity) => encryption::decrypt(name, identity, stream).await,
+            Some(identity) => encryption::decrypt(name, std::slice::from_ref(identity), stream).await,
             None => Ok(stream),
         }
     }

@@ -8,6 +8,7 @@ use crate::error::{VaultError, wrapped_vault_error};
 use crate::sink::Sink;
 use age::x25519::Recipient;
 use bytes::Bytes;
+use quorate_domain::backups::snapshots::RequiredKey;
 use quorate_domain::etcd::version::Version;
 use std::mem;
 use std::sync::Arc;
@@ -41,14 +42,16 @@ pub struct FileSummary {
     pub storage_version: Option<Version>,
     /// The alarms that the database records. `None` if they could not be read.
     pub alarms: Option<Vec<String>>,
+    pub required_keys: Vec<RequiredKey>,
     /// The size in backup storage, which exceeds `bytes` for an encrypted file.
     pub stored_bytes: u64,
 }
 
 impl FileSummary {
     pub(crate) fn new(summary: StreamSummary, stored_bytes: u64) -> Self {
-        let StreamSummary { bytes, sha256, etcd_checksum_valid, revision, storage_version, alarms } = summary;
-        Self { bytes, sha256, etcd_checksum_valid, revision, storage_version, alarms, stored_bytes }
+        let StreamSummary { bytes, sha256, etcd_checksum_valid, revision, storage_version, alarms, required_keys } =
+            summary;
+        Self { bytes, sha256, etcd_checksum_valid, revision, storage_version, alarms, required_keys, stored_bytes }
     }
 }
 

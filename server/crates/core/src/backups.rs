@@ -3,6 +3,8 @@
 pub(crate) mod console_backups;
 mod continuous;
 pub mod drills;
+mod protection;
+mod recovery_sheet;
 pub(crate) mod restore_marker;
 pub mod snapshots;
 pub mod storage;
@@ -15,5 +17,10 @@ use crate::hosts::Hosts;
 
 area! {
     Backups { audit: Audit, hosts: Hosts, clusters: Clusters }
-    state { snapshots: snapshots::SnapshotTracker, temp_etcds: temporary_etcd::TemporaryEtcdState, recorders: continuous::Recorders }
+    state {
+        snapshots: snapshots::SnapshotTracker,
+        temp_etcds: temporary_etcd::TemporaryEtcdState,
+        recorders: continuous::Recorders,
+        protection: protection::Protection,
+    }
 }

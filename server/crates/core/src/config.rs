@@ -20,6 +20,7 @@ pub struct Config {
     pub public_url: String,
     pub etcd_download_url: String,
     pub reboot_wait: Duration,
+    pub heartbeat_url: Option<secrecy::SecretString>,
     /// Patroni namespaces to search in addition to the default one.
     pub patroni_namespaces: Vec<String>,
     /// The console's version. Open tabs show it and use it to detect an upgrade.
@@ -47,6 +48,7 @@ impl Config {
             public_url: String::new(),
             etcd_download_url: UPSTREAM_RELEASES.into(),
             reboot_wait: Duration::from_secs(REBOOT_WAIT_SECONDS.into()),
+            heartbeat_url: None,
             patroni_namespaces: Vec::new(),
             version: env!("CARGO_PKG_VERSION").into(),
             abort_after_log_entries: None,

@@ -129,6 +129,7 @@ impl Console {
         }
         self.backups.clean_up_temp_etcds().await;
         self.backups.relocate_vaults().await?;
+        self.backups.recreate_lost_vaults().await?;
         self.backups.ensure_default_vault().await?;
         self.backups.clean_up_snapshots().await?;
         self.backups.clean_up_console_backups().await?;
@@ -158,6 +159,7 @@ impl Console {
         self.backups.start_drill_job(jobs);
         self.backups.start_drill_cleanup_job(jobs);
         self.backups.start_console_backup_job(jobs);
+        self.backups.start_catalog_job(jobs);
         self.keys.start_idle_eviction_job(jobs);
         self.operations.start_host_task_job(jobs);
         self.operations.start_renewal_job(jobs);

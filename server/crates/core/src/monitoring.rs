@@ -8,7 +8,9 @@ mod diagnosis;
 mod evaluation;
 mod expiry;
 mod former_members;
+mod heartbeat;
 mod inspection;
+mod records;
 
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
@@ -44,6 +46,7 @@ area! {
         backup_status: watch::Sender<Arc<BTreeMap<ClusterId, BackupHealth>>>,
         clusters_taking_snapshots: watch::Sender<HashSet<ClusterId>>,
         fenced_snapshots: watch::Sender<Arc<Vec<Snapshot>>>,
+        records: watch::Sender<Arc<records::Records>>,
         findings: watch::Sender<Arc<Vec<FindingStatus>>>,
         firing: watch::Sender<Arc<Vec<Alert>>>,
         diagnoses: Mutex<diagnosis::Diagnoses>,
@@ -57,6 +60,7 @@ area! {
 impl Monitoring {
     pub(crate) fn start_jobs(&self) {
         self.jobs.every("backup_status", BACKUP_STATUS_INTERVAL, self, |service| async move {
+            service.read_records().await?;
             let mut fenced = service.store.fenced_snapshots().await?;
             fenced.retain(|snapshot| snapshot.protected);
             service.fenced_snapshots.send_replace(Arc::new(fenced));
@@ -83,6 +87,7 @@ impl Monitoring {
             service.diagnose_due_clusters().await
         });
         self.jobs.every("findings", EVALUATE_INTERVAL, self, |service| async move { service.evaluate().await });
+        self.start_heartbeat_job();
     }
 
     /// Returns the cached backup status of all clusters, which can be a few seconds old.

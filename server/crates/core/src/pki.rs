@@ -55,6 +55,8 @@ impl Pki {
                 CertificateName::Member(member) => drop(pki.supplied.insert(member, info)),
             }
         }
+        let clients = self.store.client_certificates(Some(cluster)).await?;
+        pki.clients = clients.into_iter().map(|(_, name, not_after)| (name, not_after)).collect();
         pki.warnings = pki.current.iter().chain(&pki.next).filter_map(|ca| strict_client_warning(&ca.pem)).collect();
         if let Some(access) = self.store.cluster(cluster).await?.and_then(|record| record.access)
             && let Some(text) = self.store.secret(&access, CLUSTER_ACCESS_PURPOSE).await?
@@ -171,6 +173,9 @@ impl Pki {
             return Err(Problem::field("user", reason).into());
         }
         let pki = self.load_cluster_pki(&record.id).await?;
+        if pki.current.is_none() && !uses_tls(&record) {
+            return Err(CoreError::conflict(format!("{} has no CA. Import a CA, or enable TLS first", record.name)));
+        }
         // During a CA rotation, issue from the next CA once the console trusts it. The console trusts the next CA only
         // after all members do.
         let trusted = inspect_each(&pki.console_trust);
@@ -179,6 +184,7 @@ impl Pki {
         let pair = authority.issue_client(&request.name, &user, self.now())?;
         let info = inspect(&pair.certificate)?;
         let mut tx = self.store.begin().await?;
+        tx.put_client_certificate(&record.id, &request.name, info.not_after).await?;
         audit.detail(&format!("{}, SHA-256 {}", info.subject, info.fingerprint)).write(&mut tx, self.now()).await?;
         tx.commit().await?;
         // Include the chains, because clients that use OpenSSL need a root.
@@ -189,6 +195,18 @@ impl Pki {
             key: pair.key.expose_secret().to_owned(),
             not_after: info.not_after,
         })
+    }
+
+    /// Stops the expiry warnings for a client certificate. etcd still accepts the certificate.
+    pub async fn retire_client_certificate(
+        &self,
+        permit: &Permit<act::RunDangerous>,
+        name: &str,
+    ) -> Result<ClusterPki, CoreError> {
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
+        let mut tx = self.store.begin().await?;
+        tx.delete_client_certificate(&record.id, name).await?;
+        self.commit(tx, audit_draft(permit.actor(), "client_certificate.retire", &record).detail(name), &record).await
     }
 
     async fn authority(&self, cluster: &ClusterId, slot: CaSlot) -> Result<Authority, CoreError> {
@@ -235,7 +253,9 @@ fn audit_draft(actor: &Actor, action: &str, record: &ClusterRecord) -> AuditDraf
 
 fn missing_ca_error(slot: CaSlot) -> CoreError {
     CoreError::conflict(match slot {
-        CaSlot::Current => "The console has no CA key for this cluster. Import the CA, or enable TLS first",
+        CaSlot::Current => {
+            "The console has no CA key for this cluster. Import the CA with its key. If the key is lost, rotate the CA"
+        }
         CaSlot::Next => "The console has no next CA for this cluster",
     })
 }

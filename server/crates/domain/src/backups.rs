@@ -2,4 +2,5 @@
 
 pub mod console_backup;
 pub mod continuous;
+pub mod protection;
 pub mod snapshots;

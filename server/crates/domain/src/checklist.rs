@@ -9,6 +9,8 @@ pub struct Checklist {
     pub cluster: bool,
     /// Whether an enabled snapshot schedule writes to S3 storage.
     pub remote_backups: bool,
+    /// Whether all data that could not be recreated has a copy outside the data directory.
+    pub console_backups: bool,
     pub channel: bool,
     /// Whether an admin has confirmed that a copy of the current master key exists.
     pub master_key: bool,
@@ -16,6 +18,6 @@ pub struct Checklist {
 
 impl Checklist {
     pub fn is_complete(self) -> bool {
-        self.hosts && self.cluster && self.remote_backups && self.channel && self.master_key
+        self.hosts && self.cluster && self.remote_backups && self.console_backups && self.channel && self.master_key
     }
 }

@@ -43,6 +43,9 @@ pub fn snapshot() -> Snapshot {
         rejected_by_etcd: false,
         alarms: None,
         omits_v2_data: false,
+        required_keys: Vec::new(),
+        discovered: false,
+        unavailable: None,
         protected: false,
         problem: String::new(),
     }
@@ -253,6 +256,8 @@ pub fn vault() -> Vault {
         snapshots: 0,
         recipient: None,
         has_identity: false,
+        discovered: 0,
+        last_scan: None,
         at: Timestamp(1),
         problem: String::new(),
     }

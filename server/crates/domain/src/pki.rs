@@ -97,6 +97,9 @@ pub struct ClusterPki {
     pub next: Option<CertificateInfo>,
     /// Uploaded member certificates, by member name.
     pub supplied: BTreeMap<String, CertificateInfo>,
+    /// When the newest client certificate of each name expires, without those that were marked as retired.
+    #[serde(default)]
+    pub clients: BTreeMap<String, Timestamp>,
     /// The console's own client certificate.
     pub console: Option<CertificateInfo>,
     /// The CA certificates with which the console verifies members, in PEM.
@@ -114,6 +117,7 @@ impl Default for ClusterPki {
             current: None,
             next: None,
             supplied: BTreeMap::new(),
+            clients: BTreeMap::new(),
             console: None,
             console_trust: String::new(),
             auto_renew: true,

@@ -121,6 +121,7 @@ pub trait CredentialStore: Send + Sync {
 
 #[async_trait]
 pub trait SnapshotStore: Send + Sync {
+    /// The snapshot, after a test that its file can be read now.
     async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>, StoreError>;
 
     /// The snapshots that quorum recovery can use, newest first. Uploaded snapshots come last, because their age is

@@ -101,7 +101,10 @@ pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
     let v2 = snapshot.omits_v2_data.then(|| v2_check(name, "the snapshot does not contain the cluster's v2 keys"));
     let advice = "Restart the clients that own leased keys after the restore, so that they write the keys again";
     let leases = snapshot.guessed_ttl_warning().map(|text| Check::new("lease_ttls", name, Verdict::Warn, text, advice));
-    [usable, checksum, content].into_iter().chain(v2).chain(leases).collect()
+    let advice = "Make sure that the control plane has the key that it used when the snapshot was taken";
+    let keys =
+        snapshot.required_keys.iter().map(|key| Check::new("required_key", name, Verdict::Warn, key.warning(), advice));
+    [usable, checksum, content].into_iter().chain(v2).chain(leases).chain(keys).collect()
 }
 
 pub(crate) fn v2_check(subject: &str, finding: &str) -> Check {

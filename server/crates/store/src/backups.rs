@@ -1,5 +1,7 @@
 //! Snapshots, their schedules and storage, drills and console backups.
 
+mod assets;
+pub(crate) mod catalog;
 pub(crate) mod console_backups;
 pub(crate) mod continuous;
 pub(crate) mod drills;

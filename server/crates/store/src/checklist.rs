@@ -31,6 +31,7 @@ impl Store {
             hosts: row.cell("hosts")?,
             cluster: row.cell("cluster")?,
             remote_backups: row.cell("remote_backups")?,
+            console_backups: false,
             channel: row.cell("channel")?,
             master_key: saved_key.as_deref() == Some(self.key_id()),
         }))

@@ -31,6 +31,7 @@ pub use auth::second_factors::SecondFactorRow;
 pub use auth::sessions::{SessionListEntry, SessionRow};
 pub use auth::tokens::TokenRow;
 pub use auth::users::UserRow;
+pub use backups::catalog::VaultStatus;
 pub use backups::continuous::ContinuousBackupRow;
 pub use backups::snapshots::SnapshotFilter;
 pub use backups::vaults::{VAULT_IDENTITY_PURPOSE, VAULT_SECRET_PURPOSE, VaultRow};

@@ -7,7 +7,7 @@ use crate::secrets::encryption::EncryptionContext;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::clusters::Scheme;
 use quorate_domain::pki::CaSlot;
-use quorate_domain::{ClusterId, SecretId};
+use quorate_domain::{ClusterId, SecretId, Timestamp};
 use secrecy::SecretString;
 
 pub(crate) const PURPOSE: &str = "private key of a certificate";
@@ -73,6 +73,19 @@ impl Store {
         Ok(Some((row.cell("certificate")?, self.decrypt(encryption_context(&row_id), &encrypted_from_row(&row)?)?)))
     }
 
+    /// The cluster, name and expiry of the client certificates of one cluster or of all clusters.
+    pub async fn client_certificates(
+        &self,
+        cluster: Option<&ClusterId>,
+    ) -> Result<Vec<(ClusterId, String, Timestamp)>> {
+        let query = match cluster {
+            Some(id) => sqlx::query("SELECT * FROM client_certificates WHERE cluster = ?").bind(id.as_str()),
+            None => sqlx::query("SELECT * FROM client_certificates"),
+        };
+        let rows = self.reader().all(query, READ_ACTION).await?;
+        rows.iter().map(|row| Ok((row.parsed("cluster")?, row.cell("name")?, row.timestamp("not_after")?))).collect()
+    }
+
     /// Whether a cluster's certificates are renewed automatically. True for a cluster that is not registered yet.
     pub async fn auto_renew(&self, cluster: &ClusterId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM clusters WHERE id = ? AND NOT auto_renew").bind(cluster.as_str());
@@ -118,6 +131,23 @@ impl Tx {
     pub async fn delete_certificates(&mut self, cluster: &ClusterId) -> Result<()> {
         let query = sqlx::query("DELETE FROM cluster_certificates WHERE cluster = ?").bind(cluster.as_str());
         self.execute(query, "deleting certificates").await.map(drop)
+    }
+
+    pub async fn put_client_certificate(
+        &mut self,
+        cluster: &ClusterId,
+        name: &str,
+        not_after: Timestamp,
+    ) -> Result<()> {
+        let query =
+            sqlx::query("INSERT OR REPLACE INTO client_certificates (cluster, name, not_after) VALUES (?, ?, ?)");
+        self.execute(query.bind(cluster.as_str()).bind(name).bind(not_after.0), "saving a certificate").await.map(drop)
+    }
+
+    pub async fn delete_client_certificate(&mut self, cluster: &ClusterId, name: &str) -> Result<()> {
+        let query = sqlx::query("DELETE FROM client_certificates WHERE cluster = ? AND name = ?");
+        let missing = || StoreError::not_found("client certificate", name);
+        self.execute_expecting_change(query.bind(cluster.as_str()).bind(name), "deleting a certificate", missing).await
     }
 
     pub async fn set_auto_renew(&mut self, cluster: &ClusterId, enabled: bool) -> Result<()> {

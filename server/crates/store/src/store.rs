@@ -120,7 +120,7 @@ impl Store {
         self.0.writer.close().await;
     }
 
-    pub(crate) fn key_id(&self) -> &str {
+    pub fn key_id(&self) -> &str {
         self.0.cipher.key_id()
     }
 

@@ -168,6 +168,16 @@ impl ReleaseFixture {
         assert_json_includes(&content().await, &backup.content, "content");
     }
 
+    async fn assert_new_console_discovers_the_snapshots(&self) {
+        let (_app, api) = App::with_admin_api().await;
+        let old = self.api.get("/vaults").await[0].take();
+        let vault = api.post("/vaults", json!({"name": "old", "place": old["place"]})).await;
+        let path = format!("/vaults/{}", vault["id"].as_str().unwrap());
+        assert_eq!(api.post(&format!("{path}/scan"), json!({})).await["problems"], json!([]));
+        assert_ne!(old["snapshots"], 0);
+        assert_eq!(api.get(&path).await["snapshots"], old["snapshots"]);
+    }
+
     async fn assert_ca_issues_certificates(&self) {
         let Some(ca) = &self.expected.ca else { return };
         let path = format!("/clusters/{}/client-certificates", self.expected.cluster);
@@ -263,6 +273,7 @@ async fn the_data_directory_of_every_release_opens_intact() {
     for release in releases() {
         let fixture = ReleaseFixture::new(&release).await;
         fixture.assert_records_unchanged().await;
+        fixture.assert_new_console_discovers_the_snapshots().await;
         fixture.assert_metric_history_unchanged().await;
         fixture.assert_login_with_second_factor().await;
         fixture.assert_console_backup_restores();

@@ -74,7 +74,8 @@ fn etcd_checksum_status(snapshot: &Snapshot) -> &'static str {
 fn restore_warnings(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let alarm = |name| format!("Taken during a {name} alarm. The restore plan shows how the alarm is cleared.");
     let v2 = snapshot.omits_v2_data.then(|| V2_DATA_WARNING.to_owned());
-    snapshot.alarms.iter().flatten().map(alarm).chain(v2).chain(snapshot.guessed_ttl_warning())
+    let keys = snapshot.required_keys.iter().map(|key| key.warning().to_owned());
+    snapshot.alarms.iter().flatten().map(alarm).chain(v2).chain(keys).chain(snapshot.guessed_ttl_warning())
 }
 
 /// Renders the snapshot's checksums, key count and warnings.

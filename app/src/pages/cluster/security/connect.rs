@@ -62,6 +62,7 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, is_a
         let request = NewClientCertificate { name: name.get_untracked().trim().to_owned(), user };
         task.run(move || async move {
             let certificate = rpc::security::issue_client_certificate(id.get_value(), request.clone()).await?;
+            pki.try_update(|pki| pki.as_mut()?.clients.insert(request.name.clone(), certificate.not_after));
             let _ = issued.try_set(Some((request, certificate)));
             Ok(())
         });
@@ -72,7 +73,7 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, is_a
         view! { <Field label="Certificate directory" name="connect_directory" mono=true value=directory hint="On the client's host."/> }.boxed()
     };
     let name_field = move || {
-        view! { <Field label="Certificate name" name="connect_name" value=name error=task.field_error("name") hint="Identifies the client in the audit log."/> }.boxed()
+        view! { <Field label="Certificate name" name="connect_name" value=name error=task.field_error("name") hint="Use the same name again to renew a certificate."/> }.boxed()
     };
     let fields = view! {
         <div class="form-grid">

@@ -4,6 +4,7 @@
 use crate::Actor;
 use crate::audit::{AuditDraft, CONSOLE_ACTOR};
 use crate::backups::Backups;
+use crate::backups::protection::record_backed_up;
 use crate::backups::snapshots::calendar;
 use crate::backups::storage::storage_error_to_problem;
 use crate::error::{CoreError, chain};
@@ -13,6 +14,7 @@ use futures::TryStreamExt;
 use quorate_backup_storage::{ContentKind, Vault as Storage, VaultError, names};
 use quorate_domain::backups::console_backup::{
     ConsoleBackup, ConsoleBackupHealth, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule,
+    expired_backups,
 };
 use quorate_domain::backups::snapshots::SnapshotState;
 use quorate_domain::clusters::live::LiveMessage;
@@ -24,6 +26,7 @@ use tokio::fs::File;
 use tokio_util::io::ReaderStream;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const CHANGE_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_LISTED_BACKUPS: u32 = 50;
 const AUDIT_OBJECT: &str = "console";
 /// The age after which an unfinished CLI backup counts as interrupted.
@@ -31,7 +34,7 @@ const MAX_CLI_BACKUP_DURATION_MILLIS: u64 = 24 * 3_600_000;
 const INTERRUPTED_MESSAGE: &str = "The console stopped during the backup";
 
 #[derive(Clone, Copy)]
-struct ScheduledRun {
+pub(super) struct ScheduledRun {
     due: Timestamp,
     next: Option<Timestamp>,
 }
@@ -39,6 +42,9 @@ struct ScheduledRun {
 #[quorate_macros::boxed_futures]
 impl Backups {
     pub(crate) fn start_console_backup_job(&self, jobs: &Jobs) {
+        jobs.every("console_change", CHANGE_INTERVAL, self, |service| async move {
+            service.back_up_console_if_changed().await
+        });
         jobs.every(
             "console_backup",
             POLL_INTERVAL,
@@ -57,10 +63,11 @@ impl Backups {
         let last_good = store.newest_console_backup(SnapshotState::Good).await?;
         let last_finished = backups.iter().find(|backup| backup.state != SnapshotState::Taking);
         let health = ConsoleBackupHealth::new(schedule.as_ref(), last_good.as_ref(), last_finished);
-        Ok(ConsoleBackups { schedule, health, backups, restored: self.restored().await? })
+        let unprotected = self.unprotected().unwrap_or_default().descriptions();
+        Ok(ConsoleBackups { schedule, health, backups, unprotected, restored: self.restored().await? })
     }
 
-    /// Sets the schedule for console backups. The next run is calculated from the current time.
+    /// Sets the schedule for console backups, and takes a backup if it is enabled. The next run is calculated from the current time.
     pub async fn set_console_schedule(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -74,6 +81,7 @@ impl Backups {
         let Some(vault) = self.store.vault(&settings.vault).await? else {
             return Err(Problem::field("vault", "Backup storage not found").into());
         };
+        let _backing_up = self.protection.backing_up.lock().await;
         let now = self.clock.now();
         let last_at = self.store.console_schedule().await?.and_then(|old| old.last_at);
         let schedule = ConsoleSchedule { next_at: next_run(&settings, now), last_at, settings };
@@ -83,6 +91,9 @@ impl Backups {
         draft.detail(&describe_schedule(&schedule.settings, &vault)).write(&mut tx, now).await?;
         tx.commit().await?;
         self.publish(LiveMessage::ConsoleBackups);
+        if schedule.settings.enabled {
+            self.back_up_after_change(&schedule.settings.vault).await?;
+        }
         Ok(schedule)
     }
 
@@ -149,7 +160,11 @@ impl Backups {
             encrypted: false,
             problem: String::new(),
         };
+        let assets = self.fingerprints().await;
         let mut tx = self.store.begin().await?;
+        if !std::fs::canonicalize(target).is_ok_and(|path| path.starts_with(&self.config.data_dir)) {
+            record_backed_up(&mut tx, None, &assets).await?;
+        }
         tx.insert_console_backup(&backup).await?;
         tx.finish_console_backup(&backup).await?;
         AuditDraft::by(&actor, "console.backup", AUDIT_OBJECT).detail(target).write(&mut tx, now).await?;
@@ -157,7 +172,7 @@ impl Backups {
         Ok(())
     }
 
-    async fn run_console_backup(
+    pub(super) async fn run_console_backup(
         &self,
         vault: VaultRow,
         actor: String,
@@ -196,6 +211,8 @@ impl Backups {
         mut backup: ConsoleBackup,
         vault: &VaultRow,
     ) -> Result<ConsoleBackup, CoreError> {
+        // Read before the copy is made, so that a concurrent change causes another backup.
+        let assets = self.store.assets().await.unwrap_or_default();
         match self.upload_console_backup(&mut backup, vault).await {
             Ok(()) => backup.state = SnapshotState::Good,
             Err(error) => {
@@ -210,8 +227,12 @@ impl Backups {
         tx.finish_console_backup(&backup).await?;
         if backup.state == SnapshotState::Good {
             tx.set_vault_problem(&vault.vault.id, "").await?;
+            record_backed_up(&mut tx, Some(&vault.vault.id), &assets.keys().cloned().collect()).await?;
         }
         tx.commit().await?;
+        if self.is_running() {
+            self.update_unprotected(assets).await?;
+        }
         if backup.state == SnapshotState::Good {
             self.prune_console_backups(vault).await;
         }
@@ -266,9 +287,12 @@ impl Backups {
             else {
                 return Ok(());
             };
+            if !self.clusters_behind().await?.is_empty() {
+                return Ok(());
+            }
             let storage = self.open_storage(vault).await?;
             for old in
-                self.store.console_backups_in_vault(&settings.vault).await?.into_iter().skip(settings.keep as usize)
+                expired_backups(self.store.console_backups_in_vault(&settings.vault).await?, settings.keep as usize)
             {
                 delete_backup_files(&storage, &old.name).await?;
                 let mut tx = self.store.begin().await?;

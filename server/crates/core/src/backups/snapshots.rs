@@ -4,11 +4,13 @@
 mod budget;
 mod bundle;
 pub(crate) mod calendar;
+mod catalog;
 mod fenced;
 mod files;
 mod health;
 mod hung_storage;
 mod member;
+mod ownership;
 mod readers;
 mod reverify;
 mod revision_samples;
@@ -50,6 +52,7 @@ pub(crate) struct SnapshotTracker {
     /// The cancellation tokens of snapshots and uploads in progress.
     running: Mutex<BTreeMap<SnapshotId, CancellationToken>>,
     readers: readers::SnapshotLocks,
+    storage_checks: Mutex<BTreeMap<VaultId, catalog::SharedCheckTimes>>,
     saving_fenced: tokio::sync::Mutex<()>,
     /// Failed snapshots that are being verified again.
     verifying: Mutex<BTreeSet<SnapshotId>>,

@@ -13,7 +13,7 @@ use quorate_backup_storage::{Vault as Storage, VaultError, VaultSecrets};
 use quorate_domain::backups::snapshots::{NewVault, Vault, VaultLocation};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::pluralize;
-use quorate_domain::{Problem, ProblemKind, SecretId, VaultId};
+use quorate_domain::{Action, Problem, ProblemKind, Scope, SecretId, VaultId};
 use quorate_store::{StoreError, Tx, VAULT_IDENTITY_PURPOSE, VAULT_SECRET_PURPOSE, VaultRow};
 use secrecy::{ExposeSecret, SecretString};
 
@@ -33,12 +33,12 @@ pub struct NewVaultSecrets {
 #[quorate_macros::boxed_futures]
 impl Backups {
     /// All backup storage locations, oldest first.
-    pub async fn vaults(&self, _permit: &Permit<act::ViewSnapshots>) -> Result<Vec<Vault>, CoreError> {
-        Ok(self.store.vaults().await?.into_iter().map(|row| row.vault).collect())
+    pub async fn vaults(&self, permit: &Permit<act::ViewSnapshots>) -> Result<Vec<Vault>, CoreError> {
+        Ok(self.store.vaults().await?.into_iter().map(|row| shown_to(permit, row.vault)).collect())
     }
 
-    pub async fn vault(&self, _permit: &Permit<act::ViewSnapshots>, id: &VaultId) -> Result<Vault, CoreError> {
-        Ok(self.vault_row(id).await?.vault)
+    pub async fn vault(&self, permit: &Permit<act::ViewSnapshots>, id: &VaultId) -> Result<Vault, CoreError> {
+        Ok(shown_to(permit, self.vault_row(id).await?.vault))
     }
 
     /// Tests a location and adds it as backup storage. It must not overlap existing backup storage.
@@ -61,6 +61,7 @@ impl Backups {
         draft.detail(&describe_location(&row.vault.location)).write(&mut tx, now).await?;
         tx.commit().await?;
         self.write_marker_to_new_storage(&row.vault, &storage).await;
+        self.start_scan(&row.vault.id);
         Ok(self.vault_row(&row.vault.id).await?.vault)
     }
 
@@ -76,11 +77,11 @@ impl Backups {
         let old = self.vault_row(id).await?;
         let vault = Vault { id: old.vault.id.clone(), at: old.vault.at, ..self.new_vault_record(new)? };
         let secrets = secrets.into_stored_form(&vault.location)?;
-        if old.vault.snapshots > 0 && !same_location(&old.vault.location, &vault.location) {
+        if old.vault.own_snapshots() > 0 && !same_location(&old.vault.location, &vault.location) {
             let title = format!(
                 "Cannot change the location of {}: it contains {}",
                 old.vault.name,
-                pluralize(old.vault.snapshots.into(), "snapshot")
+                pluralize(old.vault.own_snapshots().into(), "snapshot")
             );
             return Err(Problem::new(ProblemKind::Conflict, title)
                 .with_detail("Add backup storage for the new location, and delete this storage when it is empty.")
@@ -94,7 +95,7 @@ impl Backups {
                 .with_detail("Add backup storage for the new location, and use it for future console backups.")
                 .into());
         }
-        let vault = Vault { snapshots: old.vault.snapshots, ..vault };
+        let vault = Vault { snapshots: old.vault.own_snapshots(), ..vault };
         let row = VaultRow { vault, secret: old.secret.clone(), identity: old.identity.clone() };
         let location_changed = old.vault.location != row.vault.location;
         let overlap_check = if location_changed { Some(self.check_no_overlap(&row.vault).await?) } else { None };
@@ -120,6 +121,7 @@ impl Backups {
         if row.vault.snapshots == 0 {
             self.write_marker_to_new_storage(&row.vault, &storage).await;
         }
+        self.start_scan(id);
         Ok(self.vault_row(id).await?.vault)
     }
 
@@ -238,6 +240,15 @@ impl Backups {
         Ok(VaultSecrets { secret_access_key, identity, ..VaultSecrets::default() })
     }
 
+    /// The age identities of all backup storage.
+    pub(crate) async fn known_identities(&self) -> Result<Vec<SecretString>, CoreError> {
+        let mut identities = Vec::new();
+        for row in self.store.vaults().await? {
+            identities.extend(self.load_secret(row.identity.as_ref(), VAULT_IDENTITY_PURPOSE).await?);
+        }
+        Ok(identities)
+    }
+
     async fn load_secret(&self, id: Option<&SecretId>, purpose: &str) -> Result<Option<SecretString>, CoreError> {
         match id {
             Some(id) => Ok(self.store.secret(id, purpose).await?),
@@ -266,6 +277,8 @@ impl Backups {
             snapshots: 0,
             recipient,
             has_identity: false,
+            discovered: 0,
+            last_scan: None,
             at: self.clock.now(),
             problem: String::new(),
         })
@@ -294,6 +307,14 @@ impl Backups {
         }
         Ok(())
     }
+}
+
+/// File names contain the names of clusters that the caller may not see.
+fn shown_to(permit: &Permit<act::ViewSnapshots>, mut vault: Vault) -> Vault {
+    if !permit.actor().rights.allows(Action::ManageSnapshots, &Scope::Global) {
+        vault.last_scan.iter_mut().for_each(|scan| scan.problems.clear());
+    }
+    vault
 }
 
 /// Merges new and stored secrets. New values take precedence.

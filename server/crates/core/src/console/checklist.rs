@@ -10,7 +10,9 @@ use quorate_domain::checklist::Checklist;
 impl Console {
     /// Returns the setup checklist, or `None` if it is complete or was dismissed.
     pub async fn checklist(&self, _permit: &Permit<act::ManageHosts>) -> Result<Option<Checklist>, CoreError> {
-        Ok(self.store.checklist().await?.filter(|checklist| !checklist.is_complete()))
+        let console_backups = self.backups.unprotected().is_some_and(|unprotected| unprotected.0.is_empty());
+        let checklist = self.store.checklist().await?.map(|stored| Checklist { console_backups, ..stored });
+        Ok(checklist.filter(|checklist| !checklist.is_complete()))
     }
 
     pub async fn dismiss_checklist(&self, permit: &Permit<act::ManageHosts>) -> Result<(), CoreError> {

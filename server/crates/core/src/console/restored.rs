@@ -9,11 +9,12 @@ use crate::console::Console;
 use crate::error::{CoreError, chain};
 use crate::operations::approvals::void_open_requests;
 use quorate_domain::backups::console_backup::{ConsoleRestore, ConsoleSchedule};
-use quorate_domain::backups::snapshots::Schedule;
+use quorate_domain::backups::snapshots::{Schedule, SnapshotOrigin, SnapshotState};
 use quorate_domain::operations::{LogKind, Progress};
 use quorate_domain::plural::pluralize;
 use quorate_domain::{HostTaskId, OperationId, Timestamp};
 use quorate_store::{OperationRow, Tx};
+use std::collections::BTreeMap;
 
 /// The error for a snapshot that was in progress when the console backup was taken. It may have completed since, so its
 /// files are kept.
@@ -45,6 +46,13 @@ impl Console {
         let tasks: Vec<HostTaskId> = store.host_tasks().await?.into_iter().map(|task| task.id).collect();
         let (schedules, console_schedule) = (store.schedules().await?, store.console_schedule().await?);
         let unfinished_snapshots = store.snapshots_in_progress().await?;
+        let mut behind = BTreeMap::new();
+        for cluster in store.clusters().await? {
+            let newest = store.newest_snapshot(&cluster.id, Some(SnapshotState::Good)).await?;
+            // An operation takes its snapshots just before a restore changes the ID.
+            let newest = newest.filter(|snapshot| !matches!(snapshot.origin, SnapshotOrigin::Operation { .. }));
+            behind.insert(cluster.id, newest.map(|snapshot| snapshot.etcd_cluster));
+        }
         let mut tx = store.begin().await?;
         let mut operations = Vec::new();
         for row in store.unfinished_operations().await? {
@@ -75,7 +83,7 @@ impl Console {
         let report =
             RestoreReport { backup_time: stamp.at, release: stamp.release, operations, host_tasks: tasks.len() };
         let restored = ConsoleRestore { at: now, backup_of: stamp.at };
-        tx.set_setting(RESTORED_SETTING, &RestoreMarker { restored, host_tasks: tasks }).await?;
+        tx.set_setting(RESTORED_SETTING, &RestoreMarker { restored, host_tasks: tasks, behind }).await?;
         let detail = format!(
             "console backup from {}; to review: {} and {}",
             stamp.at.to_utc_text(),

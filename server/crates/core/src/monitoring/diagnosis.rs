@@ -154,6 +154,9 @@ impl Monitoring {
         let Some(version) = oldest.filter(|version| *version != record.version && view.operation.is_none()) else {
             return Ok(());
         };
+        if self.backups.is_behind(&record.id).await? {
+            return Ok(());
+        }
         let mut tx = self.store.begin().await?;
         tx.set_cluster_version(&record.id, version).await?;
         Ok(tx.commit().await?)

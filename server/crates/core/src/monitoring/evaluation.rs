@@ -9,6 +9,7 @@ use quorate_domain::hosts::task::HostTask;
 use quorate_domain::monitoring::findings::{
     Alert, ClusterObservation, Evaluation, Finding, FindingCode, FindingSettings, FindingStatus, Incidents, RuleInput,
     Severity, Thresholds, evaluate, failed_console_backup_finding, failing_channel_finding, paused_operation_finding,
+    unprotected_console_finding,
 };
 use quorate_domain::operations::{OperationState, OperationSummary};
 use quorate_domain::{ClusterId, Timestamp};
@@ -155,7 +156,7 @@ impl Monitoring {
             changes.extend(open.advance(&current, &evaluation.unevaluated_codes, labels, now));
             all.extend(current);
         };
-        let firing = self.firing_alerts();
+        let (firing, records) = (self.firing_alerts(), self.records.borrow().clone());
         for view in &views {
             let settings = settings.get(&view.id).unwrap_or(&defaults);
             let (schedule, known) = clusters.entry(view.id.clone()).or_default();
@@ -176,6 +177,7 @@ impl Monitoring {
                 evaluate(observed)
             })?;
             evaluation.findings.extend(self.backups.continuous_findings(&view.id, now));
+            evaluation.findings.extend(records.findings(&view.id, &settings.thresholds, now));
             // While a new snapshot is in progress, the backup status hides the previous failure. Leave the findings
             // undecided, because this attempt can fail too.
             if self.clusters_taking_snapshots.borrow().contains(&view.id)
@@ -205,6 +207,10 @@ impl Monitoring {
             others.filter_map(|operation| paused_operation_console_finding(operation, now)).collect();
         findings.extend(self.jobs.unhealthy_jobs().into_iter().map(unhealthy_job_finding));
         findings.extend(console_findings);
+        findings.extend_from_slice(&records.storage_findings);
+        // A console without clusters is still being set up, and has the checklist.
+        let unprotected = self.backups.unprotected().filter(|_| !views.is_empty());
+        findings.extend(unprotected.as_ref().and_then(unprotected_console_finding));
         add(None, &defaults, Evaluation { findings, unevaluated_codes: Vec::new() });
 
         // The alerts of a removed cluster resolve.

@@ -235,7 +235,7 @@ impl CredentialStore for ConsoleInventory {
 #[async_trait]
 impl SnapshotStore for ConsoleInventory {
     async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {
-        self.0.store.snapshot(id).await
+        self.0.backups.probed_snapshot(id).await
     }
 
     async fn usable_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {

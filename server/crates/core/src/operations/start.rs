@@ -146,6 +146,14 @@ impl Operations {
         actor: &str,
         draft: AuditDraft,
     ) -> Result<OperationId, CoreError> {
+        // Host tasks from before a console restore wait for a user anyway, and a later one may fence a member.
+        if let Some(cluster) = plan.cluster.as_ref().filter(|_| plan.kind() != Some(OperationKind::FinishRemoval))
+            && self.backups.is_behind(cluster).await?
+        {
+            return Err(CoreError::conflict(
+                "The console was restored from a backup. Accept the cluster's changes first",
+            ));
+        }
         self.start_authorized(AuthorizedStart {
             plan,
             actor,

@@ -5,7 +5,7 @@ use crate::support::snapshots::{IDENTITY, local_vault};
 use crate::support::{DAY, Fixture};
 use quorate_core::backups::storage::NewVaultSecrets;
 use quorate_domain::backups::console_backup::{
-    ConsoleBackup, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule,
+    CHANGE_ACTOR, ConsoleBackup, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule,
 };
 use quorate_domain::backups::snapshots::{NewVault, SnapshotState};
 use quorate_domain::{Problem, ProblemKind, Timestamp, VaultId};
@@ -18,8 +18,11 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
 impl Fixture<()> {
+    /// Omits the backup that saving the schedule takes.
     async fn backups(&self) -> ConsoleBackups {
-        self.console.backups.console_backups(&self.permit().await).await.unwrap()
+        let mut all = self.console.backups.console_backups(&self.permit().await).await.unwrap();
+        all.backups.retain(|backup| backup.actor != CHANGE_ACTOR);
+        all
     }
 
     async fn back_up(&self, vault: Option<&VaultId>) -> ConsoleBackup {
@@ -124,7 +127,7 @@ async fn scheduled_console_backups_run_and_respect_retention() {
     let entries = fs::read_dir(fixture.vault_dir()).unwrap();
     // Ignore the backup storage's marker, which is a hidden file.
     let visible = entries.filter(|entry| !entry.as_ref().unwrap().file_name().to_string_lossy().starts_with('.'));
-    assert_eq!(visible.count(), 5, "two backups, their manifests and the snapshot");
+    assert_eq!(visible.count(), 7, "the first backup, two scheduled ones, their manifests and the snapshot");
     assert!(snapshot.exists());
     let schedule = fixture.backups().await.schedule.unwrap();
     assert_eq!(schedule.last_at, Some(remaining[0].at));

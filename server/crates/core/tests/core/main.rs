@@ -19,6 +19,7 @@ mod keys_undo;
 mod live;
 mod opened_snapshots;
 mod point_in_time;
+mod snapshot_catalog;
 mod snapshot_failures;
 mod snapshots;
 mod snapshots_by_schedule;

@@ -19,7 +19,7 @@ pub struct NewConsoleSchedule {
     pub cron: String,
     /// Time zone of the cron expression, such as `Europe/Berlin` or `UTC`.
     pub time_zone: String,
-    /// Number of most recent successful backups to keep in the backup storage.
+    /// Number of most recent successful backups to keep in the backup storage. Backups after changes count separately.
     pub keep: u32,
     /// Whether the schedule is enabled.
     pub enabled: bool,
@@ -74,6 +74,31 @@ pub struct ConsoleBackup {
     pub encrypted: bool,
     /// Error message; empty unless the backup failed.
     pub problem: String,
+}
+
+/// The actor of a backup that a change caused. Retention depends on this stored value.
+pub const CHANGE_ACTOR: &str = "console, after a change";
+const ALWAYS_KEPT_CHANGE_BACKUPS: usize = 3;
+const BURST_MILLIS: u64 = 3_600_000;
+
+/// The backups that exceed the retention. `backups` is sorted newest first.
+///
+/// Backups after changes displace only each other. Within a burst, they are thinned to about one per hour.
+pub fn expired_backups(backups: Vec<ConsoleBackup>, keep: usize) -> Vec<ConsoleBackup> {
+    let (changes, regular): (Vec<_>, Vec<_>) = backups.into_iter().partition(|backup| backup.actor == CHANGE_ACTOR);
+    let mut expired: Vec<ConsoleBackup> = regular.into_iter().skip(keep).collect();
+
+    let mut kept: Vec<Timestamp> = Vec::new();
+    for (index, backup) in changes.iter().enumerate() {
+        let neighbors = kept.last().zip(changes.get(index + 1));
+        let is_inside_burst = neighbors.is_some_and(|(newer, older)| newer.since(older.at) < BURST_MILLIS);
+        if index >= ALWAYS_KEPT_CHANGE_BACKUPS && (is_inside_burst || kept.len() >= keep + ALWAYS_KEPT_CHANGE_BACKUPS) {
+            expired.push(backup.clone());
+        } else {
+            kept.push(backup.at);
+        }
+    }
+    expired
 }
 
 /// The manifest that is stored next to a backup in its backup storage.
@@ -153,6 +178,9 @@ pub struct ConsoleBackups {
     pub backups: Vec<ConsoleBackup>,
     /// The backup that this database was restored from, if any.
     pub restored: Option<ConsoleRestore>,
+    /// The data without a copy outside the data directory, such as `1 CA key`.
+    #[serde(default)]
+    pub unprotected: Vec<String>,
 }
 
 #[cfg(test)]
@@ -185,6 +213,19 @@ mod tests {
             encrypted: false,
             problem: problem.into(),
         }
+    }
+
+    #[test]
+    fn burst_of_changes_does_not_displace_older_backups() {
+        let change = |minute: i64| ConsoleBackup { actor: CHANGE_ACTOR.into(), ..backup(minute * 60_000, "") };
+        let mut backups = vec![change(100), backup(120_000, ""), backup(60_000, ""), backup(0, "")];
+        for minute in 1000..1040 {
+            backups.insert(0, change(minute));
+            let expired = expired_backups(backups.clone(), 2);
+            backups.retain(|backup| !expired.contains(backup));
+        }
+        let minutes: Vec<i64> = backups.iter().map(|backup| backup.at.0 / 60_000).collect();
+        assert_eq!(minutes, [1039, 1038, 1037, 1000, 100, 2, 1]);
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub use survivors::{
     LogPosition, MembershipDifference, RecoveryOption, SurvivingData, Survivor, SurvivorState, SurvivorSummary,
     WalState, rank_survivors, recovery_options, restart_advice,
 };
-pub use vault::{NewVault, S3Credentials, Vault, VaultLocation};
+pub use vault::{BackupSettings, NewVault, S3Credentials, StorageScan, Vault, VaultLocation};
 
 use crate::backups::continuous::GUESSED_LEASE_TTL_SECONDS;
 use crate::etcd::version::Version;
@@ -125,6 +125,32 @@ pub struct ContentSummary {
     pub digest: String,
 }
 
+/// A key that is not in a snapshot, but is needed to use its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum RequiredKey {
+    /// The key with which kube-apiserver encrypts resources.
+    KubernetesEncryption,
+    /// The server token of k3s or RKE2.
+    ServerToken,
+}
+
+impl RequiredKey {
+    pub fn warning(self) -> &'static str {
+        match self {
+            Self::KubernetesEncryption => {
+                "Kubernetes Secrets are encrypted, and snapshots do not contain the key. Keep a copy of \
+                the API server's --encryption-provider-config file, or its KMS key."
+            }
+            Self::ServerToken => {
+                "k3s and RKE2 cannot restore a snapshot without their server token. Keep a copy of \
+                /var/lib/rancher/k3s/server/token or /var/lib/rancher/rke2/server/token."
+            }
+        }
+    }
+}
+
 /// A snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -177,6 +203,15 @@ pub struct Snapshot {
     /// The member had keys in the v2 store. Snapshots contain v3 data only.
     #[serde(default)]
     pub omits_v2_data: bool,
+    /// Keys that are needed to use the restored data, and that must be kept separately.
+    #[serde(default)]
+    pub required_keys: Vec<RequiredKey>,
+    /// A scan found the snapshot in backup storage. Retention does not delete it.
+    #[serde(default)]
+    pub discovered: bool,
+    /// Why the file cannot be read at present; null if its backup storage is available.
+    #[serde(default)]
+    pub unavailable: Option<String>,
     /// Key count and checksum, once the snapshot has been verified.
     pub content: Option<ContentSummary>,
     /// Whether the stored file is encrypted.
@@ -216,7 +251,9 @@ impl Snapshot {
 
     /// Returns the reason why the snapshot cannot be restored, if any.
     pub fn unusable_reason(&self) -> Option<String> {
-        self.unreadable_reason().or_else(|| self.rejected_by_etcd.then(|| self.problem.clone()))
+        self.unreadable_reason()
+            .or_else(|| self.rejected_by_etcd.then(|| self.problem.clone()))
+            .or_else(|| self.unavailable.clone())
     }
 
     /// Whether a restore may select the snapshot as the latest. A new uploaded or built snapshot can have old data.

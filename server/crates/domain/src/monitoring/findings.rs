@@ -24,13 +24,16 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use console::{failed_console_backup_finding, failing_channel_finding};
+pub use console::{
+    console_behind_finding, failed_console_backup_finding, failing_channel_finding, unavailable_storage_finding,
+    unprotected_console_finding,
+};
 pub use culprits::culprit_findings;
 pub use explanations::Investigation;
 pub use incidents::Incidents;
 pub use integrity::{ClonedMember, Comparison};
 pub use policy::{Input, Policy};
-pub use readiness::{Disk, FormerEndpoint, Inspection, certificate_expiry_finding};
+pub use readiness::{Disk, FormerEndpoint, Inspection, certificate_expiry_finding, client_certificate_finding};
 pub use replay::RuleInput;
 pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation_finding};
 pub use settings::{FindingSettings, ThresholdField, Thresholds};

@@ -31,8 +31,9 @@ macro_rules! select {
         sqlx::query(concat!(
             "SELECT id, vault, cluster, cluster_name, name, state, at, actor, origin, member, etcd_cluster, version, revision,
                  bytes, expected, sha256, sealed_by_etcd, content, encrypted, refused, protected, problem,
-                 alarms, omits_v2_data,
-                 iif(cluster IS NULL, of_cluster, NULL) AS roles_of,
+                 alarms, omits_v2_data, required_keys, discovered,
+                (SELECT v.problem FROM vaults v WHERE v.id = snapshots.vault AND v.unavailable) AS unavailable,
+                iif(cluster IS NULL, of_cluster, NULL) AS roles_of,
                  encrypted AND (SELECT v.identity IS NULL FROM vaults v WHERE v.id = snapshots.vault) AS locked
              FROM snapshots ",
             $tail
@@ -66,6 +67,9 @@ fn snapshot_from_row(row: &SqliteRow) -> Result<Snapshot> {
         etcd_checksum_valid: row.cell("sealed_by_etcd")?,
         alarms: alarms.map(|text| cells::from_json("alarms", &text)).transpose()?,
         omits_v2_data: row.cell("omits_v2_data")?,
+        required_keys: row.json("required_keys")?,
+        discovered: row.cell("discovered")?,
+        unavailable: row.cell("unavailable")?,
         content: content.map(|text| cells::from_json("content", &text)).transpose()?,
         encrypted: row.cell("encrypted")?,
         locked: row.cell("locked")?,
@@ -153,14 +157,17 @@ impl Store {
 
     /// The good snapshots of a schedule, newest first.
     pub async fn good_snapshots_by_schedule(&self, schedule: &ScheduleId) -> Result<Vec<Snapshot>> {
-        let query =
-            select!("WHERE state = 'good' AND json_extract(origin, '$.schedule') = ? ORDER BY at DESC, rowid DESC");
+        let query = select!(
+            "WHERE state = 'good' AND NOT discovered AND json_extract(origin, '$.schedule') = ? ORDER BY at DESC, rowid DESC"
+        );
         fetch_all(&mut self.reader(), query.bind(schedule.as_str())).await
     }
 
     /// The base snapshots of a cluster's continuous backup, in any state, oldest first.
     pub async fn base_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>> {
-        let query = select!("WHERE cluster = ? AND json_extract(origin, '$.from') = 'continuous' ORDER BY at, rowid");
+        let query = select!(
+            "WHERE cluster = ? AND NOT discovered AND json_extract(origin, '$.from') = 'continuous' ORDER BY at, rowid"
+        );
         fetch_all(&mut self.reader(), query.bind(cluster.as_str())).await
     }
 
@@ -173,7 +180,9 @@ impl Store {
     /// The good snapshots whose content is not verified yet, newest first. Excludes those that etcd rejected or that
     /// cannot be decrypted.
     pub async fn unverified_snapshots(&self) -> Result<Vec<Snapshot>> {
-        let query = select!("WHERE state = 'good' AND content IS NULL AND NOT refused ORDER BY at DESC, rowid DESC");
+        let query = select!(
+            "WHERE state = 'good' AND content IS NULL AND NOT refused AND NOT discovered ORDER BY at DESC, rowid DESC"
+        );
         let mut snapshots = fetch_all(&mut self.reader(), query).await?;
         snapshots.retain(|row| !row.locked);
         Ok(snapshots)
@@ -190,7 +199,9 @@ impl Store {
 
     /// The good snapshots of fenced members, oldest first.
     pub async fn fenced_snapshots(&self) -> Result<Vec<Snapshot>> {
-        let query = select!("WHERE json_extract(origin, '$.from') = 'fenced' AND state = 'good' ORDER BY at");
+        let query = select!(
+            "WHERE json_extract(origin, '$.from') = 'fenced' AND state = 'good' AND NOT discovered ORDER BY at"
+        );
         fetch_all(&mut self.reader(), query).await
     }
 }
@@ -207,8 +218,8 @@ impl Tx {
         let query = sqlx::query(
             "INSERT INTO snapshots (id, vault, cluster, of_cluster, cluster_name, name, state, at, actor, origin, member,
                  etcd_cluster, version, revision, bytes, expected, sha256, sealed_by_etcd, alarms, omits_v2_data,
-                 content, encrypted, refused, protected, problem)
-             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+                 content, encrypted, refused, protected, problem, required_keys, discovered)
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         )
         .bind(new.id.as_str())
         .bind(new.vault.as_str())
@@ -234,7 +245,7 @@ impl Tx {
         .bind(new.encrypted)
         .bind(new.rejected_by_etcd)
         .bind(new.protected)
-        .bind(new.problem.clone());
+        .bind(new.problem.clone()).bind(cells::json("required_keys", &new.required_keys)?).bind(new.discovered);
         self.execute(query, "starting a snapshot").await?;
         Ok(())
     }
@@ -260,7 +271,7 @@ impl Tx {
     pub async fn finish_snapshot(&mut self, snapshot: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshots SET state = 'good', version = COALESCE(?, version), revision = ?, bytes = ?, sha256 = ?,
-                 sealed_by_etcd = ?, alarms = ?, omits_v2_data = ?, encrypted = ?, problem = ?
+                 sealed_by_etcd = ?, alarms = ?, omits_v2_data = ?, required_keys = ?, encrypted = ?, problem = ?
              WHERE id = ? AND state = 'taking'",
         )
         .bind(snapshot.version.map(|version| version.to_string()))
@@ -270,6 +281,7 @@ impl Tx {
         .bind(snapshot.etcd_checksum_valid)
         .bind(alarms_json(snapshot))
         .bind(snapshot.omits_v2_data)
+        .bind(cells::json("required_keys", &snapshot.required_keys)?)
         .bind(snapshot.encrypted)
         .bind(snapshot.problem.clone())
         .bind(snapshot.id.as_str());
@@ -301,7 +313,7 @@ impl Tx {
     pub async fn mark_snapshot_good_again(&mut self, snapshot: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshots SET state = 'good', version = COALESCE(?, version), revision = ?, bytes = ?, expected = ?,
-                 sha256 = ?, sealed_by_etcd = ?, alarms = ?, omits_v2_data = ?, refused = 0, deleting = 0, problem = ''
+                 sha256 = ?, sealed_by_etcd = ?, alarms = ?, omits_v2_data = ?, required_keys = ?, refused = 0, deleting = 0, problem = ''
              WHERE id = ? AND state = 'failed'",
         )
         .bind(snapshot.version.map(|version| version.to_string()))
@@ -311,7 +323,7 @@ impl Tx {
         .bind(snapshot.sha256.clone())
         .bind(snapshot.etcd_checksum_valid)
         .bind(alarms_json(snapshot))
-        .bind(snapshot.omits_v2_data)
+        .bind(snapshot.omits_v2_data).bind(cells::json("required_keys", &snapshot.required_keys)?)
         .bind(snapshot.id.as_str());
         self.execute_on_snapshot(query, &snapshot.id).await
     }
@@ -348,7 +360,7 @@ impl Tx {
     /// Assigns a snapshot to a cluster. An upload has no cluster while it is in progress, so that it does not block
     /// other snapshots of that cluster.
     pub async fn assign_snapshot_to_cluster(&mut self, id: &SnapshotId, cluster: &ClusterId) -> Result<()> {
-        let query = sqlx::query("UPDATE snapshots SET cluster = ?1, of_cluster = ?1 WHERE id = ?2")
+        let query = sqlx::query("UPDATE snapshots SET cluster = ?1, of_cluster = ?1, discovered = 0 WHERE id = ?2")
             .bind(cluster.as_str())
             .bind(id.as_str());
         self.execute_on_snapshot(query, id).await

@@ -25,14 +25,16 @@ pub struct VaultRow {
 const READ_ACTION: &str = "reading backup storage";
 
 // A snapshot in progress counts with its expected size, so that concurrent snapshots cannot exceed the budget together.
+// The outer `discovered` stands in for the column when `quorate backup` reads a database that is not migrated yet.
 macro_rules! select {
     ($tail:literal) => {
         sqlx::query(concat!(
             "SELECT v.*,
                  (SELECT COALESCE(SUM(CASE s.state WHEN 'taking' THEN MAX(s.bytes, s.expected) ELSE s.bytes END), 0)
-                     FROM snapshots s WHERE s.vault = v.id AND s.state <> 'failed') AS used,
+                     FROM snapshots s WHERE s.vault = v.id AND s.state <> 'failed' AND NOT discovered) AS used,
+                (SELECT COUNT(*) FROM snapshots s WHERE s.vault = v.id AND s.state <> 'failed' AND discovered) AS found,
                  (SELECT COUNT(*) FROM snapshots s WHERE s.vault = v.id AND s.state <> 'failed') AS snapshots
-             FROM vaults v ",
+             FROM vaults v, (SELECT 0 AS discovered) ",
             $tail
         ))
     };
@@ -41,8 +43,9 @@ macro_rules! select {
 fn vault_from_row(row: &SqliteRow) -> Result<VaultRow> {
     let unsigned = |number: i64| JsonU64(u64::try_from(number).unwrap_or_default());
     let identity: Option<SecretId> = row.parsed_opt("identity")?;
-    // `quorate backup` also reads a database that is not migrated yet, which lacks this column.
+    // `quorate backup` also reads a database that is not migrated yet, which lacks these columns.
     let log_bytes: i64 = row.cell("log_bytes").unwrap_or_default();
+    let last_scan: Option<String> = row.cell("last_scan").unwrap_or_default();
     let vault = Vault {
         id: row.parsed("id")?,
         name: row.cell("name")?,
@@ -52,6 +55,8 @@ fn vault_from_row(row: &SqliteRow) -> Result<VaultRow> {
         snapshots: row.unsigned("snapshots")?,
         recipient: row.cell("recipient")?,
         has_identity: identity.is_some(),
+        discovered: row.unsigned("found")?,
+        last_scan: last_scan.map(|text| cells::from_json("last_scan", &text)).transpose()?,
         at: row.timestamp("at")?,
         problem: row.cell("problem")?,
     };
@@ -151,8 +156,8 @@ impl Tx {
     /// stored files are not deleted. Fails with `Conflict` while it has snapshots or schedules.
     pub async fn delete_vault(&mut self, id: &VaultId) -> Result<()> {
         let row = self.vault(id).await?.ok_or_else(|| StoreError::not_found("backup storage", id))?;
-        if row.vault.snapshots > 0 {
-            let snapshot_count = pluralize(row.vault.snapshots.into(), "snapshot");
+        if row.vault.own_snapshots() > 0 {
+            let snapshot_count = pluralize(row.vault.own_snapshots().into(), "snapshot");
             let message = format!("backup storage {} still has {snapshot_count}", row.vault.name);
             return Err(StoreError::Conflict { field: "", message });
         }

@@ -115,8 +115,11 @@ impl Store {
 pub(crate) fn remove_stale_backup_files(data_dir: &Path) {
     let Ok(entries) = fs::read_dir(data_dir) else { return };
     for entry in entries.flatten().filter(|entry| entry.file_name().to_string_lossy().starts_with(TEMP_FILE_PREFIX)) {
-        let in_use =
-            File::open(entry.path()).is_ok_and(|file| matches!(file.try_lock(), Err(TryLockError::WouldBlock)));
+        // A journal belongs to its backup. An empty backup may be about to be locked.
+        let in_use = File::open(entry.path().with_extension("db")).is_ok_and(|file| {
+            file.metadata().is_ok_and(|meta| meta.len() == 0)
+                || matches!(file.try_lock(), Err(TryLockError::WouldBlock))
+        });
         if !in_use && let Err(error) = fs::remove_file(entry.path()) {
             tracing::warn!(path = %entry.path().display(), %error, "cannot delete a temporary backup file");
         }

@@ -382,3 +382,16 @@ async fn migration_erases_stored_passwords_and_keeps_a_paused_plan_through_a_key
     let mut conn = raw(store.path()).await;
     assert!(sqlx::query("UPDATE operation_log SET detail = ''").execute(&mut conn).await.is_err());
 }
+
+#[tokio::test]
+async fn migration_finds_client_certificates_in_the_audit_log() {
+    let rows = "INSERT INTO clusters (id, name, scheme, reach, version, token, quota, created_at)
+            VALUES ('c-demo', 'demo', 'https', 'direct', '3.5.16', 't', 1, 100);
+        INSERT INTO audit (at, actor, source, action, object, outcome, detail)
+            SELECT column1, 'anna', '', 'client_certificate.issue', 'demo', 'ok', column2 FROM (VALUES
+                (50, 'O=Quorate, OU=former, SHA-256 AA'), (200, 'O=Quorate, OU=app, SHA-256 BB'),
+                (300, 'O=Quorate, OU=app, CN=root, SHA-256 CC'), (400, ''));";
+    let (_dir, store) = migrated_store(6, rows).await;
+    let expected = ("c-demo".parse().unwrap(), "app".to_owned(), Timestamp(300 + 365 * 86_400_000));
+    assert_eq!(store.client_certificates(None).await.unwrap(), [expected]);
+}

@@ -68,7 +68,7 @@ impl Backups {
                 continue;
             }
             let stored = self.store.snapshot_by_name(&row.vault, &file.name).await?;
-            let snapshot = match stored.clone() {
+            let snapshot = match stored.filter(|stored| !stored.discovered) {
                 Some(snapshot) if snapshot.cluster.is_some() => continue,
                 Some(snapshot) => snapshot,
                 None => match storage.get_json::<Manifest>(&names::manifest(&file.name)).await {
@@ -96,11 +96,13 @@ impl Backups {
                 }
             }
             let mut tx = self.store.begin().await?;
-            if stored.is_none() {
-                if tx.snapshot(&snapshot.id).await?.is_some() {
-                    continue;
+            match tx.snapshot(&snapshot.id).await? {
+                Some(existing) if existing.vault != row.vault => continue,
+                Some(_) => {}
+                None => {
+                    tx.insert_snapshot(&Snapshot { vault: row.vault.clone(), cluster: None, ..snapshot.clone() })
+                        .await?
                 }
-                tx.insert_snapshot(&Snapshot { vault: row.vault.clone(), cluster: None, ..snapshot.clone() }).await?;
             }
             tx.assign_snapshot_to_cluster(&snapshot.id, &row.cluster).await?;
             let draft = AuditDraft::by_console("snapshot.take_up", &snapshot.name).detail("found in backup storage");

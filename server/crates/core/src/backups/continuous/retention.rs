@@ -49,6 +49,9 @@ impl Backups {
 
     /// Deletes the first `count` of `bases`, and the segments that no remaining base snapshot needs.
     async fn delete_bases(&self, cluster: &ClusterId, bases: &[BaseSnapshot], count: usize) -> Result<(), CoreError> {
+        if self.is_behind(cluster).await? {
+            return Ok(());
+        }
         let shared = self.shared(cluster);
         let _deleting = shared.retention.lock().await;
         for base in &bases[..count] {

@@ -153,6 +153,9 @@ impl Backups {
         }
         tx.commit().await?;
         let snapshot = self.publish_snapshot(&snapshot.id).await?;
+        if snapshot.discovered {
+            return Ok(());
+        }
         let storage = self.open_storage(&self.vault_row(&snapshot.vault).await?).await?;
         let name = names::manifest(&snapshot.name);
         let existing: Option<Manifest> = storage.get_json(&name).await.map_err(storage_error_to_problem)?;

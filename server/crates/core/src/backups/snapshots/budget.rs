@@ -97,6 +97,9 @@ impl Backups {
             rejected_by_etcd: false,
             alarms: None,
             omits_v2_data: false,
+            required_keys: Vec::new(),
+            discovered: false,
+            unavailable: None,
             protected: false,
             problem: String::new(),
         })

@@ -14,10 +14,13 @@ use quorate_backup_storage::{Vault as Storage, VaultError, names};
 use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotBundle};
 use quorate_domain::{Problem, ProblemKind, SnapshotId};
 use quorate_operations::CallError;
+use quorate_store::StoreError;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
+const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Range requests within this time count as the same download.
 const DOWNLOAD_AUDIT_WINDOW_MILLIS: i64 = 24 * 3600 * 1000;
 
@@ -92,19 +95,37 @@ impl Backups {
         // deletion always detect the conflict.
         let read_guard = self.lock_for_reading(id)?;
         let (snapshot, storage) = self.open_good_snapshot(id).await?;
-        let bytes = match storage.size(&snapshot.name).await {
-            Ok(bytes) => bytes,
-            Err(error) => return Err(self.handle_read_error(&snapshot, &storage, error).await),
-        };
-        if !snapshot.encrypted && bytes != snapshot.bytes.0 {
-            let detail = format!("the file has {bytes} bytes, expected {}", snapshot.bytes);
-            let error = VaultError::Corrupt { name: snapshot.name.clone(), reason: detail };
-            return Err(self.handle_read_error(&snapshot, &storage, error).await);
-        }
+        let bytes = self.checked_file_size(&snapshot, &storage).await?;
         let actor = permit.actor();
         let label = format!("{} {}", actor.label(), actor.source);
         let draft = AuditDraft::by(actor, "snapshot.download", &snapshot.name);
         Ok(Download { service: self.clone(), storage, snapshot, bytes, label, draft, read_guard })
+    }
+
+    async fn checked_file_size(&self, snapshot: &Snapshot, storage: &Storage) -> Result<u64, CoreError> {
+        match storage.size(&snapshot.name).await.and_then(|bytes| check_size(snapshot, bytes)) {
+            Ok(bytes) => Ok(bytes),
+            Err(error) => Err(self.handle_read_error(snapshot, storage, error).await),
+        }
+    }
+
+    /// Loads a snapshot, and sets `unavailable` by opening its file.
+    pub(crate) async fn probed_snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {
+        let snapshot = match self.store.snapshot(id).await? {
+            Some(snapshot) if snapshot.unreadable_reason().is_none() => snapshot,
+            other => return Ok(other),
+        };
+
+        let probe = async {
+            let storage = self.open_storage(&self.vault_row(&snapshot.vault).await?).await?;
+            self.checked_file_size(&snapshot, &storage).await?;
+            storage.read_decrypted(&snapshot.name).await.map(drop).map_err(storage_error_to_problem)
+        };
+        let unavailable = match tokio::time::timeout(PROBE_TIMEOUT, probe).await {
+            Ok(result) => result.err().map(|error| Problem::from(error).title),
+            Err(_) => Some("the file could not be checked: the backup storage does not respond".to_owned()),
+        };
+        Ok(Some(Snapshot { unavailable, ..snapshot }))
     }
 
     /// Fetches a good snapshot to a local file, decrypts it and verifies its checksum. An existing file is reused, so
@@ -175,6 +196,15 @@ impl Backups {
         };
         if is_first_part || !already_audited { self.audit.record(draft).await } else { Ok(()) }
     }
+}
+
+/// Encryption adds an overhead of varying size.
+pub(super) fn check_size(snapshot: &Snapshot, bytes: u64) -> Result<u64, VaultError> {
+    if bytes == snapshot.bytes.0 || (snapshot.encrypted && bytes > snapshot.bytes.0) {
+        return Ok(bytes);
+    }
+    let reason = format!("the file has {bytes} bytes, expected {}", snapshot.bytes);
+    Err(VaultError::Corrupt { name: snapshot.name.clone(), reason })
 }
 
 #[cfg(test)]

@@ -95,7 +95,7 @@ impl Backups {
                 if let (
                     SnapshotOrigin::Upload | SnapshotOrigin::PointInTime { .. } | SnapshotOrigin::Fenced { .. },
                     Some(cluster),
-                ) = (&good.origin, &good.cluster)
+                ) = (&good.origin, good.cluster.as_ref().filter(|_| !row.discovered))
                 {
                     super::ignore_not_found(tx.assign_snapshot_to_cluster(&good.id, cluster).await)?;
                 }
@@ -106,7 +106,7 @@ impl Backups {
         drop(guard);
         tx.commit().await?;
         let updated = self.publish_snapshot(&row.id).await?;
-        if result.is_ok() {
+        if result.is_ok() && !row.discovered {
             self.rewrite_manifest(&updated, storage).await?;
             if updated.content.is_none() {
                 self.queue_content_check(&updated.id);

@@ -290,6 +290,9 @@ impl Backups {
     /// Returns the good snapshots that exceed a schedule's retention, oldest first. With `including_next`, retention is
     /// evaluated as if the next snapshot existed. The newest snapshot is never returned.
     async fn expired_snapshots(&self, schedule: &Schedule, including_next: bool) -> Result<Vec<Snapshot>, CoreError> {
+        if self.is_behind(&schedule.cluster).await? {
+            return Ok(Vec::new());
+        }
         let (mut snapshots, now) = (self.store.good_snapshots_by_schedule(&schedule.id).await?, self.clock.now());
         let next = including_next.then(|| RetentionCandidate {
             id: SnapshotId::from_random(self.random()),

@@ -26,7 +26,7 @@ fn vault_missing_problem(vault: &Vault) -> Problem {
     let location = describe_location(&vault.location);
     // A backup storage location without snapshots can be initialized again, but only a user can decide that.
     let reinitialize_hint =
-        if vault.snapshots == 0 { " If the location is correct, save the storage settings again." } else { "" };
+        if vault.own_snapshots() == 0 { " If the location is correct, save the storage settings again." } else { "" };
     let title = format!("Backup storage {} not found at {location}. {advice}{reinitialize_hint}", vault.name);
     Problem::new(ProblemKind::Conflict, title).with_detail(
         "The snapshot records are unchanged. Fix the location and retry. Snapshots that are permanently lost \

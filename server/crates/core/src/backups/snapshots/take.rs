@@ -97,10 +97,7 @@ impl Backups {
         vault: Option<&VaultId>,
     ) -> Result<Snapshot, CoreError> {
         let cluster = permit.cluster()?.clone();
-        let vault = match vault {
-            Some(id) => self.vault_row(id).await?,
-            None => self.default_vault().await?,
-        };
+        let vault = self.destination(vault, Some(&cluster)).await?;
         let (origin, actor) = (SnapshotOrigin::Manual, permit.actor().label());
         let request = SnapshotRequest { cluster, vault, origin, actor, member: None, run: None };
         let draft = |name: &str| AuditDraft::by(permit.actor(), "snapshot.take", name);
@@ -333,6 +330,7 @@ impl Backups {
         snapshot.sha256 = written.sha256;
         snapshot.etcd_checksum_valid = written.etcd_checksum_valid;
         snapshot.alarms = written.alarms;
+        snapshot.required_keys = written.required_keys;
         snapshot.revision = written.revision.map(JsonU64);
         // If the member reports no version, use the major and minor version stored in its database.
         snapshot.version = snapshot.version.or(written.storage_version);

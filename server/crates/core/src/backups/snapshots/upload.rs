@@ -9,14 +9,15 @@ use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
 use quorate_backup_storage::{
-    ContentKind, FileSummary, UnpackedDatabase, Vault as Storage, VaultError, Writer, names, unpack,
+    ContentKind, FileSummary, UnpackedDatabase, Vault as Storage, VaultError, Writer, decrypt_if_encrypted, names,
+    unpack,
 };
 use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault};
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::{ClusterId, Problem, ProblemKind, SnapshotId, VaultId};
+use quorate_domain::{Action, ClusterId, Problem, ProblemKind, Scope, SnapshotId, VaultId};
 use quorate_store::VaultRow;
 use std::fs::File;
 use std::io::{self, Seek};
@@ -35,7 +36,7 @@ type Body = BoxStream<'static, io::Result<Bytes>>;
 pub struct NewUpload {
     /// The cluster that the snapshot belongs to, if the console manages it.
     pub cluster: Option<ClusterId>,
-    /// The destination. `None` selects the oldest backup storage.
+    /// The destination. `None` selects the cluster's default, or else the oldest backup storage.
     pub vault: Option<VaultId>,
     /// Used as the cluster name if `cluster` is `None`.
     pub name: String,
@@ -62,8 +63,12 @@ impl Backups {
         request: NewUpload,
         body: impl Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
     ) -> Result<Snapshot, CoreError> {
+        // The identities also decrypt the snapshots of clusters in which the caller has no role.
+        let may_decrypt = permit.actor().rights.allows(Action::ReadSnapshots, &Scope::Global);
+        let identities = if may_decrypt { self.known_identities().await? } else { Vec::new() };
         let job = self.start_upload(permit, &request).await?;
         let (service, body) = (self.clone(), checked_body(body, request.bytes));
+        let body = stream::once(async move { decrypt_if_encrypted(body, &identities).await }).try_flatten().boxed();
         // Use a separate task: a client disconnect drops the request, but the partial file must still be deleted.
         let task = tokio::spawn(async move { service.run_upload(job, request.bytes, body).await });
         task.await.map_err(|error| CoreError::internal_with_source("the upload task failed", error))?
@@ -74,10 +79,7 @@ impl Backups {
         permit: &Permit<act::ManageSnapshots>,
         request: &NewUpload,
     ) -> Result<UploadJob, CoreError> {
-        let row = match &request.vault {
-            Some(id) => self.vault_row(id).await?,
-            None => self.default_vault().await?,
-        };
+        let row = self.destination(request.vault.as_ref(), request.cluster.as_ref()).await?;
         let missing = || CoreError::not_found("cluster", request.cluster.as_ref().map_or("", ClusterId::as_str));
         permit.ensure_covers(request.cluster.as_ref(), missing)?;
         let cluster_name = match &request.cluster {
@@ -202,6 +204,7 @@ impl Backups {
         snapshot.sha256 = written.sha256;
         snapshot.etcd_checksum_valid = written.etcd_checksum_valid;
         snapshot.alarms = written.alarms;
+        snapshot.required_keys = written.required_keys;
         snapshot.revision = written.revision.map(JsonU64);
         snapshot.version = snapshot.version.or(written.storage_version);
         snapshot.state = SnapshotState::Good;

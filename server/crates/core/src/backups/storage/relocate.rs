@@ -50,6 +50,25 @@ impl Backups {
         Ok(tx.commit().await?)
     }
 
+    /// Creates the storage again that was lost with the data directory of a restored console. A scan then marks its
+    /// snapshots as failed.
+    pub(crate) async fn recreate_lost_vaults(&self) -> Result<(), CoreError> {
+        if self.restored().await?.is_none() {
+            return Ok(());
+        }
+        for row in self.store.vaults().await? {
+            let Some(path) = directory(&row.vault).filter(|path| path.parent() == Some(&self.config.data_dir)) else {
+                continue;
+            };
+            if matches!(timeout(DISK_TIMEOUT, fs::symlink_metadata(path)).await, Ok(Err(_)))
+                && let Ok(storage) = self.open_and_test(&row, &VaultSecrets::default()).await
+            {
+                self.write_marker_to_new_storage(&row.vault, &storage).await;
+            }
+        }
+        Ok(())
+    }
+
     /// Applies the relocation in memory, for CLI commands. The path is not stored, because a running console may see
     /// the same directory under another path.
     pub(crate) async fn with_current_location(&self, mut row: VaultRow) -> Result<VaultRow, CoreError> {

@@ -117,10 +117,16 @@ pub struct Vault {
     pub location: VaultLocation,
     /// Size limit in bytes for all snapshots; null for no limit.
     pub budget: Option<JsonU64>,
-    /// Bytes in use.
+    /// Bytes in use, without discovered snapshots.
     pub used: JsonU64,
     /// Number of snapshots.
     pub snapshots: u32,
+    /// How many of the snapshots were only discovered by a scan.
+    #[serde(default)]
+    pub discovered: u32,
+    /// The result of the last scan; null before the first.
+    #[serde(default)]
+    pub last_scan: Option<StorageScan>,
     /// The age recipient that new snapshots are encrypted for; null for no encryption.
     pub recipient: Option<String>,
     /// Whether the age identity is stored (encrypted). Without it, the console can take and download encrypted
@@ -130,6 +136,38 @@ pub struct Vault {
     pub at: Timestamp,
     /// The last access error; empty if the last access succeeded.
     pub problem: String,
+}
+
+impl Vault {
+    /// The number of snapshots that this console stored or took over.
+    pub fn own_snapshots(&self) -> u32 {
+        self.snapshots.saturating_sub(self.discovered)
+    }
+}
+
+/// The result of comparing the catalog with the manifests in backup storage.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct StorageScan {
+    /// End time.
+    pub at: Timestamp,
+    /// Number of snapshots added to the catalog.
+    pub added: u32,
+    /// Number of snapshots whose file no longer exists.
+    pub missing: u32,
+    /// Number of damaged or foreign manifests.
+    pub skipped: u32,
+    /// Why the first 20 of these were skipped. Only admins of the console get them.
+    pub problems: Vec<String>,
+}
+
+/// The backup settings of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct BackupSettings {
+    /// The storage for snapshots and uploads that name none; null for the oldest storage.
+    pub default_vault: Option<VaultId>,
 }
 
 /// Settings for creating or updating backup storage. Secrets are sent separately and encrypted immediately.

@@ -2,6 +2,7 @@
 
 use super::{Finding, FindingCode as Code, Severity};
 use crate::backups::console_backup::ConsoleBackupHealth;
+use crate::backups::protection::{Asset, Unprotected};
 use crate::notifications::Channel;
 
 /// Every user sees this finding, so it omits the error, which can contain email addresses and server names.
@@ -23,6 +24,35 @@ pub fn failed_console_backup_finding(health: &ConsoleBackupHealth) -> Option<Fin
     };
     let evidence = format!("The latest console backup failed: {}. {last}", health.problem.trim_end_matches('.'));
     Some(Finding::new(Code::ConsoleBackupFailed, Severity::Warning, evidence))
+}
+
+pub fn unprotected_console_finding(unprotected: &Unprotected) -> Option<Finding> {
+    if unprotected.0.is_empty() {
+        return None;
+    }
+    let lost = unprotected.descriptions().join(", ");
+    let evidence =
+        format!("Losing the console's disk would lose {lost}. Back up the console to storage on another machine.");
+    let mut finding = Finding::new(Code::ConsoleUnprotected, Severity::Advice, evidence);
+
+    if unprotected.0.contains_key(&Asset::CaKey) {
+        finding.severity = Severity::Warning;
+        finding.add_sentence("Without its CA key, every client of a cluster needs new certificates.");
+    }
+    Some(finding)
+}
+
+pub fn unavailable_storage_finding(name: &str, problem: &str) -> Finding {
+    let evidence = format!("Its backups cannot be restored. {}.", problem.trim_end_matches('.'));
+    Finding::new(Code::StorageUnavailable, Severity::Warning, evidence).with_subject(name)
+}
+
+pub fn console_behind_finding(changes: &[String]) -> Option<Finding> {
+    let evidence = format!(
+        "The console was restored from a backup. {} Retention, certificate renewal and scheduled defragmentation wait until you accept the changes.",
+        changes.join(" ")
+    );
+    (!changes.is_empty()).then(|| Finding::new(Code::ConsoleBehind, Severity::Warning, evidence))
 }
 
 #[cfg(test)]

@@ -232,6 +232,20 @@ pub fn certificate_expiry_finding(inspection: &Inspection, days: u32, now: Times
     })
 }
 
+pub fn client_certificate_finding(name: &str, end: Timestamp, days: u32, now: Timestamp) -> Option<Finding> {
+    let days_from_now = |days: i64| now.plus_millis(days * DAY_MILLIS);
+    if end > days_from_now(days.into()) {
+        return None;
+    }
+
+    let (verb, date) = (if end < now { "expired" } else { "expires" }, &end.to_utc_text()[..10]);
+    let evidence = format!(
+        "The certificate {verb} on {date}. Issue one with the same name and install it on the client, or mark it as retired."
+    );
+    let severity = if end <= days_from_now(CERTIFICATE_CRITICAL_DAYS) { Severity::Critical } else { Severity::Warning };
+    Some(Finding::new(Code::ClientCertificateExpiry, severity, evidence).with_subject(name))
+}
+
 fn unknown_cluster_finding(endpoint: &FormerEndpoint) -> Option<Finding> {
     let FormerEndpoint { host_name, client_url, serves_etcd, .. } = endpoint;
     serves_etcd.then(|| {

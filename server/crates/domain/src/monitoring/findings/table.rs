@@ -168,6 +168,10 @@ findings! {
         from(Inspection).delays(15, 60),
         ["A certificate or CA expires within 30 days",
          "Warning; critical within 7 days", "`renew_certificates` if the console has the CA key, `rotate_ca`"];
+    ClientCertificateExpiry = "client_certificate_expiry", "Client certificate expiry", "certificates#client-certificates",
+        from(Backups).delays(15, 10),
+        ["A client certificate that the console issued expires within 30 days",
+         "Warning; critical within 7 days", "Issue it again, or mark it as retired"];
     BackupFailed = "backup_failed", "Snapshot failed", "backups#take-a-snapshot",
         from(Backups).delays(3, 3),
         ["The latest snapshot failed", "Warning; critical once a snapshot is overdue", ""];
@@ -233,6 +237,17 @@ findings! {
     ConsoleBackupFailed = "console_backup_failed", "Console backup failed", "backups#console-backups",
         from(Console).delays(3, 3),
         ["The latest console backup failed", "Warning", ""];
+    ConsoleUnprotected = "console_unprotected", "Console not backed up", "backups#console-backups",
+        from(Console).delays(600, 30),
+        ["Data that could not be recreated has no copy outside the data directory",
+         "Warning for a CA key; otherwise advice", "**Enable console backups**"];
+    ConsoleBehind = "console_behind", "Changed since the console backup", "disaster-recovery#after-the-restore",
+        from(Backups).delays(600, 10),
+        ["A restored console's records differ from the cluster, or could not be compared",
+         "Warning", "**Accept changes**"];
+    StorageUnavailable = "storage_unavailable", "Backup storage unavailable", "backups#backup-storage",
+        from(Console).delays(120, 30),
+        ["Backup storage is missing or cannot be read", "Warning", ""];
 }
 
 /// `INSTA_UPDATE=always` rewrites the table.

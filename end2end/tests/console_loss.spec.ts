@@ -1,0 +1,230 @@
+// A user follows the setup checklist, loses the console, and follows the recovery sheet.
+import type { Page } from "@playwright/test";
+import { execFileSync, spawn } from "node:child_process";
+import { X509Certificate } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { connect, createServer, type AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { dirname } from "node:path";
+import { BINARY, TOP } from "../lib/console.mjs";
+import { MIRROR, authorize, lab, labAsync, onHost } from "../lib/lab.mjs";
+import { expect, refusal, test, type LabHost } from "./fixtures";
+import { expectOutcome, fillLogin, hydrated, live, open, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
+
+const PASSWORD = "nine quiet otters swim";
+const IDENTITY = "AGE-SECRET-KEY-1GQ9778VQXMMJVE8SK7J6VT8UJ4HDQAJUVSFCWCM02D8GEWQ72PVQ2Y5J33";
+const RECIPIENT = "age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa";
+
+const region = (page: Page, name: string) => page.getByRole("region", { name, exact: true });
+const press = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).click();
+const verified = (page: Page) => region(page, "Snapshots").getByText("Verified", { exact: true });
+
+let s3: { port: number; bucket: string; directory: string; key: string; secret: string };
+let s3Process: ReturnType<typeof spawn>;
+let scratch = "";
+
+test.use({ ignoreHTTPSErrors: true });
+test.beforeEach(async ({ expectedTrouble }) => {
+  test.setTimeout(600_000);
+  expectedTrouble.push(...refusal(401, "/rpc/"), ...refusal(403, "/rpc/")); // the request for the password
+  s3Process = spawn(`${TOP}target/debug/s3-server`);
+  s3 = JSON.parse(String(await once(s3Process.stdout!, "data")));
+  scratch = mkdtempSync(`${tmpdir()}/quorate-recovery-`);
+});
+test.afterEach(() => {
+  s3Process.stdin!.end();
+  rmSync(scratch, { recursive: true, force: true });
+});
+
+async function download(page: Page, name: string) {
+  const [file] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name }).click()]);
+  return readFileSync(await file.path(), "utf8");
+}
+
+async function issueCertificate(page: Page, cluster: string) {
+  await open(page, `${cluster}/security`);
+  await page.getByLabel("Certificate name").fill("app");
+  await press(page, "Issue certificate");
+  await reauthenticateIfAsked(page, page.getByText("Certificate issued for app"), PASSWORD);
+  return { ca: new X509Certificate(await download(page, "Download ca.")), client: new X509Certificate(await download(page, "Download client.crt")) };
+}
+
+/** Completes the checklist, and then takes two snapshots that no console backup lists. */
+async function prepare(page: Page, link: string, member: LabHost, endpoint: string) {
+  const { origin } = new URL(link);
+  const follow = async (step: string) => {
+    await open(page, origin);
+    await region(page, "Setup checklist").getByRole("link", { name: step }).click();
+  };
+
+  await open(page, link);
+  await expect(page.getByText("quorate restore")).toBeVisible();
+  await page.getByLabel("Name").fill("anna");
+  await page.getByLabel("Password", { exact: true }).fill(PASSWORD);
+  await press(page, "Create the first admin");
+  await expect(page).toHaveURL(/\/hosts\/add/);
+  await hydrated(page);
+  authorize([member.number], await page.locator("code", { hasText: /^ssh-ed25519 / }).innerText());
+  await page.getByLabel("Hosts", { exact: true }).fill(`${member.target} ${member.name}`);
+  await press(page, "Add 1 host");
+  await press(page, `Trust ${member.name}`);
+  await expect(page.getByRole("row", { name: member.name }).locator(".badge")).toHaveText(/Ready|: /, { timeout: 30_000 });
+
+  await follow("Install or adopt a cluster");
+  await page.getByLabel("Cluster name").fill("orders");
+  await page.getByRole("checkbox", { name: member.name }).check();
+  await page.getByRole("radio", { name: "3.5.16" }).check();
+  await press(page, "Review the plan");
+  await press(page, "Install");
+  await reauthenticateIfAsked(page, page.getByText(/\d+ of \d+ steps/).first(), PASSWORD);
+  await expectOutcome(page.getByText("Done and verified"), 120_000);
+  const cluster = origin + (await page.getByRole("link", { name: "View cluster" }).getAttribute("href"));
+  const { ca } = await issueCertificate(page, cluster);
+
+  await open(page, origin);
+  await expect(region(page, "Needs attention")).toContainText("would lose 1 CA key", { timeout: 30_000 });
+  await shotsWideAndNarrow(page, "loss-unprotected");
+  await follow("Schedule backups outside this machine");
+  await press(page, "Add backup storage");
+  const dialog = page.getByRole("dialog");
+  await dialog.getByLabel("Type").selectOption("S3-compatible bucket");
+  const fields = {
+    "Name": "offsite", "Endpoint": endpoint, "Bucket": s3.bucket, "Access key ID": s3.key, "Secret access key": s3.secret,
+    "age recipient": RECIPIENT, "age identity": IDENTITY,
+  };
+  for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(value);
+  await press(page, "Test and save");
+  await expect(dialog).toBeHidden({ timeout: 30_000 });
+
+  await open(page, `${cluster}/backups`);
+  await press(page, "Add a schedule");
+  await press(page, "Save");
+  await expect(region(page, "Schedules")).toContainText("offsite");
+
+  await follow("Add a notification channel");
+  await press(page, "Add channel");
+  await dialog.getByLabel("Name", { exact: true }).fill("On call");
+  await dialog.getByLabel("Type").selectOption("Webhook");
+  await dialog.getByLabel("URL", { exact: true }).fill("http://127.0.0.1:9/alerts");
+  const changedAt = Date.now();
+  await press(page, "Save");
+  await reauthenticateIfAsked(page, page.getByRole("row", { name: "On call" }), PASSWORD);
+  const manifests = () => readdirSync(s3.directory).filter((name) => /^console-.*json$/.test(name));
+  const newest = () => Math.max(...manifests().map((name) => JSON.parse(readFileSync(`${s3.directory}/${name}`, "utf8")).backup.at));
+  await expect.poll(newest, { timeout: 60_000 }).toBeGreaterThan(changedAt);
+
+  await open(page, origin);
+  const sheet = await download(page, "Download recovery sheet");
+  for (const secret of [IDENTITY, s3.secret]) expect(sheet).not.toContain(secret);
+  await press(page, "Mark as saved");
+  await expect(region(page, "Setup checklist")).toHaveCount(0);
+
+  await open(page, `${cluster}/backups`);
+  await live(page);
+  for (const count of [1, 2]) {
+    await press(page, "Take snapshot…");
+    await expect(dialog.locator("option:checked")).toHaveText(/offsite/);
+    await press(page, "Take snapshot");
+    await expect(verified(page)).toHaveCount(count, { timeout: 120_000 });
+  }
+  await page.goto("about:blank");
+  return { cluster, ca, sheet };
+}
+
+/** A script that creates the key files that the sheet names, and runs its commands after the paragraph `intro`. */
+function recoveryScript(sheet: string, masterKey: string, intro: string) {
+  const keys: Record<string, string> = { "master.key": masterKey.trim(), "identity.txt": IDENTITY, "secret-access-key.txt": s3.secret };
+  const files = [...sheet.matchAll(/Save it as (\S+)\./g)].map(([, name]) => `echo ${keys[name]} >${name}`);
+  const commandsAfter = (text: string) => sheet.slice(sheet.indexOf(text)).split("\n\n")[1];
+  return ["set -e", "export AWS_EC2_METADATA_DISABLED=true", ...files, commandsAfter("Set the credentials"), commandsAfter(intro)].join("\n");
+}
+
+async function expectEverythingBack(page: Page, cluster: string, ca: X509Certificate) {
+  const { origin } = new URL(cluster);
+  await open(page, `${origin}/login`);
+  await fillLogin(page, "anna", PASSWORD);
+  await live(page);
+  expect((await issueCertificate(page, cluster)).client.verify(ca.publicKey)).toBe(true);
+  await expect(region(page, "Issued to clients").getByRole("row", { name: /^app/ })).toBeVisible();
+  await shotsWideAndNarrow(page, "loss-security");
+
+  await open(page, `${cluster}/backups`);
+  const stored = readdirSync(s3.directory).filter((name) => name.endsWith("-etcd-backup.db.age")).sort();
+  expect(stored.length).toBeGreaterThanOrEqual(2);
+  for (const name of stored) await expect(region(page, "Snapshots").getByRole("link", { name })).toBeVisible();
+  await shotsWideAndNarrow(page, "loss-backups");
+
+  await region(page, "Snapshots").getByRole("link", { name: stored.at(-1) }).click();
+  await expect(page).toHaveURL(/\/snapshots\//);
+  await expect(region(page, "Snapshots")).toHaveCount(0);
+  await page.getByRole("link", { name: "Restore…" }).click();
+  await press(page, "Review the plan");
+  await page.getByLabel("Name", { exact: true }).fill("orders", { timeout: 60_000 });
+  await press(page, "Restore");
+  await reauthenticateIfAsked(page, page.getByText(/\d+ of \d+ steps/).first(), PASSWORD);
+  await expectOutcome(page.getByText("Confirmation required"), 180_000);
+  await press(page, "Open to clients");
+  await page.getByRole("dialog").getByRole("button", { name: "Open to clients" }).click();
+  await expectOutcome(page.getByText("Done and verified"), 120_000);
+}
+
+test("the checklist's defaults and the recovery sheet bring a lost console back", async ({ page, freshConsole: server, wipedHosts }) => {
+  const read = (name: string) => readFileSync(`${server.dataDir}/${name}`, "utf8").trim();
+  await expect(() => read("setup-code")).toPass();
+  const { cluster, ca, sheet } = await prepare(page, read("setup-code"), wipedHosts[0], `http://127.0.0.1:${s3.port}`);
+  const script = recoveryScript(sheet, read("master.key"), "Without a package");
+
+  await server.stop();
+  rmSync(server.dataDir, { recursive: true });
+  const sh = (text: string) => execFileSync("sh", ["-c", text], { cwd: scratch, env: { PATH: `${dirname(BINARY)}:${process.env.PATH}` } });
+  sh(script);
+  await server.start();
+
+  await expectEverythingBack(page, cluster, ca);
+  sh(`quorate audit verify --data-dir ${server.dataDir}`);
+
+  writeFileSync(`${s3.directory}/damaged.db.manifest.json`, "{");
+  await open(page, `${server.url}/backups`);
+  await region(page, "Backup storage").getByRole("row", { name: /^offsite/ }).getByRole("button", { name: "Scan" }).click();
+  await expect(page.getByText("The scan of offsite skipped 1 manifest.")).toBeVisible();
+  await shotsWideAndNarrow(page, "loss-storage");
+});
+
+test("the recovery sheet brings back a console that runs from the .deb @soak", async ({ page, wipedHosts: [host, member] }) => {
+  if (!process.env.QUORATE_DIST) execFileSync(`${TOP}server/package/package.sh`, [BINARY, scratch]);
+  const packages = process.env.QUORATE_DIST ?? scratch;
+  const sh = (script: string, input?: Buffer): string =>
+    onHost(host.number, `set -e; cd /root; unset TMPDIR; export PATH=/usr/sbin:/usr/bin:/opt/lab/bin; ${script}`, input).trim();
+  const ready = () => expect(() => sh("quorate healthcheck --config /etc/quorate/quorate.toml")).toPass({ timeout: 60_000 });
+  const install = () => {
+    const dropIns = "/etc/systemd/system/quorate.service.d";
+    sh(`mkdir ${dropIns}; printf '[Service]\\nEnvironment=QUORATE_ETCD_DOWNLOAD_URL=${MIRROR}\\n' >${dropIns}/mirror.conf`);
+    sh("cat >quorate.deb; dpkg --install quorate.deb", readFileSync(`${packages}/${readdirSync(packages).find((name) => name.endsWith(".deb"))}`));
+    return ready();
+  };
+
+  // Lab hosts reach this machine only at the mirror's address.
+  const { hostname } = new URL(MIRROR);
+  const proxy = createServer((client) => {
+    const upstream = connect(s3.port, "127.0.0.1").on("error", () => client.destroy());
+    client.on("error", () => upstream.destroy()).pipe(upstream).pipe(client);
+  });
+  await once(proxy.listen(0, hostname).unref(), "listening");
+
+  await install();
+  await expect(() => sh("test -e /var/lib/quorate/setup-code")).toPass();
+  const endpoint = `http://${hostname}:${(proxy.address() as AddressInfo).port}`;
+  const { cluster, ca, sheet } = await prepare(page, sh("cat /var/lib/quorate/setup-code"), member, endpoint);
+  const script = recoveryScript(sheet, sh("cat /etc/quorate/master.key"), "With the .deb");
+
+  lab(["wipe", host.number]);
+  await install();
+  // A synchronous call would block the proxy.
+  await labAsync(["exec", host.number, "sh", "-c", `cd /root\n${script}`]);
+  await ready();
+
+  await expectEverythingBack(page, cluster, ca);
+  sh("quorate audit verify --config /etc/quorate/quorate.toml");
+  await page.goto("about:blank");
+});

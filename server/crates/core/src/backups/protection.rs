@@ -1,0 +1,140 @@
+//! Backs up the console after changes that could not be recreated, and tracks what has no copy yet.
+
+use crate::audit::AuditDraft;
+use crate::backups::Backups;
+use crate::backups::snapshots::locked;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use quorate_domain::VaultId;
+use quorate_domain::backups::console_backup::{CHANGE_ACTOR, ConsoleSchedule, NewConsoleSchedule};
+use quorate_domain::backups::protection::{Asset, Unprotected};
+use quorate_domain::backups::snapshots::{SnapshotState, VaultLocation};
+use quorate_store::{Tx, VaultStatus};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Mutex;
+
+const RETRY_MILLIS: u64 = 5 * 60_000;
+const DEFAULT_CRON: &str = "0 2 * * *";
+const DEFAULT_KEEP: u32 = 14;
+
+pub(super) type Fingerprints = BTreeSet<String>;
+
+#[derive(Default)]
+pub(crate) struct Protection {
+    /// `None` before the first check.
+    unprotected: Mutex<Option<Unprotected>>,
+    /// Held while a backup after a change runs, so that the change causes no second one.
+    pub(super) backing_up: tokio::sync::Mutex<()>,
+}
+
+/// The setting with the assets in the newest backup in a storage location, or in a file that the CLI wrote.
+fn setting_name(vault: Option<&VaultId>) -> String {
+    format!("backed_up:{}", vault.map_or("file", VaultId::as_str))
+}
+
+pub(super) async fn record_backed_up(
+    tx: &mut Tx,
+    vault: Option<&VaultId>,
+    assets: &Fingerprints,
+) -> Result<(), CoreError> {
+    Ok(tx.set_setting(&setting_name(vault), assets).await?)
+}
+
+#[quorate_macros::boxed_futures]
+impl Backups {
+    pub(crate) fn unprotected(&self) -> Option<Unprotected> {
+        locked(&self.protection.unprotected).clone()
+    }
+
+    pub(super) fn is_outside_data_directory(&self, location: &VaultLocation) -> bool {
+        !matches!(location, VaultLocation::Local { directory } if Path::new(directory).starts_with(&self.config.data_dir))
+    }
+
+    /// The available storage outside the data directory, buckets first.
+    async fn external_vaults(&self) -> Result<Vec<VaultStatus>, CoreError> {
+        let mut vaults = self.store.vault_statuses().await?;
+        vaults.retain(|vault| vault.unavailable.is_none() && self.is_outside_data_directory(&vault.location));
+        vaults.sort_by_key(|vault| matches!(vault.location, VaultLocation::Local { .. }));
+        Ok(vaults)
+    }
+
+    pub async fn has_external_schedule(&self, _permit: &Permit<act::ViewSnapshots>) -> Result<bool, CoreError> {
+        let Some(schedule) = self.store.console_schedule().await? else { return Ok(false) };
+        let location = self.vault_row(&schedule.settings.vault).await?.vault.location;
+        Ok(schedule.settings.enabled && self.is_outside_data_directory(&location))
+    }
+
+    /// Enables console backups to `vault`, or to the best storage outside the data directory, and takes the first one.
+    pub async fn protect_console(
+        &self,
+        permit: &Permit<act::ManageSnapshots>,
+        vault: Option<&VaultId>,
+    ) -> Result<ConsoleSchedule, CoreError> {
+        let existing = self.store.console_schedule().await?.map(|schedule| schedule.settings);
+        let mut candidates: Vec<VaultId> = self.external_vaults().await?.into_iter().map(|vault| vault.id).collect();
+        candidates.sort_by_key(|id| existing.as_ref().is_none_or(|settings| settings.vault != *id));
+        let Some(vault) = candidates.into_iter().find(|id| vault.is_none_or(|vault| vault == id)) else {
+            return Err(CoreError::conflict(
+                "Console backups need storage outside the data directory. Add it under Backups",
+            ));
+        };
+
+        let settings = match existing {
+            Some(settings) => NewConsoleSchedule { vault, enabled: true, ..settings },
+            None => NewConsoleSchedule {
+                vault,
+                cron: DEFAULT_CRON.into(),
+                time_zone: "UTC".into(),
+                keep: DEFAULT_KEEP,
+                enabled: true,
+            },
+        };
+        self.set_console_schedule(permit, settings).await
+    }
+
+    /// A database of an earlier release, which the CLI does not migrate, lacks some of the tables.
+    pub(super) async fn fingerprints(&self) -> Fingerprints {
+        self.store.assets().await.unwrap_or_default().into_keys().collect()
+    }
+
+    async fn backed_up(&self, vault: Option<&VaultId>) -> Result<Fingerprints, CoreError> {
+        Ok(self.store.setting(&setting_name(vault)).await?.unwrap_or_default())
+    }
+
+    pub(super) async fn back_up_console_if_changed(&self) -> Result<(), CoreError> {
+        let _backing_up = self.protection.backing_up.lock().await;
+        let assets = self.store.assets().await?;
+        let last = self.store.console_backups(1).await?.pop();
+        let has_just_failed =
+            last.is_some_and(|last| last.state == SnapshotState::Failed && self.now().since(last.at) < RETRY_MILLIS);
+
+        if let Some(ConsoleSchedule { settings, .. }) = self.store.console_schedule().await?
+            && settings.enabled
+            && !has_just_failed
+            && !assets.keys().eq(&self.backed_up(Some(&settings.vault)).await?)
+        {
+            return self.back_up_after_change(&settings.vault).await;
+        }
+        self.update_unprotected(assets).await
+    }
+
+    pub(super) async fn back_up_after_change(&self, vault: &VaultId) -> Result<(), CoreError> {
+        let draft = AuditDraft::by_console("console.backup", "console");
+        self.run_console_backup(self.vault_row(vault).await?, CHANGE_ACTOR.to_owned(), draft, None).await.map(drop)
+    }
+
+    pub(super) async fn update_unprotected(&self, assets: BTreeMap<String, Asset>) -> Result<(), CoreError> {
+        let mut copied = self.backed_up(None).await?;
+        for vault in self.external_vaults().await? {
+            copied.extend(self.backed_up(Some(&vault.id)).await?);
+        }
+
+        let mut unprotected = Unprotected::default();
+        for (_, asset) in assets.into_iter().filter(|(fingerprint, _)| !copied.contains(fingerprint)) {
+            *unprotected.0.entry(asset).or_default() += 1;
+        }
+        *locked(&self.protection.unprotected) = Some(unprotected);
+        Ok(())
+    }
+}

@@ -1,0 +1,47 @@
+//! Findings that come from the console's own records. They are read every few seconds, not for each evaluation.
+
+use super::Monitoring;
+use crate::error::CoreError;
+use quorate_domain::monitoring::findings::{
+    Finding, Thresholds, client_certificate_finding, console_behind_finding, unavailable_storage_finding,
+};
+use quorate_domain::{ClusterId, Timestamp};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+#[derive(Default)]
+pub(super) struct Records {
+    client_certificates: HashMap<ClusterId, Vec<(String, Timestamp)>>,
+    changes_since_backup: HashMap<ClusterId, Vec<String>>,
+    pub storage_findings: Vec<Finding>,
+}
+
+impl Records {
+    pub fn findings(&self, cluster: &ClusterId, thresholds: &Thresholds, now: Timestamp) -> Vec<Finding> {
+        let certificates = self.client_certificates.get(cluster).into_iter().flatten();
+        let expiring = certificates
+            .filter_map(|(name, end)| client_certificate_finding(name, *end, thresholds.certificate_days, now));
+        expiring
+            .chain(self.changes_since_backup.get(cluster).and_then(|changes| console_behind_finding(changes)))
+            .collect()
+    }
+}
+
+#[quorate_macros::boxed_futures]
+impl Monitoring {
+    pub(super) async fn read_records(&self) -> Result<(), CoreError> {
+        let mut records =
+            Records { changes_since_backup: self.backups.compare_restored_records().await?, ..Records::default() };
+        for (cluster, name, end) in self.store.client_certificates(None).await? {
+            records.client_certificates.entry(cluster).or_default().push((name, end));
+        }
+        for vault in self.store.vault_statuses().await? {
+            records
+                .storage_findings
+                .extend(vault.unavailable.map(|problem| unavailable_storage_finding(&vault.name, &problem)));
+        }
+
+        self.records.send_replace(Arc::new(records));
+        Ok(())
+    }
+}

@@ -1,0 +1,128 @@
+//! Keeps the snapshot records in step with backup storage.
+
+use crate::database::cells::{self, RowExt};
+use crate::database::tx::RowReader;
+use crate::{Result, Store, Tx};
+use quorate_domain::backups::snapshots::{Snapshot, StorageScan, VaultLocation};
+use quorate_domain::{ClusterId, ScheduleId, SnapshotId, VaultId};
+use sqlx::sqlite::SqliteRow;
+
+const READ_ACTION: &str = "reading the snapshot catalog";
+const WRITE_ACTION: &str = "updating the snapshot catalog";
+
+/// Backup storage without its usage, which is too costly to calculate every few seconds.
+pub struct VaultStatus {
+    pub id: VaultId,
+    pub name: String,
+    pub location: VaultLocation,
+    /// Why the storage cannot be read.
+    pub unavailable: Option<String>,
+}
+
+#[quorate_macros::boxed_futures]
+impl Store {
+    pub async fn vault_statuses(&self) -> Result<Vec<VaultStatus>> {
+        let query = sqlx::query(
+            "SELECT id, name, place, iif(unavailable, problem, NULL) AS reason FROM vaults ORDER BY at, rowid",
+        );
+        let status = |row: &SqliteRow| {
+            Ok(VaultStatus {
+                id: row.parsed("id")?,
+                name: row.cell("name")?,
+                location: row.json("place")?,
+                unavailable: row.cell("reason")?,
+            })
+        };
+        self.reader().all(query, READ_ACTION).await?.iter().map(status).collect()
+    }
+
+    /// etcd's cluster IDs of the snapshots that belong to no registered cluster.
+    pub async fn unattached_etcd_clusters(&self) -> Result<Vec<String>> {
+        let query = sqlx::query(
+            "SELECT DISTINCT etcd_cluster FROM snapshots
+             WHERE cluster IS NULL AND state <> 'taking' AND (discovered OR origin ->> 'from' <> 'continuous')",
+        );
+        self.reader().all(query, READ_ACTION).await?.iter().map(|row| row.cell("etcd_cluster")).collect()
+    }
+
+    /// The number of snapshots that [`Tx::take_over_snapshots`] would change.
+    pub async fn discovered_snapshot_count(&self, cluster: &ClusterId) -> Result<u32> {
+        let query = sqlx::query(
+            "SELECT COUNT(*) AS count FROM snapshots WHERE cluster = ? AND discovered AND origin ->> 'from' <> 'continuous'",
+        );
+        let row = self.reader().optional(query.bind(cluster.as_str()), READ_ACTION).await?;
+        row.map_or(Ok(0), |row| row.unsigned("count"))
+    }
+
+    pub async fn default_vault_of(&self, cluster: &ClusterId) -> Result<Option<VaultId>> {
+        let query = sqlx::query("SELECT default_vault FROM clusters WHERE id = ?").bind(cluster.as_str());
+        self.reader().optional(query, READ_ACTION).await?.map_or(Ok(None), |row| row.parsed_opt("default_vault"))
+    }
+}
+
+#[quorate_macros::boxed_futures]
+impl Tx {
+    pub async fn set_default_vault(&mut self, cluster: &ClusterId, vault: Option<&VaultId>) -> Result<()> {
+        let query = sqlx::query("UPDATE clusters SET default_vault = ? WHERE id = ?");
+        self.execute(query.bind(vault.map(VaultId::as_str)).bind(cluster.as_str()), "changing a cluster")
+            .await
+            .map(drop)
+    }
+
+    /// Clearing the storage's problem makes it available again.
+    pub async fn mark_vault_unavailable(&mut self, id: &VaultId, problem: &str) -> Result<()> {
+        let query = sqlx::query("UPDATE vaults SET unavailable = 1, problem = ? WHERE id = ?");
+        self.execute(query.bind(problem).bind(id.as_str()), WRITE_ACTION).await.map(drop)
+    }
+
+    pub async fn set_vault_scan(&mut self, id: &VaultId, scan: &StorageScan) -> Result<()> {
+        let query = sqlx::query("UPDATE vaults SET last_scan = ? WHERE id = ?");
+        self.execute(query.bind(cells::json("last_scan", scan)?).bind(id.as_str()), WRITE_ACTION).await.map(drop)
+    }
+
+    /// Returns false if the catalog has the snapshot already. A copy replaces an original that cannot be read.
+    pub async fn insert_discovered_snapshot(&mut self, new: &Snapshot) -> Result<bool> {
+        let query = sqlx::query(
+            "SELECT vault <> ?2 AND (state = 'failed' AND NOT deleting OR vault IN (SELECT id FROM vaults WHERE unavailable)) AS is_lost
+             FROM snapshots WHERE id = ?1 OR (vault = ?2 AND name = ?3) ORDER BY is_lost",
+        );
+        let query = query.bind(new.id.as_str()).bind(new.vault.as_str()).bind(new.name.as_str());
+        if let Some(existing) = self.optional(query, READ_ACTION).await? {
+            if !existing.cell::<bool>("is_lost")? {
+                return Ok(false);
+            }
+            self.execute(sqlx::query("DELETE FROM snapshots WHERE id = ?").bind(new.id.as_str()), WRITE_ACTION).await?;
+        }
+        self.insert_snapshot(new).await.map(|()| true)
+    }
+
+    /// Marks a good snapshot as failed. A discovered one is forgotten, because its owner's retention is the usual cause.
+    pub async fn record_missing_file(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
+        let query = sqlx::query("DELETE FROM snapshots WHERE id = ? AND discovered AND NOT protected AND NOT deleting");
+        self.execute(query.bind(id.as_str()), WRITE_ACTION).await?;
+        let query = sqlx::query("UPDATE snapshots SET state = 'failed', problem = ? WHERE id = ? AND state = 'good'");
+        self.execute(query.bind(problem).bind(id.as_str()), WRITE_ACTION).await.map(drop)
+    }
+
+    /// Attaches the snapshots with etcd's cluster ID, and all others of the same former cluster, because each restore
+    /// changes that ID. Returns their number.
+    pub async fn attach_snapshots(&mut self, cluster: &ClusterId, etcd_cluster: &str) -> Result<u64> {
+        let query = sqlx::query(
+            "UPDATE snapshots SET cluster = ?1, of_cluster = ?1
+             WHERE cluster IS NULL AND state <> 'taking' AND (discovered OR origin ->> 'from' <> 'continuous')
+               AND (etcd_cluster = ?2
+                 OR of_cluster IN (SELECT of_cluster FROM snapshots WHERE cluster IS NULL AND etcd_cluster = ?2))",
+        );
+        self.execute(query.bind(cluster.as_str()).bind(etcd_cluster), WRITE_ACTION).await
+    }
+
+    /// Makes a cluster's discovered snapshots this console's own. Those of an unknown schedule pass to `schedule`.
+    pub async fn take_over_snapshots(&mut self, cluster: &ClusterId, schedule: &ScheduleId) -> Result<u64> {
+        let query = sqlx::query(
+            "UPDATE snapshots SET discovered = 0, origin = iif(
+                origin ->> 'schedule' IN (SELECT id FROM snapshot_schedules), origin, json_replace(origin, '$.schedule', ?2))
+             WHERE cluster = ?1 AND discovered AND origin ->> 'from' <> 'continuous'",
+        );
+        self.execute(query.bind(cluster.as_str()).bind(schedule.as_str()), WRITE_ACTION).await
+    }
+}

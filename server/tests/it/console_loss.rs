@@ -1,0 +1,179 @@
+//! The console's own backups, its restore from storage, and the snapshots that another console left there.
+
+use crate::ctl::Ctl;
+use crate::support::{Api, assert_contains_all, start_process};
+use axum::{Router, routing};
+use quorate_testkit::app::{App, OPERATION_TIMEOUT, text};
+use quorate_testkit::etcd::EtcdCluster;
+use quorate_testkit::json::{ReplyExt, ValueExt, failed_checks};
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
+
+pub(crate) const IDENTITY: &str = "AGE-SECRET-KEY-1GQ9778VQXMMJVE8SK7J6VT8UJ4HDQAJUVSFCWCM02D8GEWQ72PVQ2Y5J33";
+const RECIPIENT: &str = "age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa";
+
+/// Adds encrypted storage in `offsite/storage`, and returns its ID.
+pub(crate) async fn add_storage(app: &App, offsite: &Path) -> String {
+    fs::write(offsite.join("identity.txt"), format!("# public key: {RECIPIENT}\n{IDENTITY}\n"))
+        .expect("the files are accessible");
+    let place = json!({"kind": "local", "directory": offsite.join("storage")});
+    let storage = json!({"name": "offsite", "place": place, "recipient": RECIPIENT, "identity": IDENTITY});
+    text(&app.post("/vaults", storage).await["id"])
+}
+
+pub(crate) async fn take_snapshot(app: &App, cluster: &str, vault: Option<&str>) -> Value {
+    let started = app.post(&format!("/clusters/{cluster}/snapshots"), json!({"vault": vault})).await;
+    // The content check reads the file and rewrites the manifest.
+    let is_checked = |snapshot: &Value| !snapshot["content"].is_null() || snapshot["problem"] != "";
+    app.wait_for(&format!("/snapshots/{}", text(&started["id"])), is_checked).await
+}
+
+pub(crate) async fn wait_for_finding(app: &App, code: &str, is_present: bool) -> String {
+    let find = |all: &Value| all.items().find(|status| status["finding"]["code"] == code).map(Value::to_string);
+    find(&app.wait_for("/findings", |all| find(all).is_some() == is_present).await).unwrap_or_default()
+}
+
+/// Deletes the data directory, and restores the console from the storage. Returns the command's warnings.
+pub(crate) async fn lose_and_restore(app: &mut App, offsite: &Path) -> String {
+    app.kill().await;
+    fs::copy(app.data_dir().join("master.key"), offsite.join("master.key")).expect("the files are accessible");
+    fs::remove_dir_all(app.data_dir()).expect("the files are accessible");
+
+    let restore = |options: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        command.args(["restore", "--from", "storage", "--key", "master.key", "--data-dir"]).arg(app.data_dir());
+        let Output { status, stderr, .. } = command.args(options).current_dir(offsite).output().expect("quorate runs");
+        (status.success(), String::from_utf8(stderr).expect("UTF-8"))
+    };
+    assert!(matches!(restore(&[]), (false, error) if error.contains("--identity FILE")));
+    let (success, warnings) = restore(&["--identity", "identity.txt"]);
+    assert!(success, "{warnings}");
+    app.launch().await;
+    warnings
+}
+
+pub(crate) fn api(app: &App) -> Api {
+    Api::new(app.url("").trim_start_matches("http://"), app.token())
+}
+
+async fn adopt(app: &App, name: &str, etcd: &EtcdCluster) -> String {
+    api(app).adopt(name, etcd.member(0).client_url(), Value::Null).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn change_is_backed_up_and_the_restored_console_offers_only_what_exists() {
+    let (offsite, etcd) = (tempfile::tempdir().unwrap(), EtcdCluster::start(1).await);
+    let ((_dir, mut app), (_other_dir, other)) = tokio::join!(start_process(&[]), start_process(&[]));
+    let cluster = adopt(&app, "orders", &etcd).await;
+    assert_contains_all(&wait_for_finding(&app, "console_unprotected", true).await, &["1 user"]);
+    assert_eq!(app.try_post("/console/backups/enable", json!({})).await.0, 409);
+
+    let vault = add_storage(&app, offsite.path()).await;
+    app.post("/console/backups/enable", json!({})).await;
+    wait_for_finding(&app, "console_unprotected", false).await;
+    let (kept, lost) = (take_snapshot(&app, &cluster, Some(&vault)).await, take_snapshot(&app, &cluster, None).await);
+    app.post("/users", json!({"name": "added-later", "role": "viewer"})).await;
+    app.wait_for("/console/backups", |all| {
+        all["backups"].items().filter(|backup| backup["state"] == "good").count() == 2
+    })
+    .await;
+
+    add_storage(&other, offsite.path()).await;
+    other.post("/console/backups/enable", json!({})).await;
+    fs::write(offsite.path().join("storage/console-29990101-000000-cb-damaged.db.age"), "age-encryption.org/v1\n")
+        .unwrap();
+    let warnings = lose_and_restore(&mut app, offsite.path()).await;
+    assert_contains_all(&warnings, &["skipped the newer backup console-2999"]);
+    assert_contains_all(&app.get("/users").await.to_string(), &["added-later"]);
+
+    app.wait_for(&format!("/snapshots/{}", text(&lost["id"])), |snapshot| snapshot["state"] == "failed").await;
+    let ctl = Ctl { url: app.url(""), token: app.token().into() };
+    let (plan, warning) = ctl.run(3, "restore orders latest --dry-run -o json").await;
+    assert_contains_all(&warning, &[&format!("the newer snapshot {} is unavailable", text(&lost["name"]))]);
+    assert_contains_all(&plan, &[kept["id"].expect_str()]);
+    app.wait_for(&format!("/clusters/{cluster}"), |view| !view["leader"].is_null()).await;
+    assert_eq!(take_snapshot(&app, &cluster, None).await["state"], "good", "the default storage works again");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_console_discovers_snapshots_and_attaches_them_by_cluster_id() {
+    let (offsite, etcd, unrelated) =
+        (tempfile::tempdir().unwrap(), EtcdCluster::start(1).await, EtcdCluster::start(1).await);
+    let ((_old_dir, old), (_dir, app)) = tokio::join!(start_process(&[]), start_process(&[]));
+    let (cluster, vault) = (adopt(&old, "orders", &etcd).await, add_storage(&old, offsite.path()).await);
+    old.try_put(&format!("/clusters/{cluster}/backup-settings"), json!({"default_vault": vault}))
+        .await
+        .assert_success();
+    let snapshot = take_snapshot(&old, &cluster, None).await;
+    assert_eq!((&snapshot["vault"], &snapshot["required_keys"]), (&json!(vault), &json!([])));
+
+    let storage = offsite.path().join("storage");
+    fs::write(storage.join("damaged.db.manifest.json"), "{").unwrap();
+    fs::copy(
+        storage.join(format!("{}.manifest.json", text(&snapshot["name"]))),
+        storage.join("other.db.manifest.json"),
+    )
+    .unwrap();
+    adopt(&app, "orders", &unrelated).await;
+    let path = format!("/vaults/{}", add_storage(&app, offsite.path()).await);
+    let scan = app.wait_for(&path, |vault| !vault["last_scan"].is_null()).await["last_scan"].take();
+    assert_eq!((&scan["added"], &scan["skipped"]), (&json!(1), &json!(2)));
+    assert_contains_all(&scan.to_string(), &["damaged.db.manifest.json", "describes another file"]);
+    assert_eq!(app.post(&format!("{path}/scan"), json!({})).await["added"], 0);
+    assert_eq!(app.get("/snapshots").await[0]["cluster"], Value::Null);
+
+    let renamed = adopt(&app, "renamed", &etcd).await;
+    app.wait_for("/snapshots", |all| all[0]["cluster"] == renamed && all[0]["discovered"] == true).await;
+    app.try_delete(&path).await.assert_success();
+    assert!(storage.join(text(&snapshot["name"])).exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_plan_checks_the_file_and_names_the_keys_that_it_needs() {
+    let (offsite, etcd, (_dir, app)) =
+        (tempfile::tempdir().unwrap(), EtcdCluster::start(1).await, start_process(&[]).await);
+    let (cluster, vault) = (adopt(&app, "orders", &etcd).await, add_storage(&app, offsite.path()).await);
+    for (key, value) in [("/secrets/default/a", "k8s:enc:aescbc:v1:key1:x"), ("/bootstrap/0123456789ab", "x")] {
+        let body = json!({"key": key, "seen": "0", "value": value});
+        app.try_put(&format!("/clusters/{cluster}/keys/value"), body).await.assert_success();
+    }
+    let snapshot = take_snapshot(&app, &cluster, Some(&vault)).await;
+    let plan = async || app.plan("restore_in_place", json!({"cluster": cluster, "snapshot": snapshot["id"]})).await;
+    assert_contains_all(&plan().await.to_string(), &["--encryption-provider-config", "server token"]);
+
+    let (storage, unmounted) = (offsite.path().join("storage"), offsite.path().join("unmounted"));
+    let file = storage.join(text(&snapshot["name"]));
+    let upload = api(&app).request(Method::POST, "/snapshots").body(fs::read(&file).unwrap());
+    assert_eq!(crate::support::send_json(upload).await.assert_success()["sha256"], snapshot["sha256"]);
+
+    fs::rename(&storage, &unmounted).unwrap();
+    assert_contains_all(&json!(failed_checks(&plan().await)).to_string(), &["disk is mounted"]);
+    assert_eq!(app.try_post(&format!("/vaults/{vault}/scan"), json!({})).await.0, 409);
+    assert_contains_all(&wait_for_finding(&app, "storage_unavailable", true).await, &["offsite"]);
+
+    fs::rename(&unmounted, &storage).unwrap();
+    assert_eq!(plan().await["checks"].find_by("name", "snapshot")["verdict"], "pass");
+    app.post(&format!("/vaults/{vault}/try"), json!({})).await;
+    wait_for_finding(&app, "storage_unavailable", false).await;
+
+    fs::remove_file(file).unwrap();
+    assert_contains_all(&json!(failed_checks(&plan().await)).to_string(), &["not found in backup storage"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn heartbeat_calls_the_url_with_its_query() {
+    let (sender, mut calls) = tokio::sync::mpsc::unbounded_channel();
+    let receive = move |uri: http::Uri| async move { _ = sender.send(uri.to_string()) };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/api/push/token?status=up&msg=OK&ping=", listener.local_addr().unwrap());
+    tokio::spawn(
+        async move { axum::serve(listener, Router::new().route("/api/push/token", routing::get(receive))).await },
+    );
+
+    let _console = start_process(&[("QUORATE_HEARTBEAT_URL", &url)]).await;
+    let called = tokio::time::timeout(OPERATION_TIMEOUT, calls.recv()).await.unwrap().unwrap();
+    assert_eq!(called, "/api/push/token?status=up&msg=OK&ping=");
+}
