@@ -15,7 +15,7 @@ CREATE TRIGGER operation_frees_hosts AFTER UPDATE OF state ON operations
 BEGIN
     UPDATE operation_hosts SET held = 0 WHERE operation = NEW.id AND held = 1;
     UPDATE OR IGNORE operation_hosts SET held = 1 WHERE held = 0 AND operation IN
-        (SELECT id FROM operations WHERE suspended_by = NEW.id AND state = 'stuck');
+        (SELECT id FROM operations WHERE suspended_by = NEW.id AND state IN ('stuck', 'waiting'));
     -- The repair can itself be suspended by another one.
     UPDATE operations SET suspended_by = NEW.suspended_by WHERE suspended_by = NEW.id;
 END;

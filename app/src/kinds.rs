@@ -41,6 +41,8 @@ pub(crate) fn entry_point(kind: OperationKind) -> (EntryPoint, Option<&'static s
         K::RenewCertificates => (EntryPoint::Review("Renew"), None),
         K::RotateCa => (EntryPoint::Review("Rotate"), None),
         K::FinishRemoval => (EntryPoint::Review("Finish"), None),
+        K::MaintainHost => (EntryPoint::Review("Begin maintenance"), None),
+        K::RebootHosts => (EntryPoint::Review("Reboot"), Some("reboot hosts")),
         K::MoveLeader => (EntryPoint::Review("Transfer leadership"), None),
         K::PromoteMember => (EntryPoint::Review("Promote"), None),
         K::RemoveMember => (EntryPoint::Review("Remove"), None),
@@ -65,11 +67,15 @@ pub(crate) fn entry_point(kind: OperationKind) -> (EntryPoint, Option<&'static s
 pub(crate) fn path(id: &ClusterId, kind: OperationKind, member: Option<MemberId>) -> String {
     let member = member.map_or_else(|| "all".to_owned(), |id| id.to_string());
     match entry_point(kind).0 {
-        EntryPoint::Review(_) => format!("/clusters/{id}/change/{}/{member}", kind.name()),
+        EntryPoint::Review(_) => change_path(id, kind, &member),
         EntryPoint::MemberForm(segment) => format!("/clusters/{id}/{segment}/{member}"),
         EntryPoint::ClusterForm(path) => path(id),
         EntryPoint::OtherPage => routes::cluster(id),
     }
+}
+
+pub(crate) fn change_path(id: &ClusterId, kind: OperationKind, subject: &str) -> String {
+    format!("/clusters/{id}/change/{}/{subject}", kind.name())
 }
 
 /// Returns the kind that the wizard form at `path` starts.

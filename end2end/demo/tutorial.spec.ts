@@ -79,6 +79,12 @@ test("the tutorial works as written", async ({ page }) => {
     await waitAndViewCluster();
   });
 
+  await test.step("Reboot the hosts", async () => {
+    await link(page.getByRole("main"), "Reboot hosts").click();
+    await start("Reboot");
+    await waitAndViewCluster();
+  });
+
   await test.step("Undo an accident", async () => {
     await link(mainMenu, "Clusters").click();
     await page.getByRole("link", { name: "demo", exact: true }).first().click();

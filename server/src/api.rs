@@ -24,6 +24,7 @@ mod findings;
 mod fleet;
 mod history;
 mod host_cas;
+mod host_locks;
 mod hosts;
 pub mod idempotency;
 pub mod keys;
@@ -221,6 +222,8 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(hosts::fetch_host_keys))
         .routes(routes!(hosts::trust_host))
         .routes(routes!(hosts::check_host))
+        .routes(routes!(host_locks::begin_host_maintenance))
+        .routes(routes!(host_locks::end_host_maintenance))
         .routes(routes!(hosts::list_host_checks))
         .routes(routes!(hosts::list_host_tasks))
         .routes(routes!(hosts::forget_host_task))

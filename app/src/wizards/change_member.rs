@@ -1,7 +1,7 @@
 //! The plan review page for operation kinds whose parameters all come from the URL path.
 
 use crate::components::RequestTask;
-use crate::components::forms::{Button, Field, prevent_default};
+use crate::components::forms::{Button, CheckBox, Field, prevent_default};
 use crate::data::BoxedView;
 use crate::kinds::{self, EntryPoint};
 use crate::navigate::Navigator;
@@ -9,6 +9,7 @@ use crate::pages::{not_found_error, path_id, path_param};
 use crate::wizards::{plan_signal, request_plan, review_page};
 use leptos::prelude::*;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::host_maintenance::RebootRisk;
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
 use serde_json::json;
 
@@ -29,8 +30,11 @@ pub(crate) fn ChangeMember() -> AnyView {
     if let Some(params) = params.filter(|params| params["cluster"] == request.params["cluster"]) {
         request.params = params;
     }
-    let options =
-        (kind == OperationKind::RenewCertificates).then(|| certificate_lifetime_form(task, request.clone(), plan));
+    let options = match kind {
+        OperationKind::RenewCertificates => Some(certificate_lifetime_form(task, request.clone(), plan)),
+        _ if kind.takes_hosts_down() => Some(reboot_options_form(task, request.clone(), plan)),
+        _ => None,
+    };
     Effect::new(move |_| request_plan(task, Ok(request.clone()), plan));
     let navigator = Navigator::get();
     let section = if kind == OperationKind::FinishRemoval { "hosts" } else { "clusters" };
@@ -59,15 +63,49 @@ fn certificate_lifetime_form(task: RequestTask, request: PlanRequest, plan: RwSi
     .boxed()
 }
 
+/// Offers the time limit, and the risks that the plan reports.
+fn reboot_options_form(task: RequestTask, request: PlanRequest, plan: RwSignal<Option<PlanView>>) -> AnyView {
+    let minutes = RwSignal::new(String::new());
+    let risks = RebootRisk::ALL.map(|risk| (risk, RwSignal::new(false)));
+    let submit = move || {
+        let (mut request, text) = (request.clone(), minutes.get_untracked());
+        if !text.trim().is_empty() {
+            request.params["wait_minutes"] = json!(text.trim().parse::<u32>().unwrap_or(0));
+        }
+        request.params["accept"] =
+            risks.iter().filter(|(_, accepted)| accepted.get_untracked()).map(|(risk, _)| risk.name()).collect();
+        plan.set(None);
+        request_plan(task, Ok(request), plan);
+    };
+
+    let choice = move |(risk, accepted): (RebootRisk, RwSignal<bool>)| {
+        let is_reported =
+            plan.with(|plan| plan.iter().flat_map(|plan| &plan.checks).any(|check| check.name == risk.name()));
+        (is_reported || accepted.get_untracked())
+            .then(|| view! { <CheckBox label=risk.label() name=risk.name() value=accepted/> }.boxed())
+    };
+    view! {
+        <form class="form" on:submit=prevent_default(submit)>
+            <Field label="Minutes to wait for a host" name="wait_minutes" value=minutes error=task.field_error("wait_minutes") placeholder="30"/>
+            {move || risks.into_iter().filter_map(choice).collect_view()}
+            <div class="form-actions"><Button label="Update the plan" submit=true busy=task.busy/></div>
+        </form>
+    }
+    .boxed()
+}
+
 /// Builds the plan request from the URL path. `member` is a member ID, or `all` if no member is specified.
 ///
 /// For some operation kinds, `member` is another parameter: a task ID for `finish_removal`, a token for
 /// `return_from_restore`, the number of revisions to keep for `compact`, and `on` or `off` for `set_authentication`.
+/// It is a host ID for the kinds that take hosts down.
 fn request_from_path(kind: OperationKind, cluster: &str, member: &str) -> PlanRequest {
     let params = match (kind, member) {
         (OperationKind::FinishRemoval, task) => json!({ "task": task }),
         (OperationKind::SetAuthentication, state) => json!({ "cluster": cluster, "enabled": state != "off" }),
         (_, "all") => json!({ "cluster": cluster }),
+        (OperationKind::MaintainHost, host) => json!({ "cluster": cluster, "host": host }),
+        (OperationKind::RebootHosts, host) => json!({ "cluster": cluster, "hosts": [host] }),
         (OperationKind::ReturnFromRestore, token) => json!({ "cluster": cluster, "restored": token }),
         (OperationKind::Compact, keep) => json!({ "cluster": cluster, "keep_revisions": keep }),
         (OperationKind::RollingRestart | OperationKind::Defragment, id) => {

@@ -4,6 +4,7 @@ mod change;
 mod client;
 mod download;
 mod failure;
+mod host;
 mod inventory;
 mod logs;
 mod names;
@@ -102,6 +103,19 @@ enum CtlCommand {
     },
     /// Restart the members, one at a time
     Restart(RolloutArgs),
+    /// Reboot the hosts, one at a time
+    Reboot {
+        /// Reboot only this host; repeatable
+        #[arg(long = "host", value_name = "HOST", conflicts_with = "selector")]
+        hosts: Vec<String>,
+        #[command(flatten)]
+        risks: host::Risks,
+        #[command(flatten)]
+        rollout: RolloutArgs,
+    },
+    /// Lock a host for your own patching
+    #[command(subcommand)]
+    Host(host::HostCommand),
     /// Renew the members' certificates
     Renew(RolloutArgs),
     /// Inspect and control operations
@@ -195,6 +209,11 @@ impl CtlCommand {
             Self::Restart(rollout) => {
                 return rollout.run(client, format, OperationKind::RollingRestart, json!({})).await;
             }
+            Self::Reboot { hosts, risks, rollout } => {
+                let params = json!({"hosts": hosts, "accept": risks.accept});
+                return rollout.run(client, format, OperationKind::RebootHosts, params).await;
+            }
+            Self::Host(command) => return command.run(client, format).await,
             Self::Renew(rollout) => {
                 return rollout.run(client, format, OperationKind::RenewCertificates, json!({})).await;
             }

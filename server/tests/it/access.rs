@@ -239,6 +239,8 @@ fn access_table() -> Vec<AccessRule> {
         row("cancel_host_sweep", "DELETE /hosts/checks", Operator),
         row("fetch_host_keys", "POST /hosts/h-none/keys", Admin),
         row("trust_host", "POST /hosts/h-none/trust", Admin).with_body(json!({"fingerprints": []})),
+        row("begin_host_maintenance", "POST /hosts/h-none/maintenance/begin", Operator),
+        row("end_host_maintenance", "POST /hosts/h-none/maintenance/end", Operator),
         row("check_host", "POST /hosts/h-none/facts", Operator),
         row("list_host_checks", "GET /hosts/h-none/checks", Viewer),
         row("list_host_tasks", "GET /hosts/h-none/tasks", Viewer),

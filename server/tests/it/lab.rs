@@ -53,6 +53,7 @@ mod point_in_time;
 #[cfg(test)]
 mod power_cuts;
 mod read_only;
+mod reboots;
 mod release_lines;
 mod rescue;
 mod rescue_membership;

@@ -104,10 +104,11 @@ pub(super) fn member_buttons(view: ClusterSignal) -> AnyView {
             None => link_button(button_variant, kinds::path(&id, kind, None), label),
         };
         let restart = button(ButtonVariant::Plain, OperationKind::RollingRestart, "Rolling restart");
+        let reboot = button(ButtonVariant::Plain, OperationKind::RebootHosts, "Reboot hosts");
         let shrink = button(ButtonVariant::Plain, OperationKind::ShrinkCluster, "Shrink…");
         let add = button(ButtonVariant::Primary, OperationKind::AddMember, "Add members");
         let note = last_refusal.map(|text| view! { <p class="muted actions-reason">{text}</p> }.boxed());
-        view! { {note}{restart}{shrink}{add} }.into_any()
+        view! { {note}{restart}{reboot}{shrink}{add} }.into_any()
     };
     view! { {move || buttons()} }.into_any()
 }

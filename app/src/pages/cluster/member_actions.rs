@@ -12,6 +12,7 @@ use crate::kinds;
 use crate::live::ClusterSignal;
 use crate::session::Session;
 use leptos::prelude::*;
+use quorate_domain::HostId;
 use quorate_domain::clusters::quorum::MembershipChange;
 use quorate_domain::clusters::{CORRUPT, ClusterView, MemberRole, MemberView};
 use quorate_domain::operations::OperationKind;
@@ -59,11 +60,15 @@ fn actions_for_member(view: &ClusterView, member: &MemberView) -> Vec<MemberActi
             Action::RunGuarded,
         ));
     }
-    for (kind, label) in
-        [(OperationKind::RollingRestart, "Restart"), (OperationKind::UpdateMemberUrls, "Change member URLs")]
-    {
+    let mut restarts =
+        vec![(OperationKind::RollingRestart, "Restart"), (OperationKind::UpdateMemberUrls, "Change member URLs")];
+    if member.host.is_some() {
+        restarts
+            .extend([(OperationKind::RebootHosts, "Reboot host"), (OperationKind::MaintainHost, "Begin maintenance")]);
+    }
+    for (kind, label) in restarts {
         // etcd reads its URLs only at startup, so changing them needs a restart.
-        let mut restart = action(kind, label, MembershipChange::Restart(member.id), dangerous);
+        let mut restart = action(kind, label, MembershipChange::Restart(member.id), kind.permission());
         if !restart.possible && roster.tolerance().voters <= 2 && roster.tolerance().has_quorum() {
             restart.possible = true;
             restart.description =
@@ -101,7 +106,7 @@ pub(super) fn dialog(view: ClusterSignal, selected: SelectedMember) -> AnyView {
             let member = v.members.iter().find(|m| m.id.to_string() == id)?;
             Some((
                 v.id.clone(),
-                member.id,
+                (member.id, member.host.clone()),
                 member.name.clone(),
                 actions_for_member(v, member).into_iter().map(apply_capabilities).collect::<Vec<_>>(),
             ))
@@ -117,14 +122,17 @@ pub(super) fn dialog(view: ClusterSignal, selected: SelectedMember) -> AnyView {
     .boxed()
 }
 
-fn action_list(cluster: &ClusterId, member: MemberId, actions: Vec<MemberAction>) -> AnyView {
+fn action_list(cluster: &ClusterId, (member, host): (MemberId, Option<HostId>), actions: Vec<MemberAction>) -> AnyView {
     let session = Session::get();
     let lines = actions
         .into_iter()
         .filter(|action| session.can_in(Some(cluster), action.permission))
         .map(|action| {
             let button = if action.possible {
-                let href = kinds::path(cluster, action.kind, Some(member));
+                let href = match host.as_ref().filter(|_| action.kind.takes_hosts_down()) {
+                    Some(host) => kinds::change_path(cluster, action.kind, host.as_str()),
+                    None => kinds::path(cluster, action.kind, Some(member)),
+                };
                 view! { <a class=ButtonVariant::Plain.class() href=href>{action.label}</a> }.boxed()
             } else {
                 view! { <span class="offer-not">{Icon::Quiet.view()}{action.label}</span> }.boxed()

@@ -85,13 +85,23 @@ fn latency_cell(member: &MemberView) -> Cell {
 }
 
 fn state_cell(view: &ClusterView, member: &MemberView) -> Cell {
+    let short_time = |time| {
+        let (time, now) = (format::time(time), format::time(view.taken_at));
+        // Show the date only if it is not today.
+        if time[..10] == now[..10] { time[11..].to_owned() } else { time }
+    };
+    if let Some(maintenance) = &member.verdict.maintenance {
+        return Cell::badge(
+            Tone::Busy,
+            format!("In maintenance since {}, by {}", short_time(maintenance.since), maintenance.owner),
+        );
+    }
+
     let status = member.status.as_ref();
     match &member.reachability {
         _ if member.is_working_unreachable() => Cell::badge(Tone::Risk, member.verdict.message()),
         Reachability::Unreachable { since, reason, .. } => {
-            let (since, now) = (format::time(*since), format::time(view.taken_at));
-            // Show the date only if it is not today.
-            let since_text = if since[..10] == now[..10] { &since[11..] } else { &since };
+            let since_text = short_time(*since);
             let verdict = match member.verdict.state {
                 VerdictState::Away => "Away. ",
                 VerdictState::Broken => "Down. ",

@@ -75,7 +75,7 @@ fn steps(checklist: Checklist, confirm: Callback<()>) -> Vec<AnyView> {
             checklist.master_key,
             routes::CONSOLE_BACKUPS,
             "Save the master key",
-            "Copy master.key, the recovery sheet and the other keys that it lists to another machine.",
+            "Copy master.key and the recovery sheet's other keys to another machine.",
             Some(confirm_button),
         ),
     ]

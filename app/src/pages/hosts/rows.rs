@@ -46,6 +46,7 @@ fn worst_check_status(checks: &[Check]) -> (Tone, String) {
     // Prefer the first of equally severe checks: a running etcd explains why its ports are in use.
     let worst = checks.iter().rev().max_by_key(|check| check.verdict);
     match worst {
+        Some(check) if check.name == "reboot_required" => (Tone::Risk, "Reboot required".into()),
         Some(check) if check.verdict != Verdict::Pass => {
             (check.verdict.into(), format!("{}: {}", format::check_label(&check.name), check.message))
         }

@@ -151,6 +151,7 @@ impl Console {
         let jobs = &self.jobs;
         self.audit.start_forwarding_jobs(jobs);
         self.auth.start_session_expiry_job(jobs);
+        self.hosts.start_facts_job(jobs);
         self.clusters.start_unit_state_job(jobs);
         self.clusters.start_maintenance_expiry_job(jobs);
         self.history.start_history_jobs(jobs);

@@ -8,6 +8,7 @@ mod clusters;
 mod connection;
 mod consistency;
 mod defrag_schedule;
+mod host_locks;
 mod host_tasks;
 mod inventory;
 mod planning;
@@ -72,6 +73,7 @@ area! {
     state {
         engine: OnceLock<Engine>,
         comparisons: consistency::Comparisons,
+        host_lock_turns: host_locks::Turns,
         host_task_backoffs: host_tasks::Backoffs,
         plans_in_progress: planning::PlansInProgress,
     }
@@ -145,6 +147,9 @@ impl Operations {
             return Err(CoreError::internal("the permit is for another class of operation"));
         }
         self.authorize_targets(permit, plan.cluster.as_ref(), &plan.hosts).await?;
+        for cluster in &plan.other_clusters {
+            self.authorize_targets(permit, Some(cluster), &[]).await?;
+        }
         Ok(plan)
     }
 

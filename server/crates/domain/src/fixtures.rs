@@ -102,6 +102,7 @@ pub fn host_facts() -> HostFacts {
         os: "Debian".into(),
         machine: "x86_64".into(),
         arch: Some(Arch::Amd64),
+        reboot_required: false,
         kernel: "6".into(),
         systemd: Some(252),
         cpus: 2,
@@ -197,6 +198,8 @@ pub fn operation() -> OperationSummary {
         current: String::new(),
         reason: String::new(),
         recheck_passed: None,
+        other_clusters: Vec::new(),
+        maintained_host: None,
     }
 }
 

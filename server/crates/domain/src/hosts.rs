@@ -231,6 +231,9 @@ pub struct HostFacts {
     pub arch: Option<Arch>,
     /// `uname -r`.
     pub kernel: String,
+    /// Whether an installed update needs a reboot, by the conventions of Debian and RHEL.
+    #[serde(default)]
+    pub reboot_required: bool,
     /// systemd version; null if systemd is not PID 1.
     pub systemd: Option<u32>,
     /// Logical processors.

@@ -16,6 +16,8 @@ pub const CHECK_SECTIONS: &[(&str, &[&str])] = &[
     ("disaster-recovery#inherited-alarms", &["inherited_alarms"]),
     ("disaster-recovery#revision-bump", &["bump"]),
     ("etcd-users#clients-that-lose-access", &["patroni_login", "patroni_version"]),
+    ("reboots#checks", &["autostart", "boot", "console_host", "mount"]),
+    ("reboots#patroni-and-kubernetes", &["failover", "failsafe_mode"]),
     ("etcd-users#the-consoles-user", &["console_user"]),
     (
         "hosts#requirements",
@@ -40,6 +42,8 @@ pub fn section_for_operation(kind: OperationKind) -> &'static str {
     match kind {
         K::AddMember | K::PromoteMember => "membership#add-members",
         K::AdoptCluster => "clusters#adopt-a-cluster",
+        K::MaintainHost => "reboots#patch-with-your-own-tools",
+        K::RebootHosts => "reboots#reboot-hosts",
         K::Compact => "maintenance#compact",
         K::CopyKeys | K::DeleteKeys | K::ImportKeys => "keys#bulk-operations",
         K::Defragment => "maintenance#defragment",

@@ -4,6 +4,7 @@
 pub mod adopt;
 pub mod approval;
 pub mod defrag_schedule;
+pub mod host_maintenance;
 pub mod install;
 mod kind;
 pub mod membership;
@@ -313,6 +314,22 @@ pub struct OperationSummary {
     #[serde(default)]
     #[serde(rename = "soaked")]
     pub recheck_passed: Option<bool>,
+    /// The other clusters that the operation locks, because it takes down hosts that they share.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_clusters: Vec<ClusterId>,
+    /// The host that may be down during the current step of `maintain_host` or `reboot_hosts`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintained_host: Option<crate::HostId>,
+}
+
+impl OperationSummary {
+    pub fn clusters(&self) -> impl Iterator<Item = &ClusterId> {
+        self.cluster.iter().chain(&self.other_clusters)
+    }
+
+    pub fn locks(&self, cluster: &ClusterId) -> bool {
+        self.clusters().any(|locked| locked == cluster)
+    }
 }
 
 /// Details of an operation.

@@ -95,9 +95,12 @@ impl MemberClient {
             self.range(&Range { end, limit: MAX_NODES_PER_SCOPE, ..Range::single(prefix.as_str()) }, deadline).await?;
         let nodes = reply.pairs.iter().map(|pair| {
             let registration: serde_json::Value = serde_json::from_slice(&pair.value).unwrap_or_default();
+            let text = |field: &str| registration[field].as_str();
             PatroniNode {
                 name: String::from_utf8_lossy(pair.key.get(prefix.len()..).unwrap_or_default()).into_owned(),
                 version: registration["version"].as_str().and_then(|version| version.parse().ok()),
+                addresses: ["conn_url", "api_url"].into_iter().filter_map(text).filter_map(url_address).collect(),
+                state: text("replication_state").or(text("state")).unwrap_or_default().to_owned(),
             }
         });
         Ok(nodes.collect())
@@ -130,6 +133,10 @@ impl MemberClient {
         }
         failure.filter(|_| keys.is_empty()).map_or(Ok(keys), Err)
     }
+}
+
+fn url_address(url: &str) -> Option<String> {
+    Some(url.parse::<http::Uri>().ok()?.host()?.trim_matches(['[', ']']).to_owned())
 }
 
 /// Converts a namespace to a key prefix. As in Patroni, `db` and `/db` both become `/db/`.

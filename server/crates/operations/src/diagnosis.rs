@@ -1,5 +1,6 @@
 //! Inspects the hosts of a cluster's members, and applies the rules of `domain::monitoring::diagnosis`. Changes no member.
 
+mod boot;
 mod links;
 mod probe;
 #[cfg(test)]

@@ -47,6 +47,8 @@ fn named_paths(effect: &Effect) -> Option<Vec<&str>> {
     match effect {
         // The arguments include the Compose project's directory, which can hold the data of other services.
         Effect::Run(run) if run.argv.get(3).is_some_and(|name| name == "container") => Some(Vec::new()),
+        // The shutdown syncs everything, and would interrupt another command.
+        Effect::Run(run) if run.argv.get(3).is_some_and(|name| name == "reboot") => None,
         Effect::Run(run) => Some(run.argv.iter().skip(1).filter_map(|argument| path_in(argument)).collect()),
         Effect::PutFile { path, .. }
         | Effect::PushArchive { path, .. }

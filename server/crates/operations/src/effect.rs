@@ -5,6 +5,7 @@
 
 mod auth;
 mod cluster_update;
+mod host_state;
 mod host_task;
 mod keys;
 mod member;
@@ -16,6 +17,7 @@ mod version;
 
 pub use auth::AuthCall;
 pub use cluster_update::ClusterUpdate;
+pub use host_state::HostState;
 pub use host_task::HostCleanup;
 pub(crate) use keys::describe_prefix;
 pub use keys::{KeyFileRef, KeysCall};
@@ -373,6 +375,7 @@ pub enum Condition {
         cluster: ClusterTarget,
         state: VersionState,
     },
+    Host(HostState),
     /// The other members keep quorum while this member is down.
     CanStop {
         cluster: ClusterTarget,

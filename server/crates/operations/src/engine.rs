@@ -163,6 +163,7 @@ impl Engine {
             plan_json: serde_json::to_string(plan)?,
             view_json: serde_json::to_string(&render::plan_view(plan))?,
             step_count: u32::try_from(plan.steps.len()).unwrap_or(u32::MAX),
+            other_clusters: plan.other_clusters.clone(),
             hosts: plan.hosts.clone(),
             started_at: self.0.planner.environment.now(),
         })

@@ -21,6 +21,7 @@ mod auth_calls;
 mod etcd_calls;
 mod failure;
 mod hidden_values;
+mod host_states;
 mod jobs;
 mod key_calls;
 mod line_buffer;
@@ -348,6 +349,7 @@ impl StepExecutor {
                 let verdict = Box::pin(self.planner.check_survives_restart(cluster, member, tolerated, change)).await?;
                 return Ok(verdict.map(|warning| warning.into_iter().for_each(|line| self.print(location, line))));
             }
+            Condition::Host(state) => return Ok(Box::pin(self.check_host_state(location, state)).await),
             Condition::StillDown { cluster, member } => return Box::pin(self.check_still_down(cluster, member)).await,
             Condition::CanStop { cluster, member } => return Ok(self.check_can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision } => {
@@ -395,7 +397,9 @@ impl StepExecutor {
             }
             // A learner may take an hour to catch up. The user must be able to cancel and release the cluster's lock
             // before then.
-            if timeout_seconds > MAX_UNCANCELLABLE_WAIT_SECONDS && (self.task.cancelled)().await {
+            if (timeout_seconds > MAX_UNCANCELLABLE_WAIT_SECONDS || matches!(condition, Condition::Host(_)))
+                && (self.task.cancelled)().await
+            {
                 return Err(OperationError::Cancelled);
             }
             // Rate-limit the output, because the reason can contain a changing number.

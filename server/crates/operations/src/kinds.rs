@@ -11,9 +11,11 @@ pub mod enable_tls;
 pub mod finish_removal;
 pub mod import_keys;
 pub mod install_cluster;
+pub mod maintain_host;
 pub mod move_leader;
 pub mod promote_member;
 pub mod quorum_recovery;
+pub mod reboot_hosts;
 pub mod reclaim_space;
 pub mod remove_member;
 pub mod renew_certificates;
@@ -63,6 +65,8 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
         P::FinishRemoval(params) => Box::pin(finish_removal::plan(planner, params)),
         P::ImportKeys(params) => Box::pin(import_keys::plan(planner, params)),
         P::InstallCluster(params) => Box::pin(install_cluster::plan(planner, params)),
+        P::MaintainHost(params) => Box::pin(maintain_host::plan(planner, params)),
+        P::RebootHosts(params) => Box::pin(reboot_hosts::plan(planner, params)),
         P::MoveLeader(params) => Box::pin(move_leader::plan(planner, params)),
         P::PromoteMember(params) => Box::pin(promote_member::plan(planner, params)),
         P::ReclaimSpace(params) => Box::pin(reclaim_space::plan(planner, params)),
@@ -91,16 +95,17 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
 /// Whether the kind restarts members that serve clients.
 pub(crate) fn restarts_members(kind: OperationKind) -> bool {
     use OperationKind as K;
-    matches!(
-        kind,
-        K::EditSettings
-            | K::EnableTls
-            | K::RollingRestart
-            | K::RotateCa
-            | K::UpdateMemberUrls
-            | K::UpgradeCluster
-            | K::DowngradeCluster
-    )
+    kind.takes_hosts_down()
+        || matches!(
+            kind,
+            K::EditSettings
+                | K::EnableTls
+                | K::RollingRestart
+                | K::RotateCa
+                | K::UpdateMemberUrls
+                | K::UpgradeCluster
+                | K::DowngradeCluster
+        )
 }
 
 /// How long a client's writes can be interrupted while `plan` runs.
@@ -127,6 +132,8 @@ pub(crate) fn max_write_outage(kind: OperationKind, plan: &Plan) -> WriteOutage 
         }
         // These operations wait for a user to open the cluster to clients.
         K::RescueCluster | K::RestoreInPlace => WriteOutage::Seconds(600),
+        K::MaintainHost | K::RebootHosts if plan.confirm.is_some() => WriteOutage::Seconds(600),
+        K::MaintainHost | K::RebootHosts => WriteOutage::LEADER_TRANSFER,
         K::ReturnFromRestore => WriteOutage::Seconds(60),
         K::UninstallCluster => WriteOutage::Permanent,
         K::AdoptCluster

@@ -197,6 +197,7 @@ fn condition_cluster(condition: &Condition) -> Option<&ClusterTarget> {
         | Condition::Prints { .. }
         | Condition::Serves { .. }
         | Condition::WouldRestart { .. } => None,
+        Condition::Host(state) => state.cluster(),
         Condition::MembersAgree { cluster, .. }
         | Condition::CaughtUp { cluster, .. }
         | Condition::ContentIs { cluster, .. }

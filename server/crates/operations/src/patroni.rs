@@ -9,7 +9,7 @@ use crate::{kinds, membership};
 use futures::FutureExt;
 use futures::future::select_ok;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::patroni::{self, PatroniScope};
+use quorate_domain::clusters::patroni::{self, PatroniNode, PatroniScope};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Scheme};
 use quorate_domain::operations::OperationKind;
 use std::time::Duration;
@@ -50,6 +50,24 @@ impl Planner {
         timeout(QUERY_TIMEOUT, query)
             .await
             .unwrap_or_else(|_| Err(format!("request to {} timed out", member.name).into()))
+    }
+
+    /// The scopes and their nodes, as the leader has them. `None` if etcd refuses to show them.
+    pub(crate) async fn read_patroni(
+        &self,
+        cluster: &ClusterTarget,
+    ) -> Result<Option<Vec<(PatroniScope, Vec<PatroniNode>)>>, CallError> {
+        // A learner refuses such reads, and a member without a leader has outdated keys.
+        let observation = self.observe(cluster).await?;
+        let leader = observation.list.members.iter().find(|listed| Some(listed.id) == observation.roster.leader);
+        let leader =
+            leader.and_then(|listed| cluster.members.iter().find(|member| listed.peer_urls.contains(&member.peer_url)));
+        let client = self.client(cluster, leader.ok_or("the cluster has no leader")?).await?;
+
+        match client.patroni_clusters(self.environment.patroni_namespaces(), QUERY_TIMEOUT).await {
+            Err(error) if error.is_transient() => Err(error.into()),
+            result => Ok(result.ok()),
+        }
     }
 
     pub(crate) async fn add_patroni_warnings(&self, kind: OperationKind, plan: &mut Plan) {

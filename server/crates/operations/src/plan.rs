@@ -84,6 +84,9 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterId>,
     pub cluster_name: String,
+    /// The other clusters on the hosts that the plan takes down. They are locked too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_clusters: Vec<ClusterId>,
     pub hosts: Vec<HostId>,
     pub steps: Vec<Step>,
     pub checks: Vec<Check>,
@@ -124,6 +127,7 @@ impl Plan {
             params,
             cluster: None,
             cluster_name: String::new(),
+            other_clusters: Vec::new(),
             hosts: Vec::new(),
             steps: Vec::new(),
             checks: Vec::new(),
@@ -150,6 +154,10 @@ impl Plan {
     /// The typed parameters; `None` for a stored plan whose parameters this console version cannot read.
     pub fn params(&self) -> Option<OperationParams> {
         self.kind()?.params(&self.params).ok()
+    }
+
+    pub fn clusters(&self) -> impl Iterator<Item = &ClusterId> {
+        self.cluster.iter().chain(&self.other_clusters)
     }
 
     pub fn can_start(&self) -> bool {

@@ -190,6 +190,7 @@ pub fn describe_condition(condition: &Condition) -> String {
         Condition::Leads { member, .. } => format!("{} is the leader", member.name),
         Condition::Version { state, .. } => state.summary(),
         Condition::WouldRestart { member, .. } => format!("{member} would come back from a restart"),
+        Condition::Host(state) => state.summary(),
         Condition::StillDown { member, .. } => format!("{} is still down", member.name),
         Condition::CanStop { member, .. } => format!("the other members keep quorum while {} is down", member.name),
     }

@@ -321,6 +321,7 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
                 ["sh", "-c", script, "sh"].into_iter().chain(files.iter().map(String::as_str)).collect();
             remote_command_from_args(login, &argv)
         }
+        Condition::Host(state) => members::host_condition(login, state),
         Condition::StillDown { cluster, member } => {
             format!("{{ ! {}; }}", members::healthy_condition(login, cluster, |m| m.name == member.name))
         }

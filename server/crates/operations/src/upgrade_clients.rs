@@ -94,7 +94,11 @@ mod tests {
     #[test]
     fn patroni_check_fails_only_if_patroni_is_too_old_and_etcd_requires_authentication() {
         let scope = crate::patroni::sample_scope();
-        let node = |name: &str, version: &str| PatroniNode { name: name.into(), version: version.parse().ok() };
+        let node = |name: &str, version: &str| PatroniNode {
+            name: name.into(),
+            version: version.parse().ok(),
+            ..Default::default()
+        };
         let nodes = [node("pg1", "3.0.2"), node("pg2", "4.1.5"), node("pg3", "")];
         let login_required_by = Some(Version::new(3, 5, 36));
         let verdict =

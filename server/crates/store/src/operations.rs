@@ -34,6 +34,8 @@ pub struct NewOperation {
     pub plan_json: String,
     pub view_json: String,
     pub step_count: u32,
+    /// Further clusters to lock.
+    pub other_clusters: Vec<ClusterId>,
     /// The hosts to lock. Each must be registered.
     pub hosts: Vec<HostId>,
     pub started_at: Timestamp,
@@ -209,6 +211,11 @@ impl Tx {
         if let Some(holder) = self.cluster_lock_holder(new.cluster.as_ref(), &new.cluster_name).await? {
             return Err(StoreError::Locked { holder, object: format!("cluster {}", new.cluster_name) });
         }
+        for cluster in &new.other_clusters {
+            if let Some(holder) = self.cluster_lock_holder(Some(cluster), "").await? {
+                return Err(StoreError::Locked { holder, object: "another cluster on the host".into() });
+            }
+        }
         for id in &new.hosts {
             let host = self.host(id).await?.ok_or_else(|| StoreError::not_found("host", id))?;
             if let Some(holder) = fetch_blocking_lock_holders(self, id, &new.kind, new.cluster.as_ref()).await?.pop() {
@@ -234,15 +241,18 @@ impl Tx {
         self.optional(query.bind(kind.to_owned()), READ_ACTION).await?.map(|row| row.parsed("id")).transpose()
     }
 
-    /// The unfinished operation on a cluster, matched by ID or by name.
+    /// The unfinished operation on a cluster, matched by ID or by name. A suspended operation has lent only the
+    /// cluster that is being repaired.
     pub(crate) async fn cluster_lock_holder(
         &mut self,
         id: Option<&ClusterId>,
         name: &str,
     ) -> Result<Option<OperationId>> {
         let query = sqlx::query(
-            "SELECT id FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over')
-                 AND suspended_by IS NULL AND (cluster = ? OR (cluster_name <> '' AND cluster_name = ?)) LIMIT 1",
+            "SELECT id FROM operations o WHERE state NOT IN ('done', 'unwound', 'handed_over')
+             AND (suspended_by IS NULL OR (SELECT cluster FROM operations WHERE id = o.suspended_by) <> ?1)
+             AND (cluster = ?1 OR (cluster_name <> '' AND cluster_name = ?2)
+                  OR ?1 IN (SELECT value FROM json_each(other_clusters))) LIMIT 1",
         )
         .bind(id.map(ClusterId::as_str))
         .bind(name);
@@ -253,8 +263,8 @@ impl Tx {
         let redacted_plan = private_plans::edit_json(&new.plan_json, private_plans::redact_plan_files);
         let query = sqlx::query(
             "INSERT INTO operations (id, kind, kind_version, class, title, cluster, cluster_name, actor, approved_by, plan_json,
-                 view_json, step_count, state, started_at, updated_at)
-             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+                 view_json, step_count, state, started_at, updated_at, other_clusters)
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         )
         .bind(new.id.as_str())
         .bind(new.kind.as_str())
@@ -270,7 +280,7 @@ impl Tx {
         .bind(new.step_count)
         .bind(OperationState::Running.as_str())
         .bind(new.started_at.0)
-        .bind(new.started_at.0);
+        .bind(new.started_at.0).bind(serde_json::json!(new.other_clusters).to_string());
         self.execute(query, "creating an operation").await?;
         if redacted_plan.is_some() {
             self.insert_private_plan(new.id.as_str(), &new.plan_json).await?;
@@ -289,7 +299,7 @@ impl Tx {
     /// resumed keeps its claims, so that the insert fails.
     pub async fn suspend_operation(&mut self, paused: &OperationId, repair: &NewOperation) -> Result<()> {
         let query = sqlx::query(
-            "UPDATE operations SET suspended_by = COALESCE(suspended_by, ?) WHERE id = ? AND state = 'stuck'",
+            "UPDATE operations SET suspended_by = COALESCE(suspended_by, ?) WHERE id = ? AND state IN ('stuck', 'waiting')",
         );
         self.execute(query.bind(repair.id.as_str()).bind(paused.as_str()), "suspending an operation").await?;
 

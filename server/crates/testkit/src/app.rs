@@ -130,6 +130,10 @@ impl App {
         self.data_dir.with_extension("log")
     }
 
+    pub async fn cli(&self, args: &[&str]) -> String {
+        run_cli(&self.binary, &self.data_dir, args, "").await
+    }
+
     pub fn url(&self, path: &str) -> String {
         format!("http://127.0.0.1:{}{path}", self.port)
     }

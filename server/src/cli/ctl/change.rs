@@ -17,7 +17,7 @@ pub(super) struct ConfirmArgs {
     pub(super) dry_run: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
-    yes: bool,
+    pub(super) yes: bool,
 }
 
 impl ConfirmArgs {

@@ -4,7 +4,7 @@ use super::failure::{Failure, Status};
 use super::print;
 use crate::http::public_url::is_loopback_name;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use quorate_domain::{Problem, ProblemKind};
 use reqwest_with_tls::redirect::Policy;
 use reqwest_with_tls::{Certificate, Response, Url};
@@ -89,23 +89,45 @@ impl Client {
         decode(self.check(request.body(body.to_string()).send().await).await?).await
     }
 
+    /// Posts a request that is safe to repeat, until the console stops asking for a repetition.
+    pub(super) async fn post_until_done<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        let mut shown = String::new();
+        loop {
+            let response = match self.send_repeatable(Method::POST, path).await {
+                Ok(response) if response.status() == StatusCode::TOO_MANY_REQUESTS => response,
+                result => return decode(self.check(result).await?).await,
+            };
+
+            let Problem { title, .. } = decode(response).await?;
+            if title != shown {
+                print::stderr(&format!("Waiting: {title}"));
+                shown = title;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
     /// Returns a successful response whose body has not been read.
     pub(super) async fn download(&self, path: &str) -> Result<Response, Failure> {
+        self.check(self.send_repeatable(Method::GET, path).await).await
+    }
+
+    async fn send_repeatable(&self, method: Method, path: &str) -> reqwest_with_tls::Result<Response> {
         let mut failing_since = None;
         loop {
-            let result = self.http.get(format!("{}{path}", self.api_base_url)).send().await;
-            if !self.has_responded.load(Ordering::Relaxed)
+            let result = self.http.request(method.clone(), format!("{}{path}", self.api_base_url)).send().await;
+            // A patch job must outlast a console restart even on its first request, or it leaves its lock behind.
+            if (method == Method::GET && !self.has_responded.load(Ordering::Relaxed))
                 || result.as_ref().is_ok_and(|response| !is_gateway_error(response))
             {
-                return self.check(result).await;
+                return result;
             }
-
             let since = failing_since.get_or_insert_with(|| {
                 print::stderr("The console is unavailable. Retrying.");
                 Instant::now()
             });
             if since.elapsed() >= RETRY_PERIOD {
-                return self.check(result).await;
+                return result;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

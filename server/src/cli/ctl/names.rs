@@ -51,7 +51,7 @@ pub(super) async fn resolve(client: &Client, kind: OperationKind, params: &mut V
                 member(view, text)?.id.to_string()
             }
             ("snapshot" | "way.snapshot", _) => snapshot::find(client, view.as_ref(), text).await?.to_string(),
-            (path, _) if matches!(path, "host" | "unfenced" | "left_out") || path.ends_with(".host") => {
+            (path, _) if matches!(path, "host" | "hosts" | "unfenced" | "left_out") || path.ends_with(".host") => {
                 host(client, text).await?.to_string()
             }
             _ => continue,

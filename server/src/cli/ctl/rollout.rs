@@ -5,9 +5,9 @@ use super::client::{Client, POLL_INTERVAL};
 use super::failure::{Failure, Status};
 use super::print::{self, Format};
 use clap::Args;
-use quorate_domain::Timestamp;
 use quorate_domain::clusters::{ClusterView, HealthLevel};
 use quorate_domain::operations::OperationKind;
+use quorate_domain::{HostId, Timestamp};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -75,6 +75,13 @@ impl RolloutArgs {
         for (index, view) in views.iter().enumerate() {
             print::stderr(&format!("\nCluster {} ({} of {})", view.name, index + 1, views.len()));
             params["cluster"] = json!(view.id);
+            if kind == OperationKind::RebootHosts {
+                let Some(hosts) = hosts_to_reboot(view, &views[..index]) else {
+                    print::stderr("Skipped: its hosts belong to earlier clusters.");
+                    continue;
+                };
+                params["hosts"] = json!(hosts);
+            }
             self.run_on_cluster(client, format, kind, &params, view).await.map_err(|failure| {
                 match &names[index + 1..] {
                     [] => failure,
@@ -131,4 +138,14 @@ impl RolloutArgs {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+/// The `hosts` parameter that omits the hosts of `earlier` clusters. `None` if no host remains.
+fn hosts_to_reboot<'a>(view: &'a ClusterView, earlier: &[ClusterView]) -> Option<Vec<&'a HostId>> {
+    let is_done = |host: &&HostId| {
+        earlier.iter().flat_map(|view| &view.members).any(|member| member.host.as_ref() == Some(*host))
+    };
+    let (done, remaining): (Vec<_>, Vec<_>) =
+        view.members.iter().filter_map(|member| member.host.as_ref()).partition(is_done);
+    if done.is_empty() { Some(Vec::new()) } else { Some(remaining).filter(|hosts| !hosts.is_empty()) }
 }

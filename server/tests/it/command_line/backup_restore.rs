@@ -65,6 +65,7 @@ async fn insert_running_operation(dir: &Path) -> OperationId {
         approved_by: String::new(),
         plan_json: "{}".into(),
         view_json: r#"{"steps":[{"title":"first"}]}"#.into(),
+        other_clusters: Vec::new(),
         step_count: 1,
         hosts: vec![],
         started_at: Timestamp(1),

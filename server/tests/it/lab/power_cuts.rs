@@ -70,7 +70,7 @@ impl LabEnv {
     }
 
     /// Cuts the power of the console and of `hosts`, and boots the hosts. The console stays off.
-    async fn cut_power(&mut self, hosts: &[LabHost]) {
+    pub(super) async fn cut_power(&mut self, hosts: &[LabHost]) {
         self.app.kill().await;
         join_all(hosts.iter().map(|host| self.lab.kill(host))).await;
         self.disk.as_ref().expect("a volatile disk").cut_power();

@@ -59,6 +59,7 @@ impl RandomFaultTest {
         let spare = (0..HOST_COUNT).find(|index| !self.members.contains(index));
         let mut kinds =
             vec!["rolling_restart", "edit_settings", "move_leader", "compact", "defragment", "reclaim_space"];
+        kinds.extend(["maintain_host", "reboot_hosts"]);
         kinds.extend(if spare.is_some() { ["add_member", "replace_member"] } else { ["remove_member"; 2] });
         kinds.extend((self.version_index + 1 < VERSIONS.len()).then_some("upgrade_cluster"));
         kinds.extend((self.version_index > 0).then_some("downgrade_cluster"));
@@ -75,6 +76,8 @@ impl RandomFaultTest {
         let new_member = spare.map(|index| json!({"host": self.cluster.env.host_ids[index]}));
         match kind {
             "edit_settings" => params["settings"] = json!({"quota": ((2 << 30) + (round << 20)).to_string()}),
+            "maintain_host" => params["host"] = json!(self.cluster.env.host_ids[self.members[0]]),
+            "reboot_hosts" => params["hosts"] = json!([self.cluster.env.host_ids[self.members[0]]]),
             "compact" => params["keep_revisions"] = json!("1"),
             "add_member" => params["members"] = json!([new_member]),
             "replace_member" => params["replacement"] = json!(new_member),
@@ -166,6 +169,8 @@ impl RandomFaultTest {
         affected_hosts.dedup();
         // A replacement starts with one member down, so the cluster cannot lose another.
         affected_hosts.retain(|index| kind != "replace_member" || !before.contains(index));
+        // The lab cannot inject a fault into a host in the middle of its reboot.
+        affected_hosts.retain(|index| kind != "reboot_hosts" || *index != before[0]);
         let victim = *affected_hosts.choose(&mut self.random).expect("hosts");
         let victim = self.host(victim);
         eprintln!("round {round}: {kind}, {fault:?} on {}, to etcd {}", victim.name, VERSIONS[self.version_index]);

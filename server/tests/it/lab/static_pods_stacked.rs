@@ -10,7 +10,7 @@ const ETCD_PID_SCRIPT: &str = "pgrep -x etcd || true";
 const AWAIT_API_SERVER_SCRIPT: &str = "await 'kubectl get --raw /readyz'";
 
 impl ContainerCluster {
-    async fn adopt_stacked_kubeadm() -> Self {
+    pub(super) async fn adopt_stacked_kubeadm() -> Self {
         let test = Self::adopt("kubeadm.sh", "stacked", 3).await;
         test.exec_on_members(AWAIT_API_SERVER_SCRIPT).await;
         test.assert_kubectl_applies("kept").await;

@@ -7,7 +7,6 @@ use futures::{StreamExt, stream};
 use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberView};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::monitoring::diagnosis::Diagnosis;
-use quorate_domain::operations::OperationState;
 use quorate_domain::{ClusterId, MemberId, OperationId, Timestamp};
 use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -133,7 +132,7 @@ impl Monitoring {
         let Some(record) = self.store.cluster(&view.id).await? else { return Ok(None) };
         self.update_recorded_version(&view, &record).await?;
         let is_paused = match &view.operation {
-            Some(id) => self.operations.operation_summary(id).await?.state == OperationState::Stuck,
+            Some(id) => self.operations.operation_summary(id).await?.leaves_members_alone(),
             None => false,
         };
         let previous = self.diagnoses().0.get(&view.id).and_then(|entry| entry.result.clone());

@@ -121,7 +121,7 @@ impl Monitoring {
             comparison: self.operations.last_comparison(view).as_deref(),
             fenced_snapshots: &fenced_snapshots,
             // A repair is newer than the operation that it suspends.
-            operation: operations.iter().rfind(|operation| operation.cluster.as_ref() == Some(&view.id)),
+            operation: operations.iter().rfind(|operation| operation.locks(&view.id)),
             tasks,
             thresholds,
             now,

@@ -98,13 +98,14 @@ impl Operations {
 
     /// Updates the unfinished operation in the cluster's live view.
     async fn update_cluster_view(&self, summary: &OperationSummary) {
-        if let (Some(cluster), Ok(live)) = (&summary.cluster, self.live()) {
+        let Ok(live) = self.live() else { return };
+        for cluster in summary.clusters() {
             let mut unfinished = summary.state.is_unfinished().then(|| summary.id.clone());
             // A repair and the operation that it suspended can end in either order.
             if unfinished.is_none()
                 && let Ok(others) = self.store.unfinished_operation_summaries().await
             {
-                unfinished = others.into_iter().rfind(|other| other.cluster == summary.cluster).map(|other| other.id);
+                unfinished = others.into_iter().rfind(|other| other.locks(cluster)).map(|other| other.id);
             }
             live.set_operation(cluster, unfinished);
         }

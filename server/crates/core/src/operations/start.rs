@@ -9,7 +9,7 @@ use crate::operations::approvals::ApprovalContext;
 use crate::permit::RunPermit;
 use quorate_domain::clusters::HealthReason;
 use quorate_domain::operations::plan::{Check, PlanView, StartOutcome, StartRequest, Verdict};
-use quorate_domain::operations::{OperationAction, OperationKind, OperationState, Takeover, approval};
+use quorate_domain::operations::{OperationAction, OperationKind, OperationParams, OperationState, Takeover, approval};
 use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind, UserId};
 use quorate_operations::{Plan, render};
 use quorate_store::{OperationRow, StoreError};
@@ -62,13 +62,13 @@ impl Operations {
     }
 
     /// Returns whether starting `plan` needs a second user's approval.
-    async fn needs_approval(&self, plan: &Plan) -> Result<bool, CoreError> {
-        match &plan.cluster {
-            Some(cluster) if is_under_two_person_rule(plan) => {
-                Ok(self.store.cluster_notes(cluster).await?.two_person_rule)
+    pub(super) async fn needs_approval(&self, plan: &Plan) -> Result<bool, CoreError> {
+        for cluster in plan.clusters() {
+            if is_under_two_person_rule(plan) && self.store.cluster_notes(cluster).await?.two_person_rule {
+                return Ok(true);
             }
-            _ => Ok(false),
         }
+        Ok(false)
     }
 
     /// Checks locks, the plan's checks and maintenance windows just before a start. `user` is the requester, even if
@@ -93,27 +93,49 @@ impl Operations {
         if let Some(cluster) = &plan.cluster {
             self.clusters.ensure_not_blocked_by_maintenance(cluster, &plan.cluster_name, user).await?;
         }
+        for cluster in &plan.other_clusters {
+            self.clusters
+                .ensure_not_blocked_by_maintenance(cluster, &self.clusters.latest_view(cluster)?.name, user)
+                .await?;
+        }
         Ok(Some(superseded))
     }
 
     /// Returns the paused operations on the same cluster that this plan supersedes.
     async fn superseded_operations(&self, plan: &Plan) -> Result<Vec<(OperationRow, Takeover)>, CoreError> {
         let (Some(kind), Some(cluster)) = (plan.kind(), &plan.cluster) else { return Ok(Vec::new()) };
-        let has_fault =
-            self.clusters.latest_view(cluster).is_ok_and(|view| view.health_reason() != HealthReason::Healthy);
-
-        let mut paused = self.store.unfinished_operations().await?;
-        paused.retain(|row| {
-            row.state == OperationState::Stuck
-                && (row.cluster.is_some() && row.cluster == plan.cluster
-                    || row.cluster_name.eq_ignore_ascii_case(&plan.cluster_name))
-        });
-        let with_takeover = |row: OperationRow| {
-            let point = serde_json::from_str(&row.plan_json).ok().and_then(|plan: Plan| plan.point_of_no_return);
-            let can_roll_back = point.is_none_or(|point| row.steps_done <= point);
-            kind.takeover(OperationKind::parse(&row.kind), has_fault, can_roll_back).map(|takeover| (row, takeover))
+        let view = self.clusters.latest_view(cluster).ok();
+        let has_fault = view.as_ref().is_some_and(|view| view.health_reason() != HealthReason::Healthy);
+        let leaving = match plan.params() {
+            Some(OperationParams::ReplaceMember(params)) => Some(params.member),
+            Some(OperationParams::RemoveMember(params)) => Some(params.member),
+            _ => None,
         };
-        Ok(paused.into_iter().filter_map(with_takeover).collect())
+        let leaving_host =
+            view.and_then(|view| view.members.iter().find(|member| Some(member.id) == leaving)?.host.clone());
+
+        let with_takeover = |row: OperationRow| {
+            let (paused_kind, paused) =
+                (OperationKind::parse(&row.kind), serde_json::from_str::<Plan>(&row.plan_json).ok());
+            let is_host_lock = paused_kind == Some(OperationKind::MaintainHost);
+            let is_paused =
+                row.state == OperationState::Stuck || (is_host_lock && row.state == OperationState::Waiting);
+            let locks_cluster = row.cluster == plan.cluster
+                || row.cluster_name.eq_ignore_ascii_case(&plan.cluster_name)
+                || paused.as_ref().is_some_and(|paused| paused.other_clusters.contains(cluster));
+
+            let point = paused.as_ref().and_then(|paused| paused.point_of_no_return);
+            let can_roll_back = point.is_none_or(|point| row.steps_done <= point);
+            let takeover =
+                kind.takeover(paused_kind, has_fault, can_roll_back).filter(|_| is_paused && locks_cluster)?;
+
+            // The owner of a host's lock relies on it for as long as the host has its member.
+            let keeps_lock = is_host_lock
+                && kind != OperationKind::RescueCluster
+                && paused.is_some_and(|paused| paused.hosts.first() != leaving_host.as_ref());
+            Some((row, if keeps_lock { Takeover::Suspend } else { takeover }))
+        };
+        Ok(self.store.unfinished_operations().await?.into_iter().filter_map(with_takeover).collect())
     }
 
     /// Tells the reviewer what a repair does to the paused operations. A quorum recovery has a warning of its own.
@@ -132,6 +154,7 @@ impl Operations {
                 Some(kind) if kind.properties().blocks_snapshots => {
                     "Afterwards, run its remaining steps from its runbook".into()
                 }
+                Some(OperationKind::MaintainHost) => format!("Tell {}, who holds the lock", paused.actor),
                 _ => format!("Afterwards, plan {} again to complete it", paused.kind),
             };
             plan.checks.push(Check::new("paused_operation", paused.id.as_str(), verdict, message, &advice));
@@ -317,6 +340,7 @@ mod tests {
             notes: Vec::new(),
             point_of_no_return: None,
             recovered_revision: None,
+            other_clusters: Vec::new(),
             expected_seconds: 1,
             class: OperationClass::Dangerous,
             confirm: None,

@@ -45,6 +45,7 @@ async fn insert_operations(store: &Store) {
             title: format!("Install number {n}"),
             cluster_name: format!("c{n}"),
             view_json: r#"{"steps":[{"title":"first"},{"title":"second"}]}"#.into(),
+            other_clusters: Vec::new(),
             step_count: 2,
             started_at: Timestamp(1),
             ..operation_row(n, "install_cluster", cluster(n))

@@ -143,8 +143,10 @@ fn required_access(kind: OperationKind) -> Option<(HostAccess, RequiredMembers)>
         | K::FinishRemoval
         | K::ImportKeys
         | K::InstallCluster
+        | K::MaintainHost
         | K::MoveLeader
         | K::PromoteMember
+        | K::RebootHosts
         | K::ReclaimSpace
         | K::RestoreNew
         | K::RotateSshKey

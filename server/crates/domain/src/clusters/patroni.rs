@@ -30,14 +30,24 @@ pub struct PatroniScope {
 }
 
 /// A running Patroni node, as it registers itself in its scope.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PatroniNode {
     pub name: String,
     /// The Patroni version that the node reports.
     pub version: Option<Version>,
+    /// The names or addresses in the node's PostgreSQL and REST API URLs.
+    pub addresses: Vec<String>,
+    /// The replication state if the node reports one, or else the state of PostgreSQL.
+    pub state: String,
 }
 
 impl PatroniNode {
+    /// Whether the node is a working replica. Patroni reports the replication state from 3.0.4 on.
+    pub fn is_streaming(&self) -> bool {
+        self.state == "streaming"
+            || (self.state == "running" && self.version.is_none_or(|version| version < Version::new(3, 0, 4)))
+    }
+
     /// Whether the node lists members and renews leases without logging in, as Patroni did before 3.3.9, 4.0.8 and
     /// 4.1.1.
     pub fn skips_login(&self) -> bool {
@@ -54,7 +64,7 @@ pub const PATRONI_UPGRADE_ADVICE: &str = "Upgrade Patroni to 3.3.9, 4.0.8, 4.1.1
 
 /// Lists the names of `nodes` with their versions.
 pub fn describe_nodes<'a>(nodes: impl IntoIterator<Item = &'a PatroniNode>) -> String {
-    let describe = |PatroniNode { name, version }: &PatroniNode| match version {
+    let describe = |PatroniNode { name, version, .. }: &PatroniNode| match version {
         Some(version) => format!("{name} (Patroni {version})"),
         None => format!("{name} (unknown Patroni version)"),
     };
@@ -184,7 +194,9 @@ mod tests {
 
     #[test]
     fn lease_renewal_login_incompatibility_is_detected_from_patroni_and_etcd_versions() {
-        let skips = |text: &str| PatroniNode { name: "pg1".into(), version: text.parse().ok() }.skips_login();
+        let skips = |text: &str| {
+            PatroniNode { name: "pg1".into(), version: text.parse().ok(), ..Default::default() }.skips_login()
+        };
         assert_eq!(["3.0.2", "3.3.8", "4.0.7", "4.1.0"].map(skips), [true; 4]);
         assert_eq!(["3.3.9", "4.0.8", "4.1.1", "4.2.0", "unknown"].map(skips), [false; 5]);
         let requires = |text: &str| etcd_requires_login_for_lease_renewal(text.parse().expect("a version"));

@@ -3,6 +3,7 @@
 
 use super::quorum::Tolerance;
 use super::{ClusterView, MemberRole, MemberView, Reachability};
+use crate::operations::host_maintenance::HostMaintenance;
 use crate::{MemberId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +50,9 @@ pub struct MemberVerdict {
     /// Whether the member's data differs from that of other members.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub data_differs: bool,
+    /// Set while the member's host may be down for maintenance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance: Option<HostMaintenance>,
 }
 
 /// A responding member's metrics about a peer, over a recent period in which the console could not reach that peer.
@@ -68,6 +72,7 @@ pub struct Assessment {
     /// The members whose host shows that they do not run with this cluster's data.
     pub broken: Vec<String>,
     pub diverged: Vec<MemberId>,
+    pub maintenance: Option<HostMaintenance>,
     /// `None` until the cluster's thresholds are known.
     pub lost_after_minutes: Option<u32>,
 }
@@ -92,7 +97,14 @@ impl ClusterView {
         assessment: &Assessment,
     ) -> MemberVerdict {
         let now = self.taken_at;
-        let base = MemberVerdict { data_differs: assessment.diverged.contains(&member.id), ..MemberVerdict::default() };
+        let base = MemberVerdict {
+            data_differs: assessment.diverged.contains(&member.id),
+            maintenance: assessment
+                .maintenance
+                .clone()
+                .filter(|maintenance| member.host.as_ref() == Some(&maintenance.host)),
+            ..MemberVerdict::default()
+        };
         let down = |state| MemberVerdict { state, down_since: before.down_since.or(Some(now)), ..base.clone() };
         if member.is_healthy() {
             return MemberVerdict { state: VerdictState::Working, ..base };

@@ -39,6 +39,10 @@ fn pass_or(ok: bool, otherwise: Verdict) -> Verdict {
 /// conflict.
 pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     let mut checks = machine_checks(host, facts, Verdict::Fail);
+    if facts.reboot_required {
+        let advice = "If the host has a member, use Reboot hosts on its cluster's overview";
+        checks.insert(0, check("reboot_required", &host.name, Verdict::Warn, "updates were installed", advice));
+    }
     checks.extend(facts.disk.as_ref().map(|disk| disk_check(&host.name, disk)));
     if host.operation.is_none() && host.cluster.is_none() {
         checks.extend(conflicts::checks(&host.name, facts, &InstallLayout::new(DEFAULT_DATA_DIR), DEFAULT_PORTS));

@@ -13,6 +13,7 @@ use crate::hosts::task::FinishRemovalParams;
 use crate::ids::{HostId, SnapshotId};
 use crate::keys::{CopyKeysParams, DeleteKeysParams, ImportKeysParams, ImportMode, UndoChangesParams};
 use crate::operations::adopt::AdoptParams;
+use crate::operations::host_maintenance::{MaintainHostParams, RebootHostsParams};
 use crate::operations::install::{InstallMember, InstallParams};
 use crate::operations::membership::{
     AddMemberParams, MemberParams, RemoveMemberParams, RepairParams, ReplaceMemberParams, RestartParams,
@@ -121,8 +122,10 @@ kinds! {
     FinishRemoval(FinishRemovalParams) = "finish_removal", "Finish a removal", DANGEROUS;
     ImportKeys(ImportKeysParams) = "import_keys", "Import keys", CHANGES_KEYS;
     InstallCluster(InstallParams) = "install_cluster", "Install a cluster", KindProperties { version: 2, ..DANGEROUS };
+    MaintainHost(MaintainHostParams) = "maintain_host", "Lock a host for maintenance", GUARDED;
     MoveLeader(MemberParams) = "move_leader", "Transfer leadership", GUARDED;
     PromoteMember(MemberParams) = "promote_member", "Promote a learner", GUARDED;
+    RebootHosts(RebootHostsParams) = "reboot_hosts", "Reboot hosts", DANGEROUS;
     ReclaimSpace(ReclaimSpaceParams) = "reclaim_space", "Reclaim space", GUARDED;
     RemoveMember(RemoveMemberParams) = "remove_member", "Remove a member", DANGEROUS;
     RenewCertificates(RenewParams) = "renew_certificates", "Renew certificates", DANGEROUS;
@@ -150,6 +153,10 @@ impl OperationKind {
     /// stored can have an unknown kind.
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.name() == name)
+    }
+
+    pub fn takes_hosts_down(self) -> bool {
+        matches!(self, Self::MaintainHost | Self::RebootHosts)
     }
 
     /// Whether the operation can run while another cluster on the same hosts has an operation. Kinds that replace
@@ -229,6 +236,8 @@ impl OperationParams {
             Self::AddMember(params) => (hosts_of(&params.members), None),
             Self::AdoptCluster(params) => (params.host.iter().collect(), None),
             Self::InstallCluster(params) => (hosts_of(&params.members), None),
+            Self::MaintainHost(params) => (vec![&params.host], None),
+            Self::RebootHosts(params) => (params.hosts.iter().collect(), None),
             Self::ReplaceMember(params) => (vec![&params.replacement.host], None),
             Self::RestoreInPlace(params) => (Vec::new(), Some(&params.snapshot)),
             Self::RestoreNew(params) => (hosts_of(&params.install.members), Some(&params.snapshot)),

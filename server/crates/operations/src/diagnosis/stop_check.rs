@@ -80,7 +80,7 @@ impl InspectedMember {
     }
 
     /// Why the inspection could not decide whether the member would come back.
-    fn doubt(&self) -> Option<Cause> {
+    pub(super) fn doubt(&self) -> Option<Cause> {
         match self.host {
             Some(_) => self.diagnosis.causes.iter().find(|cause| cause.kind == CauseKind::Unverified).cloned(),
             None => Some(Cause::unverified(&self.diagnosis.problem)),

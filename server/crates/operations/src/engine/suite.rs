@@ -275,6 +275,8 @@ fn plans() -> Vec<Plan> {
         restore_in_place::tests::sample_plan(),
         restore_new::tests::sample_plan(),
         return_from_restore::tests::sample_plan(),
+        crate::host_maintenance::tests::sample_lock_plan(),
+        crate::host_maintenance::tests::sample_reboot_plan(),
         rolling_restart::tests::sample_plan(),
         rotate_ssh_key::tests::sample_plan(),
         crate::kinds::set_authentication::tests::sample_plan(),

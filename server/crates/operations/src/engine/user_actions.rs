@@ -35,15 +35,17 @@ impl Engine {
                 progress.state.label()
             )));
         }
-        if let Some(cluster) = row.cluster.as_ref().filter(|_| action != OperationAction::FinishManually)
-            && let Some(repair) = tx.unfinished_operation_on(cluster).await?.filter(|holder| holder.id != row.id)
-        {
-            return Err(OperationError::InvalidState(format!(
-                "Operation {} is repairing the cluster; wait for it to finish",
-                repair.id
-            )));
+        let clusters: Vec<_> = row.cluster.iter().chain(plan.iter().flat_map(|plan| &plan.other_clusters)).collect();
+        for cluster in clusters {
+            if action != OperationAction::FinishManually
+                && let Some(repair) = tx.unfinished_operation_on(cluster).await?.filter(|holder| holder.id != row.id)
+            {
+                return Err(OperationError::InvalidState(format!(
+                    "Operation {} is repairing the cluster; wait for it to finish",
+                    repair.id
+                )));
+            }
         }
-
         let step = progress.next_step().unwrap_or(0);
         let (step, kind) = match action {
             OperationAction::Retry => {

@@ -69,7 +69,7 @@ impl StepExecutor {
         if matches!(condition, Condition::CanStop { .. } | Condition::MembersAgree { .. }) {
             return Err(OperationError::MemberDown(format!("{message} ({reason})").into()));
         }
-        if matches!(condition, Condition::WouldRestart { .. }) {
+        if matches!(condition, Condition::WouldRestart { .. } | Condition::Host(_)) {
             return Err(OperationError::Verify(format!("{message} ({reason})")));
         }
         self.print(location, reason.to_string());

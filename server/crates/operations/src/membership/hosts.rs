@@ -25,6 +25,10 @@ pub(crate) fn has_address(host: &HostSummary, addresses: &[String]) -> bool {
         .any(|host_address| addresses.iter().any(|address| address.eq_ignore_ascii_case(host_address)))
 }
 
+pub fn is_host_of(host: &HostSummary, urls: &[String]) -> bool {
+    has_address(host, &addresses_of(urls))
+}
+
 /// The host that has the address of one of `urls`. Host names can repeat across sites, so if several hosts match, only
 /// the registered addresses are compared.
 pub(crate) fn host_of<'h>(hosts: &'h [HostSummary], urls: &[String]) -> Option<&'h HostSummary> {

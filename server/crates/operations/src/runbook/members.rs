@@ -3,6 +3,7 @@
 //! looked up by peer URL.
 
 use super::etcdctl::etcdctl_command;
+use crate::effect::HostState;
 use crate::effect::{ClusterTarget, MemberCall, MemberRef, MemberTarget};
 use crate::observe::LOOPBACK;
 use crate::plan::Login;
@@ -83,6 +84,21 @@ pub fn caught_up_condition(login: &Login, cluster: &ClusterTarget, member: &Memb
     let (url, awk) = (quote(&member.client_url), quote(awk));
     // If a member is down, etcdctl prints the others and then fails.
     format!("{{ {status} 2>/dev/null || true; }} | awk -F', ' -v url={url} -v max={entries} {awk}")
+}
+
+pub fn host_condition(login: &Login, state: &HostState) -> String {
+    let value = |cluster, key: String| etcdctl(login, cluster, &["get", "--print-value-only", &key]);
+    match state {
+        HostState::Up { after_boot } => super::remote_command_from_args(login, &HostState::up_command(after_boot)),
+        HostState::WouldBoot { is_enabled, .. } => super::remote_command(login, is_enabled),
+        HostState::Rejoined { cluster, member, .. } => healthy_condition(login, cluster, |m| m.name == member.name),
+        HostState::PatroniReplica { cluster, prefix, node } => {
+            format!("{} | grep -vxF -e {} >/dev/null", value(cluster, format!("{prefix}leader")), quote(node))
+        }
+        HostState::PatroniWorks { cluster, prefix, node } => {
+            format!("{} | grep -w running >/dev/null", value(cluster, format!("{prefix}members/{node}")))
+        }
+    }
 }
 
 /// Returns the commands that make a membership change, unless it is already applied.

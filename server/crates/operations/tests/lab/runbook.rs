@@ -36,6 +36,7 @@ fn no_quorum_plan(fixture: &LabFixture) -> Plan {
         notes: Vec::new(),
         point_of_no_return: None,
         recovered_revision: None,
+        other_clusters: Vec::new(),
         expected_seconds: 1,
         class: OperationClass::Dangerous,
         confirm: None,

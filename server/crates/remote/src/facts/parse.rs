@@ -68,6 +68,7 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
         arch: Arch::from_uname(&machine),
         machine,
         kernel: first("kernel").unwrap_or_default().to_owned(),
+        reboot_required: has("reboot_required"),
         systemd: first("systemd").and_then(|line| line.split_whitespace().nth(1)?.parse().ok()),
         cpus: count("cpus")?.try_into().map_err(|_| invalid_number_error("cpus"))?,
         memory: JsonU64(count("memory_kib")?.saturating_mul(1024)),

@@ -23,6 +23,18 @@ read -r name </proc/sys/kernel/hostname && say hostname "$name"
 say machine "$(uname -m)"
 say kernel "$(uname -r)"
 if [ -d /run/systemd/system ]; then say systemd "$(systemctl --version 2>/dev/null | head -n1)"; fi
+reboot_required() {
+  [ ! -e /run/reboot-required ] || return 0
+  if have needs-restarting; then
+    # It also exits with 1 after an error.
+    answer=$(timeout 10 needs-restarting -r 2>&1)
+    [ $? = 1 ] && ! echo "$answer" | grep -qi error
+  else
+    have rpm && installed=$(rpm -q --qf '%{INSTALLTIME}\n' kernel kernel-core glibc systemd dbus linux-firmware | sort -n | tail -n1) &&
+      [ "$installed" -gt "$(sed -n 's/^btime //p' /proc/stat)" ]
+  fi
+}
+reboot_required </dev/null 2>/dev/null && say reboot_required 1
 say cpus "$(nproc 2>/dev/null)"
 while read -r key value unit; do
   [ "$key" = MemTotal: ] && { say memory_kib "$value"; break; }

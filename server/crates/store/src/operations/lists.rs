@@ -18,7 +18,9 @@ macro_rules! select_summaries {
             "SELECT ",
             $more,
             "seq, id, kind, title, state, cluster, actor, approved_by, started_at, updated_at, steps_done, step_count,
-                 reason, soaked,
+                 reason, soaked, other_clusters,
+             CASE WHEN kind IN ('maintain_host', 'reboot_hosts') AND state NOT IN ('done', 'unwound', 'handed_over')
+                  THEN json_extract(plan_json, '$.steps[' || at_step || '].lanes[0].place.host.id') END AS maintained_host,
                  CASE WHEN state IN ('done', 'unwound', 'handed_over') THEN ''
                      ELSE coalesce(json_extract(view_json, '$.steps[' || at_step || '].title'), '') END AS current
              FROM operations ",
@@ -43,6 +45,8 @@ fn summary_from_row(row: &SqliteRow) -> Result<OperationSummary> {
         current: row.cell("current")?,
         reason: row.cell("reason")?,
         recheck_passed: row.cell("soaked")?,
+        other_clusters: row.json("other_clusters")?,
+        maintained_host: row.parsed_opt("maintained_host")?,
     })
 }
 

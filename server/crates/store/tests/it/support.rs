@@ -190,6 +190,7 @@ pub fn operation(name: &str, cluster_name: &str, hosts: &[HostId]) -> NewOperati
         approved_by: String::new(),
         plan_json: "{}".into(),
         view_json: r#"{"steps":[{"title":"first"},{"title":"second"}]}"#.into(),
+        other_clusters: Vec::new(),
         step_count: 2,
         hosts: hosts.to_vec(),
         started_at: Timestamp(100),

@@ -15,8 +15,16 @@ use serde_json::{Value, json};
 
 const MEMBERSHIP: &[OperationKind] =
     &[InstallCluster, RemoveMember, AddMember, ReplaceMember, ShrinkCluster, UninstallCluster, RestoreNew];
-const CONFIGURATION: &[OperationKind] =
-    &[InstallCluster, EditSettings, RollingRestart, RepairDrift, StartMembers, UpdateMemberUrls, RotateSshKey];
+const CONFIGURATION: &[OperationKind] = &[
+    InstallCluster,
+    EditSettings,
+    RollingRestart,
+    RebootHosts,
+    RepairDrift,
+    StartMembers,
+    UpdateMemberUrls,
+    RotateSshKey,
+];
 const RELEASES: &[OperationKind] = &[InstallCluster, UpgradeCluster, DowngradeCluster];
 const TLS: &[OperationKind] = &[InstallCluster, EnableTls, RenewCertificates, RotateCa];
 const RECOVERY: &[OperationKind] =
@@ -30,6 +38,7 @@ const NO_HOST_CHANGES: &[OperationKind] = &[
     Defragment,
     DeleteKeys,
     ImportKeys,
+    MaintainHost,
     MoveLeader,
     PromoteMember,
     ReclaimSpace,

@@ -74,6 +74,7 @@ pub fn operation_row(n: u8, kind: &str, cluster: ClusterId) -> NewOperation {
         approved_by: String::new(),
         plan_json: "{}".into(),
         view_json: r#"{"steps":[{"title":"first"}]}"#.into(),
+        other_clusters: Vec::new(),
         step_count: 1,
         hosts: Vec::new(),
         started_at: Timestamp(100),

@@ -55,8 +55,14 @@ impl ClusterObservation<'_> {
         Assessment {
             broken: inspected.filter(|member| member.is_confirmed_down()).map(|member| member.member.clone()).collect(),
             diverged: self.comparison.into_iter().flatten().flat_map(|report| report.suspects()).collect(),
+            maintenance: self.operation.and_then(OperationSummary::host_maintenance),
             lost_after_minutes: Some(self.thresholds.member_lost_minutes),
         }
+    }
+
+    pub(super) fn members_in_maintenance(&self) -> Vec<&MemberView> {
+        let Some(maintenance) = self.operation.and_then(OperationSummary::host_maintenance) else { return Vec::new() };
+        self.view.members.iter().filter(|member| member.host.as_ref() == Some(&maintenance.host)).collect()
     }
 }
 
@@ -70,6 +76,7 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     findings.extend(alarm_finding(view, NOSPACE));
     findings.extend(view.unfenced.iter().map(|host| unfenced(host, observed)));
     findings.extend(operation.and_then(|operation| paused_operation_finding(operation, now)));
+    findings.extend(overdue_maintenance(observed));
     findings.extend(integrity::findings(observed));
     findings.extend(resources::findings(observed));
     findings.extend(readiness::findings(observed));
@@ -118,12 +125,29 @@ fn unfenced(host: &str, observed: &ClusterObservation<'_>) -> Finding {
     }
 }
 
+fn overdue_maintenance(observed: &ClusterObservation<'_>) -> Option<Finding> {
+    let lock = observed.operation.filter(|operation| operation.is_host_lock())?;
+    let is_overdue = observed.now.since(lock.started_at) >= u64::from(observed.thresholds.maintenance_minutes) * 60_000;
+    let member = observed.members_in_maintenance().pop().filter(|_| is_overdue)?;
+
+    let evidence = format!(
+        "{} has held the maintenance lock of this member's host since {} UTC, so no other host can be patched. {}",
+        lock.actor,
+        &lock.started_at.to_utc_text()[..16],
+        match member.is_healthy() {
+            true => "The member is healthy. If the work is done, end the maintenance.",
+            false => "The member does not respond. Check its host.",
+        }
+    );
+    Some(Finding::new(Code::MaintenanceOverdue, Severity::Warning, evidence).with_subject(member_name(member)))
+}
+
 /// A finding for an operation that needs a user's decision. Its subject is the operation's ID.
 pub fn paused_operation_finding(operation: &OperationSummary, now: Timestamp) -> Option<Finding> {
     let OperationSummary { id, title, current, reason, .. } = operation;
     let (severity, evidence) = match operation.state {
         OperationState::Stuck => (Severity::Warning, format!("“{title}” stopped at “{current}”: {reason}")),
-        OperationState::Waiting => {
+        OperationState::Waiting if !operation.is_host_lock() => {
             let is_overdue = now.since(operation.updated_at) >= CONFIRMATION_OVERDUE_MILLIS;
             let severity = if is_overdue { Severity::Warning } else { Severity::Advice };
             (severity, format!("“{title}” needs a confirmation for “{current}”."))

@@ -12,8 +12,11 @@ use crate::operations::{OperationKind as Kind, OperationState};
 const CRASH_RESTART_MILLIS: u64 = 20_000;
 
 pub(super) fn select(candidates: Vec<Finding>, observed: &ClusterObservation<'_>) -> Evaluation {
+    let maintained: Vec<String> = observed.members_in_maintenance().into_iter().map(member_name).collect();
+    let is_excused = |finding: &Finding| maintained.contains(&finding.subject) && finding.code.policy().is_planned;
+
     let mut findings = Vec::new();
-    for candidate in candidates {
+    for candidate in candidates.into_iter().filter(|candidate| !is_excused(candidate)) {
         merge(&mut findings, candidate, observed);
     }
 
@@ -22,6 +25,7 @@ pub(super) fn select(candidates: Vec<Finding>, observed: &ClusterObservation<'_>
     for finding in &mut findings {
         explanations::complete(finding, observed);
     }
+    withhold_recovery_during_maintenance(&mut findings, &maintained);
     withhold_start_beside_a_clone(&mut findings);
     withhold_unsafe_replacements(&mut findings, observed);
 
@@ -44,6 +48,8 @@ impl<'a> Situation<'a> {
         let operation = observed.operation.filter(|operation| operation.state != OperationState::Stuck);
         let kind =
             operation.and_then(|operation| Kind::parse(&operation.kind)).filter(|kind| !kind.properties().changes_keys);
+        // Host maintenance excuses only its own members, and the outage of a cluster that cannot spare them.
+        let kind = kind.filter(|kind| !kind.takes_hosts_down() || is_accepted_outage(observed));
         let stops_all = |kind: Kind| {
             kind.properties().blocks_snapshots || matches!(kind, Kind::InstallCluster | Kind::UninstallCluster)
         };
@@ -96,6 +102,13 @@ impl<'a> Situation<'a> {
     }
 }
 
+fn is_accepted_outage(observed: &ClusterObservation<'_>) -> bool {
+    let (view, maintained) = (observed.view, observed.members_in_maintenance());
+    view.tolerance.voters <= 2
+        && !maintained.is_empty()
+        && view.members.iter().all(|member| !member.poll_failed() || maintained.contains(&member))
+}
+
 /// Adds a finding, unless it explains or repeats an earlier one.
 fn merge(findings: &mut Vec<Finding>, new: Finding, observed: &ClusterObservation<'_>) {
     let is_related = |finding: &&mut Finding| match finding.code == new.code {
@@ -139,6 +152,13 @@ fn explain_member_down(down: &mut Finding, explanation: Finding, observed: &Clus
         down.add_evidence_of(&explanation);
     } else {
         *down = Finding { code: Code::MemberDown, ..explanation };
+    }
+}
+
+fn withhold_recovery_during_maintenance(findings: &mut [Finding], maintained: &[String]) {
+    let Some(member) = maintained.first() else { return };
+    for finding in findings.iter_mut().filter(|finding| finding.offers(Kind::RescueCluster)) {
+        finding.withhold_fix(&format!("{member} is in maintenance. Bring it back first."));
     }
 }
 

@@ -141,6 +141,9 @@ findings! {
         from(Console).delays(30, 10),
         ["An operation is paused, or waits for a confirmation",
          "Warning; advice for the first 15 minutes of waiting", ""];
+    MaintenanceOverdue = "maintenance_overdue", "Host maintenance overdue", "reboots#alerts",
+        from(Console).delays(3, 3),
+        ["A host has been [locked for maintenance](reboots.md#alerts) for an hour", "Warning", "End the maintenance"];
     FrequentElections = "frequent_elections", "Frequent leader elections", "monitoring#findings",
         from(Metrics).delays(15, 60),
         ["4 elections in an hour, apart from those of operations, maintenance windows and reboots", "Warning", ""];

@@ -451,3 +451,32 @@ fn fault_that_locks_clients_out_of_a_working_member_keeps_its_fix() {
         vec![MemberDiagnosis { member: "m3".into(), running: true, causes, ..Default::default() }];
     assert_eq!(cluster.only_finding().fix.as_deref(), Some("renew_certificates"));
 }
+
+#[test]
+fn maintenance_excuses_only_its_own_member_until_it_is_overdue() {
+    for (locked, state, expected) in [
+        (2, OperationState::Waiting, &[][..]),
+        (1, OperationState::Waiting, &["+member_down"]),
+        (2, OperationState::Stuck, &["+member_down", "+operation_paused"]),
+    ] {
+        let (mut cluster, host) = (SimulatedCluster::new(), Some(crate::HostId::from_random([1; 10])));
+        cluster.set_responding(2);
+        cluster.view.members[locked].host.clone_from(&host);
+        let (kind, actor) = ("maintain_host".into(), "patch-job".into());
+        cluster.operation = Some(OperationSummary {
+            kind,
+            actor,
+            state,
+            started_at: cluster.now,
+            maintained_host: host,
+            ..fixtures::operation()
+        });
+
+        assert_eq!(cluster.advance_and_collect_alerts(60), expected);
+        if expected.is_empty() {
+            assert_eq!(cluster.advance_and_collect_alerts(3530), expected);
+            assert_eq!(cluster.advance_and_collect_alerts(20), ["+maintenance_overdue"]);
+            assert!(cluster.only_finding().evidence.starts_with("patch-job has held"));
+        }
+    }
+}

@@ -89,7 +89,11 @@ mod tests {
     #[test]
     fn version_check_lists_only_outdated_patroni_nodes() {
         let scope = crate::patroni::sample_scope();
-        let node = |name: &str, version: &str| PatroniNode { name: name.into(), version: version.parse().ok() };
+        let node = |name: &str, version: &str| PatroniNode {
+            name: name.into(),
+            version: version.parse().ok(),
+            ..Default::default()
+        };
         let nodes = [node("pg1", "3.0.2"), node("pg2", "4.1.5")];
         let message = |nodes: &[PatroniNode], patch| {
             patroni_version_check(&scope, nodes, Version::new(3, 5, patch)).map(|check| check.message)

@@ -1,0 +1,152 @@
+//! Parameters and results of taking hosts down for patches and reboots.
+
+use super::plan::{Check, Verdict};
+use super::{OperationKind, OperationState, OperationSummary};
+use crate::{ClusterId, HostId, OperationId, Timestamp};
+use serde::{Deserialize, Serialize};
+
+pub const DEFAULT_WAIT_MINUTES: u32 = 30;
+
+fn default_wait_minutes() -> u32 {
+    DEFAULT_WAIT_MINUTES
+}
+
+/// Parameters of `maintain_host`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct MaintainHostParams {
+    /// ID of a cluster on the host. The host's other clusters are checked and locked too.
+    pub cluster: ClusterId,
+    /// The host that may go down.
+    pub host: HostId,
+    /// How long the members may take to return after the maintenance, from 1 to 1440. Default: 30.
+    #[serde(default = "default_wait_minutes")]
+    pub wait_minutes: u32,
+    /// The failed checks to accept.
+    #[serde(default)]
+    pub accept: Vec<RebootRisk>,
+}
+
+/// Parameters of `reboot_hosts`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RebootHostsParams {
+    /// ID of the cluster whose hosts are rebooted.
+    pub cluster: ClusterId,
+    /// The hosts to reboot; empty for all hosts of the cluster.
+    #[serde(default)]
+    pub hosts: Vec<HostId>,
+    /// How long each host may take to return, from 1 to 1440. Default: 30.
+    #[serde(default = "default_wait_minutes")]
+    pub wait_minutes: u32,
+    /// The failed checks to accept.
+    #[serde(default)]
+    pub accept: Vec<RebootRisk>,
+}
+
+/// A check that keeps a host from going down, unless the user accepts the risk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum RebootRisk {
+    /// The cluster has no quorum without the host.
+    Outage,
+    /// The host runs a Patroni primary.
+    Failover,
+    /// A Patroni replica on the host does not stream.
+    Replica,
+    /// The host runs the console.
+    ConsoleHost,
+    /// Nothing that the console knows mounts the data disk at boot.
+    Mount,
+    /// Nothing that the console knows restores a firewall rule at boot.
+    Firewall,
+}
+
+impl RebootRisk {
+    pub const ALL: [Self; 6] =
+        [Self::Outage, Self::Failover, Self::Replica, Self::ConsoleHost, Self::Mount, Self::Firewall];
+
+    /// The name in the API, which is also the name of the check.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Outage => "outage",
+            Self::Failover => "failover",
+            Self::Replica => "replica",
+            Self::ConsoleHost => "console_host",
+            Self::Mount => "mount",
+            Self::Firewall => "firewall",
+        }
+    }
+
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Outage => "Accept the outage",
+            Self::Failover => "Accept a Patroni failover instead of waiting for a switchover",
+            Self::Replica => "Do not wait for replicas that do not stream now",
+            Self::ConsoleHost => "Accept that the console goes down with its host",
+            Self::Mount => "Another tool mounts the data disk at boot",
+            Self::Firewall => "Another tool restores the firewall rules at boot",
+        }
+    }
+
+    pub fn parse(name: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|risk| risk.name() == name);
+        found.ok_or_else(|| format!("Use one of: {}", Self::ALL.map(Self::name).join(", ")))
+    }
+
+    /// A failed check, or a warning if this risk is among the `accepted`.
+    pub fn check(self, accepted: &[Self], subject: &str, message: String, advice: &str) -> Check {
+        let name = self.name();
+        match accepted.contains(&self) {
+            true => Check::new(name, subject, Verdict::Warn, message, "You accepted this risk"),
+            false => {
+                Check::new(name, subject, Verdict::Fail, message, format!("{advice}, or accept the risk “{name}”"))
+            }
+        }
+    }
+}
+
+/// The result of beginning or ending the maintenance of a host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct HostLock {
+    /// Host ID.
+    pub host: HostId,
+    /// The operation that holds or has just released the lock; null if there was nothing to lock or release.
+    pub operation: Option<OperationId>,
+    /// The checks that passed with a warning.
+    pub warnings: Vec<String>,
+}
+
+/// The maintenance of a member's host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct HostMaintenance {
+    /// The host that may be down.
+    pub host: HostId,
+    /// Who started the maintenance.
+    pub owner: String,
+    /// Start time.
+    pub since: Timestamp,
+}
+
+impl OperationSummary {
+    pub fn is_host_lock(&self) -> bool {
+        self.kind == OperationKind::MaintainHost.name()
+    }
+
+    /// Whether no step is changing a member's files or service now.
+    pub fn leaves_members_alone(&self) -> bool {
+        self.state == OperationState::Stuck || self.maintained_host.is_some()
+    }
+
+    /// The maintenance in progress. After a failed step, the host's absence is no longer planned.
+    pub fn host_maintenance(&self) -> Option<HostMaintenance> {
+        let host = self.maintained_host.clone().filter(|_| self.state != OperationState::Stuck)?;
+        let since = if self.is_host_lock() { self.started_at } else { self.updated_at };
+        Some(HostMaintenance { host, owner: self.actor.clone(), since })
+    }
+}

@@ -1,0 +1,79 @@
+//! Evaluates [`HostState`]. Every error means "not yet", because a host that boots can also refuse logins.
+
+use super::StepExecutor;
+use crate::effect::{ClusterTarget, HostState, LaneLocation, MemberRef};
+use crate::error::CallError;
+use crate::membership::MAX_PROMOTION_LAG;
+use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope};
+use quorate_domain::operations::plan::Verdict;
+use quorate_remote::Command;
+use std::time::Duration;
+
+const UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[quorate_macros::boxed_futures]
+impl StepExecutor {
+    pub(super) async fn check_host_state(&self, location: &LaneLocation, state: &HostState) -> Result<(), CallError> {
+        match state {
+            HostState::Up { after_boot } => {
+                let (_, host) = self.connect_host(location).await?;
+                let output =
+                    host.run(Command::new(HostState::up_command(after_boot)).root().deadline(UP_TIMEOUT)).await?;
+                require(output.status == 0, "the host has not shut down yet".into())
+            }
+            HostState::WouldBoot { cluster, member, accepted, .. } => {
+                let checks = self.planner.boot_checks(cluster, member, accepted).await;
+                let failed = checks.into_iter().find(|check| check.verdict == Verdict::Fail);
+                failed.map_or(Ok(()), |check| Err(check.message.into()))
+            }
+            HostState::Rejoined { id, cluster, member } => {
+                self.check_rejoined(cluster, member).await?;
+                // An outdated status would show two members down when the next host follows.
+                self.planner.clusters.refresh_status(id).await;
+                Ok(())
+            }
+            HostState::PatroniReplica { cluster, prefix, node } => {
+                let (scope, _) = self.patroni_scope(cluster, prefix).await?;
+                let leader = scope.leader.as_ref().ok_or_else(|| format!("{} has no primary", scope.name()))?;
+                require(leader != node, format!("{node} is the primary. Run `patronictl switchover {}`", scope.scope))
+            }
+            HostState::PatroniWorks { cluster, prefix, node: name } => {
+                let (scope, nodes) = self.patroni_scope(cluster, prefix).await?;
+                let node = nodes.iter().find(|node| node.name == *name);
+                let node = node.ok_or_else(|| format!("the Patroni node {name} has not started"))?;
+                let is_primary = scope.leader.as_ref() == Some(name) && node.state == "running";
+                require(
+                    is_primary || node.is_streaming(),
+                    format!("{name} does not stream; its state is {}", node.state),
+                )
+            }
+        }
+    }
+
+    async fn check_rejoined(&self, cluster: &ClusterTarget, member: &MemberRef) -> Result<(), CallError> {
+        let observation = self.planner.observe(cluster).await?;
+        let Some(state) = observation.roster.members.iter().find(|state| Some(state.id) == member.id) else {
+            return Ok(());
+        };
+
+        let Some((behind, _)) = observation.lag(state.id).filter(|_| state.healthy) else {
+            let reason = observation.errors.get(&state.id).map_or("not following the leader yet", String::as_str);
+            return Err(format!("{}: {reason}", member.name).into());
+        };
+        require(behind <= MAX_PROMOTION_LAG, format!("{} is {behind} Raft entries behind", member.name))
+    }
+
+    async fn patroni_scope(
+        &self,
+        cluster: &ClusterTarget,
+        prefix: &str,
+    ) -> Result<(PatroniScope, Vec<PatroniNode>), CallError> {
+        let scopes = self.planner.read_patroni(cluster).await?.unwrap_or_default();
+        let found = scopes.into_iter().find(|(scope, _)| scope.prefix() == prefix);
+        found.ok_or_else(|| format!("cannot read Patroni's keys under {prefix}").into())
+    }
+}
+
+fn require(holds: bool, otherwise: String) -> Result<(), CallError> {
+    if holds { Ok(()) } else { Err(otherwise.into()) }
+}

@@ -1,0 +1,54 @@
+//! Locks a host for the user's own patching. The operation's claims are the lock, and its confirmation releases it.
+
+use crate::context::Planner;
+use crate::effect::{Action, Effect, HostState};
+use crate::error::{OperationError, PlanError};
+use crate::executor::{Executor, LaneWork, StepContext};
+use crate::host_maintenance::Survey;
+use crate::plan::Plan;
+use futures::FutureExt;
+use quorate_domain::OperationId;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::host_maintenance::MaintainHostParams;
+use quorate_domain::operations::plan::Confirmation;
+use std::sync::Arc;
+
+pub(super) async fn plan(planner: &Planner, params: MaintainHostParams) -> Result<Plan, PlanError> {
+    let hosts = [params.host.clone()];
+    build_plan(&Survey::inspect(planner, &params.cluster, &hosts, &params.accept, params.wait_minutes).await?, &params)
+}
+
+pub(crate) fn build_plan(survey: &Survey, params: &MaintainHostParams) -> Result<Plan, PlanError> {
+    let host = &survey.hosts[0];
+    let name = &host.summary.name;
+    let title = format!("{}: maintenance of {name}", survey.clusters[0].record.name);
+    let mut plan = survey.plan(OperationKind::MaintainHost, title, params)?;
+    plan.checks.extend(host.primary_checks(&params.accept));
+
+    let confirmation = Confirmation {
+        label: "End maintenance".into(),
+        prompt: format!("{name} may go down now. End the maintenance when your work on the host is done."),
+    };
+    let actions =
+        [vec![survey.wait(HostState::Up { after_boot: String::new() })], survey.return_actions(host)].concat();
+    let end = host.step("return", format!("Wait for {name} to return and catch up"), actions);
+
+    plan.steps = vec![survey.prepare_step(host), end.with_confirmation(confirmation)];
+    Ok(plan)
+}
+
+/// Runs only the leadership transfers of `plan`. A member can be elected again while its host is locked.
+pub async fn move_leadership_again(planner: &Planner, lock: OperationId, plan: &Plan) -> Result<(), OperationError> {
+    let transfers = plan.effects().filter(|effect| matches!(effect, Effect::Member { .. }));
+    let actions: Vec<Action> = transfers.cloned().map(Action::from).collect();
+
+    let task = StepContext {
+        operation: lock,
+        cluster: plan.cluster.clone(),
+        step: 0,
+        output: Arc::new(|_, _, _| {}),
+        cancelled: Arc::new(|| std::future::ready(false).boxed()),
+    };
+    let work = LaneWork { unless: None, actions: &actions, actions_to_undo: &[] };
+    planner.run(&task, &plan.steps[0].lanes[0].location, work).await
+}

@@ -1,0 +1,88 @@
+//! Reboots hosts one at a time. The leader's host follows the others, and the host of a Patroni primary comes last.
+
+use crate::context::Planner;
+use crate::effect::{Action, Condition, HostState, Run};
+use crate::error::PlanError;
+use crate::host_maintenance::{Survey, SurveyedHost};
+use crate::membership;
+use crate::plan::{Plan, Step};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::host_maintenance::RebootHostsParams;
+use quorate_domain::operations::plan::{Check, Verdict};
+
+/// The host compares the boot ID itself, so that no repetition can reboot it twice.
+const REBOOT_SCRIPT: &str = r#"[ "$(cat /proc/sys/kernel/random/boot_id)" = "$1" ] || exit 0
+systemctl --no-block reboot || [ "$(systemctl is-system-running)" = stopping ]"#;
+
+/// The exit status of a command that the shutdown has ended.
+const TERMINATED: i32 = 143;
+
+pub(super) async fn plan(planner: &Planner, params: RebootHostsParams) -> Result<Plan, PlanError> {
+    let survey = Survey::inspect(planner, &params.cluster, &params.hosts, &params.accept, params.wait_minutes).await?;
+    build_plan(&survey, &params)
+}
+
+pub(crate) fn build_plan(survey: &Survey, params: &RebootHostsParams) -> Result<Plan, PlanError> {
+    let context = &survey.clusters[0];
+    let subject = match survey.hosts.as_slice() {
+        [host] => host.summary.name.clone(),
+        hosts => format!("{} hosts, one at a time", hosts.len()),
+    };
+    let mut plan =
+        survey.plan(OperationKind::RebootHosts, format!("{}: reboot {subject}", context.record.name), params)?;
+
+    for member in context.members.iter().filter(|member| member.host.is_none() && params.hosts.is_empty()) {
+        let message = "the member's host is not registered, and is not rebooted";
+        plan.checks.push(Check::new("host", member.name(), Verdict::Warn, message, "Reboot it afterwards"));
+    }
+
+    for host in reboot_order(survey) {
+        let primaries = host.primary_checks(&params.accept);
+        if primaries.iter().any(|check| check.verdict == Verdict::Fail) {
+            plan.steps.push(switchover_step(survey, host));
+        }
+        plan.checks.extend(primaries.into_iter().map(|check| Check { verdict: Verdict::Warn, ..check }));
+        plan.steps.extend([survey.prepare_step(host), reboot_step(survey, host)]);
+    }
+
+    let (down, learners) = (context.down_member_names(), context.learner_names());
+    plan.steps.push(membership::verify_step(&context.target(), &down, &learners, "reboot"));
+    plan.expected_seconds = 120 * u32::try_from(survey.hosts.len()).unwrap_or(1);
+    Ok(plan)
+}
+
+fn reboot_order(survey: &Survey) -> Vec<&SurveyedHost> {
+    let context = &survey.clusters[0];
+    let mut hosts: Vec<&SurveyedHost> = survey.hosts.iter().collect();
+    hosts.sort_by_key(|host| {
+        let has_leader = host.members_of(context).any(|member| Some(member.listed.id) == context.roster.leader);
+        (!host.primary_checks(&[]).is_empty(), has_leader, &host.summary.name)
+    });
+    hosts
+}
+
+fn switchover_step(survey: &Survey, host: &SurveyedHost) -> Step {
+    let waits = survey.replica_states(host).into_iter().map(|state| survey.wait(state));
+    let title = format!("Wait for your Patroni switchover away from {}", host.summary.name);
+    let mut step = host.step("switchover", title, waits.chain(survey.patroni_waits(host)).collect());
+
+    // The host is not in maintenance yet.
+    step.lanes[0].location = survey.clusters[0].target().location();
+    step
+}
+
+fn reboot_step(survey: &Survey, host: &SurveyedHost) -> Step {
+    let rebooted = HostState::Up { after_boot: host.boot_id.clone() };
+    let reboot = Run::new(["/bin/sh", "-c", REBOOT_SCRIPT, "reboot", &host.boot_id]).allow_status(TERMINATED);
+    let unless_rebooted = |action: Action| action.unless(Condition::Host(rebooted.clone()));
+
+    // The step can resume at any later time, with the host up or down.
+    let mut actions = vec![survey.wait(HostState::Up { after_boot: String::new() })];
+    actions.extend(survey.leave_actions(host).into_iter().map(unless_rebooted));
+    actions.extend([reboot.into(), survey.wait(rebooted.clone())]);
+    actions.extend(survey.return_actions(host));
+
+    let mut step = host.step("reboot", format!("Reboot {} and wait for it to catch up", host.summary.name), actions);
+    step.lanes[0].diagnose = survey.members_on(host).map(|(_, member)| member.service().log_tail_command()).collect();
+    step
+}

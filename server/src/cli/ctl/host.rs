@@ -1,0 +1,64 @@
+//! `quorate ctl host`: the lock for the user's own patching.
+
+use super::change::ConfirmArgs;
+use super::client::Client;
+use super::failure::Failure;
+use super::print::{self, Format};
+use clap::{Args, Subcommand};
+use quorate_domain::operations::host_maintenance::{HostLock, RebootRisk};
+
+#[derive(Subcommand)]
+pub(super) enum HostCommand {
+    /// Take the lock, and return when the host may go down; repeat it to check again
+    Begin {
+        /// Wait for other operations, for quorum and for a Patroni switchover, instead of refusing
+        #[arg(long)]
+        wait: bool,
+        #[command(flatten)]
+        risks: Risks,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Wait until the host's members have caught up, and release the lock
+    End(Target),
+}
+
+#[derive(Args)]
+pub(super) struct Risks {
+    /// Accept these risks: outage, failover, replica, console_host, mount, firewall
+    #[arg(long, value_name = "RISK", value_delimiter = ',', value_parser = RebootRisk::parse)]
+    pub(super) accept: Vec<RebootRisk>,
+}
+
+#[derive(Args)]
+pub(super) struct Target {
+    /// Name, ID or address of the host
+    host: String,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl HostCommand {
+    pub(super) async fn run(self, client: &Client, format: Format) -> Result<(), Failure> {
+        let (Target { host, yes }, call, with_lock, without_lock) = match self {
+            Self::Begin { wait, risks, target } => {
+                let accept = Vec::from_iter(risks.accept.into_iter().map(RebootRisk::name)).join(",");
+                (
+                    target,
+                    format!("begin?wait={wait}&accept={accept}"),
+                    "is locked and may go down",
+                    "has no members and may go down",
+                )
+            }
+            Self::End(target) => (target, "end".into(), "is back, and its lock is released", "is not locked"),
+        };
+        ConfirmArgs { dry_run: false, yes }.prompt_for_confirmation(None)?;
+
+        let segment = percent_encoding::utf8_percent_encode(&host, percent_encoding::NON_ALPHANUMERIC);
+        let lock: HostLock = client.post_until_done(&format!("/hosts/{segment}/maintenance/{call}")).await?;
+
+        lock.warnings.iter().for_each(|warning| print::stderr(&format!("Warning: {warning}")));
+        format.show(&lock, &format!("{host} {}.", if lock.operation.is_some() { with_lock } else { without_lock }))
+    }
+}
