@@ -55,7 +55,7 @@ fn certificate_lifetime_form(task: RequestTask, request: PlanRequest, plan: RwSi
         request_plan(task, Ok(request), plan);
     };
     view! {
-        <form class="form" on:submit=prevent_default(submit)>
+        <form class="form plan-options" on:submit=prevent_default(submit)>
             <Field label="Lifetime in days" name="lifetime_days" value=days error=task.field_error("lifetime_days") placeholder="365" hint="Automatic renewals, CA rotations and address changes keep this lifetime."/>
             <div class="form-actions"><Button label="Update the plan" submit=true busy=task.busy/></div>
         </form>
@@ -85,7 +85,7 @@ fn reboot_options_form(task: RequestTask, request: PlanRequest, plan: RwSignal<O
             .then(|| view! { <CheckBox label=risk.label() name=risk.name() value=accepted/> }.boxed())
     };
     view! {
-        <form class="form" on:submit=prevent_default(submit)>
+        <form class="form plan-options" on:submit=prevent_default(submit)>
             <Field label="Minutes to wait for a host" name="wait_minutes" value=minutes error=task.field_error("wait_minutes") placeholder="30"/>
             {move || risks.into_iter().filter_map(choice).collect_view()}
             <div class="form-actions"><Button label="Update the plan" submit=true busy=task.busy/></div>

@@ -193,7 +193,10 @@ impl Operations {
         let choices = available_actions(&progress, &skippable, plan.point_of_no_return)
             .into_iter()
             .filter(|&choice| {
-                permit.actor().rights.allows(required_permission(choice), &scope_of(row.cluster.as_ref()))
+                permit
+                    .actor()
+                    .rights
+                    .allows(required_permission(choice, &row, permit.actor()), &scope_of(row.cluster.as_ref()))
             })
             .collect();
         let approval = self.store.approval_of_operation(id).await?;
@@ -222,7 +225,11 @@ impl Operations {
         id: &OperationId,
         choice: OperationAction,
     ) -> Result<OperationSummary, CoreError> {
-        let row = match required_permission(choice) {
+        let permission = match self.store.operation(id).await? {
+            Some(row) => required_permission(choice, &row, actor),
+            None => permission_for(choice),
+        };
+        let row = match permission {
             quorate_domain::Action::ControlOperations => {
                 self.load_permitted_operation(
                     &self.auth.permit_operation::<act::ControlOperations>(actor, id).await?,
@@ -238,7 +245,9 @@ impl Operations {
                 .await?
             }
         };
-        if matches!(choice, OperationAction::Undo | OperationAction::Proceed) {
+        if matches!(choice, OperationAction::Undo | OperationAction::Proceed)
+            && permission == quorate_domain::Action::OverrideOperations
+        {
             self.auth.check_dangerous_action(actor, &row.title).await?;
         }
         if let Some(cluster) = row
@@ -306,9 +315,19 @@ fn parse_stored_plan(json: &str) -> Result<PlanView, CoreError> {
     serde_json::from_str(json).map_err(|e| CoreError::internal_with_source("cannot read a stored plan", e))
 }
 
+/// An operator who has locked a host can also end its maintenance.
+fn required_permission(choice: OperationAction, row: &OperationRow, actor: &Actor) -> quorate_domain::Action {
+    let owns_lock = row.kind == OperationKind::MaintainHost.name() && row.actor == actor.label();
+    if owns_lock && choice == OperationAction::Proceed {
+        quorate_domain::Action::ControlOperations
+    } else {
+        permission_for(choice)
+    }
+}
+
 /// Returns the permission that an action needs. Cancel and retry stay within the plan that an admin accepted; the other
 /// actions deviate from it.
-fn required_permission(choice: OperationAction) -> quorate_domain::Action {
+fn permission_for(choice: OperationAction) -> quorate_domain::Action {
     match choice {
         OperationAction::Cancel | OperationAction::Retry => quorate_domain::Action::ControlOperations,
         OperationAction::Proceed | OperationAction::Skip | OperationAction::Undo | OperationAction::FinishManually => {

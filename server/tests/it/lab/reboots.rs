@@ -134,6 +134,10 @@ async fn lock_has_one_owner_and_repeats_its_checks() {
     tokio::join!(cluster.host_call(&other, 0, "begin --wait", next), cluster.host_call(&job, 0, "end", leader));
     assert_contains_all(&cluster.host_call(&job, 0, "end", leader).await, &["is not locked"]);
     assert_contains_all(&cluster.host_call(&cluster.admin_ctl(), 0, "end", next).await, &["released"]);
+
+    cluster.host_call(&job, 0, "begin", next).await;
+    other.run(3, "operation continue demo --yes").await;
+    job.run(0, "operation continue demo --yes").await;
 }
 
 /// The first code block of this language in the guide.

@@ -103,7 +103,9 @@ impl Drawing {
 }
 
 fn member_status(view: &ClusterView, member: &MemberView) -> (Tone, &'static str) {
-    if member.is_working_unreachable() {
+    if member.verdict.maintenance.is_some() {
+        (Tone::Quiet, "Maintenance")
+    } else if member.is_working_unreachable() {
         (Tone::Risk, "Working")
     } else if member.poll_failed() {
         (Tone::Bad, "Unreachable")
