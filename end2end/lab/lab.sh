@@ -35,13 +35,14 @@ usage: lab.sh COMMAND                      (I, J: host numbers 1..$MAX; host I i
   partition I [J..]  drop packets between host I and hosts J (default: all others); this machine still reaches I
   unplug I           disconnect host I from the network
   slow I MS [LOSS%]  add MS milliseconds of latency in each direction, and optional packet loss
+  narrow I KBIT      limit the traffic to host I to KBIT kbit/s
   slowdisk I IOPS    limit write operations per second (0: no limit)
   volatile I         give host I a disk of its own, on which 'kill' loses unsynced data, and reboot the host
   filldisk I         leave no free space on a volatile disk
   ports I N          also accept SSH logins on N ports starting at 3001, to simulate N hosts
   install I PKG..    install Debian packages on host I; the first use downloads and caches them
   layer NAME [I..]   build the layer kubernetes, docker or podman (once), and reboot hosts I with it below their disks
-  heal I             undo partition, unplug, slow and filldisk for host I
+  heal I             undo partition, unplug, slow, narrow and filldisk for host I
   forwarding I       allow SSH forwarding, as a jump host needs
   debian13 I..       like wipe, but with Debian 13
   env                print the addresses, key, user names and mirror URL as shell variables
@@ -142,6 +143,7 @@ case $cmd in
     unlock; for i in "$@"; do wait_ssh "$i"; done ;;
   unplug) nums "${1:-}"; ip link set "v$1" down ;;
   slow) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a delay in milliseconds"; slow "$1" "$2" "${3:-0}" 9>&- ;;
+  narrow) nums "${1:-}"; tc qdisc replace dev "v$1" root tbf rate "${2:?expected kbit/s}kbit" burst 32k latency 100ms ;;
   slowdisk) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a number of writes per second"; slowdisk "$1" "$2" ;;
   volatile) nums "${1:-}"; volatile_disk "$1"; boot "$1" 9>&-; unlock; wait_ssh "$1" ;;
   filldisk) nums "${1:-}"; filldisk "$1" ;;

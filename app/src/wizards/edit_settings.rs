@@ -101,9 +101,7 @@ impl SettingsForm {
     fn fill(self, members: &[MemberConfig], version: Version) {
         let shared = |name: &str| {
             let readable = members.iter().filter(|member| !member.settings.is_empty());
-            let mut values = readable.map(|member| {
-                member.settings.get(name).map(|set| &*set.value).or(settings::default_value(name, version))
-            });
+            let mut values = readable.map(|member| member.value_or_default(name, Some(version)));
             let first = values.next()??;
             values.all(|value| value == Some(first)).then(|| first.to_owned())
         };

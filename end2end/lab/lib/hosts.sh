@@ -64,6 +64,7 @@ heal() {
   local j
   for j in $(all_hosts); do [[ $1 = "$j" ]] || { wrong_neighbour del "$1" "$j"; wrong_neighbour del "$j" "$1"; }; done
   unslow "$1"
+  tc qdisc del dev "v$1" root 2>/dev/null || true
   [[ ! -e $HOSTS/$1/filler ]] || : >"$HOSTS/$1/filler"
 }
 

@@ -47,8 +47,7 @@ impl PeerPolicy {
 
         let is_forwarded = ["x-forwarded-for", "forwarded", "x-real-ip"].iter().any(|name| headers.contains_key(*name));
         // With only `proxy_pass`, nginx adds no header and sends the console's own address as `Host`.
-        let is_plain_nginx = self.trusts(address) && request.version() == http::Version::HTTP_10;
-        address.is_loopback() && host.is_some_and(is_loopback_name) && !is_forwarded && !is_plain_nginx
+        address.is_loopback() && host.is_some_and(is_loopback_name) && !is_forwarded && !self.trusts(address)
     }
 
     /// Returns the client's address: the last forwarded address that is not itself a trusted proxy.

@@ -18,6 +18,7 @@ mod containers_fixture;
 mod crash;
 mod ctl;
 mod ctl_changes;
+mod distance;
 mod dnf;
 mod download_failures;
 mod downloads;

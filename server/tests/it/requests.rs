@@ -151,13 +151,18 @@ async fn health_endpoints_need_no_login_but_metrics_requests_through_a_proxy_nee
         assert_eq!((response.status(), response.text().await.expect("text").as_str()), (StatusCode::OK, "ok\n"));
     }
     let metrics = || client.get(app.url("/metrics"));
-    let local = metrics().send().await.expect("metrics");
+    let without_proxy = App::start().await;
+    client.get(without_proxy.url("/healthz")).send().await.expect("a request to count");
+    let local = client.get(without_proxy.url("/metrics")).send().await.expect("metrics");
     assert_eq!(local.status(), StatusCode::OK);
     assert!(local.text().await.expect("text").contains("quorate_http_requests_total"));
     let proxied = || metrics().header("x-forwarded-for", "192.0.2.7");
-    for request in
-        [proxied(), metrics().header("host", "quorate.example.net"), metrics().version(http::Version::HTTP_10)]
-    {
+    for request in [
+        metrics(),
+        proxied(),
+        metrics().header("host", "quorate.example.net"),
+        metrics().version(http::Version::HTTP_10),
+    ] {
         assert_eq!(request.send().await.expect("metrics").status(), StatusCode::UNAUTHORIZED);
     }
     let token = app.token(Role::Viewer, false).await;

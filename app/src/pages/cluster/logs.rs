@@ -74,7 +74,7 @@ impl LogBuffer {
                 LogEntry { member: member.clone(), host: journal.host.clone(), line, sequence: self.received_count },
             );
         }
-        self.lines.truncate(MAX_BUFFERED_LINES);
+        truncate_fairly(&mut self.lines, MAX_BUFFERED_LINES, |entry| &entry.member);
     }
 
     fn mark_reconnected(&mut self) {
@@ -123,8 +123,25 @@ fn group_repeats(entries: &[LogEntry], is_grouped: bool) -> Vec<LogGroup> {
             }
         }
     }
-    groups.truncate(MAX_VISIBLE_LINES);
+    truncate_fairly(&mut groups, MAX_VISIBLE_LINES, |group| &group.first.member);
     groups
+}
+
+/// Drops the last items of the members that have more than an equal share. A member with a fast clock would otherwise
+/// displace all others.
+fn truncate_fairly<T>(items: &mut Vec<T>, limit: usize, member: fn(&T) -> &Arc<str>) {
+    let mut counts = BTreeMap::<Arc<str>, usize>::new();
+    items.iter().for_each(|item| *counts.entry(member(item).clone()).or_default() += 1);
+
+    let share = limit / counts.len().max(1);
+    for index in (0..items.len()).rev() {
+        if let Some(count) =
+            counts.get_mut(member(&items[index])).filter(|count| **count > share && items.len() > limit)
+        {
+            *count -= 1;
+            items.remove(index);
+        }
+    }
 }
 
 /// Removes ports, times and sizes, but keeps IPv4 addresses.
@@ -355,6 +372,7 @@ mod tests {
             (MAX_BUFFERED_LINES, 3999),
             "the oldest lines are dropped"
         );
+        assert!(timestamps(&buffer).ends_with(&[40, 30, 30, 20, 10]), "every member keeps its share");
     }
 
     #[test]

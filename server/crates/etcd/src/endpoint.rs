@@ -18,6 +18,8 @@ use tonic::transport::{Channel, Endpoint, Uri};
 
 /// The timeout of one connection attempt. Calls with a shorter deadline end sooner.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A tunnel may first have to log in to a distant host.
+const TUNNEL_CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The keep-alive interval while a request is pending. etcd rejects clients that ping more often than every 5 s.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -86,7 +88,11 @@ impl MemberEndpoint {
         };
         Ok(Endpoint::from(plain)
             .origin(uri)
-            .connect_timeout(CONNECT_TIMEOUT)
+            .connect_timeout(if self.via == EndpointTransport::Direct {
+                CONNECT_TIMEOUT
+            } else {
+                TUNNEL_CONNECT_TIMEOUT
+            })
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT))
     }

@@ -19,6 +19,7 @@ use futures::future::join_all;
 use probe::RepairFacts;
 use quorate_domain::clusters::listeners::metrics_listener;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView, config};
+use quorate_domain::etcd::settings::default_compaction_mode;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::monitoring::diagnosis::{
@@ -224,7 +225,8 @@ impl Planner {
             .ok()
             .map(|next| &next.settings));
         let metrics_listener = settings.and_then(metrics_listener).map(str::to_owned);
-        let tuning = settings.map(Tuning::of);
+        let is_yaml = inspection.next.as_ref().is_ok_and(|next| next.is_yaml);
+        let tuning = settings.map(|settings| Tuning::of(settings, default_compaction_mode(is_yaml, cluster.version)));
 
         let input = MemberInput {
             inspection,
@@ -240,7 +242,15 @@ impl Planner {
         };
         let (causes, input) = (input.causes(), Some(Box::new(input)));
         result(
-            MemberDiagnosis { running, causes, input, metrics_listener, tuning, ..MemberDiagnosis::default() },
+            MemberDiagnosis {
+                running,
+                causes,
+                input,
+                metrics_listener,
+                tuning,
+                clock_offset_millis: host.facts.clock_offset_millis,
+                ..MemberDiagnosis::default()
+            },
             Some(host),
         )
     }

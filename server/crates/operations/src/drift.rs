@@ -215,7 +215,10 @@ fn visible_settings(config: &MemberConfig) -> BTreeMap<String, ConfiguredSetting
     let known = config.settings().iter().filter(|(name, _)| quorate_domain::etcd::settings::find(name).is_some());
     let settings = known.map(|(name, value)| {
         let file = files.get(name).unwrap_or(&config.main_file().path).clone();
-        (name.clone(), ConfiguredSetting { value: redact_setting(name, value), file })
+        (
+            name.clone(),
+            ConfiguredSetting { value: redact_setting(name, value), file, in_yaml: config.yaml_paths().is_some() },
+        )
     });
     settings.collect()
 }

@@ -12,7 +12,7 @@ use crate::{durability, render, shell};
 use futures::future::BoxFuture;
 use quorate_domain::operations::StepProgress;
 use quorate_domain::{ClusterId, OperationId};
-use quorate_remote::{Command, FileDestination, Host, PutFile, releases};
+use quorate_remote::{Command, Host, PutFile, releases};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -31,6 +31,7 @@ mod pki_calls;
 mod served_certificate;
 mod snapshot_calls;
 mod space_calls;
+mod transfers;
 mod version_calls;
 
 /// Receives each output line: host name, text, and optional progress.
@@ -103,9 +104,6 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Only waits with a timeout above this number of seconds check for cancellation.
 const MAX_UNCANCELLABLE_WAIT_SECONDS: u32 = 300;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// The timeout for an archive upload; long enough for 25 MB over a slow link.
-const ARCHIVE_UPLOAD_TIMEOUT: Duration = Duration::from_secs(900);
-
 pub fn retry_delay(attempt: u32) -> Duration {
     Duration::from_millis(500 << attempt)
 }
@@ -207,8 +205,7 @@ impl StepExecutor {
                 Ok(())
             }
             Effect::PushArchive { version, arch, sha256, base_url, path } => {
-                let (name, host) = self.connect_host(location).await?;
-                let host_error = |source| OperationError::Host { host: name.clone(), source };
+                let host_error = |source| OperationError::Host { host: location.name().to_owned(), source };
                 let cache = self.planner.environment.release_cache_dir();
                 let release = releases::fetch_release(base_url, *version, *arch, &cache, &mut |_| {})
                     .await
@@ -220,10 +217,7 @@ impl StepExecutor {
                     );
                     return Err(OperationError::Verify(message));
                 }
-                let destination = FileDestination { path, owner: "root", group: "root", mode: 0o600 };
-                host.push_file(&release.path, &destination, ARCHIVE_UPLOAD_TIMEOUT, &mut |_| {})
-                    .await
-                    .map_err(host_error)?;
+                self.upload(location, &release.path, path).await?;
                 self.print(location, format!("uploaded {}.tar.gz to {path}", version.archive_stem(*arch)));
                 Ok(())
             }

@@ -94,7 +94,15 @@ impl Planner {
         };
         let endpoint = MemberEndpoint { url, via, access };
         let client = MemberClient::connect(&endpoint)?;
-        if member.container.is_some() {
+
+        // For a nearby host, this would only delay the result when the host has just died.
+        let is_distant = match &member.host {
+            Some(id) if endpoint.via != quorate_etcd::EndpointTransport::Direct => {
+                Box::pin(self.connect(id, &member.name)).await?.is_distant()
+            }
+            _ => false,
+        };
+        if member.container.is_some() || is_distant {
             client.open_tunnel().await;
         }
         Ok(client)

@@ -4,6 +4,8 @@
 //! afterwards. Root installs the file with a sync and an atomic rename, so a reader sees either the old or the new
 //! file. `upload_as_login_user` is the exception: the caller provides the directory and cleans it up.
 
+mod transfer;
+
 use crate::command::Command;
 use crate::error::RemoteError;
 use crate::host::Host;
@@ -91,18 +93,20 @@ impl Host {
         &self,
         local: &Path,
         to: &FileDestination<'_>,
-        deadline: Duration,
+        stall_timeout: Duration,
         on_progress: &mut (dyn FnMut(u64) + Send),
     ) -> Result<(), RemoteError> {
         let (from, staged) = (open(local).await?, StagingDir::new().file());
         let work = async {
-            let stage = Command::script(STAGE_SCRIPT, &[&staged]).deadline(deadline);
-            let (output, bytes) = self.run_with_stream(&stage, from, on_progress).await?;
+            let (output, bytes) =
+                self.send(Command::script(STAGE_SCRIPT, &[&staged]), from, stall_timeout, on_progress).await?;
             self.expect_success(output, "cat", &staged)?;
+            // This copy is local, and even a slow disk writes 1 MiB/s.
+            let deadline = FILE_DEADLINE + Duration::from_secs(bytes >> 20);
             let installed = self.run(install_command(&staged, to, bytes).deadline(deadline)).await?;
             self.expect_success(installed, "install", to.path).map(|_| ())
         };
-        let pushed = self.with_timeout(deadline, to.path, work).await;
+        let pushed = work.await;
         // Clean up after a timeout or lost connection too: each retry uses a new name, and a few databases would fill
         // the disk.
         self.remove_staging_dir(&staged).await;
@@ -119,10 +123,14 @@ impl Host {
 
     /// Uploads a local file as the login user to `path`, which must not exist. Returns the number of bytes sent. A
     /// partial file is left in place on failure.
-    pub async fn upload_as_login_user(&self, local: &Path, path: &str, deadline: Duration) -> Result<u64, RemoteError> {
-        let (from, upload) = (open(local).await?, Command::script(UPLOAD_SCRIPT, &[path]).deadline(deadline));
-        let (output, bytes) =
-            self.with_timeout(deadline, path, self.run_with_stream(&upload, from, &mut |_| {})).await?;
+    pub async fn upload_as_login_user(
+        &self,
+        local: &Path,
+        path: &str,
+        stall_timeout: Duration,
+    ) -> Result<u64, RemoteError> {
+        let upload = Command::script(UPLOAD_SCRIPT, &[path]);
+        let (output, bytes) = self.send(upload, open(local).await?, stall_timeout, &mut |_| {}).await?;
         self.expect_success(output, "cat", path).map(|_| bytes)
     }
 

@@ -30,6 +30,9 @@ use tokio::time::{Instant, timeout};
 use zeroize::Zeroizing;
 
 const MAX_SESSIONS: usize = 8;
+
+/// A login takes about ten round trips.
+const DISTANT_LOGIN_TIME: Duration = Duration::from_millis(1500);
 /// How much longer than its deadline a command may wait for a free session.
 const SESSION_ALLOWANCE: Duration = Duration::from_secs(60);
 
@@ -47,6 +50,7 @@ pub struct Host {
     /// Set once sudo has refused a command because of `requiretty`.
     sudo_needs_terminal: AtomicBool,
     sudo_rejected_password: AtomicBool,
+    is_distant: AtomicBool,
     pub(crate) tunnels: Tunnels,
     pub(crate) root_shells: RootShells,
 }
@@ -73,6 +77,7 @@ impl Host {
             refusals: Mutex::default(),
             session_permits,
             session_refused_at: watch::Sender::default(),
+            is_distant: AtomicBool::new(false),
             sudo_needs_terminal,
             sudo_rejected_password,
             tunnels,
@@ -169,10 +174,16 @@ impl Host {
         }
     }
 
+    pub fn is_distant(&self) -> bool {
+        self.is_distant.load(Ordering::Relaxed)
+    }
+
     /// Logs in. A `HostKeyChanged` error includes the keys that the host offers now.
     pub(crate) async fn open(&self) -> Result<Connection, RemoteError> {
         self.refusals.lock().await.check(Instant::now())?;
+        let started = Instant::now();
         let opened = self.log_in().await;
+        self.is_distant.store(started.elapsed() >= DISTANT_LOGIN_TIME, Ordering::Relaxed);
         self.refusals.lock().await.record(opened.as_ref().err(), Instant::now());
         opened
     }

@@ -38,8 +38,8 @@ pub struct JournalEntry {
 
 /// Runs a command and truncates its output on the host, because journalctl cannot limit the output after a cursor.
 /// Exits with the command's status, unless truncation killed it with SIGPIPE.
-const TRUNCATE_SCRIPT: &str = r#"most=$1; shift; exec 3>&1
-status=$({ { "$@"; echo $? >&4; } | head -c "$most" >&3; } 4>&1)
+const TRUNCATE_SCRIPT: &str = r#"most=$1 lines=$2; shift 2; exec 3>&1
+status=$({ { "$@"; echo $? >&4; } | head -n "$lines" | head -c "$most" >&3; } 4>&1)
 [ "$status" = 0 ] || [ "$status" = 141 ] || exit "$status""#;
 
 #[quorate_macros::boxed_futures]
@@ -50,18 +50,31 @@ impl Host {
     /// An invalid cursor fails with `CommandFailed`. If the cursor's entry was rotated out, the read starts at the next
     /// available entry.
     pub async fn journal(&self, unit: &str, from: &JournalStart) -> Result<Vec<JournalEntry>, RemoteError> {
+        // Before systemd 245, `--reverse` with `--lines` starts at the oldest of those lines. One entry is one line.
+        let max_lines = match from {
+            JournalStart::Last(lines) | JournalStart::Matching { lines, .. } => lines.to_string(),
+            JournalStart::After(_) => u32::MAX.to_string(),
+        };
         let max_bytes = MAX_BYTES_PER_READ.to_string();
-        let command =
-            Command::new(["/bin/sh", "-c", TRUNCATE_SCRIPT, "journal", &max_bytes, "journalctl", "--unit", unit]);
+        let command = Command::new([
+            "/bin/sh",
+            "-c",
+            TRUNCATE_SCRIPT,
+            "journal",
+            &max_bytes,
+            &max_lines,
+            "journalctl",
+            "--unit",
+            unit,
+        ]);
         // Without `--all`, fields over 4 KiB are omitted, and panic messages are longer than that.
         let command =
             command.args(["--output", "json", "--all", "--no-pager", "--quiet", "--output-fields", JOURNAL_FIELDS]);
         let command = match from {
-            JournalStart::Last(lines) => command.args(["--reverse", "--lines"]).arg(lines.to_string()),
+            JournalStart::Last(_) => command.arg("--reverse"),
             JournalStart::After(cursor) => command.arg(format!("--after-cursor={cursor}")),
-            JournalStart::Matching { pattern, seconds, lines } => {
-                let limits = [format!("--since=-{seconds}s"), format!("--lines={lines}")];
-                command.args(["--reverse", "--case-sensitive", "--grep", pattern]).args(limits)
+            JournalStart::Matching { pattern, seconds, .. } => {
+                command.args(["--reverse", "--case-sensitive", "--grep", pattern]).arg(format!("--since=-{seconds}s"))
             }
         };
 

@@ -177,6 +177,8 @@ async fn soak_commands_in_other_forms_are_edited() {
 async fn soak_quadlet_file_is_edited_without_an_override() {
     let mut test = Layouts::new("podman").await;
     let start = "mkdir /srv/etcd; install -Dt /etc/containers/systemd /opt/layouts/etcd.container
+        echo IP=0.0.0.0 >/etc/etcd.env
+        sed -i 's,0.0.0.0,${IP},; /^Restart=/a EnvironmentFile=/etc/etcd.env' /etc/containers/systemd/etcd.container
         systemctl daemon-reload; systemctl start etcd";
     test.start(start, "podman exec quadlet etcdctl --endpoints=127.0.0.1:2379").await;
     test.adopt_from_host("quadlet", 1).await;

@@ -5,6 +5,7 @@ mod culprits;
 mod dead_ends;
 mod divergence;
 mod next_start;
+mod other_systems;
 mod silence;
 
 use super::cluster::LabCluster;

@@ -28,8 +28,7 @@ pub(super) fn table(members: &[MemberConfig], version: Option<Version>) -> AnyVi
     let others: BTreeSet<_> =
         names.filter(|name| !ALWAYS_SHOWN.contains(name)).map(|name| (is_member_specific(name), name)).collect();
     let names = ALWAYS_SHOWN.into_iter().chain(others.into_iter().map(|(_, name)| name));
-    let rows =
-        names.map(|name| row(name, &members, version.and_then(|version| default_value(name, version)))).collect_view();
+    let rows = names.map(|name| row(name, &members, version)).collect_view();
 
     let titles =
         ["Setting"].into_iter().chain(members.iter().map(|member| member.name.as_str())).chain(["Default", "Set in"]);
@@ -48,9 +47,9 @@ pub(super) fn table(members: &[MemberConfig], version: Option<Version>) -> AnyVi
     .boxed()
 }
 
-fn row(name: &str, members: &[&MemberConfig], default: Option<&str>) -> AnyView {
-    let values: Vec<Option<&str>> =
-        members.iter().map(|member| member.settings.get(name).map(|setting| &*setting.value).or(default)).collect();
+fn row(name: &str, members: &[&MemberConfig], version: Option<Version>) -> AnyView {
+    let default = version.and_then(|version| default_value(name, version));
+    let values: Vec<Option<&str>> = members.iter().map(|member| member.value_or_default(name, version)).collect();
     let cells = members.iter().zip(&values).map(|(member, value)| {
         let differs =
             !is_member_specific(name) && 2 * values.iter().filter(|other| *other == value).count() <= values.len();

@@ -10,6 +10,7 @@ use futures::future::{BoxFuture, Shared};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_etcd::{Consistency, EtcdError, LOGIN_TIMEOUT, MemberClient, MemberEndpoint, MemberList, StatusReply};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -22,12 +23,21 @@ pub(super) struct MemberLink {
     endpoints: Arc<dyn EndpointResolver>,
     connection: Mutex<Option<SharedConnectFuture>>,
     last_probe: Mutex<Instant>,
+    /// Whether the last request over TLS timed out.
+    tls_timed_out: AtomicBool,
 }
 
 #[quorate_macros::boxed_futures]
 impl MemberLink {
     pub fn new(address: MemberAddress, record: Arc<ClusterRecord>, endpoints: Arc<dyn EndpointResolver>) -> Self {
-        Self { address, record, endpoints, connection: Mutex::default(), last_probe: Mutex::new(Instant::now()) }
+        Self {
+            address,
+            record,
+            endpoints,
+            connection: Mutex::default(),
+            last_probe: Mutex::new(Instant::now()),
+            tls_timed_out: AtomicBool::new(false),
+        }
     }
 
     /// Returns the member's status. `deadline` covers connecting and the request, but not a slow login.
@@ -41,6 +51,8 @@ impl MemberLink {
         listener: Option<String>,
         probe_interval: Duration,
     ) -> Result<StatusReply, String> {
+        // A distant member needs time for the handshakes too. It already shows as unreachable, so no alert is later.
+        let deadline = if self.tls_timed_out.load(Ordering::Relaxed) { deadline * 3 } else { deadline };
         self.request(deadline, async |client| {
             let from_listener = Box::pin(self.listener_metrics(id, listener, deadline));
             let result = client.status_or_metrics(deadline, from_listener).await;
@@ -116,7 +128,9 @@ impl MemberLink {
             // The client ends each request at its deadline, and waits longer only for a slow password check.
             until += LOGIN_TIMEOUT;
         }
+        let uses_tls = client.endpoint().url.starts_with("https:");
         let result = timeout_at(until, call(client)).await.unwrap_or(Err(EtcdError::Deadline { deadline }));
+        self.tls_timed_out.store(uses_tls && matches!(result, Err(EtcdError::Deadline { .. })), Ordering::Relaxed);
         if result.as_ref().is_err_and(EtcdError::is_unresponsive) {
             self.reset(&connection);
         }

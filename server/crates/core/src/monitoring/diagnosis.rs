@@ -104,7 +104,8 @@ impl Diagnoses {
             return;
         }
         let retry_delay = (entry.retry_delay * 2).clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
-        let has_fault = diagnosis.members.iter().any(|member| member.blockers().next().is_some());
+        let has_fault =
+            diagnosis.members.iter().any(|member| member.blockers().next().is_some() || member.has_wrong_clock());
         let should_repeat = !symptoms.unhealthy_members.is_empty() || has_fault || diagnosis.console.is_some();
         *entry = DiagnosisEntry {
             symptoms,

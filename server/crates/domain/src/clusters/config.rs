@@ -3,6 +3,7 @@
 //! Member-specific settings (name, URLs, peers) are compared with the cluster's confirmed membership. Shared settings
 //! are compared with the value that a majority of members has, so adopted clusters are evaluated in the same way.
 
+use crate::etcd::settings::{default_compaction_mode, default_value};
 use crate::etcd::version::Version;
 use crate::ids::{HostId, MemberId};
 use crate::operations::plan::DiffLine;
@@ -82,6 +83,23 @@ pub struct ConfiguredSetting {
     pub value: String,
     /// The path of the file that sets it.
     pub file: String,
+    /// Whether that file is etcd's YAML file, which has other defaults than the flags.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_yaml: bool,
+}
+
+impl MemberConfig {
+    /// The value that the member's next start uses.
+    pub fn value_or_default(&self, name: &str, version: Option<Version>) -> Option<&str> {
+        let is_yaml = self.settings.values().any(|setting| setting.in_yaml);
+        match (self.settings.get(name), name) {
+            (Some(setting), _) => Some(&setting.value),
+            (None, "auto-compaction-mode") => {
+                Some(default_compaction_mode(is_yaml, version?)).filter(|mode| !mode.is_empty())
+            }
+            (None, _) => default_value(name, version?),
+        }
+    }
 }
 
 /// The differences between a member's files and its running process.

@@ -6,7 +6,7 @@ mod table;
 mod translate;
 mod value;
 
-pub use defaults::default_value;
+pub use defaults::{default_compaction_mode, default_value};
 pub use translate::{Translation, translate};
 pub use value::{Value, is_true};
 

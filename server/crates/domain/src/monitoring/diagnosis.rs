@@ -172,6 +172,9 @@ pub struct MemberDiagnosis {
     pub host_unreachable: bool,
     /// Whether etcd is running on the host.
     pub running: bool,
+    /// By how much the host's clock is at least ahead of the console's; negative if it is behind.
+    #[serde(default)]
+    pub clock_offset_millis: i64,
     /// The causes, worst first.
     pub causes: Vec<Cause>,
     /// The listen URL that serves the member's metrics, if its client URL does not.
@@ -192,8 +195,9 @@ pub struct Tuning {
 }
 
 impl Tuning {
-    pub fn of(settings: &Settings) -> Self {
-        let retention = settings.get("auto-compaction-retention");
+    pub fn of(settings: &Settings, default_compaction_mode: &str) -> Self {
+        let mode = settings.get("auto-compaction-mode").map_or(default_compaction_mode, String::as_str);
+        let retention = settings.get("auto-compaction-retention").filter(|_| !mode.is_empty());
         Self {
             compacts: retention.is_some_and(|value| value.contains(|digit| matches!(digit, '1'..='9'))),
             election_millis: settings.get("election-timeout").and_then(|value| value.parse().ok()).unwrap_or(1000),
@@ -204,6 +208,11 @@ impl Tuning {
 impl MemberDiagnosis {
     pub fn has(&self, kind: CauseKind) -> bool {
         self.causes.iter().any(|cause| cause.kind == kind)
+    }
+
+    /// etcd itself warns about an offset above one second.
+    pub fn has_wrong_clock(&self) -> bool {
+        self.clock_offset_millis.unsigned_abs() > 1000
     }
 
     /// The causes that prevent the member from starting with its current identity.

@@ -8,7 +8,7 @@ use std::ops::Range;
 const KNOWN_WORDS: &str = "CMD CMD-SHELL bash chmod chown docker endpoint env etcd etcd:etcd etcdctl exec health ionice \
     kill mkdir nice podman pull rm run sh sleep stop taskset";
 /// Options of Docker, Podman and etcdctl whose values are harmless.
-const PUBLIC_OPTIONS: &str = "-v --cacert --cgroups --cidfile --endpoints --env-file --net --network --restart \
+const PUBLIC_OPTIONS: &str = "--cacert --cgroups --cidfile --endpoints --env-file --net --network --restart \
     --sdnotify --volume";
 const SYSTEM_DIRECTORIES: &str = "bin data etc home lib mnt opt run sbin srv usr var";
 const PUNCTUATION: &str = "[]{},:|>&;-+";
@@ -21,6 +21,8 @@ pub(super) enum Next {
     Public,
     /// Public, as is each further word that follows a comma.
     PublicList,
+    /// Public if it is a mount. Other programs than Docker use `-v` for other things.
+    Volume,
     Private,
 }
 
@@ -76,6 +78,7 @@ fn visible_length(word: &str, after: &str, next: &mut Next) -> usize {
 
     match std::mem::take(next) {
         Next::Private if !word.starts_with("--") => return all_if(is_reference(word)),
+        Next::Volume if is_volume(word) => return word.len(),
         expected @ (Next::Public | Next::PublicList) if !is_option => {
             if expected == Next::PublicList && (word.ends_with(',') || after_quotes.starts_with(',')) {
                 *next = expected;
@@ -115,12 +118,19 @@ fn visible_length(word: &str, after: &str, next: &mut Next) -> usize {
         _ => {
             if is_secret {
                 *next = Next::Private;
+            } else if word == "-v" {
+                *next = Next::Volume;
             } else if is_public {
                 *next = Next::Public;
             }
             all_if(is_flag || is_public)
         }
     }
+}
+
+fn is_volume(word: &str) -> bool {
+    let has_target = word.contains(":/") || word.contains(":$");
+    has_target && !word.contains("://") && !word.contains('=') && has_no_credentials(word)
 }
 
 fn is_public_value(name: &str, is_public: bool, is_secret: bool, value: &str) -> bool {
@@ -155,4 +165,15 @@ pub(super) fn is_harmless(word: &str) -> bool {
 
 fn is_reference(word: &str) -> bool {
     word.strip_prefix('$').is_some_and(|name| is_variable(name.trim_matches(['{', '}'])))
+}
+
+#[test]
+fn only_a_mount_is_shown_after_the_option_v() {
+    for (line, is_hidden) in [
+        ("/usr/bin/curl -v https://hooks.example.net/s3cret", true),
+        ("/usr/bin/psql -v pw=s3cret", true),
+        ("docker run -v etcd-data:/etcd-data:Z -v ${DATA}:${DATA}", false),
+    ] {
+        assert_eq!(!private_ranges(line, 0, &mut Next::default()).is_empty(), is_hidden, "{line}");
+    }
 }

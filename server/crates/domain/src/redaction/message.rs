@@ -148,8 +148,10 @@ fn private_value<'t>(before: &str, name: &str, after: &'t str) -> Option<&'t str
 
     let is_private = match after.chars().next()? {
         '=' => (is_secret || (is_variable(name) && !is_public_name(name))) && !is_address_list(word),
-        ' ' => is_secret && name.starts_with('-'),
+        ' ' => is_secret && name.starts_with('-') && !["and", "or", "must", "is"].contains(&word),
         '"' => is_secret && before.ends_with('"'),
+        // etcd logs a slow request as `name:value` fields.
+        ':' if is_secret && !after.starts_with(": ") && name.contains('_') => true,
         // In a sentence, a colon introduces the cause of an error.
         _ => name.to_lowercase().ends_with("password") && (name != "password" || !before.ends_with(' ')),
     };
@@ -202,6 +204,7 @@ mod tests {
             ("proxy https://ops:a/b@s3cret@proxy:3128/a@b failed", "@proxy:3128/a@b failed"),
             ("+ etcdctl --user root:s3cret --password 'a s3cret' get", " get"),
             ("env DSN=s3cret db.password=s3cret true: not found", "true: not found"),
+            (r#"{"request":"header:<ID:7 > authenticate:<name:root simple_token:s3cret>"}"#, "name:root"),
             ("discovery-password: a s3cret", "discovery-password"),
         ] {
             let visible = redact_message(text);
@@ -217,6 +220,7 @@ mod tests {
             r#"invalid value "8GB" for ETCD_QUOTA_BACKEND_BYTES: parse error"#,
             r#"conflicting environment variable "ETCD_NAME" is shadowed by corresponding command-line flag"#,
             "recognized and used environment variable ETCD_INITIAL_CLUSTER=NODE1=http://a:2380,NODE2=http://b:2380",
+            "both --discovery-token and --discovery-endpoints must be set",
             "compass: wrong sudo password: try again\nopen /etc/passwd: permission denied\n",
         ] {
             assert_eq!(redact_message(text), text);

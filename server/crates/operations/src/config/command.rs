@@ -73,7 +73,7 @@ fn is_etcd(name: &str) -> bool {
 }
 
 /// systemd splits a word that is `$NAME`, and substitutes `${NAME}` within a word. Other forms are left for a shell.
-fn expand_variables(word: &str, variables: &Variables) -> Vec<String> {
+pub(super) fn expand_variables(word: &str, variables: &Variables) -> Vec<String> {
     let value = |name: &str| variables.get(name).map_or("", String::as_str);
     if let Some(name) = word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
         return unit::words(value(name), 0).into_iter().map(|word| word.text).collect();

@@ -1,13 +1,16 @@
 //! Takes etcd's settings from a Quadlet `.container` file, so that they are edited there. An override of the generated
 //! unit would hide later edits of that file. The image and the mounts still come from the generated unit.
 
+use super::command::expand_variables;
 use super::container::ContainerDefinition;
 use super::resolve::{Context, ResolvedConfig};
 use super::{ConfigFile, text, unit};
+use std::collections::BTreeMap;
 
 pub(super) fn apply_source(
     name: &str,
     definition: &mut ContainerDefinition,
+    variables: &BTreeMap<String, String>,
     files: &[ConfigFile],
     context: &Context,
     resolved: &mut ResolvedConfig,
@@ -26,6 +29,8 @@ pub(super) fn apply_source(
     for file in files.iter().filter(|file| file.is_quadlet()) {
         for directive in unit::section_directives(&file.text, "[Container]") {
             let words = directive.words().into_iter().map(|word| unit::expand_specifiers(&word.text, name, context));
+            // Quadlet leaves variables to systemd.
+            let words = words.flat_map(|word| expand_variables(&word, variables));
             match directive.key.as_str() {
                 "Exec" => definition.command = words.collect(),
                 "Environment" if directive.value().is_empty() => environment.clear(),

@@ -156,7 +156,7 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     {
         let mut definition =
             container::parse_run_command((engine.as_str(), arguments), &variables, &files, &context, &resolved)?;
-        quadlet::apply_source(name, &mut definition, &files, &context, &mut resolved);
+        quadlet::apply_source(name, &mut definition, &variables, &files, &context, &mut resolved);
         return container::resolve(name, definition, files, context, resolved);
     }
     let invocation = command::parse(service.command.clone(), &variables).map_err(|reason| {

@@ -55,6 +55,7 @@ pub(crate) struct RepairFacts {
     /// The binaries that exist in etcd's directory.
     pub tools: Vec<String>,
     pub selinux: bool,
+    pub clock_offset_millis: i64,
     /// The process ID, if etcd is running.
     pub pid: Option<u32>,
     /// The process ID that the service manager reported when the inspection began.
@@ -71,6 +72,8 @@ pub(super) async fn read(
     down: bool,
     now: Timestamp,
 ) -> Result<(Option<MemberConfig>, RepairFacts, MemberInspection), CallError> {
+    let began = tokio::time::Instant::now();
+    let console_time = || now.plus_millis(began.elapsed().as_millis() as i64);
     let service = service::of(&member.layout);
     // Commands that run one after the other share the root shell.
     let config = MemberConfig::try_read_layout(host, &member.layout).await;
@@ -94,7 +97,9 @@ pub(super) async fn read(
             .filter(|config| uses_tls(config, "listen-client-urls") || uses_tls(config, "listen-peer-urls"))?;
         Some(TlsFiles::read(host, &config.outside_sandbox()).await)
     };
+    let sent = console_time();
     let output = host.run_ok(command(member, config.as_ref().ok(), &status)).await;
+    let received = console_time();
     let tls = read_tls.await;
     let probe_output = ProbeOutput::parse(&output?.text());
 
@@ -192,6 +197,7 @@ pub(super) async fn read(
         tools: probe_output.all("tool").map(str::to_owned).collect(),
         selinux: probe_output.has("selinux"),
         pid,
+        clock_offset_millis: probe_output.clock_offset_millis(sent, received),
         service_pid: status.pid,
         is_ready: status.ready,
         running: running.map(|((pid, process), config)| running_member(pid, process, config, &probe_output, changed)),
@@ -270,6 +276,7 @@ fn running_member(
 
     let unwritable_log = probe_output.has("unwritable_log");
     let differs = changed
+        || probe_output.has_clock_step()
         || unwritable_log
         || changes.contains(&None)
         || process.settings != *config.settings()
@@ -361,6 +368,11 @@ fn next_start_config(
         data_dir: settings::data_dir(config),
         inaccessible_data: inaccessible.map(|(owner, path)| to_owned_pair((path, owner))),
         unreadable_files,
+        denied_in_container: probe_output
+            .get("container_denied")
+            .split_once(' ')
+            .filter(|_| !sets_owner)
+            .map(to_owned_pair),
         mismatched_keys: probe_output
             .all("mismatch")
             .filter_map(|paths| paths.split_once('\n'))

@@ -42,6 +42,9 @@ if [ "$pid" != 0 ] && find_etcd "$pid"; then
   [ ! "$db" -ef "$data/member/snap/db" ] || say same_db yes
   # The start of a new process is the present on the clock of etcd's start. In an LXC guest, /proc/uptime is not.
   say starts "$(cat "/proc/$pid/stat" /proc/self/stat)"
+  # systemd creates this directory at boot, so its age and the age of PID 1 differ by the steps of the clock.
+  say boot_time "$(stat -c %Y /run/systemd/inaccessible)"
+  say boot_starts "$(cat /proc/1/stat /proc/self/stat)"
   sed -z '1d; s/^/argument=/' "/proc/$pid/cmdline"
   sed -zn '/^ETCD_/p' "/proc/$pid/environ"
 else
@@ -87,6 +90,28 @@ for path in "$data" "$data/member" "$data/member/snap" "$data/member/snap/db" "$
     break
   fi
 done
+
+# A bind mount keeps the host's owners. The test goes through an open descriptor, which skips the host's directories.
+status_field() { sed -n "s/^$1:[[:space:]]*//p" "/proc/$pid/status" | cut -f1; }
+container_needs() {
+  [ -f "$2" ] || [ -d "$2" ] || return 0
+  # shellcheck disable=SC2086 # A list of words.
+  $as_container test "$1" /proc/self/fd/7 7<"$2" || [ ! -e "$2" ] || say container_denied "$uid $2"
+}
+check_container_access() {
+  uid=$(status_field Uid) gid=$(status_field Gid)
+  as_container="setpriv --reuid=$uid --regid=$gid --groups=$(echo "$gid $(status_field Groups)" | xargs | tr ' ' ,)"
+  $as_container true || { say access_unknown yes && return; }
+
+  for path in "$data" "$data/member" "$data/member/snap" "$data/member/snap/db" "$wal" "$wal"/*.wal; do container_needs -w "$path"; done
+  while [ $# -gt 0 ]; do
+    case $1 in file | key) container_needs -r "$2" ;; log) container_needs -w "$2" ;; esac
+    shift 3
+  done
+}
+if [ "$sandbox" = container ] && [ "$pid" != 0 ] && [ "$data" != / ] && [ "$(status_field CapEff)" = 0000000000000000 ]; then
+  check_container_access "$@"
+fi 2>/dev/null
 
 path='' compared=''
 while [ $# -gt 0 ]; do

@@ -11,7 +11,7 @@ use crate::survivor::{self, DataDirState};
 use quorate_domain::backups::snapshots::{ContentSummary, SurvivingData};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::pluralize;
-use quorate_remote::{Command, FileDestination};
+use quorate_remote::Command;
 use sha2::{Digest, Sha256};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
@@ -49,11 +49,7 @@ impl StepExecutor {
             SnapshotWork::Fetch(snapshot) => self.fetch(snapshot).await.map(drop),
             SnapshotWork::Upload { snapshot, path } => {
                 let local = self.fetch(snapshot).await?;
-                let (name, host) = self.connect_host(location).await?;
-                let destination = FileDestination { path, owner: "root", group: "root", mode: 0o600 };
-                let deadline = super::seconds(transfer_timeout_seconds(snapshot.bytes.0));
-                let pushed = host.push_file(&local, &destination, deadline, &mut |_| {}).await;
-                pushed.map_err(|source| OperationError::Host { host: name, source })?;
+                self.upload(location, &local, path).await?;
                 self.print(location, format!("uploaded {} to {path}", snapshot.name));
                 Ok(())
             }
@@ -92,15 +88,12 @@ impl StepExecutor {
     ) -> Result<(), OperationError> {
         self.download(from, source, local, deadline).await?;
 
-        let (name, host) = self.connect_host(location).await?;
-        let destination = FileDestination { path, owner: "root", group: "root", mode: 0o600 };
-        let pushed = host.push_file(local, &destination, deadline, &mut |_| {}).await;
-        pushed.map_err(|source| OperationError::Host { host: name, source })?;
+        self.upload(location, local, path).await?;
         self.print(location, format!("copied {source} from {} to {path}", from.name()));
         Ok(())
     }
 
-    /// Copies a file to the console, and verifies it against the host's checksum.
+    /// Copies a file to the console, and verifies it against the host's checksum, whose calculation `deadline` limits.
     async fn download(
         &self,
         from: &LaneLocation,
@@ -108,7 +101,7 @@ impl StepExecutor {
         local: &Path,
         deadline: Duration,
     ) -> Result<(), OperationError> {
-        let (from_name, from) = self.connect_host(from).await?;
+        let (location, (from_name, from)) = (from, self.connect_host(from).await?);
         let source_error = |source| OperationError::Host { host: from_name.clone(), source };
         let checksum = from
             .run_ok(Command::new(["sha256sum", "--", source]).root().deadline(deadline))
@@ -119,18 +112,22 @@ impl StepExecutor {
         let size = from.run_ok(Command::new(["stat", "-c", "%s", "--", source]).root()).await.map_err(source_error)?;
         let scratch = self.planner.snapshots.snapshot_scratch_dir();
         let unreadable = |_| OperationError::Verify(format!("{from_name}: stat printed no size for {source}"));
-        ensure_free_space(&scratch, size.text().trim().parse().map_err(unreadable)?).map_err(local_error)?;
+        let size = size.text().trim().parse().map_err(unreadable)?;
+        ensure_free_space(&scratch, size).map_err(local_error)?;
+
+        let (mut report, mut received) = (self.transfer_reporter(location, "downloaded", size), 0);
         let mut file = std::io::BufWriter::new(std::fs::File::create(local).map_err(local_error)?);
         let (mut digest, mut write_error) = (Sha256::new(), None);
         let mut on_output = |bytes: &[u8]| {
+            received += bytes.len() as u64;
+            report(received);
             digest.update(bytes);
             if write_error.is_none() {
                 // Check again after each write: other processes and parallel copies share this disk.
                 write_error = file.write_all(bytes).and_then(|()| ensure_free_space(&scratch, 0)).err();
             }
         };
-        let read = Command::new(["cat", "--", source]).root().deadline(deadline);
-        from.run_streaming(read, &mut on_output).await.map_err(source_error)?;
+        from.pull_file(source, super::transfers::STALL_TIMEOUT, &mut on_output).await.map_err(source_error)?;
         if let Some(error) = write_error.or(file.flush().err()) {
             return Err(local_error(error));
         }

@@ -155,8 +155,7 @@ fn changes_for_member<'s>(
         after.remove(*name);
         after.extend(value.clone().map(|value| ((*name).to_owned(), value)));
     }
-    // Before 3.6, only the flag has a default compaction mode.
-    let default_mode = if file.role == FileRole::Yaml && version.minor < 6 { "" } else { "periodic" };
+    let default_mode = settings::default_compaction_mode(file.role == FileRole::Yaml, version);
     let sets_retention = changes.iter().any(|(name, _)| *name == "auto-compaction-retention");
     settings::check_setting_conflicts(&after)
         .and_then(|()| settings::check_auto_compaction_change(config.settings(), &after, default_mode, sets_retention))

@@ -38,12 +38,12 @@ const SETTINGS: [(&str, &str); 22] = [
 ];
 
 impl LabCluster {
-    async fn shell(&self, script: &str) -> String {
+    pub(super) async fn shell(&self, script: &str) -> String {
         self.exec(0, &format!("{SCRIPT_PRELUDE}{script}")).await
     }
 
     /// The plan's `next_start` checks as JSON text; empty if it has none.
-    async fn next_start_checks(&self, kind: &str, params: Value) -> String {
+    pub(super) async fn next_start_checks(&self, kind: &str, params: Value) -> String {
         let plan = self.plan(kind, params).await;
         assert!(
             !plan["steps"].to_string().contains("MARKED") && plan["steps"].to_string().contains("come back"),
@@ -52,15 +52,15 @@ impl LabCluster {
         plan["checks"].items().filter(|check| check["name"] == "next_start").map(Value::to_string).collect()
     }
 
-    async fn restart_checks(&self) -> String {
+    pub(super) async fn restart_checks(&self) -> String {
         self.next_start_checks("rolling_restart", self.params()).await
     }
 
-    async fn first_member_diagnosis(&self) -> Value {
+    pub(super) async fn first_member_diagnosis(&self) -> Value {
         self.env.app.post(&format!("/clusters/{}/diagnosis", self.id), json!({})).await["members"][0].clone()
     }
 
-    fn flag_params(&self, name: &str, value: &str) -> Value {
+    pub(super) fn flag_params(&self, name: &str, value: &str) -> Value {
         json!({"cluster": self.id, "settings": {"flags": {name: value}}})
     }
 }

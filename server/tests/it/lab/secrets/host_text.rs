@@ -122,3 +122,36 @@ async fn soak_secrets_in_a_static_pod_stay_on_the_host() {
     let cluster = ContainerCluster::adopt("kubeadm.sh", "external", 1).await.cluster;
     assert_secrets_stay_on_the_host(cluster, "pod").await;
 }
+
+/// For the layouts that the console shows, but does not edit.
+async fn assert_secrets_are_not_shown(cluster: LabCluster, layout: &str) {
+    let app = &cluster.env.app;
+    assert!(on_host(&cluster, &format!("plant_{layout} >&2; secrets")).await.contains(MARKER));
+    cluster.wait_healthy(1).await;
+    app.post(&format!("/hosts/{}/facts", cluster.env.host_ids[0]), json!({})).await;
+
+    let diagnosis = app.post(&format!("/clusters/{}/diagnosis", cluster.id), json!({})).await;
+    let (_, plan) = app.try_plan("edit_settings", quota_params(&cluster, 3)).await;
+    let mut sources = vec![("plan".to_owned(), plan.to_string()), ("diagnosis".to_owned(), diagnosis.to_string())];
+    for role in ["viewer", "operator"] {
+        sources.extend(Visitor::new(app, role).await.read_everything(MASKED_KEY).await);
+    }
+    sources.push(("log".to_owned(), std::fs::read_to_string(app.log_path()).expect("log")));
+    sources.extend(read_files(app.data_dir()));
+    assert_no_marker(&sources);
+
+    for suffix in ["/support-bundle", "/journals"] {
+        assert!(sources.iter().any(|(name, body)| name.ends_with(suffix) && body.contains("<hidden>")), "{suffix}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_secrets_in_the_plain_log_of_etcd_3_4_are_not_shown() {
+    assert_secrets_are_not_shown(LabCluster::adopted("debian+v3.4.23", 1, 1).await, "variables").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_secrets_in_the_variables_of_a_static_pod_are_not_shown() {
+    let cluster = ContainerCluster::adopt("kubeadm.sh", "external", 1).await.cluster;
+    assert_secrets_are_not_shown(cluster, "pod_variables").await;
+}

@@ -2,6 +2,7 @@
 # Functions that host_text.rs calls on a member's host.
 set -e
 conf=/etc/etcd/etcd.conf
+[ ! -e /etc/default/etcd ] || conf=/etc/default/etcd
 drop_in=/etc/systemd/system/etcd.service.d/site.conf
 compose=/opt/etcd/docker-compose.yml
 manifest=/etc/kubernetes/manifests/etcd.yaml
@@ -75,6 +76,13 @@ END
 plant_docker() {
   sed -i 's/docker run/& -e ETCD_ROOT_PASSWORD=s3cret-root -e "dsn=a s3cret-spaced"/' /etc/systemd/system/etcd.service
   systemctl daemon-reload
+}
+
+plant_pod_variables() {
+  /root/client/member stop
+  sed -i 's/^    image: .*/&\n    env:\n    - name: ETCD_ROOT_PASSWORD\n      value: s3cret-root/' /root/etcd.yaml
+  /root/client/member start
+  timeout 300 sh -c 'until /root/client/etcdctl endpoint health; do sleep 1; done'
 }
 
 plant_pod() {

@@ -15,6 +15,8 @@ pub(super) const RECENT: JournalStart = JournalStart::Matching {
 };
 /// A failure this long before the start of the sample is still going on.
 const ONGOING_SECONDS: f64 = 2.0;
+/// The duration from which etcd logs a request at every level.
+const SLOW_SECONDS: f64 = 0.3;
 
 #[derive(Default)]
 pub(super) struct LogSample {
@@ -42,6 +44,10 @@ impl LogSample {
             let is_ongoing = now - entry.micros as f64 / 1e6 < ONGOING_SECONDS;
 
             match head.split('\t').nth(3).unwrap_or(text("msg")) {
+                // At the level `debug`, etcd logs every request.
+                "request stats"
+                    if head.split('\t').nth(1).unwrap_or(text("level")) == "debug"
+                        && served_request(&fields).max_seconds < SLOW_SECONDS => {}
                 "request stats" => sample.requests.push((socket_address(text("remote")), served_request(&fields))),
                 "apply request took too long" => sample.requests.push((None, applied_request(&fields))),
                 "rejected connection" | "rejected connection on client endpoint" => {
@@ -164,4 +170,15 @@ mod tests {
             assert_eq!(sample.requests, [(None, expected)]);
         }
     }
+}
+
+#[test]
+fn fast_request_in_a_debug_log_is_not_listed() {
+    let entries = ["1.2ms", "450ms"].map(|duration| JournalEntry {
+        cursor: String::new(),
+        micros: 0,
+        priority: 6,
+        message: format!(r#"{{"level":"debug","msg":"request stats","time spent":"{duration}"}}"#),
+    });
+    assert_eq!(LogSample::parse(&entries, 0.0).requests.len(), 1);
 }

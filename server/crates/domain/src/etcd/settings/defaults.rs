@@ -43,3 +43,8 @@ pub fn default_value(name: &str, version: Version) -> Option<&'static str> {
         _ => return matches!(find(name)?.value, Value::Bool).then_some("false"),
     })
 }
+
+/// Before 3.6, only the flag has a default mode. Without a mode, etcd does not compact.
+pub fn default_compaction_mode(is_yaml: bool, version: Version) -> &'static str {
+    if is_yaml && version.minor < 6 { "" } else { "periodic" }
+}

@@ -16,6 +16,16 @@ pub fn install_checks(
     let name = host.name.as_str();
     let if_enforcing = if params.allow_selinux_enforcing { Verdict::Warn } else { Verdict::Fail };
     let mut checks = machine_checks(host, facts, if_enforcing);
+    // New certificates are valid from an hour ago.
+    let minutes_behind = -facts.clock_offset_millis / 60_000;
+    if let Some(clock) = checks.iter_mut().find(|check| check.name == "clock")
+        && params.scheme == crate::clusters::Scheme::Https
+        && minutes_behind >= 59
+    {
+        clock.verdict = Verdict::Fail;
+        clock.message =
+            format!("the clock is {minutes_behind} minutes behind, so the host would reject new certificates");
+    }
     checks.extend(facts.disk.as_ref().map(|disk| latency_check(name, disk, &layout.data_dir)));
     let is_in_use = host.operation.is_some() || host.cluster.is_some();
     checks.push(check(

@@ -95,6 +95,8 @@ pub struct NextStartConfig {
     pub changed: bool,
     pub user: String,
     pub is_user_unknown: bool,
+    /// The user ID of a container's etcd, and a mounted file that this user cannot open.
+    pub denied_in_container: Option<(String, String)>,
     pub binary: String,
     /// The version of the etcd binary; `None` if the binary does not run.
     pub version: Option<Version>,

@@ -258,11 +258,16 @@ fn permission_causes(host: &MemberInspection, next: &NextStartConfig) -> Vec<Cau
         let evidence = format!("{path} is owned by {owner}, and the user {user} cannot write to it");
         repair(Kind::Permissions, evidence, Repair::DataOwner)
     };
+    let container_cause = |(uid, path): &(String, String)| {
+        let evidence = format!("the container runs etcd as user {uid}, who has no access to {path}");
+        Cause::manual(Kind::Permissions, evidence, format!("Make {uid} the owner of that path"))
+    };
     let writable_disk = host.disk.as_ref().is_none_or(|disk| !disk.read_only);
     next.inaccessible_data
         .iter()
         .filter(|_| writable_disk)
         .map(unwritable_data_cause)
+        .chain(next.denied_in_container.iter().filter(|_| writable_disk).map(container_cause))
         .chain(next.unreadable_files.iter().map(file))
         .collect()
 }

@@ -18,11 +18,27 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     let working = view.members.iter().filter(|member| member.is_healthy());
     let hazard = |member| restart_hazard_finding(view, member, diagnosis.member(&member_name(member))?);
     let mut findings: Vec<Finding> = working.filter_map(hazard).collect();
+    findings.extend(diagnosis.members.iter().filter_map(clock_finding));
     findings.extend(diagnosis.console.iter().filter(|cause| cause.kind == CauseKind::Login).map(|cause| {
         let evidence = format_causes("The console cannot log in", &[cause]);
         Finding { cause: Some(cause.kind), ..Finding::new(Code::LoginFailed, Severity::Critical, evidence) }
     }));
     findings
+}
+
+fn clock_finding(diagnosis: &MemberDiagnosis) -> Option<Finding> {
+    let offset = match diagnosis.clock_offset_millis.unsigned_abs() {
+        _ if !diagnosis.has_wrong_clock() => return None,
+        millis @ ..120_000 => format!("{} s", millis.div_ceil(1000)),
+        millis => format!("{} minutes", (millis + 30_000) / 60_000),
+    };
+
+    let direction = if diagnosis.clock_offset_millis > 0 { "ahead of" } else { "behind" };
+    let evidence = format!(
+        "The clock on the host of {} is about {offset} {direction} the console's. Synchronize both with NTP.",
+        diagnosis.member
+    );
+    Some(Finding::new(Code::ClockOffset, Severity::Warning, evidence).with_subject(&diagnosis.member))
 }
 
 fn restart_hazard_finding(view: &ClusterView, member: &MemberView, diagnosis: &MemberDiagnosis) -> Option<Finding> {

@@ -164,6 +164,9 @@ findings! {
     SlowPeers = "slow_peers", "Slow peer network", "monitoring#findings",
         from(Metrics).planned().delays(300, 300),
         ["Peer round trip p99 above 150 ms", "Warning", ""];
+    ClockOffset = "clock_offset", "Wrong clock", "monitoring#findings",
+        from(Diagnosis).planned().dismissible().delays(600, 10),
+        ["A host's clock differs from the console's by more than a second", "Warning", "Synchronize the clocks"];
     MetricsUnavailable = "metrics_unavailable", "Metrics unavailable", "metrics#metrics-url",
         from(Metrics).planned().dismissible().delays(600, 10),
         ["A member responds, but its [`/metrics`](metrics.md#metrics-url) cannot be read", "Warning", ""];

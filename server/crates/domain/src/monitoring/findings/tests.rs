@@ -480,3 +480,12 @@ fn maintenance_excuses_only_its_own_member_until_it_is_overdue() {
         }
     }
 }
+
+#[test]
+fn retention_without_a_mode_does_not_compact_in_the_yaml_of_etcd_3_5() {
+    let settings = [("auto-compaction-retention".to_owned(), "1".to_owned())].into();
+    for (is_yaml, version, compacts) in [(true, "3.5.36", false), (false, "3.5.36", true), (true, "3.6.17", true)] {
+        let mode = crate::etcd::settings::default_compaction_mode(is_yaml, version.parse().unwrap());
+        assert_eq!(crate::monitoring::diagnosis::Tuning::of(&settings, mode).compacts, compacts, "{version}");
+    }
+}

@@ -8,7 +8,10 @@ use std::collections::BTreeMap;
 
 /// Whether etcd or the Go runtime reads this variable.
 pub(super) fn affects_etcd(variable: &str) -> bool {
-    is_setting(variable) || ["GODEBUG", "GOGC", "GOMEMLIMIT"].contains(&variable)
+    // The discovery token and login are private, but etcd refuses the endpoints without them.
+    is_setting(variable)
+        || variable.starts_with("ETCD_DISCOVERY_")
+        || ["GODEBUG", "GOGC", "GOMEMLIMIT"].contains(&variable)
 }
 
 impl MemberConfig {

@@ -1,12 +1,16 @@
 //! Parses the output of `probe.sh`.
 
 use crate::diagnosis::quotable;
+use quorate_domain::Timestamp;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::monitoring::diagnosis::{Disk, LogLine, UnitFailure};
 use std::net::IpAddr;
 
 /// The unit of the start time in `/proc/PID/stat`.
 const TICKS_PER_SECOND: f64 = 100.0;
+
+/// PID 1 can spend some time in the initial RAM disk.
+const MAX_SECONDS_BEFORE_SYSTEMD: f64 = 60.0;
 
 pub(super) struct ProbeOutput(pub Vec<(String, String)>);
 
@@ -36,9 +40,26 @@ impl ProbeOutput {
     }
 
     pub fn uptime_seconds(&self) -> Option<f64> {
+        self.process_age("starts")
+    }
+
+    /// Whether the clock was set since the boot, so that file times cannot be compared with etcd's start.
+    pub fn has_clock_step(&self) -> bool {
+        let number = |key| self.get(key).parse::<f64>().ok();
+        let step = || Some(number("now")? - number("boot_time")? - self.process_age("boot_starts")?);
+        step().is_some_and(|seconds| seconds.abs() > MAX_SECONDS_BEFORE_SYSTEMD)
+    }
+
+    /// The part of the clock's offset that the time between the request and its response cannot explain.
+    pub fn clock_offset_millis(&self, sent: Timestamp, received: Timestamp) -> i64 {
+        let millis = self.get("now").parse::<f64>().map_or(sent.0, |seconds| (seconds * 1000.0) as i64);
+        millis - millis.clamp(sent.0, received.0)
+    }
+
+    fn process_age(&self, key: &str) -> Option<f64> {
         let start = |stat: &str| stat.rsplit_once(") ")?.1.split(' ').nth(19)?.parse::<f64>().ok();
-        let (etcd, probe) = self.get("starts").split_once('\n')?;
-        Some((start(probe)? - start(etcd)?) / TICKS_PER_SECOND)
+        let (process, probe) = self.get(key).split_once('\n')?;
+        Some((start(probe)? - start(process)?) / TICKS_PER_SECOND)
     }
 
     /// When a file last changed, in seconds since the epoch. Unlike the modification time, no copy preserves this time.

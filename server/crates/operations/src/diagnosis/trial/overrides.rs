@@ -98,6 +98,8 @@ fn serving_overrides<'a>(config: &'a MemberConfig, mut overrides: Overrides<'a>)
         }
     }
 
+    overrides.extend(["discovery-token", "discovery-user", "discovery-password"].map(|name| (name, None)));
+
     // `trial.sh` waits for a message of the default log level.
     overrides.extend(["log-level", "log-package-levels", "proxy", "force-new-cluster"].map(|name| (name, None)));
     let bootstrap = [

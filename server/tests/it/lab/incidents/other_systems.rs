@@ -1,0 +1,76 @@
+//! Hosts whose tools, clocks or users differ from the lab's defaults.
+
+use super::{TLS_LAYOUT, YAML_LAYOUT};
+use crate::lab::LabEnv;
+use crate::lab::cluster::LabCluster;
+use crate::lab::containers_fixture::ContainerCluster;
+use crate::support::assert_contains_all;
+use quorate_testkit::etcd::ETCD_3_6;
+use quorate_testkit::json::ValueExt;
+use serde_json::json;
+
+/// Before systemd 245, `--reverse` with `--lines` skips the newest entries.
+const OLD_JOURNALCTL: &str = r#"case "$*" in *--reverse*--lines*) /usr/bin/journalctl "$@" | tail -n 1 ;; *) exec /usr/bin/journalctl "$@" ;; esac"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_newest_log_lines_are_read_with_an_old_journalctl() {
+    let cluster = LabCluster::adopted(TLS_LAYOUT, 1, 1).await;
+    cluster.env.lab.fake_program(cluster.host(0), "journalctl", OLD_JOURNALCTL).await;
+    cluster
+        .shell(
+            "drop_in Restart=no Environment=ETCD_QUOTA_BACKEND_BYTES=8GB; ! systemctl restart etcd; journalctl --sync",
+        )
+        .await;
+
+    assert_contains_all(&cluster.get("/journals").await.to_string(), &["8GB"]);
+    assert_contains_all(&cluster.first_member_diagnosis().await.to_string(), &["invalid value"]);
+}
+
+// Lab hosts share this machine's clock, so these tests shift only the output of `date`.
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_clock_step_is_reported_and_hides_no_bad_setting() {
+    let cluster = LabCluster::adopted(YAML_LAYOUT, 1, 1).await;
+    assert!(!json!(cluster.diagnose().await).to_string().contains("clock_offset"));
+    cluster.shell("echo 'tls-min-version: newest' >>$conf").await;
+    cluster.env.lab.fake_program(cluster.host(0), "date", r#"exec /usr/bin/date -d '2 hours' "$@""#).await;
+
+    assert_contains_all(&cluster.restart_checks().await, &["\"fail\"", "newest"]);
+    let findings = json!(cluster.diagnose().await);
+    assert_contains_all(&findings.find_by("code", "clock_offset").to_string(), &["120 minutes ahead"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_slow_clock_fails_only_an_installation_with_tls() {
+    let env = LabEnv::new(1).await;
+    env.lab.fake_program(&env.lab.hosts()[0], "date", r#"exec /usr/bin/date -d '2 hours ago' "$@""#).await;
+
+    for (scheme, verdict) in [("http", "warn"), ("https", "fail")] {
+        let plan = env.app.plan("install_cluster", env.install_params_with(&json!({"scheme": scheme}))).await;
+        assert_eq!(plan["checks"].find_by("name", "clock")["verdict"], verdict);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_trial_accepts_a_member_that_used_v3_discovery() {
+    let cluster = LabCluster::adopted(&format!("rpm+v{ETCD_3_6}"), 1, 1).await;
+    let discovery = "sed -i /^ETCD_INITIAL_CLUSTER=/d $conf
+        printf '%s\\n' ETCD_DISCOVERY_TOKEN=MARKED ETCD_DISCOVERY_ENDPOINTS=http://127.0.0.1:9 >>$conf; systemctl restart etcd";
+    cluster.shell(discovery).await;
+    cluster.wait_healthy(1).await;
+
+    assert_eq!(cluster.next_start_checks("edit_settings", cluster.flag_params("max-wals", "7")).await, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_restart_is_refused_if_the_user_of_a_container_cannot_open_its_data() {
+    let test = ContainerCluster::adopt("containers.sh", "compose", 1).await;
+    let change_user = r#"cd /opt/etcd; docker-compose stop; chown -R 4001 $data
+        mkdir /root/image; docker export $(docker ps -aq) | tar -xC /root/image; chmod -R a+rX /root/image
+        tar -cC /root/image . | docker import -c 'USER 4001' -c 'CMD ["/usr/local/bin/etcd"]' - localhost/etcd:user
+        sed -i 's,image: .*,image: localhost/etcd:user,' docker-compose.yml; docker-compose up -d; await 'etcdctl endpoint health'"#;
+    test.exec_with_helpers(0, change_user).await;
+    assert_eq!(test.cluster.restart_checks().await, "");
+
+    test.exec_with_helpers(0, "chown root $data/member/snap/db").await;
+    assert_contains_all(&test.cluster.restart_checks().await, &["\"fail\"", "user 4001", "snap/db"]);
+}
