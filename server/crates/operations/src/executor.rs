@@ -343,7 +343,7 @@ impl StepExecutor {
                 let verdict = Box::pin(self.planner.check_survives_restart(cluster, member, tolerated, change)).await?;
                 return Ok(verdict.map(|warning| warning.into_iter().for_each(|line| self.print(location, line))));
             }
-            Condition::Host(state) => return Ok(Box::pin(self.check_host_state(location, state)).await),
+            Condition::Host(state) => return Box::pin(self.check_host_state(location, state)).await,
             Condition::StillDown { cluster, member } => return Box::pin(self.check_still_down(cluster, member)).await,
             Condition::CanStop { cluster, member } => return Ok(self.check_can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision } => {

@@ -114,7 +114,8 @@ async fn console_is_restored_on_a_new_machine_with_one_command() {
     writer_task.await.expect("writer");
     assert_eq!(fs::metadata(&backup_file).expect("stat").permissions().mode() & 0o777, 0o600);
     let overview = api.get("/console/backups").await;
-    assert_eq!(overview["backups"][0]["name"], backup_file.display().to_string(), "{overview}");
+    // Saving the schedule takes backups too.
+    assert_eq!(overview["backups"].find_by("actor", "cli")["name"], backup_file.display().to_string(), "{overview}");
     fs::copy(old_dir.path().join("master.key"), &key).expect("key");
     serve.stop("-KILL");
     drop(old_dir);

@@ -55,6 +55,10 @@ impl Hosts {
             return Ok(());
         };
         let host = self.connected(id).await.map_err(CoreError::conflict)?;
+        // Repeating a wrong password can lock the account.
+        if host.sudo_rejected_password() {
+            return Ok(());
+        }
         let fresh = self.gather_facts(&host).await;
         let fresh = fresh.map_err(|error| CoreError::internal_with_source("the host probe failed", error))?;
         let mut tx = self.store.begin().await?;

@@ -1,53 +1,60 @@
-//! Evaluates [`HostState`]. Every error means "not yet", because a host that boots can also refuse logins.
+//! Evaluates [`HostState`].
 
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, HostState, LaneLocation, MemberRef};
-use crate::error::CallError;
+use crate::error::{CallError, OperationError};
 use crate::membership::MAX_PROMOTION_LAG;
 use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope};
 use quorate_domain::operations::plan::Verdict;
-use quorate_remote::Command;
+use quorate_remote::{Command, RemoteError};
 use std::time::Duration;
 
 const UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[quorate_macros::boxed_futures]
 impl StepExecutor {
-    pub(super) async fn check_host_state(&self, location: &LaneLocation, state: &HostState) -> Result<(), CallError> {
-        match state {
-            HostState::Up { after_boot } => {
-                let (_, host) = self.connect_host(location).await?;
-                let output =
-                    host.run(Command::new(HostState::up_command(after_boot)).root().deadline(UP_TIMEOUT)).await?;
-                require(output.status == 0, "the host has not shut down yet".into())
-            }
+    pub(super) async fn check_host_state(
+        &self,
+        location: &LaneLocation,
+        state: &HostState,
+    ) -> Result<Result<(), CallError>, OperationError> {
+        Ok(match state {
+            HostState::Up { after_boot } => match self.is_up(location, after_boot).await {
+                Ok(is_up) => require(is_up, "the host has not shut down yet".into()),
+                // Repeating a wrong password can lock the account.
+                Err(error @ OperationError::Host { source: RemoteError::SudoPasswordWrong { .. }, .. }) => {
+                    return Err(error);
+                }
+                // A host that boots can also refuse logins.
+                Err(error) => Err(error.into()),
+            },
             HostState::WouldBoot { cluster, member, accepted, .. } => {
                 let checks = self.planner.boot_checks(cluster, member, accepted).await;
                 let failed = checks.into_iter().find(|check| check.verdict == Verdict::Fail);
                 failed.map_or(Ok(()), |check| Err(check.message.into()))
             }
             HostState::Rejoined { id, cluster, member } => {
-                self.check_rejoined(cluster, member).await?;
+                let result = self.check_rejoined(cluster, member).await;
                 // An outdated status would show two members down when the next host follows.
-                self.planner.clusters.refresh_status(id).await;
-                Ok(())
+                if result.is_ok() {
+                    self.planner.clusters.refresh_status(id).await;
+                }
+                result
             }
             HostState::PatroniReplica { cluster, prefix, node } => {
-                let (scope, _) = self.patroni_scope(cluster, prefix).await?;
-                let leader = scope.leader.as_ref().ok_or_else(|| format!("{} has no primary", scope.name()))?;
-                require(leader != node, format!("{node} is the primary. Run `patronictl switchover {}`", scope.scope))
+                self.patroni_scope(cluster, prefix).await.and_then(|(scope, _)| check_replica(&scope, node))
             }
-            HostState::PatroniWorks { cluster, prefix, node: name } => {
-                let (scope, nodes) = self.patroni_scope(cluster, prefix).await?;
-                let node = nodes.iter().find(|node| node.name == *name);
-                let node = node.ok_or_else(|| format!("the Patroni node {name} has not started"))?;
-                let is_primary = scope.leader.as_ref() == Some(name) && node.state == "running";
-                require(
-                    is_primary || node.is_streaming(),
-                    format!("{name} does not stream; its state is {}", node.state),
-                )
-            }
-        }
+            HostState::PatroniWorks { cluster, prefix, node } => self
+                .patroni_scope(cluster, prefix)
+                .await
+                .and_then(|(scope, nodes)| check_node_works(&scope, &nodes, node)),
+        })
+    }
+
+    async fn is_up(&self, location: &LaneLocation, after_boot: &str) -> Result<bool, OperationError> {
+        let (name, host) = self.connect_host(location).await?;
+        let output = host.run(Command::new(HostState::up_command(after_boot)).root().deadline(UP_TIMEOUT)).await;
+        Ok(output.map_err(|source| OperationError::Host { host: name, source })?.success())
     }
 
     async fn check_rejoined(&self, cluster: &ClusterTarget, member: &MemberRef) -> Result<(), CallError> {
@@ -72,6 +79,19 @@ impl StepExecutor {
         let found = scopes.into_iter().find(|(scope, _)| scope.prefix() == prefix);
         found.ok_or_else(|| format!("cannot read Patroni's keys under {prefix}").into())
     }
+}
+
+fn check_replica(scope: &PatroniScope, node: &str) -> Result<(), CallError> {
+    let leader = scope.leader.as_ref().ok_or_else(|| format!("{} has no primary", scope.name()))?;
+    require(leader != node, format!("{node} is the primary. Run `patronictl switchover {}`", scope.scope))
+}
+
+fn check_node_works(scope: &PatroniScope, nodes: &[PatroniNode], name: &str) -> Result<(), CallError> {
+    let node = nodes.iter().find(|node| node.name == name);
+    let node = node.ok_or_else(|| format!("the Patroni node {name} has not started"))?;
+
+    let is_primary = scope.leader.as_deref() == Some(name) && node.state == "running";
+    require(is_primary || node.is_streaming(), format!("{name} does not stream; its state is {}", node.state))
 }
 
 fn require(holds: bool, otherwise: String) -> Result<(), CallError> {
