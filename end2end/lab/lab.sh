@@ -36,15 +36,17 @@ usage: lab.sh COMMAND                      (I, J: host numbers 1..$MAX; host I i
   unplug I           disconnect host I from the network
   slow I MS [LOSS%]  add MS milliseconds of latency in each direction, and optional packet loss
   narrow I KBIT      limit the traffic to host I to KBIT kbit/s
+  distant MS KBIT I.. connect this machine to hosts I through one link with this round trip and rate
   slowdisk I IOPS    limit write operations per second (0: no limit)
   volatile I         give host I a disk of its own, on which 'kill' loses unsynced data, and reboot the host
   filldisk I         leave no free space on a volatile disk
   ports I N          also accept SSH logins on N ports starting at 3001, to simulate N hosts
   install I PKG..    install Debian packages on host I; the first use downloads and caches them
   layer NAME [I..]   build the layer kubernetes, docker or podman (once), and reboot hosts I with it below their disks
-  heal I             undo partition, unplug, slow, narrow and filldisk for host I
+  heal I             undo partition, unplug, slow, narrow, distant and filldisk for host I
   forwarding I       allow SSH forwarding, as a jump host needs
   debian13 I..       like wipe, but with Debian 13
+  vm I               like wipe, but as a VM that enforces SELinux; it supports kill, start, ssh and exec
   env                print the addresses, key, user names and mirror URL as shell variables
 environment: LAB_DIR (default /var/lib/quorate-lab), LAB_OWNER, LAB_MIRROR_PORT, LAB_ARCHIVE (a Debian archive, if apt has no bookworm)
 END
@@ -68,6 +70,8 @@ for fd in /proc/$$/fd/*; do fd=${fd##*/}; ((fd <= 2 || fd == 255)) || eval "exec
 . "$HERE/lib/hosts.sh"
 . "$HERE/lib/hardening.sh"
 . "$HERE/lib/layers.sh"
+. "$HERE/lib/distance.sh"
+. "$HERE/lib/vm.sh"
 
 take_all_down() {
   local i
@@ -101,10 +105,10 @@ up() {
 cmd=${1:-help}; [[ $# = 0 ]] || shift
 case $cmd in
   up|setup|check) preconditions ;;
-  down|purge|kill|start|wipe|partition|unplug|heal|slow|slowdisk|volatile|filldisk|ports|install|layer|forwarding|debian13|pause|resume|status|exec)
+  down|purge|kill|start|wipe|partition|unplug|heal|slow|distant|slowdisk|volatile|filldisk|ports|install|layer|forwarding|debian13|vm|pause|resume|status|exec)
     [[ $(id -u) = 0 ]] || die "'$cmd' needs root, but the user is $(id -un); run it with sudo" ;;
 esac
-case $cmd in up|down|purge|setup|kill|start|wipe|partition|unplug|heal|slow|volatile) mkdir -p "$LAB"; lock ;; esac
+case $cmd in up|down|purge|setup|kill|start|wipe|partition|unplug|heal|slow|distant|volatile) mkdir -p "$LAB"; lock ;; esac
 case $cmd in
   check) say "all preconditions are met" ;;
   setup) setup 9>&- ;;
@@ -141,9 +145,14 @@ case $cmd in
     (flock 8; make_base) 8>"$CACHE/base.lock"
     lock; for i in "$@"; do remove "$i"; create "$i"; boot "$i" 9>&-; done
     unlock; for i in "$@"; do wait_ssh "$i"; done ;;
+  vm)
+    nums "${1:-}"; prepare_vm_base
+    lock; remove "$1"; create "$1"; unlock
+    make_vm_disk "$1"; boot "$1"; wait_ssh "$1" ;;
   unplug) nums "${1:-}"; ip link set "v$1" down ;;
   slow) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a delay in milliseconds"; slow "$1" "$2" "${3:-0}" 9>&- ;;
   narrow) nums "${1:-}"; tc qdisc replace dev "v$1" root tbf rate "${2:?expected kbit/s}kbit" burst 32k latency 100ms ;;
+  distant) nums "${@:3}"; distant "$@" 9>&- ;;
   slowdisk) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a number of writes per second"; slowdisk "$1" "$2" ;;
   volatile) nums "${1:-}"; volatile_disk "$1"; boot "$1" 9>&-; unlock; wait_ssh "$1" ;;
   filldisk) nums "${1:-}"; filldisk "$1" ;;

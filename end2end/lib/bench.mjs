@@ -27,7 +27,7 @@ export async function withConsole(numbers, use) {
   const login = { name: "bench", password: newPassword() };
   addUser(dataDir, login.name, "admin", login.password);
   const token = createToken(dataDir, "bench", "admin");
-  const server = await startConsole({ dataDir, log: "ignore", args: ["--etcd-download-url", MIRROR] });
+  const server = await startConsole({ dataDir, log: process.env.BENCH_LOG ? "inherit" : "ignore", args: ["--etcd-download-url", MIRROR] });
   const api = new Api(server.url, token);
   try {
     return await use({ server, api, login, dataDir, hosts: await api.addLabHosts(numbers) });

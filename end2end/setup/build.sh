@@ -29,6 +29,8 @@ wasm=$(end2end/setup/toolchain.sh)
 
 if [[ $mode = release || $mode = bench ]]; then
   unset RUSTC_WORKSPACE_WRAPPER
+  # jemalloc aborts on a kernel with larger pages than at build time, and RHEL on arm64 can have 64 KiB.
+  [[ $(uname -m) != aarch64 ]] || export JEMALLOC_SYS_WITH_LG_PAGE=16
   build_frontend wasm-release
   bundle wasm-release
 else

@@ -71,6 +71,7 @@ case $RUN in
     [[ $RUN != soak ]] || phase "Prometheus, Alertmanager and SMTP" end2end/setup/tools.sh alerting
     [[ $RUN != soak ]] || phase "nginx" end2end/setup/tools.sh nginx
     [[ $RUN != soak ]] || phase "Ansible and age" end2end/setup/tools.sh ansible age
+    [[ $RUN != soak ]] || phase "QEMU" end2end/setup/packages.sh vm
     [[ $RUN = soak ]] || phase "format and scripts" lint
     phase "build and clippy" end2end/setup/build.sh tests
     phase "hosts" lab_up "$OWNER" "$HOSTS"

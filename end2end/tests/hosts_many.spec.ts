@@ -24,7 +24,7 @@ const filter = (page: Page) => page.getByRole("searchbox", { name: "Filter hosts
 test("many hosts are added, trusted, looked at, found, grouped and labelled @soak", async ({ page, console: server, wipedHosts }) => {
   for (const host of wipedHosts) lab(["ports", host.number, PORTS]);
   authorize(wipedHosts.map((host) => host.number), (await server.api.get("/ssh-key")).public_key);
-  onHost(wipedHosts[2].number, "printf '#!/bin/sh\\necho Enforcing\\n' >/usr/local/bin/getenforce && chmod +x /usr/local/bin/getenforce");
+  onHost(wipedHosts[2].number, "printf '#!/bin/sh\\n[ $1 = -m ] && echo riscv64 || exec /bin/uname $1\\n' >/usr/local/bin/uname && chmod +x /usr/local/bin/uname");
   const lines = wipedHosts.flatMap((host, rack) =>
     Array.from({ length: PORTS }, (_, n) => `ops@${host.address}:${3001 + n} db${rack}-${String(n + 1).padStart(2, "0")} rack=${rack} env=${n % 2 ? "test" : "prod"}`));
   // Nothing listens there.
@@ -62,10 +62,10 @@ test("many hosts are added, trusted, looked at, found, grouped and labelled @soa
   await shots(page, "hosts-many-checked");
 
   const wrong = page.getByRole("list", { name: "Not ready" });
-  await expect(wrong.getByRole("link", { name: `selinux ${PORTS}` })).toBeVisible({ timeout: 180_000 });
+  await expect(wrong.getByRole("link", { name: `arch ${PORTS}` })).toBeVisible({ timeout: 180_000 });
   await expect(wrong.getByRole("link", { name: "SSH connection failed 4" })).toBeVisible();
-  await wrong.getByRole("link", { name: `selinux ${PORTS}` }).click();
-  await expect(page).toHaveURL(/\?q=check%3Dselinux$/);
+  await wrong.getByRole("link", { name: `arch ${PORTS}` }).click();
+  await expect(page).toHaveURL(/\?q=check%3Darch$/);
   await expect(rows(page)).toHaveCount(PORTS);
   await expect(page.getByText(`${ALL - PORTS} hosts hidden by the filter.`)).toBeVisible();
 

@@ -13,6 +13,8 @@ description: |-
 contents:
   - { src: files/quorate, dst: /usr/bin/quorate }
   - { src: packaged.service, dst: /usr/lib/systemd/system/quorate.service }
+  - { dst: /etc/quorate, type: dir, packager: rpm }
+  - { dst: /usr/share/quorate, type: dir, packager: rpm }
   - { src: files/quorate.toml, dst: /etc/quorate/quorate.toml, type: config|noreplace }
   - { src: files/man1/*, dst: /usr/share/man/man1/ }
   - { src: files/completions/quorate.bash, dst: /usr/share/bash-completion/completions/quorate }

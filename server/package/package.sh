@@ -13,6 +13,8 @@ needed=$(readelf --version-info --wide "$binary" | sed -n 's/.*Name: GLIBC_\([0-
 newest=$(printf '%s\n' "$GLIBC" "$needed" | sort --version-sort | tail -1)
 [[ $newest = "$GLIBC" ]] ||
   die "$binary needs glibc $newest, but the packages must run with glibc $GLIBC. Build on Debian 12, RHEL 9 or Amazon Linux 2023."
+# A build on RHEL 8 also runs there.
+GLIBC=$(sort --version-sort <<<"${needed:-$GLIBC}" | tail -1)
 
 end2end/setup/tools.sh nfpm
 VERSION=$("$binary" --version | cut -d' ' -f2)

@@ -20,34 +20,34 @@ pub struct SsoLoginOptions {
 
 calls! {
     /// Whether the first admin has yet to be created.
-    fn setup_needed() -> bool;
+    anyone fn setup_needed() -> bool;
 
     /// Returns the caller's session, or `None` if it has ended.
-    fn current_session() -> Option<SessionInfo> = "session";
+    anyone fn current_session() -> Option<SessionInfo> = "session";
 
-    fn login_options() -> SsoLoginOptions = "login_offer";
+    anyone fn login_options() -> SsoLoginOptions = "login_offer";
 
     /// Creates the first admin with the one-time setup code and logs that user in.
-    fn redeem_setup(code: SecretInput, name: String, password: SecretInput) -> () = "setup";
+    anyone fn redeem_setup(code: SecretInput, name: String, password: SecretInput) -> () = "setup";
 
     /// Verifies the password. Returns whether the login is complete or still needs a second factor.
-    fn log_in(name: String, password: SecretInput, #[serde(default)] next: String) -> LoginStep = "login";
+    anyone fn log_in(name: String, password: SecretInput, #[serde(default)] next: String) -> LoginStep = "login";
 
     /// Sets an invited user's password. Returns whether the login is complete or still needs a second factor.
-    fn redeem_invite(code: SecretInput, password: SecretInput) -> LoginStep = "invite";
+    anyone fn redeem_invite(code: SecretInput, password: SecretInput) -> LoginStep = "invite";
 
-    fn log_out() -> () = "logout";
+    viewer fn log_out() -> () = "logout";
 
     /// Verifies the caller's password and any second factor. Dangerous operations are then allowed for five minutes. A user
     /// without a password needs only a code.
-    fn reauthenticate(
+    viewer fn reauthenticate(
         #[serde(default)] password: Option<SecretInput>,
         #[serde(default)] code: Option<SecretInput>,
     ) -> ();
 
     /// Changes the caller's password and ends the user's other sessions. The current session gets a new ID, or becomes a
     /// pending login if a second factor is now required.
-    fn change_password(
+    viewer fn change_password(
         current: SecretInput,
         new: SecretInput,
         #[serde(default)] code: Option<SecretInput>,

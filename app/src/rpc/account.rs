@@ -7,30 +7,30 @@ use quorate_domain::auth::users;
 
 calls! {
     /// Completes a pending login with an authenticator code or a recovery code.
-    fn finish_login(code: SecretInput, #[serde(default)] next: String) -> ();
+    anyone fn finish_login(code: SecretInput, #[serde(default)] next: String) -> ();
 
     /// Starts second-factor enrolment during a pending login.
-    fn begin_enrolment() -> users::TotpEnrolment;
+    anyone fn begin_enrolment() -> users::TotpEnrolment;
 
     /// Confirms the enrolment and completes the login.
-    fn finish_enrolment(code: SecretInput) -> users::RecoveryCodes;
+    anyone fn finish_enrolment(code: SecretInput) -> users::RecoveryCodes;
 
     /// Returns the status of the caller's second factor.
-    fn second_factor() -> users::TwoFactorStatus;
+    viewer fn second_factor() -> users::TwoFactorStatus;
 
     /// Starts second-factor enrolment for the caller.
-    fn enrol() -> users::TotpEnrolment;
+    viewer fn enrol() -> users::TotpEnrolment;
 
     /// Activates the second factor after verifying a code from the authenticator app.
-    fn confirm_enrolment(code: SecretInput) -> users::RecoveryCodes;
+    viewer fn confirm_enrolment(code: SecretInput) -> users::RecoveryCodes;
 
     /// Replaces the caller's recovery codes.
-    fn renew_recovery_codes() -> users::RecoveryCodes;
+    viewer fn renew_recovery_codes() -> users::RecoveryCodes;
 
-    fn remove_second_factor() -> ();
+    viewer fn remove_second_factor() -> ();
 
-    fn own_sessions() -> Vec<users::SessionSummary>;
+    viewer fn own_sessions() -> Vec<users::SessionSummary>;
 
     /// Ends one of the caller's sessions, or all other sessions if `id` is `None`.
-    fn end_own_session(id: Option<SessionId>) -> ();
+    viewer fn end_own_session(id: Option<SessionId>) -> ();
 }

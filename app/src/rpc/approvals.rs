@@ -18,22 +18,22 @@ pub struct ApprovalResult {
 
 calls! {
     /// Lists the approval requests of one cluster or of all clusters, open requests first.
-    fn approvals(cluster: Option<ClusterId>) -> Vec<ApprovalRequest>;
+    viewer fn approvals(cluster: Option<ClusterId>) -> Vec<ApprovalRequest>;
 
-    fn approval(id: ApprovalId) -> ApprovalDetail;
+    viewer fn approval(id: ApprovalId) -> ApprovalDetail;
 
     /// Whether the plan of an approval request is unchanged since its review.
-    fn check_approval(id: ApprovalId) -> bool;
+    operator fn check_approval(id: ApprovalId) -> bool;
 
     /// Approves another user's request.
-    fn approve(id: ApprovalId, reason: String) -> ApprovalResult;
+    operator fn approve(id: ApprovalId, reason: String) -> ApprovalResult;
 
     /// Rejects another user's request.
-    fn reject(id: ApprovalId, reason: String) -> ();
+    operator fn reject(id: ApprovalId, reason: String) -> ();
 
     /// Withdraws the caller's own request.
-    fn withdraw(id: ApprovalId) -> ();
+    operator fn withdraw(id: ApprovalId) -> ();
 
     /// Enables the two-person rule for a cluster, or requests approval to disable it. Returns the ID of that request.
-    fn set_two_person_rule(cluster: ClusterId, on: bool, reason: String) -> Option<ApprovalId> = "two_person_rule";
+    admin fn set_two_person_rule(cluster: ClusterId, on: bool, reason: String) -> Option<ApprovalId> = "two_person_rule";
 }

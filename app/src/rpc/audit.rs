@@ -5,8 +5,8 @@ use quorate_domain::audit::{AuditFilter, AuditPage, AuditVerdict};
 
 calls! {
     /// Returns one page of matching records, newest first.
-    fn audit(filter: AuditFilter, before: Option<i64>) -> AuditPage;
+    operator fn audit(filter: AuditFilter, before: Option<i64>) -> AuditPage;
 
     /// Verifies the audit log's hash chain. If `anchor` (a previously saved hash) is not empty, the chain must contain it.
-    fn verify_audit(anchor: String) -> AuditVerdict;
+    operator fn verify_audit(anchor: String) -> AuditVerdict;
 }

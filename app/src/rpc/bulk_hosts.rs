@@ -19,29 +19,29 @@ pub struct HostsPage {
 }
 
 calls! {
-    fn all_hosts() -> HostsPage;
+    viewer fn all_hosts() -> HostsPage;
 
     /// Returns the hosts with these IDs. Unknown IDs are skipped.
-    fn hosts_by_id(ids: Vec<HostId>) -> Vec<HostSummary> = "some_hosts";
+    viewer fn hosts_by_id(ids: Vec<HostId>) -> Vec<HostSummary> = "some_hosts";
 
     /// Returns the IDs of those hosts that are reachable over SSH now.
-    fn reachable_hosts(ids: Vec<HostId>) -> Vec<HostId>;
+    operator fn reachable_hosts(ids: Vec<HostId>) -> Vec<HostId>;
 
     /// Returns the progress of the bulk host check.
-    fn get_host_sweep() -> BulkCheckProgress = "host_sweep";
+    viewer fn get_host_sweep() -> BulkCheckProgress = "host_sweep";
 
     /// Starts a bulk host check.
-    fn check_hosts(wanted: HostSelection) -> BulkCheckProgress;
+    operator fn check_hosts(wanted: HostSelection) -> BulkCheckProgress;
 
     /// Cancels the bulk host check.
-    fn cancel_host_sweep() -> BulkCheckProgress;
+    operator fn cancel_host_sweep() -> BulkCheckProgress;
 
     /// Sets and removes labels on several hosts. Returns the number of hosts that changed.
-    fn label_hosts(wanted: HostSelection, set: Vec<String>, drop: Vec<String>) -> u32;
+    admin fn label_hosts(wanted: HostSelection, set: Vec<String>, drop: Vec<String>) -> u32;
 
     /// Replaces a host's labels.
-    fn set_host_labels(id: HostId, labels: Vec<String>) -> ();
+    admin fn set_host_labels(id: HostId, labels: Vec<String>) -> ();
 
     /// Returns a page of a host's events that are older than the cursor `before`.
-    fn host_events(id: HostId, before: Option<String>) -> Vec<HostEvent>;
+    viewer fn host_events(id: HostId, before: Option<String>) -> Vec<HostEvent>;
 }

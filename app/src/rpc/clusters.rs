@@ -40,16 +40,16 @@ pub struct NewCredentials {
 }
 
 calls! {
-    fn fleet() -> Vec<ClusterView>;
+    viewer fn fleet() -> Vec<ClusterView>;
 
     /// Returns a cluster with its latest events.
-    fn cluster(id: ClusterId) -> ClusterPage;
+    viewer fn cluster(id: ClusterId) -> ClusterPage;
 
     /// Returns a page of events older than `before`.
-    fn cluster_events(id: ClusterId, before: Option<i64>) -> Vec<ClusterEvent>;
+    viewer fn cluster_events(id: ClusterId, before: Option<i64>) -> Vec<ClusterEvent>;
 
     /// Encrypts and stores the client credentials of a cluster that is about to be adopted.
-    fn store_credentials(
+    admin fn store_credentials(
         ca: String,
         certificate: String,
         key: SecretInput,
@@ -59,24 +59,24 @@ calls! {
     ) -> SecretId = "keep_credentials";
 
     /// Verifies and saves the connection mode and the credentials.
-    fn set_connection(id: ClusterId, reach: ConnectionMode, credentials: NewCredentials) -> ();
+    admin fn set_connection(id: ClusterId, reach: ConnectionMode, credentials: NewCredentials) -> ();
 
     /// Verifies and saves which host a member runs on.
-    fn set_member_host(id: ClusterId, member: String, host: Option<HostId>) -> ();
+    admin fn set_member_host(id: ClusterId, member: String, host: Option<HostId>) -> ();
 
     /// Reads the members' configuration from their hosts.
-    fn configurations(id: ClusterId) -> Vec<MemberConfig>;
+    operator fn configurations(id: ClusterId) -> Vec<MemberConfig>;
 
     /// Inspects the surviving members of a cluster without quorum. `also` is an additional snapshot to offer as a recovery
     /// option; it may belong to any cluster.
-    fn survivors(id: ClusterId, also: Option<SnapshotId>) -> snapshots::SurvivorSummary;
+    admin fn survivors(id: ClusterId, also: Option<SnapshotId>) -> snapshots::SurvivorSummary;
 
     /// Reads the peer links and zones of a cluster.
-    fn cluster_links(id: ClusterId) -> ClusterLinks;
+    viewer fn cluster_links(id: ClusterId) -> ClusterLinks;
 
     /// Queries the Patroni scopes that store their state in a cluster.
-    fn patroni(id: ClusterId) -> Vec<PatroniScope>;
+    viewer fn patroni(id: ClusterId) -> Vec<PatroniScope>;
 
     /// Removes a cluster from the inventory. Its members keep running.
-    fn forget_cluster(id: ClusterId) -> ();
+    admin fn forget_cluster(id: ClusterId) -> ();
 }

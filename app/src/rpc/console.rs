@@ -18,14 +18,14 @@ pub struct ConsoleBackupsPage {
 
 calls! {
     /// Schedules console backups outside the data directory, and takes the first one.
-    fn enable_console_backups(vault: Option<VaultId>) -> console_backup::ConsoleSchedule;
+    admin fn enable_console_backups(vault: Option<VaultId>) -> console_backup::ConsoleSchedule;
 
     /// Returns the console backups and the available backup storage locations.
-    fn console_backups() -> ConsoleBackupsPage;
+    viewer fn console_backups() -> ConsoleBackupsPage;
 
     /// Backs up the console's database and waits for the result.
-    fn back_up_console(vault: Option<VaultId>) -> console_backup::ConsoleBackup;
+    admin fn back_up_console(vault: Option<VaultId>) -> console_backup::ConsoleBackup;
 
     /// Sets the schedule of automatic console backups.
-    fn set_console_schedule(given: console_backup::NewConsoleSchedule) -> console_backup::ConsoleSchedule;
+    admin fn set_console_schedule(given: console_backup::NewConsoleSchedule) -> console_backup::ConsoleSchedule;
 }

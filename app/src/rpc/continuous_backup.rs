@@ -14,21 +14,21 @@ pub struct ContinuousBackupPage {
 
 calls! {
     /// Returns the status, and the activity since `since`, which defaults to one hour ago.
-    fn recording(cluster: ClusterId, since: Option<Timestamp>) -> ContinuousBackupPage = "continuous_backup";
+    viewer fn recording(cluster: ClusterId, since: Option<Timestamp>) -> ContinuousBackupPage = "continuous_backup";
 
-    fn set_continuous_backup(
+    admin fn set_continuous_backup(
         cluster: ClusterId,
         settings: continuous::ContinuousBackupSettings,
     ) -> continuous::ContinuousBackup;
 
-    fn build_point_in_time(cluster: ClusterId, point: continuous::PointInTimeRequest) -> snapshots::Snapshot;
+    admin fn build_point_in_time(cluster: ClusterId, point: continuous::PointInTimeRequest) -> snapshots::Snapshot;
 
-    fn summarize_changes(
+    admin fn summarize_changes(
         cluster: ClusterId,
         range: continuous::ChangeRange,
     ) -> continuous::ChangeSummary = "change_summary";
 
-    fn read_recorded_change(
+    admin fn read_recorded_change(
         cluster: ClusterId,
         range: continuous::ChangeRange,
         key: keys::Key,

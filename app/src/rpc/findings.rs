@@ -7,24 +7,24 @@ use quorate_domain::monitoring::findings::{FindingCode, FindingStatus, FleetFind
 
 calls! {
     /// Returns the latest activity sample, and keeps the sampling going.
-    fn activity_sample(id: ClusterId) -> Activity;
+    viewer fn activity_sample(id: ClusterId) -> Activity;
 
     /// The most urgent findings of all clusters.
-    fn fleet_findings() -> FleetFindings;
+    viewer fn fleet_findings() -> FleetFindings;
 
     /// Returns the findings of one cluster. A removed cluster gives an empty list instead of an error, because open pages
     /// may still request its findings.
-    fn cluster_findings(id: ClusterId) -> Vec<FindingStatus>;
+    viewer fn cluster_findings(id: ClusterId) -> Vec<FindingStatus>;
 
     /// Dismisses a cluster's findings that have this code, or shows them again if `dismissed` is false.
-    fn dismiss_finding(id: ClusterId, code: FindingCode, dismissed: bool) -> ();
+    operator fn dismiss_finding(id: ClusterId, code: FindingCode, dismissed: bool) -> ();
 
     /// Returns the thresholds at which a cluster's findings are raised, and its metrics URL.
-    fn cluster_thresholds(id: ClusterId) -> (Thresholds, String);
+    viewer fn cluster_thresholds(id: ClusterId) -> (Thresholds, String);
 
     /// Replaces a cluster's thresholds and metrics URL.
-    fn set_thresholds(id: ClusterId, values: Thresholds, metrics_url: String) -> ();
+    operator fn set_thresholds(id: ClusterId, values: Thresholds, metrics_url: String) -> ();
 
     /// Inspects the members' hosts now, and returns the resulting findings.
-    fn diagnose_cluster(id: ClusterId) -> Vec<FindingStatus>;
+    operator fn diagnose_cluster(id: ClusterId) -> Vec<FindingStatus>;
 }

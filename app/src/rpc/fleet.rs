@@ -40,29 +40,29 @@ pub struct Charts {
 
 calls! {
     /// Returns one page of the clusters that match `filter`. `sort` is a column index and whether the order is descending.
-    fn list_clusters(filter: String, sort: Option<(usize, bool)>, page: usize) -> FleetPage;
+    viewer fn list_clusters(filter: String, sort: Option<(usize, bool)>, page: usize) -> FleetPage;
 
     /// The user's saved filters.
-    fn saved_filters() -> Vec<SavedFilter>;
+    viewer fn saved_filters() -> Vec<SavedFilter>;
 
     /// The metric history of a cluster: the period `zoom` if it is set, otherwise `range`.
-    fn cluster_charts(id: ClusterId, range: MetricRange, zoom: Option<(Timestamp, Timestamp)>) -> Charts;
+    viewer fn cluster_charts(id: ClusterId, range: MetricRange, zoom: Option<(Timestamp, Timestamp)>) -> Charts;
 
     /// Replaces a cluster's labels.
-    fn set_labels(id: ClusterId, labels: Vec<String>) -> ();
+    operator fn set_labels(id: ClusterId, labels: Vec<String>) -> ();
 
     /// Records the other tool that manages a cluster. An empty name clears it.
-    fn set_managed_by(id: ClusterId, tool: String) -> ();
+    operator fn set_managed_by(id: ClusterId, tool: String) -> ();
 
     /// Schedules a maintenance window that starts in `in_minutes` and lasts `for_minutes`.
-    fn set_maintenance(id: ClusterId, in_minutes: u32, for_minutes: u32, reason: String) -> ();
+    operator fn set_maintenance(id: ClusterId, in_minutes: u32, for_minutes: u32, reason: String) -> ();
 
     /// Ends a cluster's maintenance window.
-    fn end_maintenance(id: ClusterId) -> ();
+    operator fn end_maintenance(id: ClusterId) -> ();
 
     /// Saves a filter and returns all saved filters.
-    fn save_filter(name: String, query: String) -> Vec<SavedFilter>;
+    viewer fn save_filter(name: String, query: String) -> Vec<SavedFilter>;
 
     /// Deletes a saved filter and returns the remaining filters.
-    fn delete_filter(name: String) -> Vec<SavedFilter>;
+    viewer fn delete_filter(name: String) -> Vec<SavedFilter>;
 }

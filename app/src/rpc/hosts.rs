@@ -34,37 +34,37 @@ pub struct HostPage {
 pub type ConnectionOptions = (Vec<(HostId, String)>, Vec<(SshKeyId, String)>);
 
 calls! {
-    fn hosts() -> Vec<HostSummary>;
+    viewer fn hosts() -> Vec<HostSummary>;
 
     /// Returns a host with its checks, tasks and events.
-    fn host(id: HostId) -> HostPage;
+    viewer fn host(id: HostId) -> HostPage;
 
     /// Returns the names of all hosts and SSH keys.
-    fn host_choices() -> ConnectionOptions;
+    viewer fn host_choices() -> ConnectionOptions;
 
     /// Registers hosts. Their SSH host keys are fetched in the background.
-    fn add_hosts(hosts: Vec<NewHost>, sudo_password: Option<SecretInput>, lines: KnownHostsLines) -> Vec<HostSummary>;
+    admin fn add_hosts(hosts: Vec<NewHost>, sudo_password: Option<SecretInput>, lines: KnownHostsLines) -> Vec<HostSummary>;
 
     /// Verifies the keys of untrusted hosts against pasted known_hosts entries.
-    fn paste_known_hosts(lines: KnownHostsLines) -> KnownHostsImportResult;
+    admin fn paste_known_hosts(lines: KnownHostsLines) -> KnownHostsImportResult;
 
     /// Lists the trusted host certificate authorities.
-    fn host_cas() -> Vec<HostCa>;
+    admin fn host_cas() -> Vec<HostCa>;
 
     /// Trusts a host certificate authority.
-    fn add_host_ca(new: NewHostCa) -> ();
+    admin fn add_host_ca(new: NewHostCa) -> ();
 
     /// Removes a host certificate authority. The hosts that relied on it need manual verification again.
-    fn remove_host_ca(id: HostCaId) -> ();
+    admin fn remove_host_ca(id: HostCaId) -> ();
 
     /// Fetches a host's SSH keys again.
-    fn fetch_host_keys(id: HostId) -> ();
+    admin fn fetch_host_keys(id: HostId) -> ();
 
     /// Trusts a host by pinning the SSH host keys with these fingerprints.
-    fn trust_host(id: HostId, fingerprints: Vec<String>) -> ();
+    admin fn trust_host(id: HostId, fingerprints: Vec<String>) -> ();
 
     /// Changes a host's name and connection settings.
-    fn edit_host(
+    admin fn edit_host(
         id: HostId,
         name: String,
         target: String,
@@ -75,29 +75,29 @@ calls! {
     ) -> ();
 
     /// Gathers a host's facts again.
-    fn check_host(id: HostId) -> ();
+    operator fn check_host(id: HostId) -> ();
 
     /// Removes a host from the inventory without changing the host itself.
-    fn forget_host(id: HostId) -> ();
+    admin fn forget_host(id: HostId) -> ();
 
     /// Discards a pending cleanup task without changing the host.
-    fn forget_host_task(host: HostId, task: HostTaskId) -> ();
+    admin fn forget_host_task(host: HostId, task: HostTaskId) -> ();
 
     /// Installs the console's public key on a host. The password is used once and not stored.
-    fn install_ssh_key(id: HostId, password: SecretInput) -> KeyInstallResult = "place_ssh_key";
+    admin fn install_ssh_key(id: HostId, password: SecretInput) -> KeyInstallResult = "place_ssh_key";
 
     /// The console's public SSH key.
-    fn public_key() -> ConsoleKey = "console_key";
+    viewer fn public_key() -> ConsoleKey = "console_key";
 
     /// Lists the SSH keys other than the console's own.
-    fn ssh_keys() -> Vec<SshKey>;
+    viewer fn ssh_keys() -> Vec<SshKey>;
 
     /// Imports a private key and stores it encrypted.
-    fn import_ssh_key(name: String, private_key: SecretInput, passphrase: SecretInput) -> ();
+    admin fn import_ssh_key(name: String, private_key: SecretInput, passphrase: SecretInput) -> ();
 
     /// Registers an SSH agent that runs on the console's host.
-    fn add_ssh_agent(name: String, socket: String) -> ();
+    admin fn add_ssh_agent(name: String, socket: String) -> ();
 
     /// Deletes an SSH key that no host uses.
-    fn delete_ssh_key(id: SshKeyId) -> ();
+    admin fn delete_ssh_key(id: SshKeyId) -> ();
 }

@@ -5,93 +5,93 @@ use quorate_domain::{ClusterId, KeyFileId, KeyUndoId, LeaseId, UserId, keys};
 
 calls! {
     /// A page of keys and folders.
-    fn keys_page(cluster: ClusterId, query: keys::KeyQuery) -> keys::KeyPage;
+    viewer fn keys_page(cluster: ClusterId, query: keys::KeyQuery) -> keys::KeyPage;
 
     /// Returns the state of a cluster's key index, and resets the index's idle timeout.
-    fn key_index(cluster: ClusterId) -> keys::IndexState;
+    viewer fn key_index(cluster: ClusterId) -> keys::IndexState;
 
     /// Returns the next page of search results. Searching in values requires permission to read them.
-    fn search_keys(cluster: ClusterId, search: keys::KeySearch) -> keys::SearchPage;
+    viewer fn search_keys(cluster: ClusterId, search: keys::KeySearch) -> keys::SearchPage;
 
     /// Measures a batch of value sizes under a prefix. The response includes a cursor for the next batch.
-    fn scan_key_sizes(cluster: ClusterId, prefix: keys::Key, after: Option<keys::Key>) -> keys::SearchPage;
+    viewer fn scan_key_sizes(cluster: ClusterId, prefix: keys::Key, after: Option<keys::Key>) -> keys::SearchPage;
 
     /// Returns a value at the current or an earlier revision.
-    fn value(cluster: ClusterId, query: keys::ValueQuery) -> keys::ValueView;
+    operator fn value(cluster: ClusterId, query: keys::ValueQuery) -> keys::ValueView;
 
     /// Compares two revisions of a key.
-    fn value_diff(cluster: ClusterId, query: keys::DiffQuery) -> keys::ValueDiff;
+    operator fn value_diff(cluster: ClusterId, query: keys::DiffQuery) -> keys::ValueDiff;
 
     /// Merges two concurrent edits of a text value after a write conflict.
-    fn merge_values(cluster: ClusterId, query: keys::MergeQuery) -> keys::MergeResult;
+    operator fn merge_values(cluster: ClusterId, query: keys::MergeQuery) -> keys::MergeResult;
 
     /// Returns a key's earlier revisions, newest first.
-    fn key_history(cluster: ClusterId, query: keys::HistoryQuery) -> keys::HistoryPage;
+    operator fn key_history(cluster: ClusterId, query: keys::HistoryQuery) -> keys::HistoryPage;
 
     /// Reads a key from each member separately.
-    fn read_from_members(cluster: ClusterId, key: keys::Key) -> keys::ReplicationCheck = "every_member";
+    operator fn read_from_members(cluster: ClusterId, key: keys::Key) -> keys::ReplicationCheck = "every_member";
 
     /// Writes a key unless it has changed since it was read.
-    fn put_key(cluster: ClusterId, put: keys::PutKey) -> keys::EditResult;
+    operator fn put_key(cluster: ClusterId, put: keys::PutKey) -> keys::EditResult;
 
     /// Renames or copies a key.
-    fn move_key(cluster: ClusterId, asked: keys::MoveKey) -> keys::EditResult;
+    operator fn move_key(cluster: ClusterId, asked: keys::MoveKey) -> keys::EditResult;
 
     /// Deletes a key unless it has changed since it was read.
-    fn delete_key(cluster: ClusterId, delete: keys::DeleteKey) -> keys::EditResult;
+    operator fn delete_key(cluster: ClusterId, delete: keys::DeleteKey) -> keys::EditResult;
 
     /// Restores an earlier value of a key.
-    fn restore_key(cluster: ClusterId, restore: keys::RestoreKey) -> keys::EditResult;
+    operator fn restore_key(cluster: ClusterId, restore: keys::RestoreKey) -> keys::EditResult;
 
     /// Lists the edits that can be undone, newest first.
-    fn key_undos(cluster: ClusterId) -> Vec<keys::KeyUndo>;
+    operator fn key_undos(cluster: ClusterId) -> Vec<keys::KeyUndo>;
 
     /// Undoes an edit unless the key has changed since.
-    fn undo_edit(cluster: ClusterId, id: KeyUndoId) -> keys::EditResult;
+    operator fn undo_edit(cluster: ClusterId, id: KeyUndoId) -> keys::EditResult;
 
     /// Returns a page of a cluster's leases, ordered by ID.
-    fn leases(cluster: ClusterId, after: Option<LeaseId>) -> keys::LeasePage;
+    viewer fn leases(cluster: ClusterId, after: Option<LeaseId>) -> keys::LeasePage;
 
     /// Returns a lease with its attached keys.
-    fn lease(cluster: ClusterId, id: LeaseId) -> keys::Lease;
+    viewer fn lease(cluster: ClusterId, id: LeaseId) -> keys::Lease;
 
-    fn grant_lease(cluster: ClusterId, grant: keys::GrantLease) -> keys::Lease;
+    operator fn grant_lease(cluster: ClusterId, grant: keys::GrantLease) -> keys::Lease;
 
     /// Renews a lease once.
-    fn keep_lease_alive(cluster: ClusterId, id: LeaseId) -> keys::Lease;
+    operator fn keep_lease_alive(cluster: ClusterId, id: LeaseId) -> keys::Lease;
 
     /// Revokes a lease, which deletes its attached keys.
-    fn revoke_lease(cluster: ClusterId, id: LeaseId) -> ();
+    operator fn revoke_lease(cluster: ClusterId, id: LeaseId) -> ();
 
     /// Returns the masking rules and the undo retention.
-    fn key_settings(cluster: ClusterId) -> keys::KeySettings;
+    viewer fn key_settings(cluster: ClusterId) -> keys::KeySettings;
 
-    fn set_key_settings(cluster: ClusterId, settings: keys::KeySettings) -> ();
+    admin fn set_key_settings(cluster: ClusterId, settings: keys::KeySettings) -> ();
 
     /// Returns the rules for which keys a user may read and write.
-    fn key_rules(user: UserId) -> Vec<keys::KeyRule>;
+    admin fn key_rules(user: UserId) -> Vec<keys::KeyRule>;
 
     /// Replaces a user's key access rules.
-    fn set_key_rules(user: UserId, rules: Vec<keys::KeyRule>) -> ();
+    admin fn set_key_rules(user: UserId, rules: Vec<keys::KeyRule>) -> ();
 
     /// Returns one page of the differences between two clusters, revisions or prefixes.
-    fn compare_keys(cluster: ClusterId, query: keys::CompareQuery) -> keys::ComparePage;
+    operator fn compare_keys(cluster: ClusterId, query: keys::CompareQuery) -> keys::ComparePage;
 
     /// Lists the stored key exports, newest first.
-    fn key_files(cluster: ClusterId) -> Vec<keys::KeyFile>;
+    operator fn key_files(cluster: ClusterId) -> Vec<keys::KeyFile>;
 
     /// Previews the import of one chunk of a stored file.
-    fn preview_import(cluster: ClusterId, file: KeyFileId, query: keys::PreviewQuery) -> keys::ImportPreview;
+    operator fn preview_import(cluster: ClusterId, file: KeyFileId, query: keys::PreviewQuery) -> keys::ImportPreview;
 
     /// Compares a key's value in a stored file with its current value.
-    fn import_diff(cluster: ClusterId, file: KeyFileId, key: keys::Key) -> keys::ValueDiff;
+    operator fn import_diff(cluster: ClusterId, file: KeyFileId, key: keys::Key) -> keys::ValueDiff;
 
     /// Deletes a stored file before it expires.
-    fn delete_key_file(cluster: ClusterId, file: KeyFileId) -> () = "drop_key_file";
+    operator fn delete_key_file(cluster: ClusterId, file: KeyFileId) -> () = "drop_key_file";
 
     /// Returns the value diff for one key of a comparison.
-    fn compare_values(cluster: ClusterId, query: keys::CompareValueQuery) -> keys::ValueDiff;
+    operator fn compare_values(cluster: ClusterId, query: keys::CompareValueQuery) -> keys::ValueDiff;
 
     /// Returns the ID and name of each cluster that the caller may copy keys to.
-    fn copy_targets() -> Vec<(ClusterId, String)>;
+    viewer fn copy_targets() -> Vec<(ClusterId, String)>;
 }

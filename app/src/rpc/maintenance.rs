@@ -8,17 +8,17 @@ use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings
 
 calls! {
     /// Queries etcd for the largest and most frequently written prefixes.
-    fn get_key_usage(id: ClusterId) -> KeyUsage = "key_usage";
+    viewer fn get_key_usage(id: ClusterId) -> KeyUsage = "key_usage";
 
     /// Compares the hashes of the members' key-value stores.
-    fn consistency_check(id: ClusterId) -> ConsistencyReport;
+    operator fn consistency_check(id: ClusterId) -> ConsistencyReport;
 
     /// The defragmentation schedule, if there is one.
-    fn get_defrag_schedule(id: ClusterId) -> Option<DefragSchedule> = "defrag_schedule";
+    viewer fn get_defrag_schedule(id: ClusterId) -> Option<DefragSchedule> = "defrag_schedule";
 
     /// Creates or replaces the defragmentation schedule.
-    fn set_defrag_schedule(id: ClusterId, settings: DefragSettings) -> DefragSchedule;
+    operator fn set_defrag_schedule(id: ClusterId, settings: DefragSettings) -> DefragSchedule;
 
     /// Deletes the defragmentation schedule.
-    fn delete_defrag_schedule(id: ClusterId) -> ();
+    operator fn delete_defrag_schedule(id: ClusterId) -> ();
 }

@@ -6,14 +6,14 @@ use quorate_domain::notifications::{Channel, ChannelRequest};
 
 calls! {
     /// Lists all notification channels, sorted by name.
-    fn channels() -> Vec<Channel>;
+    admin fn channels() -> Vec<Channel>;
 
     /// Creates a channel, or updates the channel `id`.
-    fn save_channel(id: Option<ChannelId>, channel: ChannelRequest) -> ();
+    admin fn save_channel(id: Option<ChannelId>, channel: ChannelRequest) -> ();
 
     /// Deletes a channel and its pending notifications.
-    fn delete_channel(id: ChannelId) -> ();
+    admin fn delete_channel(id: ChannelId) -> ();
 
     /// Sends a test message.
-    fn test_channel(id: ChannelId) -> ();
+    admin fn test_channel(id: ChannelId) -> ();
 }

@@ -5,13 +5,13 @@ use crate::session::SecretInput;
 use quorate_domain::auth::oidc;
 
 calls! {
-    fn single_sign_on() -> oidc::Oidc;
+    admin fn single_sign_on() -> oidc::Oidc;
 
     /// Updates the settings. A `client_secret` of `None` keeps the stored secret, and an empty one deletes it.
-    fn set_single_sign_on(settings: oidc::OidcSettings, client_secret: Option<SecretInput>) -> ();
+    admin fn set_single_sign_on(settings: oidc::OidcSettings, client_secret: Option<SecretInput>) -> ();
 
     /// Tests the settings against the identity provider without saving them.
-    fn test_single_sign_on(
+    admin fn test_single_sign_on(
         settings: oidc::OidcSettings,
         client_secret: Option<SecretInput>,
     ) -> oidc::OidcTestResult = "try_single_sign_on";

@@ -7,24 +7,24 @@ use quorate_domain::{ClusterId, keys};
 
 calls! {
     /// Opens a snapshot, or returns it if it is already open.
-    fn open_snapshot(id: SnapshotId) -> snapshots::OpenedSnapshot;
+    admin fn open_snapshot(id: SnapshotId) -> snapshots::OpenedSnapshot;
 
     /// Lists the snapshots that are open or being opened.
-    fn opened_snapshots() -> Vec<snapshots::OpenedSnapshot>;
+    admin fn opened_snapshots() -> Vec<snapshots::OpenedSnapshot>;
 
     /// Returns the status of an opened snapshot, and resets its idle timeout.
-    fn opened_snapshot(id: ClusterId) -> snapshots::OpenedSnapshot;
+    admin fn opened_snapshot(id: ClusterId) -> snapshots::OpenedSnapshot;
 
-    fn close_snapshot(id: ClusterId) -> ();
+    admin fn close_snapshot(id: ClusterId) -> ();
 
     /// Saves keys from an opened snapshot as a key export, for import into a cluster.
-    fn keys_from_snapshot(id: ClusterId, take: snapshots::ExtractKeysRequest) -> keys::KeyFile;
+    admin fn keys_from_snapshot(id: ClusterId, take: snapshots::ExtractKeysRequest) -> keys::KeyFile;
 
     /// Starts a restore drill on the console or on a host.
-    fn start_drill(id: SnapshotId, wanted: snapshots::NewDrill) -> snapshots::Drill = "drill";
+    operator fn start_drill(id: SnapshotId, wanted: snapshots::NewDrill) -> snapshots::Drill = "drill";
 
-    fn cancel_drill(id: DrillId) -> ();
+    operator fn cancel_drill(id: DrillId) -> ();
 
     /// Lists the latest drills of one cluster or of all clusters.
-    fn drills(cluster: Option<ClusterId>) -> Vec<snapshots::Drill>;
+    viewer fn drills(cluster: Option<ClusterId>) -> Vec<snapshots::Drill>;
 }

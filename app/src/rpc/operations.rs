@@ -22,16 +22,16 @@ pub struct StartResult {
 
 calls! {
     /// Creates a plan without changing anything.
-    fn plan(plan: PlanRequest) -> PlanView;
+    operator fn plan(plan: PlanRequest) -> PlanView;
 
     /// Starts the reviewed plan, or returns the new plan if it has changed.
-    fn start(start: StartRequest) -> StartResult;
+    operator fn start(start: StartRequest) -> StartResult;
 
     /// Lists the operations of one cluster or of all clusters, newest first.
-    fn operations(cluster: Option<ClusterId>) -> Vec<OperationSummary>;
+    viewer fn operations(cluster: Option<ClusterId>) -> Vec<OperationSummary>;
 
-    fn operation(id: OperationId) -> OperationDetail;
+    viewer fn operation(id: OperationId) -> OperationDetail;
 
     /// Applies a user action such as cancel, retry, skip, roll back or finish manually.
-    fn apply_action(id: OperationId, choice: OperationAction) -> OperationSummary = "steer";
+    operator fn apply_action(id: OperationId, choice: OperationAction) -> OperationSummary = "steer";
 }

@@ -8,8 +8,8 @@ use quorate_domain::monitoring::figures::OverviewFigures;
 
 calls! {
     /// Returns the request rate, the fsync latency and the next certificate expiry. Sends no request to etcd.
-    fn cluster_figures(id: ClusterId) -> OverviewFigures;
+    viewer fn cluster_figures(id: ClusterId) -> OverviewFigures;
 
     /// Returns the latest `limit` operations and snapshots of a cluster as timeline entries, newest first.
-    fn cluster_activity(id: ClusterId, limit: u32) -> Vec<TimelineEntry>;
+    viewer fn cluster_activity(id: ClusterId, limit: u32) -> Vec<TimelineEntry>;
 }

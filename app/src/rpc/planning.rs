@@ -5,5 +5,5 @@ use quorate_domain::operations::planning::PendingPlanningHosts;
 
 calls! {
     /// Returns the hosts that the caller's latest plan request is waiting for.
-    fn planning_progress() -> PendingPlanningHosts;
+    viewer fn planning_progress() -> PendingPlanningHosts;
 }

@@ -8,16 +8,16 @@ use quorate_domain::pki::{CertificateStatus, ClientCertificate, ClusterPki, NewC
 
 calls! {
     /// Stops the expiry warnings for a client certificate.
-    fn retire_client_certificate(id: ClusterId, name: String) -> ClusterPki;
+    admin fn retire_client_certificate(id: ClusterId, name: String) -> ClusterPki;
 
     /// Reads the certificates in use from the members.
-    fn certificates(id: ClusterId) -> Vec<CertificateStatus>;
+    viewer fn certificates(id: ClusterId) -> Vec<CertificateStatus>;
 
     /// The stored CAs and member certificates.
-    fn stored_pki(id: ClusterId) -> ClusterPki;
+    viewer fn stored_pki(id: ClusterId) -> ClusterPki;
 
     /// Imports a CA.
-    fn import_cluster_ca(
+    admin fn import_cluster_ca(
         id: ClusterId,
         certificate: String,
         key: SecretInput,
@@ -26,7 +26,7 @@ calls! {
     ) -> ClusterPki;
 
     /// Stores a member certificate that was issued elsewhere.
-    fn supply_certificate(
+    admin fn supply_certificate(
         id: ClusterId,
         member: String,
         certificate: String,
@@ -35,26 +35,26 @@ calls! {
     ) -> ClusterPki;
 
     /// Deletes an externally issued member certificate from the console.
-    fn delete_supplied_certificate(id: ClusterId, member: String) -> ClusterPki;
+    admin fn delete_supplied_certificate(id: ClusterId, member: String) -> ClusterPki;
 
     /// Enables or disables automatic certificate renewal.
-    fn set_auto_renew(id: ClusterId, enabled: bool) -> ClusterPki;
+    admin fn set_auto_renew(id: ClusterId, enabled: bool) -> ClusterPki;
 
     /// Issues a client certificate. The console does not keep its key.
-    fn issue_client_certificate(id: ClusterId, wanted: NewClientCertificate) -> ClientCertificate;
+    admin fn issue_client_certificate(id: ClusterId, wanted: NewClientCertificate) -> ClientCertificate;
 
     /// Reads the users and roles from etcd.
-    fn etcd_users(id: ClusterId) -> EtcdAuth;
+    admin fn etcd_users(id: ClusterId) -> EtcdAuth;
 
     /// Creates or changes an etcd user.
-    fn put_etcd_user(id: ClusterId, name: String, password: Option<SecretInput>, roles: Vec<String>) -> ();
+    admin fn put_etcd_user(id: ClusterId, name: String, password: Option<SecretInput>, roles: Vec<String>) -> ();
 
     /// Deletes an etcd user.
-    fn delete_etcd_user(id: ClusterId, name: String) -> ();
+    admin fn delete_etcd_user(id: ClusterId, name: String) -> ();
 
     /// Creates or changes an etcd role.
-    fn put_etcd_role(id: ClusterId, name: String, permissions: Vec<EtcdPermission>) -> ();
+    admin fn put_etcd_role(id: ClusterId, name: String, permissions: Vec<EtcdPermission>) -> ();
 
     /// Deletes an etcd role.
-    fn delete_etcd_role(id: ClusterId, name: String) -> ();
+    admin fn delete_etcd_role(id: ClusterId, name: String) -> ();
 }

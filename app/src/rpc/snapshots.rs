@@ -22,55 +22,55 @@ pub struct BackupPage {
 
 calls! {
     /// Resumes a cluster's scheduled jobs after a console restore.
-    fn accept_cluster_changes(cluster: ClusterId) -> ();
+    admin fn accept_cluster_changes(cluster: ClusterId) -> ();
 
     /// Sets a cluster's default storage.
-    fn set_backup_settings(cluster: ClusterId, settings: snapshots::BackupSettings) -> ();
+    admin fn set_backup_settings(cluster: ClusterId, settings: snapshots::BackupSettings) -> ();
 
     /// Puts a cluster's discovered snapshots under retention.
-    fn take_over_snapshots(cluster: ClusterId) -> ();
+    admin fn take_over_snapshots(cluster: ClusterId) -> ();
 
     /// Creates the schedule that the wizards offer.
-    fn schedule_daily_snapshots(cluster: ClusterId) -> ();
+    admin fn schedule_daily_snapshots(cluster: ClusterId) -> ();
 
-    fn backups(cluster: ClusterId) -> BackupPage;
+    viewer fn backups(cluster: ClusterId) -> BackupPage;
 
     /// Returns the backup health of every cluster.
-    fn backup_healths() -> Vec<(ClusterId, snapshots::BackupHealth)>;
+    viewer fn backup_healths() -> Vec<(ClusterId, snapshots::BackupHealth)>;
 
     /// Returns a page of the snapshots of one cluster or of all clusters, newest first.
-    fn list_snapshots(
+    viewer fn list_snapshots(
         cluster: Option<ClusterId>,
         state: Option<snapshots::SnapshotState>,
         after: Option<snapshots::SnapshotCursor>,
     ) -> Vec<snapshots::Snapshot> = "snapshots";
 
-    fn snapshot(id: SnapshotId) -> snapshots::Snapshot;
+    viewer fn snapshot(id: SnapshotId) -> snapshots::Snapshot;
 
     /// Returns the metadata bundle that is stored with a snapshot.
-    fn snapshot_bundle(id: SnapshotId) -> snapshots::SnapshotBundle;
+    admin fn snapshot_bundle(id: SnapshotId) -> snapshots::SnapshotBundle;
 
     /// Starts a snapshot. `vault` defaults to the oldest backup storage location.
-    fn take_snapshot(cluster: ClusterId, vault: Option<VaultId>) -> snapshots::Snapshot;
+    operator fn take_snapshot(cluster: ClusterId, vault: Option<VaultId>) -> snapshots::Snapshot;
 
     /// Cancels a snapshot that is being taken or uploaded.
-    fn cancel_snapshot(id: SnapshotId) -> ();
+    operator fn cancel_snapshot(id: SnapshotId) -> ();
 
     /// Sets whether a snapshot is protected from deletion.
-    fn protect_snapshot(id: SnapshotId, protected: bool) -> snapshots::Snapshot;
+    admin fn protect_snapshot(id: SnapshotId, protected: bool) -> snapshots::Snapshot;
 
     /// Starts verifying a failed snapshot again. An intact snapshot becomes usable.
-    fn check_snapshot(id: SnapshotId) -> snapshots::Snapshot;
+    admin fn check_snapshot(id: SnapshotId) -> snapshots::Snapshot;
 
     /// Deletes a snapshot and its related files. With `forget`, only its record is deleted.
-    fn delete_snapshot(id: SnapshotId, forget: bool) -> ();
+    admin fn delete_snapshot(id: SnapshotId, forget: bool) -> ();
 
     /// Creates a schedule, or updates the schedule `id`.
-    fn save_schedule(cluster: ClusterId, id: Option<ScheduleId>, given: snapshots::NewSchedule) -> snapshots::Schedule;
+    admin fn save_schedule(cluster: ClusterId, id: Option<ScheduleId>, given: snapshots::NewSchedule) -> snapshots::Schedule;
 
     /// Returns the next run times of a cron expression.
-    fn schedule_runs(cron: String, time_zone: String) -> Vec<snapshots::NextRun>;
+    viewer fn schedule_runs(cron: String, time_zone: String) -> Vec<snapshots::NextRun>;
 
     /// Deletes a schedule but keeps its snapshots.
-    fn delete_schedule(cluster: ClusterId, id: ScheduleId) -> ();
+    admin fn delete_schedule(cluster: ClusterId, id: ScheduleId) -> ();
 }

@@ -27,9 +27,9 @@ pub struct TokensPage {
 
 calls! {
     /// Returns the tokens, and the clusters and service accounts that a new token can use.
-    fn tokens() -> TokensPage;
+    viewer fn tokens() -> TokensPage;
 
-    fn create_token(wanted: quorate_domain::auth::tokens::CreateToken) -> NewToken;
+    viewer fn create_token(wanted: quorate_domain::auth::tokens::CreateToken) -> NewToken;
 
-    fn revoke_token(token: TokenId) -> ();
+    viewer fn revoke_token(token: TokenId) -> ();
 }

@@ -15,35 +15,35 @@ pub struct UsersPage {
 }
 
 calls! {
-    fn users() -> UsersPage;
+    admin fn users() -> UsersPage;
 
-    fn set_login_policy(policy: LoginPolicy) -> ();
+    admin fn set_login_policy(policy: LoginPolicy) -> ();
 
     /// Sets a user's per-cluster roles and ends that user's sessions.
-    fn set_cluster_roles(user: UserId, roles: Vec<RoleAssignment>) -> ();
+    admin fn set_cluster_roles(user: UserId, roles: Vec<RoleAssignment>) -> ();
 
     /// Deletes a user, or withdraws an invitation.
-    fn delete_user(user: UserId) -> ();
+    admin fn delete_user(user: UserId) -> ();
 
-    fn reset_second_factor(user: UserId) -> ();
+    admin fn reset_second_factor(user: UserId) -> ();
 
-    fn sessions(user: UserId) -> Vec<SessionSummary>;
+    admin fn sessions(user: UserId) -> Vec<SessionSummary>;
 
     /// Ends one of a user's sessions, or all of them if `id` is `None`.
-    fn end_session(user: UserId, id: Option<SessionId>) -> ();
+    admin fn end_session(user: UserId, id: Option<SessionId>) -> ();
 
     /// Creates a user and returns the one-time code for setting a password.
-    fn invite_user(name: String, role: Role) -> OneTimeCode;
+    admin fn invite_user(name: String, role: Role) -> OneTimeCode;
 
     /// Creates a service account.
-    fn add_service_user(name: String, role: Role) -> ();
+    admin fn add_service_user(name: String, role: Role) -> ();
 
     /// Changes a user's role and ends that user's sessions.
-    fn set_role(user: UserId, role: Role) -> ();
+    admin fn set_role(user: UserId, role: Role) -> ();
 
     /// Disables or enables a user.
-    fn set_disabled(user: UserId, disabled: bool) -> ();
+    admin fn set_disabled(user: UserId, disabled: bool) -> ();
 
     /// Invalidates a user's password and returns the one-time code for setting a new one.
-    fn reset_password(user: UserId) -> OneTimeCode;
+    admin fn reset_password(user: UserId) -> OneTimeCode;
 }

@@ -7,13 +7,13 @@ use quorate_domain::backups::snapshots;
 
 calls! {
     /// Rebuilds the snapshot catalog from the manifests.
-    fn scan_vault(id: VaultId) -> snapshots::StorageScan;
+    admin fn scan_vault(id: VaultId) -> snapshots::StorageScan;
 
     /// Lists all backup storage locations, oldest first.
-    fn vaults() -> Vec<snapshots::Vault>;
+    viewer fn vaults() -> Vec<snapshots::Vault>;
 
     /// Tests a backup storage location and adds it to the console.
-    fn create_vault(
+    admin fn create_vault(
         vault: snapshots::NewVault,
         secret_access_key: Option<SecretInput>,
         session_token: Option<SecretInput>,
@@ -21,7 +21,7 @@ calls! {
     ) -> snapshots::Vault;
 
     /// Tests a backup storage location and updates its settings. Secrets that are `None` are unchanged.
-    fn edit_vault(
+    admin fn edit_vault(
         id: VaultId,
         vault: snapshots::NewVault,
         secret_access_key: Option<SecretInput>,
@@ -30,8 +30,8 @@ calls! {
     ) -> snapshots::Vault;
 
     /// Removes a backup storage location from the console without deleting its files.
-    fn delete_vault(id: VaultId) -> ();
+    admin fn delete_vault(id: VaultId) -> ();
 
     /// Writes, reads and deletes a test object. A failure is reported in the `problem` field of the response.
-    fn test_vault(id: VaultId) -> snapshots::Vault = "try_vault";
+    admin fn test_vault(id: VaultId) -> snapshots::Vault = "try_vault";
 }

@@ -17,7 +17,8 @@ use crate::error::AppError;
 use leptos::server_fn::error::{FromServerFnError, ServerFnErrorErr};
 use serde::de::DeserializeOwned;
 
-/// Declares calls, as `fn name(arguments) -> Output;`. The endpoint is `/rpc/name`, unless `= "other"` follows the output.
+/// Declares calls, as `role fn name(arguments) -> Output;`. The endpoint is `/rpc/name`, unless `= "other"` follows the
+/// output. The role is `anyone`, or the lowest role that the server accepts. A test compares it with the server's permit.
 ///
 /// Each call becomes an async function for pages, a method of the trait `Calls` for the server, and an [`Endpoint`].
 /// All serialization is compiled here, so that a change in the server does not compile it again.
@@ -26,7 +27,7 @@ macro_rules! calls {
     (@path $name:ident $endpoint:literal) => { concat!("/rpc/", $endpoint) };
     ($(
         $(#[$doc:meta])*
-        fn $name:ident($($(#[$serde:meta])* $arg:ident: $type:ty),* $(,)?) -> $output:ty $(= $endpoint:literal)?;
+        $role:ident fn $name:ident($($(#[$serde:meta])* $arg:ident: $type:ty),* $(,)?) -> $output:ty $(= $endpoint:literal)?;
     )*) => {
         $(
             $(#[$doc])*
@@ -61,6 +62,8 @@ macro_rules! calls {
         pub(super) static ENDPOINTS: &[super::Endpoint] = &[$(
             super::Endpoint {
                 path: calls!(@path $name $($endpoint)?),
+                role: stringify!($role),
+                arguments: &[$((stringify!($arg), stringify!($type))),*],
                 start: |backend, body| {
                     #[derive(serde::Deserialize)]
                     struct Input { $($(#[$serde])* $arg: $type),* }

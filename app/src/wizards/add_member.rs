@@ -89,7 +89,7 @@ impl AddMemberForm {
             source: self.source.source(),
             open_firewall: self.options.open_firewall.get_untracked(),
             client_networks: self.options.client_networks(),
-            allow_selinux_enforcing: self.options.allow_selinux_enforcing.get_untracked(),
+            allow_selinux_enforcing: None,
             download_url: self.source.download_url(),
             leave_as_learner: self.learner.get_untracked(),
             restart_others: self.restart.get_untracked(),

@@ -1,4 +1,4 @@
-//! The firewall and SELinux fields of the wizards that put etcd on new hosts.
+//! The firewall fields of the wizards that put etcd on new hosts.
 
 use crate::components::RequestTask;
 use crate::components::forms::{CheckBox, Field};
@@ -8,7 +8,6 @@ use leptos::prelude::*;
 #[derive(Clone, Copy, Default)]
 pub(super) struct HostOptions {
     pub open_firewall: RwSignal<bool>,
-    pub allow_selinux_enforcing: RwSignal<bool>,
     client_networks: RwSignal<String>,
 }
 
@@ -27,7 +26,6 @@ impl HostOptions {
         view! {
             <CheckBox label="Open the firewall (firewalld or ufw)" name="open_firewall" value=self.open_firewall/>
             {move || self.open_firewall.get().then(&networks)}
-            <CheckBox label="Allow enforcing SELinux" name="allow_selinux_enforcing" value=self.allow_selinux_enforcing/>
         }
         .boxed()
     }

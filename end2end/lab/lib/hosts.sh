@@ -64,6 +64,7 @@ heal() {
   local j
   for j in $(all_hosts); do [[ $1 = "$j" ]] || { wrong_neighbour del "$1" "$j"; wrong_neighbour del "$j" "$1"; }; done
   unslow "$1"
+  remove_link "$1"
   tc qdisc del dev "v$1" root 2>/dev/null || true
   [[ ! -e $HOSTS/$1/filler ]] || : >"$HOSTS/$1/filler"
 }
@@ -147,6 +148,7 @@ mount_disk() {
 boot() {
   local i=$1 io=/sys/fs/cgroup/blkio/lab-h$1 calls= journal=
   running "$i" && return
+  if is_vm "$i"; then boot_vm "$i"; return; fi
   [[ ! -e $HOSTS/$i/layer ]] || calls="@keyring bpf" # runc needs these system calls
   ! is_volatile "$i" || journal=$HOSTS/$i.journal
   mount_disk "$i"; cable "$i"; ip link set "v$i" up
@@ -172,7 +174,7 @@ wait_ssh() { # until a login as an ordinary user works (so boot has gone past no
   for ((n = 0; n < 150; n++)); do
     LAB_USER=ops do_ssh "$i" true </dev/null &>/dev/null && return
     running "$i" || ((n < 10)) || die "host $i did not boot, see $HOSTS/$i/console.log"
-    sleep 0.1
+    if is_vm "$i"; then sleep 2; else sleep 0.1; fi
   done
   die "cannot connect to host $i with ssh, see $HOSTS/$i/console.log"
 }
@@ -220,6 +222,7 @@ status() {
 
 inside() {
   local i=$1 p; shift
+  if is_vm "$i"; then do_ssh "$i" "${@@Q}"; return; fi
   p=$(head -1 "$CG/lab/h$i/payload/init.scope/cgroup.procs")
   PATH=$PATH:$LAB_BIN nsenter -t "$p" -m -u -i -n -p -- "$@"
 }

@@ -65,6 +65,7 @@ mod restored_data;
 mod rotate_ssh_key;
 mod secrets;
 mod secured;
+mod selinux;
 mod several_clusters;
 mod several_clusters_join;
 mod shared_hosts;

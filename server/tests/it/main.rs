@@ -26,6 +26,7 @@ mod openapi;
 mod operation_reference;
 mod point_in_time;
 mod requests;
+mod rpc_access;
 mod s3;
 mod second_factor;
 mod secrets;

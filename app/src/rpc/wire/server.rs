@@ -29,6 +29,9 @@ impl RequestBody<'_> {
 /// The HTTP side of one call.
 pub struct Endpoint {
     pub path: &'static str,
+    pub role: &'static str,
+    /// Names and types.
+    pub arguments: &'static [(&'static str, &'static str)],
     /// Returns `None` for invalid arguments.
     pub(in crate::rpc) start: for<'a> fn(&'a dyn Backend, RequestBody<'_>) -> Option<Reply<'a, String>>,
 }

@@ -31,7 +31,6 @@ pub(in crate::wizards) struct InstallDraft {
     pub(super) tls: bool,
     pub(super) open_firewall: bool,
     pub(super) client_networks: Vec<String>,
-    pub(super) allow_selinux_enforcing: bool,
 }
 
 impl InstallDraft {
@@ -58,7 +57,6 @@ impl InstallDraft {
             tls: true,
             open_firewall: false,
             client_networks: Vec::new(),
-            allow_selinux_enforcing: false,
         }
     }
 
@@ -73,7 +71,7 @@ impl InstallDraft {
         }
         params.source = wizards::parse_binary_source(&self.source);
         params.reach = wizards::parse_connection_mode(&self.connection_mode);
-        (params.open_firewall, params.allow_selinux_enforcing) = (self.open_firewall, self.allow_selinux_enforcing);
+        params.open_firewall = self.open_firewall;
         params.client_networks.clone_from(&self.client_networks);
         params.daily_backup = self.daily_backup;
         params.scheme = if self.tls { Scheme::Https } else { Scheme::Http };

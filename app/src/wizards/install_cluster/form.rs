@@ -74,7 +74,6 @@ impl InstallForm {
             source: self.source.source.get_untracked(),
             open_firewall: self.options.open_firewall.get_untracked(),
             client_networks: self.options.client_networks(),
-            allow_selinux_enforcing: self.options.allow_selinux_enforcing.get_untracked(),
             download_url: self.source.download_url.get_untracked(),
             data_dir: self.data_dir.get_untracked(),
             client_port: self.client_port.get_untracked(),

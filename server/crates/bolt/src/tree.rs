@@ -73,6 +73,8 @@ struct Tree<'a, P> {
     page_size: u64,
     root: u64,
     page_count: u64,
+    /// Every search begins here, and a read can be a round trip.
+    root_page: Option<Vec<u8>>,
 }
 
 const CORRUPT_MESSAGE: &str = "the database is corrupt";
@@ -98,10 +100,14 @@ impl<'a, P: ReadAt> Tree<'a, P> {
         if !PAGE_SIZES.contains(&page_size) {
             return Err(CORRUPT_MESSAGE.into());
         }
-        Ok(Self { file, page_size, root, page_count: pages })
+        let tree = Self { file, page_size, root, page_count: pages, root_page: None };
+        Ok(Self { root_page: Some(tree.page(root).await?), ..tree })
     }
 
     async fn page(&self, id: u64) -> Result<Vec<u8>, String> {
+        if let Some(page) = self.root_page.as_ref().filter(|_| id == self.root) {
+            return Ok(page.clone());
+        }
         if id < 2 || id >= self.page_count {
             return Err(CORRUPT_MESSAGE.into());
         }

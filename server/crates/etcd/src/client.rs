@@ -65,10 +65,10 @@ impl MemberClient {
 
     /// Connects now if the transport is a tunnel, which can take longer than the deadline of a request. The next
     /// request reports a failure.
-    pub async fn open_tunnel(&self) {
+    pub async fn open_tunnel(&self, extra_time: Duration) {
         if self.shared.endpoint.via != EndpointTransport::Direct {
             let channel = self.state().channel.clone();
-            has_leader(&channel, TUNNEL_TIMEOUT).await;
+            has_leader(&channel, TUNNEL_TIMEOUT + extra_time).await;
         }
     }
 

@@ -23,6 +23,8 @@ const TUNNEL_CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The keep-alive interval while a request is pending. etcd rejects clients that ping more often than every 5 s.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// A snapshot from a distant member advances by at most this much in each round trip.
+const WINDOW_BYTES: u32 = 6 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum EndpointTransport {
@@ -93,6 +95,8 @@ impl MemberEndpoint {
             } else {
                 TUNNEL_CONNECT_TIMEOUT
             })
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(2 * WINDOW_BYTES)
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT))
     }

@@ -4,6 +4,7 @@ use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, Effect, MemberCall, MemberTarget, SpaceCall};
 use crate::engine::Engine;
 use crate::error::CallError;
+use crate::open_clients;
 use crate::plan::Plan;
 use futures::future::join_all;
 use quorate_domain::MemberId;
@@ -52,11 +53,16 @@ impl Planner {
 
     /// Compares exactly the members of `sources`, so that a dead member causes no wait. The report has no member IDs.
     pub(crate) async fn compare_sources(&self, sources: &ClusterTarget) -> ConsistencyReport {
-        let mut members = Vec::new();
-        for member in &sources.members {
-            members.push(Participant::new(MemberId(0), &member.name, self.client(sources, member).await));
-        }
-        compare(&members).await
+        let connect = |member| async move {
+            let is_open = open_clients::get(sources, member).is_some();
+            let mut participant = Participant::new(MemberId(0), &member.name, self.client(sources, member).await);
+            // The comparison asks one member after another, so connect to all of them first.
+            if !is_open {
+                participant.revision().await;
+            }
+            participant
+        };
+        compare(&join_all(Vec::from_iter(sources.members.iter().map(connect))).await).await
     }
 
     /// If `plan` adds a member, checks that the possible sources of its data agree: now, before the first removal and

@@ -170,7 +170,11 @@ impl Planner {
         let summary = summary.ok_or_else(|| failed_diagnosis("its host is not registered".into()))?;
         member.layout.check_controllable().map_err(failed_diagnosis)?;
         let unreachable = |problem| MemberDiagnosis { host_unreachable: true, ..failed_diagnosis(problem) };
-        let connection = timeout(CONNECT_TIMEOUT, self.connect(&summary.id, &summary.name)).await;
+        let connection = timeout(
+            CONNECT_TIMEOUT + self.pool.distance_allowance(Some(&summary.id)),
+            self.connect(&summary.id, &summary.name),
+        )
+        .await;
         let connection = connection.map_err(|_| unreachable("its host does not respond to SSH".into()))?;
         let connection = connection.map_err(|error| match error.is_transient() {
             true => unreachable(error.to_string()),

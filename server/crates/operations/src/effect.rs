@@ -348,6 +348,9 @@ pub enum Condition {
         /// missing only because their leases expired.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         revision: Option<JsonU64>,
+        /// With the snapshot's file, a matching hash saves reading every key from the member.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        snapshot: Option<SnapshotRef>,
     },
     /// Fewer than a majority of members respond, so there is no quorum to lose.
     NoQuorum {

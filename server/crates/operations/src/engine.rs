@@ -9,7 +9,8 @@ use crate::error::{OperationError, PlanError};
 use crate::executor::{Executor, LaneWork};
 use crate::plan::Plan;
 use crate::recovery::{self, RecoveryAction, UnfinishedOperation};
-use crate::{kinds, render};
+use crate::{kinds, open_clients, render};
+use futures::future::OptionFuture;
 use lanes::StepError;
 use quorate_domain::backups::snapshots::SurvivorSummary;
 use quorate_domain::clusters::config::MemberConfig;
@@ -103,6 +104,21 @@ impl Engine {
     }
 
     pub async fn plan(&self, params: OperationParams) -> Result<Plan, PlanError> {
+        let (planner, kind) = (&self.0.planner, params.kind());
+        let cluster: Option<ClusterId> = params.to_json()["cluster"].as_str().and_then(|id| id.parse().ok());
+        let patroni = async { Ok(OptionFuture::from(cluster.as_ref().map(|id| planner.patroni_scopes(id))).await) };
+        let (mut plan, mut scopes) = tokio::try_join!(open_clients::scope(self.build_plan(params)), patroni)?;
+
+        if let Some(id) = plan.cluster.as_ref().filter(|_| plan.cluster != cluster) {
+            scopes = Some(planner.patroni_scopes(id).await);
+        }
+        if let Some(Ok(scopes)) = scopes {
+            planner.add_patroni_warnings(kind, &scopes, &mut plan).await;
+        }
+        Ok(plan)
+    }
+
+    async fn build_plan(&self, params: OperationParams) -> Result<Plan, PlanError> {
         let kind = params.kind();
         let mut plan = kinds::plan(&self.0.planner, params).await?;
         Box::pin(self.0.planner.check_restarts(kind, &mut plan)).await?;
@@ -112,7 +128,6 @@ impl Engine {
         self.0.planner.add_firewall_steps(&mut plan).await?;
         self.0.planner.check_needs(&mut plan).await;
         crate::runbook::add_container_logins(&mut plan);
-        self.0.planner.add_patroni_warnings(kind, &mut plan).await;
         self.0.planner.add_managed_by_note(&mut plan).await?;
 
         // Several members can share a host.
@@ -173,7 +188,7 @@ impl Engine {
     pub fn resume(&self, id: OperationId) {
         let engine = self.clone();
         let span = tracing::info_span!(parent: None, "operation", %id);
-        self.spawn(async move { engine.run_until_paused_or_finished(&id).await }.instrument(span));
+        self.spawn(async move { open_clients::scope(engine.run_until_paused_or_finished(&id)).await }.instrument(span));
     }
 
     /// Spawns a task that is cancelled when the engine stops.

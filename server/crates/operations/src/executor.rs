@@ -1,18 +1,18 @@
 //! Runs effects and evaluates conditions. This is the only code through which a plan changes a host or a cluster;
 //! `engine` orders the steps and writes the log.
 //!
-//! Skip conditions are checked before each action, and every wait has a deadline. A dropped future leaves at most one
-//! command running on the host, which ends at its own deadline.
+//! Skip conditions are checked before each action, and every wait has a deadline. After a future is dropped, a host
+//! starts its remaining commands for at most three seconds, and each ends at its own deadline.
 
 use crate::context::Planner;
 use crate::effect::{Action, Condition, Effect, LaneLocation, Run};
 use crate::error::{CallError, OperationError};
 use crate::plan::Lane;
-use crate::{durability, render, shell};
+use crate::{render, shell};
 use futures::future::BoxFuture;
 use quorate_domain::operations::StepProgress;
 use quorate_domain::{ClusterId, OperationId};
-use quorate_remote::{Command, Host, PutFile, releases};
+use quorate_remote::{Host, Output, PutFile, releases};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,10 +24,13 @@ mod hidden_values;
 mod host_states;
 mod jobs;
 mod key_calls;
+mod lane;
 mod line_buffer;
 mod member_calls;
 mod outage;
 mod pki_calls;
+mod program;
+mod restored_hash;
 mod served_certificate;
 mod snapshot_calls;
 mod space_calls;
@@ -115,7 +118,7 @@ impl StepExecutor {
     pub async fn run(&self, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
         let mut outage = outage::OutageRetryState::default();
         loop {
-            match self.run_once(location, work).await {
+            match lane::Attempt::new(self, location, work).run().await {
                 Err(error) if error.is_transient() => self.wait_before_retry(location, &mut outage, error).await?,
                 result => return result,
             }
@@ -130,52 +133,10 @@ impl StepExecutor {
         }
     }
 
-    async fn run_once(&self, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
-        let LaneWork { unless, actions, actions_to_undo } = work;
-        let started = Instant::now();
-        if let Some(condition) = unless
-            && self.evaluate(location, condition).await?.is_ok()
-        {
-            self.print(location, format!("skipped, because {}", render::describe_condition(condition)));
-            for (action_index, action) in actions.iter().enumerate() {
-                self.clear_finished_job(location, &action.effect, action_index).await?;
-            }
-            // An interrupted attempt may have done the work without syncing it.
-            return self.sync(location, actions, started).await;
+    fn print_written(&self, location: &LaneLocation, effect: &Effect) {
+        if let Effect::PutFile { path, owner, group, mode, content, .. } = effect {
+            self.print(location, format!("wrote {path} ({owner}:{group} {mode:04o}, {} bytes)", content.len()));
         }
-
-        // A running job matters only if there are rollback actions that it could race with.
-        if !actions.is_empty() {
-            self.wait_for_jobs(location, actions_to_undo).await?;
-        }
-
-        let mut synced = 0;
-        for (action_index, action) in actions.iter().enumerate() {
-            // A change to the cluster or the inventory relies on the earlier actions, and a wait outlasts a reboot.
-            if !durability::changes_host(action) {
-                self.sync(location, &actions[synced..action_index], started).await?;
-                synced = action_index;
-            }
-            if let Some(condition) = &action.unless
-                && self.evaluate(location, condition).await?.is_ok()
-            {
-                self.print(location, format!("skipped, because {}", render::describe_condition(condition)));
-                self.clear_finished_job(location, &action.effect, action_index).await?;
-                continue;
-            }
-            self.run_effect_with_retries(location, &action.effect, action_index).await?;
-        }
-        self.sync(location, &actions[synced..], started).await
-    }
-
-    /// Waits until the changes of `actions` are on the host's disk.
-    async fn sync(&self, location: &LaneLocation, actions: &[Action], started: Instant) -> Result<(), OperationError> {
-        let Some(run) = durability::sync_command(actions, started.elapsed()) else { return Ok(()) };
-        let (name, host) = self.connect_host(location).await?;
-
-        let command = Command::new(run.argv.iter().cloned()).root().deadline(seconds(run.deadline_seconds));
-        let output = host.run(command).await.map_err(|source| OperationError::Host { host: name, source })?;
-        check_exit_status(&run, "sync".into(), output.status, &String::from_utf8_lossy(&output.stderr))
     }
 
     fn print(&self, location: &LaneLocation, line: String) {
@@ -201,7 +162,7 @@ impl StepExecutor {
                 let content = content.map_err(|source| OperationError::Host { host: name.clone(), source })?;
                 let file = PutFile { path, owner, group, mode: *mode, content: content.as_bytes() };
                 host.put_file(&file).await.map_err(|source| OperationError::Host { host: name, source })?;
-                self.print(location, format!("wrote {path} ({owner}:{group} {mode:04o}, {} bytes)", content.len()));
+                self.print_written(location, effect);
                 Ok(())
             }
             Effect::PushArchive { version, arch, sha256, base_url, path } => {
@@ -294,19 +255,26 @@ impl StepExecutor {
 
     async fn run_command(&self, location: &LaneLocation, run: &Run) -> Result<(), OperationError> {
         let (name, host) = self.connect_host(location).await?;
-        let command_line = shell::summary(&run.argv);
-        self.print(location, format!("$ {command_line}"));
-        let mut command = Command::new(run.argv.iter().cloned()).root().deadline(seconds(run.deadline_seconds));
-        if let Some(stdin) = &run.stdin {
-            command = command.stdin(stdin.clone().into_bytes());
-        }
-        let output = host.run(command).await.map_err(|source| OperationError::Host { host: name, source })?;
+        self.print(location, format!("$ {}", shell::summary(&run.argv)));
+
+        let output =
+            host.run(program::command(run)).await.map_err(|source| OperationError::Host { host: name, source })?;
+        self.finish_command(location, &host, run, &output)
+    }
+
+    fn finish_command(
+        &self,
+        location: &LaneLocation,
+        host: &Host,
+        run: &Run,
+        output: &Output,
+    ) -> Result<(), OperationError> {
         let redacted = |bytes: &[u8]| host.redact(String::from_utf8_lossy(bytes).into_owned());
         let (stdout, stderr) = (redacted(&output.stdout), redacted(&output.stderr));
         for line in stdout.lines().chain(stderr.lines()) {
             self.print(location, line.to_owned());
         }
-        check_exit_status(run, command_line, output.status, &stderr)
+        check_exit_status(run, shell::summary(&run.argv), output.status, &stderr)
     }
 
     /// Evaluates `condition`. The inner error says why it does not hold; the outer error means that it could not be
@@ -346,12 +314,18 @@ impl StepExecutor {
             Condition::Host(state) => return Box::pin(self.check_host_state(location, state)).await,
             Condition::StillDown { cluster, member } => return Box::pin(self.check_still_down(cluster, member)).await,
             Condition::CanStop { cluster, member } => return Ok(self.check_can_stop(cluster, member).await),
-            Condition::ContentIs { cluster, member, content, revision } => {
+            Condition::ContentIs { cluster, member, content, revision, snapshot } => {
+                if let Some(snapshot) = snapshot
+                    && Box::pin(self.has_hash_of(cluster, member, snapshot)).await == Some(true)
+                {
+                    self.print(location, format!("{member} has the key-value hash of the snapshot"));
+                    return Ok(Ok(()));
+                }
                 return Ok(self.check_content(cluster, member, content, *revision).await);
             }
         };
         let (name, host) = self.connect_host(location).await?;
-        let command = Command::new(argv.iter().cloned()).root().deadline(Duration::from_secs(15));
+        let command = program::condition_command(argv);
         let output = host.run(command).await.map_err(|source| OperationError::Host { host: name, source })?;
         let stdout = String::from_utf8_lossy(&output.stdout);
         Ok(if output.status == 0 && stdout.contains(expected) {

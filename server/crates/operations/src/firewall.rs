@@ -1,6 +1,7 @@
 //! Adds firewall steps to a plan that changes the membership. Ports are opened on request, and closed again when the
 //! member that needed them leaves. Each host records the rules that the console added to it.
 
+mod existing;
 mod rules;
 
 use crate::context::Planner;
@@ -11,10 +12,12 @@ use crate::provision::{default_peer_address, login};
 use crate::restoring::ports;
 use crate::route;
 use crate::steps::ReversibleActions;
+use existing::Existing;
 use futures::future::join_all;
 use quorate_domain::HostId;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::hosts::HostSummary;
+use quorate_domain::hosts::preflight::link_subject;
 use quorate_domain::names::{is_loopback, split_url};
 use quorate_domain::operations::OperationParams;
 use quorate_domain::operations::plan::{Check, Verdict};
@@ -35,6 +38,7 @@ struct Site<'a> {
     /// The console's address as the host sees it.
     console: Option<String>,
     ledger: Ledger,
+    existing: Existing,
 }
 
 #[quorate_macros::boxed_futures]
@@ -111,14 +115,14 @@ impl Planner {
         let is_host = |lane: &&Lane| matches!(&lane.location, LaneLocation::Host { id, .. } if Some(id) == host);
         let location = plan.steps.iter().flat_map(|step| &step.lanes).find(is_host)?.location.clone();
         match self.ledger(host?, data_dir).await {
-            Ok(ledger) => (!ledger.rules.is_empty()).then_some(Ok((location, ledger))),
+            Ok(ledger) => (!ledger.rules.is_empty() || !ledger.copies.is_empty()).then_some(Ok((location, ledger))),
             Err(error) => Some(Err(Check::undecided("firewall", location.name(), "the ports to close", error))),
         }
     }
 
     async fn ledger(&self, host: &HostId, data_dir: &str) -> Result<Ledger, CallError> {
         let mut ledger = Ledger::new(data_dir);
-        let read = Command::script(r#"[ ! -d "$1" ] || cat -- "$1"/*"#, &[&ledger.directory]).root();
+        let read = Command::script(r#"cat -- "$1"/*; sed s/^/@/ -- "$1"@*/*"#, &[&ledger.directory]).root();
         let output = self.usable_host(host).await?.run(read).await?;
         output.text().lines().for_each(|line| _ = ledger.add_entry(line));
         Ok(ledger)
@@ -128,6 +132,12 @@ impl Planner {
         let (host, address) = (self.host_of(member).await.ok()??, self.address(member).await?);
         let connection = self.usable_host(&host.id).await.ok()?;
         let firewall = firewall::detect(&connection, &address).await.ok()?;
+        let existing = match firewall.as_str() {
+            "" => Existing::default(),
+            name => Existing::parse(
+                &connection.run_ok(Command::script(existing::SCRIPT, &[name]).root()).await.ok()?.text(),
+            ),
+        };
         let ledger = Ledger { firewall, ..self.ledger(&host.id, &member.data_dir).await.ok()? };
 
         // Behind a jump host, sshd sees that host's address.
@@ -136,7 +146,7 @@ impl Planner {
             None => ssh.text().split(' ').next().and_then(parse_source),
             Some(_) => route::source_address(&address),
         };
-        Some(Site { member, host, address, console, ledger })
+        Some(Site { member, host, address, console, ledger, existing })
     }
 
     async fn addresses(&self, members: &[ClusterMemberRecord]) -> BTreeSet<String> {
@@ -192,10 +202,11 @@ fn open_ports(plan: &mut Plan, sites: &[Site], peers: &BTreeSet<String>, mut cli
         let clients = peers.clone().chain(&clients).chain(&site.console).map(|source| (client_port, source.clone()));
         let wanted = peers.map(|source| (peer_port, source.clone())).chain(clients).collect();
 
-        let work = site.ledger.open(&wanted);
+        let work = site.ledger.open(&wanted, &site.existing);
+        plan.checks.extend(wanted.difference(&site.ledger.rules).filter_map(|rule| obstacle_check(site, rule)));
         if !work.actions.is_empty() {
             lanes.push(Lane::new(LaneLocation::for_host(&site.host), work));
-            plan.checks.iter_mut().for_each(|check| pass_port_check(check, site));
+            plan.checks.iter_mut().for_each(|check| pass_port_check(check, site, sites));
             plan.notes.push(describe_rules(site, &(&wanted - &site.ledger.rules)));
             opened.push(site);
         }
@@ -217,6 +228,15 @@ fn open_ports(plan: &mut Plan, sites: &[Site], peers: &BTreeSet<String>, mut cli
     }
 }
 
+fn obstacle_check(site: &Site, (port, source): &rules::Rule) -> Option<Check> {
+    let zone = site.ledger.firewall.strip_prefix("firewalld ").unwrap_or_default();
+    let obstacle = site.existing.obstacle(zone, *port, &existing::network(source)?)?;
+
+    let (verdict, effect) = if obstacle.is_total { (Verdict::Fail, "blocks") } else { (Verdict::Warn, "may block") };
+    let message = format!("an existing rule comes first and {effect} {source} on port {port}: {}", obstacle.rule);
+    Some(Check::new("firewall", &site.host.name, verdict, message, "Narrow that rule, or allow this source before it"))
+}
+
 fn describe_rules(site: &Site, rules: &BTreeSet<rules::Rule>) -> String {
     let describe = |port: u16| {
         let sources: Vec<&str> = rules.iter().filter(|rule| rule.0 == port).map(|rule| rule.1.as_str()).collect();
@@ -227,11 +247,12 @@ fn describe_rules(site: &Site, rules: &BTreeSet<rules::Rule>) -> String {
 }
 
 /// Passes a failed check of a port that the plan opens.
-fn pass_port_check(check: &mut Check, site: &Site) {
-    let destination = check.subject.rsplit(" → ").next().unwrap_or_default();
+fn pass_port_check(check: &mut Check, site: &Site, sites: &[Site]) {
+    let sources = || sites.iter().flat_map(|from| [&from.host.name, &from.member.name]);
+    let is_about = |to: &String| check.subject == *to || sources().any(|from| check.subject == link_subject(from, to));
     if check.verdict == Verdict::Fail
         && ["peer_port", "client_port"].contains(&check.name.as_str())
-        && (site.host.name == destination || site.member.name == destination)
+        && (is_about(&site.host.name) || is_about(&site.member.name))
     {
         *check = Check::new(&check.name, &check.subject, Verdict::Pass, "the first step opens this port", "");
     }

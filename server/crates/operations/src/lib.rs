@@ -26,6 +26,7 @@ mod managed_by;
 mod membership;
 mod needs;
 pub mod observe;
+mod open_clients;
 mod patroni;
 pub mod plan;
 mod provision;

@@ -31,6 +31,8 @@ struct Needs {
     programs: BTreeSet<String>,
     /// A port on loopback that the console must reach.
     tunnel: Option<u16>,
+    /// Whether this is a periodic inspection instead of a plan.
+    is_routine: bool,
 }
 
 impl Needs {
@@ -107,6 +109,7 @@ fn restore_needs(record: &ClusterRecord) -> BTreeMap<HostId, Needs> {
         let actions = [vec![prepare, service.restart()], service.hold(), stop, service.start()].concat();
         actions.iter().for_each(|action| needs.add_action(action));
         needs.add_closed_member(&member.into());
+        needs.is_routine = true;
     }
     by_host
 }
@@ -127,7 +130,11 @@ impl Planner {
 
     /// A host on which root commands can be tried.
     pub(crate) async fn usable_host(&self, id: &HostId) -> Result<Arc<Host>, CallError> {
-        let connection = tokio::time::timeout(CONNECT_TIMEOUT, self.connect(id, id.as_str())).await;
+        let connection = tokio::time::timeout(
+            CONNECT_TIMEOUT + self.pool.distance_allowance(Some(id)),
+            self.connect(id, id.as_str()),
+        )
+        .await;
         let host = connection.map_err(|_| "the SSH connection timed out")??;
         if host.sudo_rejected_password() { Err("sudo rejected the stored password".into()) } else { Ok(host) }
     }
@@ -162,16 +169,19 @@ impl Planner {
             return failed(format!("missing programs: {}", missing.join(", ")), "Install them on the host");
         }
 
-        // With bash, a tunnel works whatever sshd allows.
-        let Some(port) = needs.tunnel.filter(|_| is_missing(&"bash")) else { return Ok(None) };
-        match host.probe_tunnel(LOOPBACK, port).await {
-            Ok(()) => Ok(None),
-            Err(error @ RemoteError::Forward { .. }) => failed(
-                quorate_remote::strip_host_prefix(host.name(), error.to_string()),
-                "Install bash, or allow local forwarding in sshd_config",
-            ),
-            Err(error) => Err(error.into()),
+        // A probe can cost a login, and with bash a tunnel works whatever sshd allows.
+        let Some(port) = needs.tunnel.filter(|_| !needs.is_routine || is_missing(&"bash")) else { return Ok(None) };
+        let advice = match is_missing(&"bash") {
+            true => "Install bash, or allow local forwarding in sshd_config",
+            false => "Allow the SSH user to connect to etcd's client port on loopback",
+        };
+
+        // Without the tunnel, the cluster would stay closed to clients. So a timeout stops the plan too.
+        let Err(error) = host.probe_tunnel(LOOPBACK, port).await else { return Ok(None) };
+        if needs.is_routine && !matches!(error, RemoteError::Forward { .. }) {
+            return Err(error.into());
         }
+        failed(quorate_remote::strip_host_prefix(host.name(), error.to_string()), advice)
     }
 }
 

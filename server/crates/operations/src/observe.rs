@@ -6,7 +6,7 @@
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberRef, MemberTarget};
 use crate::error::{CallError, OperationError};
-use crate::route;
+use crate::{open_clients, route};
 use futures::future::{join_all, select_ok};
 use quorate_domain::clusters::quorum::{MemberState, Roster};
 use quorate_domain::clusters::{ClusterMemberRecord, ConnectionMode, MemberRole, client_url};
@@ -78,6 +78,10 @@ struct MemberResponse {
 #[quorate_macros::boxed_futures]
 impl Planner {
     pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, CallError> {
+        if let Some(client) = open_clients::get(cluster, member) {
+            return Ok(client);
+        }
+
         // Records from release 0.1.0 can contain a wildcard address, which `client_url` replaces.
         let url = client_url(from_ref(&member.client_url), from_ref(&member.peer_url), None).unwrap_or_default();
         let (connection_mode, dial_url) = match member.loopback {
@@ -96,15 +100,12 @@ impl Planner {
         let client = MemberClient::connect(&endpoint)?;
 
         // For a nearby host, this would only delay the result when the host has just died.
-        let is_distant = match &member.host {
-            Some(id) if endpoint.via != quorate_etcd::EndpointTransport::Direct => {
-                Box::pin(self.connect(id, &member.name)).await?.is_distant()
-            }
-            _ => false,
-        };
-        if member.container.is_some() || is_distant {
-            client.open_tunnel().await;
+        let allowance = self.pool.distance_allowance(member.host.as_ref());
+        if member.container.is_some() || !allowance.is_zero() {
+            client.open_tunnel(allowance).await;
         }
+
+        open_clients::keep(cluster, member, &client);
         Ok(client)
     }
 
@@ -177,6 +178,10 @@ impl Planner {
         let leaderless = status.as_ref().is_ok_and(|reply| reply.status.leader.is_none());
         let list =
             list.map_err(|error| if leaderless && error.is_unresponsive() { EtcdError::NoLeader } else { error });
+        if status.is_err() {
+            // The tunnel may have to be set up again too.
+            open_clients::close(|open| open == member);
+        }
         let wrong_password = list.as_ref().is_err_and(EtcdError::is_wrong_password);
         MemberResponse { wrong_password, status, list: list.map_err(CallError::from) }
     }
@@ -186,10 +191,9 @@ impl Planner {
         cluster: &ClusterTarget,
         member: &MemberTarget,
     ) -> Result<MemberClient, CallError> {
-        let result = timeout(CONNECT_TIMEOUT, self.client(cluster, member)).await;
-        result.unwrap_or_else(|_| {
-            Err(format!("connection to the host timed out after {} s", CONNECT_TIMEOUT.as_secs()).into())
-        })
+        let limit = CONNECT_TIMEOUT + self.pool.distance_allowance(member.host.as_ref());
+        let result = timeout(limit, self.client(cluster, member)).await;
+        result.unwrap_or_else(|_| Err(format!("connection to the host timed out after {} s", limit.as_secs()).into()))
     }
 
     /// Queries a learner's status when authentication is enabled. A learner cannot authenticate clients, so the console

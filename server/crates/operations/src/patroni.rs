@@ -47,7 +47,7 @@ impl Planner {
             let client = self.client(&ClusterTarget::from(cluster), &target).await?;
             client.patroni_scopes(self.environment.patroni_namespaces(), QUERY_TIMEOUT).await.map_err(CallError::from)
         };
-        timeout(QUERY_TIMEOUT, query)
+        timeout(QUERY_TIMEOUT + self.pool.distance_allowance(member.host.as_ref()), query)
             .await
             .unwrap_or_else(|_| Err(format!("request to {} timed out", member.name).into()))
     }
@@ -70,21 +70,17 @@ impl Planner {
         }
     }
 
-    pub(crate) async fn add_patroni_warnings(&self, kind: OperationKind, plan: &mut Plan) {
+    pub(crate) async fn add_patroni_warnings(&self, kind: OperationKind, scopes: &[PatroniScope], plan: &mut Plan) {
         let Some(cluster) = &plan.cluster else { return };
-        match self.patroni_scopes(cluster).await {
-            Ok(scopes) => {
-                let mut warnings = patroni::outage_warnings(&scopes, kinds::max_write_outage(kind, plan));
-                if warnings.is_empty() && kinds::restarts_members(kind) {
-                    let record = membership::load_record(self, cluster).await;
-                    if kind == OperationKind::EnableTls || record.is_ok_and(|record| record.scheme == Scheme::Https) {
-                        warnings.extend(patroni::tls_restart_warning(&scopes));
-                    }
-                }
-                plan.warnings.extend(warnings);
+
+        let mut warnings = patroni::outage_warnings(scopes, kinds::max_write_outage(kind, plan));
+        if warnings.is_empty() && kinds::restarts_members(kind) {
+            let record = membership::load_record(self, cluster).await;
+            if kind == OperationKind::EnableTls || record.is_ok_and(|record| record.scheme == Scheme::Https) {
+                warnings.extend(patroni::tls_restart_warning(scopes));
             }
-            Err(error) => tracing::debug!(%cluster, %error, "cannot determine whether Patroni uses the cluster"),
         }
+        plan.warnings.extend(warnings);
     }
 }
 

@@ -89,7 +89,7 @@ impl Planner {
             if declared_off.contains(&member.name) {
                 Box::pin(self.sign_of_life(member, REPEATED_HANDSHAKE_TIMEOUT)).await?;
             }
-            timeout(CONTACT_TIMEOUT, contact(member)).await.ok()
+            timeout(CONTACT_TIMEOUT + self.pool.distance_allowance(member.host.as_ref()), contact(member)).await.ok()
         };
         let responses = join_all(cluster.members.iter().map(probe)).await;
         let mut responses: Vec<MemberResponse> = responses.into_iter().flatten().flatten().collect();

@@ -134,6 +134,9 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
 
 fn snapshot_view(work: &SnapshotWork, host: String) -> EffectView {
     match work {
+        SnapshotWork::Save { member, unless_same_as: Some(other), .. } => {
+            EffectView::Etcd { call: format!("snapshot save from {member}, unless {other} has the same data") }
+        }
         SnapshotWork::Save { member, .. } => {
             EffectView::Etcd { call: format!("snapshot save from {member} to the default backup storage") }
         }

@@ -303,7 +303,7 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
         Condition::MembersAgree { cluster, down } => {
             members::healthy_condition(login, cluster, |m| !down.contains(&m.name))
         }
-        Condition::ContentIs { cluster, member, content, revision } => {
+        Condition::ContentIs { cluster, member, content, revision, .. } => {
             members::key_count_condition(login, cluster, member, content, *revision)
         }
         Condition::NoQuorum { cluster, .. } => etcdctl::no_quorum(login, cluster),

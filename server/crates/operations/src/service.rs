@@ -3,7 +3,7 @@
 //! A manager returns actions and conditions instead of running them, so that plans remain serializable.
 
 pub(crate) mod container;
-pub(crate) mod static_pod;
+pub mod static_pod;
 pub mod systemd;
 
 use crate::effect::{Action, Condition, Effect, Run};
@@ -180,4 +180,20 @@ impl PriorState {
             (false, false) => Self::Stopped,
         }
     }
+}
+
+/// Like [`ServiceManager::logs`] with a pattern, for the log file that the process has open. `now` is the host's time.
+pub async fn search_log_file(
+    host: &Host,
+    pid: &str,
+    query: &JournalStart,
+    now: f64,
+) -> Result<Vec<JournalEntry>, RemoteError> {
+    let JournalStart::Matching { pattern, seconds, lines } = query else { return Ok(Vec::new()) };
+    let command =
+        quorate_remote::Command::script(include_str!("service/log_file.sh"), &[pid, pattern, &lines.to_string()]);
+    let text = host.run_ok(command.root()).await?.text().into_owned();
+
+    let is_recent = |entry: &JournalEntry| now - entry.micros as f64 / 1e6 <= f64::from(*seconds);
+    Ok(text.lines().filter_map(static_pod::parse_container_log_line).filter(is_recent).collect())
 }

@@ -18,6 +18,7 @@ pub struct Command {
     pub(crate) argv: Vec<String>,
     pub(crate) stdin: Option<Vec<u8>>,
     pub(crate) root: bool,
+    pub(crate) any_user: bool,
     pub(crate) deadline: Duration,
     pub(crate) output_limit: usize,
 }
@@ -33,6 +34,7 @@ impl Command {
             argv: argv.into_iter().map(Into::into).collect(),
             stdin: None,
             root: false,
+            any_user: false,
             deadline: Duration::from_secs(30),
             output_limit: 1 << 20,
         }
@@ -63,6 +65,13 @@ impl Command {
         self
     }
 
+    /// Allows running as root if a root shell is open, which saves a new session.
+    #[must_use]
+    pub fn any_user(mut self) -> Self {
+        self.any_user = true;
+        self
+    }
+
     #[must_use]
     pub fn root_if(mut self, root: bool) -> Self {
         self.root = root;
@@ -89,10 +98,35 @@ impl Command {
         self
     }
 
+    pub(crate) fn is_valid(&self) -> bool {
+        !self.argv.is_empty() && self.argv.iter().all(|arg| !arg.contains('\0'))
+    }
+
     pub(crate) fn name(&self) -> String {
         self.argv.first().cloned().unwrap_or_default()
     }
 }
+
+/// A root command in a sequence, with the later positions at which the sequence continues.
+pub struct Branch {
+    pub command: Command,
+    pub on_success: usize,
+    pub on_failure: usize,
+}
+
+impl Branch {
+    /// The position that ends a sequence.
+    pub const END: usize = usize::MAX;
+}
+
+impl From<Command> for Branch {
+    fn from(command: Command) -> Self {
+        Self { command, on_success: Self::END, on_failure: Self::END }
+    }
+}
+
+/// Receives the position and the output of each command that ran.
+pub(crate) type SequenceSink<'a> = &'a mut (dyn FnMut(usize, Output) + Send);
 
 impl fmt::Debug for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -18,7 +18,9 @@ pub enum RemoteError {
         /// Where the name was resolved: on the console or on the jump host.
         resolved_on: String,
     },
-    #[error("{host}: {address} refused the connection; check the port and that sshd is running")]
+    #[error(
+        "{host}: {address} refused the connection; check the port and that sshd is running. With `ufw limit`, wait 30 s"
+    )]
     ConnectionRefused { host: String, address: String },
     #[error("{host}: the connection to {address} timed out after {} s; the host is down or hung, or a firewall drops \
      the packets", format_seconds(.after))]

@@ -33,7 +33,7 @@ pub async fn gather_for_layout(
     let started = Instant::now();
     host.connect().await?;
     let sent_at = Instant::now();
-    let clock = host.run_ok(Command::new(["date", "+%s%N"]).deadline(PROBE_TIMEOUT)).await?;
+    let clock = host.run_ok(Command::new(["date", "+%s%N"]).any_user().deadline(PROBE_TIMEOUT)).await?;
     // The host read its clock at some point during the request, so half the round trip is the best estimate.
     let half_round_trip = sent_at.elapsed() / 2;
     let clock_sample = ClockSample {

@@ -30,6 +30,13 @@ pub struct PutFile<'a> {
     pub content: &'a [u8],
 }
 
+impl PutFile<'_> {
+    pub fn command(&self) -> Command {
+        let to = FileDestination { path: self.path, owner: self.owner, group: self.group, mode: self.mode };
+        install_command("/dev/stdin", &to, self.content.len() as u64).stdin(self.content).deadline(FILE_DEADLINE)
+    }
+}
+
 /// The destination of an uploaded file. Its directory must exist.
 #[derive(Clone, Copy, Debug)]
 pub struct FileDestination<'a> {
@@ -81,11 +88,8 @@ impl Host {
     /// Writes a file, replacing any existing file atomically. After an error, the old file is unchanged. Cancelling
     /// leaves at most a directory in `/var/tmp`.
     pub async fn put_file(&self, file: &PutFile<'_>) -> Result<(), RemoteError> {
-        let to = FileDestination { path: file.path, owner: file.owner, group: file.group, mode: file.mode };
-        let install_command =
-            install_command("/dev/stdin", &to, file.content.len() as u64).stdin(file.content).deadline(FILE_DEADLINE);
-        let output = self.with_timeout(FILE_DEADLINE, file.path, self.run(install_command)).await?;
-        self.expect_success(output, "install", to.path).map(|_| ())
+        let output = self.with_timeout(FILE_DEADLINE, file.path, self.run(file.command())).await?;
+        self.expect_success(output, "install", file.path).map(|_| ())
     }
 
     /// Uploads a local file and installs it like [`Self::put_file`]. `on_progress` receives the number of bytes sent.
@@ -98,9 +102,7 @@ impl Host {
     ) -> Result<(), RemoteError> {
         let (from, staged) = (open(local).await?, StagingDir::new().file());
         let work = async {
-            let (output, bytes) =
-                self.send(Command::script(STAGE_SCRIPT, &[&staged]), from, stall_timeout, on_progress).await?;
-            self.expect_success(output, "cat", &staged)?;
+            let bytes = self.send(STAGE_SCRIPT, &staged, from, stall_timeout, on_progress).await?;
             // This copy is local, and even a slow disk writes 1 MiB/s.
             let deadline = FILE_DEADLINE + Duration::from_secs(bytes >> 20);
             let installed = self.run(install_command(&staged, to, bytes).deadline(deadline)).await?;
@@ -115,7 +117,8 @@ impl Host {
 
     /// Returns the free bytes in [`STAGING_DIR`], which may be on a different disk than a file's destination.
     pub async fn staging_dir_free_bytes(&self) -> Result<u64, RemoteError> {
-        let output = self.run_ok(Command::new(["df", "--output=avail", "--block-size=1", "--", STAGING_DIR])).await?;
+        let output =
+            self.run_ok(Command::new(["df", "--output=avail", "--block-size=1", "--", STAGING_DIR]).any_user()).await?;
         let text = output.text();
         let free = text.lines().last().and_then(|line| line.trim().parse().ok());
         free.ok_or_else(|| self.unexpected_output_error("df", &text))
@@ -129,9 +132,7 @@ impl Host {
         path: &str,
         stall_timeout: Duration,
     ) -> Result<u64, RemoteError> {
-        let upload = Command::script(UPLOAD_SCRIPT, &[path]);
-        let (output, bytes) = self.send(upload, open(local).await?, stall_timeout, &mut |_| {}).await?;
-        self.expect_success(output, "cat", path).map(|_| bytes)
+        self.send(UPLOAD_SCRIPT, path, open(local).await?, stall_timeout, &mut |_| {}).await
     }
 
     /// Reads at most `max_bytes` of a file. Returns `None` if it does not exist.
@@ -160,8 +161,8 @@ impl Host {
         let staged = StagingDir::new();
         let file = staged.file();
         let stage = Command::script(STAGE_SCRIPT, &[&file]).deadline(deadline);
-        let sent = self.run_with_stream(&stage, content, &mut |_| {}).await;
-        let sent = sent.and_then(|(output, _)| self.expect_success(output, "cat", &file));
+        let sent = self.run_with_stream(&stage, futures::stream::iter([Ok(content.to_vec())])).await;
+        let sent = sent.and_then(|output| self.expect_success(output, "cat", &file));
         if sent.is_err() {
             self.remove_staging_dir(&file).await;
         }

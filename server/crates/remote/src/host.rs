@@ -4,6 +4,7 @@
 //! once, because sshd's default `MaxSessions` is 10. Under a lower limit, a command waits for a free session. A command
 //! is retried only if it certainly did not start.
 
+mod sequence;
 mod session;
 
 use crate::classify;
@@ -12,7 +13,7 @@ use crate::connection::{Connection, SharedConnection, SshRuntime};
 use crate::error::RemoteError;
 use crate::refusals::Refusals;
 use crate::root_shell::{RootShellError, RootShells};
-use crate::scan::{scan_keys, scan_via_jump_host, verify_host_key};
+use crate::scan::{scan_keys, scan_with_ssh, verify_host_key};
 use crate::target::Target;
 use crate::tunnel::Tunnels;
 use crate::waits::Wait;
@@ -31,8 +32,8 @@ use zeroize::Zeroizing;
 
 const MAX_SESSIONS: usize = 8;
 
-/// A login takes about ten round trips.
-const DISTANT_LOGIN_TIME: Duration = Duration::from_millis(1500);
+const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(70);
+const ROUND_TRIPS_PER_LOGIN: u32 = 10;
 /// How much longer than its deadline a command may wait for a free session.
 const SESSION_ALLOWANCE: Duration = Duration::from_secs(60);
 
@@ -50,7 +51,8 @@ pub struct Host {
     /// Set once sudo has refused a command because of `requiretty`.
     sudo_needs_terminal: AtomicBool,
     sudo_rejected_password: AtomicBool,
-    is_distant: AtomicBool,
+    /// An estimate from the last login or session start, lowered by every faster command.
+    round_trip: watch::Sender<Duration>,
     pub(crate) tunnels: Tunnels,
     pub(crate) root_shells: RootShells,
 }
@@ -77,7 +79,7 @@ impl Host {
             refusals: Mutex::default(),
             session_permits,
             session_refused_at: watch::Sender::default(),
-            is_distant: AtomicBool::new(false),
+            round_trip: watch::Sender::default(),
             sudo_needs_terminal,
             sudo_rejected_password,
             tunnels,
@@ -134,8 +136,14 @@ impl Host {
     /// Returns the host keys that the host offers, without logging in.
     pub(crate) async fn scan_host_keys(&self, deadline: Duration) -> Result<Vec<HostKey>, RemoteError> {
         match self.jump_connection().await? {
-            None => scan_keys(&self.target.address, self.target.port, deadline).await,
-            Some(jump) => scan_via_jump_host(&self.runtime, &self.target, &jump, deadline).await,
+            None => match scan_keys(&self.target.address, self.target.port, deadline).await {
+                // ssh-keyscan ignores the crypto policy, and fails in FIPS mode.
+                Err(error @ RemoteError::NotSsh { .. }) => {
+                    scan_with_ssh(&self.runtime, &self.target, None, deadline).await.or(Err(error))
+                }
+                result => result,
+            },
+            Some(jump) => scan_with_ssh(&self.runtime, &self.target, Some(&jump), deadline).await,
         }
     }
 
@@ -174,8 +182,16 @@ impl Host {
         }
     }
 
-    pub fn is_distant(&self) -> bool {
-        self.is_distant.load(Ordering::Relaxed)
+    pub(crate) fn is_distant(&self) -> bool {
+        self.round_trip() >= DISTANT_ROUND_TRIP
+    }
+
+    pub(crate) fn round_trip(&self) -> Duration {
+        *self.round_trip.borrow()
+    }
+
+    pub(crate) fn set_round_trip(&self, estimate: Duration) {
+        self.round_trip.send_replace(estimate);
     }
 
     /// Logs in. A `HostKeyChanged` error includes the keys that the host offers now.
@@ -183,7 +199,9 @@ impl Host {
         self.refusals.lock().await.check(Instant::now())?;
         let started = Instant::now();
         let opened = self.log_in().await;
-        self.is_distant.store(started.elapsed() >= DISTANT_LOGIN_TIME, Ordering::Relaxed);
+        if opened.is_ok() {
+            self.set_round_trip(started.elapsed() / ROUND_TRIPS_PER_LOGIN);
+        }
         self.refusals.lock().await.record(opened.as_ref().err(), Instant::now());
         opened
     }
@@ -293,21 +311,24 @@ impl Host {
     }
 
     async fn execute(&self, command: Command, mut sink: Option<OutputSink<'_>>) -> Result<Output, RemoteError> {
-        if command.argv.is_empty() || command.argv.iter().any(|arg| arg.contains('\0')) {
+        if !command.is_valid() {
             return Err(RemoteError::Invalid {
                 message: "a command must name a program and must not contain NUL bytes".into(),
             });
         }
         let started = Instant::now();
-        if command.root && sink.is_none() {
-            match self.run_in_root_shell(&command).await {
-                Ok(output) => return self.check_timeout(output, &command, started),
-                Err(RootShellError::Interrupted(error)) => {
-                    return Err(self.connection_lost_error(&command.name(), error));
-                }
-                Err(RootShellError::NotStarted) => {}
+        if (command.root || command.any_user) && sink.is_none() {
+            let (branches, mut reply) = ([command.clone().into()], None);
+            if let Err(RootShellError::Interrupted(error)) =
+                self.run_in_root_shell(&branches, &mut |_, output| reply = Some(output)).await
+            {
+                return Err(self.connection_lost_error(&command.name(), error));
+            }
+            if let Some(output) = reply {
+                return self.check_timeout(output, &command, started);
             }
         }
+
         let prepared = self.prepare_input(&command).await?;
         let elevation = if command.root { self.target.elevation } else { Elevation::Root };
         let argv = wrap(&command.argv, elevation, command.deadline, &prepared.input);

@@ -37,7 +37,7 @@ pub mod target;
 mod tunnel;
 mod waits;
 
-pub use command::{Command, Output};
+pub use command::{Branch, Command, Output};
 pub use error::{RemoteError, strip_host_prefix};
 pub use files::{FileContent, FileDestination, PutFile, STAGING_DIR};
 pub use host::Host;

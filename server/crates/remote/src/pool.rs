@@ -26,6 +26,9 @@ use tokio::time::timeout;
 /// The maximum length of the runtime directory's path. A Unix socket path is limited to 107 bytes, and ssh appends 17
 /// while binding.
 const MAX_RUNTIME_DIR_PATH_BYTES: usize = 64;
+const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
+/// A login, a relay that waits for other relays, and TLS.
+const ROUND_TRIPS_PER_TUNNEL: u32 = 25;
 
 /// The SSH connections of one console. Cheap to clone.
 #[derive(Clone)]
@@ -96,6 +99,13 @@ impl HostPool {
         let host = self.pooled_host(target).await;
         host.connect().await?;
         Ok(host)
+    }
+
+    /// The time that a timeout must add for a login and a tunnel to this host. It is zero unless the host is distant.
+    pub fn distance_allowance(&self, id: Option<&HostId>) -> Duration {
+        let hosts = self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner);
+        let host = id.and_then(|id| hosts.get(id)).filter(|host| host.is_distant());
+        host.map_or(Duration::ZERO, |host| host.round_trip().min(MAX_ROUND_TRIP) * ROUND_TRIPS_PER_TUNNEL)
     }
 
     /// Returns the host keys that `target` offers, Ed25519 first. Only its jump hosts need pinned keys.

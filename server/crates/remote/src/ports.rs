@@ -15,7 +15,7 @@ pub async fn probe(host: &Host, targets: &[(String, u16)]) -> Result<Vec<PortRea
     if targets.is_empty() {
         return Ok(Vec::new());
     }
-    let mut command = Command::script(PROBE_SCRIPT, &[]).deadline(Duration::from_secs(15));
+    let mut command = Command::script(PROBE_SCRIPT, &[]).any_user().deadline(Duration::from_secs(15));
     for (address, port) in targets {
         check_address(address).map_err(|message| RemoteError::Invalid { message })?;
         command = command.arg(address.as_str()).arg(port.to_string());

@@ -16,6 +16,7 @@ use tokio::net::UnixStream;
 
 const SCRIPT: &str = include_str!("relay.sh");
 const MAX_CONNECTIONS: usize = 16;
+const BEGIN: &[u8] = b"begin\n";
 const ACTION: &str = "relay";
 
 pub(crate) struct Relay {
@@ -30,9 +31,11 @@ impl Relay {
         let (mut input, output) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
         let mut output = BufReader::with_capacity(64 << 10, output);
 
-        input.write_all(password).await?;
+        // After a wrong password, sudo would take the next line for another attempt.
+        let (first, second) = if password.is_empty() { (BEGIN, password) } else { (password, BEGIN) };
+        input.write_all(first).await?;
         while !read_line(&mut output).await?.ends_with(START_MARKER) {}
-        input.write_all(b"begin\n").await?;
+        input.write_all(second).await?;
 
         match read_line(&mut output).await? {
             line if line == "connected" => Ok(Self { _session: session, input, output }),

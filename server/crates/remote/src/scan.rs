@@ -15,46 +15,55 @@ use std::time::Duration;
 use std::{fs, io};
 use tokio::net::TcpStream;
 use tokio::process;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+
+const USUAL_SCAN_TIME: Duration = Duration::from_secs(2);
 
 /// Returns the host keys of `address`, Ed25519 first. Once the port accepts a connection, the key exchange may take
 /// three times `deadline`. Cancelling kills ssh-keyscan.
 pub async fn scan_keys(address: &str, port: u16, deadline: Duration) -> Result<Vec<HostKey>, RemoteError> {
     check_address(address).map_err(|message| RemoteError::Invalid { message })?;
     let endpoint = format!("{}:{port}", quorate_domain::names::url_host(address));
-    // ssh-keyscan does not report why it failed, so test the TCP connection first.
-    match timeout(deadline, TcpStream::connect((address, port))).await {
+
+    // ssh-keyscan does not report why a connection failed. The test is not the first step, because a firewall can limit
+    // the number of connections.
+    let test_connection = async || match timeout(deadline, TcpStream::connect((address, port))).await {
         Err(_) => {
-            let host = address.to_owned();
-            return Err(RemoteError::ConnectTimeout { host, address: endpoint, after: deadline });
+            Err(RemoteError::ConnectTimeout { host: address.to_owned(), address: endpoint.clone(), after: deadline })
         }
-        Ok(Err(error)) => return Err(tcp_connect_error(address, &endpoint, deadline, &error)),
-        Ok(Ok(_)) => {}
-    }
-    // The host is reachable, but a busy host can be slow in the key exchange.
-    let deadline = deadline * 3;
+        Ok(result) => result.map(drop).map_err(|error| tcp_connect_error(address, &endpoint, deadline, &error)),
+    };
+
+    // A busy host can be slow in the key exchange.
+    let limit = deadline * 3;
     let child = process::Command::new("ssh-keyscan")
-        .args(["-T", &deadline.as_secs().max(1).to_string(), "-p", &port.to_string()])
+        .args(["-T", &limit.as_secs().max(1).to_string(), "-p", &port.to_string()])
         .args(["-t", "ed25519,ecdsa,rsa", "--", address])
         .env("LC_ALL", "C")
         .stdin(Stdio::null())
-        .stderr(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = match timeout(deadline, child).await {
-        Err(_) => String::new(),
-        Ok(output) => {
-            let output = output.map_err(RemoteError::local("cannot run ssh-keyscan (package openssh-client)"))?;
-            String::from_utf8_lossy(&output.stdout).into_owned()
-        }
+    let output = tokio::select! {
+        output = timeout(limit, child) => output.ok().transpose().map_err(RemoteError::local("cannot run ssh-keyscan (package openssh-client)"))?,
+        Err(error) = async { sleep(USUAL_SCAN_TIME).await; test_connection().await } => return Err(error),
     };
-    let keys = parse_scan(&output);
-    if keys.is_empty() {
-        let detail =
-            format!("the port accepts connections, but no host key was received within {} s", deadline.as_secs());
-        return Err(RemoteError::NotSsh { host: address.into(), address: endpoint, detail });
+    let (stdout, stderr) = output.map(|output| (output.stdout, output.stderr)).unwrap_or_default();
+    let keys = parse_scan(&String::from_utf8_lossy(&stdout));
+    if !keys.is_empty() {
+        return Ok(keys);
     }
-    Ok(keys)
+
+    test_connection().await?;
+    let reason = String::from_utf8_lossy(&stderr)
+        .lines()
+        .find(|line| !line.starts_with('#'))
+        .map(|line| format!(" ({line:.200})"));
+    let detail = format!(
+        "the port accepts connections, but no host key was received within {} s{}",
+        limit.as_secs(),
+        reason.unwrap_or_default()
+    );
+    Err(RemoteError::NotSsh { host: address.into(), address: endpoint, detail })
 }
 
 /// The host key algorithms to scan, which are the key types that ssh-keyscan fetches. Each entry takes one ssh run and
@@ -62,17 +71,17 @@ pub async fn scan_keys(address: &str, port: u16, deadline: Duration) -> Result<V
 const SCANNED_ALGORITHMS: [&str; 3] =
     ["ssh-ed25519", "ecdsa-sha2-nistp256,ecdsa-sha2-nistp384,ecdsa-sha2-nistp521", "rsa-sha2-512,rsa-sha2-256"];
 
-/// Fetches the host keys of `target` through `jump`, because ssh-keyscan can only connect directly. No key or password
+/// Fetches the host keys of `target` with ssh, which supports jump hosts and FIPS mode. No key or password
 /// is offered, and the temporary `known_hosts` files are deleted.
-pub(crate) async fn scan_via_jump_host(
+pub(crate) async fn scan_with_ssh(
     runtime: &SshRuntime,
     target: &Target,
-    jump: &SharedConnection,
+    jump: Option<&SharedConnection>,
     deadline: Duration,
 ) -> Result<Vec<HostKey>, RemoteError> {
     check_address(&target.address).map_err(|message| RemoteError::Invalid { message })?;
     let directory = runtime.temp_dir("k")?;
-    let log_offset = jump.0.log_length();
+    let jump_log = jump.map(|jump| (jump, jump.0.log_length()));
     let scans =
         SCANNED_ALGORITHMS.map(|algorithms| scan_key_type(directory.path(), target, algorithms, jump, deadline));
     let results: Vec<KeyScanOutput> = join_all(scans).await.into_iter().collect::<Result<_, _>>()?;
@@ -87,7 +96,7 @@ pub(crate) async fn scan_via_jump_host(
         let host = target.name.clone();
         return Err(RemoteError::ConnectTimeout { host, address: target.endpoint(), after: deadline });
     }
-    Err(connect_error(target, log, Some((jump, log_offset)), deadline))
+    Err(connect_error(target, log, jump_log, deadline))
 }
 
 /// Checks the key of `target` against its pinned keys, without offering credentials. Fails with `HostKeyChanged` or
@@ -132,12 +141,13 @@ async fn scan_key_type(
     directory: &Path,
     target: &Target,
     algorithms: &str,
-    jump: &SharedConnection,
+    jump: Option<&SharedConnection>,
     deadline: Duration,
 ) -> Result<KeyScanOutput, RemoteError> {
     let kind = algorithms.split(',').next().unwrap_or_default();
     let path_of = |name: &str| directory.join(format!("{name}.{kind}"));
-    let config = ssh_config::for_key_scan(target, &path_of("keys"), algorithms, &jump.0.as_jump_proxy(path_of("way")))?;
+    let jump_proxy = jump.map(|jump| jump.0.as_jump_proxy(path_of("way")));
+    let config = ssh_config::for_key_scan(target, &path_of("keys"), algorithms, jump_proxy.as_ref())?;
     write_private(&path_of("config"), &config)?;
     let mut ssh = ssh_command(&path_of("config"), &path_of("log"));
     // ssh fails at authentication, because no credentials are offered.

@@ -1,6 +1,7 @@
 //! Generates the SSH configuration of one connection.
 //!
-//! The user's and the system's configuration never apply (`-F`). Only pinned host keys are accepted, only the host's
+//! Of the system's and the user's configuration, only the crypto policy applies (`-F`).
+//! Only pinned host keys are accepted, only the host's
 //! login key is offered, and only the console's own tunnels are forwarded. A jump host is used through its own
 //! connection, with its own configuration and pinned keys.
 
@@ -20,6 +21,8 @@ pub(crate) const IDLE_TIMEOUT_SECONDS: u64 = 60;
 /// than with ChaCha20. The list is explicit because the `^` prefix needs OpenSSH 8.1.
 const CIPHERS: &str =
     "aes256-gcm@openssh.com,aes128-gcm@openssh.com,chacha20-poly1305@openssh.com,aes256-ctr,aes192-ctr,aes128-ctr";
+/// The algorithms that RHEL allows, for example in FIPS mode.
+const CRYPTO_POLICY: &str = "/etc/crypto-policies/back-ends/openssh.config";
 
 pub(crate) struct ConfigFiles<'a> {
     pub agent: &'a Path,
@@ -66,7 +69,6 @@ pub(crate) fn render(target: &Target, files: &ConfigFiles<'_>) -> Result<String,
         ("ControlPersist", idle_timeout.as_str()),
         ("PermitLocalCommand", "no"),
         ("EscapeChar", "none"),
-        ("Ciphers", CIPHERS),
         ("StreamLocalBindMask", "0177"),
         ("StreamLocalBindUnlink", "yes"),
         // `classify` parses the messages of sudo and other tools.
@@ -81,7 +83,7 @@ pub(crate) fn for_key_scan(
     target: &Target,
     known_hosts: &Path,
     algorithms: &str,
-    jump_proxy: &JumpProxy,
+    jump_proxy: Option<&JumpProxy>,
 ) -> Result<String, RemoteError> {
     let options = [
         ("StrictHostKeyChecking", "accept-new"),
@@ -92,7 +94,7 @@ pub(crate) fn for_key_scan(
         ("PreferredAuthentications", "none"),
         ("BatchMode", "yes"),
     ];
-    render_with_options(target, known_hosts, Some(jump_proxy), &options)
+    render_with_options(target, known_hosts, jump_proxy, &options)
 }
 
 /// Returns the configuration for a password login with a single prompt. Only pinned host keys are accepted.
@@ -161,8 +163,11 @@ fn render_with_options(
         ("RequestTTY", "no"),
         ("LogLevel", "INFO"),
     ];
+    // Last, so that a policy cannot replace the algorithms of the pinned keys.
+    let algorithms = if Path::new(CRYPTO_POLICY).exists() { ("Include", CRYPTO_POLICY) } else { ("Ciphers", CIPHERS) };
+
     let mut text = format!("Host {ALIAS}\n");
-    for (name, value) in common.iter().chain(options) {
+    for (name, value) in common.iter().chain(options).chain([&algorithms]) {
         let _ = writeln!(text, "  {name} {value}");
     }
     Ok(text)
@@ -308,14 +313,15 @@ mod tests {
         let text = render(&target(), &ConfigFiles { jump_proxy: Some(jump_proxy()), ..files() }).expect("config");
         assert!(text.contains(proxy_line), "{text}");
         assert!(render(&target(), &files()).expect("config").contains("ProxyCommand none\n"));
-        let config = for_key_scan(&target(), Path::new("/run/q/k"), "ssh-ed25519", &jump_proxy()).expect("config");
+        let config =
+            for_key_scan(&target(), Path::new("/run/q/k"), "ssh-ed25519", Some(&jump_proxy())).expect("config");
         for line in
             [proxy_line, "IdentityAgent none\n", "PreferredAuthentications none\n", "UserKnownHostsFile /run/q/k\n"]
         {
             assert!(config.contains(line), "{line} in {config}");
         }
         let unsafe_proxy = JumpProxy { config: "/run/q $(id)/config".into(), ..jump_proxy() };
-        assert!(for_key_scan(&target(), Path::new("/run/q/k"), "ssh-ed25519", &unsafe_proxy).is_err());
+        assert!(for_key_scan(&target(), Path::new("/run/q/k"), "ssh-ed25519", Some(&unsafe_proxy)).is_err());
     }
 
     #[test]

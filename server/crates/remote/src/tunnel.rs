@@ -4,6 +4,7 @@
 //! Each new connection uses the host's current SSH connection, so a tunnel survives a reconnect.
 
 use crate::accept::next_connection;
+use crate::command::Command;
 use crate::connection::SharedConnection;
 use crate::error::RemoteError;
 use crate::host::Host;
@@ -23,6 +24,7 @@ use tokio::time::timeout;
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(20);
 /// sshd's reason if its configuration does not allow a forward.
 const PROHIBITED: &str = "administratively prohibited";
+const DENIALS: [&str; 2] = ["Permission denied", "Operation not permitted"];
 const NO_RESPONSE: &str = "connection closed without a response";
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -174,6 +176,33 @@ impl Host {
     /// Tests whether a tunnel would reach the port, whether or not anything listens there. It shares no state with the
     /// open tunnels, so their connections cannot change its result. `Forward` is a refusal; other errors prove nothing.
     pub async fn probe_tunnel(&self, remote_host: &str, remote_port: u16) -> Result<(), RemoteError> {
+        if self.is_tunnel_accepted(remote_host, remote_port).await? {
+            return Ok(());
+        }
+
+        // A packet filter that rejects only the login user looks like a closed port. The repetition excludes a starting etcd.
+        let as_root = Command::new([
+            "timeout",
+            "2",
+            "bash",
+            "-c",
+            r#": <"/dev/tcp/$0/$1""#,
+            remote_host,
+            &remote_port.to_string(),
+        ])
+        .root();
+        for _ in 0..2 {
+            if !self.run(as_root.clone()).await?.success() || self.is_tunnel_accepted(remote_host, remote_port).await? {
+                return Ok(());
+            }
+        }
+        Err(self.forward_error(
+            format!("{remote_host}:{remote_port}"),
+            format!("the port accepts root, but refuses {}", self.login()),
+        ))
+    }
+
+    async fn is_tunnel_accepted(&self, remote_host: &str, remote_port: u16) -> Result<bool, RemoteError> {
         let (state, to) = (TunnelState::default(), TunnelTarget::Port(remote_host.to_owned(), remote_port));
         let (mut client, mut local) = UnixStream::pair().map_err(RemoteError::local("cannot create a socket"))?;
 
@@ -191,15 +220,15 @@ impl Host {
         let result = self.with_timeout(FORWARD_TIMEOUT, "SSH tunnel", probe).await;
 
         let connection = state.close_forward(&to).await;
-        let Err(RemoteError::Forward { detail, .. }) = &result else { return result };
+        let Err(RemoteError::Forward { detail, .. }) = &result else { return result.map(|()| true) };
         if detail.contains("Connection refused") || detail == NO_RESPONSE {
-            return Ok(());
+            return Ok(detail == NO_RESPONSE);
         }
         // sshd applies a corrected configuration only to new connections. Running commands keep the old one.
         if let Some(connection) = connection {
             self.discard(&connection).await;
         }
-        result
+        result.map(|()| true)
     }
 
     /// Returns the error of the last connection through a tunnel, or `None` if it succeeded or there is no such tunnel.
@@ -219,6 +248,9 @@ impl Host {
         if to.socket().is_some() && !state.uses_relay.load(Ordering::Relaxed) {
             match self.forward(local, state, to, &mut unsent).await {
                 Err(RemoteError::Forward { detail, .. }) if detail.contains(PROHIBITED) => {}
+                // SELinux can forbid sshd a connection that it allows the login user.
+                Err(RemoteError::Forward { detail, .. })
+                    if matches!(to, TunnelTarget::Port(..)) && DENIALS.iter().any(|text| detail.contains(text)) => {}
                 result => return result,
             }
         }

@@ -156,6 +156,12 @@ impl Lab {
         self.mark_used(host);
     }
 
+    /// Replaces the host with a VM that enforces SELinux.
+    pub async fn use_vm(&self, host: &LabHost) {
+        self.run_lab_sh_on("vm", host, &[]).await;
+        self.mark_used(host);
+    }
+
     /// Replaces a program such as `uname`, `getenforce` or `date` with a shell script, to simulate facts that lab hosts
     /// cannot have.
     pub async fn fake_program(&self, host: &LabHost, name: &str, script: &str) {
@@ -200,6 +206,14 @@ impl Lab {
     /// Runs another command of `lab.sh` for the host, such as `slow` or `slowdisk`.
     pub async fn inject(&self, host: &LabHost, command: &str, arguments: &[&str]) {
         self.run_lab_sh_on(command, host, &arguments.iter().map(ToString::to_string).collect::<Vec<_>>()).await;
+    }
+
+    /// Puts one slow link between this machine and all reserved hosts. Open connections do not use it.
+    pub async fn move_away(&self, round_trip_millis: u32, kbit_per_second: u32) {
+        let numbers =
+            [round_trip_millis, kbit_per_second].into_iter().chain(self.hosts.iter().map(|host| host.number.into()));
+        let numbers: Vec<String> = numbers.map(|number| number.to_string()).collect();
+        run_lab_sh(&["distant"].into_iter().chain(numbers.iter().map(String::as_str)).collect::<Vec<_>>()).await;
     }
 
     /// Resumes a frozen host.

@@ -55,3 +55,42 @@ async fn soak_ports_are_opened_for_members_and_closed_when_they_leave() {
     cluster.run("uninstall_cluster", cluster.params()).await;
     assert_eq!((cluster.exec(0, FIREWALLD_RULES).await.trim(), cluster.exec(1, UFW_RULES).await), ("", own_rules));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_opened_ports_take_effect_beside_existing_rules() {
+    let env = LabEnv::new(3).await;
+    let hosts = env.lab.hosts().to_vec();
+    let client = &hosts[2].address;
+    env.lab.install(&hosts[0], &["firewalld", "netbase"]).await;
+    env.lab
+        .exec(&hosts[0], &format!("systemctl start firewalld && firewall-cmd --zone=work --add-source={client}"))
+        .await;
+    env.lab.install(&hosts[1], &["ufw"]).await;
+    env.lab.exec(&hosts[1], &format!("ufw allow 22/tcp && ufw deny from {client} && ufw --force enable")).await;
+
+    let params =
+        env.install_params_with(&json!({"reach": "direct", "open_firewall": true, "client_networks": [client]}));
+    let checks = env.app.plan("install_cluster", params.clone()).await["checks"].to_string();
+    assert!(checks.contains(&format!("blocks {client} on port 2379: deny from")), "{checks}");
+
+    let cluster = LabCluster::install(env, 1, params).await;
+    cluster.exec(2, &format!("curl -fsSm 5 http://{}:2379/version", hosts[0].address)).await;
+    cluster.run("uninstall_cluster", cluster.params()).await;
+    assert_eq!(cluster.exec(0, FIREWALLD_RULES).await.trim(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_key_is_installed_by_password_under_a_connection_limit() {
+    let env = LabEnv::unauthorized(1, &[]).await;
+    let host = &env.lab.hosts()[0];
+    env.lab.install(host, &["ufw"]).await;
+    env.lab.exec(host, "ufw limit 22/tcp && ufw --force enable").await;
+
+    let added = env.app.post("/hosts", json!({"hosts": [{"target": host.target("ops"), "name": host.name}]})).await;
+    let id = added[0]["id"].as_str().unwrap();
+    env.app.trust_host(id).await;
+    env.app.wait_for(&format!("/hosts/{id}"), |host| host["contact"]["state"] == "failed").await;
+
+    env.app.post(&format!("/hosts/{id}/authorized-key"), json!({"password": "lab-ops"})).await;
+    env.app.wait_for(&format!("/hosts/{id}"), |host| host["facts"].is_object()).await;
+}

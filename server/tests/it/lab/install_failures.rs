@@ -29,7 +29,7 @@ async fn unmet_host_requirements_fail_the_install_checks() {
     let host = env.lab.hosts()[0].clone();
     let params = env.install_params("demo");
     assert_eq!(failed_install_checks(&env, &params).await, []);
-    let cases: [(&str, &str, &str); 6] = [
+    let cases: [(&str, &str, &str); 5] = [
         ("data_dir", "mkdir -p /var/lib/etcd/member/wal", "rm -rf /var/lib/etcd"),
         (
             "data_free",
@@ -40,11 +40,6 @@ async fn unmet_host_requirements_fail_the_install_checks() {
             "arch",
             "printf '#!/bin/sh\\n[ \"$1\" = -m ] && echo riscv64 || exec /bin/uname \"$@\"\\n' >/usr/local/bin/uname; chmod 755 /usr/local/bin/uname",
             "rm /usr/local/bin/uname",
-        ),
-        (
-            "selinux",
-            "printf '#!/bin/sh\\necho Enforcing\\n' >/usr/local/bin/getenforce; chmod 755 /usr/local/bin/getenforce",
-            "rm /usr/local/bin/getenforce",
         ),
         // Occupy the port with a socket unit. Unlike a `Type=simple` service, it counts as started only when it is
         // listening.

@@ -43,8 +43,8 @@ async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
     for host in lab.hosts() {
         lab.open_extra_ssh_ports(host, 48).await;
     }
-    // One machine appears to enforce SELinux.
-    lab.fake_program(&lab.hosts()[1], "getenforce", "echo Enforcing").await;
+    // One machine appears to have an unsupported architecture.
+    lab.fake_program(&lab.hosts()[1], "uname", r#"[ "$1" = -m ] && echo riscv64 || exec /bin/uname "$@""#).await;
     let host_entry = |n: usize, login: &str, port: u16, labels: Value| {
         let target = format!("{login}@{}:{port}", lab.hosts()[n].address);
         json!({"target": target, "name": format!("m{n}-{port}"), "labels": labels})
@@ -77,8 +77,8 @@ async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
     assert_eq!((&finished["done"], &finished["failed"]), (&finished["of"], &json!(4)), "{finished}");
 
     assert_eq!(count_hosts(&app, "check=no_way_in").await, 4);
-    assert_eq!((count_hosts(&app, "check=selinux").await, count_hosts(&app, "check=selinux%20rack=0").await), (48, 0));
-    assert_eq!(count_hosts(&app, "-check=no_way_in%20-check=selinux").await, 48);
+    assert_eq!((count_hosts(&app, "check=arch").await, count_hosts(&app, "check=arch%20rack=0").await), (48, 0));
+    assert_eq!(count_hosts(&app, "-check=no_way_in%20-check=arch").await, 48);
 
     // Cancelling ends the bulk check immediately. Checks in progress are still recorded on their hosts.
     app.post("/hosts/checks", json!({})).await;

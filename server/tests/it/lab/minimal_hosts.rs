@@ -60,35 +60,6 @@ async fn soak_life_cycle_on_debian_13_without_a_download_route() {
     cluster.wait_healthy(1).await;
 }
 
-/// The lab's kernel has no SELinux, so its programs are fakes.
-#[tokio::test(flavor = "multi_thread")]
-async fn soak_enforcing_selinux_is_accepted_on_request_and_files_are_relabelled() {
-    let env = LabEnv::new(1).await;
-    let host = &env.lab.hosts()[0];
-    env.lab.fake_program(host, "selinuxenabled", "true").await;
-    env.lab.fake_program(host, "restorecon", r#"printf '%s\n' "$@" >>/root/relabelled"#).await;
-    for (mode, verdict) in [("Permissive", "pass"), ("Enforcing", "fail")] {
-        env.lab.fake_program(host, "getenforce", &format!("echo {mode}")).await;
-        let plan = env.app.plan("install_cluster", env.install_params("demo")).await;
-        assert_eq!(plan["checks"].find_by("name", "selinux")["verdict"], verdict);
-    }
-
-    let params = env.install_params_with(&json!({"allow_selinux_enforcing": true}));
-    let cluster = LabCluster::install(env, 1, params).await;
-    cluster.run_and_proceed("restore_in_place", cluster.prepare_restore().await).await;
-    let relabelled = cluster.exec(0, "cat /root/relabelled").await;
-    for path in ["/usr/bin/etcd", "/etc/etcd", "/etc/etcd/etcd.conf", "/var/lib/etcd", "/var/lib/etcd/member/snap/db"] {
-        assert!(relabelled.lines().any(|line| line == path), "{path}: {relabelled}");
-    }
-    assert!(!relabelled.contains("%etcd.conf") && !relabelled.contains("/etc/passwd"), "{relabelled}");
-
-    let deny = r#"systemctl stop etcd; mkdir /var/log/audit
-        echo "type=AVC msg=audit($(date +%s).1:7): avc:  denied  { write } for comm=etcd permissive=0" >/var/log/audit/audit.log"#;
-    cluster.exec(0, deny).await;
-    let diagnosis = cluster.env.app.post(&format!("/clusters/{}/diagnosis", cluster.id), json!({})).await;
-    assert!(diagnosis.to_string().contains("denied  { write }"), "{diagnosis}");
-}
-
 impl LabEnv {
     /// Replaces the hosts with hosts that run Debian 13, and registers them.
     pub(super) async fn register_debian_13(&mut self) {

@@ -23,6 +23,8 @@ use tokio::time::timeout;
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_PINGED_HOSTS: usize = 16;
 
+const CONNECTION_LIMIT_PERIOD: Duration = Duration::from_secs(31);
+
 #[quorate_macros::boxed_futures]
 impl Hosts {
     /// Logs in to a trusted host once with a password, and adds the console's public key to the user's authorized_keys.
@@ -51,7 +53,17 @@ impl Hosts {
             }
             error => Problem::new(ProblemKind::Unreachable, error.message_without_host(&row.name)),
         })?;
-        self.inspect_in_background(id);
+
+        // The key scan and the two logins can use up the five connections in 30 s that `ufw limit` allows.
+        let (service, id) = (self.clone(), id.clone());
+        let is_limited = matches!(self.pool()?.host(&target).await, Err(RemoteError::ConnectionRefused { .. }));
+        self.inspect_in_background(&id);
+        if is_limited {
+            tokio::spawn(async move {
+                tokio::time::sleep(CONNECTION_LIMIT_PERIOD).await;
+                service.inspect_in_background(&id);
+            });
+        }
         Ok(result)
     }
 

@@ -15,6 +15,7 @@ pub(crate) struct Load {
     /// The growth in the number of leases since etcd started.
     pub leases: f64,
     pub keys: f64,
+    pub database_bytes: f64,
     /// The bytes of the keep-alive messages from all peers.
     pub link_heartbeats: f64,
     requests: f64,
@@ -84,6 +85,7 @@ impl Load {
     fn field(&mut self, name: &str) -> Option<&mut f64> {
         Some(match name {
             "process_start_time_seconds" => &mut self.started_at,
+            "etcd_mvcc_db_total_size_in_bytes" => &mut self.database_bytes,
             "process_open_fds" => &mut self.descriptors,
             "process_max_fds" => &mut self.descriptor_limit,
             "process_resident_memory_bytes" => &mut self.memory,

@@ -8,7 +8,7 @@ mod install;
 pub(crate) mod sample;
 mod source;
 
-pub use connectivity::{client_port_check, forwarding_check, port_check};
+pub use connectivity::{client_port_check, forwarding_check, link_subject, port_check};
 pub use install::install_checks;
 
 use crate::hosts::{DEFAULT_DATA_DIR, DEFAULT_PORTS, DiskLatency, HostFacts, HostSummary, Trust};
@@ -38,7 +38,7 @@ fn pass_or(ok: bool, otherwise: Verdict) -> Verdict {
 /// the default data directory and ports. On other hosts, the existing etcd belongs to the console and is not a
 /// conflict.
 pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
-    let mut checks = machine_checks(host, facts, Verdict::Fail);
+    let mut checks = machine_checks(host, facts, Verdict::Pass);
     if facts.reboot_required {
         let advice = "If the host has a member, use Reboot hosts on its cluster's overview";
         checks.insert(0, check("reboot_required", &host.name, Verdict::Warn, "updates were installed", advice));
@@ -110,19 +110,12 @@ fn selinux_check(name: &str, facts: &HostFacts, if_enforcing: Verdict) -> Check 
     };
     let (verdict, message) = match facts.selinux.to_ascii_lowercase().as_str() {
         "enforcing" => (if_enforcing, format!("enforcing{config}")),
-        _ if facts.selinux_config.eq_ignore_ascii_case("enforcing") => {
+        _ if if_enforcing == Verdict::Fail && facts.selinux_config.eq_ignore_ascii_case("enforcing") => {
             (Verdict::Warn, format!("currently {}{config}: it will be enforcing after a reboot", facts.selinux))
         }
         mode => (Verdict::Pass, format!("{mode}{config}")),
     };
-    check(
-        "selinux",
-        name,
-        verdict,
-        message,
-        "Enforcing mode is not tested. An installation needs Allow enforcing SELinux (allow_selinux_enforcing), or \
-         permissive mode",
-    )
+    check("selinux", name, verdict, message, "Omit allow_selinux_enforcing, or disable SELinux on the host")
 }
 
 fn disk_check(name: &str, disk: &DiskLatency) -> Check {
@@ -153,11 +146,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warns_if_selinux_will_enforce_after_a_reboot() {
-        let mut host_facts = facts();
-        host_facts.selinux = "Disabled".into();
-        host_facts.selinux_config = "enforcing".into();
-        let selinux = host_checks(&host(), &host_facts).into_iter().find(|c| c.name == "selinux").expect("check");
-        assert_eq!(selinux.verdict, Verdict::Warn);
+    fn enforcing_selinux_is_refused_only_on_request() {
+        for (mode, if_refused) in [("Enforcing", Verdict::Fail), ("Permissive", Verdict::Warn)] {
+            let facts = HostFacts { selinux: mode.into(), selinux_config: "enforcing".into(), ..facts() };
+            assert!(
+                host_checks(&host(), &facts)
+                    .iter()
+                    .any(|check| check.name == "selinux" && check.verdict == Verdict::Pass)
+            );
+            assert_eq!(selinux_check("db1", &facts, Verdict::Fail).verdict, if_refused);
+        }
     }
 }

@@ -106,6 +106,10 @@ pub struct MemberRates {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MemberSymptoms {
     pub slow_watchers: u32,
+    /// The traffic of all processes on the disks below the WAL, if its file system has a block device.
+    pub wal_disk_bytes_per_second: Option<f64>,
+    /// The growth of the database file. It is 0 while compaction frees enough pages.
+    pub growth_bytes_per_second: f64,
     /// Whether the member's metrics came late or not at all.
     pub responds_slowly: bool,
     pub stall: Stall,

@@ -141,9 +141,9 @@ pub struct InstallParams {
     /// Addresses and networks of the clients, such as `10.0.4.0/24`. Requires `open_firewall`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub client_networks: Vec<String>,
-    /// Accept a host on which SELinux is enforcing.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub allow_selinux_enforcing: bool,
+    /// Accept a host on which SELinux is enforcing. Default: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_selinux_enforcing: Option<bool>,
 }
 
 fn default_version() -> Version {
@@ -194,7 +194,7 @@ impl InstallParams {
             daily_backup: false,
             open_firewall: false,
             client_networks: Vec::new(),
-            allow_selinux_enforcing: false,
+            allow_selinux_enforcing: None,
         }
     }
 

@@ -44,9 +44,9 @@ pub struct AddMemberParams {
     /// Addresses and networks of the clients, such as `10.0.4.0/24`. Requires `open_firewall`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub client_networks: Vec<String>,
-    /// Accept a host on which SELinux is enforcing.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub allow_selinux_enforcing: bool,
+    /// Accept a host on which SELinux is enforcing. Default: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_selinux_enforcing: Option<bool>,
     /// Keep the new members as learners instead of promoting them.
     #[serde(default)]
     pub leave_as_learner: bool,
@@ -114,9 +114,9 @@ pub struct ReplaceMemberParams {
     /// Addresses and networks of the clients, such as `10.0.4.0/24`. Requires `open_firewall`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub client_networks: Vec<String>,
-    /// Accept a host on which SELinux is enforcing.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub allow_selinux_enforcing: bool,
+    /// Accept a host on which SELinux is enforcing. Default: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_selinux_enforcing: Option<bool>,
     /// Unique name for the files and data that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
@@ -369,7 +369,7 @@ impl AddMemberParams {
             download_url: String::new(),
             open_firewall: false,
             client_networks: Vec::new(),
-            allow_selinux_enforcing: false,
+            allow_selinux_enforcing: None,
             leave_as_learner: false,
             restart_others: false,
             token: String::new(),

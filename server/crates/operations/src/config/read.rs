@@ -100,6 +100,16 @@ impl MemberConfig {
         Ok(())
     }
 
+    /// Whether the container's next start uses another image, as after a pull. If so, `binary` is from that image.
+    pub(crate) async fn cache_changed_image(&self, host: &Host) -> Result<bool, RemoteError> {
+        let Some(spec) = &self.resolved.container else { return Ok(false) };
+        let service = ContainerService::new(&spec.identity, &self.unit);
+        if Box::pin(service.query(host, &["other-image", &spec.image])).await?.is_empty() {
+            return Ok(false);
+        }
+        self.cache_tools(host).await.map(|()| true)
+    }
+
     /// Reads the configuration of the etcd that `unit` starts.
     pub async fn read(host: &Host, unit: &str) -> Result<Self, CallError> {
         Self::read_unit(host, unit, Context::default()).await.map_err(CallError::from)

@@ -75,9 +75,7 @@ pub(super) async fn read(
     let began = tokio::time::Instant::now();
     let console_time = || now.plus_millis(began.elapsed().as_millis() as i64);
     let service = service::of(&member.layout);
-    // Commands that run one after the other share the root shell.
-    let config = MemberConfig::try_read_layout(host, &member.layout).await;
-    let status = service.status(host).await;
+    let (config, status) = tokio::join!(MemberConfig::try_read_layout(host, &member.layout), service.status(host));
     let mut unverified = None;
     let (status, config) = match config {
         Ok(config) => (status?, Ok(config)),
@@ -90,6 +88,13 @@ pub(super) async fn read(
         Err(error) => return Err(error.into()),
     };
 
+    let has_new_image = match &config {
+        Ok(config) => config.cache_changed_image(host).await.unwrap_or_else(|error| {
+            unverified = Some(quotable(&format!("cannot read etcd's image: {error}")));
+            false
+        }),
+        Err(_) => false,
+    };
     let read_tls = async {
         let config = config
             .as_ref()
@@ -98,9 +103,8 @@ pub(super) async fn read(
         Some(TlsFiles::read(host, &config.outside_sandbox()).await)
     };
     let sent = console_time();
-    let output = host.run_ok(command(member, config.as_ref().ok(), &status)).await;
-    let received = console_time();
-    let tls = read_tls.await;
+    let probe = async { (host.run_ok(command(member, config.as_ref().ok(), &status)).await, console_time()) };
+    let ((output, received), tls) = tokio::join!(probe, read_tls);
     let probe_output = ProbeOutput::parse(&output?.text());
 
     let pid: Option<u32> = probe_output.get("pid").parse().ok();
@@ -129,7 +133,7 @@ pub(super) async fn read(
     let files = config.as_ref().map(files).unwrap_or_default();
     let mut changes =
         files.iter().filter(|[kind, ..]| kind != "log").filter_map(|[_, path, _]| probe_output.changed_at(path));
-    let changed = changes.any(|time| time >= last_start_or_failure);
+    let changed = has_new_image || changes.any(|time| time >= last_start_or_failure);
 
     let (tls, tls_error) = match tls {
         Some(Err(CallError::Message(error))) => (TlsFiles::default(), Some(quotable(&error))),
@@ -141,7 +145,9 @@ pub(super) async fn read(
         // systemd's credentials exist only while the unit runs.
         let tls_error =
             tls_error.filter(|error| next.unreadable_files.is_empty() && !error.contains("/run/credentials/"));
-        NextStartConfig { tls_problem: tls_error.or(next.tls_problem), ..next }
+        // Otherwise the copy of a container's binary can be from an earlier image.
+        let version = next.version.filter(|_| has_new_image || !member.layout.is_containerized());
+        NextStartConfig { version, tls_problem: tls_error.or(next.tls_problem), ..next }
     });
 
     let has_own_network = config.as_ref().is_ok_and(MemberConfig::has_own_network);

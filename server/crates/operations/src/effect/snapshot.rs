@@ -28,7 +28,13 @@ impl From<&Snapshot> for SnapshotRef {
 #[serde(rename_all = "snake_case")]
 pub enum SnapshotWork {
     /// Saves a snapshot of a member, at most once per operation and member.
-    Save { cluster: ClusterTarget, member: String },
+    Save {
+        cluster: ClusterTarget,
+        member: String,
+        /// Skips the snapshot if this member, which was saved before, has the same data.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unless_same_as: Option<String>,
+    },
     /// Saves the database on the lane's host, if it has writes that the recovered cluster lacks.
     SaveFenced(FencedData),
     /// Downloads a snapshot from backup storage to a local file on the console.

@@ -77,11 +77,8 @@ async fn status((name, client): &NamedClient<'_>) -> Result<StatusReply, Operati
 }
 
 async fn largest_db_size(members: &[NamedClient<'_>]) -> Result<u64, OperationError> {
-    let mut largest = 0;
-    for member in members {
-        largest = largest.max(status(member).await?.status.db_size.0);
-    }
-    Ok(largest)
+    let replies = futures::future::try_join_all(Vec::from_iter(members.iter().map(status))).await?;
+    Ok(replies.iter().map(|reply| reply.status.db_size.0).max().unwrap_or(0))
 }
 
 fn etcd_error(member: &str, action: &str) -> impl Fn(EtcdError) -> OperationError {

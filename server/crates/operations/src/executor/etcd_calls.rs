@@ -11,7 +11,7 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(5);
 /// The timeout of the leader check. It is short, because the check runs during an outage and affects only the outage's
 /// length.
-const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[quorate_macros::boxed_futures]
 impl StepExecutor {
@@ -50,7 +50,7 @@ impl StepExecutor {
         let first = self.member_client(cluster, 0).await?;
         let name = &cluster.members[0].name;
         first.canary_put(key.as_bytes(), value, DEADLINE).await.map_err(|e| to_error("writing", name, &e))?;
-        for (index, member) in cluster.members.iter().enumerate() {
+        let reads = cluster.members.iter().enumerate().map(|(index, member)| async move {
             let client = self.member_client(cluster, index).await?;
             let read = client.canary_get(key.as_bytes(), DEADLINE).await;
             let read = read.map_err(|e| to_error("reading", &member.name, &e))?;
@@ -61,7 +61,10 @@ impl StepExecutor {
                 )));
             }
             self.print(location, format!("{}: linearizable read of the test key succeeded", member.name));
-        }
+            Ok(())
+        });
+        futures::future::try_join_all(Vec::from_iter(reads)).await?;
+
         first.canary_delete(key.as_bytes(), DEADLINE).await.map_err(|e| to_error("deleting", name, &e))?;
         Ok(())
     }

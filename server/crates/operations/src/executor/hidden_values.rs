@@ -12,10 +12,14 @@ pub(super) async fn refresh(
     before: Option<&str>,
     content: &str,
 ) -> Result<String, RemoteError> {
-    let change = before.map(|before| RedactedChange::new(before, content));
-    let Some(change) = change.filter(|change| change.after != content) else { return Ok(content.to_owned()) };
+    let Some(change) = change(before, content) else { return Ok(content.to_owned()) };
 
     let file = host.read_file(path, MAX_FILE_BYTES, true).await?.filter(|file| !file.truncated);
     let current = file.and_then(|file| String::from_utf8(file.bytes).ok());
     Ok(current.and_then(|current| change.with_hidden_values_of(&current)).unwrap_or_else(|| content.to_owned()))
+}
+
+/// `None` if the file has no hidden values.
+pub(super) fn change(before: Option<&str>, content: &str) -> Option<RedactedChange> {
+    before.map(|before| RedactedChange::new(before, content)).filter(|change| change.after != content)
 }

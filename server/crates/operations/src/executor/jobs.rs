@@ -7,7 +7,7 @@ use super::{StepExecutor, check_exit_status, line_buffer, seconds};
 use crate::effect::{Action, Effect, LaneLocation, Run};
 use crate::error::OperationError;
 use crate::shell;
-use quorate_remote::{Host, JobSpec, JobState, RemoteError, proxy};
+use quorate_remote::{Host, JobSpec, JobStartOutcome, JobState, RemoteError, proxy};
 use std::time::Duration;
 
 /// The time after a job's deadline by which the job has certainly ended. A job is killed ten seconds after it is asked
@@ -37,9 +37,12 @@ impl StepExecutor {
         let host_error = |source| OperationError::Host { host: name.clone(), source };
         let unit = self.job_unit_name(action_index);
         let command_line = shell::summary(&run.argv);
-        self.print(location, format!("$ {command_line}"));
         let deadline = seconds(run.deadline_seconds);
-        let mut state = host.job_state(&unit).await.map_err(host_error)?;
+        let spec = JobSpec { unit: unit.clone(), argv: run.argv.clone(), deadline, use_proxy: is_download_job(run) };
+        let mut state = match host.start_job(&spec).await.map_err(host_error)? {
+            JobStartOutcome::Started => JobState::Running,
+            JobStartOutcome::AlreadyStarted => host.job_state(&unit).await.map_err(host_error)?,
+        };
         if matches!(state, JobState::Lost) {
             // A host restart interrupted the job. Its skip condition was checked again and it is safe to repeat, so
             // clear the old state.
@@ -48,8 +51,6 @@ impl StepExecutor {
             state = JobState::Absent;
         }
         if matches!(state, JobState::Absent) {
-            let spec =
-                JobSpec { unit: unit.clone(), argv: run.argv.clone(), deadline, use_proxy: is_download_job(run) };
             host.start_job(&spec).await.map_err(host_error)?;
         }
         let mut output = line_buffer::LineBuffer::default();

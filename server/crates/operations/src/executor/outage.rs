@@ -21,6 +21,8 @@ impl StepExecutor {
         outage: &mut OutageRetryState,
         error: OperationError,
     ) -> Result<(), OperationError> {
+        crate::open_clients::close(|_| true);
+
         let since = *outage.since.get_or_insert_with(Instant::now);
         outage.attempts += 1;
         if outage.attempts >= MIN_ATTEMPTS {

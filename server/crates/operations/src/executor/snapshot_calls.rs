@@ -8,19 +8,21 @@ use crate::effect::{ClusterTarget, FencedData, LaneLocation, SnapshotRef, Snapsh
 use crate::error::{CallError, OperationError};
 use crate::steps::restore::transfer_timeout_seconds;
 use crate::survivor::{self, DataDirState};
+use quorate_domain::OperationId;
 use quorate_domain::backups::snapshots::{ContentSummary, SurvivingData};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::pluralize;
+use quorate_etcd::KvHash;
 use quorate_remote::Command;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
-/// Serializes snapshot fetches across parallel lanes: the first lane fetches the file, and the other lanes reuse it.
-static FETCH_LOCK: Mutex<()> = Mutex::const_new(());
-
+const HASH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Space to keep free on the console's disk, which also holds its database.
 const RESERVED_BYTES: u64 = 64 << 20;
 
@@ -31,7 +33,14 @@ impl StepExecutor {
         work: &SnapshotWork,
     ) -> Result<(), OperationError> {
         match work {
-            SnapshotWork::Save { member, .. } => {
+            SnapshotWork::Save { cluster, member, unless_same_as } => {
+                if let Some(other) = unless_same_as
+                    && Box::pin(self.has_same_data(cluster, member, other)).await == Some(true)
+                {
+                    self.print(location, format!("{member}: skipped, because {other} has the same data"));
+                    return Ok(());
+                }
+
                 let id = self
                     .task
                     .cluster
@@ -55,17 +64,10 @@ impl StepExecutor {
             }
             SnapshotWork::CopyFromHost { from, from_name, source, path, deadline_seconds } => {
                 let from = LaneLocation::Host { id: from.clone(), name: from_name.clone() };
-                let local = self.planner.snapshots.snapshot_scratch_dir().join(format!(
-                    "{}-{}.part",
-                    self.task.operation,
-                    location.name()
-                ));
-                let result = self
-                    .copy_between_hosts(&from, source, location, path, &local, super::seconds(*deadline_seconds))
-                    .await;
-                // The file is only temporary, and a retry would overwrite it.
-                let _ = tokio::fs::remove_file(&local).await;
-                result
+                let local = self.download(&from, source, super::seconds(*deadline_seconds)).await?;
+                self.upload(location, &local, path).await?;
+                self.print(location, format!("copied {source} from {from_name} to {path}"));
+                Ok(())
             }
             SnapshotWork::Release(snapshot) => match tokio::fs::remove_file(self.fetched_path(snapshot)).await {
                 Err(error) if error.kind() != ErrorKind::NotFound => Err(OperationError::Verify(format!(
@@ -76,47 +78,34 @@ impl StepExecutor {
         }
     }
 
-    /// Copies a file between hosts through the console.
-    async fn copy_between_hosts(
-        &self,
-        from: &LaneLocation,
-        source: &str,
-        location: &LaneLocation,
-        path: &str,
-        local: &Path,
-        deadline: Duration,
-    ) -> Result<(), OperationError> {
-        self.download(from, source, local, deadline).await?;
-
-        self.upload(location, local, path).await?;
-        self.print(location, format!("copied {source} from {} to {path}", from.name()));
-        Ok(())
-    }
-
     /// Copies a file to the console, and verifies it against the host's checksum, whose calculation `deadline` limits.
-    async fn download(
-        &self,
-        from: &LaneLocation,
-        source: &str,
-        local: &Path,
-        deadline: Duration,
-    ) -> Result<(), OperationError> {
+    /// Parallel lanes share the copy, and the console deletes it when the operation ends.
+    async fn download(&self, from: &LaneLocation, source: &str, deadline: Duration) -> Result<PathBuf, OperationError> {
+        let _guard = self.lock_scratch_files().await;
         let (location, (from_name, from)) = (from, self.connect_host(from).await?);
         let source_error = |source| OperationError::Host { host: from_name.clone(), source };
         let checksum = from
             .run_ok(Command::new(["sha256sum", "--", source]).root().deadline(deadline))
             .await
             .map_err(source_error)?;
+        let scratch = self.planner.snapshots.snapshot_scratch_dir();
+        let name: String = checksum.text().chars().filter(char::is_ascii_hexdigit).take(64).collect();
+        let local = scratch.join(format!("{}-{name}.db", self.task.operation));
+        if local.exists() {
+            return Ok(local);
+        }
+
+        let partial = tempfile::TempPath::try_from_path(local.with_extension("part"));
         let local_error =
             |error| OperationError::Verify(format!("Cannot store the file on the console for the transfer: {error}"));
+        let partial = partial.map_err(local_error)?;
         let size = from.run_ok(Command::new(["stat", "-c", "%s", "--", source]).root()).await.map_err(source_error)?;
-        let scratch = self.planner.snapshots.snapshot_scratch_dir();
         let unreadable = |_| OperationError::Verify(format!("{from_name}: stat printed no size for {source}"));
         let size = size.text().trim().parse().map_err(unreadable)?;
         ensure_free_space(&scratch, size).map_err(local_error)?;
 
         let (mut report, mut received) = (self.transfer_reporter(location, "downloaded", size), 0);
-        let mut file = std::io::BufWriter::new(std::fs::File::create(local).map_err(local_error)?);
+        let mut file = std::io::BufWriter::new(std::fs::File::create(&partial).map_err(local_error)?);
         let (mut digest, mut write_error) = (Sha256::new(), None);
         let mut on_output = |bytes: &[u8]| {
             received += bytes.len() as u64;
@@ -128,7 +117,7 @@ impl StepExecutor {
             }
         };
         from.pull_file(source, super::transfers::STALL_TIMEOUT, &mut on_output).await.map_err(source_error)?;
-        if let Some(error) = write_error.or(file.flush().err()) {
+        if let Some(error) = write_error.or(file.flush().and_then(|()| file.get_ref().sync_all()).err()) {
             return Err(local_error(error));
         }
         if !checksum.text().starts_with(&hex::encode(digest.finalize())) {
@@ -136,7 +125,19 @@ impl StepExecutor {
                 "Checksum mismatch after copying {source} from {from_name}. Retry the step"
             )));
         }
-        Ok(())
+        partial.persist(&local).map_err(|error| local_error(error.error))?;
+        Ok(local)
+    }
+
+    /// The first lane of an operation fetches a file, and the other lanes wait and reuse it.
+    async fn lock_scratch_files(&self) -> OwnedMutexGuard<()> {
+        static LOCKS: Mutex<BTreeMap<OperationId, Arc<Mutex<()>>>> = Mutex::const_new(BTreeMap::new());
+
+        let mut locks = LOCKS.lock().await;
+        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        let lock = locks.entry(self.task.operation.clone()).or_default().clone();
+        drop(locks);
+        lock.lock_owned().await
     }
 
     async fn save_fenced(&self, location: &LaneLocation, fenced: &FencedData) -> Result<(), OperationError> {
@@ -159,14 +160,12 @@ impl StepExecutor {
             return Ok(());
         }
 
-        // The console deletes an operation's scratch files when the operation ends.
-        let local = self.planner.snapshots.snapshot_scratch_dir().join(format!("{}-fenced.part", self.task.operation));
         let failure = |reason: String| {
             OperationError::Verify(format!("{result}, but {} cannot be saved: {reason}", fenced.database()))
         };
         let deadline = super::seconds(transfer_timeout_seconds(db_bytes.0));
-        let download = self.download(location, &fenced.database(), &local, deadline).await;
-        download.map_err(|error| if error.is_transient() { error } else { failure(error.to_string()) })?;
+        let download = self.download(location, &fenced.database(), deadline).await;
+        let local = download.map_err(|error| if error.is_transient() { error } else { failure(error.to_string()) })?;
 
         let snapshot = self
             .planner
@@ -184,10 +183,35 @@ impl StepExecutor {
 
     async fn fetch(&self, snapshot: &SnapshotRef) -> Result<PathBuf, OperationError> {
         let path = self.fetched_path(snapshot);
-        let _guard = FETCH_LOCK.lock().await;
+        let _guard = self.lock_scratch_files().await;
         let fetched = self.planner.snapshots.fetch_snapshot(&snapshot.id, &path).await;
         fetched?;
         Ok(path)
+    }
+
+    /// `None` if the member does not calculate its hash.
+    async fn hash_of(&self, cluster: &ClusterTarget, member: &str, revision: Option<JsonU64>) -> Option<KvHash> {
+        let member = cluster.members.iter().find(|candidate| candidate.name == member)?;
+        self.planner.client(cluster, member).await.ok()?.hash_kv(revision, HASH_TIMEOUT).await.ok()
+    }
+
+    async fn has_same_data(&self, cluster: &ClusterTarget, member: &str, other: &str) -> Option<bool> {
+        let (own, others) = tokio::join!(self.hash_of(cluster, member, None), self.hash_of(cluster, other, None));
+        // While clients write, the two revisions differ.
+        Some(own? == others? || own == self.hash_of(cluster, other, Some(own?.revision)).await)
+    }
+
+    pub(super) async fn has_hash_of(
+        &self,
+        cluster: &ClusterTarget,
+        member: &str,
+        snapshot: &SnapshotRef,
+    ) -> Option<bool> {
+        let (path, reported) = (self.fetched_path(snapshot), self.hash_of(cluster, member, None).await?);
+        tokio::task::spawn_blocking(move || super::restored_hash::matches(std::fs::File::open(path)?, reported))
+            .await
+            .ok()?
+            .ok()
     }
 
     /// Checks that a member's keys at `revision` match a snapshot. The error describes the difference.

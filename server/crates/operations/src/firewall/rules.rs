@@ -1,10 +1,9 @@
 //! The firewall rules of a member, and the actions that change them. Has no I/O.
 
+use super::existing::{Existing, network};
 use crate::effect::{Action, Run};
 use crate::steps::{HOST_DIR, ReversibleActions};
-use ipnet::IpNet;
-use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
 
 const SCRIPT: &str = include_str!("rules.sh");
 
@@ -13,7 +12,7 @@ pub(super) type Rule = (u16, String);
 
 /// An address or a network in the form in which the firewalls list it.
 pub(super) fn parse_source(text: &str) -> Option<String> {
-    let network = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).ok()?.trunc();
+    let network = network(text)?.trunc();
     let is_address = network.prefix_len() == network.max_prefix_len();
     Some(if is_address { network.addr().to_string() } else { network.to_string() })
 }
@@ -25,6 +24,8 @@ pub(super) struct Ledger {
     /// `ufw`, or `firewalld` and a zone; empty if there is no firewall.
     pub firewall: String,
     pub rules: BTreeSet<Rule>,
+    /// Copies of rules for the zones that their sources are bound to, by `firewalld ZONE`. They are in `DIRECTORY@ZONE`.
+    pub copies: BTreeMap<String, BTreeSet<Rule>>,
 }
 
 impl Ledger {
@@ -33,12 +34,17 @@ impl Ledger {
         Self { directory: format!("{HOST_DIR}/firewall/{}", data_dir.replace('/', "%")), ..Self::default() }
     }
 
-    /// Adds an entry that `rules.sh` wrote.
+    /// Adds an entry that `rules.sh` wrote. A copy starts with `@`.
     pub fn add_entry(&mut self, line: &str) -> Option<()> {
         let (rule, firewall) = line.split_once(' ')?;
         let (port, source) = rule.split_once(',')?;
-        self.rules.insert((port.parse().ok()?, parse_source(source)?));
-        self.firewall = firewall.into();
+        let rule = (port.trim_start_matches('@').parse().ok()?, parse_source(source)?);
+        if port.starts_with('@') {
+            self.copies.entry(firewall.into()).or_default().insert(rule);
+        } else {
+            self.rules.insert(rule);
+            self.firewall = firewall.into();
+        }
         Some(())
     }
 
@@ -48,20 +54,43 @@ impl Ledger {
         sources.filter(move |source| !self.rules.contains(&(peer_port, (*source).clone())))
     }
 
-    pub fn open(&self, wanted: &BTreeSet<Rule>) -> ReversibleActions {
-        let rules: Vec<&Rule> = wanted.difference(&self.rules).collect();
-        ReversibleActions { actions: self.actions("open", &rules), undo: self.actions("close", &rules) }
+    pub fn open(&self, wanted: &BTreeSet<Rule>, existing: &Existing) -> ReversibleActions {
+        let mut copies = BTreeMap::<String, BTreeSet<Rule>>::new();
+        for rule in wanted {
+            let Some(source) = network(&rule.1) else { continue };
+            for firewall in existing.zones_of(&source).map(|zone| format!("firewalld {zone}")) {
+                if firewall != self.firewall && self.copies.get(&firewall).is_none_or(|known| !known.contains(rule)) {
+                    copies.entry(firewall).or_default().insert(rule.clone());
+                }
+            }
+        }
+
+        let new = Self {
+            directory: self.directory.clone(),
+            firewall: self.firewall.clone(),
+            rules: wanted - &self.rules,
+            copies,
+        };
+        ReversibleActions { actions: new.actions("open", &|_| true), undo: new.actions("close", &|_| true) }
     }
 
     pub fn close(&self, is_obsolete: impl Fn(&String) -> bool) -> ReversibleActions {
-        let rules: Vec<&Rule> = self.rules.iter().filter(|(_, source)| is_obsolete(source)).collect();
-        ReversibleActions { actions: self.actions("close", &rules), undo: self.actions("open", &rules) }
+        ReversibleActions { actions: self.actions("close", &is_obsolete), undo: self.actions("open", &is_obsolete) }
     }
 
-    fn actions(&self, verb: &str, rules: &[&Rule]) -> Vec<Action> {
-        let mut run = Run::new(["/bin/sh", "-c", SCRIPT, "firewall", verb, &self.firewall, &self.directory]);
-        run.argv.extend(rules.iter().map(|(port, source)| format!("{port},{source}")));
-        if rules.is_empty() { Vec::new() } else { vec![run.with_timeout(300).into()] }
+    fn actions(&self, verb: &str, is_selected: &dyn Fn(&String) -> bool) -> Vec<Action> {
+        let copies = self
+            .copies
+            .iter()
+            .map(|(firewall, rules)| (firewall, firewall.replace("firewalld ", "@").replace('/', "%"), rules));
+        let action = |(firewall, suffix, rules): (&String, String, &BTreeSet<Rule>)| {
+            let rules: Vec<&Rule> = rules.iter().filter(|(_, source)| is_selected(source)).collect();
+            let mut run =
+                Run::new(["/bin/sh", "-c", SCRIPT, "firewall", verb, firewall, &format!("{}{suffix}", self.directory)]);
+            run.argv.extend(rules.iter().map(|(port, source)| format!("{port},{source}")));
+            (!rules.is_empty()).then(|| run.with_timeout(300).into())
+        };
+        copies.chain([(&self.firewall, String::new(), &self.rules)]).filter_map(action).collect()
     }
 }
 

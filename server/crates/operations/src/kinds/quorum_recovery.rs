@@ -269,7 +269,7 @@ fn build_plan(
             members: restores,
             inherited,
             stop_timeout_seconds: STOP_TIMEOUT_WITHOUT_QUORUM_SECONDS,
-            content: inputs.snapshot.as_ref().and_then(|snapshot| snapshot.content.as_ref()),
+            snapshot: inputs.snapshot.as_ref(),
             token: &params.token,
             // For a survivor's data, the revision is known only after the data is opened.
             revision: inputs.snapshot.as_ref().and_then(|snapshot| restoring::initial_revision(snapshot, params.bump)),

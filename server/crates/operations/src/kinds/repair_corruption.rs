@@ -73,7 +73,8 @@ fn same_data_as(report: &ConsistencyReport, source: MemberId) -> Vec<MemberId> {
 fn snapshot_step(target: &ClusterTarget, rebuilt: &[&ClusterMember], source: &ClusterMember) -> Step {
     let members = rebuilt.iter().copied().filter(|member| member.state.healthy).chain([source]);
     let save = |member: &ClusterMember| {
-        Effect::Snapshot(SnapshotWork::Save { cluster: target.clone(), member: member.name() }).into()
+        Effect::Snapshot(SnapshotWork::Save { cluster: target.clone(), member: member.name(), unless_same_as: None })
+            .into()
     };
     let lane =
         Lane::new(target.location(), ReversibleActions { actions: members.map(save).collect(), undo: Vec::new() });

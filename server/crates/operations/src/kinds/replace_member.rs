@@ -205,7 +205,7 @@ pub(crate) mod tests {
             download_url: "http://mirror".into(),
             open_firewall: false,
             client_networks: Vec::new(),
-            allow_selinux_enforcing: false,
+            allow_selinux_enforcing: None,
             token: "20261125-ab12cd34".into(),
         };
         build_plan(context, &params, member, &leaving, &joining, &BTreeMap::new()).expect("a plan")

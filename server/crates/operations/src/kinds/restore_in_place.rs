@@ -93,7 +93,7 @@ fn build_plan(
         stop_timeout_seconds: STOP_TIMEOUT_SECONDS,
         target: ClusterTarget::from(record),
         members: restores,
-        content: snapshot.content.as_ref(),
+        snapshot: Some(snapshot),
         token: &params.token,
         revision: restoring::initial_revision(snapshot, params.bump),
         responding_voters: &live.responding_voters,

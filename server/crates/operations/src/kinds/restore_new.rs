@@ -265,7 +265,8 @@ fn steps(
     steps.push(install_cluster::agreement_step(target));
     steps.extend(snapshot.content.as_ref().map(|content| {
         let revision = restoring::initial_revision(snapshot, params.bump);
-        let guards = target.members.iter().map(|m| content_guard(target, &m.name, content, revision)).collect();
+        let guards =
+            target.members.iter().map(|m| content_guard(target, &m.name, snapshot, content, revision)).collect();
         let actions = ReversibleActions { actions: guards, undo: Vec::new() };
         let title = "Verify that every member matches the snapshot";
         Step::new("content", title, vec![Lane::new(target.location(), actions)])

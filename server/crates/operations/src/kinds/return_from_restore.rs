@@ -201,7 +201,11 @@ fn steps(
         Step::new(key, title, vec![Lane::new(target.location(), actions)])
     };
     let save = |member: &String| {
-        Action::from(Effect::Snapshot(SnapshotWork::Save { cluster: target.clone(), member: member.clone() }))
+        Action::from(Effect::Snapshot(SnapshotWork::Save {
+            cluster: target.clone(),
+            member: member.clone(),
+            unless_same_as: None,
+        }))
     };
     let mut steps = Vec::new();
     if !live.responding_voters.is_empty() {

@@ -120,7 +120,7 @@ pub(crate) async fn live_status(planner: &Planner, record: &ClusterRecord) -> Li
             let client = planner.client(&target, member).await.ok()?;
             client.status_without_quorum(STATUS_TIMEOUT).await.ok()
         };
-        timeout(STATUS_TIMEOUT, query).await.ok().flatten()
+        timeout(STATUS_TIMEOUT + planner.pool.distance_allowance(member.host.as_ref()), query).await.ok().flatten()
     };
     let (statuses, observation) = tokio::join!(join_all(target.members.iter().map(query)), planner.observe(&target));
     LiveStatus {

@@ -63,7 +63,20 @@ pub(crate) fn open_and_loopback_only_configs(
     let local: Vec<SettingChange<'_>> =
         ["listen-client-urls", "listen-client-http-urls"].into_iter().filter_map(local).collect();
     let closed = open.with(&local)?;
-    Ok((open, closed))
+    Ok((open, without_initial_corrupt_check(&closed).unwrap_or(closed)))
+}
+
+/// Members that start together wait seven seconds for each other's hash. They still compare their hashes when they restart
+/// one by one to serve clients.
+fn without_initial_corrupt_check(config: &MemberConfig) -> Option<MemberConfig> {
+    let switches = [
+        ("experimental-initial-corrupt-check", "true", "false"),
+        ("feature-gates", "InitialCorruptCheck=true", "InitialCorruptCheck=false"),
+    ];
+    let change = switches.into_iter().find_map(|(name, on, off)| {
+        Some((name, Some(config.get(name).filter(|value| value.contains(on))?.replace(on, off))))
+    })?;
+    config.with(&[change]).ok()
 }
 
 /// `url` with the port on which etcd listens, which differs from a published or translated port.

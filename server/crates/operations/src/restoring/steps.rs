@@ -17,7 +17,7 @@ use crate::service::{self, Service};
 use crate::steps::files::{self, Ownership};
 use crate::steps::restore::{self, RestoreSpec};
 use crate::steps::{ReversibleActions, restored_revision_path};
-use quorate_domain::backups::snapshots::ContentSummary;
+use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::names::split_url;
@@ -41,7 +41,8 @@ pub(crate) struct RestorePlanBuilder<'a> {
     /// The cluster at its normal client URLs.
     pub target: ClusterTarget,
     pub members: Vec<MemberRestore<'a>>,
-    pub content: Option<&'a ContentSummary>,
+    /// The source, if it is a snapshot.
+    pub snapshot: Option<&'a Snapshot>,
     pub inherited: InheritedAlarms,
     /// How long a member may take to stop before it is killed.
     pub stop_timeout_seconds: u32,
@@ -132,18 +133,23 @@ impl RestorePlanBuilder<'_> {
         Step::new(key, title, self.members.iter().map(lane).collect())
     }
 
-    /// Takes a snapshot of each responding voter as a last resort. Its rollback runs last and verifies that the old
+    /// Saves the data of the responding voters as a last resort. Its rollback runs last and verifies that the old
     /// cluster is back.
     fn safety_snapshot_step(&self) -> Option<Step> {
         let save = |member: &String| {
-            Action::from(Effect::Snapshot(SnapshotWork::Save { cluster: self.target.clone(), member: member.clone() }))
+            let unless_same_as = self.responding_voters.first().filter(|first| *first != member).cloned();
+            Action::from(Effect::Snapshot(SnapshotWork::Save {
+                cluster: self.target.clone(),
+                member: member.clone(),
+                unless_same_as,
+            }))
         };
         let wait_for_old_cluster = self.down.iter().map(|down| membership::wait_for_agreement(&self.target, down));
         let actions = ReversibleActions {
             actions: self.responding_voters.iter().map(save).collect(),
             undo: wait_for_old_cluster.collect(),
         };
-        let title = "Take a snapshot of every reachable voting member";
+        let title = "Take a snapshot of the current data";
         let mut step = Step::new("save", title, vec![Lane::new(self.target.location(), actions)]);
         // A member that fails now must not block the restore of a broken cluster.
         step.skippable = true;
@@ -198,10 +204,11 @@ impl RestorePlanBuilder<'_> {
     }
 
     fn verify_content_step(&self) -> Option<Step> {
-        let content = self.content?;
+        let snapshot = self.snapshot?;
+        let content = snapshot.content.as_ref()?;
         let closed = self.partly_open_target(0);
         Some(self.step_per_member("content", "Verify that every member matches the snapshot", |restore| {
-            let guard = content_guard(&closed, &restore.member_host.member.name, content, self.revision);
+            let guard = content_guard(&closed, &restore.member_host.member.name, snapshot, content, self.revision);
             restore.lane(ReversibleActions { actions: vec![guard], undo: Vec::new() })
         }))
     }
@@ -247,7 +254,7 @@ impl RestorePlanBuilder<'_> {
     }
 
     fn confirmation(&self) -> Confirmation {
-        let verification = match self.content {
+        let verification = match self.snapshot.and_then(|snapshot| snapshot.content.as_ref()) {
             Some(content) => format!("contain exactly the {} of the snapshot", pluralize(content.keys.0, "live key")),
             None => "respond to requests, but their content was not verified, so check some keys first".to_owned(),
         };
@@ -281,11 +288,12 @@ impl RestorePlanBuilder<'_> {
 pub(crate) fn content_guard(
     cluster: &ClusterTarget,
     member: &str,
+    snapshot: &Snapshot,
     content: &ContentSummary,
     revision: Option<JsonU64>,
 ) -> Action {
     let (cluster, member, content) = (cluster.clone(), member.to_owned(), content.clone());
-    let condition = Condition::ContentIs { cluster, member, content, revision };
+    let condition = Condition::ContentIs { cluster, member, content, revision, snapshot: Some(snapshot.into()) };
     let otherwise =
         "the restored data does not match the snapshot or cannot be read; see the output for details. Retry to \
      check again, or roll back to the previous data"

@@ -10,7 +10,7 @@ use quorate_domain::HostId;
 
 pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) -> String {
     match work {
-        SnapshotWork::Save { cluster, member } => {
+        SnapshotWork::Save { cluster, member, .. } => {
             let url = cluster.members.iter().find(|m| m.name == *member).map_or("", |m| m.client_url.as_str());
             let path = format!("/var/tmp/before-restore-{member}.db");
             etcdctl_command(login, &["--endpoints", url, "snapshot", "save", &path])

@@ -181,6 +181,10 @@ case $verb in
     "$engine" logs --since "$(field 'json .State.StartedAt' | head -n 1 | tr -d '"')" "$id" 2>&1 | head -n 40
     ;;
   volume) "$engine" volume inspect --format '{{.Mountpoint}}' "$1" ;;
+  other-image)
+    # Prints the image ID of the container, if the tag $1 now names another image.
+    ! image=$("$engine" image inspect --format '{{.Id}}' "$1") || field .Image | grep -vF "${image#*:}" || true
+    ;;
   tools)
     # Copies the binaries of the image $2 to the directory $1. A tag can move, so the cache records the image ID.
     image=$("$engine" image inspect --format '{{.Id}}' "$2") || exit

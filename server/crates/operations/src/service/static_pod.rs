@@ -12,7 +12,7 @@ use quorate_domain::redaction::redact_message;
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use std::time::Duration;
 
-pub(crate) const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
+pub const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
 /// The manifest of a stopped pod, or an edit that the next restart applies.
 pub(crate) const PENDING_MANIFEST: &str = "/etc/kubernetes/quorate/etcd.yaml";
 const SCRIPT: &str = concat!(include_str!("image_cache.sh"), include_str!("static_pod.sh"));

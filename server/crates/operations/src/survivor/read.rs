@@ -7,9 +7,11 @@ use async_trait::async_trait;
 use quorate_bolt::{self as bolt, ReadAt};
 use quorate_domain::backups::snapshots::{LogPosition, SurvivingData, WalState};
 use quorate_domain::json_u64::JsonU64;
-use quorate_remote::{Command, Host, RemoteError};
+use quorate_remote::{Command, Host, Output, RemoteError};
+use std::collections::VecDeque;
 use std::sync::OnceLock;
 use std::time::Duration;
+use tokio::sync::Mutex;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const WAL_CHUNK_BYTES: usize = 1 << 20;
@@ -17,6 +19,7 @@ const WAL_CHUNK_BYTES: usize = 1 << 20;
 const MAX_SEGMENT_BYTES: u64 = 256 << 20;
 /// The number of segments to read, newest first. A new segment may have no entries yet.
 const MAX_SEGMENTS_TO_READ: usize = 3;
+const MAX_KNOWN_SEGMENTS: usize = 64;
 
 const LIST_SCRIPT: &str = include_str!("list.sh");
 
@@ -100,11 +103,36 @@ impl ReadAt for RemoteFile<'_> {
         let (from, count) = (offset.to_string(), len.to_string());
         let command =
             Command::script(READ_SCRIPT, &[self.path, &from, &count]).root().deadline(READ_TIMEOUT).output_limit(len);
-        match self.host.run_ok(command).await {
-            Ok(output) => Ok(output.stdout),
-            Err(error @ RemoteError::CommandFailed { .. }) => Err(error.to_string()),
-            Err(error) => Err(self.interrupted.get_or_init(|| error).to_string()),
+        self.host.run_ok(command).await.map(|output| output.stdout).map_err(|error| self.describe(error))
+    }
+}
+
+impl RemoteFile<'_> {
+    fn describe(&self, error: RemoteError) -> String {
+        match error {
+            RemoteError::CommandFailed { .. } => error.to_string(),
+            _ => self.interrupted.get_or_init(|| error).to_string(),
         }
+    }
+
+    /// A recovery inspects each survivor three times, and 64 MB take minutes on a slow link. So an unchanged segment is
+    /// read only once.
+    async fn summarize_segment(&self) -> Result<wal::WalSummary, CallError> {
+        static KNOWN: Mutex<VecDeque<(String, wal::WalSummary)>> = Mutex::const_new(VecDeque::new());
+
+        // A bad block in the unused part fails only the checksum.
+        let checksum = self.host.run(Command::new(["cksum", "--", self.path]).root().deadline(READ_TIMEOUT)).await;
+        let Some(checksum) = checksum.ok().filter(Output::success) else { return read_segment(self).await };
+        let key = format!("{} {}", self.host.id(), checksum.text());
+        if let Some((_, summary)) = KNOWN.lock().await.iter().find(|(known, _)| *known == key) {
+            return Ok(summary.clone());
+        }
+
+        let summary = read_segment(self).await?;
+        let mut known = KNOWN.lock().await;
+        known.push_front((key, summary.clone()));
+        known.truncate(MAX_KNOWN_SEGMENTS);
+        Ok(summary)
     }
 }
 
@@ -126,7 +154,7 @@ pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>
     let (mut log, mut read_error) = (unreadable_wal(problem), None);
     for (number, name) in listing.segments.iter().rev().take(MAX_SEGMENTS_TO_READ).enumerate() {
         let path = format!("{wal_dir}/{name}");
-        let summary = read_segment(&RemoteFile { host, path: &path, interrupted }).await.unwrap_or_else(|error| {
+        let summary = RemoteFile { host, path: &path, interrupted }.summarize_segment().await.unwrap_or_else(|error| {
             let problem = format!("cannot read the WAL: {error}");
             read_error = Some(error);
             unreadable_wal(problem)

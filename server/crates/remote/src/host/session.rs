@@ -8,6 +8,7 @@ use crate::command::{
 };
 use crate::connection::SharedConnection;
 use crate::error::RemoteError;
+use futures::{Stream, TryStreamExt};
 use openssh::{Child, ChildStdin, Session, Stdio};
 use quorate_domain::hosts::Elevation;
 use std::io;
@@ -38,14 +39,12 @@ impl Host {
         tokio::join!(feed, self.wait_for_output(command, elevation, connection, child, sink)).1
     }
 
-    /// Runs `command` as the login user with all of `from` as its input. Returns its output and the number of bytes
-    /// sent.
+    /// Runs `command` as the login user with all of `from` as its input.
     pub(crate) async fn run_with_stream(
         &self,
         command: &Command,
-        from: impl AsyncRead + Unpin,
-        on_progress: &mut (dyn FnMut(u64) + Send),
-    ) -> Result<(Output, u64), RemoteError> {
+        from: impl Stream<Item = io::Result<Vec<u8>>>,
+    ) -> Result<Output, RemoteError> {
         let argv = wrap(&command.argv, Elevation::Root, command.deadline, &Input::Channel);
         let _permit = self.session().await?;
         let (connection, mut child) = self.spawn(&argv, Elevation::Root, true, &command.name()).await?;
@@ -55,8 +54,8 @@ impl Host {
             .ok_or_else(|| self.connection_lost_error(&command.name(), "the session has no input"))?;
         let mut no_sink = None;
         let finished = self.wait_for_output(command, Elevation::Root, connection, child, &mut no_sink);
-        let (sent, output) = tokio::join!(stream_to_stdin(from, stdin, on_progress), finished);
-        Ok((output?, sent.map_err(RemoteError::local("cannot read the file to upload"))?))
+        let (sent, output) = tokio::join!(stream_to_stdin(from, stdin), finished);
+        sent.map_err(RemoteError::local("cannot read the file to upload")).and(output)
     }
 
     /// Starts `argv`, and reconnects once if the connection is dead. This cannot run a command twice: ssh reports a
@@ -107,7 +106,11 @@ impl Host {
         command.args(&argv[1..]);
         command.stdin(if with_stdin { Stdio::piped() } else { Stdio::null() });
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        command.spawn().await
+
+        let requested_at = super::Instant::now();
+        let child = command.spawn().await?;
+        self.set_round_trip(requested_at.elapsed());
+        Ok(child)
     }
 
     async fn wait_for_output(
@@ -150,21 +153,12 @@ impl Host {
 
 /// Copies `from` to the command's stdin. Stops without an error if the command closes its stdin early, because the
 /// command's exit status reports that failure.
-async fn stream_to_stdin(
-    mut from: impl AsyncRead + Unpin,
-    mut to: ChildStdin,
-    on_progress: &mut (dyn FnMut(u64) + Send),
-) -> io::Result<u64> {
-    let mut chunk = vec![0u8; 256 << 10];
-    let mut sent = 0u64;
-    loop {
-        let n = from.read(&mut chunk).await?;
-        if n == 0 || to.write_all(&chunk[..n]).await.is_err() {
-            return Ok(sent);
-        }
-        sent += n as u64;
-        on_progress(sent);
-    }
+async fn stream_to_stdin(from: impl Stream<Item = io::Result<Vec<u8>>>, mut to: ChildStdin) -> io::Result<()> {
+    let mut from = std::pin::pin!(from);
+    while let Some(block) = from.try_next().await?
+        && to.write_all(&block).await.is_ok()
+    {}
+    Ok(())
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]

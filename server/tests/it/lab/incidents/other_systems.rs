@@ -74,3 +74,49 @@ async fn soak_restart_is_refused_if_the_user_of_a_container_cannot_open_its_data
     test.exec_with_helpers(0, "chown root $data/member/snap/db").await;
     assert_contains_all(&test.cluster.restart_checks().await, &["\"fail\"", "user 4001", "snap/db"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_restart_is_refused_if_the_tag_moved_to_an_incompatible_image() {
+    let test = ContainerCluster::adopt("containers.sh", "compose", 1).await;
+    let move_tag = r#"mkdir -p /root/image/usr/local/bin
+        curl -s http://10.77.0.1:8000/v3.5.36/etcd-v3.5.36-linux-amd64.tar.gz | tar -xzC /root/image/usr/local/bin --strip-components=1
+        tar -cC /root/image . | docker import - localhost/etcd:lab"#;
+    test.exec_with_helpers(0, move_tag).await;
+    assert_contains_all(&test.cluster.restart_checks().await, &["\"fail\"", "image", "3.5.36"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_restarts_by_a_liveness_probe_are_reported() {
+    let test = ContainerCluster::adopt("kubeadm.sh", "external", 1).await;
+    let break_probe =
+        "sed -i 's,/livez,/missing,; s/failureThreshold: 8/failureThreshold: 3/' /etc/kubernetes/manifests/etcd.yaml";
+    test.exec_with_helpers(
+        0,
+        &format!("{break_probe}; timeout 300 sh -c 'until ls /var/log/pods/*/etcd/2.log; do sleep 1; done'"),
+    )
+    .await;
+
+    let finding = test.cluster.wait_for_finding(|finding| finding["code"] == "member_flapping").await;
+    assert_contains_all(&finding.to_string(), &["liveness probe"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_slow_requests_are_read_from_a_log_file() {
+    let cluster = LabCluster::adopted(&format!("rpm+v{ETCD_3_6}"), 1, 1).await;
+    let settings = "ETCD_LOG_OUTPUTS=/var/lib/etcd/etcd.log ETCD_WARNING_APPLY_DURATION=1ns";
+    cluster.shell(&format!("printf '%s\\n' {settings} >>$conf; systemctl restart etcd")).await;
+    cluster.wait_healthy(1).await;
+
+    cluster.env.etcdctl(0, "put /logged 1").await;
+    let path = format!("/clusters/{}/activity", cluster.id);
+    cluster.env.app.wait_for(&path, |activity| activity["requests"].to_string().contains("/logged")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_host_keys_are_fetched_if_ssh_keyscan_fails_as_in_fips_mode() {
+    let programs = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink("/bin/false", programs.path().join("ssh-keyscan")).unwrap();
+
+    let env = LabEnv::with_login(1, "ops", &[("PATH", &format!("{}:/usr/bin", programs.path().display()))]).await;
+    assert_eq!(env.app.get(&format!("/hosts/{}", env.host_ids[0])).await["contact"]["state"], "ok");
+}

@@ -15,6 +15,7 @@ pub(super) struct HostSample {
     pub seconds: f64,
     /// Whether the same etcd process ran throughout.
     pub is_running: bool,
+    pub has_log_file: bool,
     /// The client connections, by the client's end.
     pub connections: HashMap<SocketAddr, Connection>,
     pub peer_connections: Vec<PeerConnection>,
@@ -163,6 +164,11 @@ impl HostSample {
                     blocked,
                 });
             }
+            ["disk", phase, ref figures @ ..] => {
+                let [bytes, ..] = baseline.growth(phase, ["disk", "", ""], figures)?;
+                member.symptoms.wal_disk_bytes_per_second = Some(bytes / self.seconds);
+            }
+            ["log_file"] => self.has_log_file = true,
             ["descriptors", count] if self.is_running => member.descriptors = count.parse().ok(),
             ["ticks", ref ticks @ ..] => add_ticks(ticks, stall),
             _ => {}

@@ -18,6 +18,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Long enough to measure a host that pauses for some seconds.
 const HOST_TIMEOUT: Duration = Duration::from_secs(20);
 const SLOW_METRICS: Duration = Duration::from_millis(500);
+/// systemd creates this directory at boot, also in a container.
+const BOOT_MARKER: &str = "/run/systemd/inaccessible";
+/// How long the kubelet usually needs at most to start a pod.
+const POD_START_SECONDS: f64 = 60.0;
 const MAX_OUTPUT_BYTES: usize = 8 << 20;
 
 #[derive(Default)]
@@ -103,6 +107,8 @@ impl MemberSampler {
         let load = Load::parse(text);
         if let Some((at, before)) = &self.load {
             member.rates = Some(load.rates_since(before, (now - *at).as_secs_f64()));
+            member.symptoms.growth_bytes_per_second =
+                (load.database_bytes - before.database_bytes) / (now - *at).as_secs_f64();
             self.leases_at_start.take_if(|_| load.has_restarted_since(before));
         }
 
@@ -157,10 +163,18 @@ async fn read_host(
     sample.member.restarts = process.restarts;
     sample.member.symptoms.crash_ages = process.crash_times.iter().map(|at| sample.host.now - at).collect();
     sample.member.symptoms.fatal_line.clone_from(&process.fatal_line);
+    let pid = process.location.split(' ').next().unwrap_or_default().to_owned();
     *known = sample.host.is_running.then_some(process);
 
     if member.layout.check_controllable().is_ok() {
-        match service::of(&member.layout).logs(&host, &log::RECENT).await {
+        let entries = match service::of(&member.layout).logs(&host, &log::RECENT).await {
+            // A file in `log-outputs` replaces the service's log.
+            Ok(entries) if entries.is_empty() && sample.host.has_log_file => {
+                service::search_log_file(&host, &pid, &log::RECENT, sample.host.now).await
+            }
+            result => result,
+        };
+        match entries {
             Ok(entries) => sample.log = LogSample::parse(&entries, sample.host.now),
             Err(error) => sample.member.problems.push(format!("Cannot read the log: {error}")),
         }
@@ -184,8 +198,8 @@ async fn locate(host: &Host, member: &ClusterMemberRecord) -> Result<Process, Re
             crashes(&entries.iter().map(|entry| entry.message.clone().into()).collect::<Vec<LogLine>>())
         };
         if !crashes_in(&entries).0.is_empty() {
-            // A power cut looks like a crash in the log. systemd creates this directory at boot, also in a container.
-            let boot = host.run(Command::new(["stat", "-c", "%Y", "/run/systemd/inaccessible"]).root()).await?;
+            // A power cut looks like a crash in the log.
+            let boot = host.run(Command::new(["stat", "-c", "%Y", BOOT_MARKER]).root()).await?;
             let boot_seconds = boot.text().trim().parse().unwrap_or(0);
             entries.retain(|entry| entry.micros / 1_000_000 >= boot_seconds);
         }
@@ -193,10 +207,30 @@ async fn locate(host: &Host, member: &ClusterMemberRecord) -> Result<Process, Re
         let (indexes, fatal_line) = crashes_in(&entries);
         process.crash_times = indexes.iter().rev().map(|index| entries[*index].micros as f64 / 1e6).collect();
         process.fatal_line = fatal_line;
+        if indexes.is_empty() && member.layout.is_static_pod() {
+            process.crash_times = restarts_by_kubelet(host, &entries).await?;
+        }
     }
 
     let arguments = [pid.to_string(), port(&member.client_url), port(&member.peer_url)];
     let command = Command::script(include_str!("locate.sh"), &[]).args(arguments).root();
     process.location = host.run_ok(command).await?.text().into_owned();
     Ok(process)
+}
+
+/// The times of a static pod's starts that neither a boot nor its manifest explains, newest first. After a failed liveness
+/// probe, etcd logs an orderly stop.
+async fn restarts_by_kubelet(host: &Host, log: &[JournalEntry]) -> Result<Vec<f64>, RemoteError> {
+    if !log.iter().any(|entry| entry.message.contains("received signal")) {
+        return Ok(Vec::new());
+    }
+
+    let changes =
+        host.run(Command::new(["stat", "-c", "%Z", BOOT_MARKER, service::static_pod::MANIFEST]).root()).await?;
+    let changed_at = changes.text().lines().flat_map(str::parse).fold(0.0, f64::max);
+    let starts = log.iter().rev().filter(|entry| entry.message.contains("starting an etcd server"));
+    Ok(starts
+        .map(|entry| entry.micros as f64 / 1e6)
+        .filter(|at| changes.success() && *at > changed_at + POD_START_SECONDS)
+        .collect())
 }

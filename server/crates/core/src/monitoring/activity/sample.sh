@@ -38,13 +38,19 @@ processes() {
       sub(/[^\/]*/, "", text); gsub(/[ \n]/, "", text)
       return text
     }
+    function throttled_micros(unit, text) {
+      if (!match(text = slurp(etcd "/cgroup"), /[:,]cpu(,cpuacct)?:[^\n]*/)) return number(slurp("/sys/fs/cgroup" unit "/cpu.stat"), "throttled_usec")
+      # cgroup v1 has a tree for each controller, and counts nanoseconds.
+      text = substr(text, RSTART, RLENGTH); sub(/[^\/]*/, "", text)
+      return number(slurp("/sys/fs/cgroup/cpu" text "/cpu.stat"), "throttled_time") / 1000
+    }
     BEGIN { own = group("/proc/self") }
     match(stat = slurp($0 "/stat"), /\(.*\) /) {
       name = substr(stat, RSTART + 1, RLENGTH - 3); split(substr(stat, RSTART + RLENGTH), f, " ")
       if (f[2] == 2 || $0 == "/proc/1" || $0 == "/proc/2") next
       unit = group($0); ticks = f[12] + f[13] + f[14] + f[15]
       if ($0 == etcd) {
-        printf "etcd %s %.0f %.0f %.0f %.0f %.0f %d\n", phase, ticks, f[10], number(slurp("/sys/fs/cgroup" unit "/cpu.stat"), "throttled_usec"),
+        printf "etcd %s %.0f %.0f %.0f %.0f %.0f %d\n", phase, ticks, f[10], throttled_micros(unit),
           number(slurp($0 "/status"), "VmRSS:"), number(slurp($0 "/limits"), "Max open files"), number(slurp("/sys/fs/cgroup" unit "/cgroup.events"), "frozen")
       } else if (unit != own) {
         io = slurp($0 "/io"); bytes = number(io, "\nread_bytes:") + number(io, "\nwrite_bytes:")
@@ -56,12 +62,23 @@ processes() {
     END { for (unit in cpu) printf "unit %s /%s %s %.0f %.0f %d\n", phase, unit, command[unit], cpu[unit], disk[unit], blocked[unit] }'
 }
 
+# Prints the statistics file of each whole disk below a block device, such as a logical volume.
+disks() {
+  for device; do
+    set -- "$device"/slaves/*
+    if [ -e "$1" ]; then (disks "$@"); elif [ -e "$device/partition" ]; then realpath -e "$device/../stat"; else realpath -e "$device/stat"; fi
+  done
+}
+wal=$(find "/proc/$pid/fd" -lname '*.wal' -exec stat -Lc %d {} \; -quit)
+wal_disks=$(disks "/sys/dev/block/$((wal >> 8 & 4095)):$((wal & 255 | wal >> 12 & 1048320))" | sort -u)
+
 snapshot() {
   read -r uptime _ </proc/uptime
   read -r _ cpu </proc/stat
   waiting=0
   for task in "/proc/$pid/task/"*; do read -r _ delay _ <"$task/schedstat" && waiting=$((waiting + delay)); done
   echo "host $1 $uptime $waiting $cpu"
+  [ -z "$wal_disks" ] || awk -v phase="$1" '{ sectors += $3 + $7 } END { printf "disk %s %.0f\n", phase, sectors * 512 }' $wal_disks
   $enter ss -Htin state established state close-wait "$served or sport = :$peer_port or dport = :$peer_port" | condense "$1"
 }
 
@@ -80,6 +97,7 @@ snapshot after
 processes after
 
 echo "ticks$ticks"
+find "/proc/$pid/fd" -perm 300 -xtype f ! -lname '*.wal' ! -lname '*.tmp' -printf 'log_file\n' -quit
 set -- "/proc/$pid/fd/"*
 echo "descriptors $#"
 $enter ss -Htnp state established "$dialed" | awk -F '"' -v etcd="pid=$pid," '

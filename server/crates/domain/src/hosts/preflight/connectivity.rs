@@ -18,7 +18,7 @@ fn describe_reachability(reachability: PortReachability) -> &'static str {
 pub fn port_check(from: &str, to: &str, port: u16, reachability: PortReachability) -> Check {
     check(
         "peer_port",
-        &format!("{from} → {to}"),
+        &link_subject(from, to),
         pass_or(reachability.is_reachable(), Verdict::Fail),
         format!("port {port}: {}", describe_reachability(reachability)),
         "Open this port in the firewalls of both hosts and in the network between them",
@@ -49,6 +49,11 @@ pub fn forwarding_check(host: &str, port: u16, refusal: Option<&str>) -> Check {
         "Install bash on the host, allow forwarding in its sshd_config (AllowTcpForwarding local), or \
          connect to the members directly",
     )
+}
+
+/// The subject of a [`port_check`].
+pub fn link_subject(from: &str, to: &str) -> String {
+    format!("{from} → {to}")
 }
 
 #[cfg(test)]

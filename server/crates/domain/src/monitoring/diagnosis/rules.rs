@@ -62,10 +62,7 @@ pub fn causes(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Ve
         Ok(next) => {
             causes.extend(setting_causes(next));
             causes.extend(single_member_bootstrap_cause(next, host.running.as_ref(), expected));
-            // A container's binary is in its image.
-            causes.extend(
-                binary(next, host.running.as_ref(), expected).filter(|_| !expected.member.layout.is_containerized()),
-            );
+            causes.extend(binary(next, host.running.as_ref(), expected));
             causes.extend(host.disk.as_ref().and_then(disk));
             causes.extend(data_cause(host, next, expected));
             causes.extend(permission_causes(host, next));
@@ -151,9 +148,11 @@ fn single_member_bootstrap_cause(
 }
 
 fn binary(next: &NextStartConfig, running: Option<&EtcdProcess>, expected: &ExpectedMemberState<'_>) -> Option<Cause> {
-    let (path, cluster) = (&next.binary, expected.version);
+    let is_image = expected.member.layout.is_containerized();
+    let (path, cluster) = (if is_image { "the image of the next start" } else { &next.binary }, expected.version);
     let (major, minor) = cluster.major_minor();
     let evidence = match next.version {
+        None if is_image => return None,
         None => format!("{path} is missing or does not run"),
         // A member can be one minor version ahead of its cluster, but never behind it.
         Some(installed) if ![(major, minor), (major, minor + 1)].contains(&installed.major_minor()) => {
@@ -162,7 +161,9 @@ fn binary(next: &NextStartConfig, running: Option<&EtcdProcess>, expected: &Expe
         Some(_) => return None,
     };
     let version = running.and_then(|running| running.version).unwrap_or(cluster);
-    Some(if path.ends_with("/etcd") {
+    Some(if is_image {
+        Cause::manual(Kind::Binary, evidence, format!("Use an image with etcd {version}"))
+    } else if path.ends_with("/etcd") {
         repair(Kind::Binary, evidence, Repair::Binary(version))
     } else {
         Cause::manual(Kind::Binary, evidence, format!("Install etcd {version} there"))

@@ -34,7 +34,7 @@ pub(super) fn replace(view: &ClusterView, member: MemberId, replacement: Install
         download_url: String::new(),
         open_firewall: false,
         client_networks: Vec::new(),
-        allow_selinux_enforcing: false,
+        allow_selinux_enforcing: None,
         token: String::new(),
     })
 }

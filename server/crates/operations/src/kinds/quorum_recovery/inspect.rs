@@ -202,7 +202,7 @@ pub(super) async fn inspect_survivors(
 /// enough, because a pooled connection can appear open after the host has gone down.
 async fn check_host_reachable(planner: &Planner, host: &HostId, name: &str) -> Result<(), CallError> {
     let connection = planner.connect(host, name).await?;
-    connection.run(Command::new(["true"]).deadline(DEADLINE)).await.map(drop).map_err(CallError::from)
+    connection.run(Command::new(["true"]).any_user().deadline(DEADLINE)).await.map(drop).map_err(CallError::from)
 }
 
 /// Returns the host of each member. A host that was registered after the cluster's adoption is found by its address.
@@ -300,8 +300,8 @@ async fn read_status_and_data(
     member_host: &MemberHost,
 ) -> Result<(SurvivorHostStatus, Result<DataDirState, CallError>), CallError> {
     let host = planner.connect(&member_host.host.id, &member_host.host.name).await?;
-    let (service, uname) = (service::of(&member.layout), Command::new(["uname", "-m"]).deadline(DEADLINE));
-    let list_addresses = Command::script(ADDRESSES_SCRIPT, &[]).deadline(DEADLINE);
+    let (service, uname) = (service::of(&member.layout), Command::new(["uname", "-m"]).any_user().deadline(DEADLINE));
+    let list_addresses = Command::script(ADDRESSES_SCRIPT, &[]).any_user().deadline(DEADLINE);
     let (status, machine, addresses) =
         tokio::try_join!(service.status(&host), host.run(uname), host.run(list_addresses))?;
     let addresses: Vec<IpAddr> = addresses.text().lines().filter_map(|line| line.parse().ok()).collect();

@@ -114,7 +114,8 @@ impl StepBuilder<'_> {
 
     fn add_snapshot_step(&mut self) {
         let leader = self.context.leader_last(|_| true).last().map(|member| member.name()).unwrap_or_default();
-        let save = Effect::Snapshot(SnapshotWork::Save { cluster: self.target.clone(), member: leader });
+        let save =
+            Effect::Snapshot(SnapshotWork::Save { cluster: self.target.clone(), member: leader, unless_same_as: None });
         let title = "Take a snapshot and verify its checksum".into();
         let actions = vec![membership::wait_for_agreement(&self.target, &[]), save.into()];
         self.add_cluster_step("snapshot".into(), title, actions, Vec::new());

@@ -112,7 +112,12 @@ pub(crate) async fn inspect_hosts(
         assume_member_removed(host, surveyed, request.leaving, &joining.params);
     }
     Box::pin(joining.inspect_neighbors(planner, context)).await;
-    joining.release = provision::resolve(&joining.params, &joining.survey).await;
+    let (release, port_checks, shared_certificates) = tokio::join!(
+        Box::pin(provision::resolve(&joining.params, &joining.survey)),
+        Box::pin(peer_port_checks(context, &joining)),
+        Box::pin(shared_certificates(context, &template))
+    );
+    joining.release = release;
     if is_automatic_source && joining.params.source == BinarySource::Download && !joining.release.is_available() {
         joining.params.source = BinarySource::Push;
         *request.source = Some(BinarySource::Push);
@@ -125,7 +130,7 @@ pub(crate) async fn inspect_hosts(
     checks.extend(provision::same_machine_checks(
         &joining.hosts.iter().cloned().chain(remaining_hosts).collect::<Vec<_>>(),
     ));
-    checks.extend(peer_port_checks(context, &joining).await);
+    checks.extend(port_checks);
     checks.extend(template_checks(&template));
     let pki = planner.secrets.pki(&context.record.id).await.map_err(|reason| PlanError::field("cluster", reason))?;
     for (new, surveyed) in joining.new_members.iter_mut().zip(&joining.survey.hosts) {
@@ -141,7 +146,7 @@ pub(crate) async fn inspect_hosts(
     }
     joining.checks.extend(checks);
     joining.warnings = joining.release.warnings.clone();
-    for shared in Box::pin(shared_certificates(context, &template)).await {
+    for shared in shared_certificates {
         for new in &joining.new_members {
             joining.warnings.extend(shared_certificate_warning(&shared, &new.translation, &new.config));
         }

@@ -57,12 +57,14 @@ impl Template {
         let (member, mut template) = Self::choose(context, without)?;
         let member_error = |error: CallError| CallError::context(member.name(), error);
         let host = member.connection.as_ref().ok_or_else(|| member_error("host not connected".into()))?;
-        let hostname = host.run_ok(Command::new(["uname", "-n"])).await.map_err(|error| member_error(error.into()))?;
+        let (hostname, tls) =
+            tokio::join!(host.run_ok(Command::new(["uname", "-n"]).root()), TlsFiles::read(host, &template.config));
+        let hostname = hostname.map_err(|error| member_error(error.into()))?;
         hostname.text().trim().clone_into(&mut template.identity.hostname);
         if template.identity.address.parse::<IpAddr>().is_err() {
             template.identity.address = peer_address(host, &template).await;
         }
-        template.tls = TlsFiles::read(host, &template.config).await.map_err(member_error)?;
+        template.tls = tls.map_err(member_error)?;
         template.ownership = provision::ownership(host, template.directories()).await.map_err(member_error)?;
         if template.install_layout().bin_dir == BIN_DIR {
             let packages = packages::inspect(host).await.map_err(|error| member_error(error.into()))?;

@@ -9,7 +9,8 @@ shift 4
 rm -rf -- "$part" ${wal:+"$wal"}
 "$@"
 chown -R -- "$owner" "$part" ${wal:+"$wal"}
-if command -v restorecon >/dev/null 2>&1; then restorecon -R -- "$part" ${wal:+"$wal"}; fi
+# SELinux does not let restorecon inherit the job's output file.
+if command -v restorecon >/dev/null 2>&1; then restorecon -R -- "$part" ${wal:+"$wal"} >/dev/null 2>&1 || { echo "restorecon failed on $part"; exit 1; }; fi
 
 find "$part" ${wal:+"$wal"} -exec sync -- {} +
 mv -T -- "$part" "$ready"

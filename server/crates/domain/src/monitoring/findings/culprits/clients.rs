@@ -128,8 +128,13 @@ pub(super) fn frequent_requests(activity: &Activity, limits: &Thresholds) -> Opt
 pub(super) fn runaway_writes(activity: &Activity, dangerous_growth: f64, limits: &Thresholds) -> Option<Finding> {
     let (_, rates) = highest(rates(activity), |(_, rates)| rates.written_bytes)?;
     let received = |client: &ClientActivity| client.received_bytes_per_second;
-    let is_excessive = rates.written_bytes >= limits.traffic_bytes().min(dangerous_growth)
-        || rates.writes >= limits.requests_per_second.into();
+
+    // A large cluster sustains a high rate. It is a problem only if it fills the quota or slows a member down.
+    let file_grows =
+        activity.members.iter().any(|member| member.symptoms.growth_bytes_per_second >= dangerous_growth / 2.0);
+    let is_high = rates.written_bytes >= limits.traffic_bytes() || rates.writes >= limits.requests_per_second.into();
+    let is_delayed = self::rates(activity).any(|(member, rates)| member.symptoms.responds_slowly || rates.delays > 0.0);
+    let is_excessive = (rates.written_bytes >= dangerous_growth && file_grows) || (is_high && is_delayed);
     if !is_excessive || console_traffic(activity, received) >= rates.written_bytes / 2.0 {
         return None;
     }
@@ -149,7 +154,7 @@ pub(super) fn runaway_writes(activity: &Activity, dangerous_growth: f64, limits:
 
     let writer = culprit(activity.clients.iter(), rates.written_bytes / 2.0, received);
     let accusation = writer.map(|(client, rate)| format!("{client} sends {} per second", bytes(rate)));
-    Some(conclude(finding, accusation, "stop the client or limit its writes"))
+    Some(conclude(finding, accusation, "limit the client's writes if they are not intended"))
 }
 
 pub(super) fn connection_leak(activity: &Activity, member: &MemberActivity, limits: &Thresholds) -> Option<Finding> {

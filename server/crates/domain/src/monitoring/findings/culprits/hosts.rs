@@ -43,14 +43,18 @@ pub(super) fn busy_disk(activity: &Activity, limits: &Thresholds) -> Option<Find
 }
 
 fn disk_user(member: &MemberActivity) -> Option<String> {
-    if let Some(process) = dominant(other_services(member), HEAVY_DISK_BYTES, |process| process.disk_bytes_per_second) {
+    // The kernel adds up a process's traffic on all disks. More traffic than etcd's disk has is on another disk.
+    let limit = member.symptoms.wal_disk_bytes_per_second.map_or(f64::MAX, |bytes| 2.0 * bytes);
+    let candidates = other_services(member).filter(|process| process.disk_bytes_per_second <= limit);
+
+    if let Some(process) = dominant(candidates.clone(), HEAVY_DISK_BYTES, |process| process.disk_bytes_per_second) {
         return Some(format!(
             "{} reads and writes {} per second",
             process.label(),
             bytes(process.disk_bytes_per_second)
         ));
     }
-    let process = dominant(other_services(member), MIN_BLOCKED_PROCESSES, |process| process.blocked)?;
+    let process = dominant(candidates, MIN_BLOCKED_PROCESSES, |process| process.blocked)?;
     Some(format!("{} keeps the disk busy with {} processes", process.label(), count(process.blocked)))
 }
 

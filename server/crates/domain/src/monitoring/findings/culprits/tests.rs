@@ -78,6 +78,7 @@ fn tcp_health_check_is_not_a_rejected_client() {
 fn key_names_can_be_hidden() {
     let mut findings = findings(|activity, rates| {
         rates.written_bytes = 4.0 * MIB;
+        activity.members[0].symptoms.growth_bytes_per_second = 4.0 * MIB;
         activity.keys =
             vec![KeyActivity { key: Key::raw("/pay”roll"), bytes_per_second: 4.0 * MIB, writes_per_second: 9.0 }];
     });
@@ -102,4 +103,33 @@ fn burst_is_not_confirmed_and_a_pause_does_not_end_a_fault() {
         if suspects.confirmed().count() == 1 { 'x' } else { '.' }
     });
     assert_eq!(confirmed.collect::<String>(), "........xxxxxx.");
+}
+
+#[test]
+fn high_write_rate_is_reported_only_if_it_causes_growth_or_delays() {
+    for (growth, delays, expected) in [(0.0, 0.0, 0), (4.0 * MIB, 0.0, 1), (0.0, 1.0, 1)] {
+        let findings = findings(|activity, rates| {
+            *rates = MemberRates { writes: 8000.0, written_bytes: 4.0 * MIB, delays, ..Default::default() };
+            activity.members[0].symptoms.growth_bytes_per_second = growth;
+        });
+        assert_eq!(findings.len(), expected, "{growth} {delays}");
+    }
+}
+
+#[test]
+fn process_on_another_disk_is_not_blamed_for_slow_fsync() {
+    for (on_wal_disk, is_blamed) in [(Some(0.1 * MIB), false), (Some(20.0 * MIB), true), (None, true)] {
+        let findings = findings(|activity, rates| {
+            rates.fsync_millis = Some(500.0);
+            activity.members[0].symptoms.wal_disk_bytes_per_second = on_wal_disk;
+            activity.members[0].processes = vec![ProcessActivity {
+                unit: "db.service".into(),
+                command: "postgres".into(),
+                cpu_percent: 0.0,
+                disk_bytes_per_second: 20.0 * MIB,
+                blocked: 4.0,
+            }];
+        });
+        assert_eq!(findings[0].evidence.contains("postgres"), is_blamed);
+    }
 }
