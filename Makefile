@@ -8,7 +8,9 @@ DATA ?= data
 LISTEN ?= 127.0.0.1:3000
 # Runs only the tests whose name contains this text.
 export FILTER
-# Runs one part of `make soak`, such as 1/4.
+# Runs only these parts of `make soak`, such as restores,tls.
+export PART
+# Runs a fraction of the tests, such as 1/4.
 export SHARD
 # The number of hosts that `make lab-up` starts.
 HOSTS ?= 3
@@ -43,7 +45,7 @@ test-unit: ## Run the tests that need neither hosts nor root
 test-crate: ## Build and run only the tests of one crate that need no hosts (CRATE=core; KIND=unit or integration)
 	exec end2end/setup/test-crate.sh "$$CRATE" "$$FILTER"
 
-soak: ## Run the long tests (FILTER=restore selects one area, SHARD=1/4 one of four parts)
+soak: ## Run the long tests (PART=restores selects one part, FILTER=text some tests)
 	exec end2end/setup/test.sh soak "$$FILTER"
 
 soak-install: ## Test `cargo install --git` on the last commit
@@ -71,6 +73,7 @@ audit: ## Check dependency licenses, sources, bans and (if reachable) security a
 	end2end/setup/audit.sh
 
 lab-up: ## Start HOSTS (default 3) lab hosts for manual testing
+	end2end/setup/packages.sh lab
 	$(LAB) up $(HOSTS)
 
 lab-down: ## Remove all lab hosts regardless of their owner, and keep the cache

@@ -7,7 +7,8 @@ export QUORATE_LAB_DIR=$LAB_DIR # what the tests read
 # Test tools that the machine lacks are installed here. The folder may be deleted at any time.
 TOOLS=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/tools
 GO_TOOLS=$TOOLS-go # separate, because micromamba needs $TOOLS to itself
-export PATH=$PATH:$TOOLS/bin:$GO_TOOLS
+export PYTHON_TOOLS=$TOOLS-python
+export PATH=$PATH:$TOOLS/bin:$GO_TOOLS:$PYTHON_TOOLS/bin
 cd "$TOP"
 
 say() { echo "quorate: $*" >&2; }
@@ -41,10 +42,19 @@ need_root() { # need_root WHAT ADVICE: stops at once, before anything is built
   can_root || die "$1 needs root for the lab's hosts, and 'sudo -n' does not work for $(id -un). $2"
 }
 
+# Asks a person at a terminal. An unattended run proceeds.
+confirm() {
+  local reply
+  [[ -t 0 && -t 2 && -z ${YES:-}${CI:-} ]] || return 0
+  read -rp "quorate: $1 [y/N] " reply
+  [[ $reply = [yY]* ]] || die "cancelled; see 'What the scripts change' in docs/testing.md"
+}
+
 apt_install() { # apt_install PACKAGE..: or says what a person has to do
   local log install=(env DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -y -qq --no-install-recommends "$@")
   have apt-get || die "apt-get not found; install the equivalents of these Debian packages: $*"
   can_root || die "packages are missing; run: sudo apt-get install $*"
+  confirm "Install $* with apt-get?"
   say "installing $*"
   log=$(mktemp)
   as_root "${install[@]}" &>"$log" || { as_root apt-get update -qq && as_root "${install[@]}"; } &>>"$log" ||

@@ -5,6 +5,7 @@
 timings=()
 current='' # the phase that is running, or that failed
 signal=''
+failed_parts=''
 GROUP_FILE=target/.phase-group
 
 # phase NAME COMMAND..
@@ -20,8 +21,16 @@ phase() {
   wait $! || status=$?
   rm "$GROUP_FILE"
   timings+=("$(printf '%5d s  %s' $((SECONDS - started)) "$current")")
-  ((status == 0)) || exit "$status"
+  if ((status != 0)); then
+    [[ -n ${KEEP_GOING:-} ]] || exit "$status"
+    failed_parts+=" $current"
+  fi
   current=''
+}
+
+# A phase that may ask a question. Only a foreground process can read from the terminal.
+install_phase() {
+  if [[ -t 0 ]]; then current=$1; "${@:2}"; current=''; else phase "$@"; fi
 }
 
 clean_up() {
@@ -44,6 +53,7 @@ finish() {
   clean_up || { status=1; verdict="could not stop the lab"; }
   kill -- "-$watchdog"
   printf '%s\n' "== time by phase" "${timings[@]}" "$(printf '%5d s  total' $SECONDS)"
+  [[ -z $failed_parts ]] || verdict="failed in these parts:$failed_parts"
   [[ -z $current ]] || verdict="failed in the phase '$current'"
   [[ -z $signal ]] || verdict="was interrupted by SIG$signal${current:+ in the phase \"$current\"}; the results are incomplete"
   node end2end/setup/slowest.mjs "${verdict:+make $RUN $verdict}" || ((status != 0)) || status=1

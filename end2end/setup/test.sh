@@ -3,6 +3,7 @@
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . end2end/setup/phases.sh
+. end2end/setup/soak.sh
 RUN=${1:-test} FILTER=${2:-}
 SHARD=${SHARD:-}
 [[ -z $SHARD ]] || { [[ $SHARD =~ ^([1-9][0-9]*)/([1-9][0-9]*)$ ]] && ((BASH_REMATCH[1] <= BASH_REMATCH[2])); } ||
@@ -13,11 +14,18 @@ HOSTS=${HOSTS:-9} # three tests of three hosts at a time
 tools() {
   end2end/setup/packages.sh build "$@"
   end2end/setup/tools.sh nextest node-modules
+  end2end/setup/toolchain.sh >/dev/null
 }
 
 packaging_tools() {
   end2end/setup/packages.sh rpm
   end2end/setup/tools.sh nfpm
+}
+
+soak_tools() {
+  packaging_tools
+  end2end/setup/packages.sh vm
+  end2end/setup/tools.sh patroni alerting nginx ansible age python-client
 }
 
 # Clippy runs inside the build.
@@ -28,7 +36,7 @@ lint() {
 }
 
 # A filter may match only Rust tests or only browser tests. The closing report fails if it matches neither.
-rust_tests() { cargo nextest run --profile "$1" --no-tests=pass ${SHARD:+--partition "slice:$SHARD"} ${FILTER:+"$FILTER"}; }
+rust_tests() { cargo nextest run --profile "$@" --no-tests=pass ${SHARD:+--partition "slice:$SHARD"} ${FILTER:+"$FILTER"}; }
 browser_tests() { cd end2end && SUITE=$1 npx --no-install playwright test --pass-with-no-tests ${SHARD:+--shard "$SHARD"} ${FILTER:+--grep "$FILTER"}; }
 
 # Members that the Rust tests left running would keep calling their former peers, whose addresses the browser tests reuse.
@@ -54,9 +62,9 @@ case $RUN in
   check|test-unit)
     only_one "$RUN"
     start_run
-    phase "test tools" tools node
+    install_phase "test tools" tools node
     etcd_releases_without_lab
-    [[ $RUN = test-unit ]] || phase "format and scripts" lint
+    [[ $RUN = test-unit ]] || install_phase "format and scripts" lint
     phase "build and clippy" end2end/setup/build.sh tests
     phase "Rust tests without hosts" rust_tests unit ;;
   test|soak)
@@ -64,31 +72,26 @@ case $RUN in
     only_one "$RUN"
     lab_is_free_for "$OWNER"
     start_run
-    suite=$([[ $RUN = soak ]] && echo soak || echo default)
-    phase "test tools" tools lab headless
-    [[ $RUN != soak ]] || phase "packaging tools" packaging_tools
-    [[ $RUN != soak ]] || phase "Patroni and PostgreSQL" end2end/setup/tools.sh patroni
-    [[ $RUN != soak ]] || phase "Prometheus, Alertmanager and SMTP" end2end/setup/tools.sh alerting
-    [[ $RUN != soak ]] || phase "nginx" end2end/setup/tools.sh nginx
-    [[ $RUN != soak ]] || phase "Ansible and age" end2end/setup/tools.sh ansible age
-    [[ $RUN != soak ]] || phase "QEMU" end2end/setup/packages.sh vm
-    [[ $RUN = soak ]] || phase "format and scripts" lint
+    install_phase "test tools" tools lab headless
+    [[ $RUN != soak ]] || install_phase "soak tools" soak_tools
+    [[ $RUN = soak ]] || install_phase "format and scripts" lint
     phase "build and clippy" end2end/setup/build.sh tests
     phase "hosts" lab_up "$OWNER" "$HOSTS"
     phase "etcd releases" lab "$OWNER" mirror
     phase "kubelet and images" end2end/setup/tools.sh static-pods
     [[ $RUN != soak ]] || phase "kube-apiserver" end2end/setup/tools.sh kube-apiserver
     [[ $RUN != soak ]] || phase "Docker and Podman" end2end/setup/tools.sh containers
-    phase "Rust tests" rust_tests "$suite"
+    [[ $RUN != soak ]] || { run_soak_parts; exit; }
+    phase "Rust tests" rust_tests default
     phase "fresh hosts" browser_hosts
-    phase "browser tests" browser_tests "$suite" ;;
+    phase "browser tests" browser_tests default ;;
   soak-install)
     need_root "make $RUN" ""
     only_one "$RUN"
     lab_is_free_for "$OWNER"
     start_run
-    phase "test tools" tools lab headless
-    phase "packaging tools" packaging_tools
+    install_phase "test tools" tools lab headless
+    install_phase "packaging tools" packaging_tools
     phase "cargo install" end2end/setup/git-install.sh
     export QUORATE_BIN=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/git-install/bin/quorate
     phase "hosts" packaged_hosts
@@ -98,8 +101,8 @@ case $RUN in
     only_one "$RUN"
     lab_is_free_for "$OWNER"
     start_run
-    phase "test tools" tools lab headless
-    phase "packaging tools" packaging_tools
+    install_phase "test tools" tools lab headless
+    install_phase "packaging tools" packaging_tools
     phase "audit" make audit
     phase "packages" make dist
     phase "S3 server" cargo build -p quorate-testkit --features s3 --bin s3-server

@@ -19,7 +19,8 @@ if have rustup && has_target "$OURS"; then echo "+$OURS"; exit; fi
 
 have rustup || die "the default Rust toolchain has no $TARGET target; install rustup to add it"
 packages=(rustc-web cargo-web rust-web-src rustfmt-web rust-web-clippy lld-19)
-dpkg -s "${packages[@]}" &>/dev/null || apt_install "${packages[@]}"
+confirm "Install ${packages[*]}, and write to /usr/lib/rustlib and /usr/local/bin?"
+dpkg -s "${packages[@]}" &>/dev/null || YES=1 apt_install "${packages[@]}"
 rustup toolchain link "$OURS" /usr
 # Debian's lld decides by the name it is called; rustc wants the generic driver as rust-lld.
 have rust-lld || as_root ln -sf /usr/lib/llvm-19/bin/lld /usr/local/bin/rust-lld

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tools.sh nextest|deny|nfpm|alerting|nginx|ansible|age|patroni|kube-apiserver|static-pods|containers|node-modules.. - installs the tools that the machine lacks.
+# tools.sh nextest|deny|nfpm|alerting|nginx|ansible|age|ruff|python-client|patroni|kube-apiserver|static-pods|containers|node-modules.. - installs the tools that the machine lacks.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
@@ -45,12 +45,22 @@ install_servers() {
   local package
   for package in "$@"; do
     ! PATH=$PATH:/usr/sbin have "$package" || continue
+    confirm "Install $package with apt-get, and disable its service?"
     as_root systemctl mask --runtime "$package" &>/dev/null || true
-    apt_install "$package"
+    YES=1 apt_install "$package"
     as_root service "$package" stop &>/dev/null || true
     as_root systemctl unmask --runtime "$package" &>/dev/null || true
     as_root systemctl disable "$package" &>/dev/null || true
   done
+}
+
+# install_python_tool NAME VERSION
+install_python_tool() {
+  [[ ! -x $PYTHON_TOOLS/bin/$1 ]] || return 0
+  say "installing $1"
+  /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || apt_install python3-venv
+  /usr/bin/python3 -m venv "$PYTHON_TOOLS"
+  "$PYTHON_TOOLS/bin/pip" install --quiet "$1==$2"
 }
 
 install_kube_apiserver() {
@@ -72,6 +82,8 @@ for tool in "$@"; do
     nfpm) have nfpm || install_nfpm ;;
     ansible) have ansible-inventory || apt_install ansible-core ;;
     age) have age || apt_install age ;;
+    ruff) install_python_tool ruff 0.17.8 ;;
+    python-client) install_python_tool openapi-python-client 0.29.1 ;;
     patroni) install_patroni ;;
     kube-apiserver) have kube-apiserver || install_kube_apiserver ;;
     static-pods) lab_layer kubernetes ;;
