@@ -2,7 +2,7 @@
 // `data-local="true"` selects the browser's time zone instead of UTC. Zooming changes the page's URL, which loads finer data.
 import uPlot from "./vendor/uplot/uPlot.esm.js";
 
-const HEIGHT = 200;
+const HEIGHT = 150;
 /** The number of --series-N colors in style/_charts.scss. */
 const COLORS = 7;
 const DARK = matchMedia("(prefers-color-scheme: dark)");

@@ -2,7 +2,8 @@
 import * as lib from "./vendor/codemirror/codemirror.js";
 
 /** @typedef {{offset: number, message: string}} Problem */
-/** @typedef {{support: object, check: (text: string) => Problem | undefined, format: (text: string) => string, maxChecked: number}} Language */
+/** @typedef {{refusal: string}} Refusal */
+/** @typedef {{support: object, check: (text: string) => Problem | undefined, format: (text: string) => string | Refusal, maxChecked: number}} Language */
 
 /** @type {Language} */
 const json = {
@@ -33,6 +34,18 @@ const json = {
  */
 const yamlDocuments = (text) => lib.parseYaml(text, { schema: "failsafe", prettyErrors: false, uniqueKeys: false });
 
+/**
+ * The scalars in their structure. Unlike parsed data, it keeps repeated keys and does not expand aliases.
+ * @param {string} text
+ */
+function yamlContent(text) {
+  const content = (node) => node?.items?.map(content) ?? (node && "key" in node ? { pair: [node.key, node.value].map(content) } : node?.source);
+  return JSON.stringify(yamlDocuments(text).map(({ contents }) => content(contents)));
+}
+
+/** @param {string} text */
+const visibleLines = (text) => text.split("\n").map((line, index) => ({ text: line.replace(/[ \t]/g, ""), number: index + 1 })).filter((line) => line.text);
+
 /** @type {Language} */
 const yaml = {
   support: lib.yaml(),
@@ -41,7 +54,19 @@ const yaml = {
     const [error] = yamlDocuments(text).flatMap((document) => document.errors);
     return error && { offset: error.pos[0], message: error.message };
   },
-  format: (text) => yamlDocuments(text).map((document) => document.toString({ lineWidth: 0 })).join("") || text,
+  format(text) {
+    // Almost any text is valid YAML, including templates and JSON with comments.
+    const documents = yamlDocuments(text);
+    if (documents.some(({ contents }) => !contents?.items || contents.flow)) return { refusal: "the value is not a block of YAML keys or items" };
+
+    const formatted = documents.map((document) => document.toString({ lineWidth: 0, flowCollectionPadding: /[[{] /.test(text) })).join("");
+    const [before, after] = [text, formatted].map(visibleLines);
+    const changed = before.find((line, index) => line.text !== after[index]?.text);
+    if (changed) return { refusal: `more than the spacing would change in line ${changed.number}` };
+
+    const isSame = after.length === before.length && !yaml.check(formatted) && yamlContent(formatted) === yamlContent(text);
+    return isSame ? formatted : { refusal: "the data would change" };
+  },
 };
 
 /** @param {string} text */
@@ -69,8 +94,14 @@ const toml = {
   format(text) {
     const multiLineStringOrKey = /"""[^]*?"""|'''[^]*?'''|^[ \t]*([\w.-]+)[ \t]*=[ \t]*/gm;
     const formatted = text.replace(multiLineStringOrKey, (match, key) => (key ? `${key} = ` : match));
-    return lib.stringifyToml(readToml(formatted)) === lib.stringifyToml(readToml(text)) ? formatted : text;
+    return lib.stringifyToml(readToml(formatted)) === lib.stringifyToml(readToml(text)) ? formatted : { refusal: "the data would change" };
   },
+};
+
+/** @type {Language} */
+const guessedToml = {
+  ...toml,
+  format: (text) => (/^\[/m.test(text) ? toml.format(text) : { refusal: "this may be an environment file. If it is TOML, select that under Validation" }),
 };
 
 /**
@@ -81,5 +112,5 @@ const toml = {
  */
 export function languageOf(name, text) {
   const isToml = name === "any" && text.length <= toml.maxChecked && text.includes("=") && !toml.check(text);
-  return isToml ? toml : { json, yaml, toml }[name];
+  return isToml ? guessedToml : { json, yaml, toml }[name];
 }

@@ -73,6 +73,7 @@ class ValueEditor extends HTMLElement {
   #view;
   #unreported;
   #language;
+  #refusal = "";
   #settings = new lib.Compartment();
   #status = element("span", { part: "status", ariaLive: "polite" });
   #formatButton = element("button", { part: "button", textContent: "Format", onclick: () => this.#format() });
@@ -133,6 +134,7 @@ class ValueEditor extends HTMLElement {
   #newState() {
     const report = EditorView.updateListener.of(({ docChanged, state }) => {
       if (!docChanged) return;
+      this.#refusal = "";
       clearTimeout(this.#unreported);
       this.#unreported = setTimeout(() => this.#report(), 300);
       if (state.doc.length < LARGE_VALUE) this.#report();
@@ -144,7 +146,7 @@ class ValueEditor extends HTMLElement {
     const { label, syntax, error, hint = "", readonly } = this.dataset;
     this.#language = languageOf(syntax, this.#body);
     this.#formatButton.hidden = Boolean(readonly) || !this.#language;
-    this.#status.textContent = "";
+    this.#status.textContent = this.#refusal = "";
 
     const check = () => (this.#body.length <= this.#language.maxChecked ? this.#check() : []);
     return [
@@ -164,7 +166,7 @@ class ValueEditor extends HTMLElement {
   /** Shows the first syntax error, and returns it as a list of diagnostics. */
   #check() {
     const problem = this.#body && this.#language.check(this.#body);
-    this.#status.textContent = "";
+    this.#status.textContent = this.#refusal;
     if (!problem) return [];
 
     const { doc } = this.#view.state;
@@ -175,8 +177,13 @@ class ValueEditor extends HTMLElement {
   }
 
   #format() {
+    this.#refusal = "";
     const [error] = this.#check();
-    const changes = error ? [] : { from: 0, to: this.#view.state.doc.length, insert: this.#language.format(this.#body) };
+    const result = error || this.#language.format(this.#body);
+    this.#refusal = result.refusal ? `Not formatted: ${result.refusal}` : "";
+    this.#status.textContent ||= this.#refusal;
+
+    const changes = typeof result === "string" ? { from: 0, to: this.#view.state.doc.length, insert: result } : [];
     this.#view.dispatch({ changes, selection: { anchor: error?.from ?? 0 }, scrollIntoView: true });
     this.#view.focus();
   }

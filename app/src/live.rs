@@ -16,7 +16,7 @@ use leptos::prelude::*;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::keys::Key;
-use quorate_domain::operations::OperationSummary;
+use quorate_domain::operations::{OperationKind, OperationState, OperationSummary};
 use quorate_domain::{ClusterId, OperationId, Timestamp};
 use send_wrapper::SendWrapper;
 use std::collections::{BTreeMap, BTreeSet};
@@ -173,6 +173,16 @@ impl LiveStore {
 
     pub(crate) fn backups(self) -> BackupHealthStore {
         self.backups
+    }
+
+    /// Whether a restore or a quorum recovery keeps the cluster closed to clients as planned.
+    pub(crate) fn is_closed_for_restore(self, view: &ClusterView) -> bool {
+        let is_restoring = |operation: &OperationSummary| {
+            view.operation.as_ref() == Some(&operation.id)
+                && matches!(operation.state, OperationState::Running | OperationState::Waiting)
+                && OperationKind::parse(&operation.kind).is_some_and(|kind| kind.properties().blocks_snapshots)
+        };
+        view.reachable_voter_count() == 0 && self.operations.with(|operations| operations.iter().any(is_restoring))
     }
 
     pub(crate) fn unfinished_operation_count(self) -> usize {

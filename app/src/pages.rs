@@ -3,6 +3,7 @@
 //! Each page loads its data in its top-level component, seeds the live store with it, and renders complete HTML on the
 //! server. Logic and messages are plain functions, so that they can be tested.
 
+pub(crate) mod alerts;
 pub(crate) mod audit;
 pub(crate) mod auth;
 pub(crate) mod backups;

@@ -5,6 +5,7 @@
 //! main module. The server names the page's part in the HTML head, and `hydrate` loads that part first so that the page
 //! hydrates in one pass. If a part fails to load, the browser does a full page load.
 
+use crate::pages::alerts::Alerts;
 use crate::pages::audit::Audit;
 use crate::pages::auth::settings::Account;
 use crate::pages::auth::sign_on::SignOn;
@@ -103,6 +104,7 @@ pub(crate) enum AdminPage {
     Host,
     Backups,
     Snapshot,
+    Alerts,
     Audit,
     Account,
     Users,
@@ -167,6 +169,7 @@ fn admin(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
         AdminPage::Host => Host(),
         AdminPage::Backups => Backups(),
         AdminPage::Snapshot => SnapshotPage(),
+        AdminPage::Alerts => Alerts(),
         AdminPage::Audit => Audit(),
         AdminPage::Account => Account(),
         AdminPage::Users => Users(),
@@ -266,6 +269,7 @@ fn set_main_aria_busy(busy: bool) {
 /// and works as it does without scripts.
 #[cfg(feature = "hydrate")]
 pub fn hydrate(on_hydrated: fn()) {
+    crate::rpc::track_input();
     let element = document().query_selector(&["meta[name=", WASM_PART_META_NAME, "]"].concat()).ok().flatten();
     let part = element.and_then(|meta| meta.get_attribute("content")).unwrap_or_default();
     wasm_bindgen_futures::spawn_local(async move {

@@ -10,6 +10,7 @@ use std::borrow::Cow;
 pub(crate) const FLEET: &str = "/";
 pub(crate) const INSTALL: &str = "/clusters/install";
 pub(crate) const ADOPT: &str = "/clusters/adopt";
+pub(crate) const ALERTS: &str = "/alerts";
 pub(crate) const HOSTS: &str = "/hosts";
 pub const ADD_HOSTS: &str = "/hosts/add";
 pub(crate) const OPERATIONS: &str = "/operations";

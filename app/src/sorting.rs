@@ -37,6 +37,18 @@ fn take_number(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> u128 {
     value
 }
 
+/// Groups the owners of equal values, in the order of their first appearance.
+pub(crate) fn group_equal<V: PartialEq, O>(items: impl Iterator<Item = (V, O)>) -> Vec<(V, Vec<O>)> {
+    let mut groups: Vec<(V, Vec<O>)> = Vec::new();
+    for (value, owner) in items {
+        match groups.iter_mut().find(|(other, _)| *other == value) {
+            Some((_, owners)) => owners.push(owner),
+            None => groups.push((value, vec![owner])),
+        }
+    }
+    groups
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -25,12 +25,15 @@ pub(crate) mod upgrade;
 
 use crate::components::RequestTask;
 use crate::components::display::{Icon, ProblemBox};
+use crate::components::forms::saved_input::SavedInput;
 use crate::components::forms::{Button, ButtonVariant, Field, Select, prevent_default, select_options};
+use crate::components::manual::with_wizard_link;
 use crate::components::operations::plan_review::PlanReview;
 use crate::data::{BoxedView, PageData, memo};
 use crate::error::AppError;
 use crate::pages::{load_by_path_id, page_head};
 use crate::rpc;
+use leptos::context::Provider;
 use leptos::prelude::*;
 use leptos_router::hooks::{use_params_map, use_query_map};
 use quorate_domain::clusters::{ClusterView, ConnectionMode};
@@ -270,8 +273,9 @@ fn form_or_review(
     run_label: &'static str,
     form: impl Fn() -> AnyView + Send + Sync + 'static,
 ) -> AnyView {
-    let back = Callback::new(move |()| plan.set(None));
     let reviewing = memo(move || plan.with(Option::is_some));
+    let back = add_history_entry_for_review(reviewing, move || _ = plan.try_set(None));
+    let (saved, form) = (SavedInput::default(), StoredValue::new(form));
     view! {
         <ol class="setup-steps" aria-label="Progress">
             <li aria-current=move || (!reviewing.get()).then_some("step")>"Configure"</li>
@@ -280,8 +284,27 @@ fn form_or_review(
         </ol>
         {move || match plan.get() {
             Some(plan) => view! { <PlanReview plan=plan run_label=run_label back=back/> }.boxed(),
-            None => crate::components::manual::with_wizard_link(form()),
+            None => view! { <Provider value=saved>{with_wizard_link(form.with_value(|form| form()))}</Provider> }.boxed(),
         }}
     }
     .boxed()
+}
+
+/// Makes the review behave like a page of its own: it opens at the top, and the browser's Back button leads to the form.
+/// Returns the action of the wizard's Back button.
+fn add_history_entry_for_review(reviewing: Memo<bool>, close: impl Fn() + Copy + 'static) -> Callback<()> {
+    Effect::new(move |_| {
+        let Some(history) = window().history().ok().filter(|_| reviewing.get()) else { return };
+        let _ = history.push_state(&history.state().unwrap_or_default(), "");
+        window().scroll_to_with_x_and_y(0.0, 0.0);
+
+        // A link to a part of the page sends this event too.
+        let listener = window_event_listener(leptos::ev::popstate, move |_| {
+            if window().location().hash().is_ok_and(|hash| hash.is_empty()) {
+                close();
+            }
+        });
+        on_cleanup(move || listener.remove());
+    });
+    Callback::new(|()| _ = window().history().and_then(|history| history.back()))
 }

@@ -25,6 +25,7 @@ export async function hostThereAndGone(client: Client, target: string, name: str
 
 /** What is answered to a plan of a kind that does not exist: the problem as the document types it. */
 export async function refusedPlan(client: Client): Promise<ProblemBody | undefined> {
+  // @ts-expect-error The document lists the kinds.
   return (await makePlan({ client, body: { kind: "paint_cluster", params: {} } })).error;
 }
 

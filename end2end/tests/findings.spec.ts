@@ -71,9 +71,20 @@ test("findings name the causes of two faults, and their buttons repair them", as
   await expect(panel).toContainText(`${failed.name} cannot start: /var/lib/etcd/member is owned by root`);
   await shotsWideAndNarrow(page, "findings-causes");
 
+  const alerts = (name: string) => page.getByRole("region", { name, exact: true }).first();
+  await page.getByRole("link", { name: "Alerts", exact: true }).click();
+  const alert = alerts("Firing").getByRole("row", { name: "Member down" });
+  await expect(alert).toBeVisible({ timeout: 90_000 });
+  await shotsWideAndNarrow(page, "alerts-firing");
+  await alert.getByRole("link", { name: cluster.name }).click();
+
   await repair("Restart not safe");
   await repair("Member down");
   await expect(health).toHaveText("Healthy: 3 of 3 voters, can lose 1");
+
+  await open(page, "/alerts");
+  await expect(alerts("Resolved")).toContainText(`${failed.name} cannot start`, { timeout: 120_000 });
+  await shotsWideAndNarrow(page, "alerts-resolved");
 });
 
 test("one click schedules daily snapshots", async ({ page, console: server, cluster }) => {

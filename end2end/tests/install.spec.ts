@@ -52,6 +52,32 @@ test("what cannot be is said at its field, before anything is asked of a host", 
   await shotsWideAndNarrow(page, "install-wrong");
 });
 
+test("the plan opens at its top, and Back and a reload keep the input", async ({ page, console: server, wipedHosts }) => {
+  await server.api.addLabHosts(wipedHosts.map((host) => host.number));
+  await logIn(page, server.logins.admin);
+  await open(page, "/hosts");
+  await shotsWideAndNarrow(page, "hosts-next-step");
+  await page.setViewportSize({ width: 1440, height: 800 });
+  await page.getByRole("link", { name: "Install a cluster" }).click();
+
+  await page.getByLabel("Cluster name").fill("kept");
+  await choose(page, wipedHosts[1]);
+  await page.getByLabel("Member name").fill("first");
+  await page.getByRole("checkbox", { name: "Use mutual TLS" }).uncheck();
+  await review(page);
+  await expect(page.getByRole("heading", { level: 2, name: /^Install kept/ })).toBeInViewport();
+
+  for (const leave of [() => page.goBack(), () => page.reload()]) {
+    await leave();
+    await expect(page.getByLabel("Cluster name")).toBeVisible();
+    await expect(page.getByLabel("Cluster name")).toHaveValue("kept");
+    await expect(page.getByLabel("Member name")).toHaveValue("first");
+    await expect(page.getByRole("checkbox", { name: "Use mutual TLS" })).not.toBeChecked();
+  }
+  await review(page);
+  await expect(page.getByRole("heading", { level: 2, name: /^Install kept: 1 member/ })).toBeVisible();
+});
+
 test("the hosts' package managers are a source too @soak", async ({ page, console: server, wipedHosts }) => {
   for (const host of wipedHosts) onHost(host.number, "apt-get update");
   await server.api.addLabHosts(wipedHosts.map((host) => host.number));

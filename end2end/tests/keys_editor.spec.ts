@@ -55,6 +55,75 @@ test("the editor marks errors, formats, and keeps a BOM, CRLF and large numbers"
   }
 });
 
+test("Format declines a value whose meaning it could change", async ({ page, cluster }) => {
+  for (const value of ["name: a\nport: {{ .Port }}", '{\n  "a": 1,\n  // comment\n  "b": 2\n}', "DB_PORT=5432"]) {
+    const editor = await edit(page, cluster, value);
+    if (!value.includes("=")) await page.getByLabel("Validation").selectOption("yaml");
+    await button(page, "Format").click();
+    await expect(page.getByText("Not formatted:")).toBeVisible();
+    await expectEditorText(editor, value);
+  }
+});
+
+test("Format keeps the data, the comments and the placeholders of random documents", async ({ page }) => {
+  const { wrong, formatted } = await page.evaluate(async ([languages, libraries]) => {
+    const [{ languageOf }, lib] = [await import(languages), await import(libraries)];
+    let seed = 1;
+    const pick = <T>(items: T[]) => items[(seed = (seed * 48271) % 2147483647) % items.length];
+    const gap = () => pick([" ", " ", "    "]);
+    const scalar = () => pick(["1.10", "12345678901234567890", '"a  b"', '"# no"', "true", "[1,2]", "[ ]"]);
+    const yamlValue = () => pick([scalar(), scalar(), "0755", "'yes'", "{{ .Port }}", "${HOST}", "&x a", "!!str 1", "|\n     a  b\n       c", "\n      - a\n      - b", "a\n   b", "[a,\n  // b\n  c]"]);
+    const lines = (line: (n: number) => string) => Array.from({ length: pick([1, 2, 3]) }, (_, n) => line(n));
+    const comment = () => pick(["", "", `${gap()}# c=${seed}  d`]);
+    const samples: [string, () => string, (text: string) => unknown][] = [
+      ["json", () => `{${lines((n) => `"k${n}":${gap()}${scalar()}`).join(pick([",", ",\n"]))}}`, JSON.parse],
+      ["yaml", () => lines((n) => `k${n}:${gap()}${yamlValue()}${comment()}\n`).join(""), (text) => lib.parseYaml(text, { logLevel: "silent" })[0].toJS()],
+      ["toml", () => lines((n) => `${gap()}k${n}=${pick([scalar(), '"""\na=b"""'])}${comment()}\n`).join(""), (text) => lib.stringifyToml(lib.parseToml(text, { integersAsBigInt: true }))],
+    ];
+
+    const wrong: string[][] = [], formatted: Record<string, number> = { json: 0, yaml: 0, toml: 0 };
+    for (const [name, generate, parse] of samples) {
+      const meaning = (text: string) => JSON.stringify([parse(text), text.match(/# c.*|\/\/.*|\{\{.*\}\}/g), text.replace(/\s/g, "")]);
+      for (const text of Array.from({ length: 1000 }, generate)) {
+        const language = languageOf(name, text);
+        const result = language.check(text) ?? language.format(text);
+        if (typeof result !== "string") continue;
+        formatted[name] += 1;
+        if (meaning(result) !== meaning(text)) wrong.push([text, result]);
+      }
+    }
+    return { wrong, formatted };
+  }, ["/editor-languages.js", "/vendor/codemirror/codemirror.js"]);
+
+  expect(wrong.slice(0, 3)).toEqual([]);
+  for (const count of Object.values(formatted)) expect(count).toBeGreaterThan(300);
+});
+
+test("the editor shows its changes before a save, and reports a change in etcd", async ({ page, cluster }) => {
+  const editor = await edit(page, cluster, "a: 1\nb: 2");
+  await editor.press("Control+End");
+  await editor.pressSequentially("3");
+  await button(page, "Show changes").click();
+  await expect(page.locator(".diff-added").first()).toContainText("b: 23");
+
+  shell(cluster, "etcdctl put /editor/value other");
+  await expect(page.getByText("This key was changed in etcd")).toBeVisible();
+  await expectEditorText(editor, "a: 1\nb: 23");
+  await shotsWideAndNarrow(page, "value-changes");
+
+  await button(page, "Cancel").click();
+  await button(page, "Refresh").click();
+  await expect(page.getByText("This key was changed in etcd")).toBeHidden();
+});
+
+test("an open page reports activity only after a person's input", async ({ page, cluster }) => {
+  const poll = (active: string) => page.waitForRequest((request) => request.url().includes("/rpc/") && request.headers()["quorate-user-active"] === active);
+  await open(page, `/clusters/${cluster.id}/keys`);
+  await poll("false");
+  await Promise.all([poll("true"), page.keyboard.press("Shift")]);
+  await poll("false");
+});
+
 test("a value of 1.5 MB is edited without rendering all of it @soak", async ({ page, cluster }) => {
   const value = JSON.stringify(Array.from({ length: 75_000 }, (_, n) => `entry-${10_000_000 + n}`), null, 2);
   const editor = await edit(page, cluster, value);

@@ -46,6 +46,7 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/backups": ["/backups", "Backups"],
     "/snapshots/:id": [backup, /./],
     "/snapshots/:id/restore-new": [`${backup}/restore-new`, "Restore to a new cluster"],
+    "/alerts": ["/alerts", "Alerts"],
     "/audit": ["/audit", "Audit log"],
     "/settings": ["/settings", "Settings"],
     "/settings/users": ["/settings/users", "Settings"],

@@ -45,6 +45,11 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   };
   await begin(server.logins.admin.password);
   await shotsWideAndNarrow(page, "restore-waits");
+  const operation = page.url();
+  await open(page, `/clusters/${id}`);
+  await expect(page.locator(".cluster-health")).toContainText("Closed for restore");
+  await shotsWideAndNarrow(page, "restore-closed");
+  await open(page, operation);
   await page.getByRole("button", { name: "Roll back", exact: true }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Roll back", exact: true }).click();
   await expectOutcome(page.getByRole("main").getByRole("status").getByText("Rolled back", { exact: true }), 120_000);

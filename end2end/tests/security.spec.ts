@@ -15,7 +15,7 @@ test("a client works with the Connect panel's certificate and configuration once
   await page.getByRole("link", { name: "Security", exact: true }).click();
   const panel = (name: string) => page.getByRole("region", { name, exact: true });
   const dialog = (name: string) => page.getByRole("dialog", { name });
-  await expect(panel("Certificates").getByRole("row", { name: `${wipedHosts[0].name} peer port` })).toContainText("Valid", { timeout: 30_000 });
+  await expect(panel("Certificates").getByRole("row", { name: "All members" })).toContainText("Valid", { timeout: 30_000 });
 
   await page.getByRole("button", { name: "Add role…" }).click();
   await dialog("Add a role").getByLabel("Name").fill("app");

@@ -22,6 +22,7 @@ mod drills;
 mod etcd_users;
 mod findings;
 mod fleet;
+mod for_generators;
 mod history;
 mod host_cas;
 mod host_locks;
@@ -44,8 +45,9 @@ mod users;
 mod vaults;
 
 use crate::state::AppState;
-use axum::{Json, Router, middleware, routing};
+use axum::{Router, middleware, routing};
 use quorate_domain::operations::OperationKind;
+use std::sync::LazyLock;
 use utoipa::openapi::path::Operation;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{ContentBuilder, Ref, RefOr, ResponseBuilder};
@@ -291,14 +293,18 @@ fn add_response_defaults(operation: &mut Operation) {
     operation.responses.responses.insert("default".to_owned(), RefOr::T(response));
 }
 
-pub fn document() -> utoipa::openapi::OpenApi {
-    router_and_document().1
+pub fn document() -> serde_json::Value {
+    let mut document = serde_json::json!(router_and_document().1);
+    for_generators::refine(&mut document);
+    document
 }
 
 /// The router for all of `/api/v1`.
 pub fn router(state: &AppState) -> Router<AppState> {
-    let (router, document) = router_and_document();
-    router
-        .route_layer(middleware::from_fn_with_state(state.clone(), caller::require_token))
-        .route(OPENAPI_PATH, routing::get(move || std::future::ready(Json(document.clone()))))
+    static DOCUMENT: LazyLock<String> = LazyLock::new(|| document().to_string());
+
+    router_and_document().0.route_layer(middleware::from_fn_with_state(state.clone(), caller::require_token)).route(
+        OPENAPI_PATH,
+        routing::get(async || ([(http::header::CONTENT_TYPE, "application/json")], DOCUMENT.as_str())),
+    )
 }

@@ -22,6 +22,7 @@ use crate::settings::{Overrides, Settings, parse_listen};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use quorate_core::audit::{SyslogServer, WebhookUrl};
 use std::io::IsTerminal;
+use std::io::{ErrorKind, Write};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -212,9 +213,18 @@ pub fn run() -> ExitCode {
     match run_command(cli) {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("quorate: {}", serve::error_message(&error));
+            print_notice!("quorate: {}", serve::error_message(&error));
             ExitCode::FAILURE
         }
+    }
+}
+
+pub(crate) fn write_line(line: std::fmt::Arguments) {
+    if let Err(error) = writeln!(std::io::stdout(), "{line}")
+        && error.kind() != ErrorKind::BrokenPipe
+    {
+        print_notice!("quorate: cannot write the output: {error}");
+        std::process::exit(1);
     }
 }
 
@@ -223,6 +233,9 @@ fn run_command(cli: Cli) -> Result<ExitCode, StartError> {
     let GlobalArgs { data_dir, config, log, master_key } = common;
     let mut overrides = Overrides { data_dir, log, master_key, ..Overrides::default() };
     if let Command::Serve(serve) = &command {
+        if !crate::assets::is_asset("/pkg/quorate.wasm") {
+            print_notice!("quorate: this build has no frontend, so only the API works. Run `make run` instead.");
+        }
         overrides.listen = serve.listen;
         overrides.public_url.clone_from(&serve.public_url);
         overrides.trusted_proxy.clone_from(&serve.trusted_proxy);
@@ -241,11 +254,11 @@ fn run_command(cli: Cli) -> Result<ExitCode, StartError> {
         overrides.audit_ca.clone_from(&serve.audit.audit_ca);
     }
     if matches!(command, Command::Unit) {
-        print!("{SYSTEMD_UNIT}");
+        print_line!("{}", SYSTEMD_UNIT.trim_end());
         return Ok(ExitCode::SUCCESS);
     }
     if matches!(command, Command::Openapi) {
-        println!("{}", crate::api::document().to_pretty_json().unwrap_or_default());
+        print_line!("{:#}", crate::api::document());
         return Ok(ExitCode::SUCCESS);
     }
     if let Command::PackageDocs { directory } = &command {
@@ -308,7 +321,7 @@ async fn dispatch(command: Command, settings: Settings) -> Result<ExitCode, Star
 fn log_to_stderr(settings: &Settings, command: &Command) {
     let directives = if matches!(command, Command::Serve(_)) { settings.log.as_str() } else { "warn" };
     let filter = log_filter::parse(directives).unwrap_or_else(|error| {
-        eprintln!("quorate: --log {directives}: {error}; using info");
+        print_notice!("quorate: --log {directives}: {error}; using info");
         EnvFilter::new("info")
     });
     let filter =

@@ -87,7 +87,8 @@ fn is_value_write_path(path: &str) -> bool {
 }
 
 fn is_value_merge_path(path: &str) -> bool {
-    path == "/rpc/merge_values" || (path.starts_with("/api/v1/clusters/") && path.ends_with("/keys/merge"))
+    ["/rpc/merge_values", "/rpc/diff_texts"].contains(&path)
+        || (path.starts_with("/api/v1/clusters/") && path.ends_with("/keys/merge"))
 }
 
 fn body_limit(path: &str) -> usize {

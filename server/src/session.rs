@@ -1,6 +1,6 @@
 //! Browser sessions: the session cookie, the timeouts, and the lookup of the logged-in user.
 //!
-//! A session expires 30 minutes after its last request, not counting the event stream, and after 12 hours at most. Its
+//! A session expires 30 minutes after the last request that a person caused, and after 12 hours at most. Its
 //! ID is rotated at login and at every reauthentication. Every request looks it up in the database, so revocation takes
 //! effect immediately. `core` decides whether the user is still valid.
 //!
@@ -33,8 +33,8 @@ pub const IDLE_TIMEOUT_MILLIS: i64 = 30 * 60 * 1000;
 pub const MAX_LIFETIME_MILLIS: i64 = 12 * 60 * 60 * 1000;
 /// The minimum interval between database writes of a session's `last_seen` time.
 const LAST_SEEN_WRITE_INTERVAL_MILLIS: u64 = 60_000;
-/// The paths that open pages poll in the background. Requests to them do not reset the idle timeout.
-const BACKGROUND_PATHS: [&str; 9] = [
+/// The paths that open pages poll. They do not reset the idle timeout, unless the page reports a person's input.
+const BACKGROUND_PATHS: [&str; 11] = [
     "/events",
     "/rpc/activity_sample",
     "/rpc/channels",
@@ -43,6 +43,8 @@ const BACKGROUND_PATHS: [&str; 9] = [
     "/rpc/cluster_findings",
     "/rpc/cluster_links",
     "/rpc/fleet_findings",
+    "/rpc/key_index",
+    "/rpc/keys_page",
     "/rpc/list_clusters",
 ];
 /// The key of the `Login` in a session's data.
@@ -131,7 +133,10 @@ pub async fn load(State(state): State<AppState>, mut request: Request, next: Nex
             .into_response();
     };
     let source = client_address(request.extensions());
-    let is_activity = !BACKGROUND_PATHS.contains(&request.uri().path());
+    let is_activity = match request.headers().get(quorate_app::rpc::USER_ACTIVE_HEADER) {
+        Some(value) => value == "true",
+        None => !BACKGROUND_PATHS.contains(&request.uri().path()),
+    };
     let lookup = async {
         let (actor, public_id) = current_actor(&state.console, &session, &source, is_activity).await?.unzip();
         let pending = if actor.is_none() {

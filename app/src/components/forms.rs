@@ -6,6 +6,7 @@ mod confirm;
 mod field;
 mod form;
 mod radio;
+pub(crate) mod saved_input;
 mod search;
 mod upload;
 

@@ -224,7 +224,10 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
         let stream_off = live.state() == StreamState::Off;
         view.with(|v| {
             let now = clock.now();
-            fleet_rows::health_cell(v, if stream_off { None } else { stale_since(v.taken_at, now, v.tick_millis) }, now)
+            match stale_since(v.taken_at, now, v.tick_millis).filter(|_| !stream_off) {
+                None if live.is_closed_for_restore(v) => Cell::badge(Tone::Busy, "Closed for restore"),
+                stale => fleet_rows::health_cell(v, stale, now),
+            }
         })
     });
     let backups = {

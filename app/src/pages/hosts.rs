@@ -77,11 +77,18 @@ fn hosts(page: HostsPage) -> AnyView {
     });
     let groups = memo(move || visible.with(|visible| params.groups(visible)));
     let hidden_note = memo(move || hidden_count_text(all_hosts.with(Vec::len).saturating_sub(visible.with(Vec::len))));
+    let can_install = Session::get().can(Action::RunDangerous);
+    let unused = memo(move || {
+        let is_unused =
+            |host: &&HostSummary| host.cluster.is_none() && host.operation.is_none() && host.facts.is_some();
+        all_hosts.with(|hosts| hosts.iter().filter(is_unused).count())
+    });
     let is_empty = memo(move || all_hosts.with(Vec::is_empty));
     view! {
         {trust_cards(all_hosts, memo(move || {
             visible.with(|visible| visible.iter().map(|evaluated| &evaluated.host).filter(|host| trust::needs_verification(host)).cloned().collect())
         }))}
+        {move || (can_install && unused.get() > 0).then(|| next_step(unused.get()))}
         {move || if is_empty.get() {
             empty_state_with_action("No hosts yet", "Add the servers that will run etcd. The console connects to them over SSH.", add_button().into_any())
         } else {
@@ -121,6 +128,17 @@ fn trust_cards(all_hosts: RwSignal<Vec<HostSummary>>, pending: Memo<Vec<HostSumm
         <div class="trust-list" aria-live="polite">
             {keyed(cards, render_key, card)}
             <p class="table-none">{move || overflow_note.get()}</p>
+        </div>
+    }
+    .boxed()
+}
+
+fn next_step(unused_hosts: usize) -> AnyView {
+    view! {
+        <div class="next-step">
+            <p>{format!("{} without a cluster", format::plural(unused_hosts, "host"))}</p>
+            {link_button(ButtonVariant::Plain, routes::INSTALL, "Install a cluster")}
+            {link_button(ButtonVariant::Bare, routes::ADOPT, "Adopt a running cluster")}
         </div>
     }
     .boxed()

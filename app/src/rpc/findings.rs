@@ -3,9 +3,21 @@
 use super::wire::calls;
 use quorate_domain::ClusterId;
 use quorate_domain::monitoring::activity::Activity;
-use quorate_domain::monitoring::findings::{FindingCode, FindingStatus, FleetFindings, Thresholds};
+use quorate_domain::monitoring::findings::{Alert, FindingCode, FindingStatus, FleetFindings, Thresholds};
+use serde::{Deserialize, Serialize};
+
+pub const ALERTS_PER_PAGE: u32 = 100;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AlertsPage {
+    pub firing: Vec<Alert>,
+    pub resolved: Vec<Alert>,
+}
 
 calls! {
+    /// `before` is the ID of the last resolved alert on the previous page.
+    viewer fn alerts(before: Option<i64>) -> AlertsPage;
+
     /// Returns the latest activity sample, and keeps the sampling going.
     viewer fn activity_sample(id: ClusterId) -> Activity;
 

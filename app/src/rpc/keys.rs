@@ -25,6 +25,8 @@ calls! {
     /// Merges two concurrent edits of a text value after a write conflict.
     operator fn merge_values(cluster: ClusterId, query: keys::MergeQuery) -> keys::MergeResult;
 
+    operator fn diff_texts(cluster: ClusterId, from: String, to: String) -> keys::ValueDiff;
+
     /// Returns a key's earlier revisions, newest first.
     operator fn key_history(cluster: ClusterId, query: keys::HistoryQuery) -> keys::HistoryPage;
 

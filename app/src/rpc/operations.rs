@@ -18,6 +18,7 @@ pub struct StartResult {
     pub request: Option<ApprovalId>,
     /// The new plan, if the plan has changed since the review. Nothing was started in that case.
     pub changed: Option<PlanView>,
+    pub changes: Vec<String>,
 }
 
 calls! {

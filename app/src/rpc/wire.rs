@@ -8,6 +8,8 @@ mod server;
 
 #[cfg(not(feature = "ssr"))]
 pub(super) use browser::post;
+#[cfg(not(feature = "ssr"))]
+pub(crate) use browser::track_input;
 #[cfg(feature = "ssr")]
 pub use server::{Endpoint, RequestBody};
 #[cfg(feature = "ssr")]

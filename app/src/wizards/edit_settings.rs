@@ -1,6 +1,7 @@
 //! The wizard for `edit_settings`, which changes settings on all members. Only the edited fields are sent.
 
 use crate::components::RequestTask;
+use crate::components::forms::saved_input::remember;
 use crate::components::forms::{Field, Select, TextArea, select_options};
 use crate::data::BoxedView;
 use crate::pages::load_page;
@@ -120,8 +121,10 @@ impl SettingsForm {
             (self.snapshot_count, shared("snapshot-count")),
             (self.log_level, shared("log-level")),
         ] {
-            if let Some(value) = value.filter(|_| field.try_with_untracked(String::is_empty) == Some(true)) {
-                field.set(value.clone());
+            if let Some((value, is_empty)) = value.zip(field.try_with_untracked(String::is_empty)) {
+                if is_empty {
+                    field.set(value.clone());
+                }
                 self.current.update_value(|current| current.push((field, value)));
             }
         }
@@ -185,6 +188,7 @@ fn form_view(form: SettingsForm, cluster: &ClusterView, plan: RwSignal<Option<Pl
         ("warn", "warn"),
         ("error", "error"),
     ]);
+    remember("flags", form.flags, |_| true);
     let settings_error = task.field_error("settings");
     let fields = view! {
         <section class="panel" aria-label="Settings">

@@ -102,7 +102,7 @@ async fn start(
         }
         // A repeated request returns the same approval request, so the idempotency key need not be stored.
         StartOutcome::Requested { request } => (None, approval_requested_response(request)),
-        StartOutcome::PlanChanged { plan } => (None, problem::plan_changed_response(plan)),
+        StartOutcome::PlanChanged { plan, changes } => (None, problem::plan_changed_response(plan, &changes)),
     })
 }
 

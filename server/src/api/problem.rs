@@ -92,9 +92,9 @@ pub async fn convert_rejections(request: Request, next: Next) -> Response {
 }
 
 /// Returns 409 with the current plan, for a plan that has changed since its review.
-pub fn plan_changed_response(plan: Box<PlanView>) -> Response {
+pub fn plan_changed_response(plan: Box<PlanView>, changes: &[String]) -> Response {
     let problem = Problem::new(ProblemKind::Conflict, "The plan has changed since it was created")
-        .with_detail("Nothing was started. Review the plan in this response and send its digest and params.");
+        .with_detail(format!("{} Nothing was started. Review the new plan, and start that one.", changes.join(" ")));
     problem_response(problem, Some(plan))
 }
 

@@ -208,7 +208,7 @@ async fn list_users(console: &Console) -> Result<(), StartError> {
         let second_factor_label = if user.second_factor { "totp" } else { "-" };
         let clusters = if clusters.is_empty() { "-".to_owned() } else { clusters.join(",") };
         let kind = if user.kind.can_log_in() { "person" } else { "service" };
-        println!("{}\t{}\t{clusters}\t{second_factor_label}\t{state}\t{kind}", user.name, user.role);
+        print_line!("{}\t{}\t{clusters}\t{second_factor_label}\t{state}\t{kind}", user.name, user.role);
     }
     Ok(())
 }
@@ -217,7 +217,7 @@ async fn list_sessions(console: &Console) -> Result<(), StartError> {
     let permit = console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await?;
     for session in console.auth.sessions(&permit, None, None).await? {
         let (since, last_seen) = (session.since.to_utc_text(), session.last_seen.to_utc_text());
-        println!("{}\t{since}\t{last_seen}\t{}\t{}", session.name, session.source, session.browser);
+        print_line!("{}\t{since}\t{last_seen}\t{}\t{}", session.name, session.source, session.browser);
     }
     Ok(())
 }
@@ -242,7 +242,7 @@ struct EchoGuard(Termios);
 
 impl EchoGuard {
     fn prompt(stdin: &Stdin) -> std::io::Result<Self> {
-        eprint!("Password: ");
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), b"Password: ");
         std::io::stderr().flush()?;
         let original = termios::tcgetattr(stdin)?;
         let mut no_echo = original.clone();
@@ -255,6 +255,6 @@ impl EchoGuard {
 impl Drop for EchoGuard {
     fn drop(&mut self) {
         let _ = termios::tcsetattr(std::io::stdin(), SetArg::TCSANOW, &self.0);
-        eprintln!();
+        print_notice!("");
     }
 }

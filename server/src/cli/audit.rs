@@ -28,10 +28,10 @@ impl AuditCommand {
         let console = super::accounts::open_console(settings).await?;
         let permit = console.auth.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await?;
         let verdict = console.audit.verify_audit(&permit, &from_anchor).await?;
-        println!("{}.", verdict.text);
+        print_line!("{}.", verdict.text);
         if !verdict.head.is_empty() {
             let label = if verdict.is_intact() { "head" } else { "last valid entry" };
-            println!("{label}: {}", verdict.head);
+            print_line!("{label}: {}", verdict.head);
         }
         Ok(if verdict.is_intact() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }

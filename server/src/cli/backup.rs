@@ -75,7 +75,7 @@ impl BackupArgs {
             // Recording the backup writes to the database. A failure is only a warning, so that a read-only database
             // can still be backed up.
             if let Err(error) = console.backups.record_cli_backup(&copy, &display_name(target)).await {
-                eprintln!(
+                print_notice!(
                     "quorate: the backup was written but could not be recorded in the console: {}",
                     serve::error_message(&error.into())
                 );
@@ -91,8 +91,8 @@ impl BackupArgs {
 
 fn print_file_backup_result(copy: &DatabaseBackup, target: &Path) {
     let (bytes, sha256, schema) = (copy.bytes, &copy.sha256, copy.schema);
-    eprintln!("Backup written to {}: {bytes} bytes, SHA-256 {sha256}, schema {schema}.", display_name(target));
-    eprintln!(
+    print_notice!("Backup written to {}: {bytes} bytes, SHA-256 {sha256}, schema {schema}.", display_name(target));
+    print_notice!(
         "The backup does not include master.key, which is needed to decrypt its secrets. Keep both, in separate \
      places."
     );
@@ -103,9 +103,9 @@ fn report_storage_backup(backup: &ConsoleBackup, vault: &str) -> Result<(), Star
         return Err(refused_error(format!("backup to storage {vault} failed: {}", backup.problem)));
     }
     let ConsoleBackup { name, bytes, sha256, .. } = backup;
-    eprintln!("Backup written to {name} in backup storage {vault}: {bytes} bytes, SHA-256 {sha256}.");
+    print_notice!("Backup written to {name} in backup storage {vault}: {bytes} bytes, SHA-256 {sha256}.");
     if backup.encrypted {
-        eprintln!(
+        print_notice!(
             "The backup is encrypted. Restoring it requires the storage's age identity, so keep a copy of the \
          identity elsewhere."
         );
@@ -178,9 +178,9 @@ impl RestoreArgs {
         let (bytes, sha256) = (staged.bytes, staged.sha256.clone());
         let key_to_install = load_key()?;
         let replaced = staged.install(self.key.is_some().then_some(&key_to_install), self.replace, now)?;
-        println!("Restored {}: {bytes} bytes, SHA-256 {sha256}.", data_dir.join(DATABASE_FILE).display());
+        print_line!("Restored {}: {bytes} bytes, SHA-256 {sha256}.", data_dir.join(DATABASE_FILE).display());
         if let Some(previous) = replaced {
-            println!("The previous database was moved to {}.", previous.display());
+            print_line!("The previous database was moved to {}.", previous.display());
         }
         print_next_steps(&outcome, &data_dir);
         Ok(())
@@ -206,9 +206,9 @@ impl RestoreArgs {
             };
             match result {
                 Err(error) if candidates.peek().is_some() => {
-                    eprintln!("quorate: skipped the newer backup {}: {error}", candidate.name)
+                    print_notice!("quorate: skipped the newer backup {}: {error}", candidate.name)
                 }
-                result => return Ok(result.inspect(|_| eprintln!("Restoring {}.", candidate.name))?),
+                result => return Ok(result.inspect(|_| print_notice!("Restoring {}.", candidate.name))?),
             }
         }
         Err(refused_error(
@@ -225,22 +225,24 @@ impl RestoreArgs {
 fn print_next_steps(outcome: &RestoreReport, data_dir: &Path) {
     let taken_at = outcome.backup_time.to_utc_text();
     let release = if outcome.release.is_empty() { String::new() } else { format!(" by release {}", outcome.release) };
-    println!("The backup was taken at {taken_at}{release}. Later changes are not included:");
+    print_line!("The backup was taken at {taken_at}{release}. Later changes are not included:");
     for (id, title) in &outcome.operations {
-        println!(
+        print_line!(
             "- Operation {id} ({title}) was running and is now paused. Check its actual state, then retry it, roll \
          it back or finish it manually."
         );
     }
     if outcome.host_tasks > 0 {
-        println!("- Run or discard {} pending on hosts.", pluralize(outcome.host_tasks as u64, "task"));
+        print_line!("- Run or discard {} pending on hosts.", pluralize(outcome.host_tasks as u64, "task"));
     }
-    println!(
+    print_line!(
         "- Passwords, roles and API tokens are as of the backup. Revoke again any access that you revoked after it."
     );
-    println!("- All sessions, invitations and one-time links are invalidated. Schedules resume at their next run.");
-    println!("- The findings list each cluster that has changed since. Snapshots are found again in backup storage.");
-    println!("Make sure that the old console is stopped, then run: quorate serve --data-dir {}", data_dir.display());
+    print_line!("- All sessions, invitations and one-time links are invalidated. Schedules resume at their next run.");
+    print_line!(
+        "- The findings list each cluster that has changed since. Snapshots are found again in backup storage."
+    );
+    print_line!("Make sure that the old console is stopped, then run: quorate serve --data-dir {}", data_dir.display());
 }
 
 fn refused_error(reason: impl Into<String>) -> StartError {

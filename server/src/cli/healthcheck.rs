@@ -44,7 +44,7 @@ impl Healthcheck {
 }
 
 fn report_not_ready(reason: &str) -> ExitCode {
-    eprintln!("quorate: not ready: {reason}");
+    print_notice!("quorate: not ready: {reason}");
     ExitCode::FAILURE
 }
 

@@ -27,11 +27,11 @@ impl SecretsCommand {
         let rotated = rotate_master_key(&settings.data_dir, key.as_deref(), &Actor::cli().label(), now).await?;
         let RotationReport { values, resumed, key_path: key, old_key_path: old } = rotated;
         if resumed {
-            println!("Completed the interrupted rotation. All secrets are encrypted with {}.", key.display());
+            print_line!("Completed the interrupted rotation. All secrets are encrypted with {}.", key.display());
         } else {
-            println!("Encrypted {} with the new key in {}.", pluralize(values, "value"), key.display());
+            print_line!("Encrypted {} with the new key in {}.", pluralize(values, "value"), key.display());
         }
-        println!(
+        print_line!(
             "Keep a copy of the new key elsewhere. The previous key is in {}. Earlier console backups still \
              need it.",
             old.display()

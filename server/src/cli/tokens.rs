@@ -59,10 +59,10 @@ pub(super) async fn run(command: TokenCommand, settings: &Settings) -> Result<()
             let request = CreateToken { destructive, clusters, expires, ..CreateToken::new(name, role) };
             let (summary, token) = console.auth.create_cli_token(user.as_deref(), request).await?;
             match summary.expires_at {
-                Some(expires_at) => eprintln!("quorate: this token expires on {}", expires_at.to_utc_text()),
-                None => eprintln!("quorate: this token never expires; revoke it when it is no longer needed"),
+                Some(expires_at) => print_notice!("quorate: this token expires on {}", expires_at.to_utc_text()),
+                None => print_notice!("quorate: this token never expires; revoke it when it is no longer needed"),
             }
-            println!("{}", token.expose_secret());
+            print_line!("{}", token.expose_secret());
         }
         TokenCommand::List => list_tokens(&console).await?,
         TokenCommand::Revoke { id } => {
@@ -87,9 +87,12 @@ async fn list_tokens(console: &Console) -> Result<(), StartError> {
         let last_used = token.last_used.map_or_else(|| "never".to_owned(), |last_used| last_used.to_utc_text());
         let source = if token.last_source.is_empty() { "-" } else { &token.last_source };
         let role = if token.destructive { format!("{},destructive", token.role) } else { token.role.to_string() };
-        println!(
+        print_line!(
             "{}\t{}\t{}\t{role}\t{clusters}\t{expiry}\t{last_used}\t{source}\t{}",
-            token.id, token.name, token.owner, token.created_by
+            token.id,
+            token.name,
+            token.owner,
+            token.created_by
         );
     }
     Ok(())

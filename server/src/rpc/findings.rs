@@ -2,14 +2,22 @@
 
 use super::RequestContext;
 use async_trait::async_trait;
-use quorate_app::rpc::findings::Calls;
+use quorate_app::rpc::findings::{ALERTS_PER_PAGE, AlertsPage, Calls};
 use quorate_core::act;
 use quorate_domain::monitoring::activity::Activity;
-use quorate_domain::monitoring::findings::{FindingCode, FindingStatus, FleetFindings, Thresholds};
+use quorate_domain::monitoring::findings::{AlertState, FindingCode, FindingStatus, FleetFindings, Thresholds};
 use quorate_domain::{ClusterId, Problem, Scope};
 
 #[async_trait]
 impl Calls for RequestContext {
+    async fn alerts(&self, before: Option<i64>) -> Result<AlertsPage, Problem> {
+        let (permit, monitoring) = (self.authorize::<act::ViewClusters>().await?, &self.console.monitoring);
+        Ok(AlertsPage {
+            firing: monitoring.alerts(&permit, AlertState::Firing, None, None, u32::MAX).await?,
+            resolved: monitoring.alerts(&permit, AlertState::Resolved, None, before, ALERTS_PER_PAGE).await?,
+        })
+    }
+
     async fn fleet_findings(&self) -> Result<FleetFindings, Problem> {
         let permit = self.authorize::<act::ViewClusters>().await?;
         Ok(self.console.monitoring.fleet_findings(&permit))

@@ -48,6 +48,11 @@ impl Calls for RequestContext {
         Ok(self.console.keys.value_diff(&permit, &query).await?.prefer_yaml())
     }
 
+    async fn diff_texts(&self, cluster: ClusterId, from: String, to: String) -> Result<keys::ValueDiff, Problem> {
+        let permit = self.authorize_in::<act::ReadValues>(Scope::Cluster(cluster)).await?;
+        Ok(self.console.keys.diff_texts(&permit, from, to).await?)
+    }
+
     async fn merge_values(&self, cluster: ClusterId, query: keys::MergeQuery) -> Result<keys::MergeResult, Problem> {
         let permit = self.authorize_in::<act::ReadValues>(Scope::Cluster(cluster)).await?;
         Ok(self.console.keys.merge_values(&permit, &query).await?)

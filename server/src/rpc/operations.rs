@@ -22,7 +22,9 @@ impl Calls for RequestContext {
         Ok(match self.console.operations.start(&permit, start).await? {
             StartOutcome::Started { operation } => StartResult { operation: Some(operation), ..StartResult::default() },
             StartOutcome::Requested { request } => StartResult { request: Some(request), ..StartResult::default() },
-            StartOutcome::PlanChanged { plan } => StartResult { changed: Some(*plan), ..StartResult::default() },
+            StartOutcome::PlanChanged { plan, changes } => {
+                StartResult { changed: Some(*plan), changes, ..StartResult::default() }
+            }
         })
     }
 

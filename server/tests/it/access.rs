@@ -293,7 +293,7 @@ fn access_table() -> Vec<AccessRule> {
 
 #[test]
 fn access_table_covers_every_api_operation() {
-    let document = serde_json::to_value(quorate_server::api::document()).expect("json");
+    let document = quorate_server::api::document();
     let mut documented = BTreeSet::new();
     for (path, item) in document["paths"].as_object().expect("paths") {
         for (method, operation) in item.as_object().expect("operations") {
@@ -460,6 +460,11 @@ async fn operation_does_not_start_with_the_digest_of_another_plan() {
 
     for (reviewed, expected) in plans.iter().zip([StatusCode::CONFLICT, StatusCode::ACCEPTED]) {
         let start = json!({"kind": "delete_keys", "params": plans[1]["params"], "digest": reviewed["digest"]});
-        assert_eq!(fixture.admin.try_post("/operations", start).await.0, expected);
+        let (status, body) = fixture.admin.try_post("/operations", start).await;
+        assert_eq!(status, expected);
+        assert!(
+            status.is_success() || body["detail"].expect_str().starts_with("The parameter prefix differs."),
+            "{body}"
+        );
     }
 }

@@ -401,3 +401,17 @@ fn cli_creates_lists_and_revokes_tokens_with_an_expiry() {
     assert!(after.lines().count() == 1 && after.starts_with(anna[0]), "{after}");
     assert!(!token(&["revoke", bot[0]]).status.success());
 }
+
+#[test]
+fn commands_do_not_panic_on_a_closed_pipe() {
+    let dir = tempfile::tempdir().unwrap();
+    for line in
+        ["openapi", "unit", "--help", "migrate", "audit verify", "user list", "healthcheck --help", "backup --to -"]
+    {
+        let (_, writer) = std::io::pipe().unwrap();
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_quorate"));
+        command.arg("--data-dir").arg(dir.path()).args(line.split(' '));
+        let status = command.stdout(writer.try_clone().unwrap()).stderr(writer).status().unwrap();
+        assert!(matches!(status.code(), Some(0..=2)), "{line}: {status}");
+    }
+}

@@ -288,3 +288,17 @@ async fn reauthentication_is_valid_for_five_minutes() {
     app.clock.advance(5 * 60 * 1000);
     assert!(app.console.auth.check_dangerous_action(&reauthenticated, "x").await.is_err());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_calls_after_a_persons_input_extend_the_session() {
+    let app = App::with_users().await;
+    for (path, is_active) in [("/rpc/hosts", false), ("/rpc/fleet_findings", true)] {
+        let browser = app.logged_in("admin").await;
+        app.clock.advance(20 * 60_000);
+        let request = browser.client.post(app.url(path)).header("quorate-user-active", is_active.to_string());
+        assert_eq!(request.json(&json!({})).send().await.unwrap().status(), StatusCode::OK);
+
+        app.clock.advance(20 * 60_000);
+        assert_eq!(browser.user_name().await.is_some(), is_active);
+    }
+}

@@ -5,13 +5,13 @@ use quorate_testkit::json::ValueExt;
 #[test]
 fn document_matches_the_snapshot() {
     let mut document = quorate_server::api::document();
-    document.info.version = "0".into();
-    insta::assert_snapshot!(document.to_pretty_json().expect("json"));
+    document["info"]["version"] = "0".into();
+    insta::assert_snapshot!(format!("{document:#}"));
 }
 
 #[test]
 fn every_operation_has_an_id_a_tag_and_a_summary() {
-    let document = serde_json::to_value(quorate_server::api::document()).expect("json");
+    let document = quorate_server::api::document();
     assert!(document["openapi"].expect_str().starts_with("3.1"));
     for (path, item) in document["paths"].as_object().expect("paths") {
         for (method, operation) in item.as_object().expect("operations") {

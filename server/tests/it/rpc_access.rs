@@ -67,7 +67,7 @@ impl Samples {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_call_requires_its_declared_role() {
-    let samples = Samples(serde_json::to_value(quorate_server::api::document()).unwrap());
+    let samples = Samples(quorate_server::api::document());
     let mut endpoints = quorate_app::rpc::endpoints();
     endpoints.retain(|endpoint| endpoint.role != "anyone");
     // These end the session.

@@ -4,6 +4,7 @@
 //! preserved, so the submitted value always matches the screen. Custom inputs get the same behaviour from `bind_text_input`,
 //! `bind_select` and `bind_checked`.
 
+use super::saved_input::remember;
 use crate::data::BoxedView;
 use leptos::html;
 use leptos::prelude::*;
@@ -83,6 +84,8 @@ pub(crate) fn Field(
     #[prop(optional)] mono: bool,
     #[prop(optional)] placeholder: &'static str,
 ) -> AnyView {
+    // A URL can contain a password too.
+    remember(&name, value, move |text| kind != "password" && !(text.contains("://") && text.contains('@')));
     let id = format!("field-{name}");
     let described_by = format!("{id}-hint {id}-error");
     view! {
@@ -165,6 +168,8 @@ pub(crate) fn Select(
 ) -> AnyView {
     let id = format!("field-{name}");
     let described_by = format!("{id}-hint {id}-error");
+    let known: Vec<String> = options.iter().map(|(option, _)| option.clone()).collect();
+    remember(&name, value, move |option| known.contains(option));
     let options = options
         .into_iter()
         .map(|(option, text)| {
@@ -197,6 +202,7 @@ pub(crate) fn CheckBox(
     value: RwSignal<bool>,
     #[prop(optional, into)] disabled: Signal<bool>,
 ) -> AnyView {
+    remember(&name, value, |_| true);
     let input = bind_checked(value.into(), Callback::new(move |checked| value.set(checked)));
     view! {
         <label class="check-box">

@@ -1,6 +1,7 @@
 //! A radio group with a description per option. A disabled option explains why it cannot be selected.
 
 use super::field::bind_checked;
+use super::saved_input::remember;
 use crate::data::BoxedView;
 use leptos::prelude::*;
 
@@ -20,6 +21,10 @@ pub(crate) fn radio_group(
     options: Vec<RadioOption>,
     error: Signal<Option<String>>,
 ) -> AnyView {
+    let enabled: Vec<String> =
+        options.iter().filter(|option| !option.disabled).map(|option| option.value.clone()).collect();
+    remember(legend, value, move |option| enabled.contains(option));
+
     let option = |option: RadioOption| {
         let (own_value, new_value) = (option.value.clone(), option.value.clone());
         let selected = Signal::derive(move || value.with(|value| *value == own_value));

@@ -4,6 +4,7 @@
 //! and live host updates do not disturb text that is being typed.
 
 use crate::components::display::{Tone, badge};
+use crate::components::forms::saved_input::remember;
 use crate::components::forms::{bind_checked, filter_field};
 use crate::components::{RequestTask, keyed};
 use crate::data::{BoxedView, memo};
@@ -57,6 +58,11 @@ impl HostPicker {
 
     /// Renders the list. `legend` labels it for screen readers.
     pub(crate) fn view(self, legend: &'static str) -> AnyView {
+        let exists = move |member: &InstallMember| {
+            self.hosts.with_untracked(|hosts| hosts.iter().any(|host| host.id == member.host))
+        };
+        remember("members", self.members, move |members| members.iter().all(exists));
+
         let error = self.task.field_error("members");
         let show_filter = memo(move || self.hosts.with(Vec::len) >= MIN_HOSTS_FOR_FILTER);
         let visible = memo(move || self.visible_hosts());

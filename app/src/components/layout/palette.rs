@@ -94,6 +94,7 @@ fn page_entries(rights: &Rights) -> Vec<PaletteEntry> {
         (Action::RunDangerous, "Install a cluster", ACTION_KIND, routes::INSTALL),
         (Action::RunDangerous, "Adopt a cluster", ACTION_KIND, routes::ADOPT),
         (Action::ManageHosts, "Add hosts", ACTION_KIND, routes::ADD_HOSTS),
+        (Action::ViewClusters, "Alerts", "Page", routes::ALERTS),
         (Action::ViewAudit, "Audit log", "Page", routes::AUDIT),
     ];
     let is_allowed = |action: Action| rights.allows(action, &Scope::Global);

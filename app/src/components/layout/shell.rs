@@ -76,6 +76,7 @@ fn sidebar(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyVie
             <nav aria-label="Main">
                 <ul class="rail-links">
                     {entry(routes::FLEET, Icon::Clusters, "Clusters", None)}
+                    {entry(routes::ALERTS, Icon::Risk, "Alerts", None)}
                     {entry(routes::HOSTS, Icon::Hosts, "Hosts", None)}
                     {entry(routes::OPERATIONS, Icon::Operations, "Operations", Some(unfinished))}
                     {entry(routes::BACKUPS, Icon::Backups, "Backups", None)}

@@ -75,7 +75,7 @@ fn start_request(plan: &PlanView, confirmation: &str, reason: &str) -> StartRequ
 #[component]
 pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback<()>) -> AnyView {
     let plan = RwSignal::new(plan);
-    let changed = RwSignal::new(false);
+    let changes = RwSignal::new(None::<Vec<String>>);
     let (confirmation, reason) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
     let live = LiveStore::get();
     let required_name = memo(move || plan.with(|p| confirmation_name(p, live)));
@@ -104,7 +104,8 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
                 on_approval_requested.try_run(request);
             }
             if let Some(updated_plan) = response.changed {
-                changed.set(true);
+                changes.set(Some(response.changes));
+                window().scroll_to_with_x_and_y(0.0, 0.0);
                 plan.set(updated_plan);
             }
             Ok(())
@@ -128,7 +129,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
     let runbook = Callback::new(move |()| copy_text(plan.with_untracked(|p| p.runbook.clone()), toasts, "Runbook"));
     view! {
         <section class="review" aria-label="Plan">
-            <div role="status">{move || changed.get().then(plan_changed_note)}</div>
+            <div role="status">{move || changes.get().map(plan_changed_note)}</div>
             {move || plan.with(review_body)}
             <div class="review-run">
                 {move || confirm()}
@@ -149,8 +150,14 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
     .boxed()
 }
 
-fn plan_changed_note() -> AnyView {
-    text_note(Tone::Risk, "The operation did not start because the plan has changed. Review the updated plan.")
+fn plan_changed_note(changes: Vec<String>) -> AnyView {
+    text_note(
+        Tone::Risk,
+        format!(
+            "The operation did not start because the plan has changed. {} Review the updated plan.",
+            changes.join(" ")
+        ),
+    )
 }
 
 fn approval_fields(reason: RwSignal<String>, task: RequestTask) -> AnyView {

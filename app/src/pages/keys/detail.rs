@@ -4,6 +4,7 @@
 //! tab loads its data when it is opened.
 
 mod all_members;
+mod changes;
 mod delete_key;
 mod deleted_key;
 pub(super) mod draft;
@@ -70,6 +71,7 @@ pub(super) fn detail(browser: KeyBrowser, key: Key) -> AnyView {
         {title(key)}
         {facts(selected)}
         {move || missing.get().then(|| deleted_key::deleted_key_banner(selected))}
+        {readable.then(|| changes::outdated_note(selected))}
         {readable.then(|| tabs(tab, browser))}
         <div class="key-body">{move || body()}</div>
     }

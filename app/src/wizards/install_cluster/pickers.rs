@@ -3,6 +3,7 @@
 use super::form::InstallForm;
 use crate::components::display::{Icon, Tone, badge};
 use crate::components::forms::bind_checked;
+use crate::components::forms::saved_input::remember;
 use crate::data::{BoxedView, memo};
 use leptos::prelude::*;
 use quorate_domain::clusters::quorum::Tolerance;
@@ -37,6 +38,7 @@ pub(super) fn host_picker(form: InstallForm) -> AnyView {
 /// The offered versions with their known issues, and a field for any other version.
 pub(super) fn version_picker(form: InstallForm) -> AnyView {
     let version = form.version;
+    remember("version", version, |_| true);
     let error = form.task.field_error("version");
     let offer = form.offer;
     let is_offered = move || offer.versions().iter().any(|v| version.with(|text| *text == v.to_string()));

@@ -76,6 +76,7 @@ area! {
         host_lock_turns: host_locks::Turns,
         host_task_backoffs: host_tasks::Backoffs,
         plans_in_progress: planning::PlansInProgress,
+shown_plans: planning::ShownPlans,
     }
 }
 
@@ -117,7 +118,7 @@ impl Operations {
     pub async fn plan(&self, permit: &RunPermit, request: PlanRequest) -> Result<PlanView, CoreError> {
         let waits = self.plans_in_progress.begin(permit.actor());
         let plan = waits.observe(Box::pin(self.make_plan(permit, &request.kind, request.params))).await?;
-        self.plan_view(&plan).await
+        self.plan_view(&plan).await.inspect(|view| self.shown_plans.add(permit.actor(), view))
     }
 
     /// Parses the parameters and checks that the caller may use the keys, hosts and snapshot they refer to.

@@ -40,6 +40,12 @@ pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
     ValueDiff { lines, same, same_json, truncated: truncated || decompression_truncated, yaml: yaml_diff(from, to) }
 }
 
+/// Compares two texts as they are, so that a change of layout shows too.
+pub fn exact_diff(from: &str, to: &str) -> ValueDiff {
+    let (lines, truncated) = bounded_diff(&truncated_text(from), &truncated_text(to));
+    ValueDiff { lines, same: from == to, same_json: false, truncated, yaml: None }
+}
+
 /// Diffs the values as YAML if each is a Kubernetes object or empty. Returns `None` if different values have identical
 /// YAML.
 fn yaml_diff(from: &[u8], to: &[u8]) -> Option<YamlDiff> {

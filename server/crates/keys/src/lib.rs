@@ -20,7 +20,7 @@ mod usage;
 mod visible;
 
 pub use budget::IndexMemoryBudget;
-pub use diff::diff;
+pub use diff::{diff, exact_diff};
 pub use index::{KeyIndex, RevisionCutoff, changed_since};
 pub use kubernetes::object as kubernetes_object;
 pub use maintainer::{IndexMaintainer, IndexSource};

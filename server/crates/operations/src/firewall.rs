@@ -175,7 +175,7 @@ fn parse_networks(open: bool, networks: &[String]) -> Result<BTreeSet<String>, S
 }
 
 /// The members after the plan has run; `None` if it does not change them.
-fn final_members(plan: &Plan) -> Option<Vec<ClusterMemberRecord>> {
+pub(crate) fn final_members(plan: &Plan) -> Option<Vec<ClusterMemberRecord>> {
     let lists = plan.effects().filter_map(|effect| match effect {
         Effect::RegisterCluster(new) => Some(new.members.clone()),
         Effect::UpdateCluster(update) => update.members.clone(),

@@ -43,6 +43,7 @@ mod space;
 pub mod steps;
 pub mod survivor;
 mod upgrade_clients;
+mod zones;
 
 // Lets the engine suite include `tests/lab/inventory.rs`, which refers to this crate by name.
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! A plan: steps of parallel lanes. `digest` binds a start to the plan that was reviewed.
 
+mod changes;
 mod digest;
 
 use crate::effect::{Action, Condition, Effect, LaneLocation, Run};

@@ -177,7 +177,7 @@ async fn require_success(response: Response) -> Result<Response, Failure> {
     let url = response.url().clone();
     let body = decode::<Value>(response).await.unwrap_or_default();
     if body.get("plan").is_some() {
-        let message = "The plan changed after it was shown. Nothing was started. Run the command again.";
+        let message = format!("The plan changed after it was shown. {}", body["detail"].as_str().unwrap_or_default());
         return Err(Failure::new(Status::Refused, message));
     }
     let Ok(problem) = Problem::deserialize(&body) else {

@@ -54,7 +54,7 @@ pub fn facts(document: &Value) -> Facts {
             collect_references(&operation["responses"], schemas, &mut received);
         }
     }
-    // No route refers to the parameters of an operation kind: `params` is declared as a plain object.
+    // Up to release 0.4.0, no route referred to the parameters of an operation kind.
     for (name, schema) in entries(schemas).filter(|(name, _)| name.ends_with("Params")) {
         sent.insert(name);
         collect_references(schema, schemas, &mut sent);
@@ -107,6 +107,10 @@ impl FactWriter<'_> {
             // Also record the referenced schema's type, so that replacing a plain string with a named type is not a
             // breaking change.
             self.facts.extend(schema_types(&self.schemas[name]).map(|kind| format!("{subject} is {kind}")));
+        }
+        // Releases up to 0.4.0 declared the same bytes as an array of integers.
+        if schema["format"] == "binary" {
+            self.schema(subject, &json!({"type": "array", "items": {"type": "integer"}}), usage);
         }
         let is_relevant = |kind: &&str| *kind != "null" || usage.sent;
         self.facts.extend(schema_types(schema).filter(is_relevant).map(|kind| format!("{subject} is {kind}")));

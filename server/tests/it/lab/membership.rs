@@ -201,3 +201,17 @@ async fn soak_member_removal_with_etcdctl_is_detected_by_the_cluster_view_and_pl
         cluster.env.app.try_plan("remove_member", json!({"cluster": cluster.id, "member": id})).await;
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{response}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_plans_report_a_zone_risk_and_omit_the_console_as_a_client() {
+    let cluster = LabCluster::with_hosts(4, 3).await;
+    for (id, zone) in cluster.env.host_ids.iter().zip(["a", "b", "c", "a"]) {
+        cluster.env.app.post("/hosts/labels", json!({"hosts": [id], "set": [format!("zone={zone}")]})).await;
+    }
+    let warnings = cluster.plan("add_member", cluster.add_member_params(3)).await["warnings"].to_string();
+    assert!(warnings.contains("losing the zone a loses quorum"), "{warnings}");
+
+    let removal = json!({"cluster": cluster.id, "member": cluster.member_id(cluster.host(0)).await});
+    let warnings = cluster.plan("remove_member", removal).await["warnings"].to_string();
+    assert!(!warnings.contains("currently connected"), "{warnings}");
+}

@@ -5,7 +5,6 @@ use super::cluster::LabCluster;
 use quorate_testkit::json::ValueExt;
 use serde_json::json;
 
-/// Debian's own services cause denials too. These words select the ones about the console's files and programs.
 const DENIALS: &str = "grep 'avc: *denied' /var/log/audit/audit.log || true";
 
 async fn life_cycle(data_dir: &str) -> LabCluster {

@@ -1,8 +1,9 @@
-//! The table of each setting's value on each member.
+//! The table of the settings. It names members only where their values differ.
 
 use crate::components::display::{Tone, badge};
 use crate::data::BoxedView;
 use crate::format;
+use crate::sorting::group_equal;
 use leptos::prelude::*;
 use quorate_domain::clusters::config::{MemberConfig, is_member_specific};
 use quorate_domain::etcd::settings::default_value;
@@ -30,8 +31,7 @@ pub(super) fn table(members: &[MemberConfig], version: Option<Version>) -> AnyVi
     let names = ALWAYS_SHOWN.into_iter().chain(others.into_iter().map(|(_, name)| name));
     let rows = names.map(|name| row(name, &members, version)).collect_view();
 
-    let titles =
-        ["Setting"].into_iter().chain(members.iter().map(|member| member.name.as_str())).chain(["Default", "Set in"]);
+    let titles = ["Setting", "Value", "Default", "Set in"].into_iter();
     let titles = titles.map(|title| view! { <th scope="col">{title.to_owned()}</th> }.boxed()).collect_view();
     let changed: Vec<&str> =
         members.iter().filter(|member| member.pending.incomplete).map(|member| &*member.name).collect();
@@ -50,27 +50,37 @@ pub(super) fn table(members: &[MemberConfig], version: Option<Version>) -> AnyVi
 fn row(name: &str, members: &[&MemberConfig], version: Option<Version>) -> AnyView {
     let default = version.and_then(|version| default_value(name, version));
     let values: Vec<Option<&str>> = members.iter().map(|member| member.value_or_default(name, version)).collect();
-    let cells = members.iter().zip(&values).map(|(member, value)| {
+    let states = members.iter().zip(&values).map(|(member, value)| {
+        ((*value, member.pending.names.iter().any(|pending| pending == name)), member.name.as_str())
+    });
+
+    let lines = group_equal(states).into_iter().map(|((value, is_pending), owners)| {
         let differs =
-            !is_member_specific(name) && 2 * values.iter().filter(|other| *other == value).count() <= values.len();
-        let is_pending = member.pending.names.iter().any(|pending| pending == name);
+            !is_member_specific(name) && 2 * values.iter().filter(|other| **other == value).count() <= values.len();
+        let owners =
+            (owners.len() < members.len()).then(|| view! { <span class="muted">{owners.join(", ")}</span> }.boxed());
+        // A line may break between the items of a list, but not inside a URL.
+        let text = display(name, value);
+        let items =
+            text.split_inclusive(',').map(|item| view! { <code>{item.to_owned()}</code> }.boxed()).collect_view();
         view! {
-            <td class:muted=!member.settings.contains_key(name)>
-                <code>{display(name, *value)}</code>
+            <div class="setting-value">
+                {owners}{items}
                 {differs.then(|| badge(Tone::Risk, "Differs".into()))}
                 {is_pending.then(|| badge(Tone::Info, "Restart pending".into()))}
-            </td>
+            </div>
         }
         .boxed()
     });
 
     let files: BTreeSet<&str> = members.iter().filter_map(|member| Some(&*member.settings.get(name)?.file)).collect();
+    let is_default = files.is_empty();
     let files = if files.is_empty() { "Not set".to_owned() } else { Vec::from_iter(files).join(", ") };
-    let cells = cells.collect_view();
+    let lines = lines.collect_view();
     view! {
         <tr>
             <th scope="row"><code>{name.to_owned()}</code></th>
-            {cells}
+            <td class:muted=is_default>{lines}</td>
             <td class="muted"><code>{display(name, default)}</code></td>
             <td class="muted">{files}</td>
         </tr>

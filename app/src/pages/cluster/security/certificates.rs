@@ -7,6 +7,7 @@ use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::data::{BoxedView, memo};
 use crate::kinds;
 use crate::live::ClusterSignal;
+use crate::sorting::group_equal;
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::{ClusterView, Scheme};
@@ -51,10 +52,9 @@ pub(super) fn panel(
     let clock = Clock::get();
     let rows = memo(move || {
         let (threshold_days, now) = (warning_days.get(), clock.now());
-        served_certificates.value.with(|certificates| {
-            let numbered = certificates.iter().flatten().enumerate();
-            numbered.map(|(index, status)| row(index, status, threshold_days, now)).collect::<Vec<_>>()
-        })
+        served_certificates
+            .value
+            .with(|certificates| rows(certificates.as_deref().unwrap_or_default(), threshold_days, now))
     });
     let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));
     let warning = memo(move || {
@@ -115,19 +115,51 @@ pub(super) fn status_cell(certificate: Option<&CertificateInfo>, threshold_days:
     Cell::badge(tone, text)
 }
 
-fn row(index: usize, status: &CertificateStatus, threshold_days: u32, now: Timestamp) -> Row {
-    let mut cells = vec![Cell::Text(status.label()), status_cell(status.certificate.as_ref(), threshold_days, now)];
-    cells.extend(match &status.certificate {
-        Some(CertificateInfo { not_after, subject, issuer, names, .. }) => [
-            Cell::Text(date(*not_after)),
-            Cell::text_or_dash(subject.as_str()),
-            Cell::text_or_dash(issuer.as_str()),
-            // Members do not check the names in a client certificate.
-            if status.usage == CertificateUse::Console { Cell::Empty } else { Cell::text_or_dash(names.join(", ")) },
-        ],
-        None => [Cell::Empty, Cell::Muted(status.problem.clone()), Cell::Empty, Cell::Empty],
+/// Members' certificates with the same status, expiry date and issuer share a row.
+fn rows(certificates: &[CertificateStatus], threshold_days: u32, now: Timestamp) -> Vec<Row> {
+    let common = |status: &CertificateStatus| {
+        let info = status.certificate.as_ref();
+        let [expiry, issuer] = info.map_or([Cell::Empty, Cell::Muted(status.problem.clone())], |info| {
+            [Cell::Text(date(info.not_after)), Cell::text_or_dash(info.issuer.as_str())]
+        });
+        (status.member.is_empty().then(|| status.label()), [status_cell(info, threshold_days, now), expiry, issuer])
+    };
+    let ports = certificates.iter().filter(|status| !status.member.is_empty()).count();
+
+    let groups = group_equal(certificates.iter().map(|status| (common(status), status))).into_iter().enumerate();
+    let rows = groups.map(|(index, ((name, [state, expiry, issuer]), group))| {
+        let label = match name {
+            None if group.len() == ports && ports > 1 => Cell::Text("All members".into()),
+            _ => distinct(group.iter().map(|status| status.label())),
+        };
+        let subjects = distinct(group.iter().flat_map(|status| &status.certificate).map(|info| info.subject.clone()));
+
+        // Members do not check the names in a client certificate.
+        let served = group.iter().filter(|status| status.usage != CertificateUse::Console);
+        let served: Vec<_> =
+            served.filter_map(|status| Some((&status.member, &status.certificate.as_ref()?.names))).collect();
+        Row { key: index.to_string(), cells: vec![label, state, expiry, subjects, issuer, names_cell(&served)] }
     });
-    Row { key: index.to_string(), cells }
+    rows.collect()
+}
+
+fn distinct(texts: impl Iterator<Item = String>) -> Cell {
+    Cell::text_or_dash(
+        Vec::from_iter(group_equal(texts.map(|text| (text, ()))).into_iter().map(|(text, _)| text)).join("; "),
+    )
+}
+
+/// The names that all certificates have, and then each member's further names.
+fn names_cell(served: &[(&String, &Vec<String>)]) -> Cell {
+    let parts = served.iter().flat_map(|(member, names)| {
+        let (shared, own): (Vec<_>, Vec<_>) =
+            names.iter().cloned().partition(|name| served.iter().all(|(_, other)| other.contains(name)));
+        [
+            (!shared.is_empty()).then(|| shared.join(", ")),
+            (!own.is_empty()).then(|| format!("{member}: {}", own.join(", "))),
+        ]
+    });
+    distinct(parts.flatten())
 }
 
 #[cfg(test)]

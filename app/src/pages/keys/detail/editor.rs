@@ -43,6 +43,7 @@ fn form(selected: SelectedKey, draft: ValueDraft, task: RequestTask) -> AnyView 
     let save_unvalidated = Callback::new(move |()| save(selected, draft, task, Syntax::Any));
     let save_anyway = move || save_anyway_button(draft, value_error, save_unvalidated);
     let cancel = Callback::new(move |()| selected.draft.set(None));
+    let (diff_button, diff) = super::changes::draft_diff(selected, draft);
     let is_text = draft.encoding == Encoding::Text;
     let label = if is_text { "Value" } else { "Value (base64)" };
     let gzip_note = draft.gzip.then(|| {
@@ -59,10 +60,12 @@ fn form(selected: SelectedKey, draft: ValueDraft, task: RequestTask) -> AnyView 
                 {is_text.then(|| view! { <Select label="Validation" name="syntax" value=draft.syntax options=syntax_options()/> })}
                 {lease_fields(draft.lease, draft.lease_id, task)}
             </div>
+            {diff}
             <ProblemBox problem=task.general_error()/>
             <div class="form-actions key-actions">
                 <Button label="Save" variant=ButtonVariant::Primary submit=true busy=task.busy/>
                 {move || save_anyway()}
+                {diff_button}
                 <Button label="Cancel" on_press=cancel/>
                 <span class="muted"><kbd>"Ctrl S"</kbd>{move || format!(" saves only if the key is still at rev {}", format::count(draft.expected_revision.get().0))}</span>
             </div>

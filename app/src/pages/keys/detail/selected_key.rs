@@ -187,12 +187,12 @@ pub(crate) fn is_missing(problem: &Problem) -> bool {
 }
 
 /// Builds a listing query whose only entry is `key`, if the key exists.
-fn single_key_query(key: Key) -> KeyQuery {
+pub(super) fn single_key_query(key: Key) -> KeyQuery {
     KeyQuery { prefix: key, separator: Key::default(), after: None, revision: None, limit: 1, descending: false }
 }
 
 /// The metadata of `key` in a listing, if it is there.
-fn find_key_meta(page: KeyPage, key: &Key) -> Option<KeyMeta> {
+pub(super) fn find_key_meta(page: KeyPage, key: &Key) -> Option<KeyMeta> {
     page.entries.into_iter().find(|entry| entry.name == *key)?.meta
 }
 

@@ -114,6 +114,17 @@ impl Keys {
             .map_err(|e| CoreError::internal_with_source("the merge task failed", e))?
     }
 
+    /// Compares two texts that the caller supplies.
+    pub async fn diff_texts(
+        &self,
+        _permit: &Permit<act::ReadValues>,
+        from: String,
+        to: String,
+    ) -> Result<ValueDiff, CoreError> {
+        let diff = tokio::task::spawn_blocking(move || quorate_keys::exact_diff(&from, &to));
+        diff.await.map_err(|e| CoreError::internal_with_source("the diff task failed", e))
+    }
+
     /// Formats the current value for a conflict response. The value is masked if `actor` may not read it.
     pub(crate) async fn conflict_value_view(
         &self,

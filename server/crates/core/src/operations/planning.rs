@@ -1,11 +1,14 @@
-//! Tracks the plans that are being created, so that a wizard can show which hosts its plan is waiting for.
+//! Tracks the plans that are being created, so that a wizard can show which hosts its plan is waiting for,
+//! and those that were shown, so that a start can say what has changed.
 
 use super::Operations;
 use crate::actor::{Actor, AuthMethod};
 use crate::permit::{Permit, act};
 use quorate_domain::UserId;
+use quorate_domain::operations::plan::PlanView;
 use quorate_domain::operations::planning::PendingPlanningHosts;
 use quorate_remote::HostWaits;
+use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Identifies who requested a plan. A user's API tokens count as separate requesters, so that a script's plans do not
@@ -34,6 +37,28 @@ impl PlansInProgress {
         let mut plans = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         plans.retain(|(_, waits)| waits.is_in_use());
         plans
+    }
+}
+
+const MAX_SHOWN_PLANS: usize = 32;
+
+/// The latest plans that were sent for review, newest first.
+#[derive(Default)]
+pub(super) struct ShownPlans(Mutex<VecDeque<(Requester, PlanView)>>);
+
+impl ShownPlans {
+    pub(super) fn add(&self, actor: &Actor, plan: &PlanView) {
+        let mut plans = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        plans.push_front((requester(actor), PlanView { runbook: String::new(), ..plan.clone() }));
+        plans.truncate(MAX_SHOWN_PLANS);
+    }
+
+    pub(super) fn find(&self, actor: &Actor, digest: &str) -> Option<PlanView> {
+        let plans = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        plans
+            .iter()
+            .find(|(owner, plan)| plan.digest == digest && *owner == requester(actor))
+            .map(|(_, plan)| plan.clone())
     }
 }
 

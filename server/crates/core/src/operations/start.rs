@@ -43,8 +43,16 @@ impl Operations {
         let StartRequest { kind, params, digest, confirm, reason } = request;
         let (plan, actor) = (self.make_plan(permit, &kind, params.clone()).await?, permit.actor());
         self.auth.check_operation_start(permit, &plan.title, plan.confirm.as_deref(), confirm.as_deref()).await?;
-        let Some(superseded) = self.check_start_conditions(&plan, plan.digest() == digest, &actor.user).await? else {
-            return Ok(StartOutcome::PlanChanged { plan: Box::new(self.plan_view(&plan).await?) });
+
+        let reviewed = self.shown_plans.find(actor, &digest);
+        let is_reviewed =
+            plan.digest() == digest || reviewed.as_ref().is_some_and(|reviewed| plan.is_covered_by(reviewed));
+        let Some(superseded) = self.check_start_conditions(&plan, is_reviewed, &actor.user).await? else {
+            let unknown = || vec!["No recent plan has this digest, so the difference is unknown.".to_owned()];
+            let changes = reviewed.map_or_else(unknown, |reviewed| plan.changes_since(&reviewed));
+            let plan = Box::new(self.plan_view(&plan).await?);
+            self.shown_plans.add(actor, &plan);
+            return Ok(StartOutcome::PlanChanged { plan, changes });
         };
         if self.needs_approval(&plan).await? {
             let request = self.request_approval(actor, &plan, &params, reason.as_deref().unwrap_or_default()).await?;

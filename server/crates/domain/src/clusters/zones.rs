@@ -14,10 +14,15 @@ pub fn zone_of(labels: &[String]) -> Option<&str> {
 /// voter has a zone.
 pub fn critical_zones(members: &[MemberView], zones: &BTreeMap<MemberId, String>) -> Vec<String> {
     let voters = members.iter().filter(|member| member.role == MemberRole::Voter);
-    let placed: Vec<&String> = voters.map(|voter| zones.get(&voter.id)).collect::<Option<_>>().unwrap_or_default();
-    let voters_outside = |lost: &String| placed.iter().filter(|zone| **zone != lost).count();
-    let distinct: BTreeSet<&String> = placed.iter().copied().collect();
-    distinct.into_iter().filter(|zone| voters_outside(zone) < quorum(placed.len())).cloned().collect()
+    critical_among(voters.map(|voter| zones.get(&voter.id).map(String::as_str)))
+}
+
+/// Like [`critical_zones`], for the zone of each voter.
+pub fn critical_among<'a>(zones: impl Iterator<Item = Option<&'a str>>) -> Vec<String> {
+    let placed: Vec<&str> = zones.collect::<Option<_>>().unwrap_or_default();
+    let voters_outside = |lost: &str| placed.iter().filter(|zone| **zone != lost).count();
+    let distinct: BTreeSet<&str> = placed.iter().copied().collect();
+    distinct.into_iter().filter(|zone| voters_outside(zone) < quorum(placed.len())).map(str::to_owned).collect()
 }
 
 #[cfg(test)]

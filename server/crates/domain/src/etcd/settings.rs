@@ -4,7 +4,7 @@
 mod defaults;
 mod table;
 mod translate;
-mod value;
+pub(crate) mod value;
 
 pub use defaults::{default_compaction_mode, default_value};
 pub use translate::{Translation, translate};

@@ -119,6 +119,8 @@ pub struct MemberSymptoms {
     pub link_fault: Option<String>,
     /// The user with the most wrong passwords in the last minute, and their number.
     pub failed_logins: Option<(String, u32)>,
+    /// Whether that user also failed during the sample.
+    pub login_still_fails: bool,
     /// The age of each crash of the last hour in seconds, newest first.
     pub crash_ages: Vec<f64>,
     pub fatal_line: Option<String>,

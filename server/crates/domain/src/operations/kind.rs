@@ -80,6 +80,12 @@ macro_rules! kinds {
                 match self { $(Self::$kind => $params::deserialize(json).map(OperationParams::$kind),)+ }
             }
 
+            /// The name of the schema of this kind's parameters.
+            #[cfg(feature = "openapi")]
+            pub fn params_schema(self) -> std::borrow::Cow<'static, str> {
+                match self { $(Self::$kind => <$params as utoipa::ToSchema>::name(),)+ }
+            }
+
             /// The OpenAPI schemas of all parameter types, and a schema `OperationKind` that maps each name to its
             /// type.
             #[cfg(feature = "openapi")]

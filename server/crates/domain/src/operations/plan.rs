@@ -336,5 +336,8 @@ pub enum StartOutcome {
     PlanChanged {
         /// The new plan.
         plan: Box<PlanView>,
+        /// What has changed, as sentences.
+        #[serde(default)]
+        changes: Vec<String>,
     },
 }

@@ -34,8 +34,10 @@ const MIN_STABLE_UPTIME_SECONDS: f64 = 5.0;
 /// A log file that is this many seconds older than the journal is from an earlier start.
 const MAX_LOG_FILE_LAG_SECONDS: f64 = 10.0;
 
-/// The settings that etcd logs at startup in the format of its configuration.
-const LOGGED_SETTINGS: [&str; 6] = [
+/// The settings that etcd logs at startup in a format that its configuration accepts.
+const LOGGED_SETTINGS: [&str; 8] = [
+    "auto-compaction-mode",
+    "auto-compaction-retention",
     "name",
     "listen-peer-urls",
     "listen-client-urls",

@@ -20,7 +20,8 @@ use quorate_domain::operations::membership::RemoveMemberParams;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::plural::pluralize;
 use quorate_remote::Command;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 const KIND: OperationKind = OperationKind::RemoveMember;
@@ -244,17 +245,19 @@ async fn connected_clients(context: &PlanningContext, member: &ClusterMember) ->
     };
     let member_addresses: Vec<String> =
         context.members.iter().filter_map(|s| Some(split_url(&s.member_ref().peer_url).ok()?.0)).collect();
-    parse_connections(&output.text(), &member_addresses)
+    parse_connections(&output.text(), &member_addresses, &quorate_etcd::own_sockets())
 }
 
 /// Parses `ss -Htn`: receive queue, send queue, local address and port, peer address and port.
-fn parse_connections(text: &str, members: &[String]) -> Vec<String> {
+fn parse_connections(text: &str, members: &[String], own: &HashSet<SocketAddr>) -> Vec<String> {
     let mut count: BTreeMap<&str, usize> = BTreeMap::new();
     for line in text.lines() {
         let peer = line.split_whitespace().nth(3).and_then(|end| end.rsplit_once(':'));
-        let Some((address, _)) = peer else { continue };
+        let Some((address, port)) = peer else { continue };
         let address = address.trim_matches(['[', ']']).trim_start_matches("::ffff:");
-        if !members.iter().any(|m| m == address) && address != "127.0.0.1" && address != "::1" {
+        let is_console =
+            own.iter().any(|socket| Ok(socket.port()) == port.parse() && Ok(socket.ip()) == address.parse());
+        if !is_console && !members.iter().any(|m| m == address) && address != "127.0.0.1" && address != "::1" {
             *count.entry(address).or_default() += 1;
         }
     }
@@ -267,14 +270,15 @@ pub(crate) mod tests {
     use crate::membership::sample;
 
     #[test]
-    fn client_connections_are_counted_by_address_excluding_members_and_loopback() {
+    fn client_connections_are_counted_by_address_excluding_members_loopback_and_the_console() {
         let text = "0 0 10.77.0.12:2379 10.77.0.1:40112\n\
                     0 0 10.77.0.12:2379 10.77.0.1:40114\n\
+                    0 0 10.77.0.12:2379 10.77.0.1:40116\n\
                     0 0 [::ffff:10.77.0.12]:2379 [::ffff:10.1.1.9]:50000\n\
                     0 0 10.77.0.12:2379 10.77.0.11:1\n\
                     0 0 127.0.0.1:2379 127.0.0.1:2\n";
         assert_eq!(
-            parse_connections(text, &["10.77.0.11".into()]),
+            parse_connections(text, &["10.77.0.11".into()], &["10.77.0.1:40116".parse().unwrap()].into()),
             ["10.1.1.9 (1 connection)", "10.77.0.1 (2 connections)"]
         );
     }

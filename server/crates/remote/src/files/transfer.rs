@@ -96,7 +96,9 @@ impl Host {
             let blocks = blocks((&mut from).take(limit)).and_then(|block| {
                 sent += block.len() as u64;
                 advanced.notify_one();
-                on_progress(sent);
+                if !block.is_empty() {
+                    on_progress(sent);
+                }
                 async move { if script == APPEND_COMPRESSED { compress(block).await } else { Ok(block) } }
             });
             let command = Command::script(script, &[path]).deadline(MAX_TRANSFER_TIME);

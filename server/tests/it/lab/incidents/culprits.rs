@@ -118,10 +118,12 @@ incidents! {
         evidence: &["{follower} (", "certificate has expired", "renew"],
         ..BASE
     };
+    // Each member alone stays below the threshold.
     soak_wrong_password: Incident {
         layout: LOGIN_LAYOUT,
         on_follower: "etcdctl user add billing:right
-            job culprit 'while sleep 1; do etcdctl.bin --endpoints=$ENDPOINTS --user=billing:MARKED get a; done'",
+            job culprit 'while :; do for url in $(echo $ENDPOINTS | tr , \" \"); do
+                sleep 2.5 & etcdctl.bin --endpoints=$url --user=billing:MARKED get a; wait; done; done'",
         code: "rejected_clients",
         evidence: &["the user billing"],
         ..BASE

@@ -271,3 +271,12 @@ async fn soak_failed_starts_are_explained() {
     }
     assert_eq!(wrong, []);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_edited_retention_in_yaml_is_pending() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    for (retention, pending) in [("60m", json!([])), ("7", json!(["auto-compaction-retention"]))] {
+        cluster.exec(0, &format!("sed -i 's/^auto-compaction-retention:.*/auto-compaction-retention: \"{retention}\"/' /etc/etcd/etcd.conf")).await;
+        assert_eq!(cluster.get("/configurations").await[0]["pending"]["names"], pending);
+    }
+}

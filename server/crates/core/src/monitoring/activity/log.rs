@@ -24,6 +24,7 @@ pub(super) struct LogSample {
     pub requests: Vec<(Option<SocketAddr>, RequestGroup)>,
     pub rejections: Vec<Rejection>,
     pub failed_logins: Option<(String, u32)>,
+    pub login_still_fails: bool,
 }
 
 pub(super) struct Rejection {
@@ -66,8 +67,11 @@ impl LogSample {
             }
         }
 
-        let ongoing = logins.into_iter().filter_map(|(user, (count, is_ongoing))| is_ongoing.then_some((user, count)));
-        sample.failed_logins = ongoing.max_by_key(|(_, count)| *count);
+        if let Some((user, (count, is_ongoing))) =
+            logins.into_iter().max_by_key(|(_, (count, is_ongoing))| (*is_ongoing, *count))
+        {
+            (sample.failed_logins, sample.login_still_fails) = (Some((user, count)), is_ongoing);
+        }
         sample
     }
 }

@@ -179,6 +179,7 @@ async fn read_host(
             Err(error) => sample.member.problems.push(format!("Cannot read the log: {error}")),
         }
         sample.member.symptoms.failed_logins = sample.log.failed_logins.take();
+        sample.member.symptoms.login_still_fails = sample.log.login_still_fails;
     }
     Ok(())
 }

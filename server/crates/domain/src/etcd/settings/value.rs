@@ -4,8 +4,8 @@ use super::feature_gates;
 use crate::etcd::version::Version;
 use std::collections::BTreeMap;
 
-const DURATION_UNITS: [(&str, f64); 6] =
-    [("ns", 1.0), ("us", 1e3), ("ms", 1e6), ("s", 1e9), ("m", 60e9), ("h", 3600e9)];
+const DURATION_UNITS: [(&str, f64); 7] =
+    [("ns", 1.0), ("us", 1e3), ("µs", 1e3), ("ms", 1e6), ("s", 1e9), ("m", 60e9), ("h", 3600e9)];
 
 /// The values that a setting accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ pub(super) fn parse_gates(value: &str) -> BTreeMap<String, bool> {
     entries.map(|(name, on)| (name.trim().to_owned(), is_true(on.trim()))).collect()
 }
 
-fn duration_nanos(duration: &str) -> Option<f64> {
+pub(crate) fn duration_nanos(duration: &str) -> Option<f64> {
     if duration == "0" {
         return Some(0.0);
     }

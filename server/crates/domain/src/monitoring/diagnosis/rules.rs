@@ -7,6 +7,7 @@ use super::{Cause, CauseKind as Kind, Remedy, Repair, failure};
 use crate::Timestamp;
 use crate::clusters::config::{PendingSettings, Settings};
 use crate::clusters::{ClusterMemberRecord, is_local_url};
+use crate::etcd::settings::value::duration_nanos;
 use crate::etcd::version::Version;
 use crate::monitoring::findings::Severity;
 use crate::names::split_url;
@@ -363,6 +364,10 @@ pub fn pending_settings(running: &EtcdProcess, next: &NextStartConfig) -> Pendin
     };
     let differs = |name: &&String| {
         let (before, after) = (running.settings.get(*name), next.settings.get(*name));
+        if *name == "auto-compaction-retention" && !running.all_settings_known {
+            return before.is_some_and(|logged| retention_differs(logged, after, &running.settings));
+        }
+
         // etcd reads the bootstrap settings only when it has no data.
         let ignored = name.starts_with("initial-") || name.starts_with("discovery") || *name == "force-new-cluster";
         // etcd logs its default for a setting that is missing or 0.
@@ -377,6 +382,19 @@ pub fn pending_settings(running: &EtcdProcess, next: &NextStartConfig) -> Pendin
         names: names.into_iter().cloned().collect(),
         incomplete: next.changed && !running.all_settings_known,
     }
+}
+
+/// etcd logs the retention as a duration, in which a revision counts as a nanosecond.
+fn retention_differs(logged: &str, configured: Option<&String>, running: &Settings) -> bool {
+    let unit = match running.get("auto-compaction-mode").map(String::as_str) {
+        Some("periodic") => 3.6e12,
+        Some("revision") => 1.0,
+        _ => 0.0,
+    };
+    let nanos = |text: &str| {
+        text.parse::<f64>().map(|number| number * unit).ok().or_else(|| duration_nanos(text)).map(f64::round)
+    };
+    nanos(logged) != nanos(configured.map_or("0", String::as_str))
 }
 
 /// Reports differences between the running member and its next start, because any such change can break a restart.

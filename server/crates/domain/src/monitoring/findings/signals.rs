@@ -23,6 +23,7 @@ pub fn signals(observed: &ClusterObservation<'_>) -> Vec<Signal> {
     };
     let round_trip = |load: &LatestLoad| load.slowest_peer.map_or(0.0, |(_, micros)| f64::from(micros) / 1000.0);
 
+    let logins: f64 = recent.members.iter().map(|member| member.latest.rates.logins).sum();
     let unhealthy = view.members.iter().filter(|member| member.host.is_some() && !member.is_healthy()).count();
     let response = view.members.iter().filter_map(|member| Some(member.status.as_ref()?.answer_micros)).max();
     // No metric counts failed TLS handshakes.
@@ -40,7 +41,7 @@ pub fn signals(observed: &ClusterObservation<'_>) -> Vec<Signal> {
             "requests",
             highest(&|load| load.rates.reads.max(load.rates.writes)) / (f64::from(limits.requests_per_second) * EARLY),
         ),
-        ("logins", highest(&|load| load.rates.logins) / (MAX_LOGINS_PER_SECOND * EARLY * EARLY)),
+        ("logins", logins / (MAX_LOGINS_PER_SECOND * EARLY * EARLY)),
         ("fsync", highest(&|load| load.rates.fsync_millis.unwrap_or(0.0)) / (limits.mean_fsync_millis() * EARLY)),
         ("delays", highest(&|load| load.rates.delays) * 10.0),
         ("round trip", highest(&round_trip) / (f64::from(limits.peer_rtt_millis) * EARLY)),

@@ -116,7 +116,7 @@ findings! {
          "Warning", "Make the client read in pages, cache, watch, or keep its token"];
     RunawayWrites = "runaway_writes", "Runaway writes", "activity#findings",
         ACTIVITY.delays(15, 120),
-        ["5 MiB or 5,000 writes per second, or enough to fill the quota in ten minutes",
+        ["5 MiB or 5,000 writes per second that grow the file or delay requests, or enough to fill the quota in ten minutes",
          "Warning", "Stop or limit the client"];
     WatchLeak = "watch_leak", "Leaked watches", "activity#findings",
         ACTIVITY.delays(15, 120),

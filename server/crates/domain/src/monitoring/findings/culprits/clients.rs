@@ -109,7 +109,7 @@ pub(super) fn frequent_requests(activity: &Activity, limits: &Thresholds) -> Opt
         // Each login is followed by a request.
         let (rate, requests, kind, action) = if rates.reads >= limits.requests_per_second.into() {
             (rates.reads, rates.reads, "reads", "make the client cache its reads, or use a watch")
-        } else if rates.logins >= MAX_LOGINS_PER_SECOND && member.symptoms.failed_logins.is_none() {
+        } else if rates.logins >= MAX_LOGINS_PER_SECOND && !member.symptoms.login_still_fails {
             (rates.logins, 2.0 * rates.logins, "logins", "make the client keep its connection and its token")
         } else {
             return None;
@@ -263,13 +263,17 @@ pub(super) fn rejected_handshakes(activity: &Activity) -> Option<Finding> {
 
 pub(super) fn wrong_passwords(activity: &Activity) -> Option<Finding> {
     let failures = activity.members.iter().filter_map(|member| Some((member, member.symptoms.failed_logins.as_ref()?)));
-    let (member, (user, attempts)) = failures.max_by_key(|(_, (_, attempts))| *attempts)?;
+    // A client spreads its attempts over all members.
+    let total = |user: &String| {
+        failures.clone().filter(|(_, (name, _))| name == user).map(|(_, (_, count))| count).sum::<u32>()
+    };
+    let ongoing = failures.clone().filter(|(member, _)| member.symptoms.login_still_fails);
+    let (attempts, user) = ongoing.map(|(_, (user, _))| (total(user), user)).max()?;
 
     let evidence = format!(
-        "{} rejected {attempts} wrong passwords for the user {user} in the last minute. etcd does not log their source. \
-         Correct the password in the clients of that user.",
-        member.name
+        "etcd rejected {attempts} wrong passwords for the user {user} in the last minute. It does not log their source. \
+         Correct the password in the clients of that user."
     );
-    (*attempts >= MIN_REJECTIONS_PER_MINUTE)
+    (attempts >= MIN_REJECTIONS_PER_MINUTE)
         .then(|| Finding { cause: Some(CauseKind::Client), ..warning(Code::RejectedClients, evidence) })
 }

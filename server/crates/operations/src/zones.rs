@@ -1,0 +1,22 @@
+//! Warns if a plan leaves the quorum dependent on one zone.
+
+use crate::context::Planner;
+use crate::error::PlanError;
+use crate::firewall::final_members;
+use crate::plan::Plan;
+use quorate_domain::clusters::zones::{critical_among, zone_of};
+
+impl Planner {
+    pub(crate) async fn add_zone_warning(&self, plan: &mut Plan) -> Result<(), PlanError> {
+        let mut hosts = Vec::new();
+        for member in final_members(plan).unwrap_or_default() {
+            hosts.push(self.host_of(&member).await?);
+        }
+
+        let zones = critical_among(hosts.iter().map(|host| zone_of(&host.as_ref()?.labels))).join(" or ");
+        if !zones.is_empty() {
+            plan.warnings.push(format!("With these members as voters, losing the zone {zones} loses quorum. Spread them evenly over at least three zones."));
+        }
+        Ok(())
+    }
+}
