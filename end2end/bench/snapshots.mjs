@@ -254,7 +254,7 @@ async function rescuing() {
     });
     console.log(`snapshots: quorum recovery ${round} of ${ROUNDS}: ${took.at(-1).toFixed(2)} s`);
   }
-  return [{ name: `recovery of ${RESTORE_MB} MiB from 1 of 3, plan request to open`, unit: "s", value: median(took), samples: ROUNDS, goal: 15 }];
+  return [{ name: `recovery of ${RESTORE_MB} MiB from 1 of 3, plan request to open`, unit: "s", value: median(took), samples: ROUNDS, goal: 10 }];
 }
 
 const rows = [];

@@ -86,6 +86,6 @@ lab(["wipe", ...MEMBERS]);
 labScript("kubeadm.sh", "external");
 await withConsole(MEMBERS, measure);
 report("static-pods", [
-  { name: `restore of ${MB} MiB until verified`, unit: "s", value: median(results.restore), samples: ROUNDS, baseline_name: "shell script", baseline: median(results.script), ratio_goal: 1.2 },
+  { name: `restore of ${MB} MiB until verified`, unit: "s", value: median(results.restore), samples: ROUNDS, baseline_name: "shell script", baseline: median(results.script), ratio_goal: 1 },
   { name: "longest write gap: rolling restart", unit: "ms", value: median(results.gap), samples: ROUNDS, goal: 200 },
 ]);

@@ -17,7 +17,7 @@ test("the charts show each member, with gaps where there is no data", async ({ p
   await expect(chart(page, "Database size and quota").getByRole("img")).toHaveAccessibleName(/lab\d+ [\d.]+ [KM]iB.*Quota \d GiB$/);
   await expect(chart(page, "Memory").getByRole("img")).toHaveAccessibleName(/^Memory: (lab\d+ [\d.]+ MiB(, )?){3}$/);
   await expect(chart(page, "Elections and operations").getByRole("link", { name: /^Install demo/ })).toBeVisible();
-  await expect(page.locator("metric-charts .uplot").nth(5)).toBeInViewport({ ratio: 1 });
+  await expect(page.locator("metric-charts").getByRole("region").nth(5)).toBeInViewport({ ratio: 1 });
   await shotsWideAndNarrow(page, "cluster-metrics");
 
   await page.getByRole("link", { name: "30 days" }).click();

@@ -46,6 +46,8 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   await begin(server.logins.admin.password);
   await shotsWideAndNarrow(page, "restore-waits");
   const operation = page.url();
+  // The overview cannot search a closed cluster for Patroni.
+  expectedTrouble.push(...refusal(422, "/rpc/patroni"));
   await open(page, `/clusters/${id}`);
   await expect(page.locator(".cluster-health")).toContainText("Closed for restore");
   await shotsWideAndNarrow(page, "restore-closed");

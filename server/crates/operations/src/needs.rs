@@ -176,9 +176,9 @@ impl Planner {
             false => "Allow the SSH user to connect to etcd's client port on loopback",
         };
 
-        // Without the tunnel, the cluster would stay closed to clients. So a timeout stops the plan too.
+        // A hung etcd makes the probe time out, and must not prevent its own recovery.
         let Err(error) = host.probe_tunnel(LOOPBACK, port).await else { return Ok(None) };
-        if needs.is_routine && !matches!(error, RemoteError::Forward { .. }) {
+        if !matches!(error, RemoteError::Forward { .. }) {
             return Err(error.into());
         }
         failed(quorate_remote::strip_host_prefix(host.name(), error.to_string()), advice)

@@ -176,30 +176,33 @@ impl Host {
     /// Tests whether a tunnel would reach the port, whether or not anything listens there. It shares no state with the
     /// open tunnels, so their connections cannot change its result. `Forward` is a refusal; other errors prove nothing.
     pub async fn probe_tunnel(&self, remote_host: &str, remote_port: u16) -> Result<(), RemoteError> {
-        if self.is_tunnel_accepted(remote_host, remote_port).await? {
-            return Ok(());
+        let connects = async |command: Command| Ok::<_, RemoteError>(self.run(command).await?.success());
+        let as_login = || connect_command(remote_host, remote_port);
+        let refusal = || {
+            self.forward_error(
+                format!("{remote_host}:{remote_port}"),
+                format!("the port accepts root, but refuses {}", self.login()),
+            )
+        };
+
+        match self.is_tunnel_accepted(remote_host, remote_port).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            Err(RemoteError::Deadline { .. })
+                if connects(as_login().root()).await? && !connects(as_login()).await? =>
+            {
+                return Err(refusal());
+            }
+            Err(error) => return Err(error),
         }
 
         // A packet filter that rejects only the login user looks like a closed port. The repetition excludes a starting etcd.
-        let as_root = Command::new([
-            "timeout",
-            "2",
-            "bash",
-            "-c",
-            r#": <"/dev/tcp/$0/$1""#,
-            remote_host,
-            &remote_port.to_string(),
-        ])
-        .root();
         for _ in 0..2 {
-            if !self.run(as_root.clone()).await?.success() || self.is_tunnel_accepted(remote_host, remote_port).await? {
+            if !connects(as_login().root()).await? || self.is_tunnel_accepted(remote_host, remote_port).await? {
                 return Ok(());
             }
         }
-        Err(self.forward_error(
-            format!("{remote_host}:{remote_port}"),
-            format!("the port accepts root, but refuses {}", self.login()),
-        ))
+        Err(refusal())
     }
 
     async fn is_tunnel_accepted(&self, remote_host: &str, remote_port: u16) -> Result<bool, RemoteError> {
@@ -211,10 +214,16 @@ impl Host {
             client.write_all(b"GET /version HTTP/1.0\r\nHost: etcd\r\n\r\n").await?;
             client.read_u8().await
         };
+        // An etcd that has started without a quorum accepts connections, but stays silent.
+        let handshake = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            self.run_ok(connect_command(remote_host, remote_port)).await
+        };
         let probe = async {
             tokio::select! {
                 result = self.serve(&mut local, &state, &to) => result,
                 Ok(_) = request => Ok(()),
+                Ok(_) = handshake => Ok(()),
             }
         };
         let result = self.with_timeout(FORWARD_TIMEOUT, "SSH tunnel", probe).await;
@@ -360,6 +369,11 @@ impl Host {
         let (host, to) = (self.name().to_owned(), to.to_string());
         RemoteError::Forward { host, to, detail: detail.to_string() }
     }
+}
+
+/// Connects to a port as a relay does.
+fn connect_command(address: &str, port: u16) -> Command {
+    Command::new(["timeout", "2", "bash", "-c", r#": <"/dev/tcp/$0/$1""#, address, &port.to_string()])
 }
 
 fn bind_private_socket(path: &Path) -> io::Result<UnixListener> {

@@ -73,6 +73,12 @@ async fn soak_restore_is_refused_if_its_tunnel_is_blocked() {
     let block = "nft 'add table ip t; add chain ip t out { type filter hook output priority 0; }; \
         add rule ip t out ip daddr 127.0.0.1 meta skuid ops tcp dport 2379 reject'";
     cluster.exec(0, block).await;
+    assert_contains_all(
+        &cluster.plan("restore_in_place", params.clone()).await["checks"].to_string(),
+        &["refuses ops"],
+    );
+
+    cluster.exec(0, &format!("nft flush ruleset; {}", block.replace("reject", "drop"))).await;
     assert_contains_all(&cluster.plan("restore_in_place", params).await["checks"].to_string(), &["refuses ops"]);
 }
 

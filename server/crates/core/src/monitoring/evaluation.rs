@@ -84,6 +84,7 @@ impl Monitoring {
             );
         }
         self.record(&mut evaluator, changes);
+        self.publish(LiveMessage::Findings);
         Ok(())
     }
 

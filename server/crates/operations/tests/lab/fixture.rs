@@ -32,13 +32,6 @@ impl FakeInventory {
         locked(&self.cluster).clone().expect("a cluster")
     }
 
-    /// Overrides the content that is recorded for the snapshot.
-    pub fn set_snapshot_content(&self, content: ContentSummary) {
-        let mut stored = locked(&self.snapshot);
-        let (snapshot, _) = stored.as_mut().expect("a snapshot");
-        snapshot.content = Some(content);
-    }
-
     pub fn allow_content_checks(&self, allowed: bool) {
         self.content_checks_blocked.send_replace(!allowed);
     }

@@ -2,7 +2,6 @@
 //! cover console crashes.
 
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
-use quorate_domain::backups::snapshots::ContentSummary;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::{OperationAction, OperationState, StepState};
 use quorate_testkit::until::until;
@@ -120,12 +119,18 @@ async fn soak_restore_works_when_the_data_directory_is_a_mount_point() {
     for n in 0..5 {
         fixture.etcdctl(&format!("put app/{n} value-{n}")).await;
     }
-    let snapshot_content = fixture.take_snapshot().await.content.expect("a content summary");
+    fixture.take_snapshot().await;
+    fixture.etcdctl("put app/0 other").await;
+    fixture.etcdctl("snapshot save /opt/other.db").await;
     fixture.etcdctl("del app/ --prefix").await;
     fixture.etcdctl("put later written-after-the-snapshot").await;
     let before = fixture.content().await;
     // A cluster whose content differs from the snapshot is never opened to clients.
-    fixture.inventory.set_snapshot_content(ContentSummary { digest: "ab".repeat(32), ..snapshot_content.clone() });
+    let host = &fixture.lab.hosts()[0];
+    let restore_other_file = r#"cd /usr/bin; mv etcdutl etcdutl.real; echo '#!/bin/sh
+        for word; do shift; [ ! -f "$word" ] || word=/opt/other.db; set -- "$@" "$word"; done
+        exec /usr/bin/etcdutl.real "$@"' >etcdutl; chmod 755 etcdutl /opt/other.db"#;
+    fixture.lab.exec(host, restore_other_file).await;
     let operation = fixture.start("restore_in_place", params(&fixture)).await;
     fixture.wait_for_state(&operation, OperationState::Stuck).await;
     let (_, steps, reason) = fixture.state(&operation).await;
@@ -138,7 +143,7 @@ async fn soak_restore_works_when_the_data_directory_is_a_mount_point() {
     fixture.apply_action(&operation, OperationAction::Undo).await;
     fixture.wait_for_state(&operation, OperationState::RolledBack).await;
     assert_eq!(fixture.content().await, before);
-    fixture.inventory.set_snapshot_content(snapshot_content);
+    fixture.lab.exec(host, "mv /usr/bin/etcdutl.real /usr/bin/etcdutl").await;
     let operation = fixture.start("restore_in_place", params(&fixture)).await;
     fixture.wait_for_state(&operation, OperationState::Waiting).await;
     fixture.apply_action(&operation, OperationAction::Proceed).await;

@@ -129,12 +129,17 @@ pub(super) fn runaway_writes(activity: &Activity, dangerous_growth: f64, limits:
     let (_, rates) = highest(rates(activity), |(_, rates)| rates.written_bytes)?;
     let received = |client: &ClientActivity| client.received_bytes_per_second;
 
-    // A large cluster sustains a high rate. It is a problem only if it fills the quota or slows a member down.
+    // A large cluster sustains a high rate. It is a problem only if it fills the quota, slows a member down, or
+    // exceeds a threshold that a user has lowered.
     let file_grows =
         activity.members.iter().any(|member| member.symptoms.growth_bytes_per_second >= dangerous_growth / 2.0);
     let is_high = rates.written_bytes >= limits.traffic_bytes() || rates.writes >= limits.requests_per_second.into();
     let is_delayed = self::rates(activity).any(|(member, rates)| member.symptoms.responds_slowly || rates.delays > 0.0);
-    let is_excessive = (rates.written_bytes >= dangerous_growth && file_grows) || (is_high && is_delayed);
+    let defaults = Thresholds::default();
+    let is_lowered =
+        limits.traffic_bytes() < defaults.traffic_bytes() || limits.requests_per_second < defaults.requests_per_second;
+    let is_excessive =
+        (rates.written_bytes >= dangerous_growth && file_grows) || (is_high && (is_delayed || is_lowered));
     if !is_excessive || console_traffic(activity, received) >= rates.written_bytes / 2.0 {
         return None;
     }
