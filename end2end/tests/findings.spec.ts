@@ -73,7 +73,7 @@ test("findings name the causes of two faults, and their buttons repair them", as
 
   const alerts = (name: string) => page.getByRole("region", { name, exact: true }).first();
   await page.getByRole("link", { name: "Alerts", exact: true }).click();
-  const alert = alerts("Firing").getByRole("row", { name: "Member down" });
+  const alert = alerts("Firing").getByRole("row", { name: `Member down: ${failed.name}` });
   await expect(alert).toBeVisible({ timeout: 90_000 });
   await shotsWideAndNarrow(page, "alerts-firing");
   await alert.getByRole("link", { name: cluster.name }).click();
@@ -83,7 +83,7 @@ test("findings name the causes of two faults, and their buttons repair them", as
   await expect(health).toHaveText("Healthy: 3 of 3 voters, can lose 1");
 
   await open(page, "/alerts");
-  await expect(alerts("Resolved")).toContainText(`${failed.name} cannot start`, { timeout: 120_000 });
+  await expect(alerts("Resolved")).toContainText(`Member down: ${failed.name}`, { timeout: 120_000 });
   await shotsWideAndNarrow(page, "alerts-resolved");
 });
 
