@@ -3,7 +3,7 @@
 
 use crate::client::MemberClient;
 use crate::error::EtcdError;
-use etcd_client::MemberAddOptions;
+use etcd_client::{AlarmAction, AlarmType, MemberAddOptions};
 use quorate_domain::MemberId;
 use std::time::Duration;
 
@@ -41,7 +41,15 @@ impl MemberClient {
             etcd.cluster_client().member_remove(member.0).await?;
             Ok(())
         })
-        .await
+        .await?;
+
+        // Members sync their commit index only with the next log entry. After a power cut before that, they would wait
+        // for the removed member's vote. Listing alarms appends an entry even under an alarm, and so does an election.
+        let append = self.call(deadline, async |etcd| {
+            Ok(etcd.maintenance_client().alarm(AlarmAction::Get, AlarmType::None, None).await?)
+        });
+        _ = append.await;
+        Ok(())
     }
 
     /// Replaces a member's peer URLs with `url`, through this voter. The member listens there after its next start.

@@ -202,6 +202,28 @@ async fn membership_changes_survive_power_cuts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn last_voter_remembers_a_removal_after_a_power_cut() {
+    let env = LabEnv::with_volatile_disks(2).await;
+    let hosts = env.lab.hosts().to_vec();
+    let params = env.install_params_with(&json!({"version": ETCD_3_5}));
+    let mut cluster = LabCluster::install(env, 2, params).await;
+
+    // Delays the cleanup, so that no later step writes to the cluster before the power cut.
+    let delay = r"mkdir -p /run/systemd/system/etcd.service.d; cd /run/systemd/system/etcd.service.d
+        printf '[Service]\nExecStopPost=/bin/sleep 60\n' >delay.conf; systemctl daemon-reload";
+    cluster.exec(1, delay).await;
+    let params = json!({"cluster": cluster.id, "member": cluster.member_id(cluster.host(1)).await});
+    let operation = cluster.env.app.start_operation("remove_member", params).await;
+    let is_cleaning_up = "systemctl list-jobs | grep -q 'etcd.service *stop' && systemctl show etcd -p SubState; true";
+    until_some(TIMEOUT, "the cleanup starts", async || cluster.exec(1, is_cleaning_up).await.find("stop-post")).await;
+
+    cluster.env.cut_power(&hosts).await;
+    cluster.env.app.launch().await;
+    cluster.exec(0, "etcdctl --command-timeout=30s put after yes").await;
+    cluster.env.app.wait_and_assert_state(&operation, "done").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn configuration_changes_survive_power_cuts() {
     Scenario::run(CONFIGURATION).await;
 }
