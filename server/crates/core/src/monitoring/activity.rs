@@ -101,9 +101,14 @@ impl Entry {
     }
 
     fn needs_follow_up(&self) -> bool {
-        let members = self.result.latest.iter().flat_map(|activity| &activity.members);
-        let mut crash_ages = members.flat_map(|member| &member.symptoms.crash_ages);
-        self.result.suspects.confirmed().next().is_some() || crash_ages.any(|age| *age < RECENT_CRASH_SECONDS)
+        let Some(activity) = &self.result.latest else { return false };
+        let mut symptoms = activity.members.iter().map(|member| &member.symptoms);
+        let has_crashed = symptoms.clone().flat_map(|seen| &seen.crash_ages).any(|age| *age < RECENT_CRASH_SECONDS);
+
+        // Rejections are counted over a minute, so a fault that has just begun is still below its threshold.
+        let rejects_clients = symptoms.any(|seen| seen.login_still_fails)
+            || activity.clients.iter().any(|client| client.is_still_rejected && client.has_tls_error());
+        self.result.suspects.confirmed().next().is_some() || has_crashed || rejects_clients
     }
 }
 

@@ -187,6 +187,11 @@ pub struct ClientActivity {
 }
 
 impl ClientActivity {
+    /// False for a TCP health check, which closes its connection without a handshake.
+    pub fn has_tls_error(&self) -> bool {
+        self.rejection.as_ref().is_some_and(|error| error.contains("tls:"))
+    }
+
     /// The address with all that is known about it, such as `10.0.4.17 (patroni on db2)`.
     pub fn label(&self) -> String {
         let address = &self.address;

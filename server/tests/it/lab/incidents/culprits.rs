@@ -118,19 +118,19 @@ incidents! {
         evidence: &["{follower} (", "certificate has expired", "renew"],
         ..BASE
     };
-    // Each member alone stays below the threshold.
+    // The first samples see too few attempts, and each member alone always does.
     soak_wrong_password: Incident {
         layout: LOGIN_LAYOUT,
         on_follower: "etcdctl user add billing:right
-            job culprit 'while :; do for url in $(echo $ENDPOINTS | tr , \" \"); do
-                sleep 2.5 & etcdctl.bin --endpoints=$url --user=billing:MARKED get a; wait; done; done'",
+            job culprit 'while :; do for host in {leader} {follower} {innocent}; do
+                sleep 2.5 & etcdctl.bin --endpoints=$host:2379 --user=billing:MARKED get a; wait; done; done'",
         code: "rejected_clients",
         evidence: &["the user billing"],
         ..BASE
     };
     soak_login_for_every_request: Incident {
         layout: LOGIN_LAYOUT,
-        on_follower: "job culprit 'for i in 1 2 3; do while sleep 0.2; do etcdctl get a; done & done; wait'",
+        on_follower: "job culprit 'for i in {1..6}; do while sleep 0.2; do etcdctl get a; done & done; wait'",
         code: "expensive_requests",
         evidence: &["logins per second", "{follower} ("],
         ..BASE

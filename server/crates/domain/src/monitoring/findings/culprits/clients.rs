@@ -236,9 +236,7 @@ pub(super) fn lease_leak(activity: &Activity, limits: &Thresholds) -> Option<Fin
 }
 
 pub(super) fn rejected_handshakes(activity: &Activity) -> Option<Finding> {
-    // A TCP health check closes its connection without a handshake.
-    let is_tls_error = |client: &&ClientActivity| client.rejection.as_ref().is_some_and(|error| error.contains("tls:"));
-    let rejected = activity.clients.iter().filter(|client| !client.console).filter(is_tls_error);
+    let rejected = activity.clients.iter().filter(|client| !client.console && client.has_tls_error());
     let attempts = |client: &&ClientActivity| -> u32 {
         rejected.clone().filter(|other| other.address == client.address).map(|other| other.rejected_handshakes).sum()
     };
