@@ -1,5 +1,5 @@
 // Restores from the browser: in place, with a way back until clients are let in; and into a new cluster on other hosts.
-import { MIRROR, onHost } from "../lib/lab.mjs";
+import { MIRROR, lab, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
 import { expectOutcome, live, logIn, open, reauthenticate, shotsWideAndNarrow, takeSnapshot } from "./steps";
 
@@ -50,6 +50,7 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   expectedTrouble.push(...refusal(422, "/rpc/patroni"));
   await open(page, `/clusters/${id}`);
   await expect(page.locator(".cluster-health")).toContainText("Closed for restore");
+  await expect(page.getByRole("cell", { name: "Closed for restore" })).toHaveCount(3);
   await shotsWideAndNarrow(page, "restore-closed");
   await open(page, operation);
   await page.getByRole("button", { name: "Roll back", exact: true }).click();
@@ -101,4 +102,28 @@ test("a snapshot becomes a new cluster beside the one it is of @soak", async ({ 
   await server.api.healthy("demo-restored", 1, 60);
   expect(onHost(wipedHosts[1].number, "etcdctl get --print-value-only /moved/a")).toContain("there");
   await server.api.healthy("demo", 1);
+});
+
+test("a distant host shows its wrong clock and the progress of a transfer @soak", async ({ page, console: server, wipedHosts }) => {
+  const { number } = wipedHosts[0];
+  await server.api.install("demo", await server.api.addLabHosts([number]));
+  const { id } = await server.api.healthy("demo", 1);
+  onHost(number, "for i in $(seq 12); do head -c 1000000 /dev/urandom | etcdctl put /random/$i; done");
+  const snapshot = await takeSnapshot(server.api, id);
+  await logIn(page, server.logins.admin);
+
+  onHost(number, "install /dev/stdin /usr/local/bin/date", '#!/bin/sh\nexec /usr/bin/date -d "10 minutes" "$@"\n');
+  await server.api.post(`/clusters/${id}/diagnosis`, {});
+  await open(page, `/clusters/${id}`);
+  await expect(page.getByText(/10 minutes ahead/)).toBeVisible();
+  await shotsWideAndNarrow(page, "wrong-clock");
+
+  lab(["narrow", number, "3000"]);
+  const operation = await server.api.begin("restore_in_place", { cluster: id, snapshot: snapshot.id });
+  await open(page, `/operations/${operation}`);
+  await expect(page.getByText(/\([\d.]+ Mbit\/s, .+ left\)/).first()).toBeVisible();
+  await shotsWideAndNarrow(page, "restore-transfer");
+
+  lab(["heal", number]);
+  await expectOutcome(page.getByText("Confirmation required"), 180_000);
 });

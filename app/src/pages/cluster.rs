@@ -138,8 +138,10 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
     let may = |action| session.can_in(Some(&id), action);
     let (can_run_guarded, can_run_dangerous) = (may(Action::RunGuarded), may(Action::RunDangerous));
     let rows = {
-        let view = view.clone();
-        memo(move || view.with(|view| members::rows(view, can_run_guarded, can_run_dangerous)))
+        let (view, live) = (view.clone(), LiveStore::get());
+        memo(move || {
+            view.with(|view| members::rows(view, live.is_closed_for_restore(view), can_run_guarded, can_run_dangerous))
+        })
     };
     let (selected_member, details_dialog_member) = (RwSignal::new(None), RwSignal::new(None));
     let (navigator, cluster) = (Navigator::get(), id.clone());

@@ -26,7 +26,7 @@ pub(super) const REMOVE_ACTION_ID: &str = "remove";
 
 /// One row per member, in the view's order, with the buttons that the user may use. The Remove button is shown only
 /// while the cluster has quorum.
-pub(super) fn rows(view: &ClusterView, may_change: bool, may_remove: bool) -> Vec<Row> {
+pub(super) fn rows(view: &ClusterView, is_closed: bool, may_change: bool, may_remove: bool) -> Vec<Row> {
     let mut buttons = vec![RowAction { id: DETAILS_ACTION_ID, label: "Details" }];
     if may_change {
         buttons.push(RowAction { id: "change", label: "Actions…" });
@@ -34,10 +34,10 @@ pub(super) fn rows(view: &ClusterView, may_change: bool, may_remove: bool) -> Ve
     if may_remove && member_change_blocked_reason(view).is_none() {
         buttons.push(RowAction { id: REMOVE_ACTION_ID, label: "Remove" });
     }
-    view.members.iter().map(|member| row(view, member, buttons.clone())).collect()
+    view.members.iter().map(|member| row(view, member, is_closed, buttons.clone())).collect()
 }
 
-fn row(view: &ClusterView, member: &MemberView, buttons: Vec<RowAction>) -> Row {
+fn row(view: &ClusterView, member: &MemberView, is_closed: bool, buttons: Vec<RowAction>) -> Row {
     let status = member.status.as_ref();
     // A non-breaking space keeps a size on the same line as its unit.
     let size = |bytes: u64| format::bytes(bytes).replace(' ', "\u{a0}");
@@ -45,7 +45,7 @@ fn row(view: &ClusterView, member: &MemberView, buttons: Vec<RowAction>) -> Row 
         key: member.id.to_string(),
         cells: vec![
             name_cell(view, member),
-            state_cell(view, member),
+            if is_closed { Cell::badge(Tone::Busy, "Closed for restore") } else { state_cell(view, member) },
             Cell::Text(match member.role {
                 MemberRole::Voter => "voter".into(),
                 MemberRole::Learner => "learner".into(),
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn viewer_gets_every_column_and_only_the_details_button() {
-        for row in rows(&sample::view("demo", 3, 2), false, false) {
+        for row in rows(&sample::view("demo", 3, 2), false, false, false) {
             assert_eq!(row.cells.len(), COLUMNS.len());
             assert_eq!(
                 row.cells.last(),
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn remove_button_requires_permission_and_quorum() {
         let has_remove = |healthy, may_remove| {
-            let rows = rows(&sample::view("demo", 3, healthy), true, may_remove);
+            let rows = rows(&sample::view("demo", 3, healthy), false, true, may_remove);
             matches!(rows[0].cells.last(), Some(Cell::Actions(buttons)) if buttons.iter().any(|b| b.id == REMOVE_ACTION_ID))
         };
         assert_eq!([has_remove(3, true), has_remove(3, false), has_remove(1, true)], [true, false, false]);
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn unreachable_member_shows_its_last_status_and_failure_time() {
-        let rows = rows(&sample::view("demo", 3, 2), false, false);
+        let rows = rows(&sample::view("demo", 3, 2), false, false, false);
         let Cell::Badge { tone, text } = &rows[2].cells[1] else { panic!("a badge") };
         assert_eq!(*tone, Tone::Bad);
         let Reachability::Unreachable { reason, .. } = sample::view("demo", 3, 2).members.remove(2).reachability else {
