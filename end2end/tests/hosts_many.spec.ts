@@ -62,9 +62,9 @@ test("many hosts are added, trusted, looked at, found, grouped and labelled @soa
   await shots(page, "hosts-many-checked");
 
   const wrong = page.getByRole("list", { name: "Not ready" });
-  await expect(wrong.getByRole("link", { name: `arch ${PORTS}` })).toBeVisible({ timeout: 180_000 });
+  await expect(wrong.getByRole("link", { name: `architecture ${PORTS}` })).toBeVisible({ timeout: 180_000 });
   await expect(wrong.getByRole("link", { name: "SSH connection failed 4" })).toBeVisible();
-  await wrong.getByRole("link", { name: `arch ${PORTS}` }).click();
+  await wrong.getByRole("link", { name: `architecture ${PORTS}` }).click();
   await expect(page).toHaveURL(/\?q=check%3Darch$/);
   await expect(rows(page)).toHaveCount(PORTS);
   await expect(page.getByText(`${ALL - PORTS} hosts hidden by the filter.`)).toBeVisible();
