@@ -112,7 +112,7 @@ test("a distant host shows its wrong clock and the progress of a transfer @soak"
   const snapshot = await takeSnapshot(server.api, id);
   await logIn(page, server.logins.admin);
 
-  onHost(number, "install /dev/stdin /usr/local/bin/date", '#!/bin/sh\nexec /usr/bin/date -d "10 minutes" "$@"\n');
+  onHost(number, "cd /usr/local/bin && cat >date && chmod 755 date", '#!/bin/sh\nexec /usr/bin/date -d "10 minutes" "$@"\n');
   await server.api.post(`/clusters/${id}/diagnosis`, {});
   await open(page, `/clusters/${id}`);
   await expect(page.getByText(/10 minutes ahead/)).toBeVisible();
