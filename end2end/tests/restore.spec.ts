@@ -51,6 +51,7 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   await open(page, `/clusters/${id}`);
   await expect(page.locator(".cluster-health")).toContainText("Closed for restore");
   await expect(page.getByRole("cell", { name: "Closed for restore" })).toHaveCount(3);
+  await expect(page.locator(".map-drawing").getByText("Closed", { exact: true })).toHaveCount(3);
   await shotsWideAndNarrow(page, "restore-closed");
   await open(page, operation);
   await page.getByRole("button", { name: "Roll back", exact: true }).click();

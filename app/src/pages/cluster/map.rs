@@ -29,7 +29,7 @@ pub(super) fn panel(cluster: ClusterSignal) -> AnyView {
         let fresh = latest.as_ref().filter(|latest| now.since(latest.taken_at) <= MAX_LINK_AGE_MILLIS);
         let links = fresh.map(|fresh| fresh.links.as_slice()).unwrap_or_default();
         let zone = |member: &MemberView| latest.as_ref()?.members.iter().find(|m| m.id == member.id)?.zone.clone();
-        cluster.with(|view| Drawing::new(view, links, zone))
+        cluster.with(|view| Drawing::new(view, live.is_closed_for_restore(view), links, zone))
     });
     let warning = memo(move || latest_links.with(|latest| zone_warning(&latest.as_ref()?.critical_zones)));
     let age = move || {

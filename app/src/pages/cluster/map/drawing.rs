@@ -46,10 +46,15 @@ pub(super) struct Edge {
 
 impl Drawing {
     /// A pair of members that is missing from `links` is drawn as unknown.
-    pub fn new(view: &ClusterView, links: &[PeerLink], zone: impl Fn(&MemberView) -> Option<String>) -> Self {
+    pub fn new(
+        view: &ClusterView,
+        is_closed: bool,
+        links: &[PeerLink],
+        zone: impl Fn(&MemberView) -> Option<String>,
+    ) -> Self {
         let count = view.members.len();
         let node = |(index, member): (usize, &MemberView)| {
-            let (tone, status) = member_status(view, member);
+            let (tone, status) = if is_closed { (Tone::Info, "Closed") } else { member_status(view, member) };
             let name = if member.name.is_empty() { member.id.to_string() } else { member.name.clone() };
             Node { at: position(index, count), name, status, tone, zone: zone(member) }
         };
@@ -151,7 +156,7 @@ mod tests {
     #[test]
     fn member_boxes_do_not_overlap_and_peer_links_without_data_have_unknown_status() {
         for count in 1..=7 {
-            let Drawing { nodes, edges } = Drawing::new(&sample::view("demo", count, count), &[], |_| None);
+            let Drawing { nodes, edges } = Drawing::new(&sample::view("demo", count, count), false, &[], |_| None);
             assert_eq!(edges.len(), nodes.len() * (nodes.len() - 1) / 2);
             for Edge { ends: [a, b], status, .. } in edges {
                 assert!((a.0 - b.0).abs() > BOX_WIDTH || (a.1 - b.1).abs() > BOX_HEIGHT, "{count}: {a:?} {b:?}");
@@ -163,7 +168,7 @@ mod tests {
     #[test]
     fn link_to_an_unreachable_member_is_not_shown_as_up() {
         let link = |to| PeerLink { from: MemberId(1), to: MemberId(to), state: PeerLinkState::Up, rtt_micros: Some(1) };
-        let Drawing { edges, .. } = Drawing::new(&sample::view("demo", 3, 2), &[link(2), link(3)], |_| None);
+        let Drawing { edges, .. } = Drawing::new(&sample::view("demo", 3, 2), false, &[link(2), link(3)], |_| None);
         assert_eq!([edges[0].status, edges[1].status], ["Up", "Unknown"]);
     }
 
