@@ -19,7 +19,7 @@ pub enum RemoteError {
         resolved_on: String,
     },
     #[error(
-        "{host}: {address} refused the connection; check the port and that sshd is running. With `ufw limit`, wait 30 s"
+        "{host}: {address} refused the connection; check the port and that sshd is running. If ufw limits SSH, wait 30 s"
     )]
     ConnectionRefused { host: String, address: String },
     #[error("{host}: the connection to {address} timed out after {} s; the host is down or hung, or a firewall drops \
