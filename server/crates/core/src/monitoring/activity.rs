@@ -13,7 +13,7 @@ mod writes;
 use super::{Monitoring, visible_keys};
 use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
-use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::{ClusterView, MemberView};
 use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::findings::{
     ClusterObservation, FindingCode, Investigation, Thresholds, culprit_findings, signals,
@@ -83,7 +83,7 @@ impl Entry {
         self.task.as_ref().is_some_and(|task| !task.is_finished())
     }
 
-    fn record(&mut self, activity: Activity, view: &ClusterView) {
+    fn record(&mut self, activity: Activity, sampled: &[MemberView], view: &ClusterView) {
         // An operation restarts members and moves data.
         let findings =
             if view.operation.is_none() { culprit_findings(&activity, view, &self.thresholds) } else { Vec::new() };
@@ -95,12 +95,12 @@ impl Entry {
             result.last_writes = Some(writes.clone());
             self.writes_at = Some(Instant::now());
         }
-        result.suspects.observe(findings);
+        result.suspects.observe(findings, sampled);
         result.latest = Some(Arc::new(activity));
         self.sampled_at.send_replace(Some(Instant::now()));
     }
 
-    fn needs_follow_up(&self) -> bool {
+    fn needs_follow_up(&self, view: &ClusterView) -> bool {
         let Some(activity) = &self.result.latest else { return false };
         let mut symptoms = activity.members.iter().map(|member| &member.symptoms);
         let has_crashed = symptoms.clone().flat_map(|seen| &seen.crash_ages).any(|age| *age < RECENT_CRASH_SECONDS);
@@ -108,7 +108,7 @@ impl Entry {
         // Rejections are counted over a minute, so a fault that has just begun is still below its threshold.
         let rejects_clients = symptoms.any(|seen| seen.login_still_fails)
             || activity.clients.iter().any(|client| client.is_still_rejected && client.has_tls_error());
-        self.result.suspects.confirmed().next().is_some() || has_crashed || rejects_clients
+        self.result.suspects.confirmed(&view.members).next().is_some() || has_crashed || rejects_clients
     }
 }
 
@@ -175,16 +175,18 @@ impl Monitoring {
     async fn sample_while_needed(&self, id: &ClusterId) -> Result<(), CoreError> {
         let mut sampler = Sampler::new(self).await?;
         for count in 1.. {
-            let activity = sampler.sample(id, if count == 1 { FIRST_SAMPLE_SECONDS } else { SAMPLE_SECONDS }).await?;
+            let sampled = self.clusters.latest_view(id)?;
+            let activity =
+                sampler.sample(&sampled, if count == 1 { FIRST_SAMPLE_SECONDS } else { SAMPLE_SECONDS }).await?;
             let view = self.clusters.latest_view(id)?;
 
             let mut all = self.investigations();
             let entry = all.entry(id);
-            entry.record(activity, &view);
+            entry.record(activity, &sampled.members, &view);
             let is_undecided = count < MIN_SAMPLES || entry.result.suspects.needs_another_sample();
             let is_needed = is_undecided && count < MAX_SAMPLES && view.operation.is_none();
             if !is_needed && !is_within(VIEWER_TIMEOUT, entry.viewed_at) {
-                entry.schedule.finish_run(entry.needs_follow_up());
+                entry.schedule.finish_run(entry.needs_follow_up(&view));
                 entry.task = None;
                 break;
             }

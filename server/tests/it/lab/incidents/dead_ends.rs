@@ -246,3 +246,25 @@ async fn soak_member_that_restarts_during_its_inspection_gets_no_false_cause() {
     assert!(!diagnosis.to_string().contains("port_in_use"), "{diagnosis:#}");
     cluster.assert_has_all_writes(&writer).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_replacement_does_not_inherit_the_crashes_of_the_old_member() {
+    let cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
+    let crash = "systemctl kill -s KILL etcd; until systemctl -q is-failed etcd; do sleep 0.1; done";
+    let crash_twice = format!("drop_in Restart=no; for i in 1 2; do {crash}; systemctl start etcd; done");
+    cluster.run_script(1, &crash_twice).await;
+    cluster.get("/activity").await;
+    cluster.wait_for_finding(|finding| finding["code"] == "member_flapping").await;
+
+    // systemd logs no stop for a unit that has failed.
+    cluster
+        .run_script(
+            1,
+            &format!("{crash}; rm -r $data/member /etc/systemd/system/etcd.service.d; systemctl daemon-reload"),
+        )
+        .await;
+    cluster.run_fix(&cluster.wait_for_finding(|finding| finding["fix"] == "replace_member").await).await;
+    cluster.wait_healthy(3).await;
+    assert_eq!(cluster.diagnose().await, [] as [Value; 0]);
+    cluster.assert_activity_is_harmless().await;
+}

@@ -43,10 +43,9 @@ impl Sampler {
         Ok(Self { service: service.clone(), host_names, members: Vec::new(), watch: None })
     }
 
-    pub async fn sample(&mut self, id: &ClusterId, seconds: u32) -> Result<Activity, CoreError> {
-        let service = &self.service;
+    pub async fn sample(&mut self, view: &ClusterView, seconds: u32) -> Result<Activity, CoreError> {
+        let (service, id) = (&self.service, &view.id);
         let record = service.clusters.load_cluster_record(id).await?;
-        let view = service.clusters.latest_view(id)?;
         if !self.members.iter().map(|member| member.id).eq(view.members.iter().map(|member| member.id)) {
             self.members = view.members.iter().map(|member| MemberSampler::new(member.id)).collect();
         }
@@ -72,7 +71,7 @@ impl Sampler {
         let (prefixes, keys) = writes.finish(seconds);
         self.count_leases(id, &mut samples).await;
         let (clients, requests) = clients::identify(&mut samples, &self.host_names, &quorate_etcd::own_sockets());
-        self.explain_inactive_link(&record, &view, &mut samples).await;
+        self.explain_inactive_link(&record, view, &mut samples).await;
         let members = samples.into_iter().map(|sample| sample.member).collect();
         Ok(Activity {
             taken_at: self.service.now(),

@@ -109,7 +109,9 @@ pub fn crashes(log: &[LogLine]) -> (Vec<usize>, Option<String>) {
     for (index, line) in log.iter().enumerate() {
         let has = |phrase: &str| line.text.contains(phrase);
         let exit = (has("Main process exited") || has("OOM killer")).then(|| line.text.clone());
-        if has("received signal") || line.text.starts_with("Stopping ") {
+        // A replacement starts without data, and systemd logs no stop for the failed unit before it.
+        let is_new_member = has(r#""member-initialized":false"#);
+        if is_new_member || has("received signal") || line.text.starts_with("Stopping ") {
             crashes.clear();
             is_serving = Some(false);
         } else if has("ready to serve client requests") || line.text.starts_with("Started ") {

@@ -176,11 +176,20 @@ fn crashes_are_ends_of_a_serving_process_since_the_last_deliberate_stop() {
         'S' => "Started etcd.service.",
         's' => r#"{"level":"info","msg":"starting an etcd server"}"#,
         'r' => r#"{"level":"info","msg":"ready to serve client requests"}"#,
+        'n' => r#"{"level":"info","msg":"starting an etcd server","member-initialized":false}"#,
         'f' => "fatal error: out of memory",
         'x' => "etcd.service: Main process exited, code=exited, status=2",
         _ => r#"{"level":"info","msg":"received signal; shutting down"}"#,
     };
-    for (codes, expected) in [("fxsrSfxsrS", 2), ("SsrfxSsr", 1), ("srsrsr", 2), ("qSsfxSsfx", 0), ("fxsrfxsrqsr", 0)] {
+    for (codes, expected) in [
+        ("fxsrSfxsrS", 2),
+        ("SsrfxSsr", 1),
+        ("srsrsr", 2),
+        ("qSsfxSsfx", 0),
+        ("fxsrfxsrqsr", 0),
+        ("fxsrfxnr", 0),
+        ("srnrfxsr", 1),
+    ] {
         let log: Vec<LogLine> = codes.chars().map(|code| line(code).to_owned().into()).collect();
         let (crashes, reason) = crashes(&log);
         assert_eq!(crashes.len(), expected, "{codes}");

@@ -28,7 +28,13 @@ pub struct Investigation {
 }
 
 pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
-    observed.investigation.suspects.confirmed().cloned().chain(compaction_finding(observed)).collect()
+    observed
+        .investigation
+        .suspects
+        .confirmed(&observed.view.members)
+        .cloned()
+        .chain(compaction_finding(observed))
+        .collect()
 }
 
 /// Adds the details and the fix that only a sample can provide.

@@ -208,7 +208,7 @@ impl Console {
         for (code, member) in [phase.activity; 3].into_iter().flatten() {
             investigation
                 .suspects
-                .observe(vec![Finding::new(code, Severity::Warning, "sampled").with_subject(member.to_string())]);
+                .observe(vec![Finding::new(code, Severity::Warning, "sampled").with_subject(member.to_string())], &[]);
         }
 
         let (start, mut current) = (truth.now + 1, Vec::new());

@@ -99,8 +99,8 @@ fn flapping_needs_two_crashes_and_ends_after_a_stable_period() {
 fn burst_is_not_confirmed_and_a_pause_does_not_end_a_fault() {
     let mut suspects = Suspects::default();
     let confirmed = "xx...x.xx..x...".chars().map(|sample| {
-        suspects.observe(if sample == 'x' { reads(20.0, 0.0, false) } else { Vec::new() });
-        if suspects.confirmed().count() == 1 { 'x' } else { '.' }
+        suspects.observe(if sample == 'x' { reads(20.0, 0.0, false) } else { Vec::new() }, &[]);
+        if suspects.confirmed(&[]).count() == 1 { 'x' } else { '.' }
     });
     assert_eq!(confirmed.collect::<String>(), "........xxxxxx.");
 }
