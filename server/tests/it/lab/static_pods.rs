@@ -32,11 +32,11 @@ impl ContainerCluster {
     /// Corrupts the database of one member and repairs it. The member keeps running while its database is altered,
     /// because kubeadm enables the corruption check at startup.
     async fn repair_corruption(&self) {
-        // While a commit is in progress, etcd serves the value from memory, and can copy its page.
+        // A read before the commit caches the value until the next write.
         let corrupt_db_script = "etcdctl put account balance=1000; db=$data/member/snap/db
             alter() { for offset in $(grep -abo balance=1000 $db | cut -d: -f1); do
               printf balance=9000 | dd of=$db bs=1 seek=$offset conv=notrunc; done; }
-            await 'alter; etcdctl get account | grep balance=9000'";
+            await 'alter; etcdctl put other 1; etcdctl get account | grep balance=9000'";
         let read = "etcdctl get account --print-value-only";
         self.exec_with_helpers(1, corrupt_db_script).await;
         assert_eq!(self.exec_with_helpers(1, read).await, "balance=9000\n");
