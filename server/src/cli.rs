@@ -327,7 +327,13 @@ fn log_to_stderr(settings: &Settings, command: &Command) {
     let filter =
         NOISY_LIBRARIES.iter().filter(|(library, _)| !directives.contains(library)).fold(filter, add_library_directive);
     let ansi = std::io::stderr().is_terminal();
-    tracing_subscriber::fmt().with_env_filter(filter).with_ansi(ansi).with_writer(std::io::stderr).init();
+    tracing_subscriber::fmt()
+        // The library reports a failed write with `eprintln!`, which would panic on a closed pipe or a full disk.
+        .log_internal_errors(false)
+        .with_env_filter(filter)
+        .with_ansi(ansi)
+        .with_writer(std::io::stderr)
+        .init();
 }
 
 /// Libraries with misleading log messages, and the minimum level that is still logged for each.

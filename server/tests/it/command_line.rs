@@ -415,3 +415,17 @@ fn commands_do_not_panic_on_a_closed_pipe() {
         assert!(matches!(status.code(), Some(0..=2)), "{line}: {status}");
     }
 }
+
+#[test]
+fn console_stops_cleanly_after_its_log_reader_has_gone() {
+    let dir = temp_dir();
+    let process = quorate(dir.path(), &["serve", "--listen", "127.0.0.1:0"]).spawn().unwrap();
+    let mut serve = ServeProcess { process, address: String::new(), log: mpsc::channel().1 };
+
+    let mut log = BufReader::new(serve.process.stderr.take().unwrap()).lines();
+    assert!(log.any(|line| line.unwrap().contains("console started")));
+    drop(log);
+
+    serve.stop("-TERM");
+    assert!(serve.process.wait().unwrap().success());
+}
