@@ -16,7 +16,7 @@ export SHARD
 HOSTS ?= 3
 LAB := $(shell [ "$$(id -u)" = 0 ] || echo sudo -n) env LAB_DIR=$(or $(LAB_DIR),/var/lib/quorate-lab) end2end/lab/lab.sh
 
-.PHONY: help run demo demo-down screenshots test check test-unit test-crate soak soak-install release-check bench build dist lint audit lab-up lab-down clean
+.PHONY: help run demo demo-down screenshots test check test-unit test-crate mutants soak soak-install release-check bench build dist lint audit lab-up lab-down clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
@@ -44,6 +44,9 @@ test-unit: ## Run the tests that need neither hosts nor root
 
 test-crate: ## Build and run only the tests of one crate that need no hosts (CRATE=core; KIND=unit or integration)
 	exec end2end/setup/test-crate.sh "$$CRATE" "$$FILTER"
+
+mutants: ## Check that the tests notice changes to the safety rules (FILTER=claims selects some)
+	exec end2end/setup/mutants.sh "$$FILTER"
 
 soak: ## Run the long tests (PART=restores selects one part, FILTER=text some tests)
 	exec end2end/setup/test.sh soak "$$FILTER"

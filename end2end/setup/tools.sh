@@ -1,5 +1,5 @@
 #!/bin/bash
-# tools.sh nextest|deny|nfpm|alerting|nginx|ansible|age|ruff|python-client|patroni|kube-apiserver|static-pods|containers|node-modules.. - installs the tools that the machine lacks.
+# tools.sh nextest|deny|mutants|nfpm|alerting|nginx|ansible|age|ruff|python-client|patroni|kube-apiserver|static-pods|containers|node-modules.. - installs the tools that the machine lacks.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
@@ -10,6 +10,11 @@ install_nextest() {
     return
   fi
   CARGO_PROFILE_DEV_DEBUG=false env -u RUSTC_WORKSPACE_WRAPPER -u CARGO_BUILD_BUILD_DIR cargo install --locked --quiet --debug --root "$TOOLS" cargo-nextest
+}
+
+install_mutants() {
+  say "installing cargo-mutants"
+  CARGO_PROFILE_DEV_DEBUG=false cargo install --locked --quiet --debug --root "$TOOLS-mutants" cargo-mutants@27.1.0
 }
 
 install_nfpm() {
@@ -79,6 +84,7 @@ for tool in "$@"; do
   case $tool in
     nextest) have cargo-nextest || install_nextest ;;
     deny) have cargo-deny || { say "installing cargo-deny"; cargo install --locked --quiet cargo-deny; } ;;
+    mutants) have cargo-mutants || install_mutants ;;
     nfpm) have nfpm || install_nfpm ;;
     ansible) have ansible-inventory || apt_install ansible-core ;;
     age) have age || apt_install age ;;
