@@ -68,6 +68,11 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   await server.api.healthy("demo", 3, 60);
   expect(etcdctl("get --print-value-only /precious/a")).toContain("there");
 
+  // Both restores stopped the members on purpose.
+  const events: { kind: string; operation?: string }[] = await server.api.get(`/clusters/${id}/events?limit=200`);
+  const stops = events.filter((event) => event.kind === "member_lost" && event.operation);
+  expect(new Set(stops.map((event) => event.operation)).size).toBe(2);
+
   // What was set aside could still come back; its review says how much that would lose.
   etcdctl("put /precious/b 'since'");
   await page.getByRole("link", { name: "Revert restore…" }).click();

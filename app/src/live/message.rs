@@ -60,6 +60,7 @@ mod tests {
             at: Timestamp(5),
             kind: ClusterEventKind::LeaderChanged,
             text: "lab2 leads".into(),
+            operation: None,
         };
         let line = OutputLine {
             progress: None,

@@ -26,6 +26,12 @@ pub struct TimelineEntry {
     text: String,
     href: Option<String>,
     detail: String,
+    /// The ID of the operation that planned this event.
+    #[serde(skip)]
+    planned_by: Option<String>,
+    /// The time and text of the events that are folded into this operation.
+    #[serde(skip)]
+    folded: Vec<(Timestamp, String)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -46,6 +52,8 @@ impl TimelineEntry {
             text: event.text.clone(),
             href: None,
             detail: String::new(),
+            planned_by: event.operation.as_ref().map(ToString::to_string),
+            folded: Vec::new(),
         }
     }
 
@@ -58,6 +66,8 @@ impl TimelineEntry {
             text: operation.title.clone(),
             href: Some(routes::operation(&operation.id)),
             detail: format!("{} · {}", operation.state.label(), operation.actor),
+            planned_by: None,
+            folded: Vec::new(),
         }
     }
 
@@ -80,11 +90,14 @@ impl TimelineEntry {
             text: text.to_owned(),
             href: Some(routes::snapshot(&snapshot.id)),
             detail,
+            planned_by: None,
+            folded: Vec::new(),
         }
     }
 
     fn tone(&self) -> Tone {
         match self.status {
+            EntryStatus::Event(_) if self.planned_by.is_some() => Tone::Quiet,
             EntryStatus::Event(kind) => tone(kind),
             EntryStatus::Operation(state) => state.into(),
             EntryStatus::Snapshot(SnapshotState::Taking) => Tone::Busy,
@@ -124,12 +137,26 @@ pub(crate) fn upsert_entries(entries: &mut Vec<TimelineEntry>, new: Vec<Timeline
     *entries = newest_entries(std::mem::take(entries), MAX_ENTRIES);
 }
 
+/// Moves planned events into their operation. An event stays if its operation is on a later page or in another cluster.
+pub(crate) fn fold_planned(mut entries: Vec<TimelineEntry>) -> Vec<TimelineEntry> {
+    for index in (0..entries.len()).rev() {
+        let Some(id) = &entries[index].planned_by else { continue };
+        if let Some(operation) = entries.iter().position(|entry| entry.id == *id) {
+            let event = (entries[index].at, entries[index].text.clone());
+            entries[operation].folded.insert(0, event);
+            entries.remove(index);
+        }
+    }
+    entries
+}
+
 pub(crate) fn entry_list(entries: Memo<Vec<TimelineEntry>>) -> AnyView {
     let empty_note = move || entries.with(Vec::is_empty).then_some("No events since monitoring started.");
-    let render_key = |entry: &TimelineEntry| format!("{} {} {}", entry.id, entry.text, entry.detail);
+    let render_key =
+        |entry: &TimelineEntry| format!("{} {} {} {}", entry.id, entry.text, entry.detail, entry.folded.len());
     view! {
         <ol class="timeline" tabindex="0" aria-label="Events, newest first">
-            {keyed(move || entries.get(), render_key, entry_item)}
+            {keyed(move || fold_planned(entries.get()), render_key, entry_item)}
         </ol>
         <p class="muted">{move || empty_note()}</p>
     }
@@ -139,17 +166,31 @@ pub(crate) fn entry_list(entries: Memo<Vec<TimelineEntry>>) -> AnyView {
 fn entry_item(entry: &TimelineEntry) -> AnyView {
     let (text, detail) = (entry.text.clone(), entry.detail.clone());
     let content = match entry.href.clone() {
-        Some(href) => view! { <a href=href>{text}</a> <span class="cell-note">{detail}</span> }.boxed(),
+        Some(href) => {
+            view! { <a href=href>{text}</a> <span class="cell-note">{detail}</span> {folded_events(&entry.folded)} }
+                .boxed()
+        }
+        None if entry.planned_by.is_some() => format!("Planned: {text}").into_any(),
         None => text.into_any(),
     };
     timeline_item(entry.tone(), content, entry.at)
+}
+
+fn folded_events(events: &[(Timestamp, String)]) -> AnyView {
+    if events.is_empty() {
+        return ().into_any();
+    }
+    let summary = format::plural(events.len(), "planned event");
+    let items: Vec<AnyView> =
+        events.iter().map(|(at, text)| timeline_item(Tone::Quiet, text.clone().into_any(), *at)).collect();
+    view! { <details class="timeline-folded"><summary>{summary}</summary><ol>{items}</ol></details> }.boxed()
 }
 
 pub(crate) fn timeline_item(tone: Tone, text: AnyView, at: Timestamp) -> AnyView {
     view! {
         <li class="timeline-event">
             <span class=format!("badge {}", tone.class())>{tone.icon().view()}</span>
-            <span class="timeline-text">{text}</span>
+            <div class="timeline-text">{text}</div>
             <span class="timeline-at">{time::ago(at)}</span>
         </li>
     }
@@ -164,7 +205,14 @@ mod tests {
 
     fn event(seq: i64, at: i64) -> TimelineEntry {
         let (cluster, kind) = (ClusterId::from_random([1; 10]), ClusterEventKind::MemberLost);
-        TimelineEntry::event(&ClusterEvent { seq, cluster, at: Timestamp(at), kind, text: format!("event {seq}") })
+        TimelineEntry::event(&ClusterEvent {
+            seq,
+            cluster,
+            at: Timestamp(at),
+            kind,
+            text: format!("event {seq}"),
+            operation: None,
+        })
     }
 
     fn operation(state: OperationState, updated_at: i64) -> TimelineEntry {
@@ -183,6 +231,21 @@ mod tests {
         let texts: Vec<&str> = entries.iter().map(|entry| entry.text.as_str()).collect();
         assert_eq!(texts, ["event 10", "event 9", "Snapshot taken", "event 8", "Install demo"]);
         assert_eq!(newest_entries(entries, 1), [event(10, 7)]);
+    }
+
+    #[test]
+    fn planned_events_are_folded_and_other_failures_stay_warnings() {
+        let restart = operation(OperationState::Done, 20);
+        let planned = |seq, id: &str| TimelineEntry { planned_by: Some(id.into()), ..event(seq, seq) };
+        let entries = fold_planned(vec![
+            planned(5, "op-other"),
+            planned(4, &restart.id),
+            event(3, 3),
+            planned(2, &restart.id),
+            restart,
+        ]);
+        assert_eq!(entries.iter().map(TimelineEntry::tone).collect::<Vec<_>>(), [Tone::Quiet, Tone::Risk, Tone::Ok]);
+        assert_eq!(entries[2].folded.iter().map(|(_, text)| text.as_str()).collect::<Vec<_>>(), ["event 4", "event 2"]);
     }
 
     #[test]

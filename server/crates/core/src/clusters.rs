@@ -7,6 +7,7 @@ mod fleet;
 mod journals;
 mod links;
 mod maintenance;
+mod planned_events;
 pub(crate) mod units;
 mod update_access;
 
@@ -22,7 +23,6 @@ use quorate_domain::clusters::{ClusterEvent, ClusterRecord, ClusterView, Connect
 use quorate_domain::operations::OutputLine;
 use quorate_domain::{ClusterId, HostId, OperationId, Timestamp};
 use quorate_etcd::{Access, MemberEndpoint};
-use quorate_store::NewClusterEvent;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -161,10 +161,7 @@ impl EventSink for Clusters {
         at: Timestamp,
         events: &[NewEvent],
     ) -> Result<Vec<ClusterEvent>, String> {
-        let rows: Vec<NewClusterEvent> = events
-            .iter()
-            .map(|e| NewClusterEvent { cluster: cluster.clone(), at, kind: e.kind, text: e.text.clone() })
-            .collect();
+        let rows = self.attribute_events(cluster, at, events).await.map_err(|error| chain(&error))?;
         self.store.append_cluster_events(&rows).await.map_err(|error| chain(&error))
     }
 }

@@ -359,6 +359,9 @@ pub struct ClusterEvent {
     pub kind: ClusterEventKind,
     /// Description of the event.
     pub text: String,
+    /// The operation that caused the event as planned, for example by restarting the member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<crate::OperationId>,
 }
 
 /// The stored record of a managed cluster, without live data.

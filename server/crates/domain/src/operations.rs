@@ -11,6 +11,7 @@ pub mod install;
 pub(crate) mod kind;
 pub mod membership;
 pub mod plan;
+pub mod planned_events;
 pub mod planning;
 mod progress;
 mod step_progress;

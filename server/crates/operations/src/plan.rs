@@ -2,6 +2,7 @@
 
 mod changes;
 mod digest;
+mod impact;
 
 use crate::effect::{Action, Condition, Effect, LaneLocation, Run};
 use crate::steps::ReversibleActions;

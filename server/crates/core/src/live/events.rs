@@ -12,6 +12,8 @@ use quorate_domain::clusters::{ClusterEventKind, ClusterView, MemberRole, Member
 pub struct NewEvent {
     pub kind: ClusterEventKind,
     pub text: String,
+    /// The member whose availability changed. For a lost or changed leader, the previous leader.
+    pub member: Option<String>,
 }
 
 /// Returns the events between `previous` and `next`, causes before consequences.
@@ -43,7 +45,11 @@ pub(super) fn is_term_lagging(previous: &ClusterView, next: &ClusterView) -> boo
 }
 
 fn push(events: &mut Vec<NewEvent>, kind: ClusterEventKind, text: String) {
-    events.push(NewEvent { kind, text });
+    events.push(NewEvent { kind, text, member: None });
+}
+
+fn push_for(events: &mut Vec<NewEvent>, member: &str, kind: ClusterEventKind, text: String) {
+    events.push(NewEvent { kind, text, member: Some(member.to_owned()) });
 }
 
 fn was_polled(member: &MemberView) -> bool {
@@ -91,17 +97,22 @@ fn push_reachability_events(previous: &ClusterView, next: &ClusterView, events: 
         let name = display_name(member);
         match (&before.reachability, &member.reachability) {
             (Reachability::Answering, Reachability::Unreachable { reason, .. }) => {
-                push(events, ClusterEventKind::MemberLost, format!("{name} became unreachable: {reason}"));
+                push_for(events, &name, ClusterEventKind::MemberLost, format!("{name} became unreachable: {reason}"));
             }
             (Reachability::Unreachable { .. }, Reachability::Answering) => {
                 let again = if before.last_seen.is_some() { " again" } else { "" };
-                push(events, ClusterEventKind::MemberBack, format!("{name} is reachable{again}"));
+                push_for(events, &name, ClusterEventKind::MemberBack, format!("{name} is reachable{again}"));
             }
             _ if has_lost_leader(previous, before, next, member) => {
-                push(events, ClusterEventKind::MemberIsolated, format!("{name} lost contact with the leader"));
+                push_for(
+                    events,
+                    &name,
+                    ClusterEventKind::MemberIsolated,
+                    format!("{name} lost contact with the leader"),
+                );
             }
             _ if has_lost_leader(next, member, previous, before) => {
-                push(events, ClusterEventKind::MemberRejoined, format!("{name} follows the leader again"));
+                push_for(events, &name, ClusterEventKind::MemberRejoined, format!("{name} follows the leader again"));
             }
             _ => {}
         }
@@ -122,7 +133,7 @@ fn push_leadership_events(previous: &ClusterView, next: &ClusterView, events: &m
     let Some((id, term)) = leader(&next.members) else {
         if let Some(old) = previous.leader.filter(|_| any_member_reachable(next)) {
             let name = member_name_or_id(&previous.members, old);
-            push(events, ClusterEventKind::LeaderLost, format!("No leader; the previous leader was {name}"));
+            push_for(events, &name, ClusterEventKind::LeaderLost, format!("No leader; the previous leader was {name}"));
         }
         return;
     };
@@ -136,7 +147,9 @@ fn push_leadership_events(previous: &ClusterView, next: &ClusterView, events: &m
     if was_leaderless || is_new_leader {
         let again = if last_known.is_some_and(|(old, _)| old == id) { " again" } else { "" };
         let name = member_name_or_id(&next.members, id);
-        push(events, ClusterEventKind::LeaderChanged, format!("{name} was elected leader{again} (term {term})"));
+        let text = format!("{name} was elected leader{again} (term {term})");
+        let member = last_known.map(|(old, _)| member_name_or_id(&previous.members, old));
+        events.push(NewEvent { kind: ClusterEventKind::LeaderChanged, text, member });
     }
 }
 

@@ -42,7 +42,14 @@ impl EventSink for MemorySink {
         let mut stored = self.events.lock().unwrap();
         let first = stored.len();
         for (seq, event) in (1..).skip(first).zip(events) {
-            stored.push(ClusterEvent { seq, cluster: cluster.clone(), at, kind: event.kind, text: event.text.clone() });
+            stored.push(ClusterEvent {
+                seq,
+                cluster: cluster.clone(),
+                at,
+                kind: event.kind,
+                text: event.text.clone(),
+                operation: None,
+            });
         }
         Ok(stored[first..].to_vec())
     }

@@ -191,6 +191,7 @@ async fn events_are_stored_in_order_unless_their_cluster_does_not_exist() {
         at: Timestamp(1),
         kind: ClusterEventKind::LeaderChanged,
         text: text.into(),
+        operation: None,
     };
     let events = [event("demo", "a"), event("gone", "b"), event("demo", "c")];
     let stored = f.store.append_cluster_events(&events).await.unwrap();

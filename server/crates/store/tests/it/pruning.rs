@@ -40,6 +40,7 @@ async fn insert_old_and_recent_rows(f: &Fixture) {
         at: Timestamp(at),
         kind: ClusterEventKind::MemberLost,
         text: "x".repeat(3000),
+        operation: None,
     };
     let mut events: Vec<_> = (0..5000).map(|_| event(NOW - EVENT_RETENTION_DAYS * DAY_MILLIS - 1)).collect();
     events.push(event(NOW - EVENT_RETENTION_DAYS * DAY_MILLIS));

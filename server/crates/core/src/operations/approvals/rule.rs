@@ -126,7 +126,7 @@ impl Operations {
 
     async fn record_rule_event(&self, tx: &mut Tx, id: &ClusterId, text: &str) -> Result<LiveMessage, CoreError> {
         let (at, kind) = (self.clock.now(), ClusterEventKind::RuleChanged);
-        let new = NewClusterEvent { cluster: id.clone(), at, kind, text: text.to_owned() };
+        let new = NewClusterEvent { cluster: id.clone(), at, kind, text: text.to_owned(), operation: None };
         Ok(LiveMessage::ClusterEvent { event: tx.insert_cluster_event(&new).await? })
     }
 
