@@ -58,8 +58,8 @@ impl BumpFields {
             option(
                 "not",
                 "Do not bump",
-                "Revisions continue from the last restored revision. Restart all watchers (Kubernetes, Patroni, \
-                 caches), or they silently miss changes. Use this if there are no watchers, or for etcd before \
+                "Revisions continue from the last restored revision. Restart all watchers, \
+                 or they silently miss changes. Use this if there are no watchers, or for etcd before \
                  3.5.10, which cannot bump revisions.",
             ),
         ];
@@ -72,13 +72,15 @@ impl BumpFields {
             })
         };
         let group_error = move || if is_manual.get() { None } else { error.get() };
+        let is_automatic = memo(move || self.mode.with(|mode| mode == "reckoned"));
+        let expanded = !is_automatic.get_untracked();
         view! {
-            <section class="panel" aria-label="Revision bump">
-                <h2>"Revision bump"</h2>
+            <details class="panel" open=expanded>
+                <summary><h2>"Revision bump"</h2><span class="muted">{move || is_automatic.get().then_some("automatic")}</span></summary>
                 {radio_group("Revision bump", "bump_way", self.mode, options, no_error)}
                 {move || field()}
-                <p class="field-error" aria-live="polite">{move || group_error()}</p>
-            </section>
+            </details>
+            <p class="field-error" aria-live="polite">{move || group_error()}</p>
         }
         .boxed()
     }

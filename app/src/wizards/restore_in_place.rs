@@ -92,8 +92,7 @@ impl RestoreForm {
         let submit = move || request_plan(self.task, self.request(), self.plan);
         let heading = format!("Snapshot to restore to {}", view.name);
         let outage = format!(
-            "{}, and {} is unavailable until you open it to clients. Until then, you can roll back to the \
-             current data.",
+            "{}, and {} is unavailable until you open it to clients.",
             all_members_stop_text(view.members.len()),
             view.name
         );
@@ -101,8 +100,6 @@ impl RestoreForm {
         let fields = view! {
             <Note tone=Tone::Risk title="This restore causes an outage">
                 <p>{outage}</p>
-                <p>"Stop the clients first (Kubernetes: the API servers; Patroni: patronictl pause) and \
-                 restart them afterwards. Leases and locks revert to their state in the snapshot."</p>
             </Note>
             <section class="panel" aria-label="Snapshot">
                 <h2>{heading}</h2>

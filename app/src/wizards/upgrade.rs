@@ -141,7 +141,7 @@ impl UpgradeForm {
             </section>
             <section class="panel" aria-label="Clients">
                 <h2>"Clients"</h2>
-                <p class="muted">"The plan does not start if a Patroni node is too old for the target, or if v2 keys would be lost."</p>
+                <p class="muted">"The plan does not start if a detected client is too old for the target, or if v2 keys would be lost."</p>
                 <CheckBox label="Override failed client checks" name="ignore_client_checks" value=self.ignore_client_checks/>
             </section>
         };

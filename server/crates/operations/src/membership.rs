@@ -166,10 +166,7 @@ pub(crate) fn is_voter(member: &ClusterMember) -> bool {
 /// Warns if this etcd version records promotions in a way that an upgrade to 3.6 would lose.
 pub(crate) fn promotion_warning(context: &PlanningContext) -> Option<String> {
     let version = context.version();
-    version.loses_learner_promotions().then(|| {
-        format!(
-            "etcd {version} does not save a learner's promotion in the v3 store. Upgrade to 3.5.32 or later \
-         before you upgrade to 3.6"
-        )
-    })
+    version
+        .loses_learner_promotions()
+        .then(|| format!("etcd {version} saves promotions incompletely. Upgrade to 3.5.32 or later before 3.6."))
 }

@@ -201,12 +201,19 @@ pub(crate) fn kubernetes_bump_check(record: &ClusterRecord, bump: RevisionBump) 
     })
 }
 
+/// Patroni gets a warning of its own where it is detected.
+pub(crate) fn clients_warning(record: &ClusterRecord) -> String {
+    let stop = match record.members.iter().any(|member| member.layout.is_static_pod()) {
+        true => "The Kubernetes control plane on these hosts stops too. Stop any other clients",
+        false => "Stop the clients",
+    };
+    format!("{stop} first and restart them afterwards, because leases and locks go back with the data.")
+}
+
 pub(crate) fn bump_note(bump: RevisionBump) -> Option<String> {
     bump.number().map(|number| {
         format!(
-            "The revision is bumped by {} above the snapshot's revision, and all earlier revisions are marked \
-             as compacted. Watchers and caches must resynchronize, so they cannot mistake an old revision for \
-             a new one. The bump exceeds the number of revisions that can have been written since the snapshot.",
+            "The revision is bumped by {} above the snapshot's, so that watchers resynchronize.",
             format_thousands(number.0)
         )
     })
@@ -215,7 +222,7 @@ pub(crate) fn bump_note(bump: RevisionBump) -> Option<String> {
 pub(crate) fn bump_warning(bump: RevisionBump) -> Option<String> {
     bump.number().is_none().then(|| {
         "No revision bump: the cluster continues from the snapshot's revision. Restart all clients that watch \
-         keys (Kubernetes, Patroni, caches), or they will silently miss changes."
+         keys, or they will silently miss changes."
             .to_owned()
     })
 }

@@ -49,12 +49,9 @@ impl Tolerance {
             2 => Some(
                 "Two members are less reliable than one: a failure of either stops writes. Use three members.".into(),
             ),
-            n if n % 2 == 0 => Some(format!(
-                "{n} members tolerate no more failures than {} members ({}), and every write needs one more \
-                 vote. Use an odd number.",
-                n - 1,
-                Self::new(n, n).tolerated_failures()
-            )),
+            n if n % 2 == 0 => {
+                Some(format!("{n} members tolerate no more failures than {}. Use an odd number.", n - 1))
+            }
             n if n > 7 => Some(format!("{n} voters slow down every write; etcd recommends at most seven.")),
             _ => None,
         }
@@ -78,8 +75,7 @@ mod tests {
     fn size_advice_is_given_if_the_voter_count_is_even_below_three_or_above_seven() {
         let advised: Vec<usize> = (0..10).filter(|&n| Tolerance::size_advice(n).is_some()).collect();
         assert_eq!(advised, [0, 1, 2, 4, 6, 8, 9]);
-        let even = "6 members tolerate no more failures than 5 members (2), and every write needs one more vote. Use an \
-         odd number.";
+        let even = "6 members tolerate no more failures than 5. Use an odd number.";
         assert_eq!(Tolerance::size_advice(6).as_deref(), Some(even));
     }
 

@@ -257,7 +257,7 @@ impl TlsMigration<'_> {
             label: "Close plain HTTP".into(),
             prompt: format!(
                 "The members serve HTTP and HTTPS. Give every client a certificate from the Security tab, and switch it to \
-                 {}. Restart Patroni for this change. When you continue, clients that still use HTTP lose access.",
+                 {}. Clients can need a restart for this change. When you continue, clients that still use HTTP lose access.",
                 self.target.endpoints()
             ),
         });

@@ -18,7 +18,6 @@ use crate::service::STOP_TIMEOUT_SECONDS;
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
-use quorate_domain::clusters::quorum::Tolerance;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::plural::all_members_stop_text;
@@ -193,16 +192,13 @@ fn warnings(
             record.name
         ),
         restoring::data_loss_warning(snapshot, live.revision, history),
-        "Stop the clients first (Kubernetes: the API servers; Patroni: patronictl pause) and restart them \
-         afterwards, because leases and locks revert to their state in the snapshot."
-            .to_owned(),
+        restoring::clients_warning(record),
     ];
     warnings.extend(restoring::bump_warning(params.bump));
     if snapshot.cluster.as_ref() != Some(&record.id) {
         let origin = if snapshot.cluster_name.is_empty() { "an unknown cluster" } else { &snapshot.cluster_name };
         warnings.push(format!("This snapshot was not taken from {}. It is from {origin}.", record.name));
     }
-    warnings.extend(Tolerance::size_advice(record.members.len()));
     warnings
 }
 

@@ -229,9 +229,7 @@ fn warnings(record: &ClusterRecord, live: &LiveStatus, revision: Option<u64>) ->
     vec![
         format!("{}: {} is unavailable during the revert.", all_members_stop_text(record.members.len()), record.name),
         data_loss,
-        "The revision returns to its pre-restore value. Restart all clients that watch keys (Kubernetes, \
-         Patroni, caches)."
-            .into(),
+        "The revision returns to its pre-restore value. Restart all clients that watch keys.".into(),
     ]
 }
 

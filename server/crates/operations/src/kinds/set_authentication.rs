@@ -150,11 +150,11 @@ fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFact
             .into(),
     );
     if target.members.iter().any(|member| member.client_url.starts_with("https:")) {
-        plan.warnings.push(
-            "etcd's JSON gateway, which Patroni uses, then refuses every client certificate that has a Common Name, \
-             even with a password. Give these clients a certificate without one first."
-                .into(),
-        );
+        plan.warnings.push(format!(
+            "etcd's JSON gateway{} then refuses every client certificate that has a Common Name, \
+             even with a password. Give its clients a certificate without one first.",
+            if clients.patroni.is_empty() { "" } else { ", which Patroni uses," }
+        ));
     } else {
         plan.warnings.push("The cluster does not use TLS, so passwords cross the network unencrypted.".into());
     }

@@ -101,10 +101,11 @@ fn build_plan(
                 all_members_stop_text(record.members.len()),
                 record.name
             ),
-            "The data is moved aside on each host, not deleted. Binaries and configuration are kept. If \
-                 etcd is a Debian package, do not purge it: purging deletes /var/lib/etcd."
-                .into(),
+            "The data is moved aside on each host, not deleted. Binaries and configuration are kept.".into(),
         ];
+        if member_hosts.iter().any(|member| member.host.facts.as_ref().is_none_or(|facts| facts.etcd.packaged)) {
+            warnings.push("If etcd is a Debian package, do not purge it: purging deletes /var/lib/etcd.".into());
+        }
     }
     let unverified = member_hosts.iter().filter(|host| host.host_access.is_ok() && host.member_list.is_none());
     warnings.extend(unverified.map(|host| {

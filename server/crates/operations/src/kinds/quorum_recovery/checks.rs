@@ -289,11 +289,7 @@ pub(super) fn warnings(
         warnings.extend(version.and_then(known_issues_warning));
     }
     warnings.extend(restoring::bump_warning(params.bump));
-    warnings.push(
-        "Stop or pause clients until the cluster is open (Kubernetes: stop the API servers; Patroni: patronictl \
-     pause), and restart them afterwards."
-            .into(),
-    );
+    warnings.push(restoring::clients_warning(record));
     warnings
 }
 

@@ -105,6 +105,7 @@ fn restores_data_before_starting_members_and_admits_clients_after_confirmation()
     assert_eq!(waits, ["open_lab1"]);
     let text = plan.warnings.join("\n");
     assert!(text.contains("500 revisions") && !text.contains("bump"), "{text}");
+    assert!(!text.contains("Kubernetes") && !text.contains("Patroni"), "{text}");
     let text = plan.notes.join("\n");
     assert!(text.contains("bumped by 1\u{a0}000\u{a0}000 above"), "{text}");
 }

@@ -15,7 +15,7 @@ const KUBERNETES_PREFIX: &str = "/registry/";
 
 #[derive(Default)]
 pub(super) struct DetectedClients {
-    patroni: Vec<(PatroniScope, Vec<PatroniNode>)>,
+    pub patroni: Vec<(PatroniScope, Vec<PatroniNode>)>,
     kubernetes: bool,
 }
 
