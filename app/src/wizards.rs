@@ -268,7 +268,7 @@ fn review_page(
     .boxed()
 }
 
-/// Renders the wizard's progress steps, followed by the form or, once there is a plan, its review.
+/// Renders the wizard's form or, once there is a plan, its review.
 fn form_or_review(
     plan: RwSignal<Option<PlanView>>,
     run_label: &'static str,
@@ -278,17 +278,12 @@ fn form_or_review(
     let back = add_history_entry_for_review(reviewing, move || _ = plan.try_set(None));
     let (saved, form) = (SavedInput::default(), StoredValue::new(form));
     view! {
-        <ol class="setup-steps" aria-label="Progress">
-            <li aria-current=move || (!reviewing.get()).then_some("step")>"Configure"</li>
-            <li aria-current=move || reviewing.get().then_some("step")>"Review the plan"</li>
-            <li>"Run"</li>
-        </ol>
         {move || match plan.get() {
             Some(plan) => view! { <PlanReview plan=plan run_label=run_label back=back/> }.boxed(),
             None => view! { <Provider value=saved>{with_wizard_link(form.with_value(|form| form()))}</Provider> }.boxed(),
         }}
     }
-    .boxed()
+    .into_any()
 }
 
 /// Makes the review behave like a page of its own: it opens at the top, and the browser's Back button leads to the form.

@@ -102,7 +102,7 @@ test("the tutorial works as written", async ({ page }) => {
     await expect(changes.getByText("changed 6 keys under /config/: 0 puts, 6 deletes")).toBeVisible();
     await screenshot(page, "changes", changes);
     await link(changes, "Undo these changes").click();
-    await expect(page.getByRole("region", { name: "Checks", exact: true })).toContainText(label("6 to recreate"));
+    await expect(page.getByRole("region", { name: "Outcome", exact: true })).toContainText(label("6 to recreate"));
     await start("Undo changes");
     await expectOutcome(link(page, "View keys"), 120_000);
     await link(page, "View keys").click();

@@ -39,7 +39,7 @@ test("a cluster is adopted from an endpoint, and what was and was not learned is
   await review.click();
 
   await expect(page.getByRole("heading", { level: 2, name: "Adopt orders: 3 members, etcd 3.5.16" })).toBeVisible({ timeout: 60_000 });
-  await expect(page.getByText("Add the cluster to the console without changing the cluster or its hosts")).toBeVisible();
+  await expect(page.getByText("The console starts to monitor the cluster. Nothing changes on its hosts.")).toBeVisible();
   await expect(page.getByText("etcd ignores ETCD_LOG_LEVEL")).toBeVisible();
   await shotsWideAndNarrow(page, "adopt-plan");
   await page.getByRole("button", { name: "Adopt", exact: true }).click();

@@ -1,5 +1,6 @@
 // Journey: the main job. From the wizard over the reviewed plan and the run to a healthy cluster on screen.
 import { expect, refusal, test, type LabHost } from "./fixtures";
+import { expandSteps, reviewPart } from "./review";
 import { MIRROR, labAsync, onHost } from "../lib/lab.mjs";
 import { expectOutcome, expectSameDocument, live, logIn, markDocument, open, reauthenticate, shots, shotsWideAndNarrow, figure } from "./steps";
 import type { Page } from "@playwright/test";
@@ -98,6 +99,7 @@ test("the hosts' package managers are a source too @soak", async ({ page, consol
   await expect(page.getByRole("heading", { level: 2, name: "Install packaged: 3 members, etcd 3.5.16" })).toBeVisible({ timeout: 30_000 });
   await expect(page.getByText(/Do not purge the package/)).toBeVisible();
   await expect(page.getByText(/plain HTTP\. Anyone who can reach port 2379 or 2380/)).toBeVisible();
+  await expandSteps(page);
   const packages = page.getByRole("list", { name: "Steps" }).locator(".step", { hasText: "with the package manager" });
   await packages.locator("summary", { hasText: "Details" }).click();
   await expect(packages).toContainText("etcd-server=3.5.16-4 etcd-client=3.5.16-4");
@@ -129,11 +131,12 @@ test("a cluster is installed with TLS: wizard, plan, password, run, overview", a
 
   // The plan: what, which checks, which warnings, each command and each file.
   await expect(page.getByRole("heading", { level: 2, name: "Install demo: 3 members, etcd 3.5.16" })).toBeVisible({ timeout: 30_000 });
-  await expect(page.getByText("can be rolled back at any step")).toBeVisible();
+  await expect(reviewPart(page, "Way back")).toContainText("You can roll back until it finishes.");
   await expect(page.getByText("Clients need a certificate from the cluster's CA.")).toBeVisible();
   await expect(page.getByText(/plain HTTP/)).toHaveCount(0);
   await expect(page.getByText(/etcd 3\.5\.16 \(.*\): /).first()).toBeVisible();
-  await expect(page.getByRole("heading", { level: 3, name: /Checks .*\d+ passed/ })).toBeVisible();
+  await expect(page.getByText(/^\d+ checks passed$/)).toBeVisible();
+  await expandSteps(page);
   const steps = page.getByRole("list", { name: "Steps" }).locator(".step");
   const count = await steps.count();
   expect(count).toBeGreaterThanOrEqual(6);

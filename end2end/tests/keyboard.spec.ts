@@ -125,7 +125,7 @@ test("an operation is found, reviewed, run and left without a mouse, and nothing
   await page.keyboard.type(`${cluster.name}: rolling`);
   await page.keyboard.press("Enter");
   await expect(page).toHaveURL(/\/change\/rolling_restart\/all$/);
-  await expect(page.getByRole("heading", { name: /^Checks/ })).toBeVisible({ timeout: 60_000 });
+  await expect(page.getByRole("heading", { name: "Way back" })).toBeVisible({ timeout: 60_000 });
   await tabTo(page, /^Restart$/);
   await page.keyboard.press("Enter");
   const password = page.getByRole("dialog", { name: "Confirm your password" }).getByLabel("Password", { exact: true });

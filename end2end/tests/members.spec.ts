@@ -2,6 +2,7 @@
 import type { Page } from "@playwright/test";
 import { MIRROR, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
+import { expandSteps, expectShortReview, reviewPart } from "./review";
 import { dropSession, expectOutcome, live, logIn, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
 
 const members = (page: Page) => page.getByRole("region", { name: "Members", exact: true });
@@ -17,7 +18,7 @@ async function change(page: Page, member: string) {
 
 /** Starts the plan on screen and waits for its end; then back to the cluster. */
 async function runAndReturn(page: Page, button: string, password?: string) {
-  await expect(page.getByRole("heading", { name: /^Checks/ })).toBeVisible({ timeout: 60_000 });
+  await expect(reviewPart(page, "Way back")).toBeVisible({ timeout: 60_000 });
   const name = page.getByLabel("Name", { exact: true });
   if (await name.isVisible()) await name.fill("demo");
   await page.getByRole("button", { name: button, exact: true }).click();
@@ -48,6 +49,7 @@ test("a member is added, gets the lead, is removed, and its host replaces a dead
   await shotsWideAndNarrow(page, "add-member");
   await page.getByRole("button", { name: "Review the plan" }).click();
   await expect(page.getByRole("heading", { level: 2, name: `demo: add ${third.name}` })).toBeVisible({ timeout: 60_000 });
+  await expectShortReview(page, 110);
   await shotsWideAndNarrow(page, "add-member-plan");
   await runAndReturn(page, "Add", server.logins.admin.password);
   await expect(health(page)).toHaveText("Healthy: 3 of 3 voters, can lose 1");
@@ -140,6 +142,8 @@ test("a member's addresses begin with what it has, and what is wrong is said at 
   await peer.fill(before.replace(":2380", ":2390"));
   await page.getByRole("button", { name: "Review the plan" }).click();
   await expect(page.getByRole("heading", { level: 2, name: `demo: change the URLs of ${member.name}` })).toBeVisible({ timeout: 60_000 });
+  await expectShortReview(page, 150);
+  await expandSteps(page);
   await expect(page.getByText(`Update the peer URL of ${member.name} to ${before.replace(":2380", ":2390")}`).first()).toBeVisible();
   await shots(page, "addresses-plan");
 });

@@ -1,5 +1,6 @@
 // Journey: a plan is taken to a meeting on paper: all of it, and nothing to press.
 import { expect, test } from "./fixtures";
+import { reviewPart } from "./review";
 import { logIn, open } from "./steps";
 
 test("the review of a plan prints whole, light, with its cluster, digest, who and when", async ({ page, console: server, cluster }) => {
@@ -7,7 +8,7 @@ test("the review of a plan prints whole, light, with its cluster, digest, who an
   await page.emulateMedia({ colorScheme: "dark" });
   await open(page, `/clusters/${cluster.id}/change/rolling_restart/all`);
   const plan = page.getByRole("region", { name: "Plan" });
-  await expect(plan.getByRole("list", { name: "Steps" })).toBeVisible({ timeout: 60_000 });
+  await expect(reviewPart(page, "Way back")).toContainText("This cannot be rolled back.", { timeout: 60_000 });
   const head = plan.locator(".print-head");
   await expect(head).toBeHidden();
   const folded = await page.locator("main details:not([open])").count();

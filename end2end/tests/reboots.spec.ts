@@ -20,6 +20,7 @@ test("a user locks a host, and reboots all hosts after accepting a risk @soak", 
   await page.getByRole("link", { name: "Begin maintenance" }).click();
   await page.getByRole("button", { name: "Begin maintenance" }).click();
   await expect(page.getByRole("button", { name: "End maintenance" })).toBeVisible({ timeout: 60_000 });
+  await expect(page.getByRole("group", { name: "Operation actions" }).getByRole("button")).toHaveText(["End maintenance"]);
   await shotsWideAndNarrow(page, "host-lock");
 
   lab(["kill", host.number]);
@@ -27,6 +28,7 @@ test("a user locks a host, and reboots all hosts after accepting a risk @soak", 
   await expect(page.getByText("2 of 3 voters").first()).toBeVisible({ timeout: 30_000 });
   await expect(members).toContainText(/In maintenance since [\d:]+.*, by /);
   await expect(page.getByText("Member down")).toHaveCount(0);
+  await expect(page.locator(".timeline > li", { hasText: `maintenance of ${host.name}` }).locator(".timeline-folded")).toContainText(`${host.name} became unreachable`);
   await shotsWideAndNarrow(page, "in-maintenance");
   lab(["start", host.number]);
   await server.api.post(`/hosts/${host.name}/maintenance/end`);

@@ -1,6 +1,7 @@
 // Restores from the browser: in place, with a way back until clients are let in; and into a new cluster on other hosts.
 import { MIRROR, lab, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
+import { expectShortReview, reviewPart } from "./review";
 import { expectOutcome, live, logIn, open, reauthenticate, shotsWideAndNarrow, takeSnapshot } from "./steps";
 
 test("deleted keys come back by a restore in place, which waits for a person before clients are let in @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
@@ -25,6 +26,7 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   await shotsWideAndNarrow(page, "restore-in-place");
 
   // A number of one's own is judged at its field.
+  await page.locator("summary", { hasText: "Revision bump" }).click();
   await page.getByRole("radio", { name: "Enter an amount" }).check();
   await page.getByLabel("Revisions to add").fill("0");
   await page.getByRole("button", { name: "Review the plan" }).click();
@@ -35,13 +37,17 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   const begin = async (password?: string) => {
     await page.getByRole("button", { name: "Review the plan" }).click();
     await expect(page.getByRole("heading", { level: 2, name: `Restore demo from ${snapshot.name}` })).toBeVisible({ timeout: 60_000 });
-    await expect(page.getByText("The operation waits here until a user selects “Open to clients”")).toBeVisible();
+    await expect(reviewPart(page, "Way back")).toContainText("You can roll back until you select “Open to clients”.");
+    await expect(reviewPart(page, "Risks")).not.toContainText(/Kubernetes|Patroni/);
+    await expectShortReview(page, 200);
     await expect(page.getByRole("button", { name: "Restore", exact: true })).toBeDisabled();
     if (password) await shotsWideAndNarrow(page, "restore-in-place-plan");
     await page.getByLabel("Name", { exact: true }).fill("demo");
     await page.getByRole("button", { name: "Restore", exact: true }).click();
     if (password) await reauthenticate(page, password);
-    await expectOutcome(page.getByText("Confirmation required"), 180_000);
+    await expectOutcome(page.getByText("Clients are shut out"), 180_000);
+    await expect(page.locator("main .button-primary:visible")).toHaveText(["Open to clients"]);
+    await expect(page.locator("main :is(.tone-busy, progress):visible")).toHaveCount(0);
   };
   await begin(server.logins.admin.password);
   await shotsWideAndNarrow(page, "restore-waits");
@@ -131,5 +137,5 @@ test("a distant host shows its wrong clock and the progress of a transfer @soak"
   await shotsWideAndNarrow(page, "restore-transfer");
 
   lab(["heal", number]);
-  await expectOutcome(page.getByText("Confirmation required"), 180_000);
+  await expectOutcome(page.getByText("Clients are shut out"), 180_000);
 });

@@ -3,4 +3,5 @@
 pub(crate) mod checks;
 pub(crate) mod effects;
 pub(crate) mod plan_review;
+mod plan_summary;
 pub(crate) mod steps;

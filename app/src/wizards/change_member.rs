@@ -2,7 +2,7 @@
 
 use crate::components::RequestTask;
 use crate::components::forms::{Button, CheckBox, Field, prevent_default};
-use crate::data::BoxedView;
+use crate::data::{BoxedView, memo};
 use crate::kinds::{self, EntryPoint};
 use crate::navigate::Navigator;
 use crate::pages::{not_found_error, path_id, path_param};
@@ -10,7 +10,7 @@ use crate::wizards::{plan_signal, request_plan, review_page};
 use leptos::prelude::*;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_maintenance::RebootRisk;
-use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::operations::plan::{PlanRequest, PlanView, Verdict};
 use serde_json::json;
 
 #[component]
@@ -78,18 +78,28 @@ fn reboot_options_form(task: RequestTask, request: PlanRequest, plan: RwSignal<O
         request_plan(task, Ok(request), plan);
     };
 
-    let choice = move |(risk, accepted): (RebootRisk, RwSignal<bool>)| {
-        let is_reported =
-            plan.with(|plan| plan.iter().flat_map(|plan| &plan.checks).any(|check| check.name == risk.name()));
-        (is_reported || accepted.get_untracked())
-            .then(|| view! { <CheckBox label=risk.label() name=risk.name() value=accepted/> }.boxed())
+    let is_offered = move |(risk, accepted): &(RebootRisk, RwSignal<bool>)| {
+        let is_reported = plan.with(|plan| {
+            plan.iter()
+                .flat_map(|plan| &plan.checks)
+                .any(|check| check.name == risk.name() && check.verdict != Verdict::Pass)
+        });
+        is_reported || accepted.get_untracked()
     };
+    let choice = |(risk, accepted): (RebootRisk, RwSignal<bool>)| {
+        view! { <CheckBox label=risk.label() name=risk.name() value=accepted/> }.boxed()
+    };
+    let has_risks = memo(move || risks.iter().any(is_offered));
     view! {
-        <form class="form plan-options" on:submit=prevent_default(submit)>
-            <Field label="Minutes to wait for a host" name="wait_minutes" value=minutes error=task.field_error("wait_minutes") placeholder="30"/>
-            {move || risks.into_iter().filter_map(choice).collect_view()}
-            <div class="form-actions"><Button label="Update the plan" submit=true busy=task.busy/></div>
-        </form>
+        <details class="review-more" open=move || has_risks.get() || task.problem.with(Option::is_some)>
+            <summary>"Options"</summary>
+            <form class="form plan-options" on:submit=prevent_default(submit)>
+                {move || has_risks.get().then(|| view! { <p>"If you cannot fix a failed check below, accept its risk and update the plan."</p> })}
+                {move || risks.into_iter().filter(is_offered).map(choice).collect_view()}
+                <Field label="Minutes to wait for a host" name="wait_minutes" value=minutes error=task.field_error("wait_minutes") placeholder="30"/>
+                <div class="form-actions"><Button label="Update the plan" submit=true busy=task.busy/></div>
+            </form>
+        </details>
     }
     .boxed()
 }

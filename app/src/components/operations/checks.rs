@@ -33,47 +33,29 @@ pub(crate) fn merge_warnings(checks: &[Check]) -> Vec<Check> {
     merged
 }
 
-/// Summarizes the results, for example `2 failed · 1 warning · 14 passed`.
-pub(crate) fn verdict_summary(checks: &[Check]) -> String {
-    let count = |verdict| checks.iter().filter(|c| c.verdict == verdict).count();
-    let warnings = if count(Verdict::Warn) == 1 { "warning" } else { "warnings" };
-    let parts = [(count(Verdict::Fail), "failed"), (count(Verdict::Warn), warnings), (count(Verdict::Pass), "passed")];
-    let labels: Vec<String> =
-        parts.into_iter().filter(|(n, _)| *n > 0).map(|(n, word)| format!("{n} {word}")).collect();
-    if labels.is_empty() { "no checks".into() } else { labels.join(" · ") }
-}
-
-pub(crate) fn worst_verdict(checks: &[Check]) -> Verdict {
-    checks.iter().map(|c| c.verdict).max().unwrap_or(Verdict::Pass)
-}
-
 /// The maximum number of passed checks for which the list starts expanded.
 const MAX_EXPANDED_PASSED_CHECKS: usize = 3;
 
 /// Renders warnings and failures, followed by a collapsible list of passed checks.
 pub(crate) fn check_list(checks: &[Check], with_subject: bool) -> AnyView {
-    check_list_for_operation(None, checks, with_subject)
-}
-
-/// Like `check_list`. A failed check without its own manual section links to the section of the operation `kind`.
-pub(crate) fn check_list_for_operation(kind: Option<OperationKind>, checks: &[Check], with_subject: bool) -> AnyView {
     let (passed, problems): (Vec<Check>, Vec<Check>) =
         sort_by_severity(checks).into_iter().partition(|c| c.verdict == Verdict::Pass);
     let count = passed.len();
     let expanded = count <= MAX_EXPANDED_PASSED_CHECKS;
     view! {
-        <ul class="checks">{problems.into_iter().map(|c| check_row(c, with_subject, kind)).collect_view()}</ul>
+        <ul class="checks">{problems.into_iter().map(|c| check_row(c, with_subject, None)).collect_view()}</ul>
         {(count > 0).then(|| view! {
             <details class="checks-fine" open=expanded>
                 <summary>{badge(Tone::Ok, format!("{count} passed"))}</summary>
-                <ul class="checks">{passed.into_iter().map(|c| check_row(c, with_subject, kind)).collect_view()}</ul>
+                <ul class="checks">{passed.into_iter().map(|c| check_row(c, with_subject, None)).collect_view()}</ul>
             </details>
         })}
     }
     .boxed()
 }
 
-fn check_row(check: Check, with_subject: bool, kind: Option<OperationKind>) -> AnyView {
+/// A failed check without its own manual section links to the section of the operation `kind`.
+pub(super) fn check_row(check: Check, with_subject: bool, kind: Option<OperationKind>) -> AnyView {
     let manual = (check.verdict == Verdict::Fail).then(|| manual_link(section_for_check(&check.name, kind)));
     let subject = (with_subject && !check.subject.is_empty()).then(|| format!("{}: ", check.subject));
     view! {
@@ -131,7 +113,5 @@ mod tests {
         ];
         let names: Vec<String> = sort_by_severity(&checks).into_iter().map(|c| c.name).collect();
         assert_eq!(names, ["c", "d", "b", "a"]);
-        assert_eq!(verdict_summary(&checks), "2 failed · 1 warning · 1 passed");
-        assert_eq!((worst_verdict(&checks), worst_verdict(&[])), (Verdict::Fail, Verdict::Pass));
     }
 }

@@ -1,10 +1,10 @@
-//! The plan review at the end of every wizard: steps, check results and how far the plan can be rolled back. The start
+//! The plan review at the end of every wizard: the outcome, the risks and the way back, with the rest collapsed. The start
 //! request always sends the digest of the plan on screen.
 
-use super::checks;
 use super::steps::step_list;
+use super::{checks, plan_summary};
 use crate::components::RequestTask;
-use crate::components::display::{Icon, Note, ProblemBox, Tone, badge, copy_text, text_note};
+use crate::components::display::{Note, ProblemBox, Tone, badge, copy_text, text_note};
 use crate::components::forms::{Button, ButtonVariant, Field};
 use crate::components::layout::Toasts;
 use crate::components::layout::print::{print_button, print_header};
@@ -21,15 +21,6 @@ use quorate_domain::manual::section_for_operation;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{PlanView, StartRequest, Verdict};
 use quorate_domain::{ApprovalId, ClusterId, MemberId, OperationId};
-
-/// Describes the rollback limit, for example `can be rolled back through step 5`.
-fn rollback_summary(plan: &PlanView) -> String {
-    match plan.point_of_no_return {
-        None => "can be rolled back at any step".into(),
-        Some(0) => "cannot be rolled back".into(),
-        Some(step) => format!("can be rolled back through step {step}"),
-    }
-}
 
 /// Returns the name of the existing cluster that `plan` changes, or of the cluster that it creates.
 fn cluster_name(plan: &PlanView) -> String {
@@ -131,6 +122,10 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
         <section class="review" aria-label="Plan">
             <div role="status">{move || changes.get().map(plan_changed_note)}</div>
             {move || plan.with(review_body)}
+            <details class="review-more review-export">
+                <summary>"Export"</summary>
+                <div class="form-actions"><Button label="Copy as shell runbook" on_press=runbook/>{print_button()}</div>
+            </details>
             <div class="review-run">
                 {move || confirm()}
                 {move || needs_approval.get().then(|| approval_fields(reason, task))}
@@ -138,8 +133,6 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
                 <div class="form-actions">
                     <Button label=label variant=ButtonVariant::Primary busy=task.busy disabled=Signal::derive(move || !can_start.get()) on_press=start/>
                     <Button label="Back" on_press=back/>
-                    <Button label="Copy as shell runbook" variant=ButtonVariant::Bare on_press=runbook/>
-                    {print_button()}
                 </div>
                 <p class="muted" role="status">
                     {move || plan.with(|p| !p.can_start()).then_some("Fix the failed checks before you start this operation.")}
@@ -180,39 +173,63 @@ fn confirm_field(name: &str, confirmation: RwSignal<String>, task: RequestTask) 
     .boxed()
 }
 
-/// Renders the plan's informational notes if `notes_only` is set, and otherwise its remaining warnings.
-fn warning_box(plan: &PlanView, notes_only: bool) -> Option<AnyView> {
-    let (class, icon) = if notes_only { ("note tone-info", Icon::Info) } else { ("note tone-risk", Icon::Risk) };
-    let texts = plan.warnings.iter().filter(|text| plan.notes.contains(text) == notes_only);
-    let items: Vec<AnyView> = texts.map(|text| view! { <li>{text.clone()}</li> }.boxed()).collect();
-    (!items.is_empty()).then(|| view! { <div class=class>{icon.view()}<ul>{items}</ul></div> }.boxed())
+/// One answer of the summary. It is omitted if it has no items.
+fn summary_row(heading: &'static str, items: Vec<AnyView>) -> Option<AnyView> {
+    (!items.is_empty()).then(|| {
+        view! { <section class="review-row" aria-label=heading><h3>{heading}</h3><ul>{items}</ul></section> }.boxed()
+    })
+}
+
+fn text_item(text: String) -> AnyView {
+    view! { <li>{text}</li> }.boxed()
+}
+
+fn warning_item(text: String) -> AnyView {
+    view! { <li class="check">{badge(Tone::Risk, String::new())}<div>{text}</div></li> }.boxed()
 }
 
 pub(crate) fn review_body(plan: &PlanView) -> AnyView {
     let kind = OperationKind::parse(&plan.kind);
     let manual = kind.map(|kind| manual_link(section_for_operation(kind)));
     let merged = checks::merge_warnings(&plan.checks);
-    let worst = checks::worst_verdict(&merged);
+    let check_rows = |verdict: Verdict| -> Vec<AnyView> {
+        merged
+            .iter()
+            .filter(|check| check.verdict == verdict)
+            .map(|check| checks::check_row(check.clone(), true, kind))
+            .collect()
+    };
+
+    let warnings = plan.warnings.iter().filter(|text| !plan.notes.contains(text)).cloned().map(warning_item);
+    let mut rows = vec![
+        summary_row("Failed checks", check_rows(Verdict::Fail)),
+        summary_row("Outcome", plan_summary::outcome(plan).into_iter().map(text_item).collect()),
+        summary_row("Risks", warnings.chain(check_rows(Verdict::Warn)).collect()),
+    ];
+    // The steps of a refused plan can be incomplete.
+    if plan.can_start() {
+        rows.push(summary_row("Way back", vec![text_item(plan_summary::way_back(plan))]));
+    }
+
+    let passed = check_rows(Verdict::Pass);
+    let passed_label = format!("{} passed", format::plural(passed.len(), "check"));
+    let passed = (!passed.is_empty()).then(|| {
+        view! { <details class="review-more"><summary>{passed_label}</summary><ul class="checks">{passed}</ul></details> }.boxed()
+    });
     view! {
         <header class="review-head">
             <h2>{plan.title.clone()}</h2>
-            <p class="muted">
-                "plan "<code>{format::short_id(&plan.digest)}</code>" · about "
-                {format::duration(u64::from(plan.expected_seconds) * 1000)}" · "{rollback_summary(plan)}
-            </p>
+            <p class="muted">"about "{format::duration(u64::from(plan.expected_seconds) * 1000)}</p>
             {manual}
         </header>
         {print_header(cluster_name(plan), plan.digest.clone(), ("Reviewed by", untrack(|| Session::get().name())), None)}
-        {warning_box(plan, false)}
-        {warning_box(plan, true)}
-        <section class="panel" aria-label="Checks">
-            <h3>"Checks "{badge(worst.into(), checks::verdict_summary(&merged))}</h3>
-            {checks::check_list_for_operation(kind, &merged, true)}
-        </section>
-        <section class="panel" aria-label="Planned steps">
-            <h3>{format::plural(plan.steps.len(), "step")}</h3>
+        <div class="panel review-summary">{rows}</div>
+        {passed}
+        <details class="review-more">
+            <summary>{format::plural(plan.steps.len(), "step")}</summary>
             {step_list(plan, None)}
-        </section>
+            <p class="muted">"Plan digest: "<code>{format::short_id(&plan.digest)}</code></p>
+        </details>
     }
     .boxed()
 }

@@ -48,6 +48,8 @@ fn build_plan(context: &PlanningContext, params: &AddMemberParams, joining: &Joi
     } else {
         plan.warnings.extend(Tolerance::size_advice(context.voter_count() + params.members.len()));
         plan.warnings.extend(membership::promotion_warning(context));
+        let voters = context.voter_count() + params.members.len();
+        plan.notes.push(format!("{} will have {voters} voting members.", context.record.name));
         let endpoints = membership::endpoints(context, &[], &joining.client_urls());
         plan.notes.push(format!("New client endpoints: {endpoints}"));
     }
