@@ -75,7 +75,7 @@ async function restore(page: Page, name: string) {
   await page.getByLabel("Name", { exact: true }).fill(name, { timeout: 60_000 });
   await press(page, "Restore");
   await reauthenticateIfAsked(page, page.getByText(/\d+ of \d+ steps/).first(), PASSWORD);
-  await expectOutcome(page.getByText("Confirmation required"), 180_000);
+  await expectOutcome(page.getByText("Clients are shut out"), 180_000);
   await press(page, "Open to clients");
   await page.getByRole("dialog").getByRole("button", { name: "Open to clients" }).click();
   await expectOutcome(page.getByText("Done and verified"), 120_000);

@@ -65,7 +65,7 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
     await page.getByLabel("Name", { exact: true }).fill("demo");
     await page.getByRole("button", { name: "Recover", exact: true }).click();
     await reauthenticate(page, server.logins.admin.password);
-    await expectOutcome(page.getByText("Confirmation required"), 240_000);
+    await expectOutcome(page.getByText("Clients are shut out"), 240_000);
     await page.getByRole("button", { name: "Open to clients" }).click();
     await page.getByRole("dialog").getByRole("button", { name: "Open to clients" }).click();
     await expectOutcome(page.getByText("Done and verified"), 120_000);

@@ -42,6 +42,7 @@ impl LiveOperation {
         if summary.id != self.detail.summary.id || summary.updated_at < self.detail.summary.updated_at {
             return false;
         }
+        let has_progressed = self.detail.summary.state != summary.state || self.detail.steps != *steps;
         self.detail.summary = summary.clone();
         self.detail.recheck_passed = summary.recheck_passed;
         self.detail.steps.clone_from(steps);
@@ -50,7 +51,10 @@ impl LiveOperation {
         {
             self.detail.log.push(entry.clone());
         }
-        self.detail.choices = self.allowed_actions();
+        // The server can offer more than the role allows, such as ending the user's own lock.
+        if has_progressed {
+            self.detail.choices = self.allowed_actions();
+        }
         true
     }
 
@@ -266,6 +270,16 @@ mod tests {
         );
         assert_eq!(offered(Role::Operator), [OperationAction::Retry]);
         assert!(offered(Role::Viewer).is_empty());
+    }
+
+    #[test]
+    fn a_repeated_message_keeps_the_actions_that_the_server_offered() {
+        let (mut run, waiting) =
+            (live_operation(Role::Operator), update_message(O::Waiting, 20, [S::Done, S::Waiting], None));
+        run.apply(&waiting);
+        run.detail.choices = vec![OperationAction::Proceed];
+        run.apply(&waiting);
+        assert_eq!(run.detail.choices, [OperationAction::Proceed]);
     }
 
     #[test]

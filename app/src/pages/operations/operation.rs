@@ -19,7 +19,7 @@ use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::operations::plan::PlanView;
-use quorate_domain::operations::{LogKind, OperationAction, OperationDetail, OperationKind, OperationState};
+use quorate_domain::operations::{LogKind, OperationAction, OperationDetail, OperationKind, OperationState, Outage};
 use quorate_domain::{Action, ClusterId, OperationId, Role};
 
 #[component]
@@ -121,6 +121,7 @@ fn status(run: RwSignal<LiveOperation>) -> AnyView {
         <div class="run-status">
             <div role="status" aria-live="polite">{move || state_badge()}</div>
             <progress
+                class:run-waiting=move || state.get() == OperationState::Waiting
                 aria-label="Steps completed"
                 max=move || step_counts.get().1.to_string()
                 value=move || step_counts.get().0.to_string()
@@ -149,6 +150,7 @@ fn outcome_note(run: RwSignal<LiveOperation>) -> AnyView {
     let restore_token = run.with_untracked(|r| in_place_restore_token(&r.detail.plan));
     let is_cleanup = run.with_untracked(|r| r.detail.plan.kind == OperationKind::CleanUp.name());
     let rotates_ssh_key = run.with_untracked(|r| r.detail.plan.kind == OperationKind::RotateSshKey.name());
+    let waiting_title = run.with_untracked(|r| waiting_title(&r.detail.plan));
     let state = memo(move || run.with(|r| r.detail.summary.state.as_str().to_owned()));
     let keys = rotates_ssh_key.then(|| PageData::keyed(state, |_| rpc::hosts::ssh_keys()));
     let result = memo(move || {
@@ -161,7 +163,7 @@ fn outcome_note(run: RwSignal<LiveOperation>) -> AnyView {
         let (state, reason, cluster, recheck_result) = result.get();
         match state {
             OperationState::Waiting => Some(view! {
-                <Note tone=Tone::Risk title="Confirmation required" role="alert"><p>{reason}</p></Note>
+                <Note tone=Tone::Risk title=waiting_title role="alert"><p>{reason}</p></Note>
             }.boxed()),
             OperationState::Stuck => Some(view! {
                 <Note tone=Tone::Bad title={if reason.is_empty() { "The operation was stopped".to_owned() } else { reason }} role="alert">
@@ -213,6 +215,15 @@ fn outcome_note(run: RwSignal<LiveOperation>) -> AnyView {
     view! { <div aria-live="polite">{move || view()}</div> }.boxed()
 }
 
+/// Names the state that lasts until the user continues.
+fn waiting_title(plan: &PlanView) -> &'static str {
+    match OperationKind::parse(&plan.kind) {
+        Some(OperationKind::MaintainHost) => "Host in maintenance",
+        Some(kind) if kind.outage() == Outage::User => "Clients are shut out",
+        _ => "Confirmation required",
+    }
+}
+
 /// Returns the token of an in-place restore, which identifies the pre-restore data kept on each host.
 fn in_place_restore_token(plan: &PlanView) -> Option<String> {
     let token = plan.params.get("token")?.as_str()?;
@@ -240,8 +251,14 @@ fn changes_keys(kind: &str) -> bool {
 
 /// Returns the button label, confirmation question and explanation of an action. An empty question means no
 /// confirmation.
-fn action_texts(action: OperationAction) -> (&'static str, &'static str, &'static str) {
+fn action_texts(action: OperationAction, is_lock: bool) -> (&'static str, &'static str, &'static str) {
     match action {
+        OperationAction::Proceed if is_lock => ("End maintenance", "", ""),
+        OperationAction::FinishManually if is_lock => (
+            "Release without checks",
+            "Release the lock without checks?",
+            "The maintenance ends now, even if the host or its members are still down.",
+        ),
         OperationAction::Proceed => ("Continue", "Continue?", "The next step starts."),
         OperationAction::Retry => ("Retry", "", "Runs the failed or interrupted step again."),
         OperationAction::Cancel => (
@@ -256,7 +273,8 @@ fn action_texts(action: OperationAction) -> (&'static str, &'static str, &'stati
         OperationAction::Undo => (
             "Roll back",
             "Roll back the operation?",
-            "All steps that have started are rolled back in reverse order, which restores the previous state.",
+            "The steps that have started are rolled back in reverse order. A step without rollback actions, such as a \
+             restart, is not undone.",
         ),
         OperationAction::FinishManually => (
             "Finish manually",
@@ -266,9 +284,17 @@ fn action_texts(action: OperationAction) -> (&'static str, &'static str, &'stati
     }
 }
 
+/// Splits the actions into the visible ones and the collapsed ones. A lock has nothing to roll back.
+fn arrange_actions(choices: &[OperationAction], is_lock: bool) -> (Vec<OperationAction>, Vec<OperationAction>) {
+    let is_waiting = choices.contains(&OperationAction::Proceed);
+    let offered = choices.iter().copied().filter(|action| !is_lock || *action != OperationAction::Undo);
+    offered.partition(|action| !is_waiting || *action != OperationAction::FinishManually)
+}
+
 #[component]
 fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Callback<()>) -> AnyView {
-    let choices = memo(move || run.with(|r| r.detail.choices.clone()));
+    let is_lock = run.with_untracked(|r| r.detail.summary.is_host_lock());
+    let choices = memo(move || run.with(|r| arrange_actions(&r.detail.choices, is_lock)));
     let task = RequestTask::new();
     let live = LiveStore::get();
     let confirming = RwSignal::new(None::<OperationAction>);
@@ -287,7 +313,7 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
     });
     let on_press_for = move |action: OperationAction| {
         Callback::new(move |()| {
-            if action_texts(action).1.is_empty() {
+            if action_texts(action, is_lock).1.is_empty() {
                 apply_action.try_run(action);
             } else {
                 confirming.set(Some(action));
@@ -299,7 +325,7 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
     let label = move |action: OperationAction| {
         let question_label = || run.with(|r| r.pending_confirmation().map(|question| question.label.clone()));
         let confirmation_label = if action == OperationAction::Proceed { question_label() } else { None };
-        confirmation_label.unwrap_or_else(|| action_texts(action).0.to_owned())
+        confirmation_label.unwrap_or_else(|| action_texts(action, is_lock).0.to_owned())
     };
     let button = move |action: OperationAction| {
         let button_variant = if matches!(action, OperationAction::Retry | OperationAction::Proceed) {
@@ -310,15 +336,22 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
         view! { <Button label=Signal::derive(move || label(action)) variant=button_variant busy=task.busy on_press=on_press_for(action)/> }
             .boxed()
     };
+    let other_actions = move || {
+        let buttons: Vec<AnyView> = choices.get().1.into_iter().map(button).collect();
+        (!buttons.is_empty()).then(|| {
+            view! { <details class="review-more run-choices"><summary>"Other actions"</summary>{buttons}</details> }
+                .boxed()
+        })
+    };
     let title = Signal::derive(move || match confirming.get() {
         Some(OperationAction::Proceed) => format!("{}?", label(OperationAction::Proceed)),
-        other => other.map_or("", |action| action_texts(action).1).to_owned(),
+        other => other.map_or("", |action| action_texts(action, is_lock).1).to_owned(),
     });
     let explanation = move || match confirming.get() {
         Some(OperationAction::Proceed) => {
             run.with(|r| r.pending_confirmation().map(|q| q.prompt.clone())).unwrap_or_default()
         }
-        other => other.map_or("", |action| action_texts(action).2).to_owned(),
+        other => other.map_or("", |action| action_texts(action, is_lock).2).to_owned(),
     };
     let confirm_label = Signal::derive(move || confirming.get().map_or_else(String::new, label));
     let on_confirm = Callback::new(move |()| {
@@ -328,8 +361,9 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
     });
     view! {
         <div class="form-actions run-choices" role="group" aria-label="Operation actions">
-            {move || choices.get().into_iter().map(button).collect_view()}
+            {move || choices.get().0.into_iter().map(button).collect_view()}
         </div>
+        {move || other_actions()}
         <ProblemBox problem=task.problem/>
         <ConfirmDialog open=open title=title confirm_label=confirm_label cancel_label="Not now" on_confirm=on_confirm>
             <p>{move || explanation()}</p>
