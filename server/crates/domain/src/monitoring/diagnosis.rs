@@ -152,6 +152,11 @@ impl Cause {
         Self { severity, ..self }
     }
 
+    /// Whether the member's data cannot help to restore quorum. A missing unit can be restored around its data.
+    pub(crate) fn rules_out_data(&self) -> bool {
+        (self.remedy == Remedy::Replace && self.kind != CauseKind::Unit) || self.kind == CauseKind::OtherCluster
+    }
+
     /// Whether the member would fail to start, or would restart with a different identity.
     pub fn prevents_start(&self) -> bool {
         self.severity == Severity::Critical

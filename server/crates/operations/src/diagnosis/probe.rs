@@ -189,14 +189,19 @@ pub(super) async fn read(
                 running.settings.insert("data-dir".into(), running.data_dir.clone());
             }
         }
-        // A member that is starting may not have written its data yet.
-        (None, Ok(config)) if status.presence != SurvivorState::Running || status.restarts > 0 => {
-            match data(host, member, &config.outside_sandbox()).await {
-                Ok(data) => inspection.data = Some(data),
-                Err(error) => inspection.unverified = Some(quotable(&format!("its data could not be read: {error}"))),
-            }
-        }
         _ => {}
+    }
+
+    let reads_data = match &config {
+        // A member that is starting may not have written its data yet.
+        Ok(_) => status.presence != SurvivorState::Running || status.restarts > 0,
+        Err(_) => status.presence == SurvivorState::Absent && !member.data_dir.is_empty(),
+    };
+    if reads_data && !is_running {
+        match data(host, member, config.as_ref().ok()).await {
+            Ok(data) => inspection.data = Some(data),
+            Err(error) => inspection.unverified = Some(quotable(&format!("its data could not be read: {error}"))),
+        }
     }
 
     let running = pid.zip(inspection.running.as_ref()).zip(config.as_ref().ok());
@@ -405,8 +410,11 @@ pub(super) fn settings_with_files(config: &MemberConfig) -> NextStartConfig {
     }
 }
 
-async fn data(host: &Host, member: &ClusterMemberRecord, config: &MemberConfig) -> Result<Data, CallError> {
-    let (data_dir, wal_dir) = (settings::data_dir(config), settings::wal_dir(config));
+async fn data(host: &Host, member: &ClusterMemberRecord, config: Option<&MemberConfig>) -> Result<Data, CallError> {
+    let (data_dir, wal_dir) = match config.map(MemberConfig::outside_sandbox) {
+        Some(config) => (settings::data_dir(&config), settings::wal_dir(&config)),
+        None => (member.data_dir.clone(), None),
+    };
     let state = survivor::inspect_data_dir(host, &data_dir, wal_dir.as_deref()).await?;
     // Starting etcd with the wrong `data-dir` can leave an incomplete member directory at that path.
     let is_usable = matches!(&state, DataDirState::Present(data) if data.last.is_some());

@@ -162,6 +162,11 @@ fn dead_member_check(member: &ClusterMember, judged: Option<&MemberVerdict>, cor
             judged.message(),
             "Check the console's route to the member. A working member cannot be replaced",
         ),
+        (false, Ok(())) if let Err(reason) = &member.config => (
+            Verdict::Warn,
+            format!("member is unreachable, and its configuration cannot be read: {reason}"),
+            "This is expected on a reinstalled host. The plan moves any remaining data aside",
+        ),
         (false, Ok(())) => (
             Verdict::Warn,
             "member is unreachable, but its host is reachable".to_owned(),

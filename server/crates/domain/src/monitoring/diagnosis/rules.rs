@@ -5,6 +5,7 @@ use super::inspection::{
 };
 use super::{Cause, CauseKind as Kind, Remedy, Repair, failure};
 use crate::Timestamp;
+use crate::backups::snapshots::SurvivorState;
 use crate::clusters::config::{PendingSettings, Settings};
 use crate::clusters::{ClusterMemberRecord, is_local_url};
 use crate::etcd::settings::value::duration_nanos;
@@ -57,9 +58,10 @@ pub fn causes(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Ve
     match &host.next {
         Err(ConfigError::Unsupported) => {}
         Err(_) if host.masked => {}
-        Err(ConfigError::Invalid(reason)) => {
-            causes.push(Cause::manual(Kind::InvalidConfiguration, reason, "Correct the file on the host"))
-        }
+        Err(ConfigError::Invalid(reason)) => causes.push(
+            uninstalled_cause(host, expected)
+                .unwrap_or_else(|| Cause::manual(Kind::InvalidConfiguration, reason, "Correct the file on the host")),
+        ),
         Ok(next) => {
             causes.extend(setting_causes(next));
             causes.extend(single_member_bootstrap_cause(next, host.running.as_ref(), expected));
@@ -96,6 +98,51 @@ fn unit_cause(host: &MemberInspection) -> Option<Cause> {
         let evidence = format!("{unit} is disabled and will not start at boot");
         host.disabled.then(|| repair(Kind::Unit, evidence, Repair::Enable).with_severity(Severity::Warning))
     }
+}
+
+/// Explains a host that no longer has the member's service, as after a reinstallation.
+fn uninstalled_cause(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Option<Cause> {
+    let ClusterMemberRecord { data_dir, layout, peer_url, .. } = expected.member;
+    // The member may run under another unit, and its data must not be moved then.
+    let (_, peer_port) = split_url(peer_url).ok()?;
+    if host.state != SurvivorState::Absent || host.listeners.iter().any(|(_, port, _)| *port == peer_port) {
+        return None;
+    }
+
+    let unit = &host.unit;
+    let lost = format!("its host has neither the etcd service nor data in {data_dir}, as after a reinstallation");
+    let (kind, evidence, advice) = match host.data.as_ref()? {
+        Data::Unmounted(path) => return Some(unmounted_cause(path)),
+        Data::Missing if layout.is_containerized() => {
+            let advice = match layout.is_static_pod() {
+                true => "Remove the member, then run `kubeadm join --control-plane` on the host",
+                false => "Create the container without starting it, then replace the member",
+            };
+            return Some(Cause::manual(Kind::DataLost, lost, advice));
+        }
+        Data::Missing => (
+            Kind::DataLost,
+            lost,
+            "A replacement installs etcd there again. If the data has its own disk, mount it first",
+        ),
+        // A separate WAL directory is unknown without the unit, so the data can only seem damaged.
+        Data::Present(_) | Data::Damaged(_) if !layout.is_containerized() => (
+            Kind::Unit,
+            format!("{unit} is not installed, but {data_dir} still has data"),
+            "Restore the unit to use this data. A replacement installs etcd again, and moves the data aside",
+        ),
+        _ => return None,
+    };
+
+    let mut advice = advice.to_owned();
+    if peer_url.starts_with("https:") && !expected.can_renew {
+        advice += ". If its certificate is lost, first upload a new one or import the CA key";
+    }
+    Some(Cause { advice, ..Cause::new(kind, evidence, Remedy::Replace) })
+}
+
+fn unmounted_cause(path: &str) -> Cause {
+    Cause::manual(Kind::Disk, format!("the data disk {path} is not mounted"), format!("Mount {path}"))
 }
 
 fn setting_causes(next: &NextStartConfig) -> Vec<Cause> {
@@ -235,9 +282,7 @@ fn data_cause(host: &MemberInspection, next: &NextStartConfig, expected: &Expect
             format!("{configured} has no member data: the directory is missing or empty"),
             Remedy::Replace,
         ),
-        Data::Unmounted(path) => {
-            Cause::manual(Kind::Disk, format!("the data disk {path} is not mounted"), format!("Mount {path}"))
-        }
+        Data::Unmounted(path) => unmounted_cause(path),
     })
 }
 

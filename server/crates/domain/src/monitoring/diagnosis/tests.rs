@@ -208,3 +208,34 @@ fn failed_start_differs_from_a_clean_stop() {
     assert!(!stopped(&["Stopped etcd.service."]).has_failed());
     assert!(!MemberInspection { failure: timeout(), ..healthy_host() }.has_failed());
 }
+
+fn reinstalled_host(data: Option<Data>) -> MemberInspection {
+    let next = Err(ConfigError::Invalid("unit file etcd.service not found".into()));
+    MemberInspection { state: SurvivorState::Absent, next, data, ..failed_host(&[]) }
+}
+
+#[test]
+fn member_of_a_reinstalled_host_is_replaced_and_counts_as_lost_only_without_data() {
+    for (data, kind, remedy, is_lost) in [
+        (Some(Data::Missing), Kind::DataLost, Remedy::Replace, true),
+        (Some(Data::Present("c1".into())), Kind::Unit, Remedy::Replace, false),
+        (Some(Data::Unmounted("/var/lib/etcd".into())), Kind::Disk, Remedy::Manual, false),
+        (None, Kind::InvalidConfiguration, Remedy::Manual, false),
+    ] {
+        let [cause] = <[Cause; 1]>::try_from(diagnose(&reinstalled_host(data))).unwrap();
+        assert_eq!((cause.rules_out_data(), cause.kind, cause.remedy), (is_lost, kind, remedy));
+    }
+}
+
+#[test]
+fn no_replacement_is_offered_for_a_broken_file_a_renamed_unit_or_a_missing_pod() {
+    let empty = || reinstalled_host(Some(Data::Missing));
+    let broken_file = MemberInspection { state: SurvivorState::Failed, ..empty() };
+    let renamed_unit = MemberInspection { listeners: vec![("10.0.0.1".into(), 2380, "etcd".into())], ..empty() };
+    assert_eq!(diagnose(&broken_file)[0].remedy, Remedy::Manual);
+    assert_eq!(diagnose(&renamed_unit)[0].remedy, Remedy::Manual);
+
+    let pod = Layout { conf: "etcd.yaml".into(), ..Layout::managed_by(Manager::StaticPod) };
+    let cause = diagnose_layout(&empty(), pod).remove(0);
+    assert!(cause.remedy == Remedy::Manual && cause.advice.contains("kubeadm join"), "{cause:?}");
+}

@@ -145,13 +145,8 @@ pub(super) fn diagnosed_outage_finding(summary: &Finding, view: &ClusterView, di
     let has_quorum_of = |predicate: &dyn Fn(&MemberDiagnosis) -> bool| {
         voters.iter().filter(|voter| predicate(voter)).count() >= view.tolerance.quorum
     };
-    let has_data = |voter: &MemberDiagnosis| {
-        voter.problem.is_empty()
-            && !voter
-                .causes
-                .iter()
-                .any(|cause| cause.remedy == Remedy::Replace || cause.kind == CauseKind::OtherCluster)
-    };
+    let has_data =
+        |voter: &MemberDiagnosis| voter.problem.is_empty() && !voter.causes.iter().any(Cause::rules_out_data);
     let startable = |voter: &MemberDiagnosis| voter.problem.is_empty() && voter.blockers().next().is_none();
     // A CA rotation also issues a new client certificate for the console.
     let is_fixed_by_ca_rotation = |cause: &Cause| {

@@ -2,7 +2,7 @@
 
 use super::copy::UnitSource;
 use super::identity::{Identity, MemberTranslation, host_of_url, same_network};
-use super::neighbors::has_neighbors;
+use super::neighbors::{has_neighbors, is_uninstalled};
 use super::template::Template;
 use super::tls::{CertificateSources, shared_certificate_warning};
 use super::{JoinPlan, JoinRequest, NewMember};
@@ -80,6 +80,7 @@ async fn inspect_layouts(
     if let [host] = joining.hosts.clone().as_slice()
         && host.clusters.len() > 1
         && let Some(old) = request.leaving.iter().find(|old| old.host.as_ref().is_some_and(|own| own.id == host.id))
+        && !is_uninstalled(old.connection.as_deref(), &old.layout()).await
     {
         match joining.reuse_unit(context, old) {
             Ok(returning) => {

@@ -8,7 +8,8 @@ use crate::context::Planner;
 use crate::error::CallError;
 use crate::membership::PlanningContext;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::ClusterMemberRecord;
+use quorate_domain::backups::snapshots::SurvivorState;
+use quorate_domain::clusters::{ClusterMemberRecord, Layout};
 use quorate_domain::hosts::{EtcdFacts, HostSummary};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
@@ -83,6 +84,12 @@ pub(super) fn has_neighbors(host: &HostSummary, own: &ClusterId) -> bool {
     host.clusters.iter().any(|cluster| cluster != own)
 }
 
+/// Whether a member's unit is gone, as on a reinstalled host. Such a member has no files to reuse or to protect.
+pub(super) async fn is_uninstalled(connection: Option<&Host>, layout: &Layout) -> bool {
+    let Some(connection) = connection.filter(|_| !layout.is_containerized()) else { return false };
+    crate::service::of(layout).status(connection).await.is_ok_and(|status| status.presence == SurvivorState::Absent)
+}
+
 /// Reads the members of clusters other than `own` on `host`, and their TLS files.
 async fn read(
     planner: &Planner,
@@ -98,6 +105,9 @@ async fn read(
         let members = planner.clusters.cluster(id).await?.map(|cluster| cluster.members).unwrap_or_default();
         let record = members.into_iter().find(|member| member.host.as_ref() == Some(&host.id));
         let Some(record) = record else { continue };
+        if is_uninstalled(Some(connection), &record.layout).await {
+            continue;
+        }
         let config = MemberConfig::read_layout(connection, &record.layout).await?;
         let files = TlsFiles::read(connection, &config).await?;
         tls.pairs.extend(files.pairs);
