@@ -13,7 +13,8 @@ mod trial;
 
 pub use input::MemberInput;
 pub use inspection::{
-    ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig, UnitFailure,
+    ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,
+    UNKNOWN_PROCESS, UnitFailure,
 };
 pub use log::{LIFECYCLE_PATTERN, LogLine, crashes, exit_reason, fatal_line, reports_damaged_database};
 pub use network::{LinkFault, LinkLayer, link_cause};

@@ -152,6 +152,7 @@ pub(super) async fn read(
         NextStartConfig { version, tls_problem: tls_error.or(next.tls_problem), ..next }
     });
 
+    let is_restarting = status.active && (!is_running || (status.restarts > 0 && uptime < MIN_STABLE_UPTIME_SECONDS));
     let has_own_network = config.as_ref().is_ok_and(MemberConfig::has_own_network);
     let mut inspection = MemberInspection {
         unit: member.layout.unit.clone(),
@@ -171,7 +172,7 @@ pub(super) async fn read(
         data: None,
         log: log_lines(&log),
         file_log: probe_output.file_log(last_logged.unwrap_or(0.0) - MAX_LOG_FILE_LAG_SECONDS),
-        failure: probe_output.unit_failure(),
+        failure: probe_output.unit_failure(is_restarting),
         unverified,
         link_faults: Vec::new(),
     };

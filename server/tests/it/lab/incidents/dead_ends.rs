@@ -268,3 +268,22 @@ async fn soak_replacement_does_not_inherit_the_crashes_of_the_old_member() {
     assert_eq!(cluster.diagnose().await, [] as [Value; 0]);
     cluster.assert_activity_is_harmless().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_member_that_restarts_during_every_inspection_has_no_port_conflict() {
+    let cluster = LabCluster::adopted(CURRENT_LAYOUT, 1, 1).await;
+    // The probe lists the sockets while a process listens that is newer than the one it found.
+    let crash = r#"[ "$1" = -Hltnp ] || exec /usr/bin/ss "$@"
+        exec 9>/root/lock; flock 9
+        restart() { old=$(pgrep -x etcd); kill -KILL $old; until /usr/bin/ss -Hltnp | grep :2380 | grep pid= | grep -qv "pid=$old,"; do sleep 0.1; done; }
+        restart; /usr/bin/ss "$@"; echo >>/root/crashes"#;
+    // Without a notification, the unit never becomes ready, like that of an etcd that crashes during its start.
+    cluster.run_script(0, "drop_in StartLimitInterval=0 UnsetEnvironment=NOTIFY_SOCKET; restart").await;
+    cluster.exec(0, "until ss -Hltn | grep -q :2380; do sleep 0.1; done").await;
+    cluster.env.lab.fake_program(cluster.host(0), "ss", crash).await;
+
+    let diagnosis = cluster.env.app.post(&format!("/clusters/{}/diagnosis", cluster.id), json!({})).await;
+    cluster.exec(0, "test $(wc -l </root/crashes) -gt 1").await;
+    assert_eq!(diagnosis["members"][0]["problem"], "");
+    assert!(!diagnosis.to_string().contains("port_in_use"), "{diagnosis:#}");
+}

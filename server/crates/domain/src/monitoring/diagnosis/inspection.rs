@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+/// The name of a listening process that `ss` cannot identify, for example because it has just started.
+pub const UNKNOWN_PROCESS: &str = "another process";
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberInspection {
     pub unit: String,
@@ -37,7 +40,7 @@ pub struct MemberInspection {
     pub link_faults: Vec<LinkFault>,
 }
 
-/// systemd's account of a unit whose etcd is not running.
+/// systemd's account of a unit whose etcd is not ready.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnitFailure {
     /// A recent AVC record.
@@ -48,6 +51,9 @@ pub struct UnitFailure {
     pub failed_command: Option<String>,
     /// The required units that are not active.
     pub missing_units: Vec<String>,
+    /// Whether the service manager is starting new processes, as in a crash loop.
+    #[serde(default)]
+    pub is_restarting: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -400,7 +400,18 @@ fn bind_failure_cause(host: &MemberInspection, url: &str) -> Option<Cause> {
     }
     let overlaps = |other: &str| other == address || is_wildcard(other) || is_wildcard(&address);
     let (.., process) = host.listeners.iter().find(|(other, other_port, _)| *other_port == port && overlaps(other))?;
-    Some(Cause::manual(Kind::PortInUse, format!("{process} is using port {port}"), "Stop that process"))
+    (!is_own_listener(host, process, port))
+        .then(|| Cause::manual(Kind::PortInUse, format!("{process} is using port {port}"), "Stop that process"))
+}
+
+/// In a crash loop, the member's PID changes during the inspection. If the port belonged to another etcd, the member's
+/// log would say so.
+fn is_own_listener(host: &MemberInspection, process: &str, port: u16) -> bool {
+    let bind_error = format!(":{port}: bind: address already in use");
+    let mut errors = [&host.log, &host.file_log].into_iter().filter_map(|log| super::fatal_line(log));
+    host.failure.is_restarting
+        && (process.starts_with("etcd") || process == super::UNKNOWN_PROCESS)
+        && !errors.any(|line| line.contains(&bind_error))
 }
 
 pub fn pending_settings(running: &EtcdProcess, next: &NextStartConfig) -> PendingSettings {

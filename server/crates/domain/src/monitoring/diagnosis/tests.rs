@@ -239,3 +239,21 @@ fn no_replacement_is_offered_for_a_broken_file_a_renamed_unit_or_a_missing_pod()
     let cause = diagnose_layout(&empty(), pod).remove(0);
     assert!(cause.remedy == Remedy::Manual && cause.advice.contains("kubeadm join"), "{cause:?}");
 }
+
+#[test]
+fn own_process_of_a_crash_loop_is_no_port_conflict() {
+    let bind_error = |port| format!("panic: listen tcp 10.0.0.1:{port}: bind: address already in use");
+    for (process, is_restarting, error, is_conflict) in [
+        ("etcd", true, "panic: a bug".to_owned(), false),
+        (UNKNOWN_PROCESS, true, "panic: a bug".to_owned(), false),
+        ("etcd", true, bind_error(2379), false),
+        ("etcd", true, bind_error(2380), true),
+        ("etcd", false, "panic: a bug".to_owned(), true),
+        ("sshd", true, "panic: a bug".to_owned(), true),
+    ] {
+        let mut host = failed_host(&[error.as_str()]);
+        host.listeners = vec![("10.0.0.1".into(), 2380, process.into())];
+        host.failure.is_restarting = is_restarting;
+        assert_eq!(diagnose(&host)[0].kind == Kind::PortInUse, is_conflict, "{process}, {is_restarting}, {error}");
+    }
+}

@@ -3,7 +3,7 @@
 use crate::diagnosis::quotable;
 use quorate_domain::Timestamp;
 use quorate_domain::etcd::version::Version;
-use quorate_domain::monitoring::diagnosis::{Disk, LogLine, UnitFailure};
+use quorate_domain::monitoring::diagnosis::{Disk, LogLine, UNKNOWN_PROCESS, UnitFailure};
 use std::net::IpAddr;
 
 /// The unit of the start time in `/proc/PID/stat`.
@@ -89,7 +89,7 @@ impl ProbeOutput {
         text.lines().map(|line| quotable(line).into()).collect()
     }
 
-    pub fn unit_failure(&self) -> UnitFailure {
+    pub fn unit_failure(&self, is_restarting: bool) -> UnitFailure {
         // Only the program is reported, because its arguments can contain secrets.
         let commands = properties(self.get("unit"), "ExecStartPre={ path=");
         let mut failed =
@@ -98,6 +98,7 @@ impl ProbeOutput {
         let required = self.get("required").split("\n\n").filter(|unit| !unit.contains("ActiveState=active"));
         UnitFailure {
             selinux_denial: self.selinux_denial(),
+            is_restarting,
             result: properties(self.get("unit"), "Result=").collect(),
             failed_command: failed.find_map(|command| command.split(" ;").next()).map(str::to_owned),
             missing_units: required.flat_map(|unit| properties(unit, "Id=")).map(str::to_owned).collect(),
@@ -131,6 +132,6 @@ fn properties<'a>(text: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a st
 /// Parses a line of `ss -Hltnp`.
 fn parse_listener(line: &str) -> Option<(String, u16, String)> {
     let (address, port) = line.split_whitespace().nth(3)?.rsplit_once(':')?;
-    let process = line.split('"').nth(1).unwrap_or("another process");
+    let process = line.split('"').nth(1).unwrap_or(UNKNOWN_PROCESS);
     Some((address.trim_matches(['[', ']']).to_owned(), port.parse().ok()?, process.to_owned()))
 }
