@@ -59,9 +59,10 @@ pub(crate) struct InspectedMember {
 impl InspectedMember {
     async fn may_span_two_processes(&self) -> bool {
         let Some(InspectedHost { connection: Some(connection), facts, .. }) = &self.host else { return false };
-        let depends_on_process = [CauseKind::PortInUse, CauseKind::Unverified, CauseKind::Stopped]
-            .into_iter()
-            .any(|kind| self.diagnosis.has(kind));
+        let depends_on_process =
+            [CauseKind::PortInUse, CauseKind::PeerNetwork, CauseKind::Unverified, CauseKind::Stopped]
+                .into_iter()
+                .any(|kind| self.diagnosis.has(kind));
         depends_on_process
             && crate::service::of(&self.record.layout)
                 .status(connection)

@@ -86,6 +86,8 @@ pub enum CauseKind {
     Crash,
     /// History or current keys fill the quota.
     Quota,
+    /// etcd has not finished starting, or the unit's start timeout interrupts it.
+    SlowStart,
 }
 
 /// A change on a member's host that removes a cause.
@@ -100,6 +102,7 @@ pub enum Repair {
     Binary(Version),
     Enable,
     Unmask,
+    RemoveStartTimeout,
 }
 
 /// The action that fixes a cause.
@@ -234,6 +237,10 @@ impl MemberDiagnosis {
             Remedy::Repair(repair) => Some(repair),
             _ => None,
         })
+    }
+
+    pub fn exceeds_start_timeout(&self) -> bool {
+        self.repairs().any(|repair| *repair == Repair::RemoveStartTimeout)
     }
 
     /// Whether the member was inspected, and could start once its repairs are done.

@@ -111,7 +111,8 @@ pub(super) async fn read(
 
     let pid: Option<u32> = probe_output.get("pid").parse().ok();
     let uptime = probe_output.uptime_seconds().unwrap_or(f64::MAX);
-    let is_running = pid.is_some() && (status.ready || status.restarts == 0 || uptime >= MIN_STABLE_UPTIME_SECONDS);
+    let has_crashed = status.restarts > 0 && !probe_output.has("start_timeout");
+    let is_running = pid.is_some() && (status.ready || !has_crashed || uptime >= MIN_STABLE_UPTIME_SECONDS);
     if is_running && probe_output.has("access_unknown") {
         unverified.get_or_insert_with(|| "setpriv or nsenter cannot run a command as the unit's user".into());
     } else if !is_running && status.ready {

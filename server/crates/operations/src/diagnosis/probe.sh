@@ -142,6 +142,15 @@ if [ "$pid" = 0 ] && [ -n "$unit" ]; then
     sed 's/\\\\/\\/g' | xargs -r systemctl show --property=Id,ActiveState --)"
 fi 2>/dev/null
 
+# A new start resets the unit's result, so only the journal shows how the previous start ended.
+if [ -n "$unit" ] && state=$(systemctl show --property=SubState --value -- "$unit") && [ "$state" != running ]; then
+  say sub_state "$state"
+  limit=$(systemctl show --property=TimeoutStartUSec --value -- "$unit")
+  ending=$(journalctl --boot --lines=30 --output=cat _PID=1 "UNIT=$unit" |
+    grep -E "operation timed out|^Started |Deactivated successfully|Succeeded|Failed with result '[^t]" | tail -n 1)
+  case $limit:$ending in infinity:*) ;; *[Ss]'tart operation timed out'*) say start_timeout "$limit" ;; esac
+fi 2>/dev/null
+
 if command -v selinuxenabled >/dev/null && selinuxenabled; then
   say denials "$({ tail -n 5000 /var/log/audit/audit.log || journalctl --dmesg --lines=5000 --output=cat; } 2>/dev/null |
     grep 'avc: *denied.*etcd.*permissive=0' | tail -n 1)"

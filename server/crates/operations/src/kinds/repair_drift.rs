@@ -53,6 +53,11 @@ struct CauseRepair<'a> {
 }
 
 impl CauseRepair<'_> {
+    /// A member whose starts time out is treated alike during and between them, so that the plan stays the same.
+    fn needs_start(&self) -> bool {
+        !self.member.diagnosis.running || self.member.diagnosis.exceeds_start_timeout()
+    }
+
     /// Whether the repair edits the manifest of a running static pod. The edited manifest takes effect only when the
     /// console restarts the pod. Until then, the kubelet would start etcd from the faulty manifest again.
     fn needs_restart(&self) -> bool {
@@ -72,8 +77,7 @@ fn build_plan(
     let mut plan = super::base_plan(KIND, context, format!("{}: repair configuration", context.record.name), params)?;
     // A member is broken if it is stopped or has a fault that blocks its next start. It gets only the repairs that it
     // needs to start. A disabled unit is also detected as configuration drift.
-    let is_broken =
-        |repair: &&CauseRepair| !repair.member.diagnosis.running || repair.member.diagnosis.blockers().next().is_some();
+    let is_broken = |repair: &&CauseRepair| repair.needs_start() || repair.member.diagnosis.blockers().next().is_some();
     // Restart a working pod only if no member is broken, because the other members must keep quorum meanwhile.
     let none_broken = !repairs.iter().any(|repair| is_broken(&repair));
     let repairs: Vec<&CauseRepair> = repairs
@@ -87,7 +91,7 @@ fn build_plan(
     // These repairs need neither quorum nor a cluster that accepts writes.
     plan.checks.retain(|check| check.verdict != Verdict::Fail);
     let (mut lanes, mut members_to_start) = (Vec::new(), Vec::new());
-    for CauseRepair { member, host, work } in repairs.iter().copied() {
+    for repair @ CauseRepair { member, host, work } in repairs.iter().copied() {
         let repairable = member.diagnosis.causes.iter().filter(|cause| matches!(cause.remedy, Remedy::Repair(_)));
         let evidence = repairable.map(|cause| cause.evidence.as_str()).collect::<Vec<_>>().join("; ");
         let name = &member.record.name;
@@ -104,8 +108,7 @@ fn build_plan(
                 plan.checks.push(Check::new("cause", name, Verdict::Fail, message, "Repair this member manually"));
             }
         }
-        members_to_start
-            .extend((!member.diagnosis.running && member.diagnosis.can_start_after_repair()).then_some(*member));
+        members_to_start.extend((repair.needs_start() && member.diagnosis.can_start_after_repair()).then_some(*member));
     }
     if context.observation.is_err() {
         // Also start members that are stopped but not broken, because quorum may need them.

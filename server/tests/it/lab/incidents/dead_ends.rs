@@ -287,3 +287,30 @@ async fn soak_member_that_restarts_during_every_inspection_has_no_port_conflict(
     assert_eq!(diagnosis["members"][0]["problem"], "");
     assert!(!diagnosis.to_string().contains("port_in_use"), "{diagnosis:#}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_start_timeout_that_interrupts_catching_up_is_named_and_removed() {
+    let cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
+    let leader = cluster.leader_index().await;
+    let slow = (leader + 1) % 3;
+    cluster.run_script(slow, "systemctl stop etcd; drop_in TimeoutStartSec=15").await;
+    cluster
+        .exec(
+            leader,
+            "for i in $(seq 40); do head -c 1000000 /dev/zero | tr '\\0' x | /root/client/etcdctl put /large; done",
+        )
+        .await;
+
+    // At this rate, catching up takes more than two minutes.
+    cluster.env.lab.inject(cluster.host(slow), "narrow", &["2000"]).await;
+    cluster.exec(slow, "systemctl start --no-block etcd").await;
+    let finding = cluster.wait_for_finding(|finding| finding["fix"] == "repair_drift").await;
+    let evidence = text(&finding["evidence"]);
+    assert!(evidence.contains("TimeoutStartSec=15s") && !evidence.contains("firewall"), "{evidence}");
+
+    let repair = cluster.env.app.start_operation("repair_drift", finding["fix_params"].clone()).await;
+    cluster.env.lab.heal(cluster.host(slow)).await;
+    cluster.env.app.wait_and_assert_state(&repair, "done").await;
+    cluster.wait_healthy(3).await;
+    assert_eq!(cluster.exec(slow, "systemctl show -p TimeoutStartUSec --value etcd").await, "infinity\n");
+}

@@ -2,7 +2,7 @@
 //! The facts must have been collected for the same directory and ports.
 
 use super::{MIN_BIN_FREE_BYTES, MIN_DATA_FREE_BYTES, check, format_mib, pass_or};
-use crate::etcd::conf::{DROP_IN_PATH, FENCE_DROP_IN, LOCAL_UNIT_PATH, UNIT, UNIT_PATH};
+use crate::etcd::conf::{DROP_IN_PATH, FENCE_DROP_IN, LOCAL_UNIT_PATH, START_TIMEOUT_DROP_IN, UNIT, UNIT_PATH};
 use crate::hosts::{EtcdFacts, HostFacts};
 use crate::operations::install::InstallLayout;
 use crate::operations::plan::{Check, Verdict};
@@ -75,7 +75,8 @@ fn unit_check(name: &str, etcd: &EtcdFacts, layout: &InstallLayout) -> Check {
             || path.starts_with("/usr/lib/systemd/system/")
             || (path == LOCAL_UNIT_PATH && etcd.local_unit.as_deref() == Some(UNIT))
     };
-    let drop_ins = etcd.unit_drop_ins.iter().map(String::as_str).filter(|path| !path.ends_with(FENCE_DROP_IN));
+    let is_own = |path: &str| path.ends_with(FENCE_DROP_IN) || path.ends_with(START_TIMEOUT_DROP_IN);
+    let drop_ins = etcd.unit_drop_ins.iter().map(String::as_str).filter(|path| !is_own(path));
     let foreign_drop_ins: Vec<&str> =
         drop_ins.filter(|path| *path != DROP_IN_PATH && !is_planned_unit_file(path)).collect();
     match (etcd.unit_load.as_deref(), etcd.unit_path.as_deref()) {

@@ -1,6 +1,8 @@
 //! Explains a member that is down although no rule found a fault on its host.
 
-use super::{Cause, CauseKind as Kind, ExpectedMemberState, MemberInspection, Remedy, Repair, link_cause, log, trial};
+use super::{
+    Cause, CauseKind as Kind, ExpectedMemberState, LinkLayer, MemberInspection, Remedy, Repair, link_cause, log, trial,
+};
 use crate::backups::snapshots::SurvivorState;
 use crate::monitoring::findings::Severity;
 
@@ -52,15 +54,37 @@ fn with_version_change(cause: Cause, host: &MemberInspection, expected: &Expecte
 fn unexplained_cause(host: &MemberInspection) -> Cause {
     match host.running {
         Some(_) => running_cause(host).with_severity(Severity::Warning),
-        None => unit_failure_cause(host).unwrap_or_else(|| exit_cause(host)),
+        None => unit_failure_cause(host).or_else(|| start_timeout_cause(host)).unwrap_or_else(|| exit_cause(host)),
     }
 }
 
 fn running_cause(host: &MemberInspection) -> Cause {
-    link_cause(&host.link_faults).unwrap_or_else(|| {
-        let advice = "Check its Activity and Logs tabs, and the network path from the console";
-        Cause::manual(Kind::Unknown, "no fault was found in its files or in its links to the running peers", advice)
-    })
+    // Catching up can saturate a link, so retransmissions alone do not show that it is broken.
+    let is_cut_off =
+        host.link_faults.iter().any(|fault| !matches!(fault.layer, LinkLayer::Data | LinkLayer::Untested(_)));
+    match (link_cause(&host.link_faults), start_timeout_cause(host)) {
+        // No timeout is long enough for a member that cannot reach its peers.
+        (Some(link), Some(timeout)) if is_cut_off => {
+            Cause { evidence: format!("{}; {}", link.evidence, timeout.evidence), ..link }
+        }
+        (_, Some(cause)) | (Some(cause), None) => cause,
+        (None, None) if host.failure.is_starting => {
+            let advice = "It may be loading its data or catching up. Check its log";
+            Cause::manual(Kind::SlowStart, "etcd has not finished starting", advice)
+        }
+        (None, None) => {
+            let advice = "Check its Activity and Logs tabs, and the network path from the console";
+            Cause::manual(Kind::Unknown, "no fault was found in its files or in its links to the running peers", advice)
+        }
+    }
+}
+
+/// A start also times out while the cluster has no quorum, so this cause does not block another start.
+fn start_timeout_cause(host: &MemberInspection) -> Option<Cause> {
+    let (unit, limit) = (&host.unit, host.failure.start_timeout.as_ref()?);
+    let evidence = format!("systemd ended its start before etcd was ready, because {unit} has TimeoutStartSec={limit}");
+    let cause = Cause::new(Kind::SlowStart, evidence, Remedy::Repair(Repair::RemoveStartTimeout));
+    Some(cause.with_severity(Severity::Warning))
 }
 
 /// Reports a start that failed before systemd ran etcd. Only another start shows whether the fault is gone, so the cause

@@ -54,6 +54,12 @@ pub struct UnitFailure {
     /// Whether the service manager is starting new processes, as in a crash loop.
     #[serde(default)]
     pub is_restarting: bool,
+    /// Whether systemd waits for etcd to report readiness.
+    #[serde(default)]
+    pub is_starting: bool,
+    /// The unit's start timeout, such as `30s`, if it has one and the last start that ended ran into it.
+    #[serde(default)]
+    pub start_timeout: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -76,7 +76,9 @@ pub fn causes(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Ve
             }
         }
     }
-    if !expected.healthy && causes.iter().all(|cause| !cause.prevents_start()) {
+    // A plan takes every running member for healthy, also between two start timeouts.
+    let is_down = !expected.healthy || host.failure.start_timeout.is_some();
+    if is_down && causes.iter().all(|cause| !cause.prevents_start()) {
         causes.insert(0, failure::cause(host, expected));
     }
     causes.sort_by_key(|cause| Reverse(cause.severity));

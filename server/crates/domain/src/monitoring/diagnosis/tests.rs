@@ -257,3 +257,24 @@ fn own_process_of_a_crash_loop_is_no_port_conflict() {
         assert_eq!(diagnose(&host)[0].kind == Kind::PortInUse, is_conflict, "{process}, {is_restarting}, {error}");
     }
 }
+
+#[test]
+fn start_timeout_is_named_and_removed_unless_the_member_cannot_reach_its_peers() {
+    let failure = || UnitFailure { start_timeout: Some("30s".into()), ..UnitFailure::default() };
+    let fault = |layer| LinkFault { from: "m1".into(), to: "m2".into(), address: "m2:2380".into(), layer };
+    let repair = Remedy::Repair(Repair::RemoveStartTimeout);
+
+    for (host, kind, remedy) in [
+        (failed_host(&[]), Kind::SlowStart, repair.clone()),
+        (MemberInspection { link_faults: vec![fault(LinkLayer::Data)], ..healthy_host() }, Kind::SlowStart, repair),
+        (
+            MemberInspection { link_faults: vec![fault(LinkLayer::Filtered)], ..healthy_host() },
+            Kind::PeerNetwork,
+            Remedy::Manual,
+        ),
+    ] {
+        let cause = diagnose(&MemberInspection { failure: failure(), ..host }).remove(0);
+        assert!(cause.evidence.contains("TimeoutStartSec=30s") && !cause.prevents_start(), "{cause:?}");
+        assert_eq!((cause.kind, cause.remedy), (kind, remedy));
+    }
+}

@@ -4,6 +4,7 @@ use super::rules::member_name;
 use super::{ClusterObservation, Finding, FindingCode as Code, Severity, causes, fixes};
 use crate::clusters::verdict::VerdictState;
 use crate::clusters::{HealthReason, MemberRole, MemberView};
+use crate::monitoring::diagnosis::CauseKind;
 use crate::operations::OperationKind;
 use crate::plural::{join_with_and, pluralize};
 use std::collections::BTreeSet;
@@ -78,7 +79,9 @@ fn member_finding(observed: &ClusterObservation<'_>, member: &MemberView) -> Opt
     let diagnosis = observed.diagnosis.and_then(|diagnosis| diagnosis.member(&member_name(member)));
 
     // A fault such as an expired certificate locks out all clients, not only the console.
-    let has_known_fault = diagnosis.is_some_and(|diagnosis| diagnosis.is_up() && diagnosis.blockers().next().is_some());
+    let has_known_fault = diagnosis.is_some_and(|diagnosis| {
+        (diagnosis.is_up() && diagnosis.blockers().next().is_some()) || diagnosis.has(CauseKind::SlowStart)
+    });
     let symptom = match member.connection_error() {
         Some(error) if member.is_working_unreachable() && !has_known_fault => {
             return Some(warning(

@@ -126,12 +126,22 @@ pub(super) fn diagnosed_outage_finding(summary: &Finding, view: &ClusterView, di
     }
     let mut causes: Vec<&Cause> = voters.iter().flat_map(|voter| &voter.causes).chain(&diagnosis.console).collect();
     causes.sort_by_key(|cause| {
-        (!cause.prevents_start(), cause.kind == CauseKind::Unverified, cause.kind == CauseKind::Unknown)
+        (
+            !cause.prevents_start(),
+            cause.kind == CauseKind::Unverified,
+            cause.kind == CauseKind::Unknown,
+            cause.kind == CauseKind::SlowStart,
+        )
     });
     // A running member without a fault is only waiting for quorum, so it is not reported unless all voters are running.
     let all_up = voters.iter().all(|voter| voter.is_up());
+    let is_quorum_up = voters.iter().filter(|voter| voter.is_up()).count() >= view.tolerance.quorum;
     let is_waiting = |voter: &MemberDiagnosis| {
-        voter.causes.iter().all(|cause| matches!(cause.kind, CauseKind::Unknown | CauseKind::Unverified))
+        voter
+            .causes
+            .iter()
+            .all(|cause| matches!(cause.kind, CauseKind::Unknown | CauseKind::Unverified | CauseKind::SlowStart))
+            && !(is_quorum_up && voter.exceeds_start_timeout())
     };
     let mut evidence = vec![summary.evidence.clone()];
     evidence.extend(diagnosis.console.iter().map(|cause| format_causes("The console cannot connect", &[cause])));
@@ -160,8 +170,9 @@ pub(super) fn diagnosed_outage_finding(summary: &Finding, view: &ClusterView, di
         with_quorum_recovery_fix(finding, view, &voters)
     } else if let Some(fix) = certificate_fix(view, &causes).filter(|_| !has_quorum_of(&startable) || all_up) {
         finding.with_fix(fix)
-    } else if has_quorum_of(&MemberDiagnosis::is_up) {
-        finding
+    } else if is_quorum_up {
+        let is_interrupted = voters.iter().any(|voter| voter.exceeds_start_timeout());
+        finding.with_fix(is_interrupted.then(|| fixes::repair(view, Vec::new())))
     } else if has_quorum_of(&|voter| voter.is_up() || startable(voter)) {
         let stopped = voters.iter().filter(|voter| !voter.running && startable(voter)).map(|voter| &voter.member);
         finding.with_fix(fixes::start(view, stopped.cloned().collect()))

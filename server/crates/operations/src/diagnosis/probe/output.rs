@@ -99,6 +99,8 @@ impl ProbeOutput {
         UnitFailure {
             selinux_denial: self.selinux_denial(),
             is_restarting,
+            is_starting: self.get("sub_state") == "start",
+            start_timeout: self.all("start_timeout").next().map(str::to_owned),
             result: properties(self.get("unit"), "Result=").collect(),
             failed_command: failed.find_map(|command| command.split(" ;").next()).map(str::to_owned),
             missing_units: required.flat_map(|unit| properties(unit, "Id=")).map(str::to_owned).collect(),

@@ -7,6 +7,7 @@ use crate::provision::{ArchiveTarget, resolve_archives};
 use crate::restoring::settings;
 use crate::service;
 use crate::steps::{ReversibleActions, binaries, files};
+use quorate_domain::etcd::conf::START_TIMEOUT_DROP_IN;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::monitoring::diagnosis::Repair;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
@@ -36,6 +37,7 @@ pub(super) async fn actions(
             Repair::FileOwner(path) => run(&["chown", &config()?.user, path]).then(run(&["chmod", "u+r", path])),
             Repair::Binary(version) => reinstall_binaries(host, config()?, *version, download_url, token).await?,
             Repair::Enable => service::of(&member.record.layout).enable(),
+            Repair::RemoveStartTimeout => remove_start_timeout(&member.record.layout.unit, token),
             Repair::Unmask => {
                 ReversibleActions { actions: vec![service::of(&member.record.layout).unmask()], undo: Vec::new() }
             }
@@ -51,6 +53,15 @@ pub(super) async fn actions(
 
 fn run(argv: &[&str]) -> ReversibleActions {
     ReversibleActions::run(Run::new(argv.iter().copied()).with_timeout(120))
+}
+
+/// The reload also lifts the timeout of a start that is in progress.
+fn remove_start_timeout(unit: &str, token: &str) -> ReversibleActions {
+    let directory = format!("/etc/systemd/system/{unit}.d");
+    let (path, ownership) =
+        (format!("{directory}/{START_TIMEOUT_DROP_IN}"), files::Ownership::new("root", "root", 0o644));
+    let write = files::put(&path, &ownership, "[Service]\nTimeoutStartSec=infinity\n", None, token);
+    service::systemd::with_daemon_reload(run(&["mkdir", "--parents", &directory]).then(write))
 }
 
 fn fix_data_ownership(config: &MemberConfig) -> ReversibleActions {
