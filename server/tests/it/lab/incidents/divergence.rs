@@ -168,3 +168,17 @@ async fn soak_load_compaction_a_slow_follower_a_learner_and_upgrades_are_no_dive
         Box::pin(assert_no_false_divergence(version, upgrade)).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_member_that_loses_its_data_after_the_comparison_leaves_the_majority() {
+    let cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
+    let writer = cluster.start_writer();
+    cluster.skip_writes_on(0).await;
+    if cluster.leader_index().await != 0 {
+        cluster.run("move_leader", json!({"cluster": cluster.id, "member": cluster.node_view(0).await["id"]})).await;
+    }
+    cluster.wait_for_finding(|finding| finding["code"] == "data_divergence" && !finding["fix_params"].is_null()).await;
+
+    cluster.run_script(2, "systemctl stop etcd; rm -r $data/member").await;
+    choose_the_second_member_as_source(&cluster, &writer).await;
+}

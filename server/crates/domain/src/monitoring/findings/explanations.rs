@@ -1,5 +1,6 @@
 //! Combines the results of activity samples with the other findings, and chooses the fix that fits the cause.
 
+use super::evidence::Evidence;
 use super::rules::member_name;
 use super::{ClusterObservation, Finding, FindingCode as Code, Severity, Suspects, fixes, is_near_quota};
 use crate::clusters::{MemberRole, MemberView};
@@ -114,6 +115,7 @@ fn slowest_link(observed: &ClusterObservation<'_>) -> Option<String> {
 fn with_space_use(mut finding: Finding, observed: &ClusterObservation<'_>) -> Option<Finding> {
     let Investigation { space, last_writes, .. } = observed.investigation;
     let space = space.as_ref().filter(|_| is_near_quota(observed.view, observed.thresholds.quota_warning_percent))?;
+    let space = space.as_of(observed.view);
     let live = format_bytes(space.live_bytes);
     finding.cause = Some(CauseKind::Quota);
 

@@ -1,5 +1,6 @@
 //! Rules for data that exists in several versions: on diverged, cloned or fenced members.
 
+use super::evidence::Evidence;
 use super::{ClusterObservation, Finding, FindingCode as Code, Severity, fixes};
 use crate::backups::snapshots::{Snapshot, SnapshotOrigin};
 use crate::clusters::consistency::ConsistencyReport;
@@ -38,9 +39,24 @@ fn divergence_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
         }
     };
 
-    let evidence = format!("{}. The result of a read depends on the member.", report.summary());
+    let current = report.as_of(observed.view);
+    let summary = if current.has_difference() { current.summary() } else { report.summary() };
+    let evidence = format!("{summary}. The result of a read depends on the member.");
     let mut finding = Finding::new(Code::DataDivergence, Severity::Critical, evidence);
-    if report.trusts_majority() {
+    if !observed.view.tolerance.has_quorum() {
+        finding.add_sentence("A repair is possible once the console can reach a quorum.");
+        return Some(finding);
+    }
+    if !observed.may_copy_wrong_data() {
+        finding.add_sentence(
+            "The running members agree. Replace the member that differs, or start it and then repair it.",
+        );
+        return Some(finding);
+    }
+
+    // The plan requires every member that it keeps to confirm the majority's hash.
+    let rebuilt: Vec<String> = current.diverged_members().map(|member| member.name.clone()).collect();
+    if report.trusts_majority() && current.trusts_majority() && current.majority_agrees_without(&rebuilt) {
         return Some(finding.with_fix(fixes::repair_corruption(observed.view)));
     }
     finding.add_sentence("No majority is known to have all writes. Choose the member whose data is kept (source).");

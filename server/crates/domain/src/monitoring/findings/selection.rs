@@ -196,7 +196,7 @@ fn withhold_unsafe_replacements(findings: &mut [Finding], observed: &ClusterObse
     let view = observed.view;
     let reason = if !view.members.iter().any(is_replaced) {
         return;
-    } else if observed.comparison.into_iter().flatten().any(|report| report.has_difference()) {
+    } else if observed.may_copy_wrong_data() {
         "A replacement could copy wrong data, so repair the difference between the other members first."
     } else if !view.tolerance.has_quorum() {
         "A replacement is possible once the console can reach a quorum."
