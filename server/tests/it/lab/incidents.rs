@@ -6,6 +6,7 @@ mod dead_ends;
 mod divergence;
 mod next_start;
 mod other_systems;
+mod quota;
 mod reinstalled;
 mod silence;
 

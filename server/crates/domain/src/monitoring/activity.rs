@@ -274,9 +274,21 @@ pub struct SpaceUse {
     pub most_written: Option<(Key, u64)>,
     /// Whether a Kubernetes API server compacts the history.
     pub is_compacted_by_client: bool,
+    /// The quota at the time of the scan.
+    #[serde(default)]
+    pub quota: u64,
+    /// Whether history had filled the same quota before, and the space was reclaimed in between.
+    #[serde(default)]
+    pub has_refilled: bool,
 }
 
 impl SpaceUse {
+    /// Relates this scan to the `previous` one. `was_reclaimed` says whether the database was small in between.
+    pub fn following(self, previous: Option<&Self>, was_reclaimed: bool) -> Self {
+        let previous = previous.filter(|previous| previous.quota == self.quota && !previous.is_mostly_live());
+        Self { has_refilled: previous.is_some_and(|previous| was_reclaimed || previous.has_refilled), ..self }
+    }
+
     pub fn is_mostly_live(&self) -> bool {
         // A database of only live keys can be half padding.
         self.live_bytes * 5 >= self.database_bytes * 2

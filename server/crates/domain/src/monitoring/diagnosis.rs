@@ -22,6 +22,7 @@ pub use rules::{ExpectedMemberState, causes, pending_settings};
 pub use trial::Trial;
 
 use crate::clusters::config::Settings;
+use crate::etcd::settings::value::duration_nanos;
 use crate::etcd::version::Version;
 use crate::monitoring::findings::Severity;
 use crate::{HostId, Timestamp};
@@ -204,14 +205,20 @@ pub struct MemberDiagnosis {
 pub struct Tuning {
     pub compacts: bool,
     pub election_millis: u32,
+    /// The retention of periodic auto-compaction, rounded up; 0 in any other mode.
+    #[serde(default)]
+    pub retention_hours: u32,
 }
 
 impl Tuning {
     pub fn of(settings: &Settings, default_compaction_mode: &str) -> Self {
         let mode = settings.get("auto-compaction-mode").map_or(default_compaction_mode, String::as_str);
         let retention = settings.get("auto-compaction-retention").filter(|_| !mode.is_empty());
+        let hours =
+            |value: &String| value.parse().ok().or_else(|| Some((duration_nanos(value)? / 3.6e12).ceil() as u32));
         Self {
             compacts: retention.is_some_and(|value| value.contains(|digit| matches!(digit, '1'..='9'))),
+            retention_hours: retention.filter(|_| mode == "periodic").and_then(hours).unwrap_or(0),
             election_millis: settings.get("election-timeout").and_then(|value| value.parse().ok()).unwrap_or(1000),
         }
     }

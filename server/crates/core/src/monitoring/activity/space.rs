@@ -43,15 +43,17 @@ impl Monitoring {
 
         entry.scan.started_at = Some(Instant::now());
         let (service, id) = (self.clone(), view.id.clone());
+        let quota = view.quota.map_or(0, |quota| quota.0);
         tokio::spawn(async move {
-            let Some(space) = service.scan(&id).await else { return };
+            let Some(space) = service.scan(&id, quota).await else { return };
             let mut all = service.investigations();
-            all.entry(&id).scan.revision = revision;
-            Arc::make_mut(&mut all.entry(&id).result).space = Some(space);
+            let was_reclaimed = std::mem::replace(&mut all.entry(&id).scan.revision, revision).is_none();
+            let result = Arc::make_mut(&mut all.entry(&id).result);
+            result.space = Some(space.following(result.space.as_ref(), was_reclaimed));
         });
     }
 
-    async fn scan(&self, id: &ClusterId) -> Option<SpaceUse> {
+    async fn scan(&self, id: &ClusterId, quota: u64) -> Option<SpaceUse> {
         let client = self.keys.key_client(id).await.ok()?.member().clone();
         let database_bytes = client.status(SCAN_TIME_LIMIT).await.ok()?.status.db_size.0;
         let usage = prefix_usage(&client, &VisibleKeys::all(), SCAN_TIME_LIMIT).await.ok()?;
@@ -68,6 +70,8 @@ impl Monitoring {
         Some(SpaceUse {
             database_bytes,
             live_bytes,
+            quota,
+            has_refilled: false,
             largest: top(&usage.largest, |prefix| prefix.bytes.0),
             most_written: top(&usage.most_written, |prefix| prefix.writes.0),
             is_compacted_by_client: client.canary_get(KUBERNETES_COMPACTION_KEY, SCAN_TIME_LIMIT).await.ok()?.is_some(),

@@ -31,7 +31,8 @@ impl Evidence for ConsistencyReport {
 impl Evidence for SpaceUse {
     fn as_of(&self, view: &ClusterView) -> Self {
         let (database_bytes, in_use) = view.database_sizes();
-        Self { database_bytes, live_bytes: self.live_bytes.min(in_use), ..self.clone() }
+        let has_refilled = self.has_refilled && view.quota == Some(JsonU64(self.quota));
+        Self { database_bytes, has_refilled, live_bytes: self.live_bytes.min(in_use), ..self.clone() }
     }
 }
 

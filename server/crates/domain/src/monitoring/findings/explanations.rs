@@ -8,7 +8,7 @@ use crate::json_u64::JsonU64;
 use crate::monitoring::activity::{Activity, SpaceUse};
 use crate::monitoring::diagnosis::{CauseKind, Tuning};
 use crate::operations::membership::ClusterSettings;
-use crate::plural::{format_bytes, format_count};
+use crate::plural::{format_bytes, format_count, join_with_and};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -43,7 +43,9 @@ pub(super) fn complete(finding: &mut Finding, observed: &ClusterObservation<'_>)
     let completed = match finding.code {
         Code::SlowFsync => with_leader_transfer(finding.clone(), observed),
         Code::SlowPeers => with_timeouts(finding.clone(), observed),
-        Code::NoSpace | Code::QuotaUsage => with_space_use(finding.clone(), observed),
+        Code::NoSpace | Code::QuotaUsage => {
+            with_oversized_members(finding.clone(), observed).or_else(|| with_space_use(finding.clone(), observed))
+        }
         _ => None,
     };
     if let Some(completed) = completed {
@@ -112,6 +114,31 @@ fn slowest_link(observed: &ClusterObservation<'_>) -> Option<String> {
     Some(format!("The slowest link is between {} and {}, with a mean of {} ms.", name(from)?, name(to)?, micros / 1000))
 }
 
+/// All members store the same history, so the excess of one database is free pages. A new member gets them by replaying
+/// writes that the others have defragmented away.
+fn with_oversized_members(mut finding: Finding, observed: &ClusterObservation<'_>) -> Option<Finding> {
+    let view = observed.view;
+    let size = |member: &MemberView| Some(member.status.as_ref().filter(|_| member.is_healthy())?.db_size.0);
+    // A defragmentation needs all voters.
+    let smallest = view.voters().map(size).min()??;
+    let near_quota = view.quota?.0 / 100 * u64::from(observed.thresholds.quota_warning_percent);
+    let is_oversized = |voter: &&MemberView| size(voter) >= Some(near_quota.max(smallest / 2 * 3));
+    let (ids, names): (Vec<_>, Vec<_>) =
+        view.voters().filter(is_oversized).map(|voter| (voter.id, member_name(voter))).unzip();
+    if ids.is_empty() || smallest >= near_quota {
+        return None;
+    }
+
+    finding.cause = Some(CauseKind::Quota);
+    finding.add_sentence(&format!(
+        "Another member stores the same data in {}, so the rest is free pages on {}.",
+        format_bytes(smallest),
+        join_with_and(&names)
+    ));
+    // Only `reclaim_space` also disarms the alarm.
+    Some(if finding.code == Code::NoSpace { finding } else { finding.with_fix(fixes::defragment(view, ids)) })
+}
+
 fn with_space_use(mut finding: Finding, observed: &ClusterObservation<'_>) -> Option<Finding> {
     let Investigation { space, last_writes, .. } = observed.investigation;
     let space = space.as_ref().filter(|_| is_near_quota(observed.view, observed.thresholds.quota_warning_percent))?;
@@ -137,16 +164,25 @@ fn with_space_use(mut finding: Finding, observed: &ClusterObservation<'_>) -> Op
         finding.add_sentence("Before the alarm:");
         finding.add_evidence_of(writes);
     }
-    if !space.is_mostly_live() {
+
+    let compacts = space.is_compacted_by_client || tuning(observed).is_some_and(|tuning| tuning.compacts);
+    let will_refill = space.has_refilled && compacts;
+    if !space.is_mostly_live() && !will_refill {
         return Some(finding);
     }
 
     let quota = observed.view.quota?.0;
+    finding.add_sentence(match (space.is_mostly_live(), quota < MAX_QUOTA) {
+        (true, true) => "Raise the quota, or delete keys and then reclaim the space.",
+        (true, false) => "Delete keys first, then reclaim the space.",
+        (false, true) => {
+            "History has filled the quota again despite compaction. Raise the quota, or keep less history."
+        }
+        (false, false) => "History has filled the quota again despite compaction. Keep less history.",
+    });
     if quota >= MAX_QUOTA {
-        finding.add_sentence("Delete keys first, then reclaim the space.");
-        return Some(finding.with_fix(None));
+        return Some(if space.is_mostly_live() { finding.with_fix(None) } else { finding });
     }
-    finding.add_sentence("Raise the quota, or delete keys and then reclaim the space.");
     let larger = JsonU64((2 * quota).clamp(MIN_QUOTA, MAX_QUOTA));
     Some(
         finding.with_fix(fixes::edit_settings(
@@ -159,14 +195,26 @@ fn with_space_use(mut finding: Finding, observed: &ClusterObservation<'_>) -> Op
 /// Outlasts `reclaim_space`, because the history would fill the quota again.
 fn compaction_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
     let space = observed.investigation.space.as_ref()?;
-    if space.is_mostly_live() || space.is_compacted_by_client || tuning(observed)?.compacts {
+    if space.is_mostly_live() || space.is_compacted_by_client {
         return None;
     }
 
-    let evidence = "History took up most of the quota. Auto-compaction is off, so this will happen again.";
-    let mut finding = Finding::new(Code::CompactionDisabled, Severity::Warning, evidence);
+    let Tuning { compacts, retention_hours, .. } = tuning(observed)?;
+    let (code, reason) = if !compacts {
+        (Code::CompactionDisabled, "Auto-compaction is off, so this will happen again.".to_owned())
+    } else if retention_hours > 1 && space.quota == observed.view.quota?.0 {
+        let reason = format!(
+            "Auto-compaction keeps {retention_hours} hours of it, so this can happen again. Shorten the retention to 1 \
+             hour, or raise the quota if clients need older revisions."
+        );
+        (Code::RetentionTooLong, reason)
+    } else {
+        return None;
+    };
+
+    let mut finding = Finding::new(code, Severity::Warning, format!("History took up most of the quota. {reason}"));
     if !observed.view.alarms.is_empty() {
-        finding.add_sentence("Reclaim the space first.");
+        finding.add_sentence("Resolve the alarm first.");
         return Some(finding);
     }
     Some(finding.with_fix(fixes::edit_settings(

@@ -70,8 +70,8 @@ pub(super) fn reclaim_space(view: &ClusterView) -> Params {
     Params::ReclaimSpace(ReclaimSpaceParams { cluster: view.id.clone() })
 }
 
-pub(super) fn defragment(view: &ClusterView) -> Params {
-    Params::Defragment(DefragmentParams { cluster: view.id.clone(), members: Vec::new() })
+pub(super) fn defragment(view: &ClusterView, members: Vec<MemberId>) -> Params {
+    Params::Defragment(DefragmentParams { cluster: view.id.clone(), members })
 }
 
 pub(super) fn renew_certificates(view: &ClusterView) -> Params {

@@ -88,7 +88,8 @@ fn fragmentation_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
                 format_bytes(status.db_size.0),
                 member_name(member)
             );
-            Finding::new(Code::Fragmentation, Severity::Advice, evidence).with_fix(fixes::defragment(observed.view))
+            Finding::new(Code::Fragmentation, Severity::Advice, evidence)
+                .with_fix(fixes::defragment(observed.view, Vec::new()))
         },
     )
 }

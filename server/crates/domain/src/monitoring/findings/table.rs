@@ -136,6 +136,9 @@ findings! {
     CompactionDisabled = "compaction_disabled", "History is not compacted", "activity#findings",
         ACTIVITY.dismissible().delays(600, 10),
         ["History filled most of the quota, and neither etcd nor Kubernetes compacts it", "Warning", "`edit_settings`"];
+    RetentionTooLong = "retention_too_long", "History is kept too long", "maintenance#reclaim-space",
+        ACTIVITY.dismissible().delays(600, 10),
+        ["History filled most of the quota, and auto-compaction keeps more than an hour", "Warning", "`edit_settings`"];
     // The user who started the operation may be about to retry it.
     OperationPaused = "operation_paused", "Operation paused", "operations#states",
         from(Console).delays(30, 10),
@@ -150,7 +153,7 @@ findings! {
     QuotaUsage = "quota_usage", "Database near its quota", "maintenance#reclaim-space",
         from(Metrics).hidden_by(&[C::NoSpace]).delays(15, 60),
         ["A database uses 75% of its quota, or will be full within 4 hours",
-         "Warning; critical from 85%", "`reclaim_space`"];
+         "Warning; critical from 85%", "`reclaim_space`, `defragment` or `edit_settings`, [by cause](maintenance.md#reclaim-space)"];
     LowDisk = "low_disk", "Low disk space", "cleanup",
         from(Inspection).delays(15, 60),
         ["A data disk has less than 10% free, unless that is still 20 GiB and twice the database size",

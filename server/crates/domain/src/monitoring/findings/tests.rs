@@ -83,6 +83,11 @@ impl SimulatedCluster {
     }
 
     fn set_db_size_gib(&mut self, size: u64, in_use: u64) {
+        // The others store the same history, in slightly less space.
+        for status in self.view.members.iter_mut().filter_map(|member| member.status.as_mut()) {
+            (status.db_size, status.db_size_in_use) = (JsonU64((size - 1) * GIB), JsonU64((size - 1) * GIB));
+        }
+
         let status = self.status();
         (status.db_size, status.db_size_in_use) = (JsonU64(size * GIB), JsonU64(in_use * GIB));
     }

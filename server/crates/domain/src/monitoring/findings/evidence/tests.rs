@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::fixtures::cluster_with_voters;
-use crate::monitoring::diagnosis::Diagnosis;
+use crate::monitoring::diagnosis::{Diagnosis, MemberDiagnosis, Tuning};
 use crate::monitoring::findings::{Comparison, Finding, FindingCode as Code, Investigation, evaluate};
 
 const MIB: u64 = 1 << 20;
@@ -21,8 +21,20 @@ impl Stored {
     }
 
     fn scan(database_mib: u64, live_mib: u64) -> Self {
-        let space = SpaceUse { database_bytes: database_mib * MIB, live_bytes: live_mib * MIB, ..SpaceUse::default() };
+        let space = SpaceUse {
+            database_bytes: database_mib * MIB,
+            live_bytes: live_mib * MIB,
+            quota: 100 * MIB,
+            ..SpaceUse::default()
+        };
         Self { investigation: Investigation { space: Some(space), ..Investigation::default() }, ..Self::default() }
+    }
+
+    fn with_retention(mut self, mode: &str, retention: &str) -> Self {
+        let settings = [("auto-compaction-retention".to_owned(), retention.to_owned())].into();
+        self.diagnosis.members =
+            vec![MemberDiagnosis { tuning: Some(Tuning::of(&settings, mode)), ..Default::default() }];
+        self
     }
 
     fn finding(&self, view: &ClusterView, code: Code) -> Option<Finding> {
@@ -87,4 +99,41 @@ fn larger_quota_is_offered_only_while_the_scanned_keys_fill_the_database() {
     assert_eq!(fix(Stored::scan(96, 80), 90), "edit_settings");
     assert_eq!(fix(Stored::scan(96, 80), 5), "reclaim_space", "the keys were deleted");
     assert_eq!(fix(Stored::scan(2, 1), 90), "reclaim_space", "the database has grown");
+}
+
+#[test]
+fn only_the_member_whose_database_is_much_larger_is_defragmented() {
+    let finding = |sizes| Stored::scan(2, 1).finding(&cluster_with_sizes(sizes, 2), Code::QuotaUsage).unwrap();
+    let replaced = finding([2, 96, 2]);
+    assert_eq!(replaced.fix.unwrap(), "defragment");
+    assert_eq!(replaced.fix_params.unwrap()["members"], serde_json::json!([crate::MemberId(2)]));
+    assert_eq!(finding([70, 96, 70]).fix.unwrap(), "reclaim_space");
+}
+
+#[test]
+fn long_retention_is_reported_until_it_is_shortened_or_the_quota_is_raised() {
+    for (mode, retention, quota, is_reported) in [
+        ("periodic", "24", 100, true),
+        ("periodic", "24h0m0s", 100, true),
+        ("periodic", "24", 200, false),
+        ("periodic", "1h", 100, false),
+        ("revision", "24", 100, false),
+    ] {
+        let reclaimed = ClusterView { quota: Some(JsonU64(quota * MIB)), ..cluster_with_sizes([2; 3], 2) };
+        let finding = Stored::scan(96, 1).with_retention(mode, retention).finding(&reclaimed, Code::RetentionTooLong);
+        let hours = finding.map(|finding| finding.fix_params.unwrap()["settings"]["auto_compaction_hours"].clone());
+        assert_eq!(hours, is_reported.then(|| serde_json::json!(1)), "{mode} {retention} {quota}");
+    }
+}
+
+#[test]
+fn quota_that_fills_again_despite_compaction_is_raised() {
+    for (retention, was_reclaimed, fix) in
+        [("1", true, "edit_settings"), ("1", false, "reclaim_space"), ("0", true, "reclaim_space")]
+    {
+        let mut stored = Stored::scan(96, 1).with_retention("periodic", retention);
+        let first = stored.investigation.space.take().unwrap();
+        stored.investigation.space = Some(first.clone().following(Some(&first), was_reclaimed));
+        assert_eq!(stored.finding(&cluster_with_sizes([96; 3], 96), Code::QuotaUsage).unwrap().fix.unwrap(), fix);
+    }
 }
