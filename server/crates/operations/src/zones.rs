@@ -4,7 +4,7 @@ use crate::context::Planner;
 use crate::error::PlanError;
 use crate::firewall::final_members;
 use crate::plan::Plan;
-use quorate_domain::clusters::zones::{critical_among, zone_of};
+use quorate_domain::clusters::zones::{critical_among, spread_advice, zone_of};
 
 impl Planner {
     pub(crate) async fn add_zone_warning(&self, plan: &mut Plan) -> Result<(), PlanError> {
@@ -13,9 +13,11 @@ impl Planner {
             hosts.push(self.host_of(&member).await?);
         }
 
-        let zones = critical_among(hosts.iter().map(|host| zone_of(&host.as_ref()?.labels))).join(" or ");
+        let placed = hosts.iter().map(|host| zone_of(&host.as_ref()?.labels));
+        let zones = critical_among(placed.clone()).join(" or ");
         if !zones.is_empty() {
-            plan.warnings.push(format!("With these members as voters, losing the zone {zones} loses quorum. Spread them evenly over at least three zones."));
+            let advice = spread_advice(placed.flatten());
+            plan.warnings.push(format!("With these members as voters, losing the zone {zones} loses quorum. {advice}"));
         }
         Ok(())
     }

@@ -25,6 +25,17 @@ pub fn critical_among<'a>(zones: impl Iterator<Item = Option<&'a str>>) -> Vec<S
     distinct.into_iter().filter(|zone| voters_outside(zone) < quorum(placed.len())).map(str::to_owned).collect()
 }
 
+/// Advice for voters in these zones, of which at least one is critical.
+pub fn spread_advice<'a>(zones: impl Iterator<Item = &'a str>) -> &'static str {
+    let placed: Vec<&str> = zones.collect();
+    match (placed.iter().collect::<BTreeSet<_>>().len(), placed.len()) {
+        (..3, _) => "Spread the voters over at least three zones.",
+        // Four voters in three zones always have two in one zone.
+        (_, 4) => "Remove a voter from that zone, or add one in another zone.",
+        _ => "Move voters out of that zone, so that each zone has fewer than half of them.",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -58,6 +69,13 @@ mod tests {
         assert_eq!(critical_zones_of("a"), ["a"]);
         for safe in ["abc", "aabbc", "abcAA", "aa-", ""] {
             assert!(critical_zones_of(safe).is_empty(), "{safe}");
+        }
+    }
+
+    #[test]
+    fn more_zones_are_advised_only_if_there_are_fewer_than_three() {
+        for (zones, advice) in [("a a b", "Spread"), ("a a b c", "Remove"), ("a a a b c", "Move")] {
+            assert!(spread_advice(zones.split(' ')).starts_with(advice), "{zones}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::{ClonedMember, ClusterObservation, Finding, FindingCode as Code, Severity, fixes};
 use crate::backups::snapshots::BackupHealth;
+use crate::clusters::zones::spread_advice;
 use crate::clusters::{ClusterRecord, ClusterView, capability};
 use crate::etcd::version::{self, Version};
 use crate::operations::OperationKind;
@@ -146,8 +147,9 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
         findings.extend(inspection.former_endpoints.iter().filter_map(unknown_cluster_finding));
         findings.extend((!inspection.critical_zones.is_empty()).then(|| {
             let zones = inspection.critical_zones.join(" or ");
-            let evidence =
-                format!("Losing the zone {zones} loses quorum. Spread the voters over at least three zones.");
+            let voters = inspection.zones.iter().filter(|(id, _)| observed.view.voters().any(|voter| voter.id == *id));
+            let advice = spread_advice(voters.map(|(_, zone)| zone.as_str()));
+            let evidence = format!("Losing the zone {zones} loses quorum. {advice}");
             Finding::new(Code::ZoneRisk, Severity::Warning, evidence)
         }));
     }
