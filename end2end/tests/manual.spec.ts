@@ -18,7 +18,7 @@ test("a wizard opens its section in a new tab", async ({ page, console: server }
   await logIn(page, server.logins.admin);
   await open(page, "/clusters/adopt");
   const opened = page.context().waitForEvent("page");
-  await page.getByRole("main").getByRole("link", { name: "Manual" }).click();
+  await page.getByRole("main").getByRole("link", { name: "Learn more" }).click();
   const manual = await opened;
   await expect(manual.getByRole("heading", { level: 2, name: "Adopt a cluster" })).toBeInViewport();
   await manual.close();

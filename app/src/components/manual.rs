@@ -9,7 +9,7 @@ use quorate_domain::manual;
 /// A link to `section`. It opens a new tab, so that a form or a plan on the current page is kept.
 pub(crate) fn manual_link(section: &str) -> AnyView {
     let href = manual::path(section);
-    view! { <a class="manual-link" href=href target="_blank">"Manual"</a> }.boxed()
+    view! { <a class="manual-link" href=href target="_blank">"Learn more"</a> }.boxed()
 }
 
 /// Puts a link to the current wizard's section above its `form`.
