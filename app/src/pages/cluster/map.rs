@@ -73,8 +73,9 @@ fn map_figure(map_drawing: &Drawing) -> AnyView {
     shapes.extend(map_drawing.edges.iter().filter_map(edge_label));
     shapes.extend(map_drawing.nodes.iter().map(node_box));
     let items: Vec<AnyView> = map_drawing.edges.iter().map(edge_item).collect();
-    let list =
-        (!items.is_empty()).then(|| view! { <ul class="map-links" aria-label="Peer links">{items}</ul> }.boxed());
+    // Screen readers cannot read the drawing's labels, and a large cluster has none.
+    let class = if map_drawing.edges.iter().all(|edge| edge.label_at.is_some()) { "sr-only" } else { "map-links" };
+    let list = (!items.is_empty()).then(|| view! { <ul class=class aria-label="Peer links">{items}</ul> }.boxed());
     let (view_box, description) = (map_drawing.view_box(), map_drawing.description());
     view! {
         <div class="map">
@@ -91,7 +92,7 @@ fn edge_line(edge: &Edge) -> AnyView {
 }
 
 fn edge_label(edge: &Edge) -> Option<AnyView> {
-    let content = edge.rtt.clone().unwrap_or_else(|| edge.status.to_owned());
+    let content = edge.rtt.clone().filter(|_| edge.tone == Tone::Ok).unwrap_or_else(|| edge.status.to_owned());
     Some(svg_text(format!("map-label {}", edge.tone.class()), edge.label_at?, content))
 }
 

@@ -10,8 +10,8 @@ pub(super) const BOX_WIDTH: i32 = 100;
 pub(super) const BOX_HEIGHT: i32 = 52;
 const RADIUS_X: f32 = 150.0;
 const RADIUS_Y: f32 = 125.0;
-/// The maximum number of members for which links are labelled. With more members, the labels would overlap. The list
-/// beside the map still shows the labels.
+/// The maximum number of members for which links are labelled. With more members, the labels would overlap. A list
+/// beside the map then replaces them.
 const MAX_LABELLED_MEMBERS: usize = 5;
 /// The number of characters that fit in a member's box.
 const MAX_LABEL_CHARS: usize = 13;
@@ -97,7 +97,7 @@ impl Drawing {
         format!("{} {} {} {}", -half_width, top - BOX_HEIGHT / 2 - 2, 2 * half_width, bottom - top + BOX_HEIGHT + 4)
     }
 
-    /// Describes the members for screen readers. The peer links are omitted, because a visible list shows them.
+    /// Describes the members for screen readers. The peer links are omitted, because they have their own list.
     pub fn description(&self) -> String {
         let describe = |node: &Node| match &node.zone {
             Some(zone) => format!("{}: {}, zone {zone}", node.name, node.status),
