@@ -81,8 +81,8 @@ fn row(name: &str, members: &[&MemberConfig], version: Option<Version>) -> AnyVi
         <tr>
             <th scope="row"><code>{name.to_owned()}</code></th>
             <td class:muted=is_default>{lines}</td>
-            <td class="muted"><code>{display(name, default)}</code></td>
-            <td class="muted">{files}</td>
+            <td class="muted" data-label="Default"><code>{display(name, default)}</code></td>
+            <td class="muted" data-label="Set in">{files}</td>
         </tr>
     }
     .boxed()
