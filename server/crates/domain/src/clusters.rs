@@ -2,6 +2,7 @@
 //! configured member, including unreachable ones. `core` collects the data.
 
 mod alarm;
+pub mod banner;
 mod capabilities;
 mod client_url;
 pub mod config;
