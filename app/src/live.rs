@@ -186,6 +186,10 @@ impl LiveStore {
         view.reachable_voter_count() == 0 && self.operations.with(|operations| operations.iter().any(is_restoring))
     }
 
+    pub(crate) fn unfinished_operations(self) -> Vec<OperationSummary> {
+        self.operations.with(|operations| operations.iter().filter(|o| o.state.is_unfinished()).cloned().collect())
+    }
+
     pub(crate) fn unfinished_operation_count(self) -> usize {
         self.operations.with(|operations| operations.iter().filter(|o| o.state.is_unfinished()).count())
     }

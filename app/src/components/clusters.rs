@@ -3,4 +3,5 @@
 pub(crate) mod backup_status;
 pub(crate) mod findings;
 pub(crate) mod fleet_rows;
+pub(crate) mod pending_operation;
 pub(crate) mod timeline;

@@ -6,6 +6,7 @@
 mod actions;
 mod activity;
 mod backups;
+mod banner;
 mod capabilities;
 mod config;
 mod connection;
@@ -35,7 +36,7 @@ pub(crate) use security::Security;
 use crate::clock::Clock;
 use crate::components::clusters::timeline::TimelineEntry;
 use crate::components::clusters::{backup_status, fleet_rows};
-use crate::components::display::{Cell, DataTable, Icon, Tone, fact_list, panel_head, problem_page, text_note};
+use crate::components::display::{Cell, DataTable, Tone, fact_list, panel_head, problem_page, text_note};
 use crate::components::forms::{ConfirmDialog, Field};
 use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::layout::Toasts;
@@ -53,7 +54,6 @@ use leptos::prelude::*;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{ClusterView, ConnectionMode, HealthReason, Scheme};
 use quorate_domain::hosts::task::HostTask;
-use quorate_domain::monitoring::findings::FindingCode;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{Action, ClusterId, HostId, MemberId};
 
@@ -93,19 +93,24 @@ fn load_cluster_tab(content: fn(ClusterSignal) -> AnyView) -> AnyView {
 /// Renders the header of a loaded cluster, followed by `content`.
 pub(super) fn cluster_tab(page: ClusterPage, content: impl FnOnce(ClusterId, ClusterSignal) -> AnyView) -> AnyView {
     let id = page.view.id.clone();
-    let Some(view) = seed_cluster(page) else { return cluster_not_found_page() };
+    let Some((view, _)) = seed_cluster(page) else { return cluster_not_found_page() };
     view! { {cluster_header(view.clone())}{content(id, view)} }.boxed()
 }
 
-/// Seeds the live store and the page context with the loaded cluster data, and returns the cluster's signal.
-fn seed_cluster(page: ClusterPage) -> Option<ClusterSignal> {
+/// Seeds the live store and the page context with the loaded cluster data, and returns the cluster's signal and
+/// its pending host tasks.
+fn seed_cluster(page: ClusterPage) -> Option<(ClusterSignal, RwSignal<Vec<HostTask>>)> {
     let live = LiveStore::get();
     let id = page.view.id.clone();
     capabilities::Capabilities::provide(&id, page.capabilities);
-    findings::Findings::provide(&id, page.findings);
+    let tasks = RwSignal::new(page.tasks);
+    keep_tasks_current(id.clone(), tasks);
+    findings::Findings::provide(&id, page.findings, tasks);
     live.backups().seed(vec![(id.clone(), page.backups)]);
     live.seed(vec![page.view], false);
-    live.cluster(&id)
+    let view = live.cluster(&id)?;
+    banner::CurrentOperation::provide(view.clone(), page.operation);
+    Some((view, tasks))
 }
 
 fn cluster_not_found_page() -> AnyView {
@@ -114,26 +119,9 @@ fn cluster_not_found_page() -> AnyView {
 
 fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
     let id = page.view.id.clone();
-    let (events, tasks) = (page.events.clone(), RwSignal::new(page.tasks.clone()));
-    let Some(view) = seed_cluster(page) else { return cluster_not_found_page() };
-    let cluster_id = id.clone();
+    let events = page.events.clone();
+    let Some((view, tasks)) = seed_cluster(page) else { return cluster_not_found_page() };
     let reload_tasks = reload_tasks_callback(id.clone(), tasks);
-    let reload = move || {
-        reload_tasks.try_run(());
-    };
-    LiveStore::get().keep_current(reload, move |message| match message {
-        // A change to an existing task is published as `HostChanged`. New tasks appear when the operation that created
-        // them ends.
-        LiveMessage::HostChanged { host } if has_task_on(tasks, &host) => {
-            reload_tasks.try_run(());
-        }
-        LiveMessage::Operation { summary, .. }
-            if summary.cluster.as_ref() == Some(&cluster_id) && !summary.state.is_active() =>
-        {
-            reload_tasks.try_run(());
-        }
-        _ => {}
-    });
     let session = Session::get();
     let may = |action| session.can_in(Some(&id), action);
     let (can_run_guarded, can_run_dangerous) = (may(Action::RunGuarded), may(Action::RunDangerous));
@@ -156,7 +144,7 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
     });
     let buttons = can_run_dangerous.then(|| actions::member_buttons(view.clone()));
     let add_host_shortcuts = can_run_dangerous.then(|| actions::add_host_shortcuts(view.clone()));
-    // Omit the tasks that fence a host after a quorum recovery, because the findings panel already lists those hosts.
+    // Omit the tasks that fence a host after a quorum recovery, because the banner already lists those hosts.
     let cleanups = memo(move || tasks.get().into_iter().filter(|task| !task.fences_member).collect::<Vec<_>>());
     let is_plain_http = {
         let view = view.clone();
@@ -165,7 +153,6 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
     view! {
         {cluster_header(view.clone())}
         {figures::panel(view.clone())}
-        {findings::panel(view.clone(), tasks)}
         <div class="overview-members">
             <section class="panel" aria-label="Members">
                 {panel_head("Members", buttons)}
@@ -174,6 +161,7 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
             </section>
             {map::panel(view.clone())}
         </div>
+        {findings::advice_panel()}
         {host_tasks(cleanups, reload_tasks)}
         {member_actions::dialog(view.clone(), selected_member)}
         {member_details::dialog(view.clone(), details_dialog_member)}
@@ -189,6 +177,26 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
         </div>
     }
     .boxed()
+}
+
+fn keep_tasks_current(cluster_id: ClusterId, tasks: RwSignal<Vec<HostTask>>) {
+    let reload_tasks = reload_tasks_callback(cluster_id.clone(), tasks);
+    let reload = move || {
+        reload_tasks.try_run(());
+    };
+    LiveStore::get().keep_current(reload, move |message| match message {
+        // A change to an existing task is published as `HostChanged`. New tasks appear when the operation that created
+        // them ends.
+        LiveMessage::HostChanged { host } if has_task_on(tasks, &host) => {
+            reload_tasks.try_run(());
+        }
+        LiveMessage::Operation { summary, .. }
+            if summary.cluster.as_ref() == Some(&cluster_id) && !summary.state.is_active() =>
+        {
+            reload_tasks.try_run(());
+        }
+        _ => {}
+    });
 }
 
 /// Whether `host` has a pending task.
@@ -218,7 +226,7 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
     let menu = actions::header_menu(view.clone());
     let title = view.clone();
     let name = view.clone();
-    let operation = view.clone();
+    let banner = banner::panel(view.clone());
     let facts = view.clone();
     let notes_view = view.clone();
     let approval_view = view.clone();
@@ -227,7 +235,7 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
         view.with(|v| {
             let now = clock.now();
             match stale_since(v.taken_at, now, v.tick_millis).filter(|_| !stream_off) {
-                None if live.is_closed_for_restore(v) => Cell::badge(Tone::Busy, "Closed for restore"),
+                None if live.is_closed_for_restore(v) => fleet_rows::closed_cell(),
                 stale => fleet_rows::health_cell(v, stale, now),
             }
         })
@@ -239,10 +247,6 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
     let facts = memo(move || {
         let backups = backups.with(|b| b.as_ref().map(|b| format!(" · {}", backup_status::summary(b, clock.now()))));
         format!("{}{}", facts.with(header_facts_text), backups.unwrap_or_default())
-    });
-    let cluster_findings = findings::Findings::get();
-    let operation = memo(move || {
-        operation.with(|v| v.operation.clone()).filter(|_| !cluster_findings.has(FindingCode::OperationPaused))
     });
     let path = leptos_router::hooks::use_location().pathname;
     let tab = move |href: String, label: &'static str| {
@@ -262,10 +266,6 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
         {notes::labels(notes_view.clone())}
         {notes::maintenance_banner(notes_view)}
         {two_person_rule::pending_requests_note(approval_view)}
-        {move || operation.get().map(|id| view! {
-            <a class="note tone-busy" href=routes::operation(&id)>{Icon::Busy.view()}<span>"An operation is in progress on this cluster"</span></a>
-        })}
-        {findings::urgent_notices(&id, path)}
         <nav aria-label="Cluster"><ul class="tabs">
             {tab(routes::cluster(&id), "Overview")}
             {tab(routes::cluster_metrics(&id), "Metrics")}
@@ -279,6 +279,7 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
             {may(Action::CheckHosts).then(|| tab(routes::cluster_logs(&id), "Logs"))}
             {tab(routes::cluster_operations(&id), "Operations")}
         </ul></nav>
+        {banner}
     }
     .boxed()
 }

@@ -57,7 +57,7 @@ pub(crate) fn Fleet() -> AnyView {
         can_install.then(|| {
             [
                 link_button(ButtonVariant::Plain, routes::ADOPT, "Adopt"),
-                link_button(ButtonVariant::Primary, routes::INSTALL, "Install a cluster"),
+                link_button(ButtonVariant::Plain, routes::INSTALL, "Install a cluster"),
             ]
             .collect_view()
         })
@@ -93,7 +93,11 @@ fn cluster_list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
             let backup = backup_status::cell(live.backups().get(id).as_ref(), now);
             Some(live.cluster(id)?.with(|view| {
                 let stale = if stream_off { None } else { stale_since(view.taken_at, now, view.tick_millis) };
-                fleet_rows::row(view, stale, now, backup)
+                let mut row = fleet_rows::row(view, stale, now, backup);
+                if stale.is_none() && live.is_closed_for_restore(view) {
+                    row.cells[fleet_rows::HEALTH_COLUMN] = fleet_rows::closed_cell();
+                }
+                row
             }))
         };
         listing.with(|listing| listing.ids.iter().filter_map(row).collect::<Vec<_>>())

@@ -3,13 +3,14 @@
 use super::wire::calls;
 use crate::session::SecretInput;
 use quorate_domain::backups::snapshots::{self, BackupHealth};
+use quorate_domain::clusters::banner::PendingOperation;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::links::ClusterLinks;
 use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::clusters::{Capability, ClusterEvent, ClusterView, ConnectionMode};
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::monitoring::findings::FindingStatus;
-use quorate_domain::{ClusterId, HostId, SecretId, SnapshotId};
+use quorate_domain::{ClusterId, HostId, OperationId, SecretId, SnapshotId};
 use serde::{Deserialize, Serialize};
 
 /// All data for a cluster's page.
@@ -26,6 +27,7 @@ pub struct ClusterPage {
     pub capabilities: Vec<Capability>,
     /// The cluster's findings, most severe first.
     pub findings: Vec<FindingStatus>,
+    pub operation: Option<PendingOperation>,
 }
 
 /// Credentials from a form. A field that the user did not fill in is an empty string.
@@ -44,6 +46,9 @@ calls! {
 
     /// Returns a cluster with its latest events.
     viewer fn cluster(id: ClusterId) -> ClusterPage;
+
+    /// Returns `None` if the operation has ended, or belongs to a cluster that the user cannot see.
+    viewer fn pending_operation(id: OperationId) -> Option<PendingOperation>;
 
     /// Returns a page of events older than `before`.
     viewer fn cluster_events(id: ClusterId, before: Option<i64>) -> Vec<ClusterEvent>;

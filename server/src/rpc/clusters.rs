@@ -6,11 +6,12 @@ use quorate_app::rpc::clusters::{Calls, ClusterPage, NewCredentials};
 use quorate_app::session::SecretInput;
 use quorate_core::{RawCredentials, act};
 use quorate_domain::backups::snapshots;
+use quorate_domain::clusters::banner::PendingOperation;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::links::ClusterLinks;
 use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::clusters::{ClusterEvent, ClusterView, ConnectionMode};
-use quorate_domain::{ClusterId, HostId, Problem, Scope, SecretId, SnapshotId};
+use quorate_domain::{ClusterId, HostId, OperationId, Problem, Scope, SecretId, SnapshotId};
 
 #[async_trait]
 impl Calls for RequestContext {
@@ -27,7 +28,12 @@ impl Calls for RequestContext {
         let capabilities = self.console.operations.capabilities(&permit).await?;
         let findings = self.console.monitoring.cluster_findings(&permit)?;
         let permit = self.authorize_in::<act::ViewSnapshots>(Scope::Cluster(id)).await?;
+        let operation = match view.operation.clone() {
+            Some(id) => self.pending_operation(id).await?,
+            None => None,
+        };
         Ok(ClusterPage {
+            operation,
             view,
             events,
             tasks,
@@ -35,6 +41,13 @@ impl Calls for RequestContext {
             findings,
             backups: self.console.backups.backup_health(&permit).await?,
         })
+    }
+
+    async fn pending_operation(&self, id: OperationId) -> Result<Option<PendingOperation>, Problem> {
+        let actor = self.actor()?;
+        let permit = self.console.auth.permit_operation::<act::ViewOperations>(actor, &id).await?;
+        // An unreadable plan must not hide the cluster. The operation's page reports the error.
+        Ok(self.console.operations.operation(&permit, &id).await.ok().and_then(PendingOperation::new))
     }
 
     async fn cluster_events(&self, id: ClusterId, before: Option<i64>) -> Result<Vec<ClusterEvent>, Problem> {

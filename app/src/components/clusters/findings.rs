@@ -1,20 +1,22 @@
 //! The findings panel at the top of the cluster list, and helpers that the cluster pages also use to show findings.
 
+use super::pending_operation;
+use crate::clock::Clock;
 use crate::components::RequestTask;
 use crate::components::display::{ProblemBox, Tone, badge};
-use crate::components::forms::Button;
+use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::manual::manual_link;
 use crate::data::{BoxedView, memo, refresh_signal};
 use crate::error::AppError;
 use crate::live::LiveStore;
 use crate::navigate::Navigator;
 use crate::session::Session;
-use crate::{routes, rpc};
+use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::Action;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, FleetFindings, Input, Severity};
-use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::{OperationKind, OperationState, OperationSummary};
+use quorate_domain::{Action, ClusterId};
 use std::convert::identity;
 
 /// Returns a signal that starts at `initial` and is reloaded whenever findings change.
@@ -50,7 +52,11 @@ pub(crate) fn status_label(status: &FindingStatus) -> (Tone, &'static str) {
 /// Returns the finding's title. The ID of a paused operation is omitted, because the finding's evidence text describes
 /// the operation better.
 pub(crate) fn title(finding: &Finding) -> String {
-    if finding.code == FindingCode::OperationPaused { finding.code.title().to_owned() } else { finding.title() }
+    if matches!(finding.code, FindingCode::OperationPaused | FindingCode::ClosedToClients) {
+        finding.code.title().to_owned()
+    } else {
+        finding.title()
+    }
 }
 
 /// The page with the details of a finding, and the text of a link to it.
@@ -59,7 +65,7 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
     let Finding { code, subject, .. } = &status.finding;
     let cluster = status.cluster.as_ref();
     Some(match code {
-        C::OperationPaused => (routes::operation(&subject.parse().ok()?), "View operation"),
+        C::OperationPaused | C::ClosedToClients => (routes::operation(&subject.parse().ok()?), "View operation"),
         C::BackupFailed | C::BackupOverdue | C::DrillFailed | C::DrillOverdue | C::NoBackup | C::SplitBrain => {
             (routes::cluster_backups(cluster?), "View snapshots")
         }
@@ -86,34 +92,107 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
     })
 }
 
-/// The findings of all clusters that need attention; nothing if there are none.
+/// The page that starts the fix of a finding, and the text of a link to it.
+pub(crate) fn fix_link(status: &FindingStatus) -> Option<(String, String)> {
+    let (finding, cluster) = (&status.finding, status.cluster.as_ref()?);
+    let kind = OperationKind::parse(finding.fix.as_deref()?)?;
+    let href = match (kind, &finding.fix_params) {
+        // The path needs a host task, which only the cluster's pages load.
+        (OperationKind::FinishRemoval, _) => routes::cluster(cluster),
+        // A recovery asks which hosts are off, and an upgrade offers other versions and sources.
+        (OperationKind::RescueCluster | OperationKind::UpgradeCluster, _) => kinds::path(cluster, kind, None),
+        (_, Some(params)) => kinds::review_path(cluster, kind, params),
+        (OperationKind::RepairCorruption, None) => format!("{}#consistency", routes::cluster_maintenance(cluster)),
+        (_, None) if finding.subject.is_empty() => kinds::path(cluster, kind, None),
+        (_, None) => match LiveStore::get().cluster(cluster) {
+            // The subject is a member's name, or its ID if the member has never started.
+            Some(view) => view.with_untracked(|view| {
+                let member =
+                    view.members.iter().find(|m| m.name == finding.subject || m.id.to_string() == finding.subject);
+                kinds::path(cluster, kind, member.map(|member| member.id))
+            }),
+            None => routes::cluster(cluster),
+        },
+    };
+    let label = match kind {
+        OperationKind::RescueCluster => "Recover cluster",
+        OperationKind::RepairDrift if finding.cause.is_some() => "Repair",
+        OperationKind::RepairCorruption if finding.fix_params.is_none() => "Choose the source",
+        OperationKind::FinishRemoval => "Fence the host",
+        kind => kind.label(),
+    };
+    Some((href, format!("{label}…")))
+}
+
+/// A finding or an operation with its buttons.
+pub(crate) fn banner_row(tone: Memo<Tone>, title: AnyView, text: String, buttons: Vec<AnyView>) -> AnyView {
+    view! {
+        <li class=move || format!("banner-row {}", tone.get().class())>
+            {move || tone.get().icon().view()}
+            <p class="note-title">{title}</p>
+            <p class="finding-evidence">{text}</p>
+            <div class="finding-actions">{buttons}</div>
+        </li>
+    }
+    .boxed()
+}
+
+/// The findings and the waiting operations of all clusters; nothing if there are none.
 pub(crate) fn fleet_findings_panel(initial: FleetFindings) -> AnyView {
-    let fleet = reload_on_findings_change(initial, rpc::findings::fleet_findings);
-    let fleet = memo(move || fleet.get());
+    let (fleet, live) = (reload_on_findings_change(initial, rpc::findings::fleet_findings), LiveStore::get());
+    let content = memo(move || {
+        let (fleet, mut waiting) = (fleet.get(), live.unfinished_operations());
+        waiting.retain(|operation| {
+            operation.state == OperationState::Waiting
+                && !fleet.findings.iter().any(|status| !status.silenced && status.cluster == operation.cluster)
+        });
+        (fleet, waiting)
+    });
     let sections = move || {
-        let FleetFindings { findings, more } = fleet.get();
+        let (FleetFindings { findings, more }, waiting) = content.get();
         let (silenced, urgent): (Vec<_>, Vec<_>) = findings.into_iter().partition(|status| status.silenced);
         // Silenced findings sort last, so the count of omitted findings belongs to the last non-empty section.
         let (more_urgent, more_silenced) = if silenced.is_empty() { (more, 0) } else { (0, more) };
-        view! {
-            {findings_section("attention", "Needs attention", &urgent, more_urgent)}
-            {findings_section("attention attention-quiet", "Silenced by a maintenance window", &silenced, more_silenced)}
-        }
-        .into_any()
+
+        let mut linked = Vec::new();
+        let mut button = |cluster: &Option<ClusterId>| cluster_button(cluster.as_ref()?, &mut linked);
+        let urgent = urgent.iter().map(|status| finding_row(status, button(&status.cluster))).collect();
+        let waiting = waiting.iter().map(|summary| waiting_row(summary.clone(), button(&summary.cluster))).collect();
+        let silenced = silenced.iter().map(|status| finding_row(status, None)).collect();
+        vec![
+            section("attention", "Needs attention", urgent, more_urgent),
+            section("attention attention-quiet", "Waiting operations", waiting, 0),
+            section("attention attention-quiet", "Silenced", silenced, more_silenced),
+        ]
     };
     view! { {move || sections()} }.into_any()
 }
 
-fn findings_section(class: &'static str, heading: &'static str, findings: &[FindingStatus], more: usize) -> AnyView {
-    if findings.is_empty() {
+/// Links to the banner of each cluster once. The most urgent cluster gets the primary button.
+fn cluster_button(cluster: &ClusterId, linked: &mut Vec<ClusterId>) -> Option<AnyView> {
+    let variant = if linked.is_empty() { ButtonVariant::Primary } else { ButtonVariant::Plain };
+    if linked.contains(cluster) {
+        return None;
+    }
+    linked.push(cluster.clone());
+    Some(link_button(variant, routes::cluster(cluster), "View cluster"))
+}
+
+fn section(class: &'static str, heading: &'static str, lines: Vec<AnyView>, more: usize) -> AnyView {
+    if lines.is_empty() {
         return ().into_any();
     }
-    let lines: Vec<AnyView> = findings.iter().map(finding_row).collect();
     let more = (more > 0).then(|| view! { <p>{format!("And {more} more.")}</p> }.boxed());
     view! { <section class=class aria-label=heading><h2>{heading}</h2><ul>{lines}</ul>{more}</section> }.boxed()
 }
 
-fn finding_row(status: &FindingStatus) -> AnyView {
+fn waiting_row(summary: OperationSummary, button: Option<AnyView>) -> AnyView {
+    let (clock, title) = (Clock::get(), summary.title.clone());
+    let state = move || badge(Tone::Info, pending_operation::heading(&summary, None, clock.now()));
+    view! { <li class="attention-line"><span>{title}</span>{move || state()}{button}</li> }.boxed()
+}
+
+fn finding_row(status: &FindingStatus, button: Option<AnyView>) -> AnyView {
     let link = |href: String, text: String| view! { <a href=href>{text}</a> }.boxed();
     let owner_link = match &status.cluster {
         Some(cluster) => Some(link(routes::cluster(cluster), status.cluster_name.clone())),
@@ -123,6 +202,7 @@ fn finding_row(status: &FindingStatus) -> AnyView {
         <li class="attention-line">
             {owner_link}
             {badge(status_label(status).0, title(&status.finding))}
+            {button}
             <span class="finding-evidence">{status.finding.evidence.clone()}</span>
             {(status.finding.code == FindingCode::ConsoleUnprotected).then(enable_console_backups_button)}
             {manual_link(status.finding.code.manual_section())}

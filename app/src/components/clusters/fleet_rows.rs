@@ -18,6 +18,13 @@ pub(crate) const COLUMNS: [Column; 9] = [
     Column::number("Updated"),
 ];
 
+pub(crate) const HEALTH_COLUMN: usize = 1;
+
+/// The state of a cluster or member that a restore keeps closed to clients.
+pub(crate) fn closed_cell() -> Cell {
+    Cell::badge(Tone::Risk, "Closed for restore")
+}
+
 /// The tone of a cluster's health badge. An unfenced host (one that a quorum recovery excluded, but on which etcd can
 /// still start) is as severe as lost quorum, because clients may read stale data from that host.
 fn health_tone(view: &ClusterView) -> Tone {

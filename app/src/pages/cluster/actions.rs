@@ -1,6 +1,7 @@
 //! The Actions menu in a cluster's header, and the controls that start membership changes.
 
 use super::capabilities::Capabilities;
+use super::findings::Findings;
 use super::{RemoveClusterDialog, connection, notes, two_person_rule};
 use crate::components::display::{Icon, Tone};
 use crate::components::forms::{Button, ButtonVariant, link_button};
@@ -43,6 +44,7 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     });
     let bundle = MenuAction::Download(Signal::stored(routes::support_bundle_file(&id)));
     let entries: Vec<MenuEntry> = [
+        (may(Action::CheckHosts), "Inspect hosts", MenuAction::Run(Findings::get().inspect_hosts())),
         (can_configure, "Edit labels…", open_dialog(labels_open)),
         (can_configure, "Managed by…", open_dialog(managed_by_open)),
         (can_configure, "Maintenance window…", open_dialog(maintenance_open)),

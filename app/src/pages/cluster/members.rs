@@ -1,6 +1,7 @@
 //! The members table: each member's state, database size, lag and latency. `member_details` shows the other fields.
 
 use super::actions::member_change_blocked_reason;
+use crate::components::clusters::fleet_rows::closed_cell;
 use crate::components::display::{Cell, Column, Row, RowAction, Tone};
 use crate::{format, routes};
 use quorate_domain::clusters::verdict::VerdictState;
@@ -45,7 +46,7 @@ fn row(view: &ClusterView, member: &MemberView, is_closed: bool, buttons: Vec<Ro
         key: member.id.to_string(),
         cells: vec![
             name_cell(view, member),
-            if is_closed { Cell::badge(Tone::Busy, "Closed for restore") } else { state_cell(view, member) },
+            if is_closed { closed_cell() } else { state_cell(view, member) },
             Cell::Text(match member.role {
                 MemberRole::Voter => "voter".into(),
                 MemberRole::Learner => "learner".into(),
@@ -57,7 +58,7 @@ fn row(view: &ClusterView, member: &MemberView, is_closed: bool, buttons: Vec<Ro
             }),
             view.lag(member).map_or(Cell::Empty, Cell::count),
             latency_cell(member),
-            systemd_unit_cell(member),
+            if is_closed { Cell::Empty } else { systemd_unit_cell(member) },
             Cell::Actions(buttons),
         ],
     }
@@ -92,7 +93,7 @@ fn state_cell(view: &ClusterView, member: &MemberView) -> Cell {
     };
     if let Some(maintenance) = &member.verdict.maintenance {
         return Cell::badge(
-            Tone::Busy,
+            Tone::Info,
             format!("In maintenance since {}, by {}", short_time(maintenance.since), maintenance.owner),
         );
     }

@@ -4,6 +4,7 @@
 
 mod history;
 
+use crate::components::clusters::pending_operation;
 use crate::components::display::labels::{SaveLabels, label_form, label_list};
 use crate::components::display::{Cell, Note, ProblemBox, Tone, badge, fact_list, time, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, open_dialog_button};
@@ -79,6 +80,7 @@ fn page(initial: HostPage) -> AnyView {
             <p class="host-line" role="status"><code>{move || host.with(HostSummary::target)}</code>" "{move || state()}</p>
         </header>
         {label_list(memo(move || host.with(|h| h.labels.clone())))}
+        {maintenance_banner(id.clone())}
         {move || trust::trust_card(&host.get(), refresh)}
         {move || host.with(connection_error_note)}
         {host_tasks(tasks, refresh)}
@@ -98,6 +100,21 @@ fn page(initial: HostPage) -> AnyView {
         </div>
     }
     .boxed()
+}
+
+/// The operation that has taken the host down, with the button that ends the maintenance.
+fn maintenance_banner(host: HostId) -> AnyView {
+    let live = LiveStore::get();
+    let id = memo(move || {
+        let mut operations = live.unfinished_operations().into_iter();
+        operations.find(|operation| operation.maintained_host.as_ref() == Some(&host)).map(|operation| operation.id)
+    });
+    let pending = pending_operation::follow(None, id);
+    let banner = move || {
+        let row = pending_operation::row(&pending.get()?, memo(|| None), ButtonVariant::Primary);
+        Some(view! { <section class="banner" aria-label="Maintenance"><ul>{row}</ul></section> }.boxed())
+    };
+    view! { {move || banner()} }.into_any()
 }
 
 fn connection_error_note(host: &HostSummary) -> Option<AnyView> {

@@ -45,7 +45,7 @@ pub(super) fn panel(view: ClusterSignal) -> AnyView {
         view! { <div class="form-actions">{button}</div> }.boxed()
     };
     view! {
-        <section class="panel" aria-label="Consistency">
+        <section id="consistency" class="panel" aria-label="Consistency">
             {panel_head("Consistency", view! { <Button label="Check consistency" busy=task.busy on_press=check/> })}
             <ProblemBox problem=task.problem/>
             <div role="status">{move || report.with(|report| report_view(report.as_ref()))}</div>
