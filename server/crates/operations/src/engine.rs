@@ -122,6 +122,7 @@ impl Engine {
         let kind = params.kind();
         let mut plan = kinds::plan(&self.0.planner, params).await?;
         Box::pin(self.0.planner.check_restarts(kind, &mut plan)).await?;
+        Box::pin(self.0.planner.check_shutdowns(kind, &mut plan)).await;
         Box::pin(self.0.planner.add_shared_file_checks(kind, &mut plan)).await?;
         self.0.planner.check_sources(kind, &mut plan).await;
         self.0.planner.check_capability(kind, &mut plan).await?;

@@ -40,6 +40,7 @@ pub mod runbook;
 pub mod service;
 mod shared_files;
 pub mod shell;
+mod shutdowns;
 mod space;
 pub mod steps;
 pub mod survivor;

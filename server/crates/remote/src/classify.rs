@@ -44,6 +44,16 @@ pub(crate) fn connect_failure(target: &Target, log: &str, connect_timeout: Durat
     RemoteError::NotSsh { host, address, detail: last_line(log) }
 }
 
+/// Before a scheduled shutdown, pam_nologin sends this banner and sshd closes the connection.
+pub(crate) fn shutdown_refusal(target: &Target, banner: &str) -> Option<RemoteError> {
+    let detail = "System is going down".to_owned();
+    banner.contains(&detail).then(|| RemoteError::NotSsh {
+        host: target.name.clone(),
+        address: target.endpoint(),
+        detail,
+    })
+}
+
 fn certificate_error_message(target: &Target, message: &str) -> String {
     match message {
         message if message.ends_with("expired") => {

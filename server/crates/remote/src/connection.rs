@@ -113,11 +113,19 @@ impl Connection {
         let log_offset = jump.map_or(0, |jump| jump.0.log_length());
         let mut master = ssh_command(&dir.join("config"), &dir.join("log"));
         master.arg("-S").arg(dir.join("master")).args(["-M", "-f", "-N", ALIAS]);
+        // A banner is free text, so it stays out of the log that classifies errors.
+        master.stderr(fs::File::create(dir.join("banner")).map_or_else(|_| Stdio::null(), Stdio::from));
         let status = match timeout(LOGIN_DEADLINE, master.status()).await {
             Err(_) => return Err(login_timeout_error(target)),
             Ok(status) => status.map_err(RemoteError::local("cannot run ssh (package openssh-client)"))?,
         };
         if !status.success() {
+            if let Some(error) =
+                classify::shutdown_refusal(target, &fs::read_to_string(dir.join("banner")).unwrap_or_default())
+            {
+                return Err(error);
+            }
+
             let log = fs::read_to_string(dir.join("log")).unwrap_or_default();
             let jump_log = jump.map(|jump| (jump, log_offset));
             return Err(connect_error(target, &log, jump_log, Duration::from_secs(CONNECT_TIMEOUT_SECONDS)));

@@ -2,8 +2,10 @@
 //! has the rules for membership changes.
 
 mod change;
+mod shutdown;
 
 pub use change::{MemberState, MembershipChange, QuorumVerdict, Roster};
+pub use shutdown::Shutdown;
 
 use serde::{Deserialize, Serialize};
 

@@ -45,6 +45,7 @@ impl StepExecutor {
                     if let Some(reason) = verdict.refused.filter(|_| !call.outage_accepted(&observation)) {
                         return Err(to_error(reason.into()));
                     }
+                    Box::pin(self.check_shutdowns(&observation, &change)).await.map_err(OperationError::MemberDown)?;
                     if !sent {
                         self.print(location, format!("$ etcdctl {}", call.etcdctl_args()));
                         self.print(location, message);
@@ -166,11 +167,22 @@ impl StepExecutor {
     pub(super) async fn check_can_stop(&self, cluster: &ClusterTarget, member: &MemberRef) -> Result<(), CallError> {
         let observation = self.planner.observe(cluster).await?;
         let Some(listed) = observation.find(member) else { return Ok(()) };
-        observation
-            .roster
-            .evaluate(&MembershipChange::Restart(listed.id))
-            .refused
-            .map_or(Ok(()), |reason| Err(reason.into()))
+
+        let change = MembershipChange::Restart(listed.id);
+        match observation.roster.evaluate(&change).refused {
+            Some(reason) => Err(reason.into()),
+            None => Box::pin(self.check_shutdowns(&observation, &change)).await,
+        }
+    }
+
+    async fn check_shutdowns(&self, observation: &Observation, change: &MembershipChange) -> Result<(), CallError> {
+        let Some(stopped) = change.stopped_member() else { return Ok(()) };
+        let others: Vec<MemberTarget> =
+            observation.targets.iter().filter(|(id, _)| **id != stopped).map(|(_, target)| target.clone()).collect();
+
+        let (shutdowns, warnings) = self.planner.shutdown_schedules(&others).await.of_responding(observation);
+        warnings.into_iter().for_each(|warning| self.print(&LaneLocation::Console, warning));
+        observation.roster.shutdown_refusal(change, &shutdowns).map_or(Ok(()), |reason| Err(reason.into()))
     }
 }
 

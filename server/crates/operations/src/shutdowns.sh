@@ -1,0 +1,15 @@
+#!/bin/sh
+# Prints the seconds until the host shuts down or reboots, or nothing if it has no such plan. Needs no root.
+# logind removes its file when the shutdown begins, so the file is read first.
+schedule=$(cat /run/systemd/shutdown/scheduled 2>/dev/null)
+[ "$(systemctl is-system-running 2>/dev/null)" != stopping ] || { echo 0 && exit; }
+
+case $schedule in
+  # `shutdown -k` only warns the users.
+  *MODE=dry-*) ;;
+  *USEC=*)
+    micros=${schedule#*USEC=}
+    seconds=$((${micros%%[!0-9]*} / 1000000 - $(date +%s)))
+    echo $((seconds > 0 ? seconds : 0))
+    ;;
+esac
