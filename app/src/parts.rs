@@ -95,6 +95,7 @@ pub(crate) enum WizardOrOperationPage {
 #[derive(Clone, Copy)]
 pub(crate) enum AdminPage {
     ClusterConfig,
+    ClusterConnect,
     ClusterSecurity,
     ClusterMaintenance,
     ClusterActivity,
@@ -161,6 +162,7 @@ fn changes(page: WizardOrOperationPage) -> Result<AnyView, SplitLoaderError> {
 fn admin(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
     Ok(match page {
         AdminPage::ClusterConfig => cluster::Config(),
+        AdminPage::ClusterConnect => cluster::Connect(),
         AdminPage::ClusterSecurity => cluster::Security(),
         AdminPage::ClusterMaintenance => cluster::Maintenance(),
         AdminPage::ClusterActivity => cluster::ActivityTab(),

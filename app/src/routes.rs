@@ -70,6 +70,10 @@ pub(crate) fn cluster_maintenance(id: &ClusterId) -> String {
     format!("/clusters/{id}/maintenance")
 }
 
+pub(crate) fn cluster_connect(id: &ClusterId) -> String {
+    format!("/clusters/{id}/connect")
+}
+
 pub(crate) fn cluster_security(id: &ClusterId) -> String {
     format!("/clusters/{id}/security")
 }

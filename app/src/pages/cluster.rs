@@ -22,6 +22,7 @@ mod metrics;
 mod notes;
 mod patroni;
 mod security;
+mod tabs;
 mod timeline;
 mod two_person_rule;
 
@@ -31,7 +32,7 @@ pub(crate) use config::Config;
 pub(crate) use logs::Logs;
 pub(crate) use maintenance::Maintenance;
 pub(crate) use metrics::Metrics;
-pub(crate) use security::Security;
+pub(crate) use security::{Connect, Security};
 
 use crate::clock::Clock;
 use crate::components::clusters::timeline::TimelineEntry;
@@ -69,7 +70,7 @@ pub(crate) fn Overview() -> AnyView {
     load(data, |(page, activity)| overview(page, activity))
 }
 
-/// The cluster's Operations tab.
+/// All operations of the cluster. The timeline links to this page.
 #[component]
 pub(crate) fn Operations() -> AnyView {
     let data = load_by_path_id("cluster", |id: ClusterId| async move {
@@ -131,18 +132,18 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
             view.with(|view| members::rows(view, live.is_closed_for_restore(view), can_run_guarded, can_run_dangerous))
         })
     };
-    let (selected_member, details_dialog_member) = (RwSignal::new(None), RwSignal::new(None));
+    let selected_member = RwSignal::new(None);
+    // A few rows need no sorting.
+    let unsorted = view.with_untracked(|v| v.members.len() <= 5);
     let (navigator, cluster) = (Navigator::get(), id.clone());
     let on_action = Callback::new(move |(member, action): (String, &'static str)| {
-        if action == members::DETAILS_ACTION_ID {
-            details_dialog_member.set(Some(member));
-        } else if action != members::REMOVE_ACTION_ID {
+        if action != members::REMOVE_ACTION_ID {
             selected_member.set(Some(member));
         } else if let Ok(member) = member.parse::<MemberId>() {
             navigator.go(kinds::path(&cluster, OperationKind::RemoveMember, Some(member)));
         }
     });
-    let buttons = can_run_dangerous.then(|| actions::member_buttons(view.clone()));
+    let buttons = can_run_dangerous.then(|| actions::add_members_button(view.clone()));
     let add_host_shortcuts = can_run_dangerous.then(|| actions::add_host_shortcuts(view.clone()));
     // Omit the tasks that fence a host after a quorum recovery, because the banner already lists those hosts.
     let cleanups = memo(move || tasks.get().into_iter().filter(|task| !task.fences_member).collect::<Vec<_>>());
@@ -156,15 +157,14 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
         <div class="overview-members">
             <section class="panel" aria-label="Members">
                 {panel_head("Members", buttons)}
-                <DataTable caption="Members" columns=&members::COLUMNS rows=rows on_action=on_action/>
+                <DataTable caption="Members" columns=&members::COLUMNS rows=rows on_action=on_action unsorted=unsorted/>
                 {add_host_shortcuts}
             </section>
             {map::panel(view.clone())}
         </div>
         {findings::advice_panel()}
         {host_tasks(cleanups, reload_tasks)}
-        {member_actions::dialog(view.clone(), selected_member)}
-        {member_details::dialog(view.clone(), details_dialog_member)}
+        {member_actions::dialog(view.clone(), selected_member, can_run_guarded)}
         {capabilities::panel(view.clone())}
         {patroni::panel(id.clone())}
         <div class="columns">
@@ -217,7 +217,7 @@ fn plain_http_note() -> AnyView {
     )
 }
 
-/// Renders the cluster header: name, health, key facts and tabs.
+/// Renders the cluster header: name, health, key facts, tabs and banner.
 fn cluster_header(view: ClusterSignal) -> AnyView {
     let live = LiveStore::get();
     let clock = Clock::get();
@@ -248,13 +248,7 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
         let backups = backups.with(|b| b.as_ref().map(|b| format!(" · {}", backup_status::summary(b, clock.now()))));
         format!("{}{}", facts.with(header_facts_text), backups.unwrap_or_default())
     });
-    let path = leptos_router::hooks::use_location().pathname;
-    let tab = move |href: String, label: &'static str| {
-        let tab_path = href.clone();
-        let aria_current = move || path.with(|path| *path == tab_path).then_some("page");
-        view! { <li><a class="tab" href=href aria-current=aria_current>{label}</a></li> }.boxed()
-    };
-    let may = |action| Session::get().can_in(Some(&id), action);
+    let (tabs, sections) = tabs::rows(&id);
     view! {
         {browser_tab_title(move || title.with(|v| v.name.clone()))}
         <header class="page-head cluster-head">
@@ -264,22 +258,11 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
             {menu}
         </header>
         {notes::labels(notes_view.clone())}
+        {tabs}
+        {banner}
         {notes::maintenance_banner(notes_view)}
         {two_person_rule::pending_requests_note(approval_view)}
-        <nav aria-label="Cluster"><ul class="tabs">
-            {tab(routes::cluster(&id), "Overview")}
-            {tab(routes::cluster_metrics(&id), "Metrics")}
-            {tab(routes::cluster_activity(&id), "Activity")}
-            {may(Action::ViewKeys).then(|| tab(routes::cluster_keys(&id), "Keys"))}
-            {may(Action::ViewKeys).then(|| tab(routes::cluster_leases(&id), "Leases"))}
-            {tab(routes::cluster_backups(&id), "Backups")}
-            {tab(routes::cluster_maintenance(&id), "Maintenance")}
-            {tab(routes::cluster_security(&id), "Security")}
-            {may(Action::CheckHosts).then(|| tab(routes::cluster_config(&id), "Config"))}
-            {may(Action::CheckHosts).then(|| tab(routes::cluster_logs(&id), "Logs"))}
-            {tab(routes::cluster_operations(&id), "Operations")}
-        </ul></nav>
-        {banner}
+        {sections}
     }
     .boxed()
 }

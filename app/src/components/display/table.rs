@@ -112,6 +112,7 @@ pub(crate) fn DataTable(
     columns: &'static [Column],
     #[prop(into)] rows: Signal<Vec<Row>>,
     #[prop(optional)] filter: bool,
+    #[prop(optional)] unsorted: bool,
     #[prop(optional, into)] groups: Signal<Option<RowGroups>>,
     #[prop(optional)] on_action: Option<Callback<(String, &'static str)>>,
     #[prop(optional)] sort: Option<RwSignal<Sort>>,
@@ -121,7 +122,11 @@ pub(crate) fn DataTable(
     let keys = memo(move || {
         with_group_titles(rows.with(|rows| visible_keys(rows, sort.get(), &filter_text.read())), groups.get())
     });
-    let headers = columns.iter().enumerate().map(|(i, column)| header_cell(i, *column, sort)).collect_view();
+    let headers = columns
+        .iter()
+        .enumerate()
+        .map(|(i, column)| header_cell(i, Column { sortable: column.sortable && !unsorted, ..*column }, sort))
+        .collect_view();
     let no_matches = move || keys.with(Vec::is_empty) && !filter_text.with(String::is_empty);
     view! {
         <div class="table-box">
@@ -165,7 +170,7 @@ fn header_cell(index: usize, column: Column, sort: RwSignal<Sort>) -> AnyView {
         None => None,
     };
     if !column.sortable {
-        let class = if column.class.is_empty() { "" } else { "sr-only" };
+        let class = if column.class == Column::actions().class { "sr-only" } else { "" };
         return view! { <th role="columnheader" scope="col" class=column.class><span class=class>{column.title}</span></th> }
             .boxed();
     }

@@ -15,9 +15,6 @@ pub(crate) enum MenuAction {
     Download(Signal<String>),
     /// Runs a callback on the current page.
     Run(Callback<()>),
-    /// A link path and an optional reason why the entry is disabled. If there is a reason, it is shown instead of a
-    /// link.
-    ConditionalLink(Signal<String>, Signal<Option<String>>),
 }
 
 /// A label and its action.
@@ -95,15 +92,6 @@ impl Menu {
                 </li>
             }
             .boxed(),
-            MenuAction::ConditionalLink(href, disabled_reason) => match disabled_reason.get_untracked() {
-                None => self.entry(text, MenuAction::Link(href)),
-                Some(reason) => view! {
-                    <li role="none">
-                        <span role="menuitem" tabindex="-1" class="menu-item" aria-disabled="true">{text}<small>{reason}</small></span>
-                    </li>
-                }
-                .boxed(),
-            },
             MenuAction::Run(callback) => view! {
                 <li role="none">
                     <button

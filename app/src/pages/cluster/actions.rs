@@ -2,7 +2,7 @@
 
 use super::capabilities::Capabilities;
 use super::findings::Findings;
-use super::{RemoveClusterDialog, connection, notes, two_person_rule};
+use super::{connection, notes};
 use crate::components::display::{Icon, Tone};
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::hosts::host_choice::unavailable_reason;
@@ -10,72 +10,60 @@ use crate::components::layout::{MenuAction, MenuEntry, menu};
 use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::pages::hosts::{host_state, reachable_hosts};
+use crate::routes;
 use crate::session::Session;
-use crate::{kinds, routes};
 use leptos::prelude::*;
 use quorate_domain::Action;
-use quorate_domain::clusters::{ClusterView, HealthReason, Scheme};
+use quorate_domain::clusters::{ClusterView, HealthReason};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::OperationKind;
 
 /// The maximum number of hosts offered below the members table. The wizard lists all hosts.
 const MAX_HOSTS_OFFERED: usize = 6;
 
-/// The Actions menu and its dialogs.
+/// The Connect button, and the Actions menu with its dialogs.
 pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
-    let session = Session::get();
-    let may = |action| session.can_in(Some(&id), action);
-    let (can_configure, can_run_dangerous, can_remove) =
-        (may(Action::ConfigureClusters), may(Action::RunDangerous), may(Action::ForgetClusters));
-    let (labels_open, managed_by_open, maintenance_open) =
-        (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
-    let (rule_open, removal_open, connection_open) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
+    let [can_inspect, can_configure, can_run_dangerous] =
+        [Action::CheckHosts, Action::ConfigureClusters, Action::RunDangerous]
+            .map(|action| Session::get().can_in(Some(&id), action));
+    let [labels_open, maintenance_open, connection_open] = [false; 3].map(RwSignal::new);
     let open_dialog = |dialog: RwSignal<bool>| MenuAction::Run(Callback::new(move |()| dialog.set(true)));
-    let capabilities = Capabilities::get();
-    let operation_link = |kind| {
-        MenuAction::ConditionalLink(
-            Signal::stored(kinds::path(&id, kind, None)),
-            Signal::derive(move || capabilities.refusal(kind)),
-        )
-    };
-    let (tls, plain_peers) = view.with_untracked(|v| {
-        (v.scheme == Scheme::Https, v.members.iter().flat_map(|m| &m.peer_urls).any(|url| url.starts_with("http:")))
-    });
     let bundle = MenuAction::Download(Signal::stored(routes::support_bundle_file(&id)));
     let entries: Vec<MenuEntry> = [
-        (may(Action::CheckHosts), "Inspect hosts", MenuAction::Run(Findings::get().inspect_hosts())),
+        (can_inspect, "Inspect hosts", MenuAction::Run(Findings::get().inspect_hosts())),
         (can_configure, "Edit labels…", open_dialog(labels_open)),
-        (can_configure, "Managed by…", open_dialog(managed_by_open)),
         (can_configure, "Maintenance window…", open_dialog(maintenance_open)),
-        (can_run_dangerous, "Two-person rule…", open_dialog(rule_open)),
         (can_run_dangerous, "Connection…", open_dialog(connection_open)),
-        (can_run_dangerous && (!tls || plain_peers), "Enable TLS…", operation_link(OperationKind::EnableTls)),
-        (can_run_dangerous && tls, "Renew certificates…", operation_link(OperationKind::RenewCertificates)),
-        (can_run_dangerous && tls, "Rotate CA…", operation_link(OperationKind::RotateCa)),
-        (can_run_dangerous, "Upgrade etcd…", operation_link(OperationKind::UpgradeCluster)),
-        (can_run_dangerous, "Downgrade etcd…", operation_link(OperationKind::DowngradeCluster)),
-        (may(Action::CheckHosts), "Download support bundle", bundle),
-        (can_run_dangerous, "Recover from quorum loss…", operation_link(OperationKind::RescueCluster)),
-        (can_run_dangerous, "Uninstall cluster…", operation_link(OperationKind::UninstallCluster)),
-        (can_remove, "Remove from console…", open_dialog(removal_open)),
+        (can_inspect, "Download support bundle", bundle),
     ]
     .into_iter()
     .filter_map(|(allowed, label, action)| allowed.then_some((label, action)))
     .collect();
-    if entries.is_empty() {
-        return ().into_any();
+
+    let mut parts = vec![link_button(ButtonVariant::Plain, routes::cluster_connect(&id), "Connect")];
+    if !entries.is_empty() {
+        let content = view! { <span>"Actions"</span>{Icon::Down.view()} }.into_any();
+        parts.push(menu("Actions", ("button", content), Signal::stored(String::new()), entries));
     }
-    let content = view! { <span>"Actions"</span>{Icon::Down.view()} }.into_any();
-    let button = menu("Actions", ("button", content), Signal::stored(String::new()), entries);
-    let note_dialogs =
-        can_configure.then(|| notes::label_and_maintenance_dialogs(view.clone(), labels_open, maintenance_open));
-    let managed_by_dialog = can_configure.then(|| notes::managed_by_dialog(view.clone(), managed_by_open));
-    let rule_dialog = can_run_dangerous.then(|| two_person_rule::dialog(view.clone(), rule_open));
-    let connection_dialog = can_run_dangerous.then(|| connection::dialog(view.clone(), connection_open));
-    let removal_dialog = can_remove.then(|| view! { <RemoveClusterDialog view=view open=removal_open/> }.boxed());
-    view! { <div class="page-actions">{button}{note_dialogs}{managed_by_dialog}{rule_dialog}{connection_dialog}{removal_dialog}</div> }
-        .boxed()
+    parts.extend(
+        can_configure.then(|| notes::label_and_maintenance_dialogs(view.clone(), labels_open, maintenance_open)),
+    );
+    parts.extend(can_run_dangerous.then(|| connection::dialog(view, connection_open)));
+    view! { <div class="page-actions">{parts}</div> }.boxed()
+}
+
+/// A row in a list of actions: a button, and a sentence on what it does.
+pub(super) fn offer(button: AnyView, description: String) -> AnyView {
+    view! { <li>{button}<p class="muted">{description}</p></li> }.boxed()
+}
+
+pub(super) fn offer_list(offers: Vec<AnyView>) -> AnyView {
+    view! { <ul class="offers">{offers}</ul> }.boxed()
+}
+
+pub(super) fn disabled_button(label: &'static str) -> AnyView {
+    view! { <Button label=label disabled=true/> }.boxed()
 }
 
 /// Returns the reason why members cannot be changed or restarted now, if there is one.
@@ -87,32 +75,19 @@ pub(super) fn member_change_blocked_reason(view: &ClusterView) -> Option<&'stati
     }
 }
 
-/// The buttons above the members table. A button that cannot work is disabled, and the reason is shown.
-pub(super) fn member_buttons(view: ClusterSignal) -> AnyView {
-    let id = view.with_untracked(|v| v.id.clone());
-    let reason = memo(move || view.with(member_change_blocked_reason));
-    let capabilities = Capabilities::get();
-    let buttons = move || {
-        let mut last_refusal = None;
-        let mut button = |button_variant: ButtonVariant, kind, label: &'static str| match reason
-            .get()
+/// The button above the members table. If it cannot work, it is disabled and the reason is shown.
+pub(super) fn add_members_button(view: ClusterSignal) -> AnyView {
+    let (path, capabilities) = (view.with_untracked(|v| routes::add_member(&v.id)), Capabilities::get());
+    let refusal = memo(move || {
+        view.with(member_change_blocked_reason)
             .map(str::to_owned)
-            .or_else(|| capabilities.refusal(kind))
-        {
-            Some(refusal) => {
-                last_refusal = Some(refusal);
-                view! { <Button label=label variant=button_variant disabled=true/> }.boxed()
-            }
-            None => link_button(button_variant, kinds::path(&id, kind, None), label),
-        };
-        let restart = button(ButtonVariant::Plain, OperationKind::RollingRestart, "Rolling restart");
-        let reboot = button(ButtonVariant::Plain, OperationKind::RebootHosts, "Reboot hosts");
-        let shrink = button(ButtonVariant::Plain, OperationKind::ShrinkCluster, "Shrink…");
-        let add = button(ButtonVariant::Primary, OperationKind::AddMember, "Add members");
-        let note = last_refusal.map(|text| view! { <p class="muted actions-reason">{text}</p> }.boxed());
-        view! { {note}{restart}{reboot}{shrink}{add} }.into_any()
+            .or_else(|| capabilities.refusal(OperationKind::AddMember))
+    });
+    let button = move || match refusal.get() {
+        Some(reason) => view! { <p class="muted actions-reason">{reason}</p>{disabled_button("Add members")} }.boxed(),
+        None => link_button(ButtonVariant::Plain, path.clone(), "Add members"),
     };
-    view! { {move || buttons()} }.into_any()
+    view! { {move || button()} }.into_any()
 }
 
 /// Whether `host` is unused, reachable and has no failed check.

@@ -3,6 +3,7 @@
 //! Reading the files contacts every host, so the browser requests them after the page has loaded, never during
 //! server-side rendering.
 
+mod console;
 mod settings;
 
 use super::capabilities::Capabilities;
@@ -67,6 +68,7 @@ fn configurations(view: ClusterSignal) -> AnyView {
             {move || configs.with(|configs| Some(settings::table(configs.as_ref()?, version)))}
         </section>
         {move || configs.with(|configs| configs.as_ref().map(|members| members.iter().map(member_panel).collect_view()))}
+        {console::panel(&view)}
     }
     .boxed()
 }

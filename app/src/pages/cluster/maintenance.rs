@@ -1,6 +1,7 @@
-//! The Maintenance tab: database size, space usage by prefix, scheduled defragmentation and the consistency check.
+//! The Maintenance tab: restarts and upgrades, database size, defragmentation, the consistency check and removal.
 
 mod consistency;
+mod operations;
 mod prefixes;
 mod schedule;
 mod sizes;
@@ -27,22 +28,22 @@ fn panels(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     let may = |action| Session::get().can_in(Some(&id), action);
     let can_run_guarded = may(Action::RunGuarded);
-    let clean_up = start_operation_button(&id, OperationKind::CleanUp, ButtonVariant::Plain, "Clean up old files…");
     view! {
+        {operations::routine_panel(&view)}
         {sizes::panel(view.clone(), can_run_guarded)}
         {may(Action::ViewKeys).then(|| prefixes::panel(&view))}
         <div class="columns">
             {schedule::panel(&view, can_run_guarded)}
             {can_run_guarded.then(|| consistency::panel(view.clone()))}
         </div>
-        <div class="form-actions">{clean_up}</div>
+        {operations::removal_panel(&view)}
     }
     .boxed()
 }
 
 /// A link to the plan of `kind`, or a disabled button with the reason. Renders nothing if the user may not start the
 /// operation.
-fn start_operation_button(
+pub(super) fn start_operation_button(
     id: &ClusterId,
     kind: OperationKind,
     button_variant: ButtonVariant,

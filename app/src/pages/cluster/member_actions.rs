@@ -1,146 +1,136 @@
-//! The dialog of actions for one member, with each action's effect on quorum.
+//! The dialog of one member: its actions and its details.
 //!
 //! The quorum verdicts are calculated by `domain::quorum` from the displayed cluster view. Quorum is checked again
 //! during planning and when the step runs.
 
+use super::actions::{disabled_button, offer, offer_list};
+use super::banner::CurrentOperation;
 use super::capabilities::Capabilities;
-use crate::components::display::Icon;
-use crate::components::forms::ButtonVariant;
-use crate::components::layout::Dialog;
+use super::member_details;
+use crate::components::clusters::pending_operation::continue_button;
+use crate::components::forms::{ButtonVariant, close_dialog_button, link_button};
+use crate::components::layout::{Dialog, dialog_open_signal};
 use crate::data::{BoxedView, memo};
 use crate::kinds;
 use crate::live::ClusterSignal;
 use crate::session::Session;
 use leptos::prelude::*;
-use quorate_domain::HostId;
 use quorate_domain::clusters::quorum::MembershipChange;
 use quorate_domain::clusters::{CORRUPT, ClusterView, MemberRole, MemberView};
 use quorate_domain::operations::OperationKind;
-use quorate_domain::{Action, ClusterId, MemberId};
 
 #[derive(Clone, Debug, PartialEq)]
 struct MemberAction {
     kind: OperationKind,
     label: &'static str,
-    /// The effect on quorum, or the reason why the action is not possible.
+    href: String,
+    /// What the action does, or the reason why it is not possible.
     description: String,
     possible: bool,
-    permission: Action,
 }
 
 /// Returns the actions for `member`, the most likely choice first.
 fn actions_for_member(view: &ClusterView, member: &MemberView) -> Vec<MemberAction> {
-    let roster = view.roster();
-    let action = |kind, label, change: MembershipChange, permission| {
-        let verdict = roster.evaluate(&change);
-        let possible = verdict.refused.is_none();
-        let restart = matches!(change, MembershipChange::Restart(_));
-        let description = if restart { verdict.restart_summary() } else { verdict.summary() };
-        MemberAction { kind, label, description: verdict.refused.unwrap_or(description), possible, permission }
-    };
-    let dangerous = Action::RunDangerous;
+    use MembershipChange as Change;
+    use OperationKind as Kind;
+    let (roster, id) = (view.roster(), member.id);
     let mut actions = Vec::new();
-    let healthy = roster.members.iter().any(|m| m.id == member.id && m.healthy);
-    let corrupt = member.has_alarm(CORRUPT);
+    let mut add = |kind: Kind, label, change: Change, description: &str| {
+        // With one or two voters, every restart stops writes. The plan asks the user to accept that.
+        let accepts_outage =
+            matches!(change, Change::Restart(_)) && roster.tolerance().voters <= 2 && roster.tolerance().has_quorum();
+        let (possible, description) = match roster.evaluate(&change).refused {
+            None => (true, description.to_owned()),
+            Some(_) if accepts_outage => (true, format!("{description} Writes stop meanwhile.")),
+            Some(reason) => (false, reason),
+        };
+        let href = match member.host.as_ref().filter(|_| kind.takes_hosts_down()) {
+            Some(host) => kinds::change_path(&view.id, kind, host.as_str()),
+            None => kinds::path(&view.id, kind, Some(id)),
+        };
+        actions.push(MemberAction { kind, label, href, description, possible });
+    };
+
+    let healthy = roster.members.iter().any(|m| m.id == id && m.healthy);
     if member.role == MemberRole::Learner {
-        actions.push(action(
-            OperationKind::PromoteMember,
-            "Promote",
-            MembershipChange::Promote(member.id),
-            Action::RunGuarded,
-        ));
-    } else if !healthy || corrupt {
-        let replace = action(OperationKind::ReplaceMember, "Replace", MembershipChange::Remove(member.id), dangerous);
-        actions.push(replace);
-    } else if view.leader != Some(member.id) {
-        actions.push(action(
-            OperationKind::MoveLeader,
-            "Transfer leadership",
-            MembershipChange::MoveLeader(member.id),
-            Action::RunGuarded,
-        ));
+        add(Kind::PromoteMember, "Promote", Change::Promote(id), "Makes this learner a voter.");
+    } else if !healthy || member.has_alarm(CORRUPT) {
+        add(Kind::ReplaceMember, "Replace", Change::Remove(id), "Removes this member and adds a new one.");
+    } else if view.leader != Some(id) {
+        add(Kind::MoveLeader, "Transfer leadership", Change::MoveLeader(id), "Makes this member the leader.");
     }
-    let mut restarts =
-        vec![(OperationKind::RollingRestart, "Restart"), (OperationKind::UpdateMemberUrls, "Change member URLs")];
-    if member.host.is_some() {
-        restarts
-            .extend([(OperationKind::RebootHosts, "Reboot host"), (OperationKind::MaintainHost, "Begin maintenance")]);
+    add(Kind::RollingRestart, "Restart", Change::Restart(id), "Restarts etcd and waits until it has caught up.");
+    add(Kind::UpdateMemberUrls, "Change member URLs", Change::Restart(id), "Restarts etcd with new addresses.");
+    if member.host.is_some() && member.verdict.maintenance.is_none() {
+        add(Kind::RebootHosts, "Reboot host", Change::Restart(id), "Reboots the host and waits for the member.");
+        add(
+            Kind::MaintainHost,
+            "Begin maintenance",
+            Change::Restart(id),
+            "Locks the host so that you can take it down.",
+        );
     }
-    for (kind, label) in restarts {
-        // etcd reads its URLs only at startup, so changing them needs a restart.
-        let mut restart = action(kind, label, MembershipChange::Restart(member.id), kind.permission());
-        if !restart.possible && roster.tolerance().voters <= 2 && roster.tolerance().has_quorum() {
-            restart.possible = true;
-            restart.description =
-                "Writes stop during the restart: with one or two voters, quorum needs every voter".into();
-        }
-        actions.push(restart);
-    }
-    actions.push(action(OperationKind::RemoveMember, "Remove", MembershipChange::Remove(member.id), dangerous));
+    add(Kind::RemoveMember, "Remove", Change::Remove(id), "Takes the member out of the cluster. Its data is kept.");
     actions
 }
 
-/// The ID of the member whose dialog is open, or `None` if the dialog is closed.
-pub(super) type SelectedMember = RwSignal<Option<String>>;
-
-pub(super) fn dialog(view: ClusterSignal, selected: SelectedMember) -> AnyView {
-    let open = RwSignal::new(false);
-    Effect::new(move |_| {
-        if selected.with(Option::is_some) {
-            open.set(true);
-        }
-    });
-    Effect::new(move |_| {
-        if !open.get() {
-            selected.set(None);
-        }
-    });
-    let capabilities = Capabilities::get();
-    let apply_capabilities = move |action: MemberAction| match capabilities.refusal(action.kind) {
-        Some(description) => MemberAction { description, possible: false, ..action },
-        None => action,
-    };
-    let content = memo(move || {
+/// `selected` is the ID of the member whose dialog is open.
+pub(super) fn dialog(view: ClusterSignal, selected: RwSignal<Option<String>>, may_change: bool) -> AnyView {
+    let (open, capabilities, session) = (dialog_open_signal(selected), Capabilities::get(), Session::get());
+    let cluster = view.clone();
+    let member = memo(move || {
         let id = selected.get()?;
-        view.with(|v| {
-            let member = v.members.iter().find(|m| m.id.to_string() == id)?;
-            Some((
-                v.id.clone(),
-                (member.id, member.host.clone()),
-                member.name.clone(),
-                actions_for_member(v, member).into_iter().map(apply_capabilities).collect::<Vec<_>>(),
-            ))
-        })
+        cluster.with(|view| view.members.iter().find(|member| member.id.to_string() == id).cloned())
     });
-    let title =
-        Signal::derive(move || content.with(|s| s.as_ref().map_or(String::new(), |s| format!("Actions for {}", s.2))));
+    let actions = memo(move || {
+        let Some(member) = member.get() else { return Vec::new() };
+        let (id, mut actions) = view.with(|view| (view.id.clone(), actions_for_member(view, &member)));
+        actions.retain(|action| session.can_in(Some(&id), action.kind.permission()));
+        for action in &mut actions {
+            if let Some(reason) = capabilities.refusal(action.kind) {
+                (action.description, action.possible) = (reason, false);
+            }
+        }
+        actions
+    });
+
+    let operation = expect_context::<CurrentOperation>().0;
+    let lock = memo(move || {
+        let host = member.get()?.verdict.maintenance?.host;
+        operation.get().filter(|pending| pending.button.is_some() && pending.summary.maintained_host == Some(host))
+    });
+    let end_maintenance = move || {
+        let button = continue_button(&lock.get()?, ButtonVariant::Primary);
+        Some(offer(button, "Waits for the member to catch up, and releases the lock.".to_owned()))
+    };
+    let list =
+        move || offer_list(vec![view! { {move || end_maintenance()}{move || action_rows(&actions.get())} }.into_any()]);
+
+    let title = Signal::derive(move || match member.get().filter(|member| !member.name.is_empty()) {
+        Some(member) => format!("{} {}", if may_change { "Actions for" } else { "Details of" }, member.name),
+        None => "Member".to_owned(),
+    });
     view! {
         <Dialog open=open title=title>
-            {move || content.get().map(|(cluster, member, _, actions)| action_list(&cluster, member, actions))}
+            {may_change.then(list)}
+            {member_details::facts(member)}
+            <div class="form-actions">{close_dialog_button("Close", open)}</div>
         </Dialog>
     }
     .boxed()
 }
 
-fn action_list(cluster: &ClusterId, (member, host): (MemberId, Option<HostId>), actions: Vec<MemberAction>) -> AnyView {
-    let session = Session::get();
-    let lines = actions
-        .into_iter()
-        .filter(|action| session.can_in(Some(cluster), action.permission))
-        .map(|action| {
-            let button = if action.possible {
-                let href = match host.as_ref().filter(|_| action.kind.takes_hosts_down()) {
-                    Some(host) => kinds::change_path(cluster, action.kind, host.as_str()),
-                    None => kinds::path(cluster, action.kind, Some(member)),
-                };
-                view! { <a class=ButtonVariant::Plain.class() href=href>{action.label}</a> }.boxed()
-            } else {
-                view! { <span class="offer-not">{Icon::Quiet.view()}{action.label}</span> }.boxed()
-            };
-            view! { <li>{button}<p class="muted">{action.description}</p></li> }.boxed()
-        })
-        .collect_view();
-    view! { <ul class="offers">{lines}</ul> }.boxed()
+/// Neighbouring actions that are refused for the same reason share a row.
+fn action_rows(actions: &[MemberAction]) -> Vec<AnyView> {
+    let button = |action: &MemberAction| match action.possible {
+        true => link_button(ButtonVariant::Plain, action.href.clone(), action.label),
+        false => disabled_button(action.label),
+    };
+    let row = |group: &[MemberAction]| {
+        let buttons: Vec<AnyView> = group.iter().map(button).collect();
+        offer(view! { <div class="offer-buttons">{buttons}</div> }.boxed(), group[0].description.clone())
+    };
+    actions.chunk_by(|a, b| a.description == b.description).map(row).collect()
 }
 
 #[cfg(test)]
@@ -166,8 +156,15 @@ mod tests {
         assert_eq!(action_kinds(&view, 2), expected(&[(OperationKind::ReplaceMember, true)], true));
         let healthy = sample::view("demo", 3, 3);
         assert_eq!(action_kinds(&healthy, 0), expected(&[], true));
-        let verdict = healthy.roster().evaluate(&MembershipChange::Remove(healthy.members[0].id));
-        assert_eq!(actions_for_member(&healthy, &healthy.members[0])[2].description, verdict.summary());
+    }
+
+    #[test]
+    fn restart_of_a_needed_voter_in_a_small_cluster_is_offered_with_its_outage() {
+        for (voters, stops_writes) in [(1, true), (2, true), (3, false)] {
+            let view = sample::view("demo", voters, voters);
+            let restart = actions_for_member(&view, &view.members[0]).remove(0);
+            assert_eq!((restart.possible, restart.description.contains("Writes stop")), (true, stops_writes));
+        }
     }
 
     #[test]

@@ -1,37 +1,22 @@
-//! The dialog with a member's ID, URLs and Raft state, which the members table omits.
+//! A member's ID, URLs and Raft state, which the members table omits.
 
-use super::member_actions::SelectedMember;
 use crate::components::display::{Cell, fact_list};
-use crate::components::forms::close_dialog_button;
-use crate::components::layout::{Dialog, dialog_open_signal};
 use crate::data::{BoxedView, memo};
-use crate::live::ClusterSignal;
+use crate::routes;
 use leptos::prelude::*;
 use quorate_domain::clusters::MemberView;
 
 type Facts = Vec<(&'static str, Cell)>;
 
-pub(super) fn dialog(view: ClusterSignal, selected: SelectedMember) -> AnyView {
-    let open = dialog_open_signal(selected);
-    let member = memo(move || {
-        let id = selected.get()?;
-        view.with(|view| view.members.iter().find(|member| member.id.to_string() == id).cloned())
-    });
-    let title = Signal::derive(move || match member.get() {
-        Some(member) if !member.name.is_empty() => format!("Details of {}", member.name),
-        _ => "Member details".to_owned(),
-    });
+pub(super) fn facts(member: Memo<Option<MemberView>>) -> AnyView {
     // The Raft state changes with every poll. Render it separately, so that the ID and URLs keep focus and selection.
     let identity = memo(move || member.with(|member| member.as_ref().map(identity_facts)));
     let raft = memo(move || member.with(|member| member.as_ref().map(raft_facts)));
     view! {
-        <Dialog open=open title=title>
-            <div class="member-details">
-                {move || identity.get().map_or_else(removed_note, fact_list)}
-                {move || raft.get().map(fact_list)}
-            </div>
-            <div class="form-actions">{close_dialog_button("Close", open)}</div>
-        </Dialog>
+        <div class="member-details">
+            {move || identity.get().map_or_else(removed_note, fact_list)}
+            {move || raft.get().map(fact_list)}
+        </div>
     }
     .boxed()
 }
@@ -44,6 +29,13 @@ fn identity_facts(member: &MemberView) -> Facts {
     let urls = |urls: &[String]| if urls.is_empty() { Cell::Empty } else { Cell::Mono(urls.join("\n")) };
     vec![
         ("ID", Cell::Id(member.id.to_string())),
+        (
+            "Host",
+            member
+                .host
+                .as_ref()
+                .map_or(Cell::Empty, |host| Cell::Link { href: routes::host(host), text: "View host".into() }),
+        ),
         ("Peer URLs", urls(&member.peer_urls)),
         ("Client URLs", urls(&member.client_urls)),
     ]

@@ -3,7 +3,7 @@
 use super::actions::member_change_blocked_reason;
 use crate::components::clusters::fleet_rows::closed_cell;
 use crate::components::display::{Cell, Column, Row, RowAction, Tone};
-use crate::{format, routes};
+use crate::format;
 use quorate_domain::clusters::verdict::VerdictState;
 use quorate_domain::clusters::{ClusterView, MemberRole, MemberView, Reachability, alarms};
 
@@ -19,8 +19,8 @@ pub(super) const COLUMNS: [Column; 9] = [
     Column::actions(),
 ];
 
-/// The ID of the Details button in a row.
-pub(super) const DETAILS_ACTION_ID: &str = "details";
+/// The ID of the button that opens a member's dialog.
+const DETAILS_ACTION_ID: &str = "details";
 
 /// The ID of the Remove button in a row.
 pub(super) const REMOVE_ACTION_ID: &str = "remove";
@@ -28,10 +28,8 @@ pub(super) const REMOVE_ACTION_ID: &str = "remove";
 /// One row per member, in the view's order, with the buttons that the user may use. The Remove button is shown only
 /// while the cluster has quorum.
 pub(super) fn rows(view: &ClusterView, is_closed: bool, may_change: bool, may_remove: bool) -> Vec<Row> {
-    let mut buttons = vec![RowAction { id: DETAILS_ACTION_ID, label: "Details" }];
-    if may_change {
-        buttons.push(RowAction { id: "change", label: "Actions…" });
-    }
+    let mut buttons =
+        vec![RowAction { id: DETAILS_ACTION_ID, label: if may_change { "Actions…" } else { "Details" } }];
     if may_remove && member_change_blocked_reason(view).is_none() {
         buttons.push(RowAction { id: REMOVE_ACTION_ID, label: "Remove" });
     }
@@ -66,13 +64,7 @@ fn row(view: &ClusterView, member: &MemberView, is_closed: bool, buttons: Vec<Ro
 
 fn name_cell(view: &ClusterView, member: &MemberView) -> Cell {
     let name = if member.name.is_empty() { "(not started)".to_owned() } else { member.name.clone() };
-    if view.leader == Some(member.id) {
-        return Cell::Leader(name);
-    }
-    match &member.host {
-        Some(host) => Cell::Link { href: routes::host(host), text: name },
-        None => Cell::Text(name),
-    }
+    if view.leader == Some(member.id) { Cell::Leader(name) } else { Cell::Text(name) }
 }
 
 /// The latency of the member's last response. Empty for an unreachable member.

@@ -26,6 +26,17 @@ pub(crate) fn Security() -> AnyView {
     load_cluster_tab(panels)
 }
 
+/// The page behind the Connect button in the cluster's header.
+#[component]
+pub(crate) fn Connect() -> AnyView {
+    load_cluster_tab(|view| {
+        let id = view.with_untracked(|v| v.id.clone());
+        let is_admin = Session::get().can_in(Some(&id), Action::RunDangerous);
+        let pki = FetchedData::new(&id, rpc::security::stored_pki);
+        view! { {connect::panel(view, pki.value, is_admin)}{clients::panel(pki, is_admin)} }.boxed()
+    })
+}
+
 fn panels(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     let is_admin = Session::get().can_in(Some(&id), Action::RunDangerous);
@@ -40,7 +51,6 @@ fn panels(view: ClusterSignal) -> AnyView {
         {certificates::panel(view.clone(), served_certificates, warning_days, is_admin)}
         {authority::panel(view.clone(), pki, served_certificates.reload, warning_days, is_admin)}
         {is_admin.then(|| users::panels(&id))}
-        {connect::panel(view, pki.value, is_admin)}
         {clients::panel(pki, is_admin)}
     }
     .boxed()

@@ -2,12 +2,12 @@
 
 use crate::components::RequestTask;
 use crate::components::clusters::timeline::{MAX_ENTRIES, TimelineEntry, entry_list, newest_entries, upsert_entries};
-use crate::components::display::titled_panel;
-use crate::components::forms::{Button, ButtonVariant};
-use crate::data::memo;
+use crate::components::display::panel_head;
+use crate::components::forms::{Button, ButtonVariant, link_button};
+use crate::data::{BoxedView, memo};
 use crate::error::AppError;
 use crate::live::LiveStore;
-use crate::rpc;
+use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::ClusterId;
@@ -80,6 +80,8 @@ pub(super) fn panel(id: ClusterId, events: &[ClusterEvent], mut activity: Vec<Ti
         let limit = timeline.limit.get();
         limit < MAX_ENTRIES && shown.with(Vec::len) == limit as usize
     });
+    let head =
+        panel_head("Timeline", link_button(ButtonVariant::Plain, routes::cluster_operations(&id), "All operations"));
     let task = RequestTask::new();
     let load_older = task.callback(move || async move {
         let (before, limit) = (timeline.oldest_event_seq.get_value(), timeline.limit.get_untracked() + PAGE_SIZE);
@@ -95,5 +97,6 @@ pub(super) fn panel(id: ClusterId, events: &[ClusterEvent], mut activity: Vec<Ti
                 .into_any()
         })
     };
-    titled_panel("Timeline", view! { {entry_list(shown)}{move || older_button()} })
+    view! { <section class="panel" aria-label="Timeline">{head}{entry_list(shown)}{move || older_button()}</section> }
+        .boxed()
 }

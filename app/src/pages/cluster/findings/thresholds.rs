@@ -10,7 +10,7 @@ use quorate_domain::ClusterId;
 use quorate_domain::monitoring::findings::{ThresholdField, Thresholds};
 
 /// Renders the form inside the dialog that `open` controls.
-pub(super) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView {
+pub(crate) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView {
     let (task, toasts) = (RequestTask::new(), Toasts::get());
     let inputs: Vec<_> = Thresholds::FIELDS.iter().map(|field| (*field, RwSignal::new(String::new()))).collect();
     let field = |(field, text): &(ThresholdField, RwSignal<String>)| {

@@ -14,8 +14,9 @@ use crate::components::forms::{
 use crate::components::layout::{Dialog, Toasts};
 use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
+use crate::pages::cluster::maintenance::start_operation_button;
 use crate::session::SecretInput;
-use crate::{kinds, rpc};
+use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::Scheme;
@@ -41,12 +42,15 @@ pub(super) fn panel(
 ) -> AnyView {
     let tls = memo(move || view.with(|v| v.scheme == Scheme::Https));
     let (importing, uploading) = (RwSignal::new(false), RwSignal::new(false));
-    let rotate = kinds::path(&pki.cluster.get_value(), OperationKind::RotateCa, None);
+    let rotate = move || {
+        start_operation_button(&pki.cluster.get_value(), OperationKind::RotateCa, ButtonVariant::Plain, "Rotate CA…")
+    };
     let actions = is_admin.then(|| {
         view! {
             {open_dialog_button("Import CA…", importing)}
             {open_dialog_button("Upload member certificate…", uploading)}
-            {move || tls.get().then(|| link_button(ButtonVariant::Plain, rotate.clone(), "Rotate CA…"))}
+            {move || tls.get().then(rotate)}
+            {move || tls.get().then(|| link_button(ButtonVariant::Plain, routes::cluster_connect(&pki.cluster.get_value()), "Issue client certificate…"))}
         }
         .boxed()
     });

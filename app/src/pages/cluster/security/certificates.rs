@@ -3,10 +3,10 @@
 use super::FetchedData;
 use crate::clock::Clock;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone, text_note};
-use crate::components::forms::{Button, ButtonVariant, link_button};
+use crate::components::forms::{Button, ButtonVariant};
 use crate::data::{BoxedView, memo};
-use crate::kinds;
 use crate::live::ClusterSignal;
+use crate::pages::cluster::maintenance::start_operation_button;
 use crate::sorting::group_equal;
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
@@ -33,8 +33,7 @@ pub(super) fn panel(
 ) -> AnyView {
     let id = served_certificates.cluster;
     let ports = memo(move || view.with(plain_http_ports));
-    let link =
-        move |kind, button_variant, label| link_button(button_variant, kinds::path(&id.get_value(), kind, None), label);
+    let link = move |kind, button_variant, label| start_operation_button(&id.get_value(), kind, button_variant, label);
     let actions = move || {
         let (plain_clients, plain_peers) = ports.get();
         view! {

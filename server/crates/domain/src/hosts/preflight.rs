@@ -40,7 +40,7 @@ fn pass_or(ok: bool, otherwise: Verdict) -> Verdict {
 pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     let mut checks = machine_checks(host, facts, Verdict::Pass);
     if facts.reboot_required {
-        let advice = "If the host has a member, use Reboot hosts on its cluster's overview";
+        let advice = "If the host has a member, use Reboot hosts on its cluster's Maintenance tab";
         checks.insert(0, check("reboot_required", &host.name, Verdict::Warn, "updates were installed", advice));
     }
     checks.extend(facts.disk.as_ref().map(|disk| disk_check(&host.name, disk)));
