@@ -80,6 +80,7 @@ test("the tutorial works as written", async ({ page }) => {
   });
 
   await test.step("Reboot the hosts", async () => {
+    await link(tabs, "Maintenance").click();
     await link(page.getByRole("main"), "Reboot hosts").click();
     await start("Reboot");
     await waitAndViewCluster();
@@ -115,8 +116,9 @@ test("the tutorial works as written", async ({ page }) => {
 
   await test.step("Find a noisy client", async () => {
     runCommands("Find a noisy client");
-    await link(tabs, "Activity").click();
-    const finding = page.getByRole("link", { name: label("Expensive requests") });
+    await link(tabs, "Metrics").click();
+    await link(page, "Activity").click();
+    const finding = page.locator(".banner-row").filter({ hasText: label("Expensive requests") });
     await expect(finding).toContainText("10.77.0.13", { timeout: 90_000 });
     await expect(page.getByRole("table", { name: label("Clients") }).getByRole("row").nth(1)).toContainText("10.77.0.13");
     await screenshot(page, "activity");

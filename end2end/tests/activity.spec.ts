@@ -1,7 +1,7 @@
 // The Activity tab names a client and the keys that it writes.
 import { addressOf, onHost } from "../lib/lab.mjs";
 import { expect, test } from "./fixtures";
-import { expectAccessible, logIn, open, shotsWideAndNarrow } from "./steps";
+import { expectAccessible, logIn, open, shotsWideAndNarrow, openTab } from "./steps";
 
 test("the Activity tab shows a writer, its prefix and the console's own traffic", async ({ page, console: server, cluster }) => {
   const [first, second] = cluster.hosts;
@@ -11,6 +11,7 @@ test("the Activity tab shows a writer, its prefix and the console's own traffic"
   try {
     await logIn(page, server.logins.viewer);
     await open(page, `/clusters/${cluster.id}`);
+    await openTab(page, "Metrics");
     await page.getByRole("link", { name: "Activity", exact: true }).click();
 
     const table = (name: string) => page.getByRole("table", { name, exact: true });

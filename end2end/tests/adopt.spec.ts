@@ -1,7 +1,7 @@
 // A cluster that somebody else installed comes under management: found by one endpoint, looked at, adopted, and nothing changed.
 import { onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { expectOutcome, live, logIn, open, reauthenticate, shotsWideAndNarrow } from "./steps";
+import { expectOutcome, live, logIn, open, reauthenticate, shotsWideAndNarrow, openTab } from "./steps";
 
 test("a cluster is adopted from an endpoint, and what was and was not learned is said", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   // The password is asked for again; wrong input is refused.
@@ -66,10 +66,11 @@ test("a cluster is adopted from an endpoint, and what was and was not learned is
   await setHost("None");
   await expect(page.locator(".restrictions")).toContainText(`cannot manage ${second.name}: its host is not registered`);
   await dialog.getByRole("button", { name: "Cancel" }).click();
-  await actions.click();
-  await expect(page.getByRole("menuitem", { name: /^Enable TLS/ })).toBeDisabled();
+  await openTab(page, "Security");
+  await expect(page.getByRole("button", { name: /^Enable TLS/ })).toBeDisabled();
   await shotsWideAndNarrow(page, "restricted");
-  await page.keyboard.press("Escape");
+  await openTab(page, "Overview");
+  await expect(restrictions).toBeVisible();
   await setHost(second.name);
   await expect(page.locator(".restrictions")).toHaveCount(0);
   await shotsWideAndNarrow(page, "connection");

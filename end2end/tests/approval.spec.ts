@@ -3,7 +3,7 @@
 import { addUser, cli } from "../lib/console.mjs";
 import { expect, refusal, test } from "./fixtures";
 import { PASSWORD, enrol, invite, logInWith, onClusters, redeem, setClusterRole } from "./people";
-import { expectNoSidewaysScroll, expectOutcome, hydrated, live, logIn, open, reauthenticate, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
+import { expectNoSidewaysScroll, expectOutcome, hydrated, live, logIn, open, reauthenticate, reauthenticateIfAsked, shotsWideAndNarrow, openTab } from "./steps";
 
 test("what can destroy is asked for by one and started by another @soak", async ({ page, browser, console: server, cluster, expectedTrouble }) => {
   expectedTrouble.push(...refusal(403, "/rpc/"));
@@ -38,8 +38,8 @@ test("what can destroy is asked for by one and started by another @soak", async 
   await shotsWideAndNarrow(page, "approvals-none");
   const switchRule = async (press: string, reason: string) => {
     await open(page, `/clusters/${cluster.id}`);
-    await page.getByRole("button", { name: "Actions", exact: true }).click();
-    await page.getByRole("menuitem", { name: "Two-person rule…" }).click();
+    await openTab(page, "Config");
+    await page.getByRole("button", { name: "Two-person rule…" }).click();
     const dialog = page.getByRole("dialog", { name: "Two-person rule" });
     await dialog.getByRole("button", { name: press }).click();
     await reauthenticateIfAsked(page, dialog.getByText(/Enter a reason/), admin.password);
@@ -50,6 +50,7 @@ test("what can destroy is asked for by one and started by another @soak", async 
   expectedTrouble.push(...refusal(422, "/rpc/"));
   await switchRule("Enable", "this is prod");
   await expect(page.getByText("Two-person rule enabled")).toBeVisible();
+  await openTab(page, "Maintenance");
   await page.getByRole("link", { name: "Rolling restart" }).click();
   const review = page.getByRole("region", { name: "Plan", exact: true });
   await expect(review.getByText("Approval required")).toBeVisible({ timeout: 60_000 });

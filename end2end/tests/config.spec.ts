@@ -23,7 +23,7 @@ test("drift of one member is shown as a difference and repaired", async ({ page,
   await expect(of(drifted.name).locator(".diff-added")).toContainText("quota-backend-bytes: 2147483648");
   await shotsWideAndNarrow(page, "config-drift");
 
-  await page.getByRole("link", { name: "Repair…" }).click();
+  await page.getByRole("region", { name: "Configuration" }).getByRole("link", { name: "Repair…" }).click();
   await expect(page.getByRole("heading", { level: 2, name: "demo: repair configuration" })).toBeVisible({ timeout: 30_000 });
   await page.getByRole("button", { name: "Repair", exact: true }).click();
   await reauthenticate(page, server.logins.admin.password);

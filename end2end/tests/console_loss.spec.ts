@@ -41,7 +41,7 @@ async function download(page: Page, name: string) {
 }
 
 async function issueCertificate(page: Page, cluster: string) {
-  await open(page, `${cluster}/security`);
+  await open(page, `${cluster}/connect`);
   await page.getByLabel("Certificate name").fill("app");
   await press(page, "Issue certificate");
   await reauthenticateIfAsked(page, page.getByText("Certificate issued for app"), PASSWORD);

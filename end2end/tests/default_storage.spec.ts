@@ -77,7 +77,7 @@ test("a restore finishes while the default storage is full, hangs or refuses con
   await live(page);
   await open(page, `${server.url}/clusters/${cluster}`);
   await page.getByText("Show advice").click();
-  await expect(page.getByRole("region", { name: "Findings" })).toContainText("Backups only on the console's disk");
+  await expect(page.getByRole("region", { name: "Advice" })).toContainText("Backups only on the console's disk");
   await shotsWideAndNarrow(page, "storage-finding");
   await open(page, `${server.url}/backups`);
 

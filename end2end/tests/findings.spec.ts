@@ -1,7 +1,7 @@
 // Journeys on a cluster's overview: dismissing advice, changing a threshold, and following findings to a repair.
 import { expect, refusal, test } from "./fixtures";
 import { onHost } from "../lib/lab.mjs";
-import { expectOutcome, live, logIn, open, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
+import { expectOutcome, live, logIn, open, reauthenticateIfAsked, shotsWideAndNarrow, openTab } from "./steps";
 
 test("advice is dismissed and shown again, and a threshold is changed", async ({ page, console: server, cluster, expectedTrouble }) => {
   expectedTrouble.push(...refusal(422, "/rpc/set_thresholds"));
@@ -9,7 +9,7 @@ test("advice is dismissed and shown again, and a threshold is changed", async ({
   await logIn(page, server.logins.operator);
   await open(page, `/clusters/${cluster.id}`);
   await live(page);
-  const panel = page.getByRole("region", { name: "Findings" });
+  const panel = page.getByRole("region", { name: "Advice" });
   const version = panel.getByRole("listitem").filter({ hasText: "Known issues in this etcd version" });
   try {
     await page.setViewportSize({ width: 1440, height: 800 });
@@ -24,7 +24,8 @@ test("advice is dismissed and shown again, and a threshold is changed", async ({
     await version.getByRole("button", { name: "Show again" }).click();
     await expect(version).toContainText("Advice");
 
-    await panel.getByRole("button", { name: "Thresholds…" }).click();
+    await openTab(page, "Config");
+    await page.getByRole("button", { name: "Thresholds…" }).click();
     const dialog = page.getByRole("dialog", { name: "Thresholds" });
     const fsync = dialog.getByLabel("WAL fsync p99 (ms)");
     await expect(fsync).toHaveValue("500");
@@ -38,7 +39,9 @@ test("advice is dismissed and shown again, and a threshold is changed", async ({
     expect(await server.api.get(settings)).toMatchObject({ thresholds: { fsync_millis: 800 }, dismissed: [] });
 
     // A change by someone else reaches the open page.
+    await openTab(page, "Overview");
     await server.api.call("PUT", settings, { dismissed: ["version_issues"] });
+    await panel.getByRole("button", { name: "Show dismissed (1)" }).click();
     await expect(version).toContainText("Dismissed");
   } finally {
     await server.api.call("PUT", settings, {});
@@ -65,15 +68,16 @@ test("findings name the causes of two faults, and their buttons repair them", as
   await live(page);
 
   onHost(unsafe.number, "echo 'force-new-cluster: true' >>/etc/etcd/etcd.conf");
-  await panel.getByRole("button", { name: "Inspect hosts" }).click();
+  await page.getByRole("button", { name: "Actions", exact: true }).click();
+  await page.getByRole("menuitem", { name: "Inspect hosts" }).click();
   await expect(health).toHaveText(`At risk: 3 of 3 voters. Restart not safe: ${unsafe.name}`);
   onHost(failed.number, "systemctl stop etcd && chown -R root: /var/lib/etcd/member");
   await expect(panel).toContainText(`${failed.name} cannot start: /var/lib/etcd/member is owned by root`);
   await shotsWideAndNarrow(page, "findings-causes");
 
   const alerts = (name: string) => page.getByRole("region", { name, exact: true }).first();
-  await page.getByRole("link", { name: "Alerts", exact: true }).click();
-  const alert = alerts("Firing").getByRole("row", { name: `Member down: ${failed.name}` });
+  await page.getByRole("link", { name: /^Alerts/ }).click();
+  const alert = alerts("Firing").getByRole("listitem").filter({ hasText: `Member down: ${failed.name}` });
   await expect(alert).toBeVisible({ timeout: 90_000 });
   await shotsWideAndNarrow(page, "alerts-firing");
   await alert.getByRole("link", { name: cluster.name }).click();

@@ -70,7 +70,7 @@ test("labels, a filter that is kept, and maintenance", async ({ page, console: s
     await labAsync(["exec", lost.number, "systemctl", "stop", "etcd"]);
     await open(page, "/");
     await live(page);
-    const silenced = page.getByRole("region", { name: "Silenced by a maintenance window" });
+    const silenced = page.getByRole("region", { name: "Silenced" });
     await expect(silenced).toContainText("Member down", { timeout: 20_000 });
     await expect(page.getByRole("region", { name: "Needs attention" })).toHaveCount(0);
     await expect(row).toContainText("Silenced: At risk");

@@ -196,8 +196,8 @@ test("a cluster is installed with TLS: wizard, plan, password, run, overview", a
   await expect(members.getByText("leader", { exact: true })).toHaveCount(1);
   await expect(members.getByRole("cell", { name: "active", exact: true })).toHaveCount(3);
   for (const host of wipedHosts) {
-    await members.getByRole("row", { name: host.name }).getByRole("button", { name: "Details" }).click();
-    const details = page.getByRole("dialog", { name: `Details of ${host.name}` });
+    await members.getByRole("row", { name: host.name }).getByRole("button", { name: "Actions…" }).click();
+    const details = page.getByRole("dialog", { name: `Actions for ${host.name}` });
     await expect(details).toContainText(`https://${host.address}:2380`);
     await details.getByRole("button", { name: "Close" }).click();
     await expect(details).toBeHidden();

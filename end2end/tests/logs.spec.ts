@@ -68,7 +68,7 @@ test("logs of all members are followed, filtered, paused and explained", async (
 test("a viewer is not offered the logs and gets no file of them", async ({ page, console: server, cluster }) => {
   await logIn(page, server.logins.viewer);
   await open(page, `/clusters/${cluster.id}`);
-  await expect(page.getByRole("link", { name: "Operations", exact: true }).last()).toBeVisible();
+  await expect(page.getByRole("link", { name: "Metrics", exact: true })).toBeVisible();
   await expect(page.getByRole("link", { name: "Logs", exact: true })).toHaveCount(0);
   const answer = await page.request.get(`/transfers/clusters/${cluster.id}/journals`);
   expect(answer.status()).toBe(403);

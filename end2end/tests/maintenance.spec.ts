@@ -91,7 +91,7 @@ test("a full cluster gets space back, and a member with altered data is repaired
   await page.getByRole("button", { name: "Check consistency" }).click();
   await expect(region("Consistency").getByRole("row", { name: victim.name })).toContainText("Differs");
   await shotsWideAndNarrow(page, "maintenance-inconsistent");
-  await page.getByRole("link", { name: "Repair corruption…" }).click();
+  await region("Consistency").getByRole("link", { name: "Repair corruption…" }).click();
   await page.getByLabel("Name", { exact: true }).fill(cluster.name);
   await run("Repair");
   expect(onHost(victim.number, "etcdctl get account --consistency=s --print-value-only").trim()).toBe("balance=1000");

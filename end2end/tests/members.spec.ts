@@ -3,7 +3,7 @@ import type { Page } from "@playwright/test";
 import { MIRROR, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
 import { expandSteps, expectShortReview, reviewPart } from "./review";
-import { dropSession, expectOutcome, live, logIn, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
+import { dropSession, expectOutcome, live, logIn, open, reauthenticate, shots, shotsWideAndNarrow, openTab } from "./steps";
 
 const members = (page: Page) => page.getByRole("region", { name: "Members", exact: true });
 const health = (page: Page) => page.locator(".cluster-health");
@@ -55,9 +55,9 @@ test("a member is added, gets the lead, is removed, and its host replaces a dead
   await expect(health(page)).toHaveText("Healthy: 3 of 3 voters, can lose 1");
   await expect(members(page).getByRole("cell", { name: "voter" })).toHaveCount(3);
 
-  // Lead: what each choice leaves stands beside it.
+  // Each action says what it does.
   const dialog = await change(page, third.name);
-  await expect(dialog.getByText("3 of 3 voters healthy, can lose 1; after this step 2 of 2 needed, no fault tolerance")).toBeVisible();
+  await expect(dialog.getByText("Makes this member the leader.")).toBeVisible();
   await shots(page, "change-member");
   await dialog.getByRole("link", { name: "Transfer leadership" }).click();
   await runAndReturn(page, "Transfer leadership");
@@ -88,6 +88,7 @@ test("a member is added, gets the lead, is removed, and its host replaces a dead
   await expect(health(page)).toHaveText("Healthy: 3 of 3 voters, can lose 1");
 
   // Down to one: an odd number is proposed, one that is no less is refused at the field.
+  await openTab(page, "Maintenance");
   await page.getByRole("link", { name: "Shrink…" }).click();
   const size = page.getByLabel("Voters to keep");
   await expect(size).toHaveValue("1");
@@ -117,6 +118,7 @@ test("who of Patroni uses the cluster is in sight, and what a gap means to it in
     const patroni = page.getByRole("region", { name: "Patroni" });
     await expect(patroni.getByRole("row", { name: /pg-main db1 20 s 2 s off/ })).toBeVisible({ timeout: 30_000 });
     await shotsWideAndNarrow(page, "patroni");
+    await openTab(page, "Maintenance");
     await page.getByRole("link", { name: "Rolling restart" }).click();
     await expect(page.getByText(/^Patroni cluster pg-main waits 2 s for etcd, but writes may stop for 2 s: its primary will be demoted/)).toBeVisible({ timeout: 60_000 });
   } finally {
@@ -165,8 +167,10 @@ test("a needed member is not offered to go, and a viewer is offered nothing", as
     await page.keyboard.press("Escape");
     onHost(cluster.hosts[1].number, "systemctl stop etcd");
     await expect(members(page).getByText(/^Adding, removing and restarting members requires /)).toBeVisible({ timeout: 60_000 });
-    for (const name of ["Rolling restart", "Shrink…", "Add members"]) await expect(members(page).getByRole("button", { name })).toBeDisabled();
+    await expect(members(page).getByRole("button", { name: "Add members" })).toBeDisabled();
     await expect(members(page).getByRole("button", { name: "Remove" })).toHaveCount(0);
+    await openTab(page, "Maintenance");
+    for (const name of ["Rolling restart", "Shrink…"]) await expect(page.getByRole("button", { name })).toBeDisabled();
   } finally {
     onHost(cluster.hosts[1].number, "systemctl start --no-block etcd");
     onHost(stopped.number, "systemctl start etcd");

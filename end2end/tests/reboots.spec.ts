@@ -1,7 +1,7 @@
 // A host's maintenance lock, and a reboot of all hosts.
 import { lab, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { expectOutcome, logIn, open, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
+import { expectOutcome, logIn, open, reauthenticateIfAsked, shotsWideAndNarrow, openTab } from "./steps";
 
 test("a user locks a host, and reboots all hosts after accepting a risk @soak", async ({ page, console: server, cluster, expectedTrouble }) => {
   test.setTimeout(300_000);
@@ -34,6 +34,7 @@ test("a user locks a host, and reboots all hosts after accepting a risk @soak", 
   await server.api.post(`/hosts/${host.name}/maintenance/end`);
 
   onHost(host.number, "mount --bind /var/lib/etcd /var/lib/etcd");
+  await openTab(page, "Maintenance");
   await page.getByRole("link", { name: "Reboot hosts" }).click();
   await page.getByLabel("Another tool mounts the data disk at boot").check();
   await shotsWideAndNarrow(page, "reboot-refused");

@@ -25,7 +25,7 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
     await expect(page.locator(".cluster-health")).toHaveText(/^No quorum/, { timeout: 60_000 });
     await expect(page.getByText("may be down, or cut off and still serving clients")).toBeVisible();
     const members = page.getByRole("region", { name: "Members", exact: true });
-    for (const name of ["Rolling restart", "Shrink…", "Add members"]) await expect(members.getByRole("button", { name })).toBeDisabled();
+    await expect(members.getByRole("button", { name: "Add members" })).toBeDisabled();
     await expect(members.getByText("Adding, removing and restarting members requires quorum.")).toBeVisible();
     await shotsWideAndNarrow(page, "no-quorum");
     await page.getByRole("link", { name: "Recover cluster…" }).click();
@@ -72,13 +72,16 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
     expect(onHost(survivor.number, "etcdctl get --print-value-only /survives/a")).toContain("there");
     await page.getByRole("link", { name: "View cluster" }).click();
     await live(page);
+    await expect(page.locator(".banner").getByText(/^Host not fenced: /)).toHaveCount(lost.length);
+    await page.getByText(/^\d+ more warnings?$/).click();
     for (const host of lost) await expect(page.getByText(`Host not fenced: ${host.name}`)).toBeVisible();
     await expect(page.getByRole("link", { name: "Fence the host…" })).toHaveCount(lost.length);
     await expect(page.getByText("Quorum restored: 1 of 1 voters").first()).toBeVisible();
     await shotsWideAndNarrow(page, "not-fenced");
     // Whoever looks elsewhere is told, too.
     await page.getByRole("navigation", { name: "Cluster" }).getByRole("link", { name: "Backups" }).click();
-    await expect(page.getByRole("link", { name: /^Host not fenced: / })).toHaveCount(lost.length);
+    await expect(page.getByRole("region", { name: "Backups", exact: true })).toBeVisible();
+    await expect(page.locator(".banner").getByText(/^Host not fenced: /)).toHaveCount(lost.length);
     await open(page, "/");
     await expect(page.getByRole("region", { name: "Needs attention" }).getByText(/^Host not fenced: /)).toHaveCount(lost.length);
     await shotsWideAndNarrow(page, "fleet-not-fenced");

@@ -9,7 +9,8 @@ const OFFERED: Record<string, Role[]> = {
   "Check now": ["operator", "admin"],
   "Edit": ["admin"],
   "Remove from console…": ["admin"],
-  "Actions > Remove from console…": ["admin"],
+  "Uninstall cluster…": ["admin"],
+  "Connect": ["viewer", "operator", "admin"],
   "Actions > Download support bundle": ["operator", "admin"],
   "Audit log": ["operator", "admin"],
   "Users": ["admin"],
@@ -21,7 +22,7 @@ for (const role of ROLES) {
     const offered = new Set<string>();
     for (const [path, heading] of [
       ["/", "Clusters"], ["/hosts", "Hosts"], [`/hosts/${cluster.hosts[0].id}`, cluster.hosts[0].name],
-      [`/clusters/${cluster.id}`, cluster.name], ["/settings", "Settings"],
+      [`/clusters/${cluster.id}`, cluster.name], [`/clusters/${cluster.id}/maintenance`, cluster.name], ["/settings", "Settings"],
     ]) {
       await open(page, path);
       await expect(page.getByRole("heading", { level: 1, name: heading, exact: true })).toBeVisible();

@@ -47,6 +47,7 @@ test("a client works with the Connect panel's certificate and configuration once
 
   await open(page, `/clusters/${id}/security`);
   await expect(panel("Users").getByRole("row", { name: "quorate (console)" }).getByRole("button")).toHaveText(["Edit…"]);
+  await page.getByRole("link", { name: "Connect", exact: true }).click();
   const directory = info.outputPath("it's here");
   await page.getByLabel("etcd user", { exact: true }).fill("orders");
   await page.getByLabel("Certificate name").fill("orders-1");

@@ -25,11 +25,8 @@ export async function expectAccessible(page: Page, tags = ALL_RULES) {
   // Loading axe costs as much as running it, so each document gets it once.
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(`${AXE};undefined`);
   const violations = await page.evaluate(async (tags) => {
-    // The sticky bar covers whatever is at the bottom of the window, which axe would report as a target that is too small.
-    const bar = document.querySelector<HTMLElement>(".review-run");
-    bar?.style.setProperty("position", "static");
-    const found = await axe.run({ runOnly: { type: "tag", values: tags }, resultTypes: ["violations"] });
-    bar?.style.removeProperty("position");
+    const rules = { "label-content-name-mismatch": { enabled: tags.includes("wcag21a") } };
+    const found = await axe.run({ runOnly: { type: "tag", values: tags }, rules, resultTypes: ["violations"] });
     return found.violations;
   }, tags);
   const named = violations.map((v) => `${v.id}: ${v.help}\n  ${v.nodes.map((node) => node.target.join(" ")).join("\n  ")}`);
@@ -71,6 +68,13 @@ export async function dropSession(page: Page) {
 /** Waits until the event stream is open. */
 export async function live(page: Page) {
   await expect(page.locator(".link-live")).toBeAttached();
+}
+
+/** Opens a tab of the current cluster. */
+export async function openTab(page: Page, name: string) {
+  const tab = page.getByRole("navigation", { name: "Cluster", exact: true }).getByRole("link", { name, exact: true });
+  await tab.click();
+  await expect(tab).toHaveAttribute("aria-current", "page");
 }
 
 /** A key figure on a cluster's overview. */

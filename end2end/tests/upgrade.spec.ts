@@ -1,13 +1,13 @@
 // The upgrade wizard and the settings editor.
 import { MIRROR, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { expectOutcome, logIn, open, reauthenticate, shotsWideAndNarrow } from "./steps";
+import { expectOutcome, logIn, open, reauthenticate, shotsWideAndNarrow, openTab } from "./steps";
 
 test("an upgrade to 3.7 is planned through the intermediate releases", async ({ page, console: server, cluster }) => {
   await logIn(page, server.logins.admin);
   await open(page, `/clusters/${cluster.id}`);
-  await page.getByRole("button", { name: "Actions", exact: true }).click();
-  await page.getByRole("menuitem", { name: "Upgrade etcd…" }).click();
+  await openTab(page, "Maintenance");
+  await page.getByRole("link", { name: "Upgrade etcd…" }).click();
   await expect(page.getByText("demo runs etcd 3.5.16.")).toBeVisible();
   const target = page.getByLabel("Target version");
   await expect(target).toHaveValue("3.5.36");
