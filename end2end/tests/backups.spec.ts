@@ -240,7 +240,7 @@ test("a snapshot that fails is an alarm in the fleet and on the cluster's pages"
     await dialog.getByRole("button", { name: "Take snapshot" }).click();
     await expect(region(page, "Backups").getByText(/^The latest snapshot failed: /)).toBeVisible({ timeout: 30_000 });
     await open(page, `/clusters/${cluster.id}`);
-    await expect(region(page, "Findings").getByText(/^The latest snapshot failed: /)).toBeVisible();
+    await expect(region(page, "Findings")).toContainText("The latest snapshot failed: ");
     await open(page, "/");
     const attention = region(page, "Needs attention");
     await expect(attention.getByText(/^The latest snapshot failed: /)).toBeVisible();

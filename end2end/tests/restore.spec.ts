@@ -127,7 +127,7 @@ test("a distant host shows its wrong clock and the progress of a transfer @soak"
   onHost(number, "cd /usr/local/bin && cat >date && chmod 755 date", '#!/bin/sh\nexec /usr/bin/date -d "10 minutes" "$@"\n');
   await server.api.post(`/clusters/${id}/diagnosis`, {});
   await open(page, `/clusters/${id}`);
-  await expect(page.getByText(/10 minutes ahead/)).toBeVisible();
+  await expect(page.getByRole("region", { name: "Findings" })).toContainText("10 minutes ahead");
   await shotsWideAndNarrow(page, "wrong-clock");
 
   lab(["narrow", number, "3000"]);

@@ -1,0 +1,135 @@
+// Three incidents are solved from the cluster list with primary buttons alone, on a desktop and on a phone.
+import type { Locator, Page } from "@playwright/test";
+import { until } from "../lib/console.mjs";
+import { onHost } from "../lib/lab.mjs";
+import { expect, refusal, test } from "./fixtures";
+import { expectNoSidewaysScroll, expectOutcome, live, logIn, open, openTab, shots, takeSnapshot } from "./steps";
+
+const TABS = ["Overview", "Keys", "Metrics", "Logs", "Backups", "Maintenance", "Security", "Config"];
+const HEALTHY = "Healthy: 3 of 3 voters, can lose 1";
+
+test.describe.configure({ timeout: 480_000 });
+
+const banner = (page: Page): Locator => page.locator(".banner");
+
+/** The labels of the buttons that are filled with the accent colour. An open dialog covers the page. */
+function filledButtons(): string[] {
+  const probe = document.body.appendChild(document.createElement("a"));
+  probe.className = "button-primary";
+  const accent = getComputedStyle(probe).backgroundColor;
+  probe.remove();
+  return [...(document.querySelector("dialog[open]") ?? document).querySelectorAll<HTMLElement>(".button")]
+    .filter((button) => button.checkVisibility() && getComputedStyle(button).backgroundColor === accent)
+    .map((button) => button.innerText);
+}
+
+/** Expects that `label` is the only primary button, and that it can be seen without scrolling. */
+async function primary(page: Page, label: string): Promise<Locator> {
+  await page.mouse.move(0, 0);
+  await expect.poll(() => page.evaluate(filledButtons), { timeout: 60_000 }).toEqual([label]);
+  const button = page.locator(".button-primary", { hasText: label }).last();
+  await expect(button).toBeInViewport({ ratio: 1 });
+  return button;
+}
+
+async function press(page: Page, label: string): Promise<void> {
+  await (await primary(page, label)).click();
+}
+
+async function pressAndConfirm(page: Page, label: string): Promise<void> {
+  await press(page, label);
+  await expect(page.getByRole("dialog", { name: `${label}?` })).toBeVisible();
+  await press(page, label);
+}
+
+async function followFromList(page: Page, problem: string): Promise<void> {
+  await expect(page.getByRole("region", { name: "Needs attention" })).toContainText(problem, { timeout: 120_000 });
+  await press(page, "View cluster");
+}
+
+test("a failed member is repaired with primary buttons @phone @soak", async ({ page, console: server, cluster }) => {
+  const failed = cluster.hosts[2];
+  onHost(failed.number, "systemctl stop etcd && chown -R root: /var/lib/etcd/member");
+  await logIn(page, server.logins.admin);
+  await followFromList(page, `${failed.name} cannot start`);
+
+  for (const tab of [...TABS].reverse()) {
+    await expect(page.locator(".tab", { hasText: tab })).toBeInViewport({ ratio: 0.9 });
+    await openTab(page, tab);
+    await expect(banner(page)).toContainText(`Member down: ${failed.name}`);
+    await primary(page, "Repair…");
+    await expectNoSidewaysScroll(page);
+  }
+  await shots(page, "banner-member-down");
+
+  await press(page, "Repair…");
+  // A review ends with its button, so that the risks are read first.
+  await page.locator(".review-run").evaluate((bar) => bar.scrollIntoView());
+  await press(page, "Repair");
+  await expectOutcome(page.getByText("Done and verified"), 120_000);
+  await press(page, "View cluster");
+  await expect(page.locator(".cluster-health")).toHaveText(HEALTHY);
+  await expect(banner(page).getByText("Member down")).toHaveCount(0);
+});
+
+test("a forgotten lock is ended with primary buttons @phone @soak", async ({ page, console: server, cluster }) => {
+  const [host] = cluster.hosts;
+  const settings = `/clusters/${cluster.id}/finding-settings`;
+  await server.api.call("PUT", settings, { thresholds: { maintenance_minutes: 1 } });
+  const { operation } = await server.api.post(`/hosts/${host.name}/maintenance/begin`);
+  await logIn(page, server.logins.admin);
+  await open(page, `/hosts/${host.id}`);
+  await primary(page, "End maintenance");
+  await shots(page, "banner-host");
+
+  await open(page, `/clusters/${cluster.id}`);
+  await page.getByRole("row", { name: host.name }).getByRole("button", { name: "Actions…" }).click();
+  await expect(page.getByRole("dialog").getByRole("button", { name: "End maintenance" })).toBeVisible();
+  await expect(page.getByRole("dialog").getByText("Begin maintenance")).toHaveCount(0);
+  await shots(page, "member-in-maintenance");
+
+  await open(page, "/");
+  await followFromList(page, "has held the maintenance lock");
+  await expect(banner(page)).toContainText(/In maintenance for \d+ (s|min)/);
+  await shots(page, "banner-lock");
+  await pressAndConfirm(page, "End maintenance");
+  await until("the end of the lock", 60, async () => (await server.api.get(`/operations/${operation}`)).summary.state === "done");
+  await expect(banner(page).getByRole("link", { name: "View operation" })).toHaveCount(0);
+  await server.api.call("PUT", settings, {});
+});
+
+test("a waiting restore is opened with primary buttons @phone @soak", async ({ page, console: server, cluster, expectedTrouble }) => {
+  // The overview cannot search a closed cluster for Patroni.
+  expectedTrouble.push(...refusal(422, "/rpc/patroni"));
+  // The next test needs a cluster without a snapshot.
+  server.standing = undefined;
+  const etcdctl = (command: string): string => onHost(cluster.hosts[0].number, `etcdctl ${command}`).trim();
+  etcdctl("put /restored yes");
+  const snapshot = await takeSnapshot(server.api, cluster.id);
+  etcdctl("del /restored");
+  const operation = await server.api.begin("restore_in_place", { cluster: cluster.id, snapshot: snapshot.id });
+  const reaches = (state: string) => until(state, 180, async () => (await server.api.get(`/operations/${operation}`)).summary.state === state);
+  await reaches("waiting");
+
+  await logIn(page, server.logins.admin);
+  await live(page);
+  await followFromList(page, "has shut out all clients");
+  await expect(banner(page)).toContainText(/Closed to clients for \d+ (s|min)/);
+  await expect(page.locator(".cluster-health")).toHaveText("Closed for restore");
+  await expect(page.getByRole("main").locator(".icon-busy")).toHaveCount(0);
+  await shots(page, "banner-restore");
+  await pressAndConfirm(page, "Open to clients");
+  await reaches("done");
+  await expect(page.locator(".cluster-health")).toHaveText(HEALTHY);
+  expect(etcdctl("get --print-value-only /restored")).toBe("yes");
+});
+
+test("a paused operation is retried from the banner @soak", async ({ page, console: server, cluster }) => {
+  const operation = await server.api.begin("rolling_restart", { cluster: cluster.id });
+  await server.api.post(`/operations/${operation}/cancel`);
+  await logIn(page, server.logins.admin);
+  await followFromList(page, "Operation paused");
+  await press(page, "Retry");
+  await until("the end of the restart", 120, async () => (await server.api.get(`/operations/${operation}`)).summary.state === "done");
+  await expect(banner(page).getByRole("link", { name: "View operation" })).toHaveCount(0);
+});
