@@ -23,6 +23,7 @@ pub mod former_members;
 mod host_maintenance;
 pub mod kinds;
 pub mod leftovers;
+mod listen_check;
 mod managed_by;
 mod membership;
 mod needs;

@@ -7,9 +7,10 @@ pub(super) use overrides::{files_in, log_files};
 use super::{InspectedMember, quotable};
 use crate::config::{MemberConfig, SettingChange};
 use crate::effect::StartChange;
+use crate::listen_check;
 use quorate_domain::HostId;
 use quorate_domain::clusters::config::Settings;
-use quorate_domain::monitoring::diagnosis::{LogLine, Trial, exit_reason};
+use quorate_domain::monitoring::diagnosis::{Cause, CauseKind, LogLine, MemberDiagnosis, Trial, exit_reason};
 use quorate_remote::{Command, Host};
 use sha2::{Digest, Sha256};
 use std::collections::{HashMap, VecDeque};
@@ -66,6 +67,12 @@ impl Trials {
         let changes: Vec<SettingChange> =
             change.settings.iter().map(|(name, value)| (name.as_str(), value.clone())).collect();
         let changed = config.with(&changes);
+        if let Ok(config) = &changed
+            && changes.iter().any(|(name, _)| listen_check::SETTINGS.contains(name))
+        {
+            Box::pin(judge_listeners(&mut member.diagnosis, connection, config, running.pid)).await;
+        }
+
         let attempt = async {
             let config = changed.as_ref()?;
             let (command, digest) = command(config, running, change.binary.as_deref())?;
@@ -98,6 +105,25 @@ impl Trials {
         results.push_front((digest, trial));
         results.truncate(RESULTS_PER_HOST);
     }
+}
+
+/// Replaces the causes about the additional listeners in the member's files with those of the `planned` listeners.
+async fn judge_listeners(diagnosis: &mut MemberDiagnosis, host: &Host, planned: &MemberConfig, pid: u32) {
+    if let Some(mut input) = diagnosis.input.clone() {
+        if let Ok(next) = &mut input.inspection.next {
+            next.settings.retain(|name, _| !listen_check::SETTINGS.contains(&name.as_str()));
+        }
+        let remaining = input.causes();
+        diagnosis.causes.retain(|cause| {
+            !matches!(cause.kind, CauseKind::PortInUse | CauseKind::Address) || remaining.contains(cause)
+        });
+    }
+
+    let cause = match listen_check::conflict(host, planned, Some(pid)).await {
+        Ok(conflict) => conflict.map(|evidence| Cause::manual(CauseKind::PortInUse, evidence, listen_check::ADVICE)),
+        Err(error) => Some(Cause::unverified(&quotable(&error.to_string()))),
+    };
+    diagnosis.causes.extend(cause);
 }
 
 /// The command of a trial, and the digest of everything that its result depends on.

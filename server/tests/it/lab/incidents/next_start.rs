@@ -100,6 +100,26 @@ async fn setting_that_etcd_rejects_blocks_a_restart_until_a_settings_change_corr
     assert_eq!(cluster.shell("find /var/tmp -name 'quorate-trial*'; pgrep quorate-trial || true").await, "");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_listener_that_cannot_be_bound_fails_the_plan() {
+    let cluster = LabCluster::with_hosts(2, 1).await;
+    let params = |url: &str| cluster.flag_params("listen-metrics-urls", url);
+    let checks = async |url: &str| cluster.next_start_checks("edit_settings", params(url)).await;
+    assert_mentions(&checks("http://localhost:22").await, &["\"fail\"", "is using port 22"]);
+    let foreign = format!("http://{}:2381", cluster.host(1).address);
+    assert_mentions(&checks(&foreign).await, &["\"fail\"", "does not have the address"]);
+
+    // A settings change can correct a conflict that is already in the file.
+    cluster.exec(0, "echo 'listen-metrics-urls: http://0.0.0.0:22' >>/etc/etcd/etcd.conf").await;
+    assert_mentions(&cluster.restart_checks().await, &["is using port 22"]);
+    cluster.run("edit_settings", params("http://127.0.0.1:2381")).await;
+    assert_eq!(checks("http://0.0.0.0:2381").await, "", "the member's own port is no conflict");
+
+    cluster.exec(1, "systemd-run --unit other --socket-property ListenStream=2381 true").await;
+    let plan = cluster.plan("add_member", cluster.add_member_params(1)).await;
+    assert_mentions(&plan["checks"].find_by("name", "listeners").to_string(), &["\"fail\"", "is using port 2381"]);
+}
+
 async fn assert_verdicts_match_real_restarts(layout: &str) {
     let cluster = LabCluster::adopted(layout, 1, 1).await;
     let file = match layout.split('+').next() {

@@ -9,6 +9,7 @@ use super::{JoinPlan, JoinRequest, NewMember};
 use crate::certificates::{KeyPairFiles, TlsFiles};
 use crate::context::Planner;
 use crate::error::PlanError;
+use crate::listen_check;
 use crate::membership::hosts::free_host_if_member_removed;
 use crate::membership::{ClusterMember, PlanningContext};
 use crate::provision::{self, PeerEndpoint, Survey, SurveyedHost};
@@ -154,6 +155,7 @@ async fn inspect_layouts(
         };
         new.certificates = template.certificates(&new.translation, &new.config, &sources);
         checks.extend(member_checks(&template, new, surveyed));
+        checks.extend(Box::pin(listener_check(new, surveyed, request.leaving)).await);
     }
     joining.checks.extend(checks);
     joining.warnings = joining.release.warnings.clone();
@@ -163,6 +165,19 @@ async fn inspect_layouts(
         }
     }
     Ok(joining)
+}
+
+/// A new member inherits the template's additional listeners.
+async fn listener_check(new: &NewMember, surveyed: &SurveyedHost, leaving: &[&ClusterMember]) -> Option<Check> {
+    let host = surveyed.connection.as_ref()?;
+    // The member that is replaced can still hold these ports.
+    if leaving.iter().any(|old| old.host.as_ref().is_some_and(|old_host| old_host.id == *host.id())) {
+        return None;
+    }
+    match listen_check::conflict(host, &new.config, None).await {
+        Ok(conflict) => Some(Check::new("listeners", host.name(), Verdict::Fail, conflict?, listen_check::ADVICE)),
+        Err(error) => Some(Check::undecided("listeners", host.name(), "the additional listeners", error)),
+    }
 }
 
 /// The certificates that at least two members share. Not all members need to share a certificate, because a member that
