@@ -34,6 +34,11 @@ pub enum EtcdError {
     /// The response is invalid. The server is not etcd, or is an unsupported newer version.
     #[error("invalid response from etcd: {0}")]
     Malformed(String),
+    /// `etcd grpc-proxy` forwards most requests, but lists only proxies as members.
+    #[error(
+        "the endpoint is an etcd gRPC proxy, which hides the members. Use the client URL of a member, such as one in the proxy's --endpoints"
+    )]
+    GrpcProxy,
 }
 
 impl EtcdError {
@@ -47,7 +52,7 @@ impl EtcdError {
         match self {
             Self::Unreachable { reason, .. } => !NEVER_SENT_REASONS.contains(&reason.as_str()),
             Self::Deadline { .. } | Self::NoMajority { .. } | Self::Malformed(_) => true,
-            Self::BadUrl { .. } | Self::NoLeader | Self::Refused { .. } => false,
+            Self::BadUrl { .. } | Self::NoLeader | Self::Refused { .. } | Self::GrpcProxy => false,
         }
     }
 

@@ -57,7 +57,7 @@ impl MemberList {
     }
 
     pub(crate) fn from_response(reply: wire::MemberListResponse) -> Result<Self, EtcdError> {
-        let header = reply.header.ok_or_else(|| EtcdError::Malformed("missing header in the member list".into()))?;
+        let header = reply.header.ok_or(EtcdError::GrpcProxy)?;
         let sorted = |mut urls: Vec<String>| {
             urls.sort();
             urls

@@ -1,8 +1,10 @@
 //! The alternative formats in which the API accepts endpoints, lease IDs and revisions.
 
 use super::{ClusterFixture, parse_u64};
-use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster};
+use crate::support::App;
+use quorate_testkit::etcd::{CALL_TIMEOUT, ETCD_3_7, EtcdCluster, SETTLE_TIMEOUT, VERSION, etcd_binary};
 use quorate_testkit::json::ValueExt;
+use quorate_testkit::until::until;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
@@ -20,6 +22,30 @@ async fn adoption_uses_the_first_endpoint_that_responds() {
         assert_eq!(fixture.admin.post("/plans", request).await["params"]["endpoint"], url, "{endpoint}");
     }
     fixture.admin.adopt("second", &list, Value::Null).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adoption_names_a_grpc_proxy_and_skips_it_in_a_list() {
+    let ((_app, admin), etcd) = (App::with_admin_api().await, EtcdCluster::start(1).await);
+    let url = etcd.member(0).client_url();
+    let request = |endpoint: &str| json!({"kind": "adopt_cluster", "params": {"name": "orders", "endpoint": endpoint}});
+
+    for version in [VERSION, ETCD_3_7] {
+        // Reserves the port, on which the proxy can still listen.
+        let socket = tokio::net::TcpSocket::new_v4().expect("socket");
+        socket.set_reuseaddr(true).and_then(|()| socket.bind(([127, 0, 0, 1], 0).into())).expect("bound");
+        let address = socket.local_addr().expect("address").to_string();
+        let mut proxy = tokio::process::Command::new(etcd_binary(version));
+        proxy.args(["grpc-proxy", "start", "--endpoints", url]);
+        proxy.args(["--listen-addr", &address, "--advertise-client-url", &address]);
+        let _proxy = proxy.kill_on_drop(true).spawn().expect("proxy");
+        until(SETTLE_TIMEOUT, "the proxy listens", async || tokio::net::TcpStream::connect(&address).await.is_ok())
+            .await;
+
+        let (status, problem) = admin.try_post("/plans", request(&address)).await;
+        assert!(status.is_client_error() && problem.to_string().contains("gRPC proxy"), "{version}: {problem}");
+        assert_eq!(admin.post("/plans", request(&format!("{address},{url}"))).await["params"]["endpoint"], url);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

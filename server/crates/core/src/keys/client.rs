@@ -265,7 +265,7 @@ pub(crate) fn etcd_error_to_problem(error: EtcdError) -> CoreError {
             EtcdError::Unreachable { .. } | EtcdError::Deadline { .. } | EtcdError::BadUrl { .. } => {
                 problem(Unreachable, "The member is unreachable", &format!("{message}. Try again."))
             }
-            EtcdError::Refused { .. } | EtcdError::Malformed(_) => {
+            EtcdError::Refused { .. } | EtcdError::Malformed(_) | EtcdError::GrpcProxy => {
                 problem(Unreachable, "The etcd request failed", &message)
             }
         }

@@ -10,7 +10,7 @@ use quorate_domain::HostId;
 use quorate_domain::clusters::{ConnectionMode, Scheme, is_local_url};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::adopt::{AdoptParams, client_urls};
-use quorate_etcd::{MemberClient, StatusReply};
+use quorate_etcd::{Consistency, EtcdError, MemberClient, StatusReply};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -88,7 +88,15 @@ pub(super) async fn try_connect(
 ) -> Result<(MemberClient, StatusReply), CallError> {
     let client = planner.client(target, seed).await?;
     let status = client.status(DEADLINE).await?;
+    if is_grpc_proxy(&client).await {
+        return Err(EtcdError::GrpcProxy.into());
+    }
     Ok((client, status))
+}
+
+/// The status does not show a proxy, because the proxy returns that of a member.
+pub(super) async fn is_grpc_proxy(client: &MemberClient) -> bool {
+    matches!(client.members(Consistency::Serializable, DEADLINE).await, Err(EtcdError::GrpcProxy))
 }
 
 /// Whether more members respond through SSH tunnels than accept a direct connection.

@@ -78,4 +78,5 @@ fn published_urls(host: &HostSummary, server: &EtcdServer) -> Vec<String> {
 async fn responds(planner: &Planner, cluster: &ClusterTarget, id: MemberId, member: &MemberTarget) -> bool {
     let Ok(client) = planner.client(cluster, member).await else { return false };
     client.status_without_quorum(TIMEOUT).await.is_ok_and(|reply| reply.member_id == id)
+        && !super::connect::is_grpc_proxy(&client).await
 }
