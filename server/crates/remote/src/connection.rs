@@ -171,7 +171,9 @@ impl Connection {
         for reason in
             recent.lines().filter_map(|line| line.split_once("open failed: ")).map(|(_, reason)| reason.trim())
         {
-            if !reasons.iter().any(|known| known == reason) {
+            // All channels share the log. sshd gives this reason to a command that exceeds `MaxSessions`, whereas a
+            // failed TCP connection has the system's error text.
+            if reason != "connect failed: open failed" && !reasons.iter().any(|known| known == reason) {
                 reasons.push(reason.to_owned());
             }
         }

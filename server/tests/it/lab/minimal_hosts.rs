@@ -72,3 +72,18 @@ impl LabEnv {
         self.host_ids = self.app.register(&targets).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_recovery_with_two_ssh_sessions_and_forwarding() {
+    let env = LabEnv::new(2).await;
+    let params = env.install_params_with(&json!({"scheme": "https"}));
+    let mut cluster = LabCluster::install(env, 2, params).await;
+    cluster.env.lab.allow_forwarding(cluster.host(0)).await;
+    cluster.exec(0, "echo 'MaxSessions 2' >/etc/ssh/sshd_config.d/limit.conf; systemctl restart ssh").await;
+    cluster.env.app.restart().await;
+
+    cluster.env.lab.kill(cluster.host(1)).await;
+    cluster.env.app.wait_for("/alerts", |alerts| alerts.to_string().contains("no_quorum")).await;
+    cluster.recover_quorum_with_first_hosts(1).await;
+    cluster.wait_healthy(1).await;
+}

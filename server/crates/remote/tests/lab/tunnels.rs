@@ -59,3 +59,18 @@ async fn domain_login_runs_commands_and_tunnels_with_two_sessions() {
     let logins = fixture.exec(0, "ss -Htn state established 'sport = :22 and not dst 127.0.0.1' | wc -l").await;
     assert_eq!(logins.trim(), "3", "one connection for the commands, and two for the relays");
 }
+
+#[tokio::test]
+async fn refused_sessions_are_not_errors_of_a_tunnel() {
+    let fixture = LabFixture::with_forwarding(1).await;
+    // Like etcd with TLS, the service closes the connection without a response.
+    let setup = "echo 'MaxSessions 2' >/etc/ssh/sshd_config.d/limit.conf; systemctl restart ssh
+        systemd-run systemd-socket-activate --listen 2379 --accept sleep 0.7
+        until ss -Hltn | grep -q :2379; do sleep 0.1; done";
+    fixture.exec(0, setup).await;
+    let host = fixture.host(0, "ops").await;
+
+    let commands = futures::future::join_all((0..4).map(|_| stdout_of(&host, sh("sleep 1"))));
+    let (probe, _) = tokio::join!(host.probe_tunnel("127.0.0.1", 2379), commands);
+    probe.expect("the tunnel works");
+}
