@@ -52,11 +52,7 @@ pub(crate) fn status_label(status: &FindingStatus) -> (Tone, &'static str) {
 /// Returns the finding's title. The ID of a paused operation is omitted, because the finding's evidence text describes
 /// the operation better.
 pub(crate) fn title(finding: &Finding) -> String {
-    if matches!(finding.code, FindingCode::OperationPaused | FindingCode::ClosedToClients) {
-        finding.code.title().to_owned()
-    } else {
-        finding.title()
-    }
+    if finding.code == FindingCode::OperationPaused { finding.code.title().to_owned() } else { finding.title() }
 }
 
 /// The page with the details of a finding, and the text of a link to it.
@@ -65,7 +61,7 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
     let Finding { code, subject, .. } = &status.finding;
     let cluster = status.cluster.as_ref();
     Some(match code {
-        C::OperationPaused | C::ClosedToClients => (routes::operation(&subject.parse().ok()?), "View operation"),
+        C::OperationPaused => (routes::operation(&subject.parse().ok()?), "View operation"),
         C::BackupFailed | C::BackupOverdue | C::DrillFailed | C::DrillOverdue | C::NoBackup | C::SplitBrain => {
             (routes::cluster_backups(cluster?), "View snapshots")
         }

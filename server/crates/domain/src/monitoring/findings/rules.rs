@@ -11,10 +11,12 @@ use crate::clusters::{CORRUPT, ClusterView, MemberView, NOSPACE, alarms};
 use crate::hosts::task::{FinishRemovalParams, HostTask};
 use crate::monitoring::diagnosis::{CauseKind, Diagnosis};
 use crate::monitoring::history::RecentMetrics;
-use crate::operations::{OperationKind, OperationParams, OperationState, OperationSummary};
+use crate::operations::{OperationKind, OperationParams, OperationState, OperationSummary, Outage};
 
 /// The time after which an operation's pending confirmation is overdue.
 const CONFIRMATION_OVERDUE_MILLIS: u64 = 15 * 60_000;
+/// The time that a user has to check restored data before the closed cluster alerts.
+const DATA_CHECK_MILLIS: u64 = 5 * 60_000;
 
 /// The inputs of the finding rules for one cluster.
 #[derive(Clone, Copy)]
@@ -100,7 +102,11 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     findings.extend(readiness::findings(observed));
     findings.extend(explanations::findings(observed));
 
-    selection::select(findings, observed)
+    let mut evaluation = selection::select(findings, observed);
+    if operation.is_some_and(|restore| waits_to_open(restore) && now.since(restore.updated_at) < DATA_CHECK_MILLIS) {
+        evaluation.unevaluated_codes.push(Code::OperationPaused);
+    }
+    evaluation
 }
 
 /// A member's name, or its ID if it has never started.
@@ -165,6 +171,22 @@ fn overdue_maintenance(observed: &ClusterObservation<'_>) -> Option<Finding> {
     Some(Finding::new(Code::MaintenanceOverdue, Severity::Warning, evidence).with_subject(subject))
 }
 
+fn waits_to_open(operation: &OperationSummary) -> bool {
+    operation.state == OperationState::Waiting
+        && OperationKind::parse(&operation.kind).is_some_and(|kind| kind.outage() == Outage::User)
+}
+
+fn closed_to_clients(operation: &OperationSummary, is_overdue: bool) -> Finding {
+    let evidence = format!(
+        "“{}” has shut out all clients, and has been waiting since {} UTC. Check the data, then open the cluster to \
+         clients or roll back.",
+        operation.title,
+        &operation.updated_at.to_utc_text()[..16],
+    );
+    let severity = if is_overdue { Severity::Critical } else { Severity::Warning };
+    Finding::new(Code::OperationPaused, severity, evidence).with_subject(operation.id.as_str())
+}
+
 /// A finding for an operation that needs a user's decision. Its subject is the operation's ID.
 pub fn paused_operation_finding(operation: &OperationSummary, now: Timestamp) -> Option<Finding> {
     let OperationSummary { id, title, current, reason, .. } = operation;
@@ -172,6 +194,9 @@ pub fn paused_operation_finding(operation: &OperationSummary, now: Timestamp) ->
         OperationState::Stuck => (Severity::Warning, format!("“{title}” stopped at “{current}”: {reason}")),
         OperationState::Waiting if !operation.is_host_lock() => {
             let is_overdue = now.since(operation.updated_at) >= CONFIRMATION_OVERDUE_MILLIS;
+            if waits_to_open(operation) {
+                return Some(closed_to_clients(operation, is_overdue));
+            }
             let severity = if is_overdue { Severity::Warning } else { Severity::Advice };
             (severity, format!("“{title}” needs a confirmation for “{current}”."))
         }

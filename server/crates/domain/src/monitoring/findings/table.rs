@@ -143,7 +143,7 @@ findings! {
     OperationPaused = "operation_paused", "Operation paused", "operations#states",
         from(Console).delays(30, 10),
         ["An operation is paused, or waits for a confirmation",
-         "Warning; advice for the first 15 minutes of waiting", ""];
+         "Warning; advice for the first 15 minutes of waiting. One level higher while [clients are shut out](alerts.md#alerts)", ""];
     MaintenanceOverdue = "maintenance_overdue", "Host maintenance overdue", "reboots#alerts",
         from(Console).delays(3, 3),
         ["A host has been [locked for maintenance](reboots.md#alerts) for an hour", "Warning", "End the maintenance"];

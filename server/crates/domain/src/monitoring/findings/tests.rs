@@ -214,10 +214,27 @@ fn operation_suppresses_alerts_for_planned_restarts_but_not_for_unplanned_outage
 }
 
 #[test]
-fn overdue_confirmation_fires_an_alert_during_a_planned_outage() {
+fn cluster_that_stays_closed_to_clients_alerts_and_becomes_critical() {
+    for kind in ["restore_in_place", "rescue_cluster"] {
+        let mut cluster = SimulatedCluster::new();
+        cluster.set_responding(0);
+        cluster.set_operation(kind, OperationState::Waiting);
+        assert!(cluster.advance_and_collect_alerts(290).is_empty());
+
+        for (seconds, severity) in [(60, Severity::Warning), (600, Severity::Critical)] {
+            assert_eq!(cluster.advance_and_collect_alerts(seconds), ["+operation_paused"]);
+            assert_eq!(cluster.only_finding().severity, severity);
+        }
+
+        cluster.set_operation(kind, OperationState::Running);
+        assert_eq!(cluster.advance_and_collect_alerts(20), ["-operation_paused"]);
+    }
+}
+
+#[test]
+fn overdue_confirmation_fires_an_alert() {
     let mut cluster = SimulatedCluster::new();
-    cluster.set_responding(0);
-    cluster.set_operation("restore_in_place", OperationState::Waiting);
+    cluster.set_operation("rotate_ca", OperationState::Waiting);
     assert!(cluster.advance_and_collect_alerts(890).is_empty());
     assert_eq!(cluster.advance_and_collect_alerts(60), ["+operation_paused"]);
 }
@@ -303,7 +320,8 @@ fn finding_rules_report_the_expected_code_and_severity() {
     check(Code::DrillOverdue, Warning, |c| c.backups.drill_overdue_since = Some(Timestamp(0)));
     check(Code::BackupsOnConsoleDisk, Advice, |c| c.backups.only_on_console_disk = true);
     check(Code::NoBackup, Advice, |c| c.backups.scheduled = false);
-    check(Code::OperationPaused, Advice, |c| c.set_operation("restore_in_place", OperationState::Waiting));
+    check(Code::OperationPaused, Advice, |c| c.set_operation("rotate_ca", OperationState::Waiting));
+    check(Code::OperationPaused, Warning, |c| c.set_operation("restore_in_place", OperationState::Waiting));
     check(Code::VersionIssues, Advice, |c| c.status().version = "3.5.16".into());
     check(Code::VersionIssues, Warning, |c| c.status().version = "3.5.2".into());
     check(Code::Drift, Advice, |c| {
