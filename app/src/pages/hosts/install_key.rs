@@ -33,7 +33,7 @@ pub(crate) fn InstallKeyDialog(open: RwSignal<bool>, host: Memo<HostSummary>, on
         let fields = view! {
             <p>
                 "The console logs in once as "<code>{move || host.with(|h| h.user.clone())}</code>
-                " with the password and adds "{move || host.with(key_description)}" to that user's authorized_keys."
+                " with the password and adds "{move || host.with(key_description)}" to that user's authorized_keys. If a firewall limits SSH connections, this takes 30 seconds longer."
             </p>
             <Field label="SSH password" name="login_password" kind="password" autocomplete="off" value=password error=task.field_error("password") hint="Used once and not stored."/>
         };

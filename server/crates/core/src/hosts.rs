@@ -4,6 +4,7 @@
 mod add;
 mod bulk;
 mod connection;
+mod connection_limit;
 mod contact;
 mod history;
 mod host_cas;

@@ -91,6 +91,9 @@ async fn soak_key_is_installed_by_password_under_a_connection_limit() {
     env.app.trust_host(id).await;
     env.app.wait_for(&format!("/hosts/{id}"), |host| host["contact"]["state"] == "failed").await;
 
+    // A mistyped password takes the last of the five connections.
+    let (_, problem) = env.app.try_post(&format!("/hosts/{id}/authorized-key"), json!({"password": "typo"})).await;
+    assert!(problem.to_string().contains("cannot log in with this password"), "{problem}");
     env.app.post(&format!("/hosts/{id}/authorized-key"), json!({"password": "lab-ops"})).await;
     env.app.wait_for(&format!("/hosts/{id}"), |host| host["facts"].is_object()).await;
 }

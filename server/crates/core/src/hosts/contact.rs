@@ -23,8 +23,6 @@ use tokio::time::timeout;
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_PINGED_HOSTS: usize = 16;
 
-const CONNECTION_LIMIT_PERIOD: Duration = Duration::from_secs(31);
-
 #[quorate_macros::boxed_futures]
 impl Hosts {
     /// Logs in to a trusted host once with a password, and adds the console's public key to the user's authorized_keys.
@@ -40,7 +38,9 @@ impl Hosts {
 
         let draft = AuditDraft::by(permit.actor(), "host.place_key", &row.name);
         self.audit.record(draft.clone().detail(&format!("requested for {}", row.user))).await?;
-        let result = self.pool()?.install_key(&target, password).await;
+        let pool = self.pool()?;
+        let result =
+            self.tasks.limits.retry(&target.address, target.port, || pool.install_key(&target, password)).await;
         let (detail, outcome) = match &result {
             Ok(KeyInstallResult::Added) => (format!("added for {}", row.user), AuditOutcome::Ok),
             Ok(KeyInstallResult::Present) => (format!("already present for {}", row.user), AuditOutcome::Ok),
@@ -54,16 +54,7 @@ impl Hosts {
             error => Problem::new(ProblemKind::Unreachable, error.message_without_host(&row.name)),
         })?;
 
-        // The key scan and the two logins can use up the five connections in 30 s that `ufw limit` allows.
-        let (service, id) = (self.clone(), id.clone());
-        let is_limited = matches!(self.pool()?.host(&target).await, Err(RemoteError::ConnectionRefused { .. }));
-        self.inspect_in_background(&id);
-        if is_limited {
-            tokio::spawn(async move {
-                tokio::time::sleep(CONNECTION_LIMIT_PERIOD).await;
-                service.inspect_in_background(&id);
-            });
-        }
+        self.inspect_in_background(id);
         Ok(result)
     }
 
@@ -179,7 +170,8 @@ impl Hosts {
     async fn inspect(&self, id: &HostId) -> Result<HostFacts, InspectError> {
         let target = self.target(id).await.map_err(InspectError::new)?;
         let pool = self.pool().map_err(|e| InspectError::new(e.to_string()))?;
-        let host = pool.host(&target).await?;
+        let host = self.tasks.limits.retry(&target.address, target.port, || pool.host(&target)).await?;
+        self.tasks.limits.forget(&target.address, target.port);
         // Gathering facts does not fail without root, so test root access separately to get the reason for a sudo
         // failure. A jump host does not need root.
         match host.run(Command::new(["true"]).root()).await {

@@ -1,6 +1,7 @@
 //! Coordinates work on hosts outside operations. Each host has one inspection at a time. Background work shares a
 //! concurrency limit, and repeated requests to inspect a host are merged.
 
+use super::connection_limit::ConnectionLimits;
 use super::sweep::{BulkCheckState, MAX_CONCURRENT_HOSTS};
 use quorate_domain::HostId;
 use std::collections::{HashMap, HashSet};
@@ -13,12 +14,19 @@ pub(crate) struct HostTasks {
     /// Hosts that are queued for a background inspection.
     queued: Mutex<HashSet<HostId>>,
     sweep: Mutex<BulkCheckState>,
+    pub(super) limits: ConnectionLimits,
 }
 
 impl Default for HostTasks {
     fn default() -> Self {
         let slots = Semaphore::new(MAX_CONCURRENT_HOSTS);
-        Self { host_locks: Mutex::default(), slots, queued: Mutex::default(), sweep: Mutex::default() }
+        Self {
+            host_locks: Mutex::default(),
+            slots,
+            queued: Mutex::default(),
+            sweep: Mutex::default(),
+            limits: ConnectionLimits::default(),
+        }
     }
 }
 

@@ -156,7 +156,11 @@ impl Hosts {
     async fn fetch_presented_keys(&self, row: &HostSummary) -> Result<PresentedKeys, CallError> {
         let pool = self.pool()?;
         let target = self.unpinned_target(row.clone()).await?;
-        let keys = pool.scan_host_keys(&target, KEY_SCAN_TIMEOUT).await;
+        let keys = self
+            .tasks
+            .limits
+            .retry(&target.address, target.port, || pool.scan_host_keys(&target, KEY_SCAN_TIMEOUT))
+            .await;
         // The error message starts with the address for a direct scan, and with the host name for a scan through a jump
         // host. Remove either prefix.
         let keys = keys
@@ -192,7 +196,12 @@ impl Hosts {
         for ca in matching.iter().filter_map(|line| cas.get(line.number - 1)) {
             let pinned = self.pinned_keys_for_ca(&row.id, ca).await?;
             let target = Target { pinned, ..self.unpinned_target(row.clone()).await? };
-            match pool.verify_host_key(&target, KEY_SCAN_TIMEOUT).await {
+            match self
+                .tasks
+                .limits
+                .retry(&target.address, target.port, || pool.verify_host_key(&target, KEY_SCAN_TIMEOUT))
+                .await
+            {
                 Ok(()) => return Ok(CertificateStatus::Valid(ca.id.clone(), ca.name.clone())),
                 Err(RemoteError::HostKeyChanged { .. }) => {}
                 Err(error @ RemoteError::Certificate { .. }) => rejection = Some(error.to_string()),
