@@ -43,6 +43,7 @@ use crate::error::PlanError;
 use crate::membership::PlanningContext;
 use crate::plan::Plan;
 use futures::future::BoxFuture;
+use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::clusters::patroni::WriteOutage;
 use quorate_domain::names::check_name;
 use quorate_domain::operations::{Disruption, OperationKind, OperationParams, Outage};
@@ -94,9 +95,10 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
     }
 }
 
-/// Whether the kind restarts members that serve clients.
-pub(crate) fn restarts_members(kind: OperationKind) -> bool {
-    kind.disruption() == Disruption::Restarts
+/// Whether `plan` restarts any of `members`. Some kinds do so only in certain cases, so the plan's effects count too.
+pub(crate) fn restarts_members(kind: OperationKind, plan: &Plan, members: &[ClusterMemberRecord]) -> bool {
+    let mut restarts = members.iter().map(|member| crate::service::of(&member.layout).restart().effect);
+    kind.disruption() == Disruption::Restarts || restarts.any(|restart| plan.effects().any(|effect| *effect == restart))
 }
 
 /// How long a client's writes can be interrupted while `plan` runs.

@@ -75,14 +75,16 @@ impl Planner {
     pub(crate) async fn add_patroni_warnings(&self, kind: OperationKind, scopes: &[PatroniScope], plan: &mut Plan) {
         let Some(cluster) = plan.cluster.as_ref().filter(|_| !scopes.is_empty()) else { return };
         let record = membership::load_record(self, cluster).await;
-        let uses_tls = kind == OperationKind::EnableTls || record.is_ok_and(|record| record.scheme == Scheme::Https);
+        let uses_tls =
+            kind == OperationKind::EnableTls || record.as_ref().is_ok_and(|record| record.scheme == Scheme::Https);
+        let members = record.map(|record| record.members).unwrap_or_default();
         let outage = kinds::max_write_outage(kind, plan);
 
         if kind.takes_hosts_down() {
             return plan.warnings.extend(patroni::reboot_warnings(scopes, outage, uses_tls));
         }
         let mut warnings = patroni::outage_warnings(scopes, outage);
-        if warnings.is_empty() && uses_tls && kinds::restarts_members(kind) {
+        if warnings.is_empty() && uses_tls && kinds::restarts_members(kind, plan, &members) {
             warnings.extend(patroni::tls_restart_warning(scopes));
         }
         plan.warnings.extend(warnings);

@@ -253,7 +253,7 @@ kinds! {
 
     RepairDrift(RepairParams) = "repair_drift", "Repair the configuration",
         class: Dangerous, version: 1, manual: "clusters#change-settings",
-        replaces: Nothing, disruption: None, outage: Transfer, claim: Host, repairs: InPlace,
+        replaces: Nothing, disruption: None, outage: Member, claim: Host, repairs: InPlace,
         access: ConfigureSelected, layouts: Any, etcd: Managed;
 
     ReplaceMember(ReplaceMemberParams) = "replace_member", "Replace a member",

@@ -325,6 +325,13 @@ pub(crate) mod tests {
         let plan = build_plan(&inspection, &params, &members, &repairs).expect("a plan");
         let keys: Vec<&str> = plan.steps.iter().map(|step| step.key.as_str()).collect();
         assert_eq!(keys, ["repair", "restart_lab1", "restart_lab2", "restart_lab3"]);
+
+        // The warnings for Patroni follow from these two results.
+        let (kind, records) = (OperationKind::RepairDrift, &inspection.context.record.members);
+        assert!(crate::kinds::restarts_members(kind, &plan, records));
+        assert!(!crate::kinds::restarts_members(kind, &sample_plan(), records));
+        let outage = crate::kinds::max_write_outage(kind, &Plan { confirm: Some("demo".into()), ..plan });
+        assert!(matches!(outage, quorate_domain::clusters::patroni::WriteOutage::Seconds(10)));
     }
 
     #[test]

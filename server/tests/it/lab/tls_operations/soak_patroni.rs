@@ -35,7 +35,11 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
 
     cluster.run("set_authentication", json!({"cluster": cluster.id, "enabled": true})).await;
     patroni.assert_primary_uninterrupted().await;
+    assert!(!warnings("renew_certificates").await.contains("patronictl"));
+    let main_pid = "systemctl show --property=MainPID etcd";
+    let pid = cluster.exec(0, main_pid).await;
     cluster.run("renew_certificates", cluster.params()).await;
+    assert_eq!(cluster.exec(0, main_pid).await, pid, "a renewal that restarts members would need the warning");
     patroni.assert_primary_uninterrupted().await;
 
     let operation = cluster.start_until_waiting("rotate_ca").await;
