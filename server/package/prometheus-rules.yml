@@ -37,6 +37,6 @@ groups:
     rules:
       # The console has already applied hold times, thresholds and maintenance windows. The series has the severity label.
       - alert: QuorateAlert
-        expr: quorate_alert_firing == 1
+        expr: quorate_alert_firing == 1 unless quorate_alert_silenced
         annotations:
           summary: '{{ or $labels.cluster "Quorate" }}: {{ $labels.code }}{{ with $labels.subject }} ({{ . }}){{ end }}'

@@ -39,6 +39,7 @@ mod releases;
 mod schedules;
 mod serving;
 mod sessions;
+mod silences;
 mod snapshots;
 mod ssh_keys;
 mod tokens;
@@ -128,6 +129,8 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(findings::get_cluster_activity))
         .routes(routes!(findings::get_finding_settings, findings::set_finding_settings))
         .routes(routes!(findings::list_alerts))
+        .routes(routes!(silences::list_silences, silences::create_silence))
+        .routes(routes!(silences::end_silence))
         .routes(routes!(fleet::set_cluster_labels))
         .routes(routes!(fleet::set_cluster_managed_by))
         .routes(routes!(fleet::set_cluster_maintenance, fleet::end_cluster_maintenance))

@@ -108,6 +108,10 @@ fn access_table() -> Vec<AccessRule> {
         row("get_finding_settings", "GET /clusters/c-none/finding-settings", Viewer),
         row("set_finding_settings", "PUT /clusters/c-none/finding-settings", Operator).with_body(json!({})),
         row("list_alerts", "GET /alerts?state=all", Viewer),
+        row("list_silences", "GET /silences", Viewer),
+        row("create_silence", "POST /silences", Operator)
+            .with_body(json!({"code": "job_stopped", "severity": "warning", "until": 0, "reason": "x"})),
+        row("end_silence", "DELETE /silences/si-none", Operator),
         row("list_filters", "GET /filters", Viewer),
         row("save_filter", "PUT /filters", Viewer).with_body(json!({"name": "mine", "query": "env=prod"})),
         row("delete_filter", "DELETE /filters?name=mine", Viewer),

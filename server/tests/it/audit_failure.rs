@@ -28,6 +28,8 @@ async fn nothing_changes_if_the_audit_record_cannot_be_written() {
     )
     .await;
     let plan = api.plan("delete_keys", json!({"cluster": fixture.cluster, "prefix": "/old/"})).await;
+    let until = app.console.now().plus_millis(3_600_000);
+    let silence = json!({"code": "job_stopped", "severity": "warning", "until": until, "reason": "x"});
 
     // Each row has a request, its body, and the resource and JSON pointer that show the change.
     let changes = [
@@ -37,6 +39,7 @@ async fn nothing_changes_if_the_audit_record_cannot_be_written() {
         ("PUT CLUSTER/keys/value", json!({"key": "/a", "value": "1", "seen": "0"}), "CLUSTER/keys/value?key=/a#"),
         ("PUT CLUSTER/etcd-roles/app", json!({"permissions": []}), "CLUSTER/etcd-auth#"),
         ("PUT USER/key-rules", json!([{"cluster": fixture.cluster, "prefix": "/a", "read": true}]), "USER/key-rules#"),
+        ("POST /silences", silence, "/silences#"),
         ("POST /hosts", json!({"hosts": [{"target": "ops@127.0.0.1:1"}]}), "/hosts#"),
         ("POST /vaults", json!({"name": "other", "place": place}), "/vaults#/1/id"),
         ("POST /operations", start_request_body("delete_keys", &plan), "/operations#/1/id"),

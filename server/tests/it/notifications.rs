@@ -37,6 +37,7 @@ fn alert(id: i64, severity: Severity, label: &str) -> Alert {
         finding: Finding::new(FindingCode::NoQuorum, severity, evidence),
         started_at: Timestamp(1000),
         resolved_at: None,
+        silence: None,
     }
 }
 

@@ -12,6 +12,7 @@ mod former_members;
 mod heartbeat;
 mod inspection;
 mod records;
+mod silences;
 
 use crate::audit::AuditDraft;
 use crate::auth::Auth;
@@ -29,7 +30,7 @@ use quorate_domain::backups::snapshots::{BackupHealth, Snapshot};
 use quorate_domain::etcd::restored_auth::AuthState;
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{
-    Alert, AlertState, ConsoleDisk, FindingCode, FindingSettings, FindingStatus, FleetFindings,
+    Alert, AlertState, ConsoleDisk, FindingCode, FindingSettings, FindingStatus, FleetFindings, Silence,
 };
 use quorate_domain::{Action, ClusterId, Problem, Rights};
 use std::collections::{BTreeMap, HashSet};
@@ -53,6 +54,7 @@ area! {
         records: watch::Sender<Arc<records::Records>>,
         findings: watch::Sender<Arc<Vec<FindingStatus>>>,
         firing: watch::Sender<Arc<Vec<Alert>>>,
+        active_silences: watch::Sender<Arc<Vec<Silence>>>,
         diagnoses: Mutex<diagnosis::Diagnoses>,
         investigations: Mutex<activity::Investigations>,
         inspections: Mutex<inspection::Inspections>,
@@ -170,7 +172,9 @@ impl Monitoring {
     ) -> Result<Vec<Alert>, CoreError> {
         let visibility = permit.actor().rights.visible_clusters();
         let mut alerts = self.store.alerts(state, cluster, before, limit.clamp(1, MAX_ALERTS), &visibility).await?;
+        let silences = self.store.silences(self.now()).await?;
         for alert in &mut alerts {
+            alert.silence = alert.silenced_by(&silences).map(|silence| silence.id.clone());
             alert.finding.hide_keys(visible_keys(&permit.actor().rights, alert.cluster.as_ref()));
         }
         Ok(alerts)

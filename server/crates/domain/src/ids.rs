@@ -71,6 +71,7 @@ text_id!(/** ID of a timeline of a continuous backup. */ TimelineId, "tl-");
 text_id!(/** ID of a restore drill. */ DrillId, "dr-");
 text_id!(/** ID of a console backup. */ ConsoleBackupId, "cb-");
 text_id!(/** ID of a notification channel. */ ChannelId, "nc-");
+text_id!(/** ID of a silence. */ SilenceId, "si-");
 text_id!(/** ID of an encrypted secret. Operation parameters contain this ID, never the secret. */ SecretId, "s-");
 
 /// The text is not a valid ID of the expected type.

@@ -8,6 +8,8 @@ tests:
       - { series: 'quorate_notification_channel_failing{channel="ops"}', values: 1x20 }
       - { series: quorate_tls_not_after_seconds, values: 1210000x20 }
       - { series: 'quorate_alert_firing{cluster="orders",code="member_down",severity="warning",subject="db1"}', values: 1x20 }
+      - { series: 'quorate_alert_firing{cluster="orders",code="low_disk",severity="warning",subject="db1"}', values: 1x20 }
+      - { series: 'quorate_alert_silenced{cluster="orders",code="low_disk",severity="warning",subject="db1"}', values: 1x20 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 5m

@@ -6,6 +6,7 @@ use crate::error::CoreError;
 use crate::permit::{
     ActionMarker, Permit, RunPermit, account_management_denial, denial_audit_action, hidden_cluster_error, scope_of,
 };
+use quorate_domain::ids::SilenceId;
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Scope, SnapshotId};
 
@@ -43,6 +44,12 @@ impl Auth {
     ) -> Result<Permit<A>, CoreError> {
         let cluster_id = self.store.snapshot(id).await?.and_then(|snapshot| snapshot.owning_cluster().cloned());
         self.permit(actor, visible_scope(actor, cluster_id)).await
+    }
+
+    /// Authorizes an action on a silence, in the scope of its cluster.
+    pub async fn permit_silence<A: ActionMarker>(&self, actor: &Actor, id: &SilenceId) -> Result<Permit<A>, CoreError> {
+        let silence = self.store.silences(self.clock.now()).await?.into_iter().find(|silence| silence.id == *id);
+        self.permit(actor, visible_scope(actor, silence.and_then(|silence| silence.cluster))).await
     }
 
     /// Authorizes an action on a drill, in the scope of its cluster.

@@ -70,6 +70,14 @@ impl Console {
         for alert in alerts.iter().filter(|alert| is_visible(alert.cluster.as_ref())) {
             line(&mut text, "quorate_alert_firing", &alert.cluster_name, &alert.finding);
         }
+
+        let silences = self.monitoring.active_silences();
+        text.family("quorate_alert_silenced", "1 for each firing alert that a silence covers.");
+        for alert in alerts.iter().filter(|alert| is_visible(alert.cluster.as_ref())) {
+            if alert.silenced_by(&silences).is_some() {
+                line(&mut text, "quorate_alert_silenced", &alert.cluster_name, &alert.finding);
+            }
+        }
         text.finish()
     }
 }

@@ -8,8 +8,8 @@ use quorate_domain::clusters::verdict::Assessment;
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::monitoring::findings::{
     Alert, ClusterObservation, Evaluation, Finding, FindingCode, FindingSettings, FindingStatus, Incidents, RuleInput,
-    Severity, Thresholds, evaluate, failed_console_backup_finding, failing_channel_finding, paused_operation_finding,
-    release_list_finding, unprotected_console_finding, unverified_snapshot_finding,
+    Severity, Silence, Thresholds, evaluate, failed_console_backup_finding, failing_channel_finding,
+    paused_operation_finding, release_list_finding, unprotected_console_finding, unverified_snapshot_finding,
 };
 use quorate_domain::operations::{OperationState, OperationSummary};
 use quorate_domain::{ClusterId, Timestamp};
@@ -50,9 +50,11 @@ impl Monitoring {
         let backup = failed_console_backup_finding(&self.backups.load_console_backups().await?.health);
         let console: Vec<Finding> = channels.iter().filter_map(failing_channel_finding).chain(backup).collect();
         let now = self.now();
+        let silences = Arc::new(self.store.silences(now).await?);
+        let previous_silences = self.active_silences.send_replace(silences.clone());
         let (findings, mut changes) = self.evaluate_all(&mut evaluator, &operations, &tasks, console, now)?;
         // Publish the findings before storing alerts, so that pages still update when the disk is full.
-        if *self.all_findings() != findings {
+        if *self.all_findings() != findings || previous_silences != silences {
             self.findings.send_replace(Arc::new(findings));
             self.publish(LiveMessage::Findings);
         }
@@ -149,8 +151,9 @@ impl Monitoring {
         let live = self.live()?;
         let (views, backups, defaults) = (live.views(), self.backup_status(), FindingSettings::default());
         let (mut all, mut changes) = (Vec::new(), Vec::new());
+        let silences = self.active_silences();
         let mut add = |view: Option<&ClusterView>, settings: &FindingSettings, evaluation: Evaluation| {
-            let status = |finding| status(view, settings, finding, now);
+            let status = |finding| status(view, settings, &silences, finding, now);
             let current: Vec<FindingStatus> = evaluation.findings.into_iter().map(status).collect();
             let labels = view.map(|view| view.notes.labels.as_slice()).unwrap_or_default();
             let open = incidents.entry(view.map(|view| view.id.clone())).or_default();
@@ -246,11 +249,19 @@ fn puts_cluster_at_risk(finding: &&Finding) -> bool {
     finding.severity == Severity::Critical && finding.code.policy().is_hazard
 }
 
-fn status(view: Option<&ClusterView>, settings: &FindingSettings, finding: Finding, now: Timestamp) -> FindingStatus {
+fn status(
+    view: Option<&ClusterView>,
+    settings: &FindingSettings,
+    silences: &[Silence],
+    finding: Finding,
+    now: Timestamp,
+) -> FindingStatus {
+    let is_covered = view.is_some_and(|view| view.is_silenced(now))
+        || silences.iter().any(|silence| silence.covers(view.map(|view| &view.id), &finding));
     FindingStatus {
         cluster: view.map(|view| view.id.clone()),
         cluster_name: view.map(|view| view.name.clone()).unwrap_or_default(),
-        silenced: !finding.code.policy().always_alerts && view.is_some_and(|view| view.is_silenced(now)),
+        silenced: !finding.code.policy().always_alerts && is_covered,
         dismissed: settings.dismisses(&finding),
         finding,
     }

@@ -197,7 +197,8 @@ impl Notifications {
 
     async fn resend_firing_alerts(&self, channel: &Channel, secrets: &Secrets) -> Result<(), CoreError> {
         let mut alerts = self.store.firing_alerts().await?;
-        alerts.retain(|alert| channel.settings.accepts(alert));
+        let silences = self.store.silences(self.now()).await?;
+        alerts.retain(|alert| channel.settings.accepts(alert) && alert.silenced_by(&silences).is_none());
         if alerts.is_empty() {
             return Ok(());
         }

@@ -175,7 +175,16 @@ mod tests {
         };
         let (cluster, labels) = (Some(ClusterId::from_random([0; 10])), vec!["k8s.io/zone=a".to_owned()]);
         let started_at = Timestamp(5000);
-        let alert = Alert { id: 7, cluster, cluster_name: "orders".into(), labels, finding, started_at, resolved_at };
+        let alert = Alert {
+            id: 7,
+            cluster,
+            cluster_name: "orders".into(),
+            labels,
+            finding,
+            started_at,
+            resolved_at,
+            silence: None,
+        };
         Message::new(alert, "https://localhost")
     }
 

@@ -1,11 +1,11 @@
 //! Alerts of a real cluster, tested with a manually advanced clock.
 
-use crate::support::{Fixture, expect_problem};
-use quorate_core::act;
-use quorate_domain::SnapshotId;
+use crate::support::{Fixture, HOUR, expect_problem};
+use quorate_core::{Actor, act};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::clusters::fleet::NewMaintenance;
-use quorate_domain::monitoring::findings::{Alert, AlertState, FindingCode};
+use quorate_domain::monitoring::findings::{Alert, AlertState, FindingCode, NewSilence, Severity};
+use quorate_domain::{ClusterRole, ProblemKind, Rights, Role, RoleAssignment, Scope, SnapshotId};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::until::{until, until_some};
 
@@ -110,4 +110,75 @@ async fn finding_settings_are_validated_and_survive_a_restart() {
         findings.iter().all(|status| status.dismissed == (status.finding.code == FindingCode::NoBackup)),
         "{findings:?}"
     );
+}
+
+fn outage_silence(fixture: &Fixture) -> NewSilence {
+    NewSilence {
+        cluster: Some(fixture.id.clone()),
+        code: FindingCode::Unreachable,
+        subject: String::new(),
+        severity: Severity::Critical,
+        until: fixture.console.now().plus_millis(HOUR),
+        reason: "moving racks".into(),
+    }
+}
+
+fn actor_with_roles(fixture: &Fixture, console_role: Role, role: ClusterRole) -> Actor {
+    let clusters = vec![RoleAssignment { cluster: fixture.id.clone(), role }];
+    Actor { rights: Rights { clusters, ..Rights::from_role(console_role) }, ..Actor::cli() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silence_survives_a_restart_and_holds_back_its_alert_until_it_ends() {
+    let mut fixture = Fixture::with_data(1, 0).await;
+    let configure = fixture.permit::<act::ConfigureClusters>().await;
+    fixture.console.monitoring.create_silence(&configure, outage_silence(&fixture)).await.unwrap();
+    fixture.etcd.member_mut(0).kill();
+
+    let fixture = fixture.restart().await;
+    let outage_after = async |seconds: i64| {
+        alerts_after(&fixture, seconds).await.into_iter().find(|alert| alert.finding.code == FindingCode::Unreachable)
+    };
+    until(SETTLE_TIMEOUT, "the outage is found", async || has_finding(&fixture, FindingCode::Unreachable).await).await;
+    assert_eq!(outage_after(60).await, None);
+
+    fixture.clock.advance(HOUR);
+    assert_eq!(until_some(SETTLE_TIMEOUT, "the alert fires", async || outage_after(5).await).await.silence, None);
+
+    let monitoring = &fixture.console.monitoring;
+    let silence = monitoring.create_silence(&configure, outage_silence(&fixture)).await.unwrap();
+    assert_eq!(outage_after(0).await.unwrap().silence.as_ref(), Some(&silence.id));
+    let metrics = fixture.console.render_metrics(None).unwrap();
+    assert!(metrics.contains("quorate_alert_silenced{cluster=\"orders\",code=\"unreachable\""), "{metrics}");
+
+    monitoring.end_silence(&configure, &silence.id).await.unwrap();
+    assert_eq!(outage_after(0).await.unwrap().silence, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silences_follow_cluster_roles_and_are_audited() {
+    let fixture = Fixture::with_data(1, 0).await;
+    let (auth, monitoring) = (&fixture.console.auth, &fixture.console.monitoring);
+    let operator = actor_with_roles(&fixture, Role::Viewer, ClusterRole::Operator);
+    let permit = fixture.permit_as(&operator, Scope::Cluster(fixture.id.clone())).await;
+    let silence = monitoring.create_silence(&permit, outage_silence(&fixture)).await.unwrap();
+    let for_console = NewSilence { cluster: None, ..outage_silence(&fixture) };
+    assert_eq!(expect_problem(monitoring.create_silence(&permit, for_console).await).kind, ProblemKind::Forbidden);
+
+    let end = async |actor: &Actor| {
+        let permit = auth.permit_silence::<act::ConfigureClusters>(actor, &silence.id).await?;
+        monitoring.end_silence(&permit, &silence.id).await
+    };
+    for (role, visible, refusal) in
+        [(ClusterRole::None, 0, ProblemKind::NotFound), (ClusterRole::Viewer, 1, ProblemKind::Forbidden)]
+    {
+        let actor = actor_with_roles(&fixture, Role::Operator, role);
+        assert_eq!(expect_problem(end(&actor).await).kind, refusal);
+        assert_eq!(monitoring.silences(&fixture.permit_as(&actor, Scope::Global).await).await.unwrap().len(), visible);
+    }
+    end(&operator).await.unwrap();
+
+    let mut events = fixture.audit_events(&Actor::cli()).await;
+    events.retain(|event| event.object == "orders" && event.detail.ends_with(": moving racks"));
+    assert_eq!(events.iter().map(|event| event.action.as_str()).collect::<Vec<_>>(), ["silence.end", "silence.create"]);
 }

@@ -23,6 +23,7 @@ mod rules;
 mod selection;
 mod settings;
 mod signals;
+mod silence;
 mod suspects;
 mod table;
 #[cfg(test)]
@@ -48,9 +49,11 @@ pub use replay::RuleInput;
 pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation_finding};
 pub use settings::{FindingSettings, ThresholdField, Thresholds};
 pub use signals::{is_near_quota, signals};
+pub use silence::{NewSilence, Silence};
 pub use suspects::Suspects;
 pub use table::FindingCode;
 
+use crate::ids::SilenceId;
 use crate::keys::Key;
 use crate::monitoring::diagnosis::CauseKind;
 use crate::operations::{OperationKind, OperationParams};
@@ -193,7 +196,7 @@ pub struct FindingStatus {
     pub cluster_name: String,
     /// The finding.
     pub finding: Finding,
-    /// Whether a maintenance window suppresses the alert for this finding.
+    /// Whether a maintenance window or a silence suppresses the alert for this finding.
     pub silenced: bool,
     /// Whether a user dismissed this code for the cluster.
     pub dismissed: bool,
@@ -233,6 +236,23 @@ pub struct Alert {
     pub started_at: Timestamp,
     /// When the alert resolved; null while it is firing.
     pub resolved_at: Option<Timestamp>,
+    /// The silence that covers this firing alert; omitted if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silence: Option<SilenceId>,
+}
+
+impl Alert {
+    /// Whether `status` is the current state of this alert's incident.
+    pub fn is_about(&self, status: &FindingStatus) -> bool {
+        self.cluster == status.cluster && incidents::same_incident(&self.finding, &status.finding)
+    }
+
+    /// Returns the first of the active `silences` that covers this alert, if it is firing.
+    pub fn silenced_by<'a>(&self, silences: &'a [Silence]) -> Option<&'a Silence> {
+        silences
+            .iter()
+            .find(|silence| self.resolved_at.is_none() && silence.covers(self.cluster.as_ref(), &self.finding))
+    }
 }
 
 /// A filter for alerts.

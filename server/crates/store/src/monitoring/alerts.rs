@@ -1,9 +1,10 @@
-//! Alerts, and each cluster's settings for findings.
+//! Alerts, silences, and each cluster's settings for findings.
 
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
-use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings};
+use quorate_domain::ids::SilenceId;
+use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings, Silence};
 use quorate_domain::{ClusterId, ClusterVisibility, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
@@ -19,6 +20,7 @@ fn alert_from_row(row: &SqliteRow) -> Result<Alert> {
         finding: row.json("finding")?,
         started_at: row.timestamp("started_at")?,
         resolved_at: row.timestamp_opt("resolved_at")?,
+        silence: None,
     })
 }
 
@@ -56,14 +58,20 @@ impl Store {
             .collect()
     }
 
+    /// The silences that are active at `now`, the last to end first.
+    pub async fn silences(&self, now: Timestamp) -> Result<Vec<Silence>> {
+        let query = sqlx::query("SELECT silence FROM silences WHERE ends_at > ? ORDER BY ends_at DESC").bind(now.0);
+        self.reader().all(query, "reading silences").await?.iter().map(|row| row.json("silence")).collect()
+    }
+
     pub async fn finding_settings(&self) -> Result<Vec<(ClusterId, FindingSettings)>> {
         let query = sqlx::query("SELECT cluster, settings FROM finding_settings");
         let rows = self.reader().all(query, "reading finding settings").await?;
         rows.iter().map(|row| Ok((row.parsed("cluster")?, row.json("settings")?))).collect()
     }
 
-    /// Deletes the alerts that resolved before `before`, and the settings of removed clusters that no rollback can
-    /// restore.
+    /// Deletes the alerts and silences that ended before `before`, and the settings of removed clusters that no
+    /// rollback can restore.
     pub(crate) async fn prune_alerts(&self, before: Timestamp) -> Result<()> {
         let settings = sqlx::query(
             "DELETE FROM finding_settings WHERE cluster NOT IN (SELECT id FROM clusters)
@@ -72,6 +80,7 @@ impl Store {
         );
         let mut tx = self.begin().await?;
         tx.execute(sqlx::query("DELETE FROM alerts WHERE resolved_at < ?").bind(before.0), "pruning").await?;
+        tx.execute(sqlx::query("DELETE FROM silences WHERE ends_at < ?").bind(before.0), "pruning").await?;
         tx.execute(settings, "pruning").await?;
         tx.commit().await
     }
@@ -96,6 +105,19 @@ impl Tx {
         .bind(alert.resolved_at.map(|at| at.0));
         let rows = self.all(query, WRITE_ACTION).await?;
         rows.first().ok_or_else(|| StoreError::Corrupt { detail: "a saved alert has no ID".into() })?.cell("id")
+    }
+
+    pub async fn insert_silence(&mut self, silence: &Silence) -> Result<()> {
+        let query = sqlx::query("INSERT INTO silences (id, ends_at, silence) VALUES (?, ?, ?)");
+        let query = query.bind(silence.id.as_str()).bind(silence.until.0).bind(cells::json("silence", silence)?);
+        self.execute(query, "saving a silence").await.map(drop)
+    }
+
+    /// Deletes a silence that is active at `now`, and returns it.
+    pub async fn delete_silence(&mut self, id: &SilenceId, now: Timestamp) -> Result<Option<Silence>> {
+        let query = sqlx::query("DELETE FROM silences WHERE id = ? AND ends_at > ? RETURNING silence");
+        let rows = self.all(query.bind(id.as_str()).bind(now.0), "ending a silence").await?;
+        rows.first().map(|row| row.json("silence")).transpose()
     }
 
     pub async fn set_finding_settings(&mut self, cluster: &ClusterId, settings: &FindingSettings) -> Result<()> {

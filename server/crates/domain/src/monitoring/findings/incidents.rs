@@ -9,7 +9,7 @@ const WARM_UP_SECONDS: u64 = 15 * 60;
 
 /// Whether two findings belong to the same incident. For example, an outage can alternate between "unreachable" and "no
 /// quorum".
-fn same_incident(a: &Finding, b: &Finding) -> bool {
+pub(super) fn same_incident(a: &Finding, b: &Finding) -> bool {
     let canonical_code = |code: Code| code.policy().incident.unwrap_or(code);
     canonical_code(a.code) == canonical_code(b.code) && a.subject == b.subject
 }
@@ -80,10 +80,12 @@ impl Incidents {
         }
         let mut changes = Vec::new();
         self.0.retain_mut(|incident| {
-            let status = current().find(|status| same_incident(&incident.finding, &status.finding));
+            // A silenced finding must not stand in for another one of its incident.
+            let related = current().filter(|status| same_incident(&incident.finding, &status.finding));
+            let status = related.min_by_key(|status| status.silenced);
             let code = status.map_or(incident.finding.code, |status| status.finding.code);
             if unevaluated_codes.contains(&code) || status.is_some_and(|status| status.silenced) {
-                incident.absent_since = None;
+                (incident.absent_since, incident.worse_since) = (None, None);
                 return incident.alert.is_some();
             }
             match status {
@@ -145,6 +147,7 @@ impl Incident {
                 finding: finding.clone(),
                 started_at: now,
                 resolved_at: None,
+                silence: None,
             }),
         }
     }

@@ -33,7 +33,7 @@ pub struct Policy {
     pub(super) hidden_by: &'static [Code],
     /// An operation causes the condition by design.
     pub(super) is_planned: bool,
-    /// Neither an outage nor a maintenance window holds the alert back.
+    /// No outage, maintenance window or silence holds the alert back.
     pub always_alerts: bool,
     /// While the finding is critical, the cluster is not healthy even if all members respond.
     pub is_hazard: bool,
