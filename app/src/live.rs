@@ -88,6 +88,7 @@ impl<T: Send + Sync + 'static> CallbackBounds for T {}
 pub(crate) struct LiveStore {
     clusters: RwSignal<BTreeMap<ClusterId, ClusterSignal>>,
     operations: RwSignal<Vec<OperationSummary>>,
+    alert_count: RwSignal<usize>,
     backups: BackupHealthStore,
     state: RwSignal<StreamState>,
     listeners: StoredValue<(u32, Vec<Listener>)>,
@@ -111,6 +112,7 @@ impl LiveStore {
         let live = Self {
             clusters: RwSignal::new(BTreeMap::new()),
             operations: RwSignal::new(Vec::new()),
+            alert_count: RwSignal::new(0),
             backups: BackupHealthStore::new(),
             state: RwSignal::new(StreamState::Off),
             listeners: StoredValue::new((0, Vec::new())),
@@ -188,6 +190,10 @@ impl LiveStore {
 
     pub(crate) fn unfinished_operations(self) -> Vec<OperationSummary> {
         self.operations.with(|operations| operations.iter().filter(|o| o.state.is_unfinished()).cloned().collect())
+    }
+
+    pub(crate) fn alert_count(self) -> usize {
+        self.alert_count.get()
     }
 
     pub(crate) fn unfinished_operation_count(self) -> usize {
@@ -340,7 +346,9 @@ impl LiveStore {
 
     fn apply(self, message: LiveMessage) {
         match &message {
+            LiveMessage::AlertCount { count } => self.alert_count.set(*count as usize),
             LiveMessage::Hello { version } => {
+                self.alert_count.set(0);
                 let same_version = version == env!("CARGO_PKG_VERSION");
                 self.state.set(if same_version { StreamState::Live } else { StreamState::Outdated });
             }

@@ -221,6 +221,7 @@ struct EventStream {
     finished: bool,
     /// The last view sent for each cluster. `None` if the client did not ask for deltas.
     sent_views: Option<HashMap<ClusterId, Arc<SerializedMessage>>>,
+    sent_alert_count: u32,
 }
 
 impl EventStream {
@@ -242,6 +243,7 @@ impl EventStream {
             recheck_interval,
             finished: false,
             sent_views: None,
+            sent_alert_count: 0,
         }
     }
 
@@ -258,6 +260,16 @@ impl EventStream {
         let reason = (self.access_check)().await?;
         self.finished = true;
         Some(SerializedMessage::new(LiveMessage::Goodbye { reason }))
+    }
+
+    /// The count depends on the user's rights, so it cannot be broadcast.
+    fn queue_alert_count(&mut self) {
+        let count = self.console.monitoring.alert_count(&self.rights);
+        let message = LiveMessage::AlertCount { count };
+        if count != self.sent_alert_count && self.should_send(&message) {
+            self.sent_alert_count = count;
+            self.backlog.push_back(message);
+        }
     }
 
     fn is_expired(&self) -> bool {
@@ -281,12 +293,17 @@ impl EventStream {
                     if let Some(goodbye) = self.goodbye_if_access_lost().await {
                         return Some(goodbye);
                     }
+                    // A lagging stream can miss `Findings`.
+                    self.queue_alert_count();
                 }
                 serialized = self.live.next_serialized() => match serialized {
                     None => return None,
                     Some(_) if self.is_expired() => return self.goodbye_if_access_lost().await,
                     Some(serialized) if self.should_send(serialized.message()) => {
                         self.finished = self.is_last_message(serialized.message());
+                        if matches!(serialized.message(), LiveMessage::Hello { .. } | LiveMessage::Findings) {
+                            self.queue_alert_count();
+                        }
                         return Some(serialized);
                     }
                     Some(_) => {}
@@ -336,6 +353,7 @@ fn message_scope(message: &LiveMessage) -> Scope {
         | LiveMessage::HostSweep { .. }
         | LiveMessage::SnapshotGone { .. }
         | LiveMessage::ConsoleBackups
+        | LiveMessage::AlertCount { .. }
         | LiveMessage::Findings
         | LiveMessage::Hello { .. }
         | LiveMessage::Goodbye { .. } => None,
@@ -362,6 +380,7 @@ fn required_action(message: &LiveMessage) -> Action {
         | LiveMessage::ClusterGone { .. }
         | LiveMessage::ClusterEvent { .. }
         | LiveMessage::Findings
+        | LiveMessage::AlertCount { .. }
         | LiveMessage::Goodbye { .. } => Action::ViewClusters,
     }
 }

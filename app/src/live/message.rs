@@ -92,6 +92,7 @@ mod tests {
             LiveMessage::SnapshotGone { snapshot: SnapshotId::from_random([4; 10]) },
             LiveMessage::ConsoleBackups,
             LiveMessage::Findings,
+            LiveMessage::AlertCount { count: 2 },
             LiveMessage::Goodbye { reason: "logged out".into() },
         ]
     }

@@ -13,7 +13,7 @@ use wasm_bindgen::closure::Closure;
 use web_sys::{Event, EventSource, MessageEvent, VisibilityState};
 
 /// SSE event names: the `type` of each message.
-pub(super) const SSE_EVENT_NAMES: [&str; 17] = [
+pub(super) const SSE_EVENT_NAMES: [&str; 18] = [
     "delta",
     "hello",
     "cluster",
@@ -30,6 +30,7 @@ pub(super) const SSE_EVENT_NAMES: [&str; 17] = [
     "host_sweep",
     "console_backups",
     "findings",
+    "alert_count",
     "goodbye",
 ];
 /// The delay before reconnecting after the server refused the stream.

@@ -69,6 +69,7 @@ fn sidebar(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyVie
         }
         .boxed()
     };
+    let alerts = memo(move || live.alert_count()).into();
     let unfinished = memo(move || live.unfinished_operation_count() + live.pending_approval_count()).into();
     view! {
         <header class="rail">
@@ -76,7 +77,7 @@ fn sidebar(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyVie
             <nav aria-label="Main">
                 <ul class="rail-links">
                     {entry(routes::FLEET, Icon::Clusters, "Clusters", None)}
-                    {entry(routes::ALERTS, Icon::Risk, "Alerts", None)}
+                    {entry(routes::ALERTS, Icon::Risk, "Alerts", Some(alerts))}
                     {entry(routes::HOSTS, Icon::Hosts, "Hosts", None)}
                     {entry(routes::OPERATIONS, Icon::Operations, "Operations", Some(unfinished))}
                     {entry(routes::BACKUPS, Icon::Backups, "Backups", None)}

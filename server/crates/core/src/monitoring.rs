@@ -122,6 +122,13 @@ impl Monitoring {
         self.firing.borrow().clone()
     }
 
+    /// Counts the firing alerts that are visible with `rights` and not silenced.
+    pub fn alert_count(&self, rights: &Rights) -> u32 {
+        let (alerts, silences) = (self.firing_alerts(), self.active_silences());
+        let visible = alerts.iter().filter(|alert| rights.can_see_object_in(alert.cluster.as_ref()));
+        visible.map(|alert| u32::from(alert.silenced_by(&silences).is_none())).sum()
+    }
+
     fn inspections(&self) -> MutexGuard<'_, inspection::Inspections> {
         self.inspections.lock().unwrap_or_else(PoisonError::into_inner)
     }

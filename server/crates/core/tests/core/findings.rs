@@ -41,6 +41,8 @@ async fn quorum_loss_alert_fires_after_maintenance_ends_and_is_not_duplicated_by
     fixture.console.clusters.end_maintenance(&configure).await.unwrap();
     let alert = until_some(SETTLE_TIMEOUT, "an alert fires", async || alerts_after(&fixture, 1).await.pop()).await;
     assert_eq!((alert.cluster_name.as_str(), alert.finding.code), ("orders", FindingCode::NoQuorum));
+    let count = |role| fixture.console.monitoring.alert_count(&actor_with_roles(&fixture, Role::Viewer, role).rights);
+    assert_eq!([ClusterRole::Viewer, ClusterRole::None].map(count), [1, 0]);
     let metrics = fixture.console.render_metrics(None).unwrap();
     for name in ["quorate_finding", "quorate_alert_firing"] {
         let line = format!("{name}{{cluster=\"orders\",code=\"no_quorum\",severity=\"critical\",subject=\"\"}} 1");

@@ -96,6 +96,11 @@ pub enum LiveMessage {
     ConsoleBackups,
     /// Findings changed and should be reloaded. Sent about once per second at most.
     Findings,
+    /// The number of alerts changed. It is 0 after `hello`. Only browser tabs receive this message.
+    AlertCount {
+        /// The firing alerts that the user can see and that no silence covers.
+        count: u32,
+    },
     /// The session ended (logout, disabled account, role change or expiry). The stream closes after this message.
     Goodbye {
         /// Why the session ended.
