@@ -34,9 +34,10 @@ pub const MAX_LIFETIME_MILLIS: i64 = 12 * 60 * 60 * 1000;
 /// The minimum interval between database writes of a session's `last_seen` time.
 const LAST_SEEN_WRITE_INTERVAL_MILLIS: u64 = 60_000;
 /// The paths that open pages poll. They do not reset the idle timeout, unless the page reports a person's input.
-const BACKGROUND_PATHS: [&str; 11] = [
+const BACKGROUND_PATHS: [&str; 12] = [
     "/events",
     "/rpc/activity_sample",
+    "/rpc/alerts",
     "/rpc/channels",
     "/rpc/cluster_charts",
     "/rpc/cluster_figures",

@@ -1,17 +1,22 @@
-//! The firing and resolved alerts of all clusters.
+//! The alerts and silences of all clusters.
+
+mod firing;
+mod silences;
 
 use crate::components::clusters::findings::{reload_on_findings_change, title};
-use crate::components::display::{Cell, Column, DataTable, Row, Tone};
-use crate::components::forms::{ButtonVariant, link_button};
+use crate::components::display::{Cell, Column, DataTable, Row, Tone, titled_panel};
+use crate::components::forms::{ButtonVariant, link_button, query_param_signal, search_field};
 use crate::data::{BoxedView, PageData, memo};
+use crate::navigate::Navigator;
 use crate::pages::load_page;
 use crate::rpc::findings::{ALERTS_PER_PAGE, AlertsPage};
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
-use leptos_router::hooks::use_location;
-use quorate_domain::monitoring::findings::{Alert, Severity};
+use leptos_router::hooks::use_query_map;
+use quorate_domain::ClusterId;
+use quorate_domain::monitoring::findings::{Alert, Finding, Severity};
 
-static COLUMNS: [Column; 6] = [
+static RESOLVED_COLUMNS: [Column; 6] = [
     Column::text("Cluster"),
     Column::text("Severity"),
     Column::text("Alert"),
@@ -20,55 +25,90 @@ static COLUMNS: [Column; 6] = [
     Column::number("Duration"),
 ];
 
-fn cursor(query: &str) -> Option<i64> {
-    query.split_once("before=")?.1.parse().ok()
-}
-
 #[component]
 pub(crate) fn Alerts() -> AnyView {
-    let query = use_location().search;
-    let data = PageData::keyed(query, |query| async move { rpc::findings::alerts(cursor(&query)).await });
-    load_page("Alerts", data, move |page| content(page, query.with_untracked(|query| cursor(query))))
+    let query = use_query_map();
+    let before = memo(move || query.with(|query| query.get_str("before").unwrap_or_default().to_owned()));
+    let data = PageData::keyed(before, |before| async move { rpc::findings::alerts(before.parse().ok()).await });
+    load_page("Alerts", data, move |page| content(page, before.get_untracked().parse().ok()))
+}
+
+fn page_url(filter: &str, before: Option<i64>) -> String {
+    let before = before.map(|id| format!("&before={id}")).unwrap_or_default();
+    format!("{}?q={}{before}", routes::ALERTS, routes::escape(filter))
 }
 
 fn content(initial: AlertsPage, before: Option<i64>) -> AnyView {
     let page = reload_on_findings_change(initial, move || rpc::findings::alerts(before));
-    let rows =
-        |select: fn(&AlertsPage) -> &[Alert]| memo(move || page.with(|page| select(page).iter().map(row).collect()));
-    let older = move || {
-        let last = page.with(|page| Some(page.resolved.get(ALERTS_PER_PAGE as usize - 1)?.id))?;
-        Some(link_button(ButtonVariant::Plain, format!("{}?before={last}", routes::ALERTS), "Older"))
-    };
+    let (filter, navigator) = (query_param_signal("q"), Navigator::get());
+    let update_url = Callback::new(move |()| navigator.replace(page_url(&filter.get_untracked(), before)));
+    let to_silence = RwSignal::new(None);
+
+    let link = move |before, label| link_button(ButtonVariant::Plain, page_url(&filter.get(), before), label);
+    let older = memo(move || page.with(|page| Some(page.resolved.get(ALERTS_PER_PAGE as usize - 1)?.id)));
 
     view! {
-        {section("Firing", "No alert is firing.", &COLUMNS[..5], rows(|page| &page.firing))}
-        {section("Resolved", "No alert was resolved in the last 90 days.", &COLUMNS, rows(|page| &page.resolved))}
-        <div class="form-actions">{before.map(|_| link_button(ButtonVariant::Plain, routes::ALERTS, "Newest"))}{move || older()}</div>
-    }.boxed()
+        <div class="fleet-bar">
+            {search_field(filter, routes::ALERTS, "Filter alerts", "Filter: cluster, critical, env=prod", update_url)}
+        </div>
+        {firing::panel(page, filter, to_silence)}
+        {silences::panel(page, filter)}
+        {resolved_panel(page, filter)}
+        <div class="form-actions">
+            {move || before.map(|_| link(None, "Newest"))}
+            {move || older.get().map(|last| link(Some(last), "Older"))}
+        </div>
+        {silences::dialog(to_silence)}
+    }
+    .boxed()
 }
 
-fn section(heading: &'static str, if_empty: &'static str, columns: &'static [Column], rows: Memo<Vec<Row>>) -> AnyView {
+/// Whether every word of `filter` occurs. A label must match exactly, so that `env=prod` omits `env=prod2`.
+fn matches(filter: &str, cluster_name: &str, labels: &[String], finding: &Finding) -> bool {
+    let owner = if cluster_name.is_empty() { "console" } else { cluster_name };
+    let text =
+        format!("{owner} {} {} {}", finding.severity.name(), finding.code.name(), finding.title()).to_lowercase();
+    let occurs = |word: &str| text.contains(&word.to_lowercase()) || labels.iter().any(|label| label == word);
+    filter.split_whitespace().all(occurs)
+}
+
+fn filtered<'a>(alerts: &'a [Alert], filter: &str) -> Vec<&'a Alert> {
+    alerts.iter().filter(|alert| matches(filter, &alert.cluster_name, &alert.labels, &alert.finding)).collect()
+}
+
+fn cluster_cell(cluster: Option<&ClusterId>, name: &str) -> Cell {
+    cluster.map_or(Cell::Text("Console".into()), |id| Cell::Link { href: routes::cluster(id), text: name.to_owned() })
+}
+
+fn severity_label(severity: Severity) -> (Tone, &'static str) {
+    if severity == Severity::Critical { (Tone::Bad, "Critical") } else { (Tone::Risk, "Warning") }
+}
+
+fn empty_text(text: &'static str) -> AnyView {
+    view! { <p class="muted">{text}</p> }.boxed()
+}
+
+fn resolved_panel(page: RwSignal<AlertsPage>, filter: RwSignal<String>) -> AnyView {
+    let rows: Memo<Vec<Row>> =
+        memo(move || page.with(|page| filtered(&page.resolved, &filter.get()).into_iter().map(resolved_row).collect()));
     let is_empty = memo(move || rows.with(Vec::is_empty));
     let table = move || match is_empty.get() {
-        true => view! { <p class="muted">{if_empty}</p> }.boxed(),
-        false => view! { <DataTable caption=heading columns=columns rows=rows/> }.boxed(),
+        true if filter.with(String::is_empty) => empty_text("No alert was resolved in the last 90 days."),
+        true => empty_text("No resolved alert on this page matches the filter."),
+        false => view! { <DataTable caption="Resolved" columns=&RESOLVED_COLUMNS rows=rows/> }.into_any(),
     };
-    view! { <section class="panel" aria-label=heading><h2>{heading}</h2>{move || table()}</section> }.boxed()
+    titled_panel("Resolved", table)
 }
 
-fn row(alert: &Alert) -> Row {
-    let link = |id| Cell::Link { href: routes::cluster(id), text: alert.cluster_name.clone() };
-    let (tone, severity) =
-        if alert.finding.severity == Severity::Critical { (Tone::Bad, "Critical") } else { (Tone::Risk, "Warning") };
-    let duration = alert.resolved_at.map(|at| at.since(alert.started_at));
-
-    let mut cells = vec![
-        alert.cluster.as_ref().map_or(Cell::Text("Console".into()), link),
-        Cell::badge(if duration.is_some() { Tone::Quiet } else { tone }, severity),
+fn resolved_row(alert: &Alert) -> Row {
+    let duration = alert.resolved_at.map_or(0, |at| at.since(alert.started_at));
+    let cells = vec![
+        cluster_cell(alert.cluster.as_ref(), &alert.cluster_name),
+        Cell::badge(Tone::Quiet, severity_label(alert.finding.severity).1),
         Cell::Text(title(&alert.finding)),
         Cell::Text(alert.finding.evidence.clone()),
         Cell::Ago(alert.started_at),
+        Cell::Number { value: duration, text: format::duration(duration) },
     ];
-    cells.extend(duration.map(|value| Cell::Number { value, text: format::duration(value) }));
     Row { key: alert.id.to_string(), cells }
 }

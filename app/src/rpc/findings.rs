@@ -2,8 +2,11 @@
 
 use super::wire::calls;
 use quorate_domain::ClusterId;
+use quorate_domain::ids::SilenceId;
 use quorate_domain::monitoring::activity::Activity;
-use quorate_domain::monitoring::findings::{Alert, FindingCode, FindingStatus, FleetFindings, Thresholds};
+use quorate_domain::monitoring::findings::{
+    Alert, FindingCode, FindingStatus, FleetFindings, NewSilence, Silence, Thresholds,
+};
 use serde::{Deserialize, Serialize};
 
 pub const ALERTS_PER_PAGE: u32 = 100;
@@ -12,11 +15,18 @@ pub const ALERTS_PER_PAGE: u32 = 100;
 pub struct AlertsPage {
     pub firing: Vec<Alert>,
     pub resolved: Vec<Alert>,
+    /// The current findings of the firing alerts. The fix that an alert has stored may no longer be safe.
+    pub findings: Vec<FindingStatus>,
+    pub silences: Vec<Silence>,
 }
 
 calls! {
     /// `before` is the ID of the last resolved alert on the previous page.
     viewer fn alerts(before: Option<i64>) -> AlertsPage;
+
+    operator fn create_silence(silence: NewSilence) -> ();
+
+    operator fn end_silence(id: SilenceId) -> ();
 
     /// Returns the latest activity sample, and keeps the sampling going.
     viewer fn activity_sample(id: ClusterId) -> Activity;

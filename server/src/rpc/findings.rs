@@ -4,18 +4,39 @@ use super::RequestContext;
 use async_trait::async_trait;
 use quorate_app::rpc::findings::{ALERTS_PER_PAGE, AlertsPage, Calls};
 use quorate_core::act;
+use quorate_domain::ids::SilenceId;
 use quorate_domain::monitoring::activity::Activity;
-use quorate_domain::monitoring::findings::{AlertState, FindingCode, FindingStatus, FleetFindings, Thresholds};
+use quorate_domain::monitoring::findings::{
+    AlertState, FindingCode, FindingStatus, FleetFindings, NewSilence, Thresholds,
+};
 use quorate_domain::{ClusterId, Problem, Scope};
 
 #[async_trait]
 impl Calls for RequestContext {
     async fn alerts(&self, before: Option<i64>) -> Result<AlertsPage, Problem> {
         let (permit, monitoring) = (self.authorize::<act::ViewClusters>().await?, &self.console.monitoring);
+        let firing = monitoring.alerts(&permit, AlertState::Firing, None, None, u32::MAX).await?;
+        let mut findings = monitoring.findings(&permit);
+        findings.retain(|status| status.needs_attention() && firing.iter().any(|alert| alert.is_about(status)));
+
         Ok(AlertsPage {
-            firing: monitoring.alerts(&permit, AlertState::Firing, None, None, u32::MAX).await?,
+            firing,
+            findings,
+            silences: monitoring.silences(&permit).await?,
             resolved: monitoring.alerts(&permit, AlertState::Resolved, None, before, ALERTS_PER_PAGE).await?,
         })
+    }
+
+    async fn create_silence(&self, silence: NewSilence) -> Result<(), Problem> {
+        let scope = silence.cluster.clone().map_or(Scope::Global, Scope::Cluster);
+        let permit = self.authorize_in::<act::ConfigureClusters>(scope).await?;
+        self.console.monitoring.create_silence(&permit, silence).await?;
+        Ok(())
+    }
+
+    async fn end_silence(&self, id: SilenceId) -> Result<(), Problem> {
+        let permit = self.console.auth.permit_silence::<act::ConfigureClusters>(self.actor()?, &id).await?;
+        Ok(self.console.monitoring.end_silence(&permit, &id).await?)
     }
 
     async fn fleet_findings(&self) -> Result<FleetFindings, Problem> {
