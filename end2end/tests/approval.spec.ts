@@ -10,7 +10,9 @@ test("what can destroy is asked for by one and started by another @soak", async 
   const name = `second-${Date.now() % 1e6}`;
   const admin = server.logins.admin;
   await logIn(page, admin);
+  server.ageLogin(admin.name);
   const theirs = await redeem(browser, server.url, await invite(page, name, "admin", admin.password));
+  server.ageLogin(name);
   const recovery = await enrol(theirs);
   const sendCode = async () => {
     const dialog = theirs.getByRole("dialog", { name: "Confirm your password" });
@@ -24,6 +26,7 @@ test("what can destroy is asked for by one and started by another @soak", async 
     await expect(theirs.getByText("Your session has ended")).toBeVisible({ timeout: 20_000 });
     await logInWith(theirs, name, recovery.pop()!);
     await onClusters(theirs);
+    server.ageLogin(name);
   };
   await setRole("viewer");
   await open(theirs, `/clusters/${cluster.id}`);

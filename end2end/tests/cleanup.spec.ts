@@ -13,6 +13,7 @@ test("a cleanup deletes a removed member's data while another host is down @soak
   await server.api.run("remove_member", { cluster: id, member }, { confirm: "demo" });
 
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
   await open(page, `/clusters/${id}/maintenance`);
   await page.getByRole("link", { name: "Clean up old files…" }).click();
   const data = page.getByRole("region", { name: former.name }).getByRole("checkbox", { name: /^Old member data, \d/ });

@@ -9,6 +9,7 @@ test("drift of one member is shown as a difference and repaired", async ({ page,
   const drifted = cluster.hosts[1];
   onHost(drifted.number, "sed -i 's/^quota-backend-bytes:.*/quota-backend-bytes: 99999999/' /etc/etcd/etcd.conf && systemctl disable -q etcd");
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
   await open(page, `/clusters/${cluster.id}`);
   await live(page);
   await page.getByRole("link", { name: "Config", exact: true }).click();

@@ -10,6 +10,7 @@ test("what a removal leaves on a dead host is shown, and gone once the host is b
   await server.api.install("demo", hosts);
   const { id } = await server.api.healthy("demo");
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
   await open(page, `/clusters/${id}`);
   await live(page);
   const leader = (await page.locator(".cluster-facts").innerText()).match(/^leader (lab\d)/)![1];

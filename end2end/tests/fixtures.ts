@@ -1,6 +1,7 @@
 // What every journey gets: a console of its worker, lab hosts, a cluster, and a page that fails the test on any console error, failed
 // request or axe violation. Journeys import `test` and `expect` from here, never from Playwright. Steps they share are in steps.ts.
 import { test as base, expect } from "@playwright/test";
+import { execFileSync } from "node:child_process";
 import { mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { Api, addUser, createToken, newPassword, startConsole } from "../lib/console.mjs";
@@ -28,6 +29,13 @@ export class TestConsole {
   async crashAndRestart() {
     await this.stop("SIGKILL");
     await this.start();
+  }
+  /** Makes the user's logins too old to count as a password confirmation, so that the next sensitive action prompts. */
+  ageLogin(name: string) {
+    const update = `UPDATE sessions SET data = CAST(json_set(CAST(data AS TEXT), '$.login.reauthenticated_until', NULL) AS BLOB)
+      WHERE user = (SELECT id FROM users WHERE name = ?)`;
+    const program = "import sqlite3, sys; c = sqlite3.connect(sys.argv[1], timeout=10); assert c.execute(sys.argv[2], sys.argv[3:]).rowcount; c.commit()";
+    execFileSync("python3", ["-c", program, `${this.dataDir}/quorate.db`, update, name]);
   }
   log() {
     return readFileSync(this.logFile, "utf8");

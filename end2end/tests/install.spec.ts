@@ -110,6 +110,7 @@ test("a cluster is installed with TLS: wizard, plan, password, run, overview", a
   expectedTrouble.push(...refusal(401, "/rpc/"), ...refusal(403, "/rpc/"), ...refusal(422, "/rpc/"), ...refusal(400, "/rpc/"));
   await server.api.addLabHosts(wipedHosts.map((host) => host.number));
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
   await page.getByRole("link", { name: "Install a cluster" }).first().click();
   await expect(page.getByRole("heading", { level: 1, name: "Install a cluster" })).toBeVisible();
   await markDocument(page);

@@ -118,6 +118,7 @@ test("an operation is found, reviewed, run and left without a mouse, and nothing
   expectedTrouble.push(...refusal(403, "/rpc/start"));
   await page.emulateMedia({ reducedMotion: "reduce" });
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
   await page.keyboard.press("Control+k");
   await expect(page.getByRole("dialog", { name: "Go to" }).getByRole("combobox")).toBeFocused();
   const moving = () => document.getAnimations().filter((animation) => Number(animation.effect?.getComputedTiming().duration) > 1).length;

@@ -72,6 +72,7 @@ test("a login, an invitation, and a second factor that the console asks of every
   await shotsWideAndNarrow(page, "login");
   await fillLogin(page, "root", password);
   await expect(page.getByRole("heading", { level: 1, name: "Clusters" })).toBeVisible();
+  freshConsole.ageLogin("root");
   const { code } = (await api.post("/users", { name: "anna", role: "operator" })) as { code: string };
 
   await open(page, `${url}/settings/users`);

@@ -38,6 +38,7 @@ test("a member is added, gets the lead, is removed, and its host replaces a dead
   const { id } = await server.api.healthy("demo", 2);
   const [, second, third] = wipedHosts;
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
 
   // Add: the wizard says what the votes will be.
   await open(page, `/clusters/${id}`);

@@ -29,6 +29,7 @@ test("single sign-on is set up, tried, used, proved anew and lost with the group
     await hydrated(page);
     await fillLogin(page, "root", password);
     await expect(page.getByRole("heading", { level: 1, name: "Clusters" })).toBeVisible();
+    freshConsole.ageLogin("root");
     await open(page, `${url}/settings/single-sign-on`);
     const panel = page.getByRole("region", { name: "Single sign-on" });
     await expect(panel.locator(".copy-box code")).toHaveText(`${url}/login/oidc/callback`);

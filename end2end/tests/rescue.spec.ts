@@ -18,6 +18,7 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
   const saved = await fetch(`${server.url}/api/v1/snapshots/${taken}/file`, { headers: { authorization: `Bearer ${server.api.token}` } });
   const buffer = Buffer.from(await saved.arrayBuffer());
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
   await open(page, `/clusters/${id}`);
   await live(page);
   for (const host of lost) await labAsync(["kill", host.number]);

@@ -16,6 +16,7 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   const snapshot = await takeSnapshot(server.api, id);
   etcdctl("del --prefix /precious/");
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
   await open(page, `/snapshots/${snapshot.id}`);
   await live(page);
   await page.getByRole("link", { name: "Restore…" }).click();
@@ -93,6 +94,7 @@ test("a snapshot becomes a new cluster beside the one it is of @soak", async ({ 
   onHost(wipedHosts[0].number, "etcdctl put /moved/a 'there'");
   const snapshot = await takeSnapshot(server.api, id);
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
   await open(page, `/snapshots/${snapshot.id}`);
   await page.getByRole("link", { name: "Restore to new cluster…" }).click();
   await expect(page.getByLabel("Cluster name")).toHaveValue("demo-restored");

@@ -12,6 +12,7 @@ test("another SSH key takes the place of the old one, and a host that was off ge
   /** How often a host's login knows a key, given by its public line. */
   const known = (host: { number: number }, line: string) => onHost(host.number, "cat /home/ops/.ssh/authorized_keys").split(line.split(" ")[1]).length - 1;
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
   await open(page, "/settings/ssh-key");
   await shotsWideAndNarrow(page, "ssh-keys");
   await labAsync(["kill", off.number]);

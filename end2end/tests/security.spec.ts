@@ -11,6 +11,7 @@ test("a client works with the Connect panel's certificate and configuration once
   await server.api.install("secure", hosts, { scheme: "https" });
   const { id } = await server.api.healthy("secure", 1);
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
   await open(page, `/clusters/${id}`);
   await page.getByRole("link", { name: "Security", exact: true }).click();
   const panel = (name: string) => page.getByRole("region", { name, exact: true });

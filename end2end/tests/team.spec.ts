@@ -10,10 +10,12 @@ test("a colleague is invited, takes a second factor, and is narrowed and widened
   expectedTrouble.push(...refusal(403, "/rpc/reset_second_factor"));
   const name = `colleague-${Date.now() % 1e6}`;
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
   const theirs = await redeem(browser, server.url, await invite(page, name, "operator"));
 
   // The second factor: the password first, then the key, then a code of it.
   const factor = secondFactor(theirs);
+  server.ageLogin(name);
   const key = await beginEnrolment(theirs);
   await expect(factor.getByRole("img", { name: /QR code for the key/ })).toBeVisible();
   await shots(theirs, "second-factor", [factor.getByRole("img"), factor.locator(".copy-box code")]);

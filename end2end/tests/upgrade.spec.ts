@@ -35,6 +35,7 @@ test("a setting is changed, and survives an upgrade and a downgrade @soak", asyn
   const done = () => expectOutcome(page.getByText("Done and verified"), 120_000);
   const file = () => onHost(cluster.hosts[0].number, "cat /etc/etcd/etcd.conf");
   await logIn(page, server.logins.admin);
+  server.ageLogin(server.logins.admin.name);
 
   await open(page, `/clusters/${cluster.id}/settings`);
   await page.getByLabel("Other settings").fill("feature-gates=InitialCorruptCheck=true");

@@ -299,9 +299,9 @@ impl SessionHandle {
     pub async fn start(&self, logged_in: AuthenticatedUser) -> Result<(), Problem> {
         let now = self.console.now();
         let browser_cookie = self.console.auth.remember_browser(&logged_in).await?;
-        let AuthenticatedUser { user, auth_epoch } = logged_in;
+        let AuthenticatedUser { user, auth_epoch, reauthenticated_until } = logged_in;
         let (source, browser) = (self.source.clone(), self.browser.clone());
-        let (public_id, reauthenticated_until) = (store::new_public_id(), None);
+        let public_id = store::new_public_id();
         let login = Login {
             public_id,
             user,

@@ -25,6 +25,7 @@ fn recovery_codes(response: &Value) -> Vec<String> {
 /// Enrolls a second factor for `name`. Returns the TOTP key, the recovery codes and the browser that enrolled.
 async fn enrol<'a>(app: &'a App, name: &str) -> (String, Vec<String>, Browser<'a>) {
     let browser = app.logged_in(name).await;
+    app.expire_reauthentication();
     assert_eq!(browser.call("enrol", json!({})).await, StatusCode::FORBIDDEN, "needs re-authentication");
     browser.reauthenticate().await;
     let enrollment = browser.rpc_json("enrol", json!({})).await;
@@ -212,6 +213,7 @@ async fn admin_can_reset_a_second_factor_but_an_invitation_cannot_bypass_it() {
     let admin = app.logged_in("admin").await;
     let user = app.user_id("operator").await;
     let reset = async || admin.rpc("reset_password", json!({"user": user})).await;
+    app.expire_reauthentication();
     assert_eq!(reset().await.status(), StatusCode::FORBIDDEN, "needs re-authentication");
     assert!(enrolled_browser.user_name().await.is_some());
     admin.reauthenticate().await;
@@ -292,6 +294,7 @@ async fn correct_password_without_a_code_is_audited() {
 async fn granting_admin_or_changing_the_policy_needs_reauthentication() {
     let app = App::with_users().await;
     let admin = app.logged_in("admin").await;
+    app.expire_reauthentication();
     for name in ["second", "gone"] {
         app.add_user(name, Role::Admin).await;
     }
@@ -322,4 +325,22 @@ async fn granting_admin_or_changing_the_policy_needs_reauthentication() {
         let row = format!("{action}|denied|admin|{object}|");
         assert!(audit.iter().any(|entry| entry.starts_with(&row)), "{row} of {audit:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn login_with_all_factors_counts_as_reauthentication_for_five_minutes() {
+    let app = App::with_users().await;
+    assert_eq!(app.logged_in("operator").await.call("enrol", json!({})).await, StatusCode::OK);
+
+    let (key, _, older_session) = enrol(&app, "admin").await;
+    app.expire_reauthentication();
+    let renew = async |browser: &Browser<'_>| browser.call("renew_recovery_codes", json!({})).await;
+    let browser = pending_login(&app, "admin", "code").await;
+    assert_eq!(renew(&browser).await, StatusCode::UNAUTHORIZED);
+
+    assert_eq!(enter_code(&browser, &key, 0).await, StatusCode::OK);
+    assert_eq!(renew(&browser).await, StatusCode::OK);
+    assert_eq!(renew(&older_session).await, StatusCode::FORBIDDEN);
+    app.expire_reauthentication();
+    assert_eq!(renew(&browser).await, StatusCode::FORBIDDEN);
 }

@@ -79,6 +79,7 @@ async fn only_admins_create_tokens_for_others_and_only_for_service_users() {
     }
     // Admins can also create these tokens in the browser, where a destructive token requires re-authentication.
     let browser = app.logged_in("admin").await;
+    app.expire_reauthentication();
     let token_body = |destructive: bool| {
         let token = json!({"name": "b", "role": "viewer", "destructive": destructive, "clusters": [], "owner": bot,
             "expires": {"days": 30}});

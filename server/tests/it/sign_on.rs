@@ -362,6 +362,7 @@ async fn sso_settings_need_reauthentication_and_never_return_the_secret() {
     let admin = app.logged_in("admin").await;
     let oidc = oidc_settings("https://login.example.net");
     let body = json!({"settings": oidc, "client_secret": "sealed-at-once"});
+    app.expire_reauthentication();
     assert_eq!(admin.call("set_single_sign_on", body.clone()).await, StatusCode::FORBIDDEN);
     admin.reauthenticate().await;
     let admin_by_default = json!({"settings": {"default_role": "admin"}, "client_secret": null});

@@ -486,3 +486,21 @@ async fn provider_without_auth_time_falls_back_to_a_second_factor() {
     assert_eq!(browser.call("reauthenticate", json!({"code": totp_code(app, key, 1)})).await, StatusCode::OK);
     assert!(reauthenticated().await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn login_counts_as_reauthentication_only_with_a_recent_auth_time() {
+    let fixture = SignOnFixture::new().await;
+    for (age_seconds, counts) in [(Some(10), true), (Some(-3600), true), (Some(301), false), (None, false)] {
+        let browser = fixture.app.browser();
+        let (callback_url, mut claims) = fixture.start_login(&browser).await;
+        if let Some(age_seconds) = age_seconds {
+            claims["auth_time"] = json!(claims["iat"].as_i64().expect("seconds") - age_seconds);
+        }
+        fixture.provider.set(|behavior| behavior.claims = claims);
+        assert_eq!(location(&browser.cross_site_get(&callback_url).await), "/");
+
+        assert_eq!(browser.call("enrol", json!({})).await.is_success(), counts, "{age_seconds:?}");
+        fixture.app.expire_reauthentication();
+        assert_eq!(browser.call("enrol", json!({})).await, StatusCode::FORBIDDEN, "{age_seconds:?}");
+    }
+}

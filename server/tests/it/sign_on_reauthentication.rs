@@ -26,7 +26,7 @@ async fn fresh_login_at_the_provider_counts_as_reauthentication() {
     let (browser, provider_user_agent) = (app.browser(), UserAgent::default());
     let auth_url = location(&browser.page("/login/oidc").await);
     assert_eq!(location(&browser.cross_site_get(&provider_user_agent.log_in(&auth_url, "anna").await).await), "/");
-    assert_eq!(try_protected_action(&browser).await, StatusCode::FORBIDDEN, "a login is not a re-authentication");
+    assert_eq!(try_protected_action(&browser).await, StatusCode::FORBIDDEN, "the login has no auth_time");
     let session = browser.rpc_json("session", json!({})).await;
     assert_eq!(session["password"], false, "{session}");
 
@@ -93,6 +93,8 @@ async fn enrolled_sso_user_needs_a_totp_code_to_log_in_and_can_reauthenticate_wi
     assert_eq!(browser.user_name().await.as_deref(), Some("anna"));
 
     assert_eq!(browser.call("own_sessions", json!({})).await, StatusCode::OK);
+    assert_eq!(browser.call("renew_recovery_codes", json!({})).await, StatusCode::OK, "the code is fresh");
+    app.expire_reauthentication();
     assert_eq!(browser.call("renew_recovery_codes", json!({})).await, StatusCode::FORBIDDEN);
     app.clock.advance(30_000);
     assert_eq!(reauthenticate_with_code(&browser, totp_code(&app, &key, 0)).await, StatusCode::OK);

@@ -182,6 +182,11 @@ impl App {
         browser
     }
 
+    /// Advances the clock until no login or re-authentication is recent enough for a sensitive action.
+    pub fn expire_reauthentication(&self) {
+        self.clock.advance(quorate_core::auth::sessions::REAUTHENTICATION_TTL_MILLIS);
+    }
+
     /// Returns the audit records as `action|outcome|actor|object|detail`, newest first.
     pub async fn audit_log(&self) -> Vec<String> {
         let page = self.api_as(Role::Admin, false).await.get("/audit?limit=1000").await;

@@ -36,7 +36,7 @@ impl Auth {
         let failure_record = AuditDraft::by_name(&row.name, source, "session.login", &row.name);
         let code_kind = self.verify_code((&row.id, &row.name), code, failure_record).await?;
         self.record_login(&row, source, &format!("with a {code_kind}")).await?;
-        Ok(AuthenticatedUser { user: row.id, auth_epoch: row.auth_epoch })
+        Ok(self.freshly_authenticated(row.id, row.auth_epoch))
     }
 
     /// Starts the enrollment that a pending login requires. The second factor stays inactive until a code confirms it.
@@ -56,7 +56,7 @@ impl Auth {
         let draft = |action: &str| AuditDraft::by_name(&row.name, source, action, &row.name);
         let codes = self.confirm_enrollment((&row.id, &row.name), code, draft("second_factor.enrol")).await?;
         self.record_login(&row, source, "with newly set up two-factor authentication").await?;
-        Ok((AuthenticatedUser { user: row.id, auth_epoch: row.auth_epoch }, codes))
+        Ok((self.freshly_authenticated(row.id, row.auth_epoch), codes))
     }
 
     pub async fn own_second_factor(&self, actor: &Actor) -> Result<TwoFactorStatus, CoreError> {

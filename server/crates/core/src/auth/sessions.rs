@@ -31,6 +31,8 @@ pub struct AuthenticatedUser {
     pub user: UserId,
     /// The session ends when the user's `auth_epoch` no longer equals this value.
     pub auth_epoch: i64,
+    /// Until when the login counts as a re-authentication.
+    pub reauthenticated_until: Option<Timestamp>,
 }
 
 /// A login that has passed the first factor and must still enter or enroll a second factor. The server stores pending
@@ -59,7 +61,10 @@ pub(crate) enum LoginMethod {
     /// A password, or a one-time code that replaces it.
     Password,
     /// Single sign-on. An enrolled second factor is still required, but enrollment is not enforced.
-    Provider,
+    Provider {
+        /// When the provider last verified the user, if it says so. Its session can be days old.
+        auth_time: Option<Timestamp>,
+    },
 }
 
 impl LoginOutcome {
@@ -159,7 +164,19 @@ impl Auth {
         if is_enrolled || enrol {
             return Ok(LoginOutcome::Pending(PendingLogin { user, auth_epoch, at: self.clock.now(), enrol }));
         }
-        Ok(LoginOutcome::Complete(AuthenticatedUser { user, auth_epoch }))
+        Ok(LoginOutcome::Complete(match method {
+            LoginMethod::Password => self.freshly_authenticated(user, auth_epoch),
+            LoginMethod::Provider { auth_time } => {
+                let until = auth_time.map(|at| at.min(self.clock.now()).plus_millis(REAUTHENTICATION_TTL_MILLIS));
+                AuthenticatedUser { user, auth_epoch, reauthenticated_until: until }
+            }
+        }))
+    }
+
+    /// A user who has just entered the last of their factors.
+    pub(crate) fn freshly_authenticated(&self, user: UserId, auth_epoch: i64) -> AuthenticatedUser {
+        let reauthenticated_until = Some(self.clock.now().plus_millis(REAUTHENTICATION_TTL_MILLIS));
+        AuthenticatedUser { user, auth_epoch, reauthenticated_until }
     }
 
     pub(crate) async fn record_login(&self, row: &UserRow, source: &str, detail: &str) -> Result<(), CoreError> {

@@ -59,7 +59,7 @@ impl Auth {
         tx.insert_user(&user).await?;
         AuditDraft::by_name(name, source, "setup.redeem", name).detail("first admin").write(&mut tx, now).await?;
         tx.commit().await?;
-        Ok(AuthenticatedUser { user: user.id, auth_epoch: user.auth_epoch })
+        Ok(self.freshly_authenticated(user.id, user.auth_epoch))
     }
 
     /// Sets the password of an invited user, or of a user whose password was reset. A second factor is still required.

@@ -16,7 +16,7 @@ use crate::actor::Actor;
 use crate::audit::AuditDraft;
 use crate::auth::Auth;
 use crate::auth::oidc::{EnrollmentWindows, UsedAttempts};
-use crate::auth::sessions::{AuthenticatedUser, LoginMethod, LoginOutcome};
+use crate::auth::sessions::{LoginMethod, LoginOutcome};
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use crate::random;
@@ -228,7 +228,7 @@ impl Auth {
         if code_kind.is_empty() {
             return self.login_outcome(&UserRow { auth_epoch, ..row }, LoginMethod::Password).await;
         }
-        Ok(LoginOutcome::Complete(AuthenticatedUser { user: row.id, auth_epoch }))
+        Ok(LoginOutcome::Complete(self.freshly_authenticated(row.id, auth_epoch)))
     }
 
     pub async fn add_user(&self, name: &str, role: Role, password: SecretString) -> Result<UserId, CoreError> {

@@ -179,11 +179,12 @@ impl Auth {
         let login_time_unavailable = verified_identity.login_time_unavailable;
         match (&attempt.reauthenticating_user, actor) {
             (None, _) => {
+                let auth_time = verified_identity.auth_time;
                 let row = self.find_or_create_user(&settings, verified_identity, source, audit_user_name).await?;
                 if login_time_unavailable {
                     self.login.enrollment_windows.open(&row.id, now);
                 }
-                let outcome = self.login_outcome(&row, LoginMethod::Provider).await?;
+                let outcome = self.login_outcome(&row, LoginMethod::Provider { auth_time }).await?;
                 if let LoginOutcome::Complete(_) = outcome {
                     self.record_login(&row, source, "by single sign-on").await?;
                 }

@@ -111,7 +111,7 @@ mod tests {
         }
         assert!(console.auth.reset_password(&permit, &bot).await.is_err(), "password reset is rejected");
         let row = console.store.user(&bot).await.expect("read").expect("user exists");
-        for method in [LoginMethod::Password, LoginMethod::Provider] {
+        for method in [LoginMethod::Password, LoginMethod::Provider { auth_time: None }] {
             assert!(console.auth.login_outcome(&row, method).await.is_err(), "{method:?} login is rejected");
         }
 

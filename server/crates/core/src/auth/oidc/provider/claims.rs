@@ -33,6 +33,7 @@ pub(crate) struct VerifiedIdentity {
     pub(crate) groups: Option<Vec<String>>,
     /// The provider does not support `auth_time`, so the token does not show that the user logged in just now.
     pub(crate) login_time_unavailable: bool,
+    pub(crate) auth_time: Option<Timestamp>,
 }
 
 impl VerifiedIdentity {
@@ -65,8 +66,14 @@ impl VerifiedIdentity {
                 "the ID token is not valid yet; check the clocks of the provider and the console",
             ));
         }
-        let mut identity =
-            Self { issuer: issuer.to_owned(), subject, names: Vec::new(), groups: None, login_time_unavailable: false };
+        let mut identity = Self {
+            issuer: issuer.to_owned(),
+            subject,
+            names: Vec::new(),
+            groups: None,
+            login_time_unavailable: false,
+            auth_time: claims.auth_time().map(|at| Timestamp(at.timestamp_millis())),
+        };
         identity.merge_claims(Some(json), settings);
         Ok(identity)
     }
