@@ -25,7 +25,7 @@ test("a snapshot says how it is proven, and shows what lies beside it", async ({
   await expect(page.getByRole("heading", { level: 1 })).toHaveText(snapshot.name);
   const proof = page.getByRole("region", { name: "Verification" });
   await expect(proof.getByText("valid", { exact: true })).toBeVisible();
-  await expect(proof.getByRole("button", { name: `Copy ${snapshot.sha256}` })).toBeVisible();
+  await expect(proof.getByRole("button", { name: "Copy" }).and(page.getByTitle(snapshot.sha256))).toBeVisible();
   await page.getByRole("button", { name: "Show files" }).click();
   const beside = page.getByRole("region", { name: "Manifest and configuration files" });
   await expect(beside.getByText(new RegExp(`SHA-256 ${snapshot.sha256}`))).toBeVisible();

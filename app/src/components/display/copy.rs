@@ -29,7 +29,8 @@ pub(crate) fn copy_text(text: String, toasts: Toasts, label: &'static str) {
 pub(crate) fn copyable_id(id: String) -> AnyView {
     let toasts = Toasts::get();
     let short_id = format::short_id(&id);
-    let label = format!("Copy {id}");
+    // Voice control needs the visible text in the name. Screen readers get the full ID from the title.
+    let label = format!("Copy {short_id}");
     let title = id.clone();
     view! {
         <button type="button" class="copy-id" title=title aria-label=label on:click=move |_| copy_text(id.clone(), toasts, "ID")>

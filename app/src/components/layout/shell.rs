@@ -87,8 +87,8 @@ fn sidebar(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyVie
                 </ul>
             </nav>
             <div class="rail-foot">
-                <button type="button" class="button button-bare rail-search" aria-label="Go to" aria-keyshortcuts="Control+K" on:click=move |_| palette.show()>
-                    {Icon::Search.view()}<span>"Go to"</span><kbd>"Ctrl K"</kbd>
+                <button type="button" class="button button-bare rail-search" aria-keyshortcuts="Control+K" on:click=move |_| palette.show()>
+                    {Icon::Search.view()}<span>"Go to"</span><kbd aria-hidden="true">"Ctrl K"</kbd>
                 </button>
                 {user_menu(session, shortcuts)}
                 <p class="rail-state"><span>"v"{env!("CARGO_PKG_VERSION")}" · "</span>{connection_indicator(live)}</p>
