@@ -16,6 +16,7 @@ use quorate_domain::hosts::task::HostTask;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
 use quorate_domain::operations::cleanup::Leftovers;
+use quorate_domain::operations::host_maintenance::HostMaintenance;
 use quorate_domain::operations::{LogEntry, OutputLine, Progress};
 use quorate_domain::pki::ClusterPki;
 use quorate_domain::{
@@ -87,6 +88,11 @@ pub trait ClusterStore: Send + Sync {
     /// Polls the cluster now, and returns the verdict of each member.
     async fn verdicts(&self, _id: &ClusterId) -> BTreeMap<MemberId, MemberVerdict> {
         BTreeMap::new()
+    }
+
+    /// The hosts that are locked or being rebooted, in any cluster.
+    async fn hosts_in_maintenance(&self) -> Result<Vec<HostMaintenance>, StoreError> {
+        Ok(Vec::new())
     }
 
     /// The name of the external tool that manages a cluster's hosts, such as Ansible; empty for none.

@@ -1,6 +1,7 @@
 //! Inspects the hosts of a cluster's members, and applies the rules of `domain::monitoring::diagnosis`. Changes no member.
 
 mod boot;
+mod data_users;
 mod links;
 mod probe;
 #[cfg(test)]
@@ -245,12 +246,14 @@ impl Planner {
             has_peers: cluster.record.members.len() > 1,
             now: self.environment.now(),
         };
-        let failed = input.inspection.has_failed();
+        // A stop can leave the unit failed, for example because a container exits with 143.
+        let failed = input.inspection.has_failed() && host.facts.exit.is_none_or(|exit| !exit.deliberate);
         let (causes, input) = (input.causes(), Some(Box::new(input)));
         result(
             MemberDiagnosis {
                 running,
                 failed,
+                exit: host.facts.exit,
                 causes,
                 input,
                 metrics_listener,

@@ -4,6 +4,7 @@
 mod culprits;
 mod dead_ends;
 mod divergence;
+mod intent;
 mod next_start;
 mod other_systems;
 mod quota;
@@ -53,6 +54,8 @@ struct Incident {
     fix: &'static str,
     /// Whether a client writes throughout. It needs etcd 3.5.36 without TLS.
     has_writer: bool,
+    /// Whether `fault` is a deliberate stop that delays the offer of `fix`.
+    is_withheld: bool,
 }
 
 const MEMBER_DOWN: Incident = Incident {
@@ -65,6 +68,7 @@ const MEMBER_DOWN: Incident = Incident {
     manual_fix: "",
     fix: "repair_drift",
     has_writer: false,
+    is_withheld: false,
 };
 const UNSAFE_RESTART: Incident = Incident { code: "unsafe_restart", ..MEMBER_DOWN };
 const NO_QUORUM: Incident = Incident { hosts: &[0, 1, 2], code: "no_quorum", ..MEMBER_DOWN };
@@ -178,6 +182,7 @@ incidents! {
         ..UNSAFE_RESTART
     };
     soak_member_with_deleted_data_is_replaced: Incident {
+        is_withheld: true,
         fault: "systemctl stop etcd; rm -r $data/member",
         evidence: "has no member data",
         fix: "replace_member",
@@ -240,6 +245,7 @@ incidents! {
         ..MEMBER_DOWN
     };
     soak_majority_without_data_is_recovered: Incident {
+        is_withheld: true,
         hosts: &[1, 2],
         fault: "systemctl stop etcd; rm -r $data/member",
         evidence: "has no member data",
@@ -357,6 +363,10 @@ async fn run_incident(incident: Incident) {
     // waiting for the next periodic inspection.
     if incident.code == UNSAFE_RESTART.code {
         cluster.diagnose().await;
+    }
+    if incident.is_withheld {
+        cluster.wait_for_withheld_fix("is not offered for 60 minutes after the stop").await;
+        cluster.allow_fixes_after_a_stop().await;
     }
     let expected_fix = if incident.manual_fix.is_empty() { json!(incident.fix) } else { Value::Null };
     let has_expected_evidence = |finding: &Value| text(&finding["evidence"]).contains(incident.evidence);

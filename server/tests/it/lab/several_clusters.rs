@@ -81,6 +81,7 @@ async fn soak_member_that_lost_its_data_is_replaced_next_to_another_cluster() {
     let host = cluster.env.host_ids[1].clone();
     let old = cluster.view().await["members"].find_by("host", host.as_str()).clone();
 
+    cluster.allow_fixes_after_a_stop().await;
     cluster.exec(1, "systemctl stop etcd-events; . /etc/etcd/events.conf; rm -r ${ETCD_DATA_DIR:?}/member").await;
     let finding = cluster.wait_for_finding(|finding| finding["fix"] == "replace_member").await;
     cluster.run("replace_member", finding["fix_params"].clone()).await;

@@ -15,6 +15,7 @@ use quorate_domain::hosts::task::HostTask;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeyFile};
 use quorate_domain::operations::cleanup::Leftovers;
+use quorate_domain::operations::host_maintenance::HostMaintenance;
 use quorate_domain::pki::ClusterPki;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, MemberId, OperationId, Problem, SecretId, SnapshotId, SshKeyId, Timestamp,
@@ -208,6 +209,11 @@ impl ClusterStore for ConsoleInventory {
         if let Some(revision) = view.and_then(|view| Some(view.leader_member()?.status.as_ref()?.revision)) {
             self.0.keys.wait_for_index_revision(id, revision).await;
         }
+    }
+
+    async fn hosts_in_maintenance(&self) -> Result<Vec<HostMaintenance>, StoreError> {
+        let operations = self.0.store.unfinished_operation_summaries().await?;
+        Ok(operations.iter().filter_map(|operation| operation.host_maintenance()).collect())
     }
 
     async fn managed_by(&self, id: &ClusterId) -> Result<String, StoreError> {

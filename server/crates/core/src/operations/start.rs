@@ -8,6 +8,7 @@ use crate::operations::Operations;
 use crate::operations::approvals::ApprovalContext;
 use crate::permit::RunPermit;
 use quorate_domain::clusters::HealthReason;
+use quorate_domain::monitoring::diagnosis::MemberExit;
 use quorate_domain::operations::plan::{Check, PlanView, StartOutcome, StartRequest, Verdict};
 use quorate_domain::operations::{ClaimHolder, OperationAction, OperationKind, OperationParams, Takeover, approval};
 use quorate_domain::unattended::Work;
@@ -67,7 +68,21 @@ impl Operations {
 
     /// Renders a plan for review, including whether it needs approval.
     pub(crate) async fn plan_view(&self, plan: &Plan) -> Result<PlanView, CoreError> {
-        Ok(PlanView { needs_approval: self.needs_approval(plan).await?, ..render::plan_view(plan) })
+        let mut view = PlanView { needs_approval: self.needs_approval(plan).await?, ..render::plan_view(plan) };
+        view.warnings.extend(self.deliberate_stop_warnings(plan));
+        Ok(view)
+    }
+
+    /// Names the members that somebody has stopped, unless the plan has inspected them and has its own check.
+    fn deliberate_stop_warnings(&self, plan: &Plan) -> Vec<String> {
+        let cluster = plan.cluster.as_ref().filter(|_| !plan.hosts.is_empty());
+        let Some(view) = cluster.and_then(|id| self.clusters.latest_view(id).ok()) else { return Vec::new() };
+
+        let has_check = |name: &str| plan.checks.iter().any(|check| check.name == "last_exit" && check.subject == name);
+        let members = view.members.iter().filter(|member| !has_check(&member.name));
+        let stops =
+            members.filter_map(|member| Some(MemberExit::stop(member.verdict.stopped_at?).message(&member.name)));
+        stops.map(|stop| format!("{stop}. Make sure that their work is done.")).collect()
     }
 
     /// Returns whether starting `plan` needs a second user's approval.

@@ -47,6 +47,9 @@ pub struct MemberVerdict {
     /// Since when a working majority has not heard from the member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missed_since: Option<Timestamp>,
+    /// When somebody stopped the member on purpose, if it has not been started since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped_at: Option<Timestamp>,
     /// Whether the member's data differs from that of other members.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub data_differs: bool,
@@ -71,6 +74,8 @@ pub struct PeerEvidence {
 pub struct Assessment {
     /// The members whose host shows that they do not run with this cluster's data.
     pub broken: Vec<String>,
+    /// Each inspected member, and when somebody stopped it.
+    pub stops: Vec<(String, Option<Timestamp>)>,
     pub diverged: Vec<MemberId>,
     pub maintenance: Option<HostMaintenance>,
     /// `None` until the cluster's thresholds are known.
@@ -113,6 +118,11 @@ impl ClusterView {
             return down(VerdictState::Working);
         }
         let Some(silent_since) = member.silent_since() else { return base };
+
+        // The work on a stopped member can include powering its host off.
+        let inspected = assessment.stops.iter().find(|(name, _)| *name == member.name);
+        let stopped_at = inspected.map_or(before.stopped_at, |(_, at)| *at);
+        let down = |state| MemberVerdict { stopped_at, ..down(state) };
 
         let report =
             |witness: &MemberView| peers.iter().find(|report| report.witness == witness.id && report.peer == member.id);

@@ -3,6 +3,7 @@
 //! `operations` inspects the hosts, and `rules` turns each inspection into causes. Findings, the safety check before a
 //! member is stopped, and repairs all use these causes, so they cannot disagree.
 
+mod exit;
 mod failure;
 mod input;
 mod inspection;
@@ -11,6 +12,7 @@ mod network;
 mod rules;
 mod trial;
 
+pub use exit::MemberExit;
 pub use input::MemberInput;
 pub use inspection::{
     ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,
@@ -89,6 +91,8 @@ pub enum CauseKind {
     Quota,
     /// etcd has not finished starting, or the unit's start timeout interrupts it.
     SlowStart,
+    /// Another process has the data of a stopped member open, for example to copy it.
+    DataInUse,
 }
 
 /// A change on a member's host that removes a cause.
@@ -185,6 +189,9 @@ pub struct MemberDiagnosis {
     /// Whether etcd has crashed or failed to start, as opposed to being stopped or not started yet.
     #[serde(default)]
     pub failed: bool,
+    /// How and when etcd ended, if it is not running and its log shows that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit: Option<MemberExit>,
     /// By how much the host's clock is at least ahead of the console's; negative if it is behind.
     #[serde(default)]
     pub clock_offset_millis: i64,

@@ -339,6 +339,11 @@ impl OperationKind {
         Self::ALL.iter().copied().find(|kind| kind.name() == name)
     }
 
+    /// Whether this kind repairs a fault by giving up a member's data.
+    pub fn is_destructive_repair(self) -> bool {
+        matches!(self.repairs(), Repairs::ByRemoval | Repairs::Quorum)
+    }
+
     pub fn takes_hosts_down(self) -> bool {
         self.disruption() == Disruption::HostsDown
     }

@@ -3,7 +3,7 @@
 mod output;
 
 use super::trial::{RunningMember, files_in, log_files};
-use super::{log_lines, quotable};
+use super::{data_users, log_lines, quotable};
 use crate::certificates::{TlsFiles, TlsSide};
 use crate::config::{FileRole, MemberConfig, ReadError, process_settings};
 use crate::error::CallError;
@@ -17,7 +17,8 @@ use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::clusters::config::Settings;
 use quorate_domain::etcd::version::Arch;
 use quorate_domain::monitoring::diagnosis::{
-    ConfigError, Data, DataFileStatus, EtcdProcess, FileReadError, LIFECYCLE_PATTERN, MemberInspection, NextStartConfig,
+    ConfigError, Data, DataFileStatus, EtcdProcess, FileReadError, LIFECYCLE_PATTERN, MemberExit, MemberInspection,
+    NextStartConfig,
 };
 use quorate_domain::redaction::redact_setting;
 use quorate_remote::{Command, Host, JournalStart};
@@ -65,6 +66,7 @@ pub(crate) struct RepairFacts {
     /// Whether the service manager reports etcd as ready.
     pub is_ready: bool,
     pub running: Option<RunningMember>,
+    pub exit: Option<MemberExit>,
 }
 
 /// Inspects a member. The log and the data are read only if the member is `down` or not running.
@@ -171,6 +173,7 @@ pub(super) async fn read(
         },
         disk: probe_output.disk(),
         data: None,
+        data_users: Vec::new(),
         log: log_lines(&log),
         file_log: probe_output.file_log(last_logged.unwrap_or(0.0) - MAX_LOG_FILE_LAG_SECONDS),
         failure: probe_output.unit_failure(is_restarting),
@@ -200,6 +203,9 @@ pub(super) async fn read(
         Err(_) => status.presence == SurvivorState::Absent && !member.data_dir.is_empty(),
     };
     if reads_data && !is_running {
+        if let Ok(config) = &config {
+            inspection.data_users = data_users::read(host, &member.layout, config).await?;
+        }
         match data(host, member, config.as_ref().ok()).await {
             Ok(data) => inspection.data = Some(data),
             Err(error) => inspection.unverified = Some(quotable(&format!("its data could not be read: {error}"))),
@@ -207,12 +213,14 @@ pub(super) async fn read(
     }
 
     let running = pid.zip(inspection.running.as_ref()).zip(config.as_ref().ok());
+    let clock_offset_millis = probe_output.clock_offset_millis(sent, received);
     let facts = RepairFacts {
         arch: Arch::from_uname(probe_output.get("machine")),
         tools: probe_output.all("tool").map(str::to_owned).collect(),
         selinux: probe_output.has("selinux"),
         pid,
-        clock_offset_millis: probe_output.clock_offset_millis(sent, received),
+        clock_offset_millis,
+        exit: inspection.last_exit(|line| Timestamp((log[line].micros / 1000) as i64 - clock_offset_millis)),
         service_pid: status.pid,
         is_ready: status.ready,
         running: running.map(|((pid, process), config)| running_member(pid, process, config, &probe_output, changed)),

@@ -74,8 +74,9 @@ impl InspectedMember {
     /// Why the member must not be restarted. A member that is already stopped loses nothing by a failed start.
     fn restart_blocker(&self, tolerated: &[CauseKind]) -> Option<&Cause> {
         let is_running = self.diagnosis.running || self.host.as_ref().is_some_and(|host| host.facts.is_ready);
-        let blocks_restart =
-            |cause: &&Cause| is_running || matches!(cause.kind, CauseKind::HarmfulSetting | CauseKind::DataLost);
+        let blocks_restart = |cause: &&Cause| {
+            is_running || matches!(cause.kind, CauseKind::HarmfulSetting | CauseKind::DataLost | CauseKind::DataInUse)
+        };
         self.diagnosis.blockers().filter(blocks_restart).find(|cause| !tolerated.contains(&cause.kind))
     }
 

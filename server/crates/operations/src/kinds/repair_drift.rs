@@ -26,11 +26,12 @@ const KIND: OperationKind = OperationKind::RepairDrift;
 pub(super) async fn plan(planner: &Planner, mut params: RepairParams) -> Result<Plan, PlanError> {
     let record = membership::load_record(planner, &params.cluster).await?;
     let symptoms = Symptoms::default();
-    let (inspection, diagnosed) = tokio::join!(
+    let (inspection, mut diagnosed) = tokio::join!(
         DriftInspection::inspect(planner, &params.cluster),
         planner.inspect_with_trials(&record, &symptoms, true)
     );
     let inspection = inspection?;
+    let locks = start_members::skip_locked_members(&mut diagnosed, &planner.clusters.hosts_in_maintenance().await?);
     super::ensure_token(planner, &mut params.token)?;
     let mut names = Vec::new();
     for id in &params.members {
@@ -43,7 +44,10 @@ pub(super) async fn plan(planner: &Planner, mut params: RepairParams) -> Result<
             repairs.push(CauseRepair { member, host: &host.summary, work });
         }
     }
-    build_plan(&inspection, &params, &diagnosed, &repairs)
+
+    let mut plan = build_plan(&inspection, &params, &diagnosed, &repairs)?;
+    plan.checks.extend(locks);
+    Ok(plan)
 }
 
 struct CauseRepair<'a> {
@@ -120,6 +124,9 @@ fn build_plan(
         let hosts = diagnosed.iter().filter_map(|member| Some(&member.host.as_ref()?.summary));
         (plan.hosts, plan.logins) = hosts.map(|host| (host.id.clone(), login(host))).unzip();
     }
+    let exited: Vec<_> =
+        members_to_start.iter().copied().filter(|member| !member.diagnosis.exceeds_start_timeout()).collect();
+    plan.checks.extend(start_members::last_exit_checks(&exited));
     plan.steps = vec![Step::new("repair", "Remove the causes on the hosts", lanes)];
     plan.steps.extend(start_members::start_steps(&context.record, diagnosed, &members_to_start));
     let restarts: Vec<&CauseRepair> = repairs.into_iter().filter(|repair| repair.needs_restart()).collect();

@@ -11,6 +11,7 @@ use crate::{membership, service};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::clusters::quorum::quorum;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::host_maintenance::HostMaintenance;
 use quorate_domain::operations::membership::StartParams;
 use quorate_domain::operations::plan::{Check, Verdict};
 
@@ -21,7 +22,40 @@ pub(super) async fn plan(planner: &Planner, params: StartParams) -> Result<Plan,
     if let Some(name) = params.members.iter().find(|name| !record.members.iter().any(|member| member.name == **name)) {
         return Err(PlanError::field("members", format!("Member {name} not found in {}", record.name)));
     }
-    build_plan(&record, &params, &planner.inspect_members(&record, &Symptoms::default()).await)
+
+    let mut members = planner.inspect_members(&record, &Symptoms::default()).await;
+    let locks = skip_locked_members(&mut members, &planner.clusters.hosts_in_maintenance().await?);
+    let mut plan = build_plan(&record, &params, &members)?;
+    plan.checks.extend(locks);
+    Ok(plan)
+}
+
+/// Removes the members that are down under a lock, and returns a warning for each. A lock does not excuse a failure, so a
+/// member that has failed stays.
+pub(super) fn skip_locked_members(members: &mut Vec<InspectedMember>, locks: &[HostMaintenance]) -> Vec<Check> {
+    let mut checks = Vec::new();
+    members.retain(|InspectedMember { record, diagnosis, .. }| {
+        let lock = locks.iter().find(|lock| record.host.as_ref() == Some(&lock.host));
+        let Some(lock) = lock.filter(|_| !diagnosis.running && !diagnosis.failed) else { return true };
+
+        let since = lock.since.to_utc_text();
+        let message = format!("skipped, because {} has locked its host since {} UTC", lock.owner, &since[..16]);
+        let advice = "Ask the lock's owner to start etcd on the host";
+        checks.push(Check::new("host_lock", &record.name, Verdict::Warn, message, advice));
+        false
+    });
+    checks
+}
+
+/// Says for each member whether somebody stopped it or it failed, and when.
+pub(super) fn last_exit_checks(starting: &[&InspectedMember]) -> Vec<Check> {
+    let checks = starting.iter().filter_map(|member| {
+        let (name, exit) = (&member.record.name, member.diagnosis.exit?);
+        let verdict = if exit.deliberate { Verdict::Warn } else { Verdict::Pass };
+        let advice = "Make sure that their work is done. After a start, any copy of the data is outdated";
+        Some(Check::new("last_exit", name, verdict, exit.message(name), advice))
+    });
+    checks.collect()
 }
 
 fn build_plan(record: &ClusterRecord, params: &StartParams, members: &[InspectedMember]) -> Result<Plan, PlanError> {
@@ -47,6 +81,7 @@ fn build_plan(record: &ClusterRecord, params: &StartParams, members: &[Inspected
         };
         checks.push(Check::new("next_start", &member.record.name, verdict, message, advice));
     }
+    checks.extend(last_exit_checks(&starting));
     if starting.is_empty() {
         checks.push(Check::new("stopped", "", Verdict::Fail, "there is no member to start", "See the other checks"));
     }
@@ -72,10 +107,11 @@ pub(super) fn start_steps(record: &ClusterRecord, all: &[InspectedMember], start
     let target = ClusterTarget::from(record);
     let lane = |member: &&InspectedMember| {
         let service = service::of(&member.record.layout);
-        let mut actions = service.start();
+        let mut actions: Vec<_> = member.unused_data_guard().into_iter().chain(service.start()).collect();
         if has_quorum {
             // Another running member can be partitioned, so wait only for this member to join.
-            let others = all.iter().map(|other| other.record.name.clone()).filter(|name| *name != member.record.name);
+            let others =
+                record.members.iter().map(|other| other.name.clone()).filter(|name| *name != member.record.name);
             actions
                 .push(Effect::Wait { condition: service.is_ready(), deadline_seconds: START_TIMEOUT_SECONDS }.into());
             actions.push(membership::wait_for_agreement(&target, &others.collect::<Vec<_>>()));
@@ -93,7 +129,8 @@ pub(super) fn start_steps(record: &ClusterRecord, all: &[InspectedMember], start
 pub(crate) mod tests {
     use super::*;
     use crate::diagnosis::sample;
-    use quorate_domain::monitoring::diagnosis::{Cause, CauseKind, Remedy};
+    use quorate_domain::Timestamp;
+    use quorate_domain::monitoring::diagnosis::{Cause, CauseKind, MemberExit, Remedy};
 
     fn plan_for(names: &[&str], members: &[InspectedMember]) -> Plan {
         let record = membership::sample::context(3, &[]).record;
@@ -104,6 +141,32 @@ pub(crate) mod tests {
 
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&[], &sample::stopped_members())
+    }
+
+    #[test]
+    fn locked_member_is_skipped_unless_it_has_failed() {
+        for (failed, title, warnings) in
+            [(false, "demo: start lab1, lab2", 1), (true, "demo: start lab1, lab2, lab3", 0)]
+        {
+            let mut members = sample::stopped_members();
+            members[2].diagnosis.failed = failed;
+            let host = members[2].record.host.clone().unwrap();
+            let lock = HostMaintenance { host, owner: "anna".into(), since: Timestamp(0) };
+
+            assert_eq!(skip_locked_members(&mut members, &[lock]).len(), warnings);
+            assert_eq!(plan_for(&[], &members).title, title);
+        }
+    }
+
+    #[test]
+    fn plan_warns_of_a_deliberate_stop_but_not_of_a_crash() {
+        let mut members = sample::stopped_members();
+        members[0].diagnosis.exit = Some(MemberExit::failure(Timestamp(0)));
+        members[1].diagnosis.exit = Some(MemberExit::stop(Timestamp(60_000)));
+
+        let warnings = plan_for(&[], &members).checks.into_iter().filter(|check| check.verdict == Verdict::Warn);
+        let messages: Vec<String> = warnings.map(|check| check.message).collect();
+        assert_eq!(messages, ["Somebody stopped etcd on lab2 at 1970-01-01 00:01 UTC"]);
     }
 
     #[test]

@@ -25,7 +25,9 @@ const LIST_SCRIPT: &str = include_str!("list.sh");
 
 /// Reads `$3` bytes at offset `$2` of the file `$1`. The exit status is that of `dd`, so a read error cannot look like
 /// the end of the file.
-const READ_SCRIPT: &str = r#"exec dd if="$1" iflag=skip_bytes,count_bytes skip="$2" count="$3" bs=1M status=none"#;
+/// `QUORATE_INSPECTION` keeps a concurrent diagnosis from reporting the reader as a user of the data.
+const READ_SCRIPT: &str =
+    r#"exec env QUORATE_INSPECTION=1 dd if="$1" iflag=skip_bytes,count_bytes skip="$2" count="$3" bs=1M status=none"#;
 
 const NOT_FOUND_MESSAGE: &str = "No such file or directory";
 
@@ -121,7 +123,8 @@ impl RemoteFile<'_> {
         static KNOWN: Mutex<VecDeque<(String, wal::WalSummary)>> = Mutex::const_new(VecDeque::new());
 
         // A bad block in the unused part fails only the checksum.
-        let checksum = self.host.run(Command::new(["cksum", "--", self.path]).root().deadline(READ_TIMEOUT)).await;
+        let command = Command::new(["env", "QUORATE_INSPECTION=1", "cksum", "--", self.path]);
+        let checksum = self.host.run(command.root().deadline(READ_TIMEOUT)).await;
         let Some(checksum) = checksum.ok().filter(Output::success) else { return read_segment(self).await };
         let key = format!("{} {}", self.host.id(), checksum.text());
         if let Some((_, summary)) = KNOWN.lock().await.iter().find(|(known, _)| *known == key) {

@@ -87,7 +87,8 @@ async fn cluster_with_a_bad_leader() -> (LabCluster, BackgroundWriter) {
 }
 
 async fn choose_the_second_member_as_source(cluster: &LabCluster, writer: &BackgroundWriter) {
-    cluster.wait_for_finding(|finding| finding["code"] == "data_divergence" && finding["fix_params"].is_null()).await;
+    cluster.allow_fixes_after_a_stop().await;
+    cluster.wait_for_finding(|finding| finding["fix"] == "repair_corruption" && finding["fix_params"].is_null()).await;
     assert_check(
         &cluster.plan("repair_corruption", cluster.params()).await,
         "consistency",

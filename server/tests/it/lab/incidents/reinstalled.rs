@@ -50,6 +50,7 @@ incidents! {
         fault: "systemctl disable --now etcd; rm $conf $bin /etc/systemd/system/etcd.service; systemctl daemon-reload",
         evidence: "etcd.service is not installed, but /var/lib/etcd still has data",
         fix: "replace_member",
+        is_withheld: true,
         ..MEMBER_DOWN
     };
 }

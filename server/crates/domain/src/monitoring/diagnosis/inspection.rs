@@ -29,6 +29,9 @@ pub struct MemberInspection {
     pub disk: Option<Disk>,
     /// The member's data on disk. Read only if etcd is not running.
     pub data: Option<Data>,
+    /// The other processes that have that data open.
+    #[serde(default)]
+    pub data_users: Vec<String>,
     /// The last log lines, oldest first. Read only if the member is down.
     pub log: Vec<LogLine>,
     /// The last lines of the file in `log-outputs`, if the last start wrote to it.

@@ -71,6 +71,7 @@ pub fn causes(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Ve
             causes.extend(permission_causes(host, next));
             causes.extend(certificate_cause(next, expected));
             causes.extend(listener_causes(host, next, expected));
+            causes.extend(data_in_use_cause(&host.data_users));
             if causes.iter().all(|cause| !cause.prevents_start()) {
                 causes.extend(host.running.as_ref().and_then(|running| pending_change_cause(running, next)));
             }
@@ -286,6 +287,12 @@ fn data_cause(host: &MemberInspection, next: &NextStartConfig, expected: &Expect
         ),
         Data::Unmounted(path) => unmounted_cause(path),
     })
+}
+
+fn data_in_use_cause(users: &[String]) -> Option<Cause> {
+    let evidence = format!("its data is in use by {}", users.join(", "));
+    let advice = "Wait until that work is done, because a start would change the data";
+    (!users.is_empty()).then(|| Cause::manual(Kind::DataInUse, evidence, advice))
 }
 
 fn permission_causes(host: &MemberInspection, next: &NextStartConfig) -> Vec<Cause> {

@@ -36,6 +36,7 @@ fn healthy_host() -> MemberInspection {
         data: None,
         log: Vec::new(),
         file_log: Vec::new(),
+        data_users: Vec::new(),
         failure: UnitFailure::default(),
         unverified: None,
         link_faults: Vec::new(),
@@ -277,4 +278,12 @@ fn start_timeout_is_named_and_removed_unless_the_member_cannot_reach_its_peers()
         assert!(cause.evidence.contains("TimeoutStartSec=30s") && !cause.prevents_start(), "{cause:?}");
         assert_eq!((cause.kind, cause.remedy), (kind, remedy));
     }
+}
+
+#[test]
+fn process_that_uses_the_data_prevents_a_start() {
+    let causes = diagnose(&MemberInspection { data_users: vec!["rsync (PID 7)".into()], ..failed_host(&[]) });
+
+    assert_eq!((causes[0].kind, &causes[0].remedy), (Kind::DataInUse, &Remedy::Manual));
+    assert!(causes[0].prevents_start() && causes[0].evidence.contains("rsync (PID 7)"), "{causes:?}");
 }

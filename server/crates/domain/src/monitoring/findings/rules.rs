@@ -9,7 +9,7 @@ use crate::backups::snapshots::{BackupHealth, Snapshot};
 use crate::clusters::verdict::Assessment;
 use crate::clusters::{CORRUPT, ClusterView, MemberView, NOSPACE, alarms};
 use crate::hosts::task::{FinishRemovalParams, HostTask};
-use crate::monitoring::diagnosis::{CauseKind, Diagnosis};
+use crate::monitoring::diagnosis::{CauseKind, Diagnosis, MemberExit};
 use crate::monitoring::history::RecentMetrics;
 use crate::operations::{OperationKind, OperationParams, OperationState, OperationSummary, Outage};
 
@@ -54,7 +54,9 @@ impl ClusterObservation<'_> {
     /// The inputs that the next verdicts take from inspections and settings.
     pub fn assessment(&self) -> Assessment {
         let inspected = self.diagnosis.iter().flat_map(|diagnosis| &diagnosis.members);
+        let stops = inspected.clone().filter(|member| member.problem.is_empty());
         Assessment {
+            stops: stops.map(|member| (member.member.clone(), member.exit.and_then(MemberExit::stopped_at))).collect(),
             broken: inspected.filter(|member| member.is_confirmed_down()).map(|member| member.member.clone()).collect(),
             diverged: self.comparison.into_iter().flatten().flat_map(|report| report.suspects()).collect(),
             maintenance: self

@@ -1,5 +1,7 @@
 //! Applies the table's policies to the findings of all rules: merges explanations into the findings that they explain,
-//! drops what is expected or redundant, and withholds fixes that another finding makes unsafe.
+//! drops what is expected or redundant, and withholds fixes that another finding or somebody's work makes unsafe.
+
+mod intent;
 
 use super::rules::member_name;
 use super::{ClusterObservation, Evaluation, Finding, FindingCode as Code, Input, explanations};
@@ -12,7 +14,6 @@ use crate::operations::{Disruption, OperationKind as Kind, OperationState};
 const CRASH_RESTART_MILLIS: u64 = 20_000;
 
 pub(super) fn select(candidates: Vec<Finding>, observed: &ClusterObservation<'_>) -> Evaluation {
-    let maintained: Vec<String> = observed.members_in_maintenance().into_iter().map(member_name).collect();
     let excused: Vec<String> = observed.excused_members().into_iter().map(member_name).collect();
     let is_excused = |finding: &Finding| excused.contains(&finding.subject) && finding.code.policy().is_planned;
 
@@ -25,11 +26,12 @@ pub(super) fn select(candidates: Vec<Finding>, observed: &ClusterObservation<'_>
     findings.retain(|finding| !situation.suppresses(finding.code));
     for finding in &mut findings {
         explanations::complete(finding, observed);
+        intent::describe_exits(finding, observed);
+        intent::leave_locked_members_alone(finding, observed);
     }
-    withhold_recovery_during_maintenance(&mut findings, &maintained);
-    withhold_fixes_of_maintained_members(&mut findings, &maintained, observed);
     withhold_start_beside_a_clone(&mut findings);
     withhold_unsafe_replacements(&mut findings, observed);
+    findings.iter_mut().for_each(|finding| intent::withhold_destructive_fix(finding, observed));
 
     let unevaluated = Code::ALL.iter().filter(|code| situation.suppresses(**code) || situation.lacks_input(**code));
     Evaluation { findings, unevaluated_codes: unevaluated.copied().collect() }
@@ -152,31 +154,6 @@ fn explain_member_down(down: &mut Finding, explanation: Finding, observed: &Clus
         down.add_evidence_of(&explanation);
     } else {
         *down = Finding { code: Code::MemberDown, ..explanation };
-    }
-}
-
-fn withhold_recovery_during_maintenance(findings: &mut [Finding], maintained: &[String]) {
-    let Some(member) = maintained.first() else { return };
-    for finding in findings.iter_mut().filter(|finding| finding.offers(Kind::RescueCluster)) {
-        finding.withhold_fix(&format!("{member} is in maintenance. Bring it back first."));
-    }
-}
-
-fn withhold_fixes_of_maintained_members(
-    findings: &mut [Finding],
-    maintained: &[String],
-    observed: &ClusterObservation<'_>,
-) {
-    let running = observed.operation.filter(|operation| operation.state.is_active());
-    for finding in findings.iter_mut().filter(|finding| finding.fix.is_some() && maintained.contains(&finding.subject))
-    {
-        if let Some(operation) = running {
-            finding
-                .withhold_fix(&format!("Operation {} waits for this member. Cancel it to run the fix.", operation.id));
-        } else if finding.offers(Kind::ReplaceMember) {
-            // The lock's owner may have moved the data on purpose.
-            finding.withhold_fix("Its host is in maintenance. Ask the lock's owner before you replace the member.");
-        }
     }
 }
 

@@ -59,6 +59,7 @@ thresholds! {
     disk_free_percent = 10, 1..=100, "Free disk space (%)";
     certificate_days = 30, 1..=3650, "Time until a certificate expires (days)";
     member_lost_minutes = 10, 1..=10_080, "Time until a silent member is lost (minutes)";
+    deliberate_stop_minutes = 60, 0..=10_080, "Time without destructive fixes after a deliberate stop (minutes)";
     maintenance_minutes = 60, 1..=10_080, "Time until a host's maintenance is overdue (minutes)";
     hash_comparison_hours = 24, 0..=8760, "Hash comparison interval (hours; 0 is off)";
     hash_comparison_utc_hour = 24, 0..=24, "Hash comparison hour (UTC; 24 is automatic)";
