@@ -319,12 +319,8 @@ async fn granting_admin_or_changing_the_policy_needs_reauthentication() {
         assert_eq!(admin.call(name, body).await, StatusCode::OK, "{name}");
     }
     let audit = app.audit_log().await;
-    for (action, object) in
-        [("user.invite", "nora"), ("user.set_role", operator.as_str()), ("user.reset_password", second.as_str())]
-    {
-        let row = format!("{action}|denied|admin|{object}|");
-        assert!(audit.iter().any(|entry| entry.starts_with(&row)), "{row} of {audit:?}");
-    }
+    assert!(!audit.iter().any(|row| row.contains("|denied|")), "a prompt is not a denial: {audit:?}");
+    assert!(audit.iter().any(|row| row.starts_with("session.reauthenticate|ok|admin|")), "{audit:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -229,7 +229,7 @@ impl Pki {
         action: &str,
     ) -> Result<(ClusterRecord, AuditDraft), CoreError> {
         let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
-        self.auth.require_reauthentication(permit.actor(), action, &record.name).await?;
+        self.auth.require_reauthentication(permit.actor())?;
         let audit = audit_draft(permit.actor(), action, &record);
         Ok((record, audit))
     }

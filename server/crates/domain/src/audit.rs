@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub enum AuditOutcome {
     /// Completed or accepted.
     Ok,
-    /// Denied because of the role, the scope or missing re-authentication.
+    /// Denied because of the role or the scope.
     Denied,
     /// Attempted and failed.
     Failed,

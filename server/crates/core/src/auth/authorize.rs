@@ -133,7 +133,7 @@ impl Auth {
     }
 
     /// Performs the actor checks of [`Auth::check_operation_start`], for dangerous actions that are not operations. Returns
-    /// `Reauthenticate` for a session or `Forbidden` for a token, and audits the denial.
+    /// `Reauthenticate` for a session or `Forbidden` for a token, whose denial is audited.
     pub async fn check_dangerous_action(&self, actor: &Actor, title: &str) -> Result<(), CoreError> {
         if let AuthMethod::Token { destructive: false, name, .. } = &actor.auth_method {
             let reason = format!("The token {name} is not allowed to start destructive operations");
@@ -141,17 +141,12 @@ impl Auth {
             let problem = Problem::new(ProblemKind::Forbidden, reason);
             return Err(problem.with_detail("Create a token with the scope “destructive”.").into());
         }
-        self.require_reauthentication(actor, "operation.start", title).await
+        self.require_reauthentication(actor)
     }
 
     /// Requires a session to have re-authenticated recently, which protects against the use of an unattended browser.
-    /// Otherwise audits a denial of `action` on `object` and returns `Reauthenticate`.
-    pub(crate) async fn require_reauthentication(
-        &self,
-        actor: &Actor,
-        action: &str,
-        object: &str,
-    ) -> Result<(), CoreError> {
+    /// Otherwise returns `Reauthenticate`. That is a prompt and not a denial, so only the answer is audited.
+    pub(crate) fn require_reauthentication(&self, actor: &Actor) -> Result<(), CoreError> {
         let now = self.clock.now();
         if !matches!(actor.auth_method, AuthMethod::Session)
             || actor.reauthenticated_until.is_some_and(|until| until > now)
@@ -162,7 +157,6 @@ impl Auth {
             if actor.has_password { "Enter your password again to continue" } else { "Re-authenticate to continue" };
         let problem = Problem::new(ProblemKind::Reauthenticate, title)
             .with_detail("Sensitive actions require re-authentication, which is valid for five minutes.");
-        self.audit.record_denial(actor, action, object, &problem.title).await;
         Err(problem.into())
     }
 

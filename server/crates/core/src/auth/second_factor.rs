@@ -68,7 +68,7 @@ impl Auth {
     }
 
     pub async fn enrol_own_second_factor(&self, actor: &Actor) -> Result<TotpEnrolment, CoreError> {
-        self.check_enrollment_allowed(actor).await?;
+        self.check_enrollment_allowed(actor)?;
         self.start_enrollment(&actor.user, &actor.name).await
     }
 
@@ -77,13 +77,13 @@ impl Auth {
         actor: &Actor,
         code: &SecretString,
     ) -> Result<RecoveryCodes, CoreError> {
-        self.check_enrollment_allowed(actor).await?;
+        self.check_enrollment_allowed(actor)?;
         let draft = AuditDraft::by(actor, "second_factor.enrol", &actor.name);
         self.confirm_enrollment((&actor.user, &actor.name), code, draft).await
     }
 
     pub async fn renew_recovery_codes(&self, actor: &Actor) -> Result<RecoveryCodes, CoreError> {
-        self.require_reauthenticated_session(actor, "second_factor.renew_codes").await?;
+        self.require_reauthenticated_session(actor)?;
         if !self.has_second_factor(&actor.user).await? {
             return Err(CoreError::conflict("Recovery codes require two-factor authentication; set it up first"));
         }
@@ -97,7 +97,7 @@ impl Auth {
 
     /// Removes the actor's second factor, unless the login policy requires one.
     pub async fn remove_own_second_factor(&self, actor: &Actor) -> Result<(), CoreError> {
-        self.require_reauthenticated_session(actor, "second_factor.remove").await?;
+        self.require_reauthenticated_session(actor)?;
         if self.is_second_factor_required(actor).await? {
             let problem = Problem::new(
                 ProblemKind::Conflict,
@@ -123,7 +123,7 @@ impl Auth {
         if *user == permit.actor().user {
             return Err(CoreError::conflict("Remove your own two-factor authentication under Settings instead"));
         }
-        self.require_reauthentication(permit.actor(), "second_factor.reset", user.as_str()).await?;
+        self.require_reauthentication(permit.actor())?;
         let mut tx = self.store.begin().await?;
         let row = load_user(&mut tx, user).await?;
         if !tx.delete_second_factor(user).await? {
@@ -147,7 +147,7 @@ impl Auth {
         permit: &Permit<act::ManageUsers>,
         policy: LoginPolicy,
     ) -> Result<(), CoreError> {
-        self.require_reauthentication(permit.actor(), "settings.login_policy", "login").await?;
+        self.require_reauthentication(permit.actor())?;
         let mut tx = self.store.begin().await?;
         tx.set_setting(POLICY_SETTING, &policy).await?;
         let detail = format!("two-factor authentication required for {:?}", policy.second_factor).to_lowercase();
@@ -259,19 +259,19 @@ impl Auth {
         row.ok_or_else(|| Problem::new(ProblemKind::Unauthenticated, "The login timed out; log in again").into())
     }
 
-    async fn check_enrollment_allowed(&self, actor: &Actor) -> Result<(), CoreError> {
+    fn check_enrollment_allowed(&self, actor: &Actor) -> Result<(), CoreError> {
         if matches!(actor.auth_method, AuthMethod::Session)
             && self.login.enrollment_windows.is_open(actor, self.clock.now())
         {
             return Ok(());
         }
-        self.require_reauthenticated_session(actor, "second_factor.enrol").await
+        self.require_reauthenticated_session(actor)
     }
 
     /// Requires a recently re-authenticated browser session. Tokens cannot change account settings.
-    async fn require_reauthenticated_session(&self, actor: &Actor, action: &str) -> Result<(), CoreError> {
+    fn require_reauthenticated_session(&self, actor: &Actor) -> Result<(), CoreError> {
         match actor.auth_method {
-            AuthMethod::Session => self.require_reauthentication(actor, action, &actor.name).await,
+            AuthMethod::Session => self.require_reauthentication(actor),
             _ => {
                 Err(Problem::new(ProblemKind::Forbidden, "Account settings can only be changed in the browser").into())
             }

@@ -128,7 +128,7 @@ impl Auth {
             || request.expires == TokenExpiry::Never
             || self.rights_of(&owner).await?.can_write_as_viewer()
         {
-            self.require_reauthentication(actor, "token.create", &request.name).await?;
+            self.require_reauthentication(actor)?;
         }
         // A token cannot create a token with a higher role than its own.
         let creator = TokenCreator { actor, max_role: actor.rights.highest_role(), is_cli: false };

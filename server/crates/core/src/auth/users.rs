@@ -77,7 +77,7 @@ impl Auth {
             return Err(Problem::field("role", reason).into());
         }
         if role == Role::Admin {
-            self.require_reauthentication(permit.actor(), "user.invite", name).await?;
+            self.require_reauthentication(permit.actor())?;
         }
         let mut tx = self.store.begin().await?;
         let user = self.new_user(name, role, UserState::Invited, None);
@@ -113,7 +113,7 @@ impl Auth {
         permit: &Permit<act::ManageUsers>,
         user: &UserId,
     ) -> Result<OneTimeCode, CoreError> {
-        self.require_reauthentication(permit.actor(), "user.reset_password", user.as_str()).await?;
+        self.require_reauthentication(permit.actor())?;
         let mut tx = self.store.begin().await?;
         let row = load_user(&mut tx, user).await?;
         service_accounts::reject_service_account(&row)?;
@@ -152,7 +152,7 @@ impl Auth {
         role: Role,
     ) -> Result<UserSummary, CoreError> {
         if role == Role::Admin {
-            self.require_reauthentication(permit.actor(), "user.set_role", user.as_str()).await?;
+            self.require_reauthentication(permit.actor())?;
         }
         let mut tx = self.store.begin().await?;
         let row = load_user(&mut tx, user).await?;
@@ -179,7 +179,7 @@ impl Auth {
         disabled: bool,
     ) -> Result<UserSummary, CoreError> {
         if !disabled && self.store.user(user).await?.is_some_and(|row| row.role == Role::Admin) {
-            self.require_reauthentication(permit.actor(), "user.enable", user.as_str()).await?;
+            self.require_reauthentication(permit.actor())?;
         }
         let mut tx = self.store.begin().await?;
         let row = load_user(&mut tx, user).await?;

@@ -34,7 +34,7 @@ impl Auth {
         roles: &[RoleAssignment],
     ) -> Result<(), CoreError> {
         if self.grants_cluster_admin(user, roles).await? {
-            self.require_reauthentication(permit.actor(), "user.cluster_roles", user.as_str()).await?;
+            self.require_reauthentication(permit.actor())?;
         }
         let mut tx = self.store.begin().await?;
         let row = load_user(&mut tx, user).await?;

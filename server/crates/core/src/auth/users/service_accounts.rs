@@ -19,7 +19,7 @@ impl Auth {
     ) -> Result<UserSummary, CoreError> {
         check_user_name(name).map_err(|reason| Problem::field("name", reason))?;
         if role == Role::Admin {
-            self.require_reauthentication(permit.actor(), "user.add_service", name).await?;
+            self.require_reauthentication(permit.actor())?;
         }
         let row = UserRow { kind: UserKind::Service, ..self.new_user(name, role, UserState::Active, None) };
         let mut tx = self.store.begin().await?;
