@@ -32,11 +32,11 @@ pub mod users;
 pub mod vaults;
 mod wire;
 
-#[cfg(not(feature = "ssr"))]
-pub(crate) use wire::track_input;
 #[cfg(feature = "ssr")]
 pub use wire::{Endpoint, RequestBody};
 pub(crate) use wire::{decode_error, decode_response, network_error};
+#[cfg(not(feature = "ssr"))]
+pub(crate) use wire::{track_input, track_session};
 
 /// Says whether a call closely follows a person's input. Only such a call extends the session.
 pub const USER_ACTIVE_HEADER: &str = "quorate-user-active";

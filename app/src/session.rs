@@ -1,5 +1,6 @@
 //! The session state in the page. `Session::can` only hides controls; the server enforces permissions itself.
 
+use crate::clock::sleep;
 use crate::rpc;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -7,6 +8,7 @@ use quorate_domain::auth::users::SessionInfo;
 use quorate_domain::{Action, ClusterId, Rights, Role, Scope};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::time::Duration;
 
 /// A secret sent from a form to the server. `Debug` redacts it, and it never appears in a response.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +46,8 @@ impl Session {
         let initial = SharedValue::new(initial_session).into_inner();
         let session = Self { info: RwSignal::new(initial), ended: RwSignal::new(false) };
         provide_context(session);
+        #[cfg(not(feature = "ssr"))]
+        rpc::track_session(session);
         session
     }
 
@@ -126,7 +130,11 @@ impl Session {
     /// or if the session ID was rotated while a request was in flight.
     pub(crate) fn recheck(self) {
         spawn_local(async move {
-            self.refresh_session_ended().await;
+            // The end is final, so give the cookie of a rotation time to arrive.
+            sleep(Duration::from_secs(1)).await;
+            if self.is_active() && self.query_session_ended().await {
+                self.refresh_session_ended().await;
+            }
         });
     }
 

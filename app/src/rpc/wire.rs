@@ -9,7 +9,7 @@ mod server;
 #[cfg(not(feature = "ssr"))]
 pub(super) use browser::post;
 #[cfg(not(feature = "ssr"))]
-pub(crate) use browser::track_input;
+pub(crate) use browser::{track_input, track_session};
 #[cfg(feature = "ssr")]
 pub use server::{Endpoint, RequestBody};
 #[cfg(feature = "ssr")]
@@ -39,7 +39,7 @@ macro_rules! calls {
                 struct Input { $($arg: $type),* }
 
                 let body = serde_json::to_string(&Input { $($arg),* });
-                let (ok, text) = super::wire::post(calls!(@path $name $($endpoint)?), body).await?;
+                let (ok, text) = super::wire::post(calls!(@path $name $($endpoint)?), stringify!($role), body).await?;
                 super::decode_response(ok, &text)
             }
 

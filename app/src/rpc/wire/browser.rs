@@ -2,7 +2,9 @@
 
 use super::{decode_error, network_error};
 use crate::error::AppError;
-use leptos::prelude::window;
+use crate::session::Session;
+use leptos::prelude::{untrack, window};
+use quorate_domain::{Problem, ProblemKind};
 use send_wrapper::SendWrapper;
 use std::cell::Cell;
 use std::pin::Pin;
@@ -16,6 +18,7 @@ const ACTIVE_MILLIS: f64 = 5000.0;
 
 thread_local! {
 static LAST_INPUT: Cell<f64> = const { Cell::new(0.0) };
+static SESSION: Cell<Option<Session>> = const { Cell::new(None) };
 }
 
 /// Records the user's input for as long as the tab is open.
@@ -27,18 +30,40 @@ pub(crate) fn track_input() {
     }
 }
 
-/// Returns whether the response is a success, and its body.
-pub(in crate::rpc) fn post(path: &'static str, body: serde_json::Result<String>) -> ResponseFuture {
+/// Lets calls detect the end of `session`, and stop after it.
+pub(crate) fn track_session(session: Session) {
+    SESSION.set(Some(session));
+}
+
+/// Returns whether the response is a success, and its body. `role` is the one that the call declares.
+pub(in crate::rpc) fn post(path: &'static str, role: &str, body: serde_json::Result<String>) -> ResponseFuture {
+    let session = SESSION.get().filter(|_| role != "anyone");
     Box::pin(SendWrapper::new(async move {
         let body = body.map_err(|_| decode_error())?;
-        fetch(path, body).await.map_err(|_| network_error())
+        let is_active = js_sys::Date::now() - LAST_INPUT.get() < ACTIVE_MILLIS;
+
+        // A user who has logged in again in another tab can still save a draft in this one.
+        if let Some(session) = session
+            && untrack(|| session.has_ended())
+            && (!is_active || session.query_session_ended().await)
+        {
+            return Err(
+                Problem::new(ProblemKind::Unauthenticated, "You are not logged in, or the session ended").into()
+            );
+        }
+
+        let (status, text) = fetch(path, body, is_active).await.map_err(|_| network_error())?;
+        // A hidden tab has no event stream that would report the end.
+        if let Some(session) = session.filter(|_| status == ProblemKind::Unauthenticated.status()) {
+            session.recheck();
+        }
+        Ok(((200..300).contains(&status), text))
     }))
 }
 
-async fn fetch(path: &str, body: String) -> Result<(bool, String), JsValue> {
+async fn fetch(path: &str, body: String, is_active: bool) -> Result<(u16, String), JsValue> {
     let headers = web_sys::Headers::new()?;
     headers.set("content-type", "application/json")?;
-    let is_active = js_sys::Date::now() - LAST_INPUT.get() < ACTIVE_MILLIS;
     headers.set(crate::rpc::USER_ACTIVE_HEADER, if is_active { "true" } else { "false" })?;
 
     let init = web_sys::RequestInit::new();
@@ -49,5 +74,5 @@ async fn fetch(path: &str, body: String) -> Result<(bool, String), JsValue> {
     let response: web_sys::Response =
         JsFuture::from(window().fetch_with_str_and_init(path, &init)).await?.dyn_into()?;
     let text = JsFuture::from(response.text()?).await?;
-    Ok((response.ok(), text.as_string().unwrap_or_default()))
+    Ok((response.status(), text.as_string().unwrap_or_default()))
 }
