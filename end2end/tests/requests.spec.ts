@@ -40,3 +40,14 @@ test("a page stops polling when its session ends, and can be used after a login 
   await selectedKey(page).getByRole("button", { name: "Refresh" }).click();
   await expect(selectedKey(page)).toContainText("welcome");
 });
+
+test("a format that is chosen during a reload is shown", async ({ page }) => {
+  let release = () => {};
+  const released = new Promise<void>((resolve) => (release = resolve));
+  await page.route("**/rpc/value", (route) => released.then(() => route.continue()));
+
+  await Promise.all([page.waitForRequest("**/rpc/value"), selectedKey(page).getByRole("button", { name: "Refresh" }).click()]);
+  await selectedKey(page).getByRole("button", { name: "Base64" }).click();
+  release();
+  await expect(selectedKey(page)).toContainText(btoa("hello"));
+});

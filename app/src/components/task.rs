@@ -19,6 +19,8 @@ type RequestFactory = Arc<dyn Fn() -> RequestFuture + Send + Sync>;
 pub(crate) struct RequestTask {
     pub(crate) busy: RwSignal<bool>,
     pub(crate) problem: RwSignal<Option<Problem>>,
+    /// The newest reload that was requested while the task was busy.
+    queued: StoredValue<Option<RequestFactory>>,
     reauth: Option<Reauth>,
     session: Session,
 }
@@ -28,6 +30,7 @@ impl RequestTask {
         Self {
             busy: RwSignal::new(false),
             problem: RwSignal::new(None),
+            queued: StoredValue::new(None),
             reauth: use_context(),
             session: Session::get(),
         }
@@ -40,6 +43,15 @@ impl RequestTask {
         F: Future<Output = Result<(), AppError>> + 'static,
     {
         self.spawn(Arc::new(move || Box::pin(request.clone()())));
+    }
+
+    /// Like `run`, for a request that is safe to repeat. A busy task runs it next instead of dropping it, because the
+    /// response that is on its way may be outdated.
+    pub(crate) fn reload<F>(self, request: impl FnOnce() -> F + Clone + Send + Sync + 'static)
+    where
+        F: Future<Output = Result<(), AppError>> + 'static,
+    {
+        self.spawn_or_queue(Arc::new(move || Box::pin(request.clone()())));
     }
 
     /// Returns a callback that starts the request, for a button or form.
@@ -67,7 +79,7 @@ impl RequestTask {
         })
     }
 
-    /// Starts the request and stores its response in `target`.
+    /// Runs the request as `reload` does, and stores its response in `target`.
     pub(crate) fn load<T, F>(
         self,
         target: RwSignal<Option<T>>,
@@ -76,10 +88,17 @@ impl RequestTask {
         T: Send + Sync + 'static,
         F: Future<Output = Result<T, AppError>> + 'static,
     {
-        self.run(move || async move {
+        self.reload(move || async move {
             let _ = target.try_set(Some(request().await?));
             Ok(())
         });
+    }
+
+    fn spawn_or_queue(self, request: RequestFactory) {
+        match self.busy.try_get_untracked() {
+            Some(true) => self.queued.set_value(Some(request)),
+            _ => self.spawn(request),
+        }
     }
 
     fn spawn(self, request: RequestFactory) {
@@ -93,7 +112,9 @@ impl RequestTask {
             let result = request().await;
             // The page may have been unmounted by now.
             let _ = self.busy.try_set(false);
-            if let Err(AppError(problem)) = result {
+            if let Some(next) = self.queued.try_update_value(Option::take).flatten() {
+                self.spawn(next);
+            } else if let Err(AppError(problem)) = result {
                 self.handle_error(problem, request);
             }
         });

@@ -37,7 +37,7 @@ pub(crate) fn tab(selected: SelectedKey) -> AnyView {
     let (task, long_timeout_task) = (RequestTask::new(), RequestTask::new());
     let load = move |before: Option<JsonU64>, long_timeout: bool| {
         let task = if long_timeout { long_timeout_task } else { task };
-        task.run(move || async move {
+        task.reload(move || async move {
             let query = HistoryQuery {
                 key: selected.name(),
                 before,

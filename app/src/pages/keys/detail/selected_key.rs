@@ -113,7 +113,7 @@ impl SelectedKey {
             all: self.load_all.get_untracked(),
             reveal: self.reveal.get_untracked(),
         };
-        self.task.run(move || async move {
+        self.task.reload(move || async move {
             let response = rpc::keys::value(self.browser.cluster(), query).await;
             // If another key was selected during the request, this key's signals are disposed and `try_set` returns
             // `Some`.
@@ -132,7 +132,7 @@ impl SelectedKey {
     /// row.
     fn load_metadata(self) {
         let key = self.name();
-        self.task.run(move || async move {
+        self.task.reload(move || async move {
             let page = rpc::keys::keys_page(self.browser.cluster(), single_key_query(key.clone())).await?;
             let meta = find_key_meta(page, &key);
             let missing = meta.is_none();
