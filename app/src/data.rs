@@ -11,7 +11,9 @@ use leptos::task::spawn_local;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::any::Any;
+use std::cell::RefCell;
 use std::future::Future;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -172,15 +174,49 @@ pub(crate) fn memo<T: PartialEq + Send + Sync + 'static>(value: impl Fn() -> T +
     from_boxed(Box::new(value))
 }
 
+/// Orders the overlapping refreshes of each signal.
+#[derive(Default)]
+struct Refreshes {
+    started: u64,
+    /// The signal and the number of each refresh whose response is still wanted.
+    wanted: Vec<(u64, u64)>,
+}
+
+impl Refreshes {
+    fn start(&mut self, signal: u64) -> u64 {
+        self.started += 1;
+        self.wanted.push((signal, self.started));
+        self.started
+    }
+
+    /// Returns whether the response is still wanted. A success makes the older refreshes obsolete.
+    fn finish(&mut self, signal: u64, number: u64, succeeded: bool) -> bool {
+        let is_wanted = self.wanted.contains(&(signal, number));
+        let obsolete = if succeeded { 0..=number } else { number..=number };
+        self.wanted.retain(|(other, number)| *other != signal || !obsolete.contains(number));
+        is_wanted
+    }
+}
+
+thread_local! {
+    static REFRESHES: RefCell<Refreshes> = RefCell::default();
+}
+
 /// Awaits `request` in the background and stores `select(response)` in `signal`. On an error, the signal keeps its
-/// value.
+/// value. So it does if a later refresh has already responded.
 pub(crate) fn refresh_signal<R: 'static, T: Send + Sync + 'static>(
     signal: RwSignal<T>,
     request: impl Future<Output = Result<R, AppError>> + 'static,
     select: fn(R) -> T,
 ) {
+    // The hash identifies a signal regardless of its type.
+    let id = BuildHasherDefault::<DefaultHasher>::default().hash_one(signal);
+    let number = REFRESHES.with_borrow_mut(|refreshes| refreshes.start(id));
     spawn_local(async move {
-        if let Ok(response) = request.await {
+        let result = request.await;
+        if REFRESHES.with_borrow_mut(|refreshes| refreshes.finish(id, number, result.is_ok()))
+            && let Ok(response) = result
+        {
             let _ = signal.try_set(select(response));
         }
     });
@@ -197,6 +233,17 @@ pub(crate) fn load_script(path: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refresh_is_obsolete_only_after_a_later_success_for_the_same_signal() {
+        let mut refreshes = Refreshes::default();
+        let [other, first, second, third, fourth] = [2, 1, 1, 1, 1].map(|signal| refreshes.start(signal));
+        refreshes.finish(1, fourth, false);
+        assert!(refreshes.finish(1, second, true));
+        assert!(!refreshes.finish(1, first, true));
+        assert!(refreshes.finish(1, third, true) && refreshes.finish(2, other, true));
+        assert!(refreshes.wanted.is_empty());
+    }
 
     #[test]
     fn json_payload_with_single_and_double_quotes_survives_serialization() {
