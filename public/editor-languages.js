@@ -43,6 +43,17 @@ function yamlContent(text) {
   return JSON.stringify(yamlDocuments(text).map(({ contents }) => content(contents)));
 }
 
+/**
+ * Splits the text around its outermost `[…]` and `{…}` collections, which get the odd indexes.
+ * @param {string} text
+ * @returns {string[]}
+ */
+function splitAtFlowCollections(text) {
+  const bounds = (node) => (node?.flow ? node.range.slice(0, 2) : node ? (node.items ?? [node.key, node.value]).flatMap(bounds) : []);
+  const offsets = [0, ...yamlDocuments(text).flatMap(({ contents }) => bounds(contents))];
+  return offsets.map((offset, index) => text.slice(offset, offsets[index + 1]));
+}
+
 /** @param {string} text */
 const visibleLines = (text) => text.split("\n").map((line, index) => ({ text: line.replace(/[ \t]/g, ""), number: index + 1 })).filter((line) => line.text);
 
@@ -59,7 +70,13 @@ const yaml = {
     const documents = yamlDocuments(text);
     if (documents.some(({ contents }) => !contents?.items || contents.flow)) return { refusal: "the value is not a block of YAML keys or items" };
 
-    const formatted = documents.map((document) => document.toString({ lineWidth: 0, flowCollectionPadding: /[[{] /.test(text) })).join("");
+    // Brackets and braces can be the placeholders of a template, so their text is set aside.
+    const parts = splitAtFlowCollections(text);
+    if (parts.some((part) => part.startsWith("{{"))) return { refusal: "the output of a template can depend on its indentation" };
+    const outline = yamlDocuments(parts.map((part, index) => (index % 2 ? "[]" : part)).join(""));
+    const indented = outline.map((document) => document.toString({ lineWidth: 0 })).join("");
+    const formatted = splitAtFlowCollections(indented).map((part, index) => (index % 2 ? parts[index] : part)).join("");
+
     const [before, after] = [text, formatted].map(visibleLines);
     const changed = before.find((line, index) => line.text !== after[index]?.text);
     if (changed) return { refusal: `more than the spacing would change in line ${changed.number}` };

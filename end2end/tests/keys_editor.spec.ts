@@ -43,6 +43,7 @@ test("the editor marks errors, formats, and keeps a BOM, CRLF and large numbers"
 
   for (const [before, after] of [
     ["# note\na:\n      mode:   0755\n      id: 12345678901234567890\n      on: 'yes'\n", "# note\na:\n  mode: 0755\n  id: 12345678901234567890\n  on: 'yes'\n"],
+    ["a:\n     image:   [[ .image ]]\n     user: {name}\n     ids: [1,2,  3 ]\n", "a:\n  image: [[ .image ]]\n  user: {name}\n  ids: [1,2,  3 ]\n"],
     ['[db]\n  port=5_432 # note\ntext="""\na=b\n"""', '[db]\nport = 5_432 # note\ntext = """\na=b\n"""'],
   ]) {
     editor = await edit(page, cluster, before);
@@ -72,7 +73,7 @@ test("Format keeps the data, the comments and the placeholders of random documen
     const pick = <T>(items: T[]) => items[(seed = (seed * 48271) % 2147483647) % items.length];
     const gap = () => pick([" ", " ", "    "]);
     const scalar = () => pick(["1.10", "12345678901234567890", '"a  b"', '"# no"', "true", "[1,2]", "[ ]"]);
-    const yamlValue = () => pick([scalar(), scalar(), "0755", "'yes'", "{{ .Port }}", "${HOST}", "&x a", "!!str 1", "|\n     a  b\n       c", "\n      - a\n      - b", "a\n   b", "[a,\n  // b\n  c]"]);
+    const yamlValue = () => pick([scalar(), scalar(), "0755", "'yes'", "{{ .Port }}", "${HOST}", "[[ .image ]]", "{name}", "&x a", "!!str 1", "|\n     a  b\n       c", "\n      - a\n      - b", "a\n   b", "[a,\n  // b\n  c]"]);
     const lines = (line: (n: number) => string) => Array.from({ length: pick([1, 2, 3]) }, (_, n) => line(n));
     const comment = () => pick(["", "", `${gap()}# c=${seed}  d`]);
     const samples: [string, () => string, (text: string) => unknown][] = [
@@ -83,7 +84,7 @@ test("Format keeps the data, the comments and the placeholders of random documen
 
     const wrong: string[][] = [], formatted: Record<string, number> = { json: 0, yaml: 0, toml: 0 };
     for (const [name, generate, parse] of samples) {
-      const meaning = (text: string) => JSON.stringify([parse(text), text.match(/# c.*|\/\/.*|\{\{.*\}\}/g), text.replace(/\s/g, "")]);
+      const meaning = (text: string) => JSON.stringify([parse(text), text.match(/# c.*|\/\/.*|\{\{.*\}\}|\[.*image.*\]|\{ *name *\}/g), text.replace(/\s/g, "")]);
       for (const text of Array.from({ length: 1000 }, generate)) {
         const language = languageOf(name, text);
         const result = language.check(text) ?? language.format(text);
