@@ -29,6 +29,9 @@ reboot_required() {
     # It also exits with 1 after an error.
     answer=$(timeout 10 needs-restarting -r 2>&1)
     [ $? = 1 ] && ! echo "$answer" | grep -qi error
+  elif have dpkg && [ -e "/boot/vmlinuz-$(uname -r)" ]; then
+    # Debian writes that file only with unattended-upgrades. A package preserves a kernel's modification time.
+    [ "$(stat -c %Z /boot/vmlinuz-* | sort -n | tail -n1)" -gt "$(sed -n 's/^btime //p' /proc/stat)" ]
   else
     have rpm && installed=$(rpm -q --qf '%{INSTALLTIME}\n' kernel kernel-core glibc systemd dbus linux-firmware | sort -n | tail -n1) &&
       [ "$installed" -gt "$(sed -n 's/^btime //p' /proc/stat)" ]
